@@ -14,7 +14,7 @@ pub enum Channels {
 }
 
 impl Channels {
-    /// None, or all where that is the default.
+    /// No channels, or all channels if `acl-pubsub-default` says so.
     pub fn by_default(all: bool) -> Self {
         if all { Self::All } else { Self::These(IndexSet::new()) }
     }
@@ -40,12 +40,12 @@ impl Channels {
         patterns.into_iter().flatten().map(|pattern| &**pattern)
     }
 
-    /// Whether this very pattern is one of them.
+    /// Whether the list has exactly this pattern.
     pub fn has(&self, pattern: &[u8]) -> bool {
         matches!(self, Self::These(patterns) if patterns.contains(pattern))
     }
 
-    /// Whether a channel may be used. A client that subscribes to a pattern needs that very pattern.
+    /// Whether a channel may be used. A subscription to a pattern needs exactly that pattern in the list.
     pub fn allow(&self, name: &[u8], is_pattern: bool) -> bool {
         match self {
             Self::All => true,
@@ -54,7 +54,7 @@ impl Channels {
         }
     }
 
-    /// Adds them to a description, separated by spaces.
+    /// Appends the channel rules to a description, separated by spaces.
     pub fn describe(&self, text: &mut Vec<u8>) {
         match self {
             Self::All => text.extend_from_slice(b"&*"),

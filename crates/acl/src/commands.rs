@@ -1,7 +1,7 @@
-//! The commands that a selector allows: a bit for each command and subcommand of [`SPECS`], and the rules that led there.
+//! The commands that a selector allows: a bit for each command and subcommand of [`SPECS`], and the rules that set those bits.
 //!
-//! The rules are kept so that a description says what was said: `+@all -@dangerous` stays that when commands are added. A
-//! rule that a later one makes pointless is dropped, as Redis 7.2 does it: `+get -get` is `-get`, and `+config` takes the place of
+//! The rules are kept so that a description repeats them: `+@all -@dangerous` keeps its meaning when commands are added. As in
+//! Redis 7.2, a rule that a later one overrides is dropped: `+get -get` is `-get`, and `+config` replaces
 //! `+config|get`.
 
 use super::foreign::is_foreign;
@@ -13,23 +13,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::LazyLock;
 
-/// Words of 64 bits that have one for each command.
+/// The number of 64-bit words needed for one bit per command.
 const WORDS: usize = SPECS.len().div_ceil(64);
 
 /// Which commands are allowed.
 #[derive(Clone, Debug, Default)]
 pub struct CommandSet {
     bits: Mask,
-    /// The rules follow `+@all`, and not `-@all`.
+    /// Whether the rules start from `+@all` rather than `-@all`.
     from_all: bool,
-    /// What was added and taken away since, each with its place in that order.
+    /// The later rules, each with its position in their order.
     rules: BTreeMap<Box<str>, (u64, Sign)>,
     next_place: u64,
     /// Commands that are allowed with these first arguments only, in lower case.
     first_args: BTreeMap<u16, BTreeSet<Box<str>>>,
 }
 
-/// Whether a rule adds or takes away.
+/// Whether a rule allows or denies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Sign {
     Plus,
@@ -84,7 +84,7 @@ fn has_subcommands(spec: &Spec) -> bool {
 
 impl PartialEq for CommandSet {
     fn eq(&self, other: &Self) -> bool {
-        // What the rules lead to follows from them.
+        // The bits are derived from the rules, so they need no comparison.
         self.from_all == other.from_all && self.in_order().eq(other.in_order())
     }
 }
@@ -92,7 +92,7 @@ impl PartialEq for CommandSet {
 impl Eq for CommandSet {}
 
 impl CommandSet {
-    /// Allows all commands, with those that are yet to come; or none.
+    /// Allows all commands, including future ones, or denies all.
     pub fn set_all(&mut self, allowed: bool) {
         *self = Self { bits: [if allowed { u64::MAX } else { 0 }; WORDS], from_all: allowed, ..Self::default() };
     }
@@ -102,7 +102,7 @@ impl CommandSet {
         self.bits == [u64::MAX; WORDS]
     }
 
-    /// Adds or takes away these commands.
+    /// Allows or denies these commands.
     fn set(&mut self, commands: &Mask, sign: Sign) {
         for (word, bits) in self.bits.iter_mut().zip(commands) {
             match sign {
@@ -113,10 +113,10 @@ impl CommandSet {
         self.first_args.retain(|index, _| !has_bit(commands, *index));
     }
 
-    /// Remembers a rule, without those that it makes pointless.
+    /// Records a rule, and drops the earlier rules that it overrides.
     fn note(&mut self, sign: Sign, rule: &str) {
         let rule = rule.to_ascii_lowercase();
-        // All that begin with the rule and a bar; '}' is the character after that.
+        // The range covers all names that begin with the rule and '|'; '}' is the next character.
         let narrower: Range<Box<str>> = format!("{rule}|").into()..format!("{rule}}}").into();
         let pointless: Vec<Box<str>> = self.rules.range(narrower).map(|(old, _)| old.clone()).collect();
         pointless.iter().for_each(|old| _ = self.rules.remove(old));
@@ -124,7 +124,7 @@ impl CommandSet {
         self.next_place += 1;
     }
 
-    /// Applies a rule that begins with `+` or `-`: a category, a command, a subcommand or, to be added only, a command with a first argument.
+    /// Applies a `+` or `-` rule for a category, a command or a subcommand. A `+` rule may also name a command's first argument.
     pub fn apply(&mut self, rule: &[u8], terms: Terms) -> Result<(), RuleError> {
         let rule = std::str::from_utf8(rule).map_err(|_| RuleError::Unknown)?;
         let (sign, name) = match rule.split_at_checked(1) {
@@ -179,7 +179,7 @@ impl CommandSet {
         rules.into_iter().map(|(rule, (_, sign))| (&**rule, *sign))
     }
 
-    /// The rules that lead here.
+    /// Appends the rules that recreate this set.
     pub fn describe(&self, text: &mut Vec<u8>) {
         text.extend_from_slice(if self.from_all { b"+@all" } else { b"-@all" });
         for (rule, sign) in self.in_order() {

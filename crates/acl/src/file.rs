@@ -1,6 +1,6 @@
 //! The ACL file (`aclfile`): a line `user NAME RULE…` for each user, and comments.
 //!
-//! Words stand for themselves: there are no quotes. A file is taken whole or not at all.
+//! Words are literal: the format has no quoting. One bad line rejects the whole file.
 
 use super::rules::{RulesError, Terms, is_user_name};
 use super::user::User;
@@ -9,10 +9,10 @@ use base::config_file::{Text, Words, with_comment};
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// What is wrong with a line.
+/// An error in one line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LineError {
-    /// Its number, from 1.
+    /// The line number, from 1.
     pub line: usize,
     /// What is wrong with it.
     pub problem: Problem,
@@ -20,7 +20,7 @@ pub struct LineError {
     pub hint: Option<&'static str>,
 }
 
-/// What can be wrong with a line.
+/// The kinds of error in a line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Problem {
     /// It does not begin with `user NAME`.
@@ -29,16 +29,16 @@ pub enum Problem {
     BadName(String),
     /// There is a line for this user already.
     Duplicate(String),
-    /// A rule cannot be taken.
+    /// A rule is invalid.
     Rule(RulesError),
 }
 
-/// All that is wrong with a file.
+/// All errors in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileErrors {
     /// The file.
     pub name: String,
-    /// The lines that cannot be taken; never empty.
+    /// The invalid lines; never empty.
     pub lines: Vec<LineError>,
 }
 
@@ -70,7 +70,7 @@ impl std::error::Error for FileErrors {}
 /// The users of a file. `default` is the default user where the file has none.
 ///
 /// # Errors
-/// All lines that cannot be taken.
+/// Returns all invalid lines.
 pub fn parse(name: &str, text: &[u8], default: User, terms: Terms) -> Result<Users, FileErrors> {
     let mut users = Users::new(default);
     let mut seen = BTreeSet::new();
@@ -107,7 +107,7 @@ fn parse_line(words: &[Vec<u8>], seen: &mut BTreeSet<Vec<u8>>, terms: Terms) -> 
     User::new(terms).with(&rules, terms).map_err(Problem::Rule)
 }
 
-/// A user as a line of the file, without its end.
+/// A user's line in the file, without the newline.
 pub fn line(name: &[u8], user: &User) -> Vec<u8> {
     [b"user ", name, b" ", &user.describe()].concat()
 }
@@ -117,7 +117,7 @@ pub fn text(users: &Users) -> Vec<u8> {
     rewrite(b"", users)
 }
 
-/// What `ACL SAVE` puts in the place of `old`. In a file with comments, the comments and the users stay where they are.
+/// The text with which `ACL SAVE` replaces `old`. In a file with comments, the comments and the users keep their positions.
 pub fn rewrite(old: &[u8], users: &Users) -> Vec<u8> {
     let old = Text::new(old);
     let has_comments = old.lines().any(|old| !old.unquoted_words().comment.is_empty());

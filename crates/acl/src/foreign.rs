@@ -1,7 +1,7 @@
 //! Commands and categories that Redis 8 or Valkey 9 have and Rekindle lacks.
 //!
-//! A rule that denies one of them is kept without effect, so that ACL files move here unchanged. Any other unknown name stays an
-//! error: `-flushal` must not pass for protection.
+//! A rule that denies one of them is kept without effect, so that ACL files load unchanged. Any other unknown name is an
+//! error, because a typo such as `-flushal` would look like protection.
 
 const CATEGORIES: &str = "array bloom cms cuckoo json search tdigest timeseries topk";
 
@@ -12,10 +12,10 @@ const COMMANDS: &str = "\
     commandlog commandlog|get commandlog|help commandlog|len commandlog|reset client|import-source \
     cluster|migration";
 
-/// What stands before the dot in the commands of the modules that Redis ships: `json.set`.
+/// The prefixes of the commands in the modules that Redis ships, such as `json` in `json.set`.
 const MODULES: &str = "_ft bf cf cms ft json search tdigest timeseries topk ts";
 
-/// Whether `name`, a command or `@` and a category, is one of them.
+/// Whether `name` is such a command, or `@` and such a category.
 pub fn is_foreign(name: &str) -> bool {
     let is_in = |list: &str, name: &str| list.split(' ').any(|known| known.eq_ignore_ascii_case(name));
     match (name.strip_prefix('@'), name.split_once('.')) {

@@ -9,7 +9,7 @@ use spec::request_keys::KeyUse;
 /// Which keys are allowed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Keys {
-    /// All, for everything.
+    /// All keys, for reading and writing.
     All,
     /// Those that match one of these patterns, in the order in which they were given.
     These(IndexMap<Box<[u8]>, Access>),
@@ -36,7 +36,7 @@ impl Keys {
         Self::These(IndexMap::new())
     }
 
-    /// Adds a pattern as a rule has it: `~pattern`, `%R~pattern`, `%W~pattern`, `%RW~pattern`.
+    /// Adds the pattern of a rule: `~pattern`, `%R~pattern`, `%W~pattern` or `%RW~pattern`.
     pub fn add(&mut self, rule: &[u8]) -> Result<(), RuleError> {
         let Self::These(patterns) = self else { return Err(RuleError::KeyAfterAll) };
         let (access, pattern) = match rule.split_first() {
@@ -57,7 +57,7 @@ impl Keys {
         Ok(())
     }
 
-    /// Whether this may be done with a key.
+    /// Whether this use of a key is allowed.
     pub fn allow(&self, key: &[u8], used: KeyUse) -> bool {
         match self {
             Self::All => true,
@@ -78,12 +78,12 @@ impl Keys {
         }
     }
 
-    /// Whether there is nothing to describe.
+    /// Whether no key is allowed.
     pub fn is_none(&self) -> bool {
         matches!(self, Self::These(patterns) if patterns.is_empty())
     }
 
-    /// Adds them to a description, separated by spaces.
+    /// Appends the key rules to a description, separated by spaces.
     pub fn describe(&self, text: &mut Vec<u8>) {
         match self {
             Self::All => text.extend_from_slice(b"~*"),
@@ -106,7 +106,7 @@ impl Keys {
     }
 }
 
-/// Reads the letters before `~`, and gives what follows it. As in Redis, the `~` may be missing where nothing follows.
+/// Parses the permissions before `~`, and returns the pattern after it. As in Redis, `~` may be omitted if nothing follows.
 fn parse_access(rest: &[u8]) -> Result<(Access, &[u8]), RuleError> {
     let mut access = Access { read: false, write: false };
     for (i, letter) in rest.iter().enumerate() {

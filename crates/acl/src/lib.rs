@@ -8,7 +8,7 @@
 //! ```
 //!
 //! A user may run a request if *one* of its selectors allows all of it: the command, each key and each channel. The first selector
-//! is the user's own, the others stand in parentheses in its rules. Words, texts and descriptions are those of Redis 7.2.
+//! is the user's own, the others are in parentheses in its rules. Rules, error texts and descriptions match Redis 7.2.
 //!
 //! This crate only parses rules and answers questions. The engine enforces the answers and implements the `ACL` command.
 #![forbid(unsafe_code)]
@@ -51,8 +51,8 @@ pub struct Request<'a> {
 pub enum Denial {
     /// No selector allows the command.
     Command,
-    /// The key that is this argument.
+    /// The key at this argument index is denied.
     Key(usize),
-    /// The channel that is this argument.
+    /// The channel at this argument index is denied.
     Channel(usize),
 }

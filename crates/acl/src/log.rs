@@ -1,4 +1,4 @@
-//! What was refused lately (`ACL LOG`), and how often in all (`INFO`).
+//! Recent refusals, for `ACL LOG`, and their totals, for `INFO`.
 
 use super::Denial;
 use std::collections::VecDeque;
@@ -60,27 +60,27 @@ impl Context {
     }
 }
 
-/// Something that was refused.
+/// One refused request or login.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// Why.
+    /// The reason for the refusal.
     pub reason: Reason,
-    /// From where.
+    /// Where the request came from.
     pub context: Context,
     /// The command, the key or the channel; the word `AUTH` as it was given.
     pub object: Box<[u8]>,
-    /// The user, or the name that somebody tried.
+    /// The user, or the name given in a failed login.
     pub user: Box<[u8]>,
     /// The client, as `CLIENT LIST` shows it.
     pub client: String,
 }
 
-/// Equal refusals within a minute.
+/// Identical refusals within a minute, grouped into one entry.
 #[derive(Clone, Debug)]
 pub struct Entry {
-    /// The last of them.
+    /// The most recent refusal.
     pub refusal: Refusal,
-    /// How many.
+    /// The number of refusals.
     pub count: u64,
     /// Unique for the life of the process.
     pub id: u64,
@@ -95,18 +95,18 @@ pub struct Entry {
 pub struct Log {
     entries: VecDeque<Entry>,
     next_id: u64,
-    /// How many there were in all, by reason.
+    /// The total number of refusals for each reason.
     counts: [u64; 4],
 }
 
-/// Equal refusals that are further apart are shown apart.
+/// Identical refusals that are further apart than this get separate entries.
 const TOGETHER_MS: i64 = 60_000;
 
-/// So many of the newest entries are looked through for an equal one.
+/// How many of the newest entries are searched for an identical refusal.
 const COMPARED_MAX: usize = 10;
 
 impl Log {
-    /// Notes a refusal, and keeps `max` entries at most.
+    /// Records a refusal, and keeps at most `max` entries.
     pub fn add(&mut self, refusal: Refusal, now_ms: i64, max: usize) {
         self.counts[refusal.reason as usize] += 1;
         let is_same = |entry: &Entry| {

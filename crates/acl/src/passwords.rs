@@ -1,14 +1,14 @@
-//! The passwords of a user, kept as their SHA-256 and compared without telling anything by the time that it takes.
+//! The passwords of a user, stored as SHA-256 hashes and compared in constant time.
 
 use super::rules::RuleError;
 use indexmap::IndexSet;
 use sha2::{Digest, Sha256};
 use subtle::{Choice, ConstantTimeEq};
 
-/// A password as it is kept.
+/// The SHA-256 hash of a password.
 type Hash = [u8; 32];
 
-/// The passwords that fit, in the order in which they were given.
+/// The valid passwords, in the order in which they were added.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Passwords(IndexSet<Hash>);
 
@@ -16,7 +16,7 @@ fn hash_of(password: &[u8]) -> Hash {
     Sha256::digest(password).into()
 }
 
-/// Reads a hash as rules have it: 64 hexadecimal digits, in lower case.
+/// Parses the hash in a rule: 64 lower-case hexadecimal digits.
 fn parse_hash(hex: &[u8]) -> Result<Hash, RuleError> {
     let digit = |b: u8| match b {
         b'0'..=b'9' => Ok(b - b'0'),
@@ -49,12 +49,12 @@ impl Passwords {
         self.0.insert(hash);
     }
 
-    /// Takes a password away.
+    /// Removes a password.
     pub fn remove(&mut self, password: &[u8]) -> Result<(), RuleError> {
         self.remove_hash(hash_of(password))
     }
 
-    /// Takes the password with this hash away.
+    /// Removes the password with this hash.
     pub fn remove_hex(&mut self, hex: &[u8]) -> Result<(), RuleError> {
         self.remove_hash(parse_hash(hex)?)
     }
@@ -63,18 +63,18 @@ impl Passwords {
         if self.0.shift_remove(&hash) { Ok(()) } else { Err(RuleError::NoSuchPassword) }
     }
 
-    /// Takes all away.
+    /// Removes all passwords.
     pub fn clear(&mut self) {
         self.0.clear();
     }
 
-    /// Whether this password is one of them. All are compared, to the last byte.
+    /// Whether the password is valid. Every hash is compared in full, so that timing reveals nothing.
     pub fn fit(&self, password: &[u8]) -> bool {
         let given = hash_of(password);
         self.0.iter().fold(Choice::from(0), |found, hash| found | hash.ct_eq(&given)).into()
     }
 
-    /// Their hashes in hexadecimal digits.
+    /// The hashes, in hexadecimal.
     pub fn hashes(&self) -> impl ExactSizeIterator<Item = String> {
         let digits =
             |byte: &u8| [byte >> 4, byte & 15].map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)]));

@@ -1,38 +1,38 @@
-//! What rules have in common: under which terms they are read, how they are put together, and what is wrong with those that
-//! cannot be taken.
+//! What all rules share: the settings that affect their parsing, the joining of selectors that span several words, and the
+//! errors.
 
 use spec::error::up_to_zero;
 use std::fmt;
 
-/// Under which terms rules are read.
+/// The settings that affect how rules are parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Terms {
-    /// They are a sentinel's, which has other commands.
+    /// The rules are for a sentinel, which has different commands.
     pub sentinel: bool,
     /// New users and selectors begin with all channels (`acl-pubsub-default allchannels`).
     pub all_channels: bool,
 }
 
-/// Why a rule cannot be taken.
+/// Why a rule is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RuleError {
     /// There is no such command or category.
     Unknown,
-    /// It is no rule, or has spaces or zero bytes in a pattern.
+    /// The word is not a rule, or its pattern has spaces or zero bytes.
     Syntax,
-    /// A pattern of keys where all are allowed already.
+    /// A key pattern follows a rule that allows all keys.
     KeyAfterAll,
-    /// A pattern of channels where all are allowed already.
+    /// A channel pattern follows a rule that allows all channels.
     ChannelAfterAll,
-    /// The password to be taken away is not there.
+    /// The password to remove does not exist.
     NoSuchPassword,
-    /// It is not the hash of a password.
+    /// The password hash is malformed.
     BadHash,
-    /// `+config|get|x`.
+    /// The rule restricts the first argument of a subcommand: `+config|get|x`.
     FirstArgOfSubcommand,
 }
 
-/// In Redis's words.
+/// Redis's error text.
 impl fmt::Display for RuleError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -53,17 +53,17 @@ impl fmt::Display for RuleError {
     }
 }
 
-/// Why the rules of a user cannot be taken.
+/// Why a user's list of rules is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RulesError {
-    /// A parenthesis has no end; the rule that it begins.
+    /// The selector that begins with this rule has no closing parenthesis.
     Unmatched(Vec<u8>),
     /// This rule is wrong.
     Rule(Vec<u8>, RuleError),
 }
 
 impl RulesError {
-    /// In the words of `ACL SETUSER`.
+    /// The error text for `ACL SETUSER`.
     pub fn in_command(&self) -> Vec<u8> {
         match self {
             Self::Unmatched(rule) => {
@@ -76,7 +76,7 @@ impl RulesError {
         }
     }
 
-    /// In the words of `ACL LOAD`. Only rules that can hold no secret are repeated.
+    /// The error text for `ACL LOAD`. It quotes only rules that cannot hold a secret.
     pub fn in_file(&self) -> String {
         match self {
             Self::Unmatched(_) => "Unmatched parenthesis in selector definition.".into(),
@@ -87,7 +87,7 @@ impl RulesError {
         }
     }
 
-    /// For a line of the configuration file. A rule with a password or its hash is not repeated.
+    /// The error text for a line of the configuration file. It never quotes a rule with a password or a hash.
     pub fn in_line(&self) -> String {
         let shown = |rule: &[u8]| match rule.first() {
             Some(b'>' | b'<' | b'#' | b'!') => String::new(),
@@ -100,17 +100,17 @@ impl RulesError {
     }
 }
 
-/// Whether there are spaces or zero bytes in it: names and patterns stand in lines that are split at spaces.
+/// Whether the text has spaces or zero bytes. Names and patterns must not, because lines are split at spaces.
 pub fn has_spaces(text: &[u8]) -> bool {
     text.iter().any(|b| b.is_ascii_whitespace() || matches!(b, 0 | 0x0b))
 }
 
-/// Whether a user may have this name. Without any it could not be told from the first rule in a line.
+/// Whether a user may have this name. An empty name is invalid, because the first rule in a line would be read as the name.
 pub fn is_user_name(name: &[u8]) -> bool {
     !name.is_empty() && !has_spaces(name)
 }
 
-/// Puts selectors together that were given as several words: `(+get`, `~a)`.
+/// Joins selectors that were given as several words: `(+get`, `~a)`.
 pub fn merge_selectors(words: &[&[u8]]) -> Result<Vec<Vec<u8>>, RulesError> {
     let mut merged: Vec<Vec<u8>> = Vec::with_capacity(words.len());
     let mut open: Option<(&[u8], Vec<u8>)> = None;

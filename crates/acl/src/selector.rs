@@ -21,12 +21,12 @@ pub struct Selector {
 }
 
 impl Selector {
-    /// Nothing is allowed but, where that is the default, all channels.
+    /// A selector that allows nothing, except all channels if `acl-pubsub-default` says so.
     pub fn new(terms: Terms) -> Self {
         Self { commands: CommandSet::default(), keys: Keys::none(), channels: Channels::by_default(terms.all_channels) }
     }
 
-    /// Reads a selector as it stands in the rules of a user, in parentheses.
+    /// Parses a parenthesized selector from a user's rules.
     pub fn parse(rule: &[u8], terms: Terms) -> Result<Self, RuleError> {
         let inner = rule.strip_prefix(b"(").and_then(|rule| rule.strip_suffix(b")")).ok_or(RuleError::Syntax)?;
         let mut selector = Self::new(terms);
@@ -63,7 +63,7 @@ impl Selector {
         self.commands.is_all() && self.keys == Keys::All && self.channels == Channels::All
     }
 
-    /// Whether it allows a request; if not, what is the first thing that it does not.
+    /// Checks a request, and returns the first thing that the selector denies.
     pub fn check(&self, request: &Request) -> Result<(), Denial> {
         let &Request { spec, args, keys } = request;
         if !spec.flags.has(Flags::NO_AUTH) && !self.commands.allow(spec, args) {
@@ -90,7 +90,7 @@ impl Selector {
         Ok(())
     }
 
-    /// The rules that lead here.
+    /// Appends the rules that recreate this selector.
     pub fn describe(&self, text: &mut Vec<u8>) {
         if !self.keys.is_none() {
             self.keys.describe(text);

@@ -12,7 +12,7 @@ use spec::error::up_to_zero;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
     enabled: bool,
-    /// Any password fits, and none is needed.
+    /// `nopass`: any password is accepted, and none is needed.
     open: bool,
     passwords: Passwords,
     /// `skip-sanitize-payload`. It has no effect: what is restored is always checked.
@@ -34,7 +34,7 @@ impl User {
         }
     }
 
-    /// The default user of a server that nobody has set up: all rights, and no password.
+    /// The default user of an unconfigured server: all rights, and no password.
     pub fn all_powerful() -> Self {
         let mut user = Self::new(Terms::default());
         for rule in ["on", "nopass", "allkeys", "allchannels", "allcommands"] {
@@ -46,7 +46,7 @@ impl User {
     /// The user after these rules. Selectors may be spread over several words.
     ///
     /// # Errors
-    /// The first rule that cannot be taken.
+    /// Returns the first invalid rule.
     pub fn with(&self, rules: &[&[u8]], terms: Terms) -> Result<Self, RulesError> {
         let mut user = self.clone();
         for rule in merge_selectors(rules)? {
@@ -93,7 +93,7 @@ impl User {
         Ok(())
     }
 
-    /// Gives it this one password; an empty one means that none is needed.
+    /// Replaces all passwords with this one. An empty password means that none is needed.
     pub fn set_password(&mut self, password: &[u8]) {
         self.passwords.clear();
         self.open = password.is_empty();
@@ -102,12 +102,12 @@ impl User {
         }
     }
 
-    /// Whether anybody may be this user at all.
+    /// Whether the user is `on`.
     pub fn is_enabled(&self) -> bool {
         self.enabled
     }
 
-    /// Whether clients are this user without a password.
+    /// Whether the user is `on` and needs no password.
     #[inline]
     pub fn is_open(&self) -> bool {
         self.enabled && self.open
@@ -118,34 +118,34 @@ impl User {
         self.open
     }
 
-    /// Whether it may log in with this password. The password is looked at in any case, so that the time it takes tells nothing.
+    /// Whether the user may log in with this password. The password is always compared, so that timing reveals nothing.
     pub fn may_log_in(&self, password: &[u8]) -> bool {
         let fits = self.passwords.fit(password);
         self.enabled && (self.open || fits)
     }
 
-    /// Whether nothing it may ask for is ever refused.
+    /// Whether every request is allowed.
     pub fn is_unlimited(&self) -> bool {
         self.selectors().any(Selector::is_unlimited)
     }
 
-    /// All its selectors, its own rights first.
+    /// All selectors, the root selector first.
     pub fn selectors(&self) -> impl Iterator<Item = &Selector> {
         std::iter::once(&self.root).chain(&self.selectors)
     }
 
-    /// Its own rights.
+    /// The root selector: the rules outside parentheses.
     pub fn root(&self) -> &Selector {
         &self.root
     }
 
-    /// Those in parentheses.
+    /// The selectors in parentheses.
     pub fn further_selectors(&self) -> &[Selector] {
         &self.selectors
     }
 
-    /// Whether one selector allows a request. Where none does, what is to blame is chosen as in Redis: a channel rather than a
-    /// key, a key rather than the command, and the last one that a selector has come to.
+    /// Whether one selector allows a request. If none does, the denial is chosen as in Redis: a channel rather than a
+    /// key, a key rather than the command, and among several the last argument.
     pub fn check(&self, request: &Request) -> Result<(), Denial> {
         let mut worst = Denial::Command;
         let weight = |denial: Denial| match denial {
@@ -163,7 +163,7 @@ impl User {
         Err(worst)
     }
 
-    /// Whether one selector allows a request and also reading every key: for keys that a request makes up while it runs.
+    /// Whether one selector allows a request and also reading every key: for keys that a request derives while it runs.
     pub fn may_read_all_keys(&self, request: &Request) -> bool {
         self.selectors().any(|selector| selector.check(request).is_ok() && selector.keys.allow_reading_all())
     }
@@ -193,7 +193,7 @@ impl User {
         self.passwords.hashes()
     }
 
-    /// The rules that make this user of a new one. Each selector is one of them.
+    /// The rules that recreate this user. Each selector is one rule.
     pub fn rules(&self) -> Vec<Vec<u8>> {
         let mut rules: Vec<Vec<u8>> = self.flags().into_iter().map(|flag| flag.as_bytes().to_vec()).collect();
         rules.extend(self.password_hashes().map(|hash| format!("#{hash}").into_bytes()));
@@ -214,7 +214,7 @@ impl User {
     }
 }
 
-/// The words of a selector as they are read again: those that a quote or a parenthesis would break are put in quotes.
+/// Quotes the words of a selector that a quote or a parenthesis would otherwise break when they are parsed again.
 fn quoted_where_needed(selector: &[u8]) -> Vec<u8> {
     let mut text = Vec::with_capacity(selector.len());
     for (i, word) in selector.split(|b| *b == b' ').enumerate() {

@@ -1,15 +1,15 @@
-//! All users, by name and by a number that clients keep.
+//! All users, indexed by name and by the ID that clients hold.
 
 use super::user::User;
 use slab::Slab;
 use std::collections::BTreeMap;
 
-/// A user of [`Users`]. After a user is deleted, another one may get its number: no client may keep it.
+/// The ID of a user in [`Users`]. A deleted user's ID may be reused, so no client may keep it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct UserId(u32);
 
 impl UserId {
-    /// The user that clients are until they log in as another one. It is always there.
+    /// The default user, which always exists. Clients use it until they log in as another.
     pub const DEFAULT: Self = Self(0);
 }
 
@@ -24,7 +24,7 @@ pub struct Users {
 }
 
 impl Users {
-    /// The default user alone.
+    /// A table with only the default user.
     pub fn new(default: User) -> Self {
         let mut users = Self { slots: Slab::new(), by_name: BTreeMap::new() };
         let id = users.set(DEFAULT_NAME, default);
@@ -42,7 +42,7 @@ impl Users {
         &self.slots[id.0 as usize].0
     }
 
-    /// A user. Panics where it has been deleted.
+    /// The user with this ID. Panics if the user has been deleted.
     #[inline]
     pub fn get(&self, id: UserId) -> &User {
         &self.slots[id.0 as usize].1
@@ -61,7 +61,7 @@ impl Users {
         self.get(UserId::DEFAULT)
     }
 
-    /// Puts a user under this name, in the place of another one or as a new one.
+    /// Inserts or replaces the user with this name.
     pub fn set(&mut self, name: &[u8], user: User) -> UserId {
         match self.find(name) {
             Some(id) => {

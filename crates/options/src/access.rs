@@ -1,7 +1,7 @@
-//! Users as configuration files have them: `requirepass`, and lines `user NAME RULE…`.
+//! Users in configuration files: `requirepass`, and lines `user NAME RULE…`.
 //!
-//! A line `user default …` counts more than `requirepass`, wherever both stand, as in Redis. `CONFIG REWRITE` leaves lines alone that
-//! still say what is so, and writes none for a default user about whom `requirepass` says all.
+//! As in Redis, a line `user default …` overrides `requirepass`, in either order. `CONFIG REWRITE` keeps lines that are still
+//! accurate, and writes none for a default user that `requirepass` fully describes.
 
 use super::Config;
 use super::file::{FileError, Place, Source};
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-/// Why a line about a user cannot be taken.
+/// Why a `user` line is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UserLineError {
     /// There are spaces in the name, or it is empty.
@@ -21,11 +21,11 @@ pub enum UserLineError {
     Duplicate(String),
     /// There is an ACL file as well (`aclfile`).
     BesideFile,
-    /// A rule cannot be taken.
+    /// A rule is invalid.
     Rule(RulesError),
 }
 
-/// In Redis's words.
+/// Redis's error text.
 impl fmt::Display for UserLineError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -45,7 +45,7 @@ impl fmt::Display for UserLineError {
 /// A line `user NAME RULE…`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UserLine {
-    /// Where it stands; its text without the rules, which may hold passwords.
+    /// The line's location. Its text omits the rules, which may hold passwords.
     place: Place,
     name: Vec<u8>,
     rules: Vec<Vec<u8>>,
@@ -63,7 +63,7 @@ fn read(rules: &[Vec<u8>], config: &Config) -> Result<User, RulesError> {
 }
 
 impl Config {
-    /// Under which terms rules are read.
+    /// The settings that affect how ACL rules are parsed.
     pub fn terms(&self) -> Terms {
         Terms {
             sentinel: self.sentinel,
@@ -71,7 +71,7 @@ impl Config {
         }
     }
 
-    /// Takes over a line. Its rules are tried at once, so that the error names the line.
+    /// Stores a `user` line. Its rules are validated at once, so that an error can name the line.
     pub(super) fn user_line(&mut self, name: &[u8], rules: &[&[u8]], place: &Place) -> Result<(), UserLineError> {
         let shown = String::from_utf8_lossy(name);
         if !is_user_name(name) {
@@ -87,17 +87,17 @@ impl Config {
         Ok(())
     }
 
-    /// The default user as `requirepass` alone makes it.
+    /// The default user as defined by `requirepass` alone.
     pub fn plain_default_user(&self) -> User {
         let mut user = User::all_powerful();
         user.set_password(self.requirepass.get().as_bytes());
         user
     }
 
-    /// The users that all lines together make.
+    /// The users that the `user` lines define.
     ///
     /// # Errors
-    /// The line that cannot be taken after all: what it says depends on `acl-pubsub-default`, and there may be an ACL file as well.
+    /// Returns a line that proves invalid once all options are known, because of `acl-pubsub-default` or `aclfile`.
     pub fn users(&self) -> Result<Users, FileError> {
         let mut users = Users::new(self.plain_default_user());
         for line in self.user_lines.values() {
@@ -111,7 +111,7 @@ impl Config {
         Ok(users)
     }
 
-    /// A user who has changed since the start, and another source than the file that is rewritten, whose line would count more at the next start.
+    /// A changed user, and the source outside the rewritten file whose line would undo that change at the next start.
     pub fn user_overruled(&self, users: &Users) -> Option<(String, &str)> {
         let is_same = |line: &UserLine| {
             users.find(&line.name).is_some_and(|id| line.user(self).is_ok_and(|user| user == *users.get(id)))
@@ -121,7 +121,7 @@ impl Config {
         Some((String::from_utf8_lossy(&line.name).into_owned(), source))
     }
 
-    /// Where a line stands, if that is not the file that is rewritten.
+    /// The source of a line, unless that is the file being rewritten.
     fn other_source<'a>(&self, line: &'a UserLine) -> Option<&'a str> {
         match &line.place.source {
             Source::File(name) if Some(name) != self.file.as_ref() => Some(name),
@@ -133,7 +133,7 @@ impl Config {
     }
 }
 
-/// The lines about users in a file that is written anew.
+/// The `user` lines of a file that is being rewritten.
 pub(super) struct Rewriting<'a> {
     config: &'a Config,
     users: &'a Users,
@@ -145,7 +145,7 @@ impl<'a> Rewriting<'a> {
         Self { config, users, done: BTreeSet::new() }
     }
 
-    /// What takes the place of a line; nothing where it is about no user.
+    /// The replacement for a line, or `None` if it is not a `user` line.
     pub fn line(&mut self, line: Line, split: &Words) -> Option<Option<Vec<u8>>> {
         let [word, name, rules @ ..] = &split.words[..] else { return None };
         if !word.eq_ignore_ascii_case(b"user") {
@@ -170,7 +170,7 @@ impl<'a> Rewriting<'a> {
         missing.filter_map(|(name, user)| self.needed(name, user)).collect()
     }
 
-    /// A user's line, unless `requirepass` says all.
+    /// A user's line, unless `requirepass` fully describes the user.
     fn needed(&self, name: &[u8], user: &User) -> Option<String> {
         let plain = name == DEFAULT_NAME && *user == self.config.plain_default_user();
         (!plain).then(|| {
@@ -181,7 +181,7 @@ impl<'a> Rewriting<'a> {
     }
 }
 
-/// A rule as a line can hold it. Selectors stay several words where they can be put together again.
+/// A rule, quoted as needed for a line. A selector stays several words if the parser can join them again.
 fn word(rule: &[u8]) -> String {
     let is_plain = |b: &u8| (b'!'..=b'~').contains(b) && !matches!(b, b'"' | b'\'' | b'\\');
     let is_selector = rule.first() == Some(&b'(');
@@ -208,7 +208,7 @@ mod tests {
         Ok(config)
     }
 
-    /// Who gets in, by the lines of a file; tried with Redis 7.0.
+    /// Who can log in under each configuration, as checked against Redis 7.0.
     #[test]
     fn passwords_fit_as_in_redis() {
         for (text, open, right, wrong) in [
@@ -230,7 +230,7 @@ mod tests {
             for (words, fits) in [(right, true), (wrong, false)] {
                 assert!(words.iter().all(|word| user.may_log_in(word.as_bytes()) == fits), "{text}");
             }
-            // Written and read again it is the same, and the lines stay.
+            // A rewrite keeps the lines, and reading them back gives the same users.
             let written = rewritten(&text, &config, &users);
             assert_eq!(written, text);
         }

@@ -26,7 +26,7 @@ impl OptionValue for SourceAddress {
     }
 }
 
-/// A name that other nodes are told.
+/// A host name that is announced to other nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AnnouncedHost(pub String);
 

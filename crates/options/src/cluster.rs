@@ -7,7 +7,7 @@ use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
-/// As for `databases`.
+/// The same limit as for `databases`.
 const DATABASES_MAX: i64 = 65536;
 
 /// A setting that rules out `cluster-enabled yes`. Outside a cluster these values do no harm, so their options accept them.
@@ -28,13 +28,13 @@ fn is_empty_or<T: FromStr>(text: &str) -> bool {
     text.is_empty() || text.parse::<T>().is_ok()
 }
 
-/// Whether a text can stand in a field of `nodes.conf`.
+/// Whether a text is valid as a field of `nodes.conf`.
 fn is_label(text: &str) -> bool {
     text.len() < 256 && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._:/".contains(&byte))
 }
 
 impl Config {
-    /// Whether the server is a node of a cluster. A sentinel is none, even if it shares a file with one.
+    /// Whether the server is a cluster node. A sentinel never is, even if it shares a node's configuration file.
     #[inline]
     pub fn is_cluster(&self) -> bool {
         self.cluster_enabled && !self.sentinel

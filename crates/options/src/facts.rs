@@ -2,14 +2,14 @@
 
 use super::missing::Missing;
 
-/// What this server makes of an option.
+/// How far this server supports an option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Support {
     /// It does what its description says. The manuals list it under this topic.
     Works(Topic),
     /// It is accepted, shown and rewritten, and changes nothing.
     NoEffect(NoEffect),
-    /// Any value but its default asks for a feature that operators rely on and that is not there: see [`super::missing`].
+    /// Any value but the default asks for an unsupported feature that operators would rely on: see [`super::missing`].
     Lacks(Missing),
 }
 
@@ -92,7 +92,7 @@ with_texts! {
 /// server matches on it twice: before the change, where it can still fail, and after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hook {
-    /// Nothing of its own: the value is read where it is used, or copied after every `CONFIG SET`.
+    /// No special work: the value is read where it is used, or copied after every `CONFIG SET`.
     Nothing,
     /// Listen on another plain port.
     Port,

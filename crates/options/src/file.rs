@@ -28,21 +28,21 @@ const OBSOLETE: [&[u8]; 5] = [
 /// Reads the files that the argument of an `include` names: the name and the bytes of each.
 pub type Include<'a> = &'a mut dyn FnMut(&str) -> Result<Vec<(String, Vec<u8>)>, String>;
 
-/// A `sentinel` line from outside the main file. The sentinel reads that file itself.
+/// A `sentinel` line from outside the main file. The sentinel parses the main file itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SentinelLine {
-    /// Where it stands.
+    /// The line's location.
     pub place: Place,
-    /// The line as it stands.
+    /// The line, verbatim.
     pub bytes: Vec<u8>,
-    /// For a line of an included file: the `include` that led to it, outside all included files.
+    /// For a line of an included file: the outermost `include` that led to it.
     pub included_by: Option<Place>,
 }
 
 /// A relative `dir` that follows another `dir`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RelativeDir {
-    /// The folder that the lines before it lead to.
+    /// The directory that the earlier `dir` lines resolve to.
     pub before: String,
     /// Its own value.
     pub last: String,
@@ -51,7 +51,7 @@ pub struct RelativeDir {
 /// Where lines come from.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Source {
-    /// A file, its name is not known.
+    /// A file whose name is unknown.
     #[default]
     Unnamed,
     /// The file with this name.
@@ -64,12 +64,12 @@ pub enum Source {
     Environment(&'static str),
 }
 
-/// Where a line stands.
+/// The location of a line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Place {
-    /// Where it comes from.
+    /// The line's source.
     pub source: Source,
-    /// Its number, from 1.
+    /// The line number, from 1.
     pub line: usize,
     /// The line itself.
     pub text: String,
@@ -80,7 +80,7 @@ impl fmt::Display for Place {
         let Self { source, line, text } = self;
         match source {
             Source::Unnamed => write!(f, "Reading the configuration file, at line {line}")?,
-            // Redis does not say which one, and others look for its words.
+            // Redis does not name the file. Other programs match on its wording, so the name gets a line of its own.
             Source::File(name) => write!(f, "In {name}:\nReading the configuration file, at line {line}")?,
             Source::StandardInput => {
                 write!(f, "In the standard input:\nReading the configuration file, at line {line}")?;
@@ -92,10 +92,10 @@ impl fmt::Display for Place {
     }
 }
 
-/// A line that cannot be taken: where, and why.
+/// An invalid line, with its location and the reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileError {
-    /// Where it stands.
+    /// The line's location.
     pub place: Place,
     /// What is wrong with it.
     pub reason: String,
@@ -111,14 +111,14 @@ impl fmt::Display for FileError {
 impl std::error::Error for FileError {}
 
 impl Config {
-    /// Takes over the lines of a file. What an earlier line has set, a later one replaces; several `save` and
+    /// Applies the lines of a file. A later line overrides an earlier one, except that several `save` and
     /// `client-output-buffer-limit` lines add up, and a relative `dir` starts from the one before it. The first `save` line after an
     /// included file that has some replaces them: `CONFIG REWRITE` writes all save points below the `include`.
     pub fn load(&mut self, text: &[u8], include: Include) -> Result<(), FileError> {
         self.load_included(text, include, &[]).map(drop)
     }
 
-    /// Takes over lines as other defaults: as [`Self::load`], but later `save` lines replace theirs.
+    /// Loads lines as new defaults. It differs from [`Self::load`] in that later `save` lines replace these.
     pub fn load_defaults(&mut self, text: &[u8], include: Include) -> Result<(), FileError> {
         self.load(text, include)?;
         self.saves_given = false;
@@ -126,7 +126,7 @@ impl Config {
         Ok(())
     }
 
-    /// Whether there are `save` lines in the file, or in those that it includes. `outer` are the `include` lines that led here.
+    /// Returns whether the file or its includes have `save` lines. `outer` holds the `include` lines that led here.
     fn load_included(&mut self, text: &[u8], include: Include, outer: &[Place]) -> Result<bool, FileError> {
         let mut has_saves = false;
         for line in Text::new(text).lines().filter(|line| !line.is_comment()) {
@@ -157,7 +157,7 @@ impl Config {
                 return Err(fail("includes are nested too deep (16 levels)".into()));
             }
             if self.given.contains_key("dir") {
-                // Names in and of included files may be relative to it, so a rewrite must leave it as it is.
+                // Paths of included files, and paths in them, may be relative to this `dir`, so a rewrite must not change it.
                 self.included.insert("dir", self.dir.0.clone());
             }
             let outer = [outer, std::slice::from_ref(&place)].concat();
@@ -189,7 +189,7 @@ impl Config {
         }
     }
 
-    /// Redis changes its folder at each `dir` line.
+    /// Redis changes its working directory at each `dir` line.
     fn change_dir(&mut self, before: String) {
         let last = self.dir.0.clone();
         let follows = self.given.contains_key("dir") && !last.is_empty() && !last.starts_with('/');
@@ -256,7 +256,7 @@ impl Config {
             if values.iter().all(|word| word.is_empty()) {
                 self.options.save.0.clear();
             } else {
-                // One that is there already changes nothing, and would be there once more after each CONFIG REWRITE above an `include`.
+                // A duplicate is skipped. Otherwise each CONFIG REWRITE above an `include` would add another copy.
                 more.0.retain(|point| !self.options.save.0.contains(point));
                 self.options.save.0.extend(more.0);
             }
@@ -285,7 +285,7 @@ fn without_needless_quotes(line: Line) -> Vec<u8> {
     }
 }
 
-/// The words of a line that is no `sentinel` line.
+/// The words of a line, unless it is a `sentinel` line.
 fn words_of(line: Line<'_>) -> Result<Words<'_>, base::config_file::LineError> {
     line.words(match line.keyword(0).as_slice() {
         b"user" => Comment::AfterRules,
@@ -294,7 +294,7 @@ fn words_of(line: Line<'_>) -> Result<Words<'_>, base::config_file::LineError> {
     })
 }
 
-/// A file with its lines about users as they are now, and all else as it was.
+/// The file with its `user` lines updated and everything else unchanged.
 pub fn rewrite_users(old: &[u8], config: &Config, users: &Users) -> Vec<u8> {
     let (old, mut user_lines) = (Text::new(old), Rewriting::new(config, users));
     let mut out: Vec<Vec<u8>> = Vec::new();
@@ -306,7 +306,7 @@ pub fn rewrite_users(old: &[u8], config: &Config, users: &Users) -> Vec<u8> {
     old.with_lines(out)
 }
 
-/// The lines that take the place of all lines of an option, and the comments that those had.
+/// The lines that replace all lines of an option, with the old lines' comments.
 struct Replacement<'a> {
     /// Each line, and its trailing comment.
     lines: Vec<(String, &'a [u8])>,
@@ -315,7 +315,7 @@ struct Replacement<'a> {
 }
 
 impl<'a> Replacement<'a> {
-    /// Gives an old line's comment to a new line, by preference one with the same first value. False if all have one.
+    /// Moves an old line's comment to a new line, preferably one with the same first value. Returns false if all have a comment.
     fn adopt(&mut self, old: &Words<'a>) -> bool {
         let is_same =
             |line: &str| old.words.get(1).is_some_and(|value| Line::new(line.as_bytes()).keyword(1) == *value);
@@ -324,7 +324,7 @@ impl<'a> Replacement<'a> {
     }
 }
 
-/// What `CONFIG REWRITE` puts in the place of `old`. Lines that are no option stay byte for byte: comments may be in any encoding.
+/// The text with which `CONFIG REWRITE` replaces `old`. Other lines than options stay byte for byte: comments may use any encoding.
 pub fn rewrite(old: &[u8], config: &Config, users: &Users, all: bool) -> Vec<u8> {
     let (old, mut user_lines) = (Text::new(old), Rewriting::new(config, users));
     let lines: Vec<(Line, Words)> = old.lines().map(|line| (line, words_of(line).unwrap_or_default())).collect();
@@ -344,7 +344,7 @@ pub fn rewrite(old: &[u8], config: &Config, users: &Users, all: bool) -> Vec<u8>
             continue;
         };
         let is_ignored = config.ignored.iter().any(|ask| ask.option == Some(option.name));
-        // A new value in this line would lose to the included file at the next start, so it goes further down.
+        // The included file would override a new value in this line at the next start, so the value goes further down.
         let overridden = config.included.get(option.name).filter(|_| last_include.is_some_and(|include| at < include));
         if is_ignored || overridden.is_some() {
             settled.extend((is_ignored || overridden == Some(&option.show(config))).then_some(option.name));
@@ -376,7 +376,7 @@ pub fn rewrite(old: &[u8], config: &Config, users: &Users, all: bool) -> Vec<u8>
 }
 
 impl Config {
-    /// Whether an included file or a variable sets the option. It would count again at the next start if the main file said nothing.
+    /// Whether an included file or an environment variable sets the option. That value applies unless the main file overrides it.
     fn is_set_elsewhere(&self, option: &OptionSpec) -> bool {
         let is_outside = |place: &Place| match &place.source {
             Source::File(name) => Some(name) != self.file.as_ref(),
@@ -390,13 +390,13 @@ impl Config {
 fn lines_of(option: &OptionSpec, config: &Config, name: &str) -> Vec<String> {
     let mut lines = option.lines(config, name);
     if lines.is_empty() && config.is_set_elsewhere(option) {
-        // Only that there is no primary has no line.
+        // Only `replicaof` can have no line, when there is no primary.
         lines.push(format!("{name} no one"));
     }
     lines
 }
 
-/// The same of a file in UTF-8.
+/// [`rewrite`] for UTF-8 text.
 #[cfg(test)]
 pub(super) fn rewritten(old: &str, config: &Config, users: &Users) -> String {
     String::from_utf8(rewrite(old.as_bytes(), config, users, false)).unwrap()

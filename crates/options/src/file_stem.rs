@@ -3,7 +3,7 @@
 use super::Form;
 use super::values::{FileName, OptionValue};
 
-/// The start of the names of the append-only files. It is stricter than a [`FileName`], because the manifest must give it back.
+/// The prefix of the append-only files' names. It is stricter than a [`FileName`], because it must survive a round trip through the manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileStem(pub String);
 

@@ -3,11 +3,11 @@
 use super::Form;
 use super::values::OptionValue;
 
-/// What is said of a word that is none of those.
+/// The error text for an unknown shutdown word.
 pub const SHUTDOWN_WORDS: &str =
     "argument(s) must be one of the following: default, save, nosave, now, force, failover";
 
-/// What a signal to stop does: words that SHUTDOWN takes.
+/// How the server stops on a signal, in the words of SHUTDOWN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct ShutdownMode {
     /// Do not save.

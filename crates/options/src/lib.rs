@@ -45,19 +45,19 @@ pub enum Mutability {
     Hidden,
     /// Only at the start, and only shown when asked for by its exact name.
     FixedHidden,
-    /// By `CONFIG SET` at any time; its value is a secret or says who knows one, and stands in no log.
+    /// By `CONFIG SET` at any time. The value is a secret or names who knows one, so it is never logged.
     Secret,
     /// A secret that is only shown when asked for by its exact name: tools that publish `CONFIG GET *` do not know to redact it.
     HiddenSecret,
 }
 
 impl Mutability {
-    /// Whether it is left out where names are given by pattern.
+    /// Whether `CONFIG GET` omits the option when matching a pattern.
     pub fn is_hidden(self) -> bool {
         matches!(self, Self::Hidden | Self::FixedHidden | Self::HiddenSecret)
     }
 
-    /// Whether its value may be shown to nobody but those who ask for it with `CONFIG GET`.
+    /// Whether only `CONFIG GET` may show the value.
     pub fn is_secret(self) -> bool {
         matches!(self, Self::Secret | Self::HiddenSecret)
     }
@@ -76,7 +76,7 @@ pub struct OptionSpec {
     pub aliases: &'static [&'static str],
     /// Its field in [`Options`].
     pub field: &'static str,
-    /// What it does, in one or two sentences. Names and values stand in backticks.
+    /// The description, in one or two sentences, with names and values in backticks.
     pub description: &'static str,
     /// When it may be changed.
     pub mutability: Mutability,
@@ -84,7 +84,7 @@ pub struct OptionSpec {
     pub support: Support,
     /// Which values it takes.
     pub form: Form,
-    /// What it counts, if it is a plain number.
+    /// The unit, if the value is a plain number.
     pub unit: Option<&'static str>,
     /// What applies a change at run time.
     pub hook: Hook,
@@ -103,7 +103,7 @@ impl OptionSpec {
         self.marks.contains(&mark)
     }
 
-    /// What it asks for with any value but its default, where that is not there.
+    /// The unsupported feature that any value but the default asks for.
     pub fn lacks(&self) -> Option<missing::Missing> {
         match self.support {
             Support::Lacks(missing) => Some(missing),
@@ -116,7 +116,7 @@ impl OptionSpec {
         (self.show)(config)
     }
 
-    /// Sets it from words; the error says what was expected.
+    /// Parses a value into `config`. The error says what was expected.
     pub fn parse(&self, config: &mut Config, words: &[&[u8]]) -> Result<(), String> {
         (self.parse)(config, words)
     }
@@ -131,12 +131,12 @@ impl OptionSpec {
         (self.takes_many)()
     }
 
-    /// All the words that it can be; none for a number or a text.
+    /// The allowed words; empty for a number or a text.
     pub fn choices(&self) -> Vec<&'static str> {
         (self.choices)()
     }
 
-    /// Gives `to` the value that `from` has.
+    /// Copies the option's value from `from` to `to`.
     pub fn copy(&self, from: &Config, to: &mut Config) {
         (self.copy)(from, to)
     }
@@ -157,9 +157,9 @@ pub fn find(name: &[u8]) -> Option<&'static OptionSpec> {
 pub struct Config {
     /// The options.
     pub options: Options,
-    /// `rename-command OLD NEW`, in the order given; an empty new name takes the command away.
+    /// The `rename-command OLD NEW` lines, in order. An empty new name disables the command.
     pub renamed: Vec<(String, String)>,
-    /// This process is a sentinel: the `sentinel` lines of files are its own to read, and it serves no data.
+    /// Whether this process is a sentinel, which reads the `sentinel` lines and serves no data.
     pub sentinel: bool,
     /// The `sentinel` lines of included files, the command line and the standard input, in their order.
     pub sentinel_lines: Vec<SentinelLine>,
@@ -171,15 +171,15 @@ pub struct Config {
     pub file: Option<String>,
     /// Options that a file or the command line has set, by name, with the last line that did.
     pub given: BTreeMap<&'static str, Place>,
-    /// Where the lines come from that are loaded next.
+    /// The source of the lines that are loaded next.
     pub source: Source,
     /// Lines `user NAME RULE…` by name. They are shared, because `CONFIG SET` copies the settings.
     user_lines: Arc<IndexMap<Vec<u8>, access::UserLine>>,
-    /// What was asked for in vain, and is started without.
+    /// Unsupported settings that the server started without.
     pub ignored: Vec<missing::Ask>,
-    /// Lines, other than options, that ask for what is not there.
+    /// Lines, other than options, that ask for an unsupported feature.
     asks: Vec<missing::Ask>,
-    /// A `save` line has taken the place of the defaults: those of the command line add to the file's.
+    /// Whether a `save` line has replaced the defaults. Those on the command line then add to the file's.
     saves_given: bool,
 }
 
@@ -207,7 +207,7 @@ impl Config {
         config
     }
 
-    /// A port that clients come in by: the plain one if there is one. 0: there is none.
+    /// A port for clients, preferably the plain one, or 0 if there is none.
     pub fn any_port(&self) -> u16 {
         (if self.port.get() > 0 { self.port.get() } else { self.tls_port.get() }) as u16
     }
@@ -218,15 +218,15 @@ impl Config {
         (if is_secure { self.tls_port.get() } else { self.port.get() }) as u16
     }
 
-    /// Takes over the value that an option has in `from`, and what goes with it.
+    /// Copies an option's value, and the state that belongs to it, from `from`.
     pub fn take(&mut self, option: &'static OptionSpec, from: &Self) {
         option.copy(from, self);
-        // What the file asks for in vain is no longer what is wanted.
+        // The new value supersedes the unsupported one in the file.
         self.ignored.retain(|ask| ask.option != Some(option.name));
     }
 }
 
-/// Values of options, right and wrong ones, and lines that are no options.
+/// Valid and invalid option values, and lines that are not options.
 #[cfg(any(test, feature = "fuzz"))]
 const FUZZ_VALUES: &[&str] = &[
     "0",
@@ -295,8 +295,8 @@ const FUZZ_VALUES: &[&str] = &[
     "\n",
 ];
 
-/// The entry of the fuzz target `config`: any bytes as a configuration file, or words for one (`base::fuzz::spelled`). What is taken over can
-/// be written and read back.
+/// The entry of the fuzz target `config`: any bytes as a configuration file, or words for one (`base::fuzz::spelled`). Whatever loads must
+/// survive a rewrite and a second load.
 #[cfg(any(test, feature = "fuzz"))]
 pub fn fuzz_config(data: &[u8]) {
     let words: Vec<&str> = OPTIONS.iter().map(|option| option.name).chain(FUZZ_VALUES.iter().copied()).collect();

@@ -1,17 +1,17 @@
-//! What an operator may ask for and is not there yet, and what becomes of a start that asks for it.
+//! Unsupported features that settings can ask for, and how a start handles them.
 //!
-//! Durability, access, encryption and membership are relied upon without being looked at: a server that is told `import-mode yes`
-//! and has no such mode fails on the day when it is needed. So a setting that asks for such a thing ends the start,
-//! and `CONFIG SET` refuses it. `unsupported-options warn` starts all the same: the settings are then as if nobody had asked, so that
+//! Operators rely on durability, access control, encryption and membership without checking them. A server that accepted
+//! `import-mode yes` without having that mode would fail on the day it is needed. So such a setting aborts the start,
+//! and `CONFIG SET` refuses it. With `unsupported-options warn` the server starts anyway and resets the setting, so that
 //! `CONFIG GET` tells the truth, and `CONFIG REWRITE` leaves the lines alone.
 //!
-//! The options carry a mark (`Lacks` in [`super::table`]); a feature that arrives takes its marks and its variant here along.
+//! These options are marked `Lacks` in [`super::table`]. When a feature is implemented, remove its marks and its variant here.
 
 use super::values::Unsupported;
 use super::{Config, OPTIONS, Place};
 use std::fmt;
 
-/// Something that settings ask for and that is not there.
+/// An unsupported feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Missing {
     /// Modules.
@@ -27,7 +27,7 @@ pub enum Missing {
 }
 
 impl Missing {
-    /// What is not there, and what that means.
+    /// Names the feature and the consequence of its absence.
     pub fn reason(self) -> &'static str {
         match self {
             Self::Modules => "modules are not supported",
@@ -48,12 +48,12 @@ impl Missing {
     }
 }
 
-/// A line that asks for what is not there.
+/// A line that asks for an unsupported feature.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ask {
-    /// Where it stands.
+    /// The line's location.
     pub place: Place,
-    /// The option, where it is one.
+    /// The option, if the line sets one.
     pub option: Option<&'static str>,
     /// What it asks for.
     pub missing: Missing,
@@ -66,7 +66,7 @@ impl fmt::Display for Ask {
     }
 }
 
-/// A start that is refused for what its settings ask for.
+/// The error for a start whose settings ask for unsupported features.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal(pub Vec<Ask>);
 
@@ -82,17 +82,17 @@ impl fmt::Display for Refusal {
 impl std::error::Error for Refusal {}
 
 impl Config {
-    /// The feature that an option asks for with its present value, unless it is there.
+    /// The unsupported feature, if any, that the option's current value asks for.
     pub fn lacking(&self, option: &str) -> Option<Missing> {
         let option = OPTIONS.iter().find(|o| o.name == option)?;
         option.lacks().filter(|_| option.show(self) != option.show(&Self::default()))
     }
 
-    /// To be called when all settings have been read. With `unsupported-options warn` the settings are afterwards as if nobody had
-    /// asked for what is not there, and [`Config::ignored`] has what was asked for.
+    /// Call this after all settings have been read. With `unsupported-options warn` it resets the unsupported settings
+    /// and records them in [`Config::ignored`].
     ///
     /// # Errors
-    /// All that was asked for and is not there.
+    /// Returns all settings that ask for an unsupported feature.
     pub fn reject_unsupported(&mut self) -> Result<(), Refusal> {
         let mut asks = std::mem::take(&mut self.asks);
         for option in OPTIONS {

@@ -1,22 +1,22 @@
-//! "Did you mean": the word of a list that a mistyped one most likely stands for.
+//! "Did you mean": finds the word in a list that a typo most likely stands for.
 
-/// The one of `words` that `given` can be turned into by the fewest changes, if it is near: a quarter of its letters and one may be
-/// wrong, missing, too many, or two neighbours swapped.
+/// The word with the smallest edit distance from `given`, if that distance is at most a quarter of the length plus one. An edit
+/// inserts, deletes or changes a letter, or swaps two neighbours.
 pub fn nearest<'a>(given: &str, words: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    // A long word is none that somebody has mistyped.
+    // A very long word is not a typo.
     if given.len() > 64 {
         return None;
     }
     let given: Vec<char> = given.to_lowercase().chars().collect();
     let most = 1 + given.len() / 4;
     let words = words.into_iter().map(|word| (word, word.chars().collect::<Vec<_>>()));
-    // Each letter more or less is a change already.
+    // The difference in length is a lower bound on the distance.
     let near = words.filter(|(_, letters)| letters.len().abs_diff(given.len()) <= most);
     let found = near.filter_map(|(word, letters)| Some((changes(&given, &letters, most)?, word))).min()?;
     (found.0 < given.len()).then_some(found.1)
 }
 
-/// How many letters must be put in, taken out, changed or swapped with their neighbours, if they are not more than `most`.
+/// The edit distance, with swaps of neighbours, or `None` if it exceeds `most`.
 fn changes(a: &[char], b: &[char], most: usize) -> Option<usize> {
     let mut rows = vec![(0..=b.len()).collect::<Vec<_>>()];
     for i in 1..=a.len() {
@@ -30,7 +30,7 @@ fn changes(a: &[char], b: &[char], most: usize) -> Option<usize> {
             }
             row.push(best);
         }
-        // A swap looks back two rows. What is beyond the limit in both stays there.
+        // A swap looks back two rows, so once both exceed the limit the distance does too.
         let is_near = |row: &[usize]| row.iter().any(|changes| *changes <= most);
         if !is_near(&row) && !is_near(&rows[i - 1]) {
             return None;

@@ -114,7 +114,7 @@ pub enum QuorumConflict {
 }
 
 impl QuorumConflict {
-    /// The option that conflicts with `quorum-voters`, or that one itself.
+    /// The option that conflicts with `quorum-voters`, or else `quorum-voters` itself.
     pub fn option(self) -> &'static str {
         match self {
             Self::ReplicaEvicts => "replica-ignore-maxmemory",

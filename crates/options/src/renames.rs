@@ -1,17 +1,17 @@
-//! `rename-command OLD NEW`: names that commands get and lose, in the order of the lines.
+//! `rename-command OLD NEW`: renaming and disabling commands.
 //!
-//! As in Redis a line sees what the lines before it have left: a name that was given away is free again. Names of commands that exist in
-//! Redis and are not there yet can be renamed and taken away as well, so that files which guard against them start.
+//! As in Redis, lines apply in order, so a name that an earlier line freed can be reused. Redis commands that Rekindle lacks
+//! can be renamed and disabled too, so that files which disable them still load.
 
 use super::Config;
 use spec::SPECS;
 use std::collections::BTreeMap;
 
-/// For each name in lower case that a line has changed: the original name of its command; none where it has lost it.
+/// Maps each changed name, in lower case, to its command's original name, or to `None` if the name no longer exists.
 pub type Renames = BTreeMap<Box<[u8]>, Option<Box<[u8]>>>;
 
 impl Config {
-    /// What all lines together come to.
+    /// The combined effect of all `rename-command` lines.
     pub fn renames(&self) -> Renames {
         let mut all = Renames::new();
         for (old, new) in &self.renamed {
@@ -24,7 +24,7 @@ impl Config {
         all
     }
 
-    /// Takes over a line.
+    /// Applies one `rename-command` line.
     pub(super) fn rename_command(&mut self, old: &[u8], new: &[u8]) -> Result<(), String> {
         let name = |word: &[u8]| {
             String::from_utf8(word.to_vec()).map_err(|_| "the name of a command must be valid UTF-8".to_owned())
@@ -63,7 +63,7 @@ mod tests {
         Ok(config.renames())
     }
 
-    /// What Redis 7.0 takes and refuses.
+    /// The lines that Redis 7.0 accepts and refuses.
     #[test]
     fn names_are_given_in_the_order_of_the_lines() {
         let no_such =

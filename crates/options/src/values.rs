@@ -9,7 +9,7 @@ pub trait OptionValue: Clone {
     /// Which values it takes, for the manuals.
     const FORM: Form;
 
-    /// Takes over what the words say; the error is what the operator is told.
+    /// Parses the value from words. The error is shown to the operator.
     fn parse(&mut self, words: &[&[u8]]) -> Result<(), String>;
 
     /// As `CONFIG GET` shows it.
@@ -25,13 +25,13 @@ pub trait OptionValue: Clone {
         false
     }
 
-    /// All the words that it can be, where they are few.
+    /// The allowed words, if the type is an enumeration.
     fn choices() -> Vec<&'static str> {
         Vec::new()
     }
 }
 
-/// A word as a configuration file can hold it: in quotes where it would not be read back as it is.
+/// A word for a configuration file, quoted if it would not otherwise read back unchanged.
 pub(super) fn file_word(word: &str) -> String {
     let plain = !word.is_empty()
         && !word.bytes().any(|b| b.is_ascii_whitespace() || b"\"'\\#".contains(&b) || !(32..127).contains(&b));
@@ -47,7 +47,7 @@ fn list_number(word: &[u8]) -> Option<i64> {
     str::from_utf8(word).ok()?.parse().ok()
 }
 
-/// Text that comes from outside. Bytes that are no text would be kept as others, and a password or a path must stay what it is.
+/// Validates UTF-8. A lossy conversion would silently change a password or a path.
 pub(super) fn text(word: &[u8]) -> Result<String, String> {
     String::from_utf8(word.to_vec()).map_err(|_| "the value must be valid UTF-8".into())
 }
@@ -175,7 +175,7 @@ pub fn parse_bytes(word: &[u8]) -> Option<i64> {
         b"gb" => 1 << 30,
         _ => return None,
     };
-    // As C reads numbers: leading zeros mean nothing.
+    // Leading zeros are ignored, as in C.
     let number = &word[..digits];
     let zeros = number.iter().take_while(|b| **b == b'0').count().min(number.len().saturating_sub(1));
     base::num::parse_i64(&number[zeros..])?.checked_mul(factor)
@@ -285,7 +285,7 @@ impl OptionValue for Text {
     }
 }
 
-/// A file's name: no folder in it. Where it may be empty, that stands for no file.
+/// A file name without a directory. If the option allows an empty name, that means no file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileName<const MAY_BE_EMPTY: bool = false>(pub String);
 
@@ -314,11 +314,11 @@ impl<const MAY_BE_EMPTY: bool> OptionValue for FileName<MAY_BE_EMPTY> {
 pub struct TitleTemplate(pub String);
 
 impl TitleTemplate {
-    /// The variables that there are.
+    /// The known variables.
     pub const VARIABLES: [&str; 7] =
         ["title", "listen-addr", "server-mode", "port", "tls-port", "unixsocket", "config-file"];
 
-    /// The text with each variable's value in its place; none where it names a variable that there is not.
+    /// The text with its variables expanded, or `None` if it names an unknown variable.
     pub fn fill(&self, value: impl Fn(&str) -> String) -> Option<String> {
         let mut text = String::new();
         let mut rest = self.0.as_str();
@@ -384,7 +384,7 @@ impl OptionValue for Words {
     }
 }
 
-/// Numbers, exactly as many as there are.
+/// A fixed count of numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Scores(pub [i64; 3]);
 
@@ -456,7 +456,7 @@ impl OptionValue for Percentiles {
     }
 }
 
-/// When to save by itself: after so many seconds if at least so many changes were made.
+/// Save points: save after this many seconds if at least this many changes were made.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SavePoints(pub Vec<(i64, u64)>);
 
@@ -500,12 +500,12 @@ impl OptionValue for SavePoints {
     }
 }
 
-/// What a client of one class may leave unread.
+/// The output buffer limits for one class of clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OutputLimit {
-    /// More bytes than this close it at once; 0: no limit.
+    /// A client with more pending bytes is closed at once; 0: no limit.
     pub hard_bytes: i64,
-    /// More than this for [`OutputLimit::soft_seconds`] close it; 0: no limit.
+    /// A client with more pending bytes for [`OutputLimit::soft_seconds`] is closed; 0: no limit.
     pub soft_bytes: i64,
     /// See [`OutputLimit::soft_bytes`].
     pub soft_seconds: i64,
@@ -678,7 +678,7 @@ impl OptionValue for SentinelHint {
 }
 
 impl SentinelHint {
-    /// Each is asked by a thread of its own.
+    /// The most sentinels in a hint. Each one takes a thread to query.
     const SENTINELS_MAX: usize = 64;
 }
 
@@ -769,7 +769,7 @@ choices! {
     EndpointType { Ip = "ip", Hostname = "hostname", Unknown = "unknown-endpoint" }
     /// What happens when a replica cannot apply what its primary sends.
     PropagationError { Resync = "resync", Ignore = "ignore", Panic = "panic", PanicOnReplicas = "panic-on-replicas" }
-    /// What becomes of a start that asks for what is not there.
+    /// How a start handles settings for unsupported features.
     Unsupported { Refuse = "refuse", Warn = "warn" }
     /// Whose RDB format is written where the products differ.
     RdbDialect { Redis = "redis", NewerRedis = "redis-8.8", Valkey = "valkey" }
@@ -779,7 +779,7 @@ choices! {
     LogFormat { Legacy = "legacy", Logfmt = "logfmt", Json = "json" }
     /// How the time in a line of the log looks.
     LogTimestampFormat { Legacy = "legacy", Iso8601 = "iso8601", Milliseconds = "milliseconds" }
-    /// What a failure to save the file of a cluster's nodes leads to.
+    /// What happens when the cluster's nodes file cannot be saved.
     ClusterConfigSave { Sync = "sync", BestEffort = "best-effort" }
     /// Whether clients over TLS must have a certificate.
     TlsAuthClients { No = "no", Yes = "yes", Optional = "optional" }

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::OnceLock;
 
-/// What commands do, one sentence each, and what they cost: lines of `name<TAB>sentence<TAB>complexity`.
+/// The summary and complexity of each command: lines of `name<TAB>sentence<TAB>complexity`.
 static SUMMARIES: &str = include_str!("../summaries.txt");
 
 /// What later versions of Redis changed: lines of `name<TAB>version<TAB>sentence`.
@@ -19,7 +19,7 @@ fn said_of(name: &str) -> &'static str {
         .unwrap_or("")
 }
 
-/// The sentence for a command, empty where there is none.
+/// A command's one-sentence summary, or an empty string.
 pub fn summary(name: &str) -> &'static str {
     if name.ends_with("|help") {
         return "Lists the subcommands and what they do.";
@@ -27,7 +27,7 @@ pub fn summary(name: &str) -> &'static str {
     said_of(name).split('\t').next().unwrap_or("")
 }
 
-/// What a command costs, empty where nothing is said of it.
+/// A command's time complexity, or an empty string.
 pub fn complexity(name: &str) -> &'static str {
     if name.ends_with("|help") {
         return "O(1)";

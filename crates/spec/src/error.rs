@@ -1,4 +1,4 @@
-//! The errors that clients are told, worded as Redis words them: clients match on these texts.
+//! Error replies. They use Redis's wording, because clients match on these texts.
 
 use base::private::{self, REDACTED};
 use std::borrow::Cow;
@@ -8,7 +8,7 @@ use std::fmt;
 #[derive(Debug, Clone, Eq)]
 pub struct Error {
     text: Cow<'static, [u8]>,
-    /// It has been counted among the errors that were replied, by a command inside the one that fails with it.
+    /// A nested command has already counted this error in the statistics.
     counted: bool,
     /// How many bytes at the start of the text are known to hold no user data.
     public_len: u16,
@@ -20,7 +20,7 @@ impl PartialEq for Error {
     }
 }
 
-/// What a command handler gives back: its reply is written already, or it failed.
+/// The result of a command handler. On success the handler has already written its reply.
 pub type Result<T = ()> = std::result::Result<T, Error>;
 
 impl Error {
@@ -79,7 +79,7 @@ impl Error {
         Self::new(format!("ERR wrong number of arguments for '{name}' command")).public_up_to(usize::MAX)
     }
 
-    /// An expiry that lies outside what can be kept.
+    /// An expiry time that is out of range.
     pub fn invalid_expire(command: &str) -> Self {
         Self::new(format!("ERR invalid expire time in '{command}' command")).public_up_to(usize::MAX)
     }
@@ -90,24 +90,24 @@ impl Error {
         Self::quoting("ERR unknown subcommand '", &given[..given.len().min(128)], &after)
     }
 
-    /// A subcommand that is there, with arguments that it does not take.
+    /// A known subcommand with invalid arguments.
     pub fn subcommand_use(container: &str, given: &[u8]) -> Self {
         let after = format!("'. Try {container} HELP.");
         Self::quoting("ERR unknown subcommand or wrong number of arguments for '", given, &after)
     }
 
-    /// An error that shows, between two texts, what was given: its bytes as they are, whatever their encoding.
+    /// An error that quotes the client's bytes, in any encoding, between two texts.
     pub fn quoting(before: &str, given: &[u8], after: &str) -> Self {
         Self::new([before.as_bytes(), up_to_zero(given), after.as_bytes()].concat()).public_up_to(before.len())
     }
 
-    /// The text without the code `ERR`, as it stands in errors that have a code of their own; other codes stay.
+    /// The text without the code `ERR`, for embedding in another error. Other codes are kept.
     pub fn reason(&self) -> &[u8] {
         self.text.strip_prefix(b"ERR ").unwrap_or(&self.text)
     }
 }
 
-/// The bytes before the first zero byte: what Redis, where a text ends there, shows and reads of them.
+/// The bytes before the first zero byte: what Redis sees where it treats them as a C string.
 pub fn up_to_zero(bytes: &[u8]) -> &[u8] {
     bytes.split(|b| *b == 0).next().unwrap_or(bytes)
 }
@@ -149,7 +149,7 @@ texts! {
     SAME_OBJECT = "ERR source and destination objects are the same";
     /// An addition leaves the range of 64 bits.
     OVERFLOW = "ERR increment or decrement would overflow";
-    /// A float operation gave no number.
+    /// A float operation gave NaN or infinity.
     NAN_OR_INFINITY = "ERR increment would produce NaN or Infinity";
     /// A string would be longer than is allowed.
     STRING_TOO_LONG = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
@@ -159,7 +159,7 @@ texts! {
     EXEC_WITHOUT_MULTI = "ERR EXEC without MULTI";
     /// A negative offset into a string.
     OFFSET_OUT_OF_RANGE = "ERR offset is out of range";
-    /// A database that is not there.
+    /// The database does not exist.
     DB_OUT_OF_RANGE = "ERR DB index is out of range";
     /// The value of a DUMP is damaged, or of a kind that is not there.
     BAD_DATA = "ERR Bad data format";
@@ -173,7 +173,7 @@ texts! {
     TIMEOUT_NEGATIVE = "ERR timeout is negative";
     /// A timeout of whole milliseconds that is no number.
     TIMEOUT_NOT_INTEGER = "ERR timeout is not an integer or out of range";
-    /// The client must say its password first.
+    /// The client must authenticate first.
     NO_AUTH = "NOAUTH Authentication required.";
     /// A wrong password or user.
     WRONG_PASS = "WRONGPASS invalid username-password pair or user is disabled.";

@@ -1,7 +1,7 @@
-//! The facts of all commands: arity, flags, ACL categories, where the keys are, arguments.
+//! The facts of all commands: arity, flags, ACL categories, key positions and arguments.
 //!
 //! The facts are data (`commands.jsonl`); the build script turns them into [`SPECS`].
-//! `COMMAND` and its subcommands, the arity check, key extraction, ACL, later cluster
+//! `COMMAND` and its subcommands, admission, key extraction, the ACL, cluster
 //! routing, and the table in `COMPAT.md` all read this one table.
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
@@ -118,19 +118,19 @@ bits!(Categories {
 /// The facts of one command or subcommand (`client|list`).
 #[derive(Debug)]
 pub struct Spec {
-    /// Its place in [`SPECS`].
+    /// The index in [`SPECS`].
     pub index: u16,
-    /// The place of the command that it is a subcommand of.
+    /// For a subcommand, the index of its container.
     pub container: Option<u16>,
     /// Lower case, with `container|` before a subcommand's own name.
     pub name: &'static str,
-    /// The family it belongs to, as in the documentation.
+    /// The command's group in Redis's documentation.
     pub group: &'static str,
-    /// The Redis version that brought it.
+    /// The Redis version that introduced the command.
     pub since: &'static str,
-    /// The number of arguments with the name; negative: at least that many.
+    /// The number of arguments, including the name. A negative number is a minimum.
     pub arity: i32,
-    /// What it may do and when.
+    /// Redis's flags and the declared dispatch flags.
     pub flags: Flags,
     /// Declared ACL categories.
     pub categories: Categories,
@@ -138,9 +138,9 @@ pub struct Spec {
     pub tips: &'static [&'static str],
     /// Versions that changed its arguments or behaviour.
     pub changed_in: &'static [&'static str],
-    /// Empty where it is not deprecated.
+    /// The version that deprecated the command, or empty.
     pub deprecated_since: &'static str,
-    /// What to use in its place.
+    /// The replacement for a deprecated command.
     pub replaced_by: &'static str,
     /// Where its keys are.
     pub keys: &'static [KeySpec],
@@ -163,11 +163,11 @@ pub struct Spec {
 /// Where some of a command's keys are.
 #[derive(Debug)]
 pub struct KeySpec {
-    /// What is done with them (`RO`, `RW`, `ACCESS`, …).
+    /// How the command uses these keys (`RO`, `RW`, `ACCESS`, …).
     pub flags: &'static [&'static str],
-    /// Where to begin.
+    /// Where the search for keys begins.
     pub begin: Begin,
-    /// How to go on from there.
+    /// How the keys are found from there.
     pub find: Find,
 }
 
@@ -178,7 +178,7 @@ pub enum Begin {
     Index(usize),
     /// After this word, searched from this argument on (from the end if negative).
     Keyword(&'static str, i32),
-    /// It cannot be told from the arguments alone.
+    /// The start cannot be derived from the arguments.
     Unknown,
 }
 
@@ -197,14 +197,14 @@ pub enum Find {
     },
     /// As many as the argument `at` says, from `first` on, every `step`th.
     Count {
-        /// Where the number is.
+        /// The position of the number of keys.
         at: usize,
         /// Where the first key is.
         first: usize,
         /// The distance from key to key.
         step: usize,
     },
-    /// It cannot be told from the arguments alone.
+    /// The keys cannot be derived from the arguments.
     Unknown,
 }
 
@@ -240,7 +240,7 @@ impl Spec {
         if self.arity >= 0 { n == self.arity as usize } else { n >= (-self.arity) as usize }
     }
 
-    /// Whether it is a server's command, or a sentinel's.
+    /// Whether the command exists on a sentinel, if `sentinel` is true, or else on a server.
     pub fn belongs(&self, sentinel: bool) -> bool {
         if sentinel { self.flags.has(Flags::SENTINEL) } else { !self.flags.has(Flags::ONLY_SENTINEL) }
     }
@@ -263,8 +263,8 @@ impl Spec {
         all
     }
 
-    /// The positions of the keys among `args`, and the specification each comes from;
-    /// an error where the arguments do not tell.
+    /// The positions of the keys among `args`, each with its specification.
+    /// Fails if the arguments are malformed.
     pub fn key_positions(&'static self, args: &Args) -> Result<Vec<(usize, &'static KeySpec)>, NoKeys> {
         let mut found = Vec::new();
         for spec in self.keys {
@@ -278,12 +278,12 @@ impl Spec {
     }
 }
 
-/// The keys cannot be told from these arguments.
+/// The arguments are malformed, so the keys cannot be found.
 #[derive(Debug, PartialEq, Eq)]
 pub struct NoKeys;
 
 impl KeySpec {
-    /// Which argument the first one is, where that is the same in every request.
+    /// The position of the first key, if it is the same in every request.
     pub fn first_position(&self) -> Option<usize> {
         match (&self.begin, &self.find) {
             _ if self.flags.contains(&"NOT_KEY") => None,
@@ -293,7 +293,7 @@ impl KeySpec {
         }
     }
 
-    /// Which arguments they are.
+    /// The positions of this specification's keys in `args`.
     #[inline]
     pub fn positions(&self, args: &Args) -> Result<StepBy<Range<usize>>, NoKeys> {
         let none = || Ok((0..0).step_by(1));
@@ -302,7 +302,7 @@ impl KeySpec {
             Begin::Index(i) => i,
             Begin::Keyword(word, from) => {
                 let matches = |&i: &usize| args[i].eq_ignore_ascii_case(word.as_bytes());
-                // The word with nothing behind it is none, and from behind the first argument is not looked at.
+                // A keyword in the last position is ignored, and a backward search stops before the first argument.
                 let at = if from >= 0 {
                     (from as usize..n.saturating_sub(1)).find(matches)
                 } else {

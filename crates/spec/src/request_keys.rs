@@ -1,7 +1,7 @@
-//! The keys that a request uses, and what it does with each: for rights, and for `COMMAND GETKEYS`.
+//! The keys that a request uses, and how it uses each, for the ACL and for `COMMAND GETKEYS`.
 //!
-//! The facts say it for nearly all commands. A few have keys that follow from a walk through their options, or do with a key what their
-//! options say: these have a [`KeyParser`].
+//! The key specifications are enough for nearly all commands. For a few, the options decide which keys are used or how:
+//! these commands have a [`KeyParser`].
 
 use crate::{Begin, KeyParser, Spec};
 use resp::Args;
@@ -10,20 +10,20 @@ use std::cell::OnceCell;
 /// One key of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyUse {
-    /// Which argument it is.
+    /// The index of the argument.
     pub at: usize,
-    /// What is done with it, in the words of the facts: `RO`, `ACCESS`, `UPDATE`, …
+    /// The flags of its key specification: `RO`, `ACCESS`, `UPDATE`, …
     pub flags: &'static [&'static str],
 }
 
 impl KeyUse {
-    /// Whether something of the value can be seen in the reply, or is copied.
+    /// Whether the request reveals or copies any part of the value.
     #[inline]
     pub fn reads(&self) -> bool {
         self.flags.contains(&"ACCESS")
     }
 
-    /// Whether something is added, changed or deleted.
+    /// Whether the request inserts, updates or deletes anything.
     #[inline]
     pub fn writes(&self) -> bool {
         self.flags.iter().any(|flag| matches!(*flag, "INSERT" | "UPDATE" | "DELETE"))
@@ -40,7 +40,7 @@ impl KeyCache {
     pub fn get(&self, spec: &'static Spec, args: &Args) -> &[KeyUse] {
         self.0.get_or_init(|| {
             let mut keys = keys_of(spec, args);
-            // Scripts ask for the rights to commands without their arguments.
+            // A script can check its permission for a command without passing the arguments.
             keys.retain(|key| key.at < args.len());
             keys
         })
@@ -68,7 +68,7 @@ impl KeyParser {
     }
 }
 
-/// The keys of a request for this command. Where the arguments make no sense there are none: the command says so itself.
+/// The keys of a request. Malformed arguments yield no keys, and the handler reports the error.
 pub fn keys_of(spec: &'static Spec, args: &Args) -> Vec<KeyUse> {
     let open = |flag: &&str| matches!(*flag, "VARIABLE_FLAGS" | "INCOMPLETE");
     if spec.keys.iter().any(|key| !matches!(key.begin, Begin::Index(_)) || key.flags.iter().any(open))
@@ -111,7 +111,7 @@ fn bitfield(args: &Args) -> Vec<KeyUse> {
     vec![KeyUse { at: 1, flags: if only_reads { READ } else { READ_AND_WRITTEN } }]
 }
 
-/// The facts find only the first STORE and STOREDIST, but the last one is written, so every one has to be checked.
+/// The key specifications find only the first STORE and STOREDIST, but the last one is written, so all must be checked.
 fn georadius(args: &Args, first_option: usize) -> Vec<KeyUse> {
     let after = |name| (first_option + 1..args.len()).filter(move |at| is(&args[at - 1], name));
     let destinations = after("STORE").chain(after("STOREDIST")).map(|at| KeyUse { at, flags: OVERWRITTEN });
@@ -122,7 +122,7 @@ fn sort_ro(_: &Args) -> Vec<KeyUse> {
     vec![KeyUse { at: 1, flags: READ }]
 }
 
-/// Of several destinations the last one counts.
+/// If STORE is repeated, the last destination is used.
 fn sort(args: &Args) -> Vec<KeyUse> {
     let mut keys = sort_ro(args);
     let mut i = 2;
@@ -141,7 +141,7 @@ fn sort(args: &Args) -> Vec<KeyUse> {
     keys
 }
 
-/// The third argument, or where that is empty all that follow the word KEYS. That word at the very end means nothing.
+/// The third argument or, if that is empty, all arguments after KEYS. A KEYS in the last position is ignored.
 fn migrate(args: &Args) -> Vec<KeyUse> {
     let has_keys = (2..args.len() - 1).any(|i| is(&args[i], "KEYS"));
     let mut i = if has_keys { 6 } else { args.len() };
@@ -158,7 +158,7 @@ fn migrate(args: &Args) -> Vec<KeyUse> {
     vec![KeyUse { at: 3, flags: MOVED }]
 }
 
-/// The facts look for the first word STREAMS, which may be the name of the group or the consumer.
+/// The key specification finds the first word STREAMS, but that may be the name of the group or the consumer.
 fn xreadgroup(args: &Args) -> Vec<KeyUse> {
     let mut i = 1;
     while let Some(word) = args.get(i).filter(|word| !is(word, "STREAMS")) {
