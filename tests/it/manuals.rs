@@ -133,7 +133,8 @@ fn code_in(folders: &[&str]) -> Vec<(PathBuf, String)> {
 
 #[test]
 fn an_option_is_marked_as_without_effect_exactly_if_no_code_reads_it() {
-    let code = code_in(&["crates/server/src", "crates/datafiles/src/replay.rs", "crates/engine/src"]);
+    let code =
+        code_in(&["crates/server/src", "crates/datafiles/src/replay.rs", "crates/engine/src", "crates/options/src"]);
     for option in OPTIONS.iter().filter(|option| option.lacks().is_none()) {
         let access = format!(".{}", option.field);
         let goes_on = |c: char| c.is_alphanumeric() || c == '_' || c == '(';
