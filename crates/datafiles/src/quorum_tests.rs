@@ -3,8 +3,8 @@
 use crate::disk::RealDisk;
 use crate::replay::{Base, Rebuild, load_rdb};
 use aof::{Directory, Location, RecoverOptions};
+use engine::engine::replay::Replayer;
 use engine::rdb::{LoadOptions, Position};
-use engine::replay::Replayer;
 use options::Config;
 use persist::disk::{Cursor, Disk, Mode};
 use resp::{Args, Limits, RequestParser};

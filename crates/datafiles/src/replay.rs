@@ -1,8 +1,8 @@
 //! Joins the `aof` crate, which knows no keyspace, to the engine, which knows no files. The server and the tools load through it.
 
 use aof::{Position, Preamble, Refusal};
+use engine::engine::replay::{ReplayError, Replayer};
 use engine::rdb::{self, LoadOptions, Loaded, SaveOptions};
-use engine::replay::{ReplayError, Replayer};
 use keyspace::Snapshot;
 use options::Config;
 use persist::disk::{Appender, Cursor, Handle};
@@ -162,7 +162,7 @@ impl Base {
             rdb::write_snapshot(self.snapshot, &mut sink, &self.options).map_err(SinkError::new)?;
         } else {
             self.unix_s.map_or(Ok(()), |unix_s| sink.write(aof::timestamp(unix_s).as_bytes()))?;
-            engine::rewrite::write_commands(self.snapshot, &mut sink, &self.options)?;
+            engine::rdb::rewrite::write_commands(self.snapshot, &mut sink, &self.options)?;
         }
         sink.0.file().sync().map_err(|error| SinkError::new(error.to_string()))
     }

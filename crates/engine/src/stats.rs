@@ -1,7 +1,7 @@
 //! What the server counts: commands, errors, connections, slow commands, latency events.
 
 use crate::engine::Engine;
-use crate::frame::Origin;
+use crate::engine::frame::Origin;
 use crate::table::Command;
 use options::Config;
 use resp::Args;

@@ -1,8 +1,8 @@
 //! How much work an acknowledgement of a replica is.
 
 use crate::support::Server;
-use engine::blocking::Acknowledgements;
-use engine::client::ClientKey;
+use engine::clients::ClientKey;
+use engine::clients::blocking::Acknowledgements;
 use resp::{Args, Limits, RequestParser};
 
 /// A new client that waits 100 ms for one replica to reach `offset`, as the server's WAIT has it do.

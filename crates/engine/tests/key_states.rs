@@ -5,7 +5,7 @@
 
 use crate::support::peer::{Connection, Peer};
 use crate::support::{Server, show, sorted, words};
-use engine::client::ClientKey;
+use engine::clients::ClientKey;
 use options::notify::Classes;
 use resp::Value;
 use std::time::{Duration, Instant};

@@ -1,9 +1,9 @@
 //! What the engine does for a commit quorum: its options, its gate, and the way of its record.
 
 use crate::support::{START_MS, Server, show};
-use engine::client::ClientFlags;
+use engine::clients::ClientFlags;
+use engine::clients::pause::Holder;
 use engine::engine::Conditions;
-use engine::pause::Holder;
 use options::{Config, QuorumConflict, rewrite};
 
 const REFUSED: &str = "-MASTERDOWN This server has no commit quorum: the command did not run";

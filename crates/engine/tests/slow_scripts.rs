@@ -1,7 +1,7 @@
 //! Scripts that take long: the engine puts them aside and goes on with them, and nobody notices but by the time.
 
 use crate::support::{Server, words};
-use engine::client::{ClientFlags, ClientKey};
+use engine::clients::{ClientFlags, ClientKey};
 use engine::engine::Flow;
 use std::cell::Cell;
 

@@ -1,7 +1,7 @@
 //! Client-side caching: who is told of which change, where, and in which order with replies.
 
 use crate::support::Server;
-use engine::client::ClientKey;
+use engine::clients::ClientKey;
 
 /// A reader that speaks RESP3 and tracks with these options, and a writer.
 fn tracking(options: &str) -> (Server, ClientKey, ClientKey) {

@@ -1,7 +1,7 @@
 //! What users' rights mean for their clients: when they are looked at, and who is cut off.
 
 use crate::support::{Server, show, words};
-use engine::client::{ClientFlags, ClientKey};
+use engine::clients::{ClientFlags, ClientKey};
 use engine::engine::{Action, Flow};
 
 /// A further client that has logged in as this user, who is made by these rules.

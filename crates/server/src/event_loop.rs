@@ -17,7 +17,7 @@ use crate::listening::sockets::Listening;
 use crate::os::log::{self, log};
 use crate::os::{clock, process, signals};
 use crate::services::{Mode, Services};
-use engine::client::ClientKey;
+use engine::clients::ClientKey;
 use engine::engine::{Action as EngineAction, Conditions, Engine};
 use engine::error::Error;
 use member::{Action, Event, Member, Now, StopAction, StopEvent};

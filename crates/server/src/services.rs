@@ -38,7 +38,7 @@ pub struct Services {
     /// The driver of `MIGRATE`.
     pub migration: crate::drivers::migration::Migration,
     /// Active defragmentation.
-    pub defragmenter: engine::defrag::Defragmenter,
+    pub defragmenter: engine::store::defrag::Defragmenter,
     /// The last changes of the role, and the last syncs.
     pub history: history::History,
     /// The thread that frees big values.

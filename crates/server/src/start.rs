@@ -248,7 +248,7 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
         sockets: Sockets::default(),
         encryption: Encryption::new(threads.map(WorkerEvent::Tls)),
         migration: Migration::new(threads.map(WorkerEvent::Migration)),
-        defragmenter: engine::defrag::Defragmenter::default(),
+        defragmenter: engine::store::defrag::Defragmenter::default(),
         freer,
         history: Default::default(),
         facts: Facts {

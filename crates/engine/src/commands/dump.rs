@@ -5,8 +5,8 @@ use crate::engine::{Action, Engine};
 use crate::error::{self, Error, Result};
 use crate::rdb::{LoadOptions, Loader, VERSION_PLAIN, backlen_for, version_for, write_value};
 use crate::store::Store;
+use crate::store::types::{Commands, DataType, Written, with_type};
 use crate::table::Run;
-use crate::types::{Commands, DataType, Written, with_type};
 use base::private::Private;
 use base::text::quoted;
 use keyspace::stream::StreamFormat;
@@ -114,7 +114,7 @@ fn check_footer(bytes: &[u8], skip_checksum: bool) -> std::result::Result<Payloa
 }
 
 /// [`check_footer`] for a command.
-pub(super) fn open_payload<'a>(e: &mut Engine, bytes: &'a [u8], skip_checksum: bool) -> Result<Payload<'a>> {
+pub(crate) fn open_payload<'a>(e: &mut Engine, bytes: &'a [u8], skip_checksum: bool) -> Result<Payload<'a>> {
     check_footer(bytes, skip_checksum).map_err(|refusal| refusal.report(e))
 }
 

@@ -94,7 +94,7 @@ pub(super) fn propagate(e: &mut Engine, key: &[u8], change: Change, fields: &[&[
         Change::Delete => &[b"HDEL", key],
     };
     if change != Change::Delete && e.propagation.note_newer_command(Feature::FieldExpiry) {
-        e.actions.push_back(crate::action::Action::WarnOfOldReplicas(Feature::FieldExpiry));
+        e.actions.push_back(crate::clients::action::Action::WarnOfOldReplicas(Feature::FieldExpiry));
     }
     e.store.fx.rewrite(e.store.db, &[head, fields].concat());
 }

@@ -4,9 +4,9 @@
 //! for a value of any size.
 
 use super::options::{int, int32, is};
+use crate::engine::cluster::slot_of_pattern;
 use crate::engine::{Action, Engine};
 use crate::error::{self, Error, Result};
-use crate::routing::slot_of_pattern;
 use crate::store::Store;
 use crate::table::Run;
 use base::glob::glob_matches;
@@ -328,7 +328,7 @@ fn flushall(e: &mut Engine, a: &Args) -> Result {
 }
 
 fn object_encoding(e: &mut Engine, a: &Args) -> Result {
-    match e.store.look_quietly(&a[2]).map(crate::types::encoding_of) {
+    match e.store.look_quietly(&a[2]).map(crate::store::types::encoding_of) {
         Some(name) => e.out.bulk(name.as_bytes()),
         None => e.out.null(),
     }

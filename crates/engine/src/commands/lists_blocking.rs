@@ -5,7 +5,7 @@
 
 use super::lists::{End, move_one, mpop, mpop_options, pop_one};
 use super::options::timeout_ms;
-use crate::blocking::InVain;
+use crate::clients::blocking::InVain;
 use crate::engine::Engine;
 use crate::error::Result;
 use crate::store::{KeyKind, Wake};

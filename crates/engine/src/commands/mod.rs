@@ -11,13 +11,8 @@ use crate::engine::Engine;
 use crate::error::Result;
 use crate::table::Run;
 
-mod acl;
 mod bitfield;
 mod bitmaps;
-mod client;
-mod cluster;
-mod command;
-pub mod connection;
 pub mod dump;
 mod expire;
 mod geo;
@@ -29,12 +24,8 @@ pub mod keys;
 mod lists;
 mod lists_blocking;
 pub mod options;
-mod outside;
-mod pubsub;
 mod sampling;
-mod scan;
-mod scripting;
-mod server;
+pub(crate) mod scan;
 mod set_algebra;
 mod sets;
 mod sort;
@@ -42,21 +33,13 @@ mod sorted_sets;
 mod streams;
 pub(crate) mod string_conditions;
 pub mod strings;
-mod transactions;
-
-pub use outside::SENTINEL;
 
 /// Handlers by command name; subcommands as `container|name`.
 pub type Family = &'static [(&'static str, Run)];
 
 /// All families.
 pub static FAMILIES: &[Family] = &[
-    acl::COMMANDS,
     bitmaps::COMMANDS,
-    client::COMMANDS,
-    cluster::COMMANDS,
-    command::COMMANDS,
-    connection::COMMANDS,
     dump::COMMANDS,
     expire::COMMANDS,
     geo::COMMANDS,
@@ -67,12 +50,7 @@ pub static FAMILIES: &[Family] = &[
     keys::COMMANDS,
     lists::COMMANDS,
     lists_blocking::COMMANDS,
-    outside::COMMANDS,
-    outside::ROLES,
-    pubsub::COMMANDS,
     scan::COMMANDS,
-    scripting::COMMANDS,
-    server::COMMANDS,
     set_algebra::COMMANDS,
     sets::COMMANDS,
     sort::COMMANDS,
@@ -80,7 +58,6 @@ pub static FAMILIES: &[Family] = &[
     streams::COMMANDS,
     string_conditions::COMMANDS,
     strings::COMMANDS,
-    transactions::COMMANDS,
 ];
 
 /// Replies with an element of a container as a string.

@@ -2,6 +2,7 @@
 
 use crate::error::{self, Error, Result};
 use base::num::{parse_f64, parse_i64};
+use base::slots::{SLOTS, Slot};
 use keyspace::Expiry;
 
 /// Whether an argument is this word, in any case.
@@ -128,4 +129,12 @@ pub fn index_range(start: i64, stop: i64, len: usize) -> Option<(usize, usize)> 
     let absolute = |i: i64| if i < 0 { i.saturating_add(len) } else { i };
     let (start, stop) = (absolute(start).max(0), absolute(stop).min(len - 1));
     if start > stop || stop < 0 { None } else { Some((start as usize, stop as usize)) }
+}
+
+pub(crate) fn as_slot(number: i64) -> Option<Slot> {
+    Slot::try_from(number).ok().filter(|slot| usize::from(*slot) < SLOTS)
+}
+
+pub(crate) fn slot(arg: &[u8]) -> Result<Slot> {
+    int(arg).ok().and_then(as_slot).ok_or(Error::fixed("ERR Invalid or out of range slot"))
 }

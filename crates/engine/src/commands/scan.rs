@@ -69,7 +69,7 @@ impl<'a> ScanOptions<'a> {
                 () if is(word, "MATCH") => options.pattern = (value != b"*").then_some(value),
                 () if matches!(over, Over::Keys | Over::Cluster) && is(word, "TYPE") => options.kind = Some(value),
                 () if over == Over::Cluster && is(word, "SLOT") => {
-                    if options.slot.replace(super::cluster::slot(value)?).is_some() {
+                    if options.slot.replace(super::options::slot(value)?).is_some() {
                         return Err(Error::fixed("ERR SLOT option can only be specified once"));
                     }
                 }
@@ -81,8 +81,8 @@ impl<'a> ScanOptions<'a> {
     }
 
     /// The only slot whose keys can match.
-    pub(super) fn slot_of_pattern(&self) -> Option<Slot> {
-        self.pattern.and_then(crate::routing::slot_of_pattern)
+    pub(crate) fn slot_of_pattern(&self) -> Option<Slot> {
+        self.pattern.and_then(crate::engine::cluster::slot_of_pattern)
     }
 
     /// Whether a name looks as it must.
@@ -170,7 +170,7 @@ fn scan(e: &mut Engine, a: &Args) -> Result {
 }
 
 /// Replies with a portion of the keys, or of the keys of some slots. `spell` gives the text of the next cursor.
-pub(super) fn reply_keys(
+pub(crate) fn reply_keys(
     e: &mut Engine,
     slots: Option<RangeInclusive<Slot>>,
     position: u64,

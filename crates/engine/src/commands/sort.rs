@@ -3,12 +3,12 @@
 
 use super::options::{c_double, int, is};
 use crate::engine::Engine;
+use crate::engine::cluster::slot_of_pattern;
+use crate::engine::frame::Origin;
 use crate::error::{self, Error, Result};
-use crate::frame::Origin;
-use crate::request::Request;
-use crate::routing::slot_of_pattern;
 use crate::store::Store;
 use crate::table::Run;
+use crate::table::request::Request;
 use base::listpack::Elem;
 use base::num::parse_f64;
 use base::slots::slot_of;

@@ -2,9 +2,9 @@
 
 use super::options::{Unit, expiry, index_range, int, is, within};
 use super::string_conditions::Comparison;
+use crate::clients::long_values::SHARED_BYTES_MIN;
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
-use crate::long_values::SHARED_BYTES_MIN;
 use crate::table::Run;
 use base::listpack::Elem;
 use base::num::{LongDouble, format_i64};

@@ -5,7 +5,7 @@ use base::slots::Slot;
 
 /// Why a request is not served here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Detour {
+pub(crate) enum Detour {
     /// Its keys are in several slots.
     CrossSlot,
     /// The slot has no owner.
@@ -26,7 +26,7 @@ pub(super) enum Detour {
 
 /// What a request wants, and what its client has said before.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Wish {
+pub(crate) struct Wish {
     pub writes: bool,
     /// It names shard channels.
     pub is_pubsub: bool,
@@ -40,14 +40,14 @@ pub(super) struct Wish {
 
 /// What is served while the cluster is down.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct WhenDown {
+pub(crate) struct WhenDown {
     pub reads: bool,
     pub pubsub: bool,
 }
 
 /// Which keys of a request are here. It matters only while their slot moves.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Presence {
+pub(crate) struct Presence {
     pub has_present: bool,
     pub has_missing: bool,
     /// It names different keys.
@@ -56,7 +56,7 @@ pub(super) struct Presence {
     pub crosses_databases: bool,
 }
 
-pub(super) fn decide(
+pub(crate) fn decide(
     routes: &Routes,
     slot: Slot,
     wish: Wish,

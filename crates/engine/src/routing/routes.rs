@@ -128,35 +128,35 @@ impl Routes {
         self.is_down = is_down;
     }
 
-    pub(super) fn node(&self, index: NodeIndex) -> &Node {
+    pub(crate) fn node(&self, index: NodeIndex) -> &Node {
         &self.nodes[index.0 as usize]
     }
 
-    pub(super) fn owner(&self, slot: Slot) -> Option<NodeIndex> {
+    pub(crate) fn owner(&self, slot: Slot) -> Option<NodeIndex> {
         self.owners.get(usize::from(slot)).copied().filter(|owner| *owner != NodeIndex::NOBODY)
     }
 
-    pub(super) fn migrating_to(&self, slot: Slot) -> Option<NodeIndex> {
+    pub(crate) fn migrating_to(&self, slot: Slot) -> Option<NodeIndex> {
         self.migrating.get(&slot).copied().filter(|_| self.is_of_shard(slot))
     }
 
-    pub(super) fn is_importing(&self, slot: Slot) -> bool {
+    pub(crate) fn is_importing(&self, slot: Slot) -> bool {
         self.importing.contains(slot)
     }
 
-    pub(super) fn imports(&self) -> impl Iterator<Item = Slot> {
+    pub(crate) fn imports(&self) -> impl Iterator<Item = Slot> {
         self.importing.iter()
     }
 
-    pub(super) fn is_in_doubt(&self, slot: Slot) -> bool {
+    pub(crate) fn is_in_doubt(&self, slot: Slot) -> bool {
         self.in_doubt.contains(&slot)
     }
 
-    pub(super) fn is_replica(&self) -> bool {
+    pub(crate) fn is_replica(&self) -> bool {
         self.primary != NodeIndex::MYSELF
     }
 
-    pub(super) fn is_down(&self) -> bool {
+    pub(crate) fn is_down(&self) -> bool {
         self.is_down
     }
 
@@ -171,7 +171,7 @@ impl Routes {
     }
 
     /// The slots in which any request runs here, whatever its keys hold.
-    pub(super) fn settled(&self) -> SlotSet {
+    pub(crate) fn settled(&self) -> SlotSet {
         if self.is_down || self.is_replica() {
             return SlotSet::default();
         }

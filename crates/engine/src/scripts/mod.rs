@@ -11,18 +11,15 @@
 //!
 //! Each kind has an interpreter of its own, made when it is first needed, so that scripts cannot touch what functions keep.
 
-mod debug;
-mod debug_copy;
-mod debugging;
+pub(crate) mod debug;
 pub mod declared;
 mod functions;
-mod run;
 
+use crate::engine::scripts::{Aside, debug_copy};
 pub use functions::{Functions, Library, LoadedLibraries, RestorePolicy};
-pub(crate) use run::{Aside, Program, busy_with};
 pub use script::Kind;
 
-use crate::client::ClientKey;
+use crate::clients::ClientKey;
 use crate::engine::Engine;
 use crate::error::{Error, Result};
 use declared::Declared;
@@ -75,7 +72,7 @@ pub struct Scripts {
     /// Interpreters that nobody needs any more: freeing them takes as long as they have values.
     pub discarded: Vec<Vm>,
     /// Scripts that are debugged on copies of the data, by their clients.
-    copies: BTreeMap<ClientKey, Box<debug_copy::DebugCopy>>,
+    pub(crate) copies: BTreeMap<ClientKey, Box<debug_copy::DebugCopy>>,
 }
 
 /// The bytes that forty hexadecimal digits stand for.
@@ -160,13 +157,13 @@ impl Scripts {
 
 impl Engine {
     /// Bytes of memory that an interpreter may use.
-    fn vm_memory_max(&self) -> usize {
+    pub(crate) fn vm_memory_max(&self) -> usize {
         let max = self.config.lua_memory_limit.get() as usize;
         if self.store.from_primary { max.max(MEMORY_MAX) } else { max }
     }
 
     /// Takes the interpreter of a kind, which is made where there is none yet. It comes back by [`Engine::give_vm`].
-    fn take_vm(&mut self, kind: Kind) -> Vm {
+    pub(crate) fn take_vm(&mut self, kind: Kind) -> Vm {
         let memory_max = self.vm_memory_max();
         let mut vm = match self.scripts.slot(kind).take() {
             Some(vm) => vm,
@@ -176,7 +173,7 @@ impl Engine {
         vm
     }
 
-    fn give_vm(&mut self, kind: Kind, vm: Vm) {
+    pub(crate) fn give_vm(&mut self, kind: Kind, vm: Vm) {
         self.scripts.replace(kind, Some(vm));
     }
 
@@ -216,7 +213,7 @@ impl Engine {
     }
 
     /// Notes that a script is being used, and gives what is needed to run it.
-    fn use_script(&mut self, sha: &Sha) -> Option<(Function, Option<Declared>)> {
+    pub(crate) fn use_script(&mut self, sha: &Sha) -> Option<(Function, Option<Declared>)> {
         let Scripts { cache, by_use, uses, .. } = &mut self.scripts;
         let cached = cache.get_mut(sha)?;
         if let Some(used) = &mut cached.used

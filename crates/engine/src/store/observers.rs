@@ -3,7 +3,7 @@
 //! They are looked for at each change, so one flag says whether there is anybody at all.
 
 use super::{KeyKind, Store};
-use crate::client::ClientKey;
+use crate::clients::ClientKey;
 use keyspace::Keyspace;
 use std::collections::BTreeMap;
 use std::ops::Bound;

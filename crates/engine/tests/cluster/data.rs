@@ -2,10 +2,10 @@
 
 use super::*;
 use crate::support::{show, words};
-use engine::client::Kept;
-use engine::pause::Holder;
+use engine::clients::Kept;
+use engine::clients::pause::Holder;
+use engine::engine::replay::Replayer;
 use engine::rdb::{self, LoadOptions, Threads};
-use engine::replay::Replayer;
 use resp::Value;
 
 fn fill(s: &mut Server, tag: &str, keys: usize) {

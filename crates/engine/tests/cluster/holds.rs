@@ -2,9 +2,9 @@
 
 use super::{server, without_ours};
 use crate::support::{Server, words};
-use engine::client::ClientKey;
+use engine::clients::ClientKey;
 use engine::engine::Flow;
-use engine::routing::HoldId;
+use engine::engine::cluster::HoldId;
 
 /// Holds the key `b`, as a `MIGRATE` of another client does.
 fn hold(s: &mut Server) -> HoldId {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::support::show;
-use engine::client::ClientFlags;
+use engine::clients::ClientFlags;
 use engine::engine::{Action, Flow};
 use options::values::EndpointType;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -2,7 +2,7 @@
 
 use crate::grammars::compare::{Oracle, compare, replay};
 use crate::support::{Server, show};
-use engine::digest::Digest;
+use engine::store::digest::Digest;
 
 pub const COMMON: &str = "
     $key = a | b

@@ -2,8 +2,8 @@
 
 use crate::grammars::compare::{ask, take_effects};
 use crate::support::{START_MS, Server, show};
-use engine::client::ClientFlags;
-use engine::digest::Digest;
+use engine::clients::ClientFlags;
+use engine::store::digest::Digest;
 use keyspace::ValueRef;
 use proptest::prelude::*;
 use std::collections::BTreeMap;

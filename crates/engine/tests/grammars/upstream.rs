@@ -4,7 +4,7 @@ use crate::grammars::compare::ask;
 use crate::support::peer::{Connection, Peer};
 use crate::support::{Server, values, words};
 use crate::types::every_type::assert_same_digest;
-use engine::client::ClientFlags;
+use engine::clients::ClientFlags;
 use resp::Value;
 
 const MARK: &[u8] = b"$8\r\nupstream\r\n$4\r\nmark\r\n";

@@ -2,9 +2,9 @@
 
 use crate::support::peer::Peer;
 use crate::support::{Server, values, words};
-use engine::digest::Digest;
 use engine::rdb::SaveOptions;
-use engine::rewrite::write_commands;
+use engine::rdb::rewrite::write_commands;
+use engine::store::digest::Digest;
 use keyspace::defrag::{Moves, Pass};
 use resp::Value;
 

@@ -2,7 +2,7 @@
 
 use crate::support::{Server, show};
 use crate::types::every_type::rewritten;
-use engine::client::ClientFlags;
+use engine::clients::ClientFlags;
 use resp::Value;
 
 fn run_all(s: &mut Server, script: &str) {

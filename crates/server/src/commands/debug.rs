@@ -4,12 +4,12 @@ use crate::dispatch::dataset;
 use crate::os::worker::{self, Fault};
 use crate::services::Services;
 use engine::commands::options::{float, int, is};
-use engine::digest::Digest;
 use engine::engine::{Action, Engine};
 use engine::error::{self, Error, Result};
 use engine::rdb::LoadOptions;
 use engine::scripts::RestorePolicy;
-use engine::types::encoding_of;
+use engine::store::digest::Digest;
+use engine::store::types::encoding_of;
 use options::values::Protected;
 use resp::Args;
 

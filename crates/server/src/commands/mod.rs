@@ -14,8 +14,8 @@ pub mod replication;
 
 use crate::services::Services;
 use engine::engine::Engine;
+use engine::engine::host::{Host, HostCommand};
 use engine::error::Result;
-use engine::host::{Host, HostCommand};
 use resp::Args;
 
 impl Host for Services {

@@ -3,7 +3,7 @@
 use super::replication::{current, ip_of, seen_ip};
 use crate::os::log::log;
 use crate::services::Services;
-use engine::client::ClientFlags;
+use engine::clients::ClientFlags;
 use engine::engine::Engine;
 use engine::error::{self, Error, Result};
 use member::Event;

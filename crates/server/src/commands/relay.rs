@@ -2,9 +2,9 @@
 
 use crate::dispatch::{accept, sessions};
 use crate::services::Services;
+use engine::clients::sessions::Unfit;
 use engine::engine::Engine;
 use engine::error::{self, Error, Result};
-use engine::sessions::Unfit;
 use relay::{Answer, Introduction};
 use resp::Args;
 

@@ -6,8 +6,8 @@ use crate::os::log::log;
 use crate::services::Services;
 use base::group_name::{self, GroupName};
 use base::listpack::Backlen;
-use engine::blocking::{Acknowledgements, LocalSync};
-use engine::client::ClientFlags;
+use engine::clients::ClientFlags;
+use engine::clients::blocking::{Acknowledgements, LocalSync};
 use engine::commands::options::{int, is};
 use engine::engine::{Action, Engine};
 use engine::error::{self, Error, Result};
@@ -131,7 +131,7 @@ fn refuse_pending_output(e: &mut Engine) -> Result {
 
 /// What another server sends must stay with this one, and a relay could not carry the replication stream.
 fn refuse_session(e: &mut Engine) -> Result {
-    if e.client().flags.any(ClientFlags::SESSION) { Err(engine::sessions::FOR_CLIENTS_ONLY) } else { Ok(()) }
+    if e.client().flags.any(ClientFlags::SESSION) { Err(engine::clients::sessions::FOR_CLIENTS_ONLY) } else { Ok(()) }
 }
 
 /// A primary of a cluster that has restarted empty must not empty its replicas.

@@ -6,7 +6,7 @@ use crate::listening::sockets::Listening;
 use crate::os::log::log;
 use base::private::Private;
 use base::text::as_word;
-use engine::client::{ClientFlags, ClientKey};
+use engine::clients::{ClientFlags, ClientKey};
 use engine::engine::Engine;
 use net::ConnId;
 use options::values::TlsAuthClientsUser;

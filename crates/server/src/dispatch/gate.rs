@@ -3,7 +3,7 @@
 use super::Command;
 use super::context::{Context, key_of};
 use crate::io::{Batch, Connections, Part, Peer};
-use engine::client::{ClientFlags, ClientKey};
+use engine::clients::{ClientFlags, ClientKey};
 use engine::engine::Engine;
 use member::{Access, Gate, Output, Refused, ReplyBarrier};
 use net::ConnId;

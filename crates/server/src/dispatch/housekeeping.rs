@@ -6,10 +6,10 @@ use crate::os::clock::{monotonic_ns, stopwatch_ns};
 use crate::os::freer::{Freer, Size};
 use crate::os::log::log;
 use base::restart_timers::Timer;
-use engine::client::{ClientFlags, ClientKey};
-use engine::defrag::Defragmenter;
+use engine::clients::{ClientFlags, ClientKey};
+use engine::engine::memory::Room;
 use engine::engine::{Conditions, Engine};
-use engine::eviction::Room;
+use engine::store::defrag::Defragmenter;
 
 /// How soon the timers run again while more keys are due than one round may remove, milliseconds.
 const BUSY_TICK_MS: i64 = 4;

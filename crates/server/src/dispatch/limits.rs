@@ -3,9 +3,9 @@
 use super::context::Context;
 use crate::io::{Conn, Peer};
 use crate::os::log::log;
-use engine::client::{Class, Client, ClientFlags, OUTPUT_LIMIT_BYTES_MIN};
+use engine::clients::tracking::{Interest, Mode};
+use engine::clients::{Class, Client, ClientFlags, OUTPUT_LIMIT_BYTES_MIN};
 use engine::engine::Engine;
-use engine::tracking::{Interest, Mode};
 use net::ConnId;
 
 /// Unsent replies above which a client's further requests wait until it has read some.

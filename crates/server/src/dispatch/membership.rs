@@ -10,10 +10,10 @@ use crate::config;
 use crate::os::clock;
 use crate::os::log::{self, log};
 use crate::os::process::OomScore;
-use engine::client::{ClientFlags, ClientKey};
+use engine::clients::pause::Holder;
+use engine::clients::{ClientFlags, ClientKey};
 use engine::engine::{Action as EngineAction, Conditions, Engine};
 use engine::error::{self, Error};
-use engine::pause::Holder;
 use engine::rdb::Position;
 use member::{EngineState, Event, Feeder, Gate, Loading, Member, Now, Reason, Role, Status, quorum};
 use node::DataNode;
@@ -182,7 +182,7 @@ impl Membership {
     }
 
     /// The member's status in the engine's terms.
-    fn status_for(&self, engine: &Engine, status: Status) -> engine::status::Status {
+    fn status_for(&self, engine: &Engine, status: Status) -> engine::engine::status::Status {
         let mut pauses = Vec::new();
         for (holder, holds) in [
             (Holder::Failover, status.has(Reason::Handover) || status.has(Reason::LeadershipCheck)),
@@ -205,7 +205,7 @@ impl Membership {
         ] {
             conditions.set(condition, holds);
         }
-        engine::status::Status {
+        engine::engine::status::Status {
             is_replica: matches!(status.role, Role::Replica { .. }),
             primary: self.node().primary().cloned(),
             replication_id: self.node().lineage().history().id.to_string(),

@@ -22,10 +22,10 @@ use crate::io::{Batch, Conn, Connections, Part, Peer, Rules, Value, Wait};
 use crate::os::log::log;
 use crate::os::worker::LoopHandle;
 use context::{key_of, wait_of};
-use engine::client::{ClientFlags, ClientKey, Traffic};
+use engine::clients::long_values::{LeftOut, may_leave_out};
+use engine::clients::{ClientFlags, ClientKey, Traffic};
+use engine::engine::host::Host;
 use engine::engine::{Conditions, Engine, Flow};
-use engine::host::Host;
-use engine::long_values::{LeftOut, may_leave_out};
 use keyspace::{End, Intents, KeyHash};
 use member::Event;
 use net::{ConnId, DataSlot};
@@ -411,7 +411,7 @@ impl Dispatcher {
 
     /// Measures that memory, and returns by how many bytes it has grown.
     fn measure(&mut self, connections: &Connections) -> usize {
-        let all = self.batch.allocations().map(engine::transit::allocated).sum::<usize>()
+        let all = self.batch.allocations().map(engine::clients::transit::allocated).sum::<usize>()
             + connections.net().tls_buffer_bytes();
         let before = std::mem::replace(&mut self.exempt_bytes, all.saturating_sub(COUNTED_BYTES));
         self.exempt_bytes.saturating_sub(before)

@@ -1,8 +1,8 @@
 //! Whether a session of `primary-port` may continue on this server. It is the same for a relayed session and for a local one.
 
 use super::Membership;
+use engine::clients::sessions::Unfit;
 use engine::engine::Engine;
-use engine::sessions::Unfit;
 use relay::{SessionToken, State};
 
 /// Makes the running client the session of this token. See [`Engine::restore_session`].

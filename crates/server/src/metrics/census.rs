@@ -1,6 +1,6 @@
 //! Sums over all clients, in one pass that a scrape can interrupt.
 
-use engine::client::{Class, ClientFlags};
+use engine::clients::{Class, ClientFlags};
 use engine::engine::Engine;
 
 /// The totals of the clients counted so far.

@@ -7,7 +7,7 @@ use super::{ServerOptions, ToolError, file_error, find_manifest, location_of, op
 use aof::{AofError, Archive, Damage, End, Manifest};
 use datafiles::disk::RealDisk;
 use datafiles::replay::{Base, Rebuild};
-use engine::replay::Replayer;
+use engine::engine::replay::Replayer;
 use persist::disk::{Disk, Handle};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

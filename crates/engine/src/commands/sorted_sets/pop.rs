@@ -2,7 +2,7 @@
 
 use super::super::options::{count, int_in, is, timeout_ms};
 use super::{nested, reply_pair, took_out};
-use crate::blocking::InVain;
+use crate::clients::blocking::InVain;
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
 use crate::store::{KeyKind, Wake};

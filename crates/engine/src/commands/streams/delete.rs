@@ -7,7 +7,7 @@ use crate::commands::options::{is, within};
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
 use crate::store::Store;
-use crate::types::stream::restore_counters;
+use crate::store::types::stream::restore_counters;
 use keyspace::Stream;
 use keyspace::stream::{Counters, Precision, StreamId, Threshold};
 use options::notify::Classes;

@@ -6,8 +6,8 @@
 use super::claim::is_claimable;
 use super::effects::GroupEffects;
 use super::{find_group, group_mut, ids, limit, no_key_or_group, reply_each, reply_entry, reply_id_and_fields};
-use crate::blocking::InVain;
-use crate::client::Kept;
+use crate::clients::Kept;
+use crate::clients::blocking::InVain;
 use crate::commands::options::{int, is};
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};

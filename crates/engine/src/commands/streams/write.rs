@@ -7,7 +7,7 @@ use crate::commands::options::{int_in, is};
 use crate::engine::Engine;
 use crate::error::{self, Error, Result};
 use crate::store::Store;
-use crate::types::stream::RESET_MAX_DELETED;
+use crate::store::types::stream::RESET_MAX_DELETED;
 use keyspace::stream::{Counters, NewEntry, Precision, SetIdError, StreamId, Threshold, Trimmed};
 use keyspace::{Stream, Value};
 use options::notify::Classes;

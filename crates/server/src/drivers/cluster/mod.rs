@@ -23,7 +23,7 @@ use cluster::file::NodeLine;
 use cluster::moves::{JobEvent, Message, MoveEvent};
 use cluster::wire::Flags;
 use cluster::{Answer, Caller, ClientId, Cluster, DropReason, Event, LogLevel, Millis, Reply};
-use engine::client::{ClientFlags, ClientKey};
+use engine::clients::{ClientFlags, ClientKey};
 use engine::commands::options::is;
 use engine::engine::Engine;
 use engine::error::{Error, Result};
@@ -232,7 +232,7 @@ impl Driver {
             self.handle(engine, membership, Event::Move(MoveEvent::Job(job, event)));
             return Ok(());
         }
-        if engine.is_nested() || engine.client().class() != engine::client::Class::Normal {
+        if engine.is_nested() || engine.client().class() != engine::clients::Class::Normal {
             return Err(Error::fixed("ERR CLUSTER SYNCSLOTS needs a connection of its own"));
         }
         let outcome = clustered::call(&mut self.host(engine, membership), |host, now| {

@@ -6,7 +6,7 @@ mod links;
 use crate::dispatch::Context;
 use crate::io::Peer;
 use crate::os::worker::LoopHandle;
-use engine::client::{ClientFlags, ClientKey};
+use engine::clients::{ClientFlags, ClientKey};
 pub use file::VoterFile;
 pub use links::{Links, Resolved};
 use member::quorum::{Action, Event};

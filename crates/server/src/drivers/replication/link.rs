@@ -18,7 +18,7 @@ use crate::os::log::log;
 use crate::os::process;
 use crate::os::worker::{self, LoopHandle};
 use datafiles::disk::RealDisk;
-use engine::client::ClientFlags;
+use engine::clients::ClientFlags;
 use net::{ConnId, DataSlot, How};
 use persist::disk::Disk;
 use repl::{Event, Identity, LinkState, OldData};

@@ -25,7 +25,7 @@ use crate::io::Peer;
 use crate::os::freer::Freer;
 use crate::os::log::{self, log};
 use crate::os::worker::LoopHandle;
-use engine::client::ClientKey;
+use engine::clients::ClientKey;
 use engine::engine::Engine;
 use kept_files::KeptFiles;
 use link::PrimaryLink;

@@ -23,7 +23,7 @@ use crate::os::dialer;
 use crate::os::log::{self, Level, log};
 use crate::os::worker::{self, LoopHandle};
 use ::sentinel::{Action, ClientId, Event, LogLevel, Millis, Reply, SaveId, ScriptId, Sentinel};
-use engine::client::ClientKey;
+use engine::clients::ClientKey;
 use engine::engine::Engine;
 use engine::error::Result;
 use net::{ConnId, DataSlot};

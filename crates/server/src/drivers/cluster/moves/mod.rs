@@ -8,7 +8,7 @@ mod outflow;
 use crate::dispatch::Context;
 use base::slots::SlotSet;
 use cluster::moves::{JobEvent, JobId, Message, MoveAction, MoveEvent};
-use engine::client::ClientKey;
+use engine::clients::ClientKey;
 use engine::engine::Engine;
 use export::Export;
 use net::{ConnId, DataSlot, Waker};

@@ -6,9 +6,9 @@
 use crate::os::log::log;
 use crate::os::{process, worker};
 use base::slots::SlotSet;
+use engine::clients::transit::allocated;
 use engine::engine::Engine;
 use engine::rdb::SaveOptions;
-use engine::transit::allocated;
 use net::Waker;
 use persist::{Sink, SinkError};
 use std::collections::VecDeque;
@@ -75,8 +75,8 @@ impl Outflow {
             let _registered = keyspace::memory::register_thread();
             process::lower_priority(nice);
             // An error means that the job has ended.
-            if engine::routing::announce_size(&snapshot, &wanted, &mut chunks).is_ok()
-                && engine::rewrite::write_slots(snapshot, &wanted, &mut chunks, &options).is_ok()
+            if engine::engine::cluster::announce_size(&snapshot, &wanted, &mut chunks).is_ok()
+                && engine::rdb::rewrite::write_slots(snapshot, &wanted, &mut chunks, &options).is_ok()
             {
                 let _ = chunks.send(Vec::new());
             }

@@ -1,0 +1,61 @@
+//! What a client has queued between MULTI and EXEC: requests that are resolved already, and what they want in all.
+
+use crate::clients::Kept;
+use crate::engine::admission::RequestFlags;
+use crate::table::Command;
+
+/// One queued command.
+#[derive(Clone, Debug)]
+pub struct Queued {
+    /// What it names.
+    pub command: &'static Command,
+    /// The request.
+    pub request: Kept,
+}
+
+/// The commands that a client has queued.
+#[derive(Debug, Default)]
+pub struct Queue {
+    commands: Vec<Queued>,
+    memory_bytes: usize,
+    request_flags: RequestFlags,
+}
+
+impl Queue {
+    /// Adds a command that wants what `asks` says.
+    pub fn push(&mut self, queued: Queued, request_flags: RequestFlags) {
+        self.memory_bytes += queued.request.memory_bytes();
+        self.request_flags = self.request_flags.and(request_flags);
+        self.commands.push(queued);
+    }
+
+    /// What the commands want together.
+    pub fn request_flags(&self) -> RequestFlags {
+        self.request_flags
+    }
+
+    /// Bytes of memory that they take.
+    pub fn memory_bytes(&self) -> usize {
+        self.memory_bytes
+    }
+
+    /// How many there are.
+    pub fn len(&self) -> usize {
+        self.commands.len()
+    }
+
+    /// Whether nothing is queued.
+    pub fn is_empty(&self) -> bool {
+        self.commands.is_empty()
+    }
+
+    /// The commands, to be looked at.
+    pub fn iter(&self) -> std::slice::Iter<'_, Queued> {
+        self.commands.iter()
+    }
+
+    /// The commands, in the order in which they came.
+    pub fn into_commands(self) -> std::vec::IntoIter<Queued> {
+        self.commands.into_iter()
+    }
+}

@@ -1,0 +1,274 @@
+//! Keys whose value is with a thread: on its way to another node (`MIGRATE`), or being decoded (`RESTORE`). Only a cluster has them.
+//!
+//! Requests that may write such a key are postponed, and all others run. So writers see one step, as if the command had blocked the
+//! server. Keys are held by name, in all databases. They still expire and are evicted, which no writer can observe.
+//!
+//! A big `RESTORE` is postponed too, until its value is decoded. It is then admitted again, and judged by the state of that moment.
+
+use super::{RoutedBy, each_name};
+use crate::clients::{ClientFlags, ClientKey};
+use crate::commands::dump::{Decoded, Decoder, Refusal};
+use crate::engine::{Action, Conditions, Engine};
+use crate::table::Command;
+use crate::table::request::Request;
+use base::slots::{Slot, SlotSet, slot_of};
+use resp::Args;
+use spec::Flags;
+use std::collections::BTreeSet;
+
+/// The most threads at a time. Further commands run on the event loop.
+const HOLDS_MAX: usize = 16;
+/// A payload of this size takes about a millisecond to decode.
+const BIG_PAYLOAD_BYTES: usize = 64 << 10;
+/// Values that take this much memory take about as long to encode.
+const BIG_VALUES_BYTES: usize = 256 << 10;
+
+/// One command's hold on its keys. Ids are never reused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HoldId(u64);
+
+/// The work of a thread for a `RESTORE`.
+#[derive(Debug)]
+pub struct Decoding {
+    /// The id for [`Engine::decoded`].
+    pub id: HoldId,
+    decoder: Decoder,
+    key: Box<[u8]>,
+    payload: Box<[u8]>,
+}
+
+impl Decoding {
+    /// Decodes the payload.
+    pub fn run(self) -> Result<Decoded, Refusal> {
+        self.decoder.decode(&self.key, &self.payload)
+    }
+}
+
+#[derive(Debug)]
+enum Stage {
+    /// With a turn, it keeps other `MIGRATE`s out of its slot: their later turn would end this one.
+    Migrating {
+        has_turn: bool,
+    },
+    Decoding,
+    /// `None`: the thread has failed, so the command decodes the payload itself.
+    Decoded(Option<Result<Decoded, Refusal>>),
+}
+
+#[derive(Debug)]
+struct Hold {
+    id: HoldId,
+    /// The id of the client.
+    client: u64,
+    slot: Slot,
+    keys: BTreeSet<Box<[u8]>>,
+    /// About the size of the thread's buffers.
+    bytes: usize,
+    stage: Stage,
+}
+
+/// All holds.
+#[derive(Debug, Default)]
+pub(crate) struct Holds {
+    all: Vec<Hold>,
+    next_id: u64,
+    /// The work that the server has not given to a thread yet.
+    unstarted: Vec<Decoding>,
+    /// A blocked client was not served, because it would have written a held key.
+    has_passed_over: bool,
+}
+
+/// Whether a request is a `RESTORE` that is worth a thread.
+pub(super) fn is_big_restore(command: &Command, args: &Args) -> bool {
+    command.routed_by == RoutedBy::Payload && args[3].len() >= BIG_PAYLOAD_BYTES
+}
+
+impl Engine {
+    fn hold(&mut self, keys: BTreeSet<Box<[u8]>>, bytes: usize, stage: Stage) -> Option<HoldId> {
+        let (holds, slot) = (&mut self.routing.holds, slot_of(keys.first()?));
+        if holds.all.len() == HOLDS_MAX {
+            return None;
+        }
+        let id = HoldId(holds.next_id);
+        holds.next_id += 1;
+        holds.all.push(Hold { id, client: self.clients[self.current].id, slot, keys, bytes, stage });
+        self.conditions.set(Conditions::HELD_KEYS, true);
+        Some(id)
+    }
+
+    /// Holds the keys of the running `MIGRATE`, if it takes a turn or its values of `bytes` are worth a thread, and the client can wait.
+    pub fn hold_for_migration<'a>(
+        &mut self,
+        keys: impl Iterator<Item = &'a [u8]>,
+        bytes: usize,
+        has_turn: bool,
+    ) -> Option<HoldId> {
+        if (bytes < BIG_VALUES_BYTES && !has_turn) || !self.is_cluster() || self.origin.is_nested() {
+            return None;
+        }
+        self.hold(keys.map(Box::from).collect(), bytes, Stage::Migrating { has_turn })
+    }
+
+    /// Ends a hold, and lets its writers resume.
+    pub fn release(&mut self, id: HoldId) {
+        let Some(at) = self.routing.holds.all.iter().position(|hold| hold.id == id) else { return };
+        if let Stage::Decoded(result) = self.routing.holds.all.remove(at).stage {
+            self.discard_decoded(result);
+        }
+        self.conditions.set(Conditions::HELD_KEYS, !self.routing.holds.all.is_empty());
+        self.actions.push_back(Action::ResumePostponed);
+    }
+
+    fn migrations(&self) -> impl Iterator<Item = &Hold> {
+        self.routing.holds.all.iter().filter(|hold| matches!(hold.stage, Stage::Migrating { .. }))
+    }
+
+    /// Whether any `MIGRATE` has yet to delete its keys.
+    pub fn has_migrating_keys(&self) -> bool {
+        self.migrations().next().is_some()
+    }
+
+    /// The same for the keys of some slots.
+    pub fn has_migrating_keys_in(&self, slots: &SlotSet) -> bool {
+        self.migrations().any(|hold| slots.contains(hold.slot))
+    }
+
+    /// Whether the client with this id waits for its `MIGRATE`.
+    pub fn is_migrating_for(&self, client: u64) -> bool {
+        self.migrations().any(|hold| hold.client == client)
+    }
+
+    /// Whether this shard owns or imports a slot.
+    pub fn has_slot(&self, slot: Slot) -> bool {
+        self.routing.routes.is_here(slot)
+    }
+
+    /// A hold's thread has freed its buffers.
+    pub fn forget_buffers_of(&mut self, id: HoldId) {
+        self.routing.holds.all.iter_mut().filter(|hold| hold.id == id).for_each(|hold| hold.bytes = 0);
+    }
+
+    /// About the memory of the threads' buffers, which is no reason to evict keys.
+    #[inline]
+    pub fn held_bytes(&self) -> usize {
+        self.routing.holds.all.iter().map(|hold| hold.bytes).sum()
+    }
+
+    /// Whether a command of this client may write a key that another client holds.
+    pub(super) fn may_write_held_key(&self, client: ClientKey, command: &Command, args: &Args) -> bool {
+        let own = self.clients[client].id;
+        let mut holds = self.routing.holds.all.iter().filter(|hold| hold.client != own);
+        if command.program.is_some() {
+            // A script may use keys that it has not declared. `route_from_script` stops it in other slots.
+            let slot = self.slot_of_request(command, args).ok().flatten();
+            return self.flags_of_program(command, args).any(Flags::WRITE | Flags::MAY_REPLICATE)
+                && holds.any(|hold| slot.is_none_or(|slot| slot == hold.slot));
+        }
+        // A write without keys, such as FLUSHALL, may concern any.
+        let names = |hold: &Hold| {
+            let mut is_named = !command.routed_by.names_keys();
+            let is_rival =
+                matches!(hold.stage, Stage::Migrating { has_turn: true }) && command.flags.has(Flags::MIGRATES_KEYS);
+            each_name(command, args, |name| {
+                is_named |= hold.keys.contains(name) || (is_rival && slot_of(name) == hold.slot)
+            });
+            is_named
+        };
+        command.flags.has(Flags::WRITE) && holds.any(names)
+    }
+
+    /// Whether a request of the running client has to wait for a held key. This is asked before the routes, which would send the
+    /// writer of an expired key ahead of its value.
+    pub(crate) fn waits_for_held_key(&self, request: &Request) -> bool {
+        let mut waits = false;
+        if !self.store.is_replica {
+            self.each_request(request.command, request.args, |command, args| {
+                waits |= self.may_write_held_key(self.current, command, args);
+            });
+        }
+        waits
+    }
+
+    /// Whether a blocked client stays blocked, as `BLMOVE` into a held key does. [`Engine::wake_passed_over`] gives it another try.
+    pub(crate) fn passes_over(&mut self, client: ClientKey) -> bool {
+        let is_held =
+            |args: Args| self.resolve(&args).is_ok_and(|command| self.may_write_held_key(client, command, &args));
+        let waits = self.conditions.any(Conditions::HELD_KEYS)
+            && self.blocking.request_of(client).is_some_and(|request| is_held(request.args()));
+        self.routing.holds.has_passed_over |= waits;
+        waits
+    }
+
+    /// Signals the keys of the clients that were passed over. Call only while writes may run.
+    pub fn wake_passed_over(&mut self) {
+        if std::mem::take(&mut self.routing.holds.has_passed_over) {
+            (0..self.store.keyspace.databases()).for_each(|db| self.store.signal_all(db));
+        }
+    }
+
+    fn restore_of(&mut self, client: ClientKey) -> Option<&mut Hold> {
+        let id = self.clients.get(client)?.id;
+        self.routing
+            .holds
+            .all
+            .iter_mut()
+            .find(|hold| hold.client == id && !matches!(hold.stage, Stage::Migrating { .. }))
+    }
+
+    /// Whether a request that could run now is a `RESTORE` that waits for a thread.
+    #[inline]
+    pub(crate) fn waits_for_decoding(&mut self, request: &Request) -> bool {
+        is_big_restore(request.command, request.args) && self.is_cluster() && self.decode_on_thread(request.args)
+    }
+
+    #[cold]
+    fn decode_on_thread(&mut self, args: &Args) -> bool {
+        // The stream of a primary is applied in order, so nothing could run meanwhile.
+        if self.client().flags.any(ClientFlags::PRIMARY) {
+            return false;
+        }
+        if let Some(hold) = self.restore_of(self.current) {
+            return matches!(hold.stage, Stage::Decoding);
+        }
+        let (key, payload) = (&args[1], &args[3]);
+        let Some(id) = self.hold([key.into()].into(), payload.len(), Stage::Decoding) else { return false };
+        let decoding = Decoding { id, decoder: Decoder::new(self), key: key.into(), payload: payload.into() };
+        self.routing.holds.unstarted.push(decoding);
+        true
+    }
+
+    /// Work for a thread.
+    pub fn next_decoding(&mut self) -> Option<Decoding> {
+        self.routing.holds.unstarted.pop()
+    }
+
+    /// A thread has ended, with the result of [`Decoding::run`] unless it has failed.
+    pub fn decoded(&mut self, id: HoldId, result: Option<Result<Decoded, Refusal>>) {
+        let Some(hold) = self.routing.holds.all.iter_mut().find(|hold| hold.id == id) else {
+            return self.discard_decoded(result);
+        };
+        hold.stage = Stage::Decoded(result);
+        self.actions.push_back(Action::ResumePostponed);
+    }
+
+    /// What a thread has decoded for the running `RESTORE`.
+    pub(crate) fn take_decoded(&mut self) -> Option<Result<Decoded, Refusal>> {
+        match &mut self.restore_of(self.current)?.stage {
+            Stage::Decoded(result) => result.take(),
+            Stage::Migrating { .. } | Stage::Decoding => None,
+        }
+    }
+
+    /// A client's request has run or was refused, or the client is gone: if that was a big `RESTORE`, its hold ends.
+    pub(crate) fn end_decoding(&mut self, client: ClientKey) {
+        if let Some(id) = self.restore_of(client).map(|hold| hold.id) {
+            self.release(id);
+        }
+    }
+
+    fn discard_decoded(&mut self, result: Option<Result<Decoded, Refusal>>) {
+        if let Some(Ok(decoded)) = result {
+            self.store.current_mut().discard(decoded.entry);
+        }
+    }
+}

@@ -1,0 +1,283 @@
+//! The engine's part in atomic slot migration: writers that wait, the writes that a source passes on, and the stream that a target applies.
+
+use super::import_room::ImportRoom;
+use crate::clients::{ClientFlags, ClientKey};
+use crate::engine::admission::RequestFlags;
+use crate::engine::host::{Host, HostCommand};
+use crate::engine::{Action, Conditions, Engine, Flow};
+use crate::error::{Error, Result};
+use crate::table::Command;
+use crate::table::names::each_name;
+use crate::table::request::Request;
+use base::slots::{Slot, SlotSet, slot_of};
+use resp::{Args, RequestParser, Status};
+use spec::Flags;
+use std::collections::BTreeMap;
+
+/// How the argument of a `PING` begins by which a primary lists its imports. Other products ignore it.
+const IMPORTS_PREFIX: &str = "slot-imports:";
+
+/// How the message of an import begins that has failed for lack of memory. The text is Valkey's.
+pub const OUT_OF_MEMORY: &str = "Ran out of memory (OOM) during slot import";
+
+/// What the server has to hear of, since it last asked.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct MoveNews {
+    /// Keys were flushed that a job counts on.
+    pub was_flushed: bool,
+    /// The ids of import streams on which a command has failed, each with the error.
+    pub failed: Vec<(u64, String)>,
+    /// The imports as the primary has last listed them.
+    pub imports: Option<String>,
+}
+
+/// What the engine keeps of the jobs.
+#[derive(Debug, Default)]
+pub(crate) struct Moves {
+    /// Slots that no write may change.
+    held: SlotSet,
+    /// Some of those, which no command may read either.
+    sealed: SlotSet,
+    has_sealed: bool,
+    /// The held slots, and those whose writers wait only until the target has caught up.
+    waiting: SlotSet,
+    slowed: SlotSet,
+    /// The slots that each import stream may write to, by the id of its client. They are none until the import is accepted.
+    imports: BTreeMap<u64, SlotSet>,
+    pub(super) room: ImportRoom,
+    /// Whether a request may have to wait, or be an import's.
+    is_active: bool,
+    news: MoveNews,
+}
+
+impl Moves {
+    #[inline]
+    pub(crate) fn is_active(&self) -> bool {
+        self.is_active
+    }
+
+    pub(super) fn holds(&self, slot: Slot) -> bool {
+        self.held.contains(slot)
+    }
+
+    pub(super) fn seals(&self, slot: Slot) -> bool {
+        self.sealed.contains(slot)
+    }
+}
+
+/// The commands of an import need no server.
+struct NoServer;
+
+impl Host for NoServer {
+    fn command(&mut self, _: HostCommand, _: &mut Engine, _: &Args) -> Result {
+        Err(Error::fixed("ERR not available in a slot migration"))
+    }
+}
+
+impl Engine {
+    // Restrictions.
+
+    /// Writers to `held` wait from now on, and so do readers of its part `sealed`. The keys of `hidden` are neither listed nor counted.
+    /// No key of any of them expires or is evicted.
+    pub fn restrict_slots(&mut self, held: &SlotSet, sealed: &SlotSet, hidden: &SlotSet) {
+        (self.routing.moves.sealed, self.routing.moves.has_sealed) = (sealed.clone(), !sealed.is_empty());
+        self.routing.moves.held = held.clone();
+        self.store.keyspace.hide(hidden);
+        self.store.keyspace.spare(&held.iter().chain(hidden.iter()).collect());
+        self.update_waiting();
+    }
+
+    /// Writers to these slots wait too, but a script that has begun may still write to them.
+    pub fn slow_slots(&mut self, slowed: &SlotSet) {
+        if self.routing.moves.slowed != *slowed {
+            self.routing.moves.slowed = slowed.clone();
+            self.update_waiting();
+        }
+    }
+
+    fn update_waiting(&mut self) {
+        let moves = &mut self.routing.moves;
+        if !moves.waiting.is_empty() {
+            // What still has to wait is postponed again.
+            self.actions.push_back(Action::ResumePostponed);
+        }
+        moves.waiting =
+            SlotSet::from_bytes(&std::array::from_fn(|at| moves.held.as_bytes()[at] | moves.slowed.as_bytes()[at]));
+        moves.is_active = !moves.waiting.is_empty() || !moves.imports.is_empty();
+        self.conditions.set(Conditions::HELD_SLOTS, !moves.waiting.is_empty());
+    }
+
+    /// The last check of a request that is about to run while slots move. `Some` if it does not run in the usual way.
+    #[cold]
+    pub(crate) fn admit_in_move(&mut self, request: &Request, wanted: RequestFlags) -> Option<Flow> {
+        let client = self.clients[self.current].flags;
+        if client.any(ClientFlags::IMPORT) {
+            return self.run_imported(request);
+        }
+        let (moves, writes) = (&self.routing.moves, wanted.any.any(Flags::WRITE | Flags::MAY_REPLICATE));
+        if client.any(ClientFlags::PRIMARY) || (!writes && !moves.has_sealed) {
+            return None;
+        }
+        let (closed, mut waits) = (if writes { &moves.waiting } else { &moves.sealed }, false);
+        self.each_request(request.command, request.args, |command, args| {
+            let mut has_slot = false;
+            each_name(command, args, |name| {
+                has_slot = true;
+                waits |= command.routed_by.names_keys() && closed.contains(self.slot_of_name(name));
+            });
+            let may_reach_any = command.program.is_some() || command.flags.has(Flags::CLEARS_SLOTS);
+            waits |= writes && !has_slot && may_reach_any && !moves.held.is_empty();
+        });
+        waits.then_some(Flow::Postponed)
+    }
+
+    /// What has happened since the last call, if anything has.
+    #[inline]
+    pub fn take_move_news(&mut self) -> Option<MoveNews> {
+        let news = &mut self.routing.moves.news;
+        (*news != MoveNews::default()).then(|| std::mem::take(news))
+    }
+
+    /// A database is emptied, or the slot of an import.
+    pub(crate) fn note_flush(&mut self) {
+        self.routing.moves.news.was_flushed = self.is_cluster();
+    }
+
+    // The source.
+
+    /// Passes each write since the last call to `take`, with its slot and database. Writes are kept only while `keeps` is set.
+    pub fn take_slot_writes(&mut self, keeps: bool, mut take: impl FnMut(Slot, usize, &[u8])) {
+        let (limits, mut spans) = (resp::Limits { bulk_bytes_max: i64::MAX, authenticated: true }, Vec::new());
+        for (db, bytes) in self.propagation.take_tapped(keeps) {
+            let mut rest = &bytes[..];
+            while let Ok(Status::Complete { len }) = RequestParser::default().parse(rest, limits, &mut spans) {
+                let args = Args::new(&rest[..len], &spans);
+                // A write keeps the name under which its client has sent it.
+                let command = self.resolve(&args).or_else(|_| self.table.resolve(&args));
+                if let Some(slot) = command.ok().and_then(|command| slot_of_write(command, &args)) {
+                    take(slot, db, args.raw());
+                }
+                spans.clear();
+                rest = &rest[len..];
+            }
+        }
+    }
+
+    // The target.
+
+    /// The client is the stream of an import from now on. It may write to `slots` and do nothing else, and it gets no replies but errors.
+    pub fn import_from(&mut self, client: ClientKey, slots: SlotSet) {
+        let Some(client) = self.clients.get_mut(client) else { return };
+        client.flags.set(ClientFlags::IMPORT | ClientFlags::NO_EVICT, true);
+        self.routing.moves.imports.insert(client.id, slots);
+        self.routing.moves.is_active = true;
+    }
+
+    /// The import of the client with this id is over. The caller closes that client.
+    pub fn end_import(&mut self, id: u64) {
+        self.routing.moves.imports.remove(&id);
+        self.routing.moves.room.end(id);
+        self.update_waiting();
+    }
+
+    /// The error for a request of an import stream that does not belong there.
+    pub(super) fn refusal_of_import(&self, command: &Command, args: &Args) -> Option<Error> {
+        if command.flags.has(Flags::IN_IMPORT) {
+            return None;
+        }
+        let slots = self.routing.moves.imports.get(&self.clients[self.current].id);
+        let is_write = command.flags.has(Flags::WRITE)
+            && command.flags.has(Flags::STREAMED)
+            && !command.flags.has(Flags::BLOCKING)
+            && command.routed_by.names_keys();
+        let is_inside = matches!(self.slot_of_request(command, args), Ok(Some(slot)) if slots.is_some_and(|slots| slots.contains(slot)));
+        (!is_write || !is_inside)
+            .then_some(Error::fixed("ERR The command is no write to the slots that are being imported"))
+    }
+
+    /// Runs a write as a replica would, so that nothing expires under it, and propagates it as it came.
+    fn run_imported(&mut self, request: &Request) -> Option<Flow> {
+        if request.command.flags.has(Flags::CONTROLS_IMPORT) {
+            return None;
+        }
+        // The keys do not exist for this node's clients yet.
+        let events = std::mem::take(&mut self.store.event_classes);
+        let reply_start = self.out.buf.len();
+        self.store.from_primary = true;
+        let bytes_before = self.memory_to_come();
+        self.call(&mut NoServer, request);
+        let bytes_after = self.memory_to_come();
+        (self.store.from_primary, self.store.event_classes) = (false, events);
+        if self.clients[self.current].flags.any(ClientFlags::CLOSE_AFTER_REPLY) {
+            return Some(Flow::Close);
+        }
+        self.out.truncate(reply_start);
+        if request.command.flags.has(Flags::WRITE) {
+            self.store.fx.always();
+            self.propagate(self.store.db, request.args.raw());
+        }
+        self.routing.moves.room.note_write(self.clients[self.current].id, bytes_before, bytes_after);
+        // A short request such as SETRANGE can take much more than its length, by which it was admitted.
+        if bytes_after > bytes_before + request.args.raw().len()
+            && let Some(error) = self.shortage_for_write(0)
+        {
+            self.fail(&error);
+            self.fail_import(&error, request.command.spec.name);
+            return Some(Flow::Close);
+        }
+        Some(Flow::Done)
+    }
+
+    /// A command of an import stream has failed, so nothing more of it runs. The source gets the error.
+    pub(crate) fn fail_import(&mut self, error: &Error, command: &str) {
+        let why = match error.code() {
+            b"OOM" if *error == crate::error::OOM => OUT_OF_MEMORY.into(),
+            // The text has only sizes, and no user data.
+            b"OOM" => {
+                format!("{OUT_OF_MEMORY}: {}", String::from_utf8_lossy(error.reason()).trim_start_matches("OOM "))
+            }
+            _ => format!("Failed to process command '{command}' during slot migration: {}", error.logged()),
+        };
+        self.routing.moves.news.failed.push((self.clients[self.current].id, why));
+        self.close_after_reply(self.current);
+    }
+
+    /// Whether keys of these slots still wait to be deleted.
+    pub fn is_dropping(&self, slots: &SlotSet) -> bool {
+        self.routing.dropping.as_bytes().iter().zip(slots.as_bytes()).any(|(a, b)| a & b != 0)
+    }
+
+    // The target's replicas.
+
+    /// Puts a command that changes no data into the replication stream.
+    pub fn tell_replicas(&mut self, words: &[&[u8]]) {
+        self.store.fx.rewrite(self.propagation.selected().unwrap_or(0), words);
+        self.propagate_apart();
+    }
+
+    /// The command by which a primary lists its imports.
+    pub fn words_for_imports(list: &str) -> Vec<String> {
+        vec!["PING".into(), format!("{IMPORTS_PREFIX}{list}")]
+    }
+
+    /// The primary has sent `PING` with this argument.
+    pub(crate) fn read_imports(&mut self, argument: &[u8]) {
+        if let Some(list) = argument.strip_prefix(IMPORTS_PREFIX.as_bytes()) {
+            self.note_imports(String::from_utf8_lossy(list).into_owned());
+        }
+    }
+
+    /// The primary has listed its imports.
+    pub fn note_imports(&mut self, list: String) {
+        self.routing.moves.news.imports = self.is_cluster().then_some(list);
+    }
+}
+
+/// The slot of a propagated command, if it has keys.
+fn slot_of_write(command: &Command, args: &Args) -> Option<Slot> {
+    let mut slot = None;
+    if command.routed_by.names_keys() {
+        each_name(command, args, |key| _ = slot.get_or_insert_with(|| slot_of(key)));
+    }
+    slot
+}

@@ -1,0 +1,214 @@
+//! ACL: users, their rights and what was refused to them. The rules themselves are in [`acl`].
+
+use crate::commands::options::{int, is};
+use crate::engine::Engine;
+use crate::engine::permissions;
+use crate::error::{Error, Result};
+use crate::table::Run;
+use crate::table::request::Request;
+use acl::Selector;
+use acl::log::Entry;
+use acl::rules::is_user_name;
+use resp::{Args, Out};
+use spec::Categories;
+
+/// The handlers of this family. Those that need files or random bytes are in [`super::outside`].
+pub const COMMANDS: super::Family = &[
+    ("acl|cat", Run::Plain(cat)),
+    ("acl|deluser", Run::Plain(deluser)),
+    ("acl|dryrun", Run::Plain(dryrun)),
+    ("acl|getuser", Run::Plain(getuser)),
+    ("acl|help", Run::Plain(help)),
+    ("acl|list", Run::Plain(list)),
+    ("acl|log", Run::Plain(log)),
+    ("acl|setuser", Run::Plain(setuser)),
+    ("acl|users", Run::Plain(users)),
+    ("acl|whoami", Run::Plain(whoami)),
+];
+
+fn cat(e: &mut Engine, a: &Args) -> Result {
+    match a.len() {
+        2 => {
+            e.out.array(Categories::NAMES.len());
+            for (_, name) in Categories::NAMES {
+                e.out.bulk(name.as_bytes());
+            }
+        }
+        3 => {
+            let unknown = || Error::quoting("ERR Unknown category '", &a[2][..a[2].len().min(128)], "'");
+            let wanted = Categories::NAMES.iter().find(|(_, name)| is(&a[2], name)).ok_or_else(unknown)?.0;
+            let Engine { out, table, .. } = e;
+            out.counted(Out::array, |out| {
+                let belonging = table.iter_all().filter(|command| command.spec.acl_categories().has(wanted));
+                belonging.map(|command| out.bulk(command.spec.name.as_bytes())).count()
+            });
+        }
+        _ => return Err(Error::subcommand_use("ACL", &a[1])),
+    }
+    Ok(())
+}
+
+fn setuser(e: &mut Engine, a: &Args) -> Result {
+    if !is_user_name(&a[2]) {
+        return Err(Error::fixed("ERR Usernames can't contain spaces or null characters"));
+    }
+    let rules: Vec<&[u8]> = a.iter_from(3).collect();
+    e.set_user(&a[2], &rules).map_err(|error| Error::new([b"ERR ", &error.in_command()[..]].concat()))?;
+    e.out.ok();
+    Ok(())
+}
+
+fn deluser(e: &mut Engine, a: &Args) -> Result {
+    if a.iter_from(2).any(|name| name == acl::DEFAULT_NAME) {
+        return Err(Error::fixed("ERR The 'default' user cannot be removed"));
+    }
+    let deleted = e.delete_users(a.iter_from(2));
+    e.out.int(deleted as i64);
+    Ok(())
+}
+
+fn getuser(e: &mut Engine, a: &Args) -> Result {
+    let Engine { acl, out, .. } = e;
+    let Some(id) = acl.users.find(&a[2]) else {
+        out.null();
+        return Ok(());
+    };
+    let user = acl.users.get(id);
+    out.map(6);
+    out.bulk(b"flags");
+    let flags = user.flags();
+    out.set(flags.len());
+    flags.iter().for_each(|flag| out.bulk(flag.as_bytes()));
+    out.bulk(b"passwords");
+    let hashes = user.password_hashes();
+    out.array(hashes.len());
+    hashes.for_each(|hash| out.bulk(hash.as_bytes()));
+    selector(out, user.root());
+    out.bulk(b"selectors");
+    out.array(user.further_selectors().len());
+    for further in user.further_selectors() {
+        out.map(3);
+        selector(out, further);
+    }
+    Ok(())
+}
+
+/// What a selector allows, as three pairs of a map.
+fn selector(out: &mut Out, selector: &Selector) {
+    let mut field = |name: &[u8], describe: &dyn Fn(&mut Vec<u8>)| {
+        let mut text = Vec::new();
+        describe(&mut text);
+        out.bulk(name);
+        out.bulk(&text);
+    };
+    field(b"commands", &|text| selector.commands.describe(text));
+    field(b"keys", &|text| selector.keys.describe(text));
+    field(b"channels", &|text| selector.channels.describe(text));
+}
+
+fn list(e: &mut Engine, _: &Args) -> Result {
+    let Engine { acl, out, .. } = e;
+    out.array(acl.users.iter().len());
+    for (name, user) in acl.users.iter() {
+        out.bulk(&acl::file::line(name, user));
+    }
+    Ok(())
+}
+
+fn users(e: &mut Engine, _: &Args) -> Result {
+    let Engine { acl, out, .. } = e;
+    out.array(acl.users.iter().len());
+    acl.users.iter().for_each(|(name, _)| out.bulk(name));
+    Ok(())
+}
+
+fn whoami(e: &mut Engine, _: &Args) -> Result {
+    let user = e.client().user;
+    e.out.bulk(e.acl.users.name(user));
+    Ok(())
+}
+
+fn dryrun(e: &mut Engine, a: &Args) -> Result {
+    let user = e.acl.users.find(&a[2]).ok_or_else(|| Error::quoting("ERR User '", &a[2], "' not found"))?;
+    let request = Args::new(a.raw(), &a.spans()[3..]);
+    let command = e.table.find_renamed(&request[0], &e.renamed).and_then(|command| match request.get(1) {
+        Some(name) if !command.subcommands.is_empty() => command.subcommand(name),
+        Some(_) | None => Some(command),
+    });
+    let command = command.ok_or_else(|| Error::quoting("ERR Command '", &request[0], "' not found"))?;
+    if !command.arity_fits(request.len()) {
+        return Err(Error::arity(command.spec.name));
+    }
+    match e.acl.users.get(user).check(&Request::new(command, &request).for_acl()) {
+        Ok(()) => e.out.ok(),
+        Err(denial) => e.out.bulk(&permissions::full_text(denial, &a[2], command, &request)),
+    }
+    Ok(())
+}
+
+fn log(e: &mut Engine, a: &Args) -> Result {
+    let count = match a.len() {
+        2 => 10,
+        3 if is(&a[2], "RESET") => {
+            e.acl.log.clear();
+            e.out.ok();
+            return Ok(());
+        }
+        3 => usize::try_from(int(&a[2])?).unwrap_or(0),
+        _ => return Err(Error::subcommand_use("ACL", &a[1])),
+    };
+    let Engine { acl, out, store, .. } = e;
+    out.array(acl.log.entries().len().min(count));
+    for entry in acl.log.entries().take(count) {
+        log_entry(out, entry, store.now_ms);
+    }
+    Ok(())
+}
+
+fn log_entry(out: &mut Out, entry: &Entry, now_ms: i64) {
+    let Entry { refusal, count, id, created_ms, updated_ms } = entry;
+    let age_s = (now_ms - updated_ms) as f64 / 1000.0;
+    out.map(10);
+    out.bulk(b"count");
+    out.int(*count as i64);
+    for (name, value) in [
+        ("reason", refusal.reason.name().as_bytes()),
+        ("context", refusal.context.name().as_bytes()),
+        ("object", &refusal.object),
+        ("username", &refusal.user),
+    ] {
+        out.bulk(name.as_bytes());
+        out.bulk(value);
+    }
+    out.bulk(b"age-seconds");
+    out.double(base::num::format_f64(age_s, &mut [0; base::num::F64_TEXT_MAX]));
+    out.bulk(b"client-info");
+    out.bulk(refusal.client.as_bytes());
+    for (name, value) in
+        [("entry-id", *id as i64), ("timestamp-created", *created_ms), ("timestamp-last-updated", *updated_ms)]
+    {
+        out.bulk(name.as_bytes());
+        out.int(value);
+    }
+}
+
+fn help(e: &mut Engine, _: &Args) -> Result {
+    crate::commands::help(
+        e,
+        "ACL",
+        &[
+            ("CAT [<category>]", "The categories of commands; the commands of one if given."),
+            ("DELUSER <username> [<username> ...]", "Delete users and close their connections."),
+            ("DRYRUN <username> <command> [<arg> ...]", "Whether a user may run a request, without running it."),
+            ("GENPASS [<bits>]", "A random password, of 256 bits unless told otherwise."),
+            ("GETUSER <username>", "What a user may do."),
+            ("LIST", "All users as lines of a file."),
+            ("LOAD", "Read all users from the ACL file."),
+            ("LOG [<count> | RESET]", "What was refused lately, or forget it."),
+            ("SAVE", "Write all users to the ACL file."),
+            ("SETUSER <username> <rule> [<rule> ...]", "Make a user, or change what it may do."),
+            ("USERS", "The names of all users."),
+            ("WHOAMI", "The user of this connection."),
+        ],
+    )
+}

@@ -1,0 +1,362 @@
+//! The commands of cluster mode that need only the data and the routes. The other subcommands of CLUSTER are handed to the server.
+
+use crate::clients::ClientFlags;
+use crate::commands::options::{as_slot, slot};
+use crate::commands::options::{int, is};
+use crate::commands::scan::{self, Over, ScanOptions};
+use crate::engine::Engine;
+use crate::engine::host::{Host, HostCommand};
+use crate::error::{self, Error, Result};
+use crate::table::Run;
+use base::slots::{SLOTS, Slot, SlotSet, hash_tag, slot_of};
+use keyspace::db::slot_of_cursor;
+use resp::Args;
+use std::cmp::Reverse;
+use std::sync::OnceLock;
+
+/// The handlers of this family.
+pub const COMMANDS: super::Family = &[
+    ("asking", Run::Plain(asking)),
+    ("cluster|addslots", Run::Host(hand_over)),
+    ("cluster|addslotsrange", Run::Host(hand_over)),
+    ("cluster|bumpepoch", Run::Host(hand_over)),
+    ("cluster|cancelslotmigrations", Run::Host(hand_over)),
+    ("cluster|count-failure-reports", Run::Host(hand_over)),
+    ("cluster|countkeysinslot", Run::Plain(countkeysinslot)),
+    ("cluster|delslots", Run::Host(hand_over)),
+    ("cluster|delslotsrange", Run::Host(hand_over)),
+    ("cluster|failover", Run::Host(hand_over)),
+    ("cluster|flushslot", Run::Plain(flushslot)),
+    ("cluster|flushslots", Run::Host(hand_over)),
+    ("cluster|forget", Run::Host(hand_over)),
+    ("cluster|getkeysinslot", Run::Plain(getkeysinslot)),
+    ("cluster|getslotmigrations", Run::Host(hand_over)),
+    ("cluster|help", Run::Plain(help)),
+    ("cluster|info", Run::Host(hand_over)),
+    ("cluster|keyslot", Run::Plain(keyslot)),
+    ("cluster|links", Run::Host(hand_over)),
+    ("cluster|meet", Run::Host(hand_over)),
+    ("cluster|migrateslots", Run::Host(hand_over)),
+    ("cluster|myid", Run::Host(hand_over)),
+    ("cluster|myshardid", Run::Host(hand_over)),
+    ("cluster|nodes", Run::Host(hand_over)),
+    ("cluster|replicas", Run::Host(hand_over)),
+    ("cluster|replicate", Run::Host(hand_over)),
+    ("cluster|reset", Run::Host(hand_over)),
+    ("cluster|saveconfig", Run::Host(hand_over)),
+    ("cluster|set-config-epoch", Run::Host(hand_over)),
+    ("cluster|setslot", Run::Host(hand_over)),
+    ("cluster|shards", Run::Host(hand_over)),
+    ("cluster|slaves", Run::Host(hand_over)),
+    ("cluster|slot-stats", Run::Plain(slot_stats)),
+    ("cluster|slots", Run::Host(hand_over)),
+    ("cluster|syncslots", Run::Host(hand_over)),
+    ("clusterscan", Run::Plain(clusterscan)),
+    ("trimslots", Run::Plain(trimslots)),
+];
+
+const LAST_SLOT: Slot = SLOTS as Slot - 1;
+
+fn require_cluster(e: &Engine) -> Result {
+    if e.is_cluster() { Ok(()) } else { Err(error::NO_CLUSTER) }
+}
+
+fn hand_over(e: &mut Engine, host: &mut dyn Host, a: &Args) -> Result {
+    // A primary streams SETSLOT, and Valkey also SYNCSLOTS. They change no data, so a replica outside its cluster has nothing to do.
+    if e.store.from_primary && !e.is_cluster() {
+        return Ok(());
+    }
+    require_cluster(e)?;
+    host.command(HostCommand::Cluster, e, a)
+}
+
+fn asking(e: &mut Engine, _: &Args) -> Result {
+    require_cluster(e)?;
+    if !e.origin.is_nested() {
+        e.client().flags.set(ClientFlags::ASKING_NEXT, true);
+        e.client().turn = Some(e.routing.turns.take());
+    }
+    e.out.ok();
+    Ok(())
+}
+
+fn keyslot(e: &mut Engine, a: &Args) -> Result {
+    require_cluster(e)?;
+    e.out.int(slot_of(&a[2]).into());
+    Ok(())
+}
+
+fn countkeysinslot(e: &mut Engine, a: &Args) -> Result {
+    require_cluster(e)?;
+    let slot = as_slot(int(&a[2])?).ok_or(Error::fixed("ERR Invalid slot"))?;
+    e.out.int(e.store.current().len_of_slot(slot) as i64);
+    Ok(())
+}
+
+fn getkeysinslot(e: &mut Engine, a: &Args) -> Result {
+    require_cluster(e)?;
+    let (Some(slot), Ok(wanted)) = (as_slot(int(&a[2])?), usize::try_from(int(&a[3])?)) else {
+        return Err(Error::fixed("ERR Invalid slot or number of keys"));
+    };
+    let db = e.store.current();
+    let mut left = wanted.min(db.len_of_slot(slot));
+    e.out.array(left);
+    db.scan_slots(slot..=slot, 0, left, |entry| {
+        if left > 0 {
+            e.out.bulk(entry.key());
+            left -= 1;
+        }
+    });
+    Ok(())
+}
+
+fn flushslot(e: &mut Engine, a: &Args) -> Result {
+    // A replica of a Valkey node obeys it, in its cluster or not.
+    if !e.store.from_primary {
+        require_cluster(e)?;
+    }
+    if a.len() > 4 {
+        return Err(Error::subcommand_use("CLUSTER", &a[1]));
+    }
+    let slot = slot(&a[2])?;
+    if a.get(3).is_some_and(|mode| !is(mode, "ASYNC") && !is(mode, "SYNC")) {
+        return Err(error::SYNTAX);
+    }
+    if e.store.keyspace.hidden().is_some_and(|slots| slots.contains(slot)) {
+        e.note_flush();
+    }
+    e.delete_from_slot(slot, usize::MAX);
+    e.out.ok();
+    Ok(())
+}
+
+/// Redis 8 sends this to its replicas after an atomic move, for the slots that have left or have not arrived.
+fn trimslots(e: &mut Engine, a: &Args) -> Result {
+    if !e.store.from_primary {
+        require_cluster(e)?;
+    }
+    if !is(&a[1], "RANGES") {
+        return Err(Error::fixed("ERR missing ranges argument"));
+    }
+    if int(&a[2])?.checked_mul(2) != Some(a.len() as i64 - 3) {
+        return Err(Error::fixed("ERR invalid number of ranges"));
+    }
+    let mut slots = SlotSet::default();
+    for at in (3..a.len()).step_by(2) {
+        let (first, last) = (slot(&a[at])?, slot(&a[at + 1])?);
+        if first > last {
+            return Err(Error::new(format!("ERR start slot number {first} is greater than end slot number {last}")));
+        }
+        for slot in first..=last {
+            if !slots.insert(slot) {
+                return Err(Error::new(format!("ERR Slot {slot} specified multiple times")));
+            }
+        }
+    }
+    // A replica may hear of the move from its primary before the bus tells it.
+    if !e.store.from_primary
+        && let Some(slot) = slots.iter().find(|slot| e.routing.routes().is_here(*slot))
+    {
+        return Err(Error::new(format!("ERR the slot {slot} is served by this node")));
+    }
+    if e.store.keyspace.hidden().is_some_and(|hidden| slots.iter().any(|slot| hidden.contains(slot))) {
+        e.note_flush();
+    }
+    e.delete_from_slots(&slots);
+    e.out.ok();
+    Ok(())
+}
+
+/// A figure of `CLUSTER SLOT-STATS`: its name, and its value for a slot.
+type Metric = (&'static str, fn(&Engine, Slot) -> u64);
+
+/// The metrics that `cluster-slot-stats-enabled` allows.
+fn metrics(e: &Engine) -> Vec<Metric> {
+    let kinds = e.config.cluster_slot_stats_enabled;
+    let all: [(bool, Metric); 4] = [
+        (true, ("key-count", |e, slot| e.keys_in_slot(slot) as u64)),
+        (kinds.has_cpu(), ("cpu-usec", |e, slot| e.routing.meter.of(slot).cpu_us)),
+        (kinds.has_network(), ("network-bytes-in", |e, slot| e.routing.meter.of(slot).bytes_in)),
+        (kinds.has_network(), ("network-bytes-out", |e, slot| e.routing.meter.of(slot).bytes_out)),
+    ];
+    all.into_iter().filter_map(|(is_on, metric)| is_on.then_some(metric)).collect()
+}
+
+fn slot_stats(e: &mut Engine, a: &Args) -> Result {
+    require_cluster(e)?;
+    let metrics = metrics(e);
+    let own = |first: Slot, last: Slot| -> Vec<Slot> {
+        (first..=last).filter(|slot| e.routing.routes().is_of_shard(*slot)).collect()
+    };
+    let slots = if a.len() == 5 && is(&a[2], "SLOTSRANGE") {
+        let (first, last) = (slot(&a[3])?, slot(&a[4])?);
+        if first > last {
+            return Err(Error::new(format!("ERR Start slot number {first} is greater than end slot number {last}")));
+        }
+        own(first, last)
+    } else if is(&a[2], "ORDERBY") {
+        let metric = metrics.iter().find(|(name, _)| is(&a[3], name));
+        let (_, value) = metric.ok_or(Error::fixed("ERR Unrecognized sort metric for ORDERBY."))?;
+        let (limit, is_ascending) = ranking(a)?;
+        let mut slots = own(0, LAST_SLOT);
+        if is_ascending {
+            slots.sort_by_cached_key(|slot| value(e, *slot));
+        } else {
+            slots.sort_by_cached_key(|slot| Reverse(value(e, *slot)));
+        }
+        slots.truncate(limit);
+        slots
+    } else {
+        return Err(Error::subcommand_use("CLUSTER", &a[1]));
+    };
+    e.out.array(slots.len());
+    for slot in slots {
+        e.out.array(2);
+        e.out.int(slot.into());
+        e.out.map(metrics.len());
+        for (name, value) in &metrics {
+            let value = value(e, slot);
+            e.out.bulk(name.as_bytes());
+            e.out.int(value as i64);
+        }
+    }
+    Ok(())
+}
+
+/// What follows the metric of `ORDERBY`: how many slots are wanted, and whether the smallest come first.
+fn ranking(a: &Args) -> Result<(usize, bool)> {
+    let (mut limit, mut is_ascending, mut words) = (None, None, a.iter_from(4));
+    while let Some(word) = words.next() {
+        let is_repeated = if is(word, "ASC") || is(word, "DESC") {
+            is_ascending.replace(is(word, "ASC")).is_some()
+        } else if let Some(value) = words.next().filter(|_| is(word, "LIMIT")) {
+            let number = int(value).ok().filter(|number| (1..=SLOTS as i64).contains(number));
+            let range = Error::fixed("ERR Limit has to lie in between 1 and 16384 (maximum number of slots).");
+            limit.replace(number.ok_or(range)? as usize).is_some()
+        } else {
+            return Err(error::SYNTAX);
+        };
+        if is_repeated {
+            return Err(Error::fixed("ERR Multiple filters of the same type are disallowed."));
+        }
+    }
+    Ok((limit.unwrap_or(SLOTS), is_ascending.unwrap_or(false)))
+}
+
+/// A hash tag of each slot.
+fn tag_of(slot: Slot) -> [u8; 3] {
+    static TAGS: OnceLock<Vec<[u8; 3]>> = OnceLock::new();
+    let build = || {
+        let letters = || (b'0'..=b'z').filter(u8::is_ascii_alphanumeric).rev();
+        let mut tags = vec![[0; 3]; SLOTS];
+        for tag in letters().flat_map(|a| letters().flat_map(move |b| letters().map(move |c| [a, b, c]))) {
+            tags[usize::from(slot_of(&tag))] = tag;
+        }
+        tags
+    };
+    TAGS.get_or_init(build)[usize::from(slot)]
+}
+
+/// Tells this process's order of keys within a slot from that of any other.
+fn fingerprint() -> String {
+    format!("{:x}", keyspace::hash(b"the order of keys") as u32)
+}
+
+/// A cursor of CLUSTERSCAN is `fingerprint-{tag}-position`. Clients route it as a key, by its tag.
+fn cursor_text(slot: Slot, position: u64) -> Vec<u8> {
+    [fingerprint().as_bytes(), b"-{", &tag_of(slot), b"}-", position.to_string().as_bytes()].concat()
+}
+
+/// The slot of a cursor and the position in it. A cursor from another process begins its slot anew.
+fn read_cursor(text: &[u8]) -> Option<(Slot, u64)> {
+    let tag = hash_tag(text)?;
+    let open = text.iter().position(|byte| *byte == b'{')?;
+    let own = text[..open].strip_suffix(b"-")?;
+    let position = base::num::parse_i64(text[open + tag.len() + 2..].strip_prefix(b"-")?)?;
+    let (slot, position) = (slot_of(text), u64::try_from(position).ok()?);
+    let is_known = own == fingerprint().as_bytes() && slot_of_cursor(position) == slot;
+    Some((slot, if is_known { position } else { 0 }))
+}
+
+fn clusterscan(e: &mut Engine, a: &Args) -> Result {
+    require_cluster(e)?;
+    let options = ScanOptions::read(a, 2, Over::Cluster)?;
+    let place = (a[1] != *b"0").then(|| read_cursor(&a[1]).ok_or(Error::fixed("ERR Invalid cursor"))).transpose()?;
+    if place.zip(options.slot).is_some_and(|((slot, _), wanted)| slot != wanted) {
+        return Err(Error::fixed("ERR Cursor slot mismatch with SLOT argument"));
+    }
+    let only = options.slot.or(options.slot_of_pattern());
+    let reply_only = |e: &mut Engine, cursor: &[u8]| {
+        e.out.array(2);
+        e.out.bulk(cursor);
+        e.out.array(0);
+        Ok(())
+    };
+    if options.slot_of_pattern().is_some_and(|slot| Some(slot) != only) {
+        return reply_only(e, b"0");
+    }
+    let Some((first, position)) = place.filter(|(slot, _)| only.is_none_or(|only| only == *slot)) else {
+        return reply_only(e, &cursor_text(only.unwrap_or(0), 0));
+    };
+    let end = only.unwrap_or(LAST_SLOT);
+    let last = (first..end).find(|slot| !e.routing.routes().is_of_shard(slot + 1)).unwrap_or(end);
+    scan::reply_keys(e, Some(first..=last), position, &options, |next| match next {
+        0 if last == end => b"0".to_vec(),
+        0 => cursor_text(last + 1, 0),
+        next => cursor_text(slot_of_cursor(next), next),
+    });
+    Ok(())
+}
+
+fn help(e: &mut Engine, _: &Args) -> Result {
+    require_cluster(e)?;
+    crate::commands::help(
+        e,
+        "CLUSTER",
+        &[
+            ("ADDSLOTS <slot> [<slot> ...]", "Assign slots to this node."),
+            ("ADDSLOTSRANGE <first> <last> [<first> <last> ...]", "Assign ranges of slots to this node."),
+            ("BUMPEPOCH", "Give this node the greatest config epoch."),
+            ("CANCELSLOTMIGRATIONS", "End all exports of slots from this node."),
+            ("COUNT-FAILURE-REPORTS <node-id>", "The number of primaries that report a node as failing."),
+            ("COUNTKEYSINSLOT <slot>", "The number of keys in a slot."),
+            ("DELSLOTS <slot> [<slot> ...]", "Forget the owners of slots."),
+            ("DELSLOTSRANGE <first> <last> [<first> <last> ...]", "Forget the owners of ranges of slots."),
+            ("FAILOVER [FORCE|TAKEOVER]", "Promote this replica to primary."),
+            ("FLUSHSLOT <slot> [ASYNC|SYNC]", "Delete the keys of a slot."),
+            ("FLUSHSLOTS", "Give up all slots of this node."),
+            ("FORGET <node-id>", "Remove a node from the cluster."),
+            ("GETKEYSINSLOT <slot> <count>", "Up to <count> keys of a slot."),
+            ("GETSLOTMIGRATIONS", "The running and recent migrations of slots."),
+            ("INFO", "The state of the cluster."),
+            ("KEYSLOT <key>", "The slot of a key."),
+            ("LINKS", "The connections of the cluster bus."),
+            ("MEET <ip> <port> [<bus-port>]", "Join another node's cluster."),
+            ("MIGRATESLOTS SLOTSRANGE <first> <last> [...] NODE <node-id> [...]", "Move slots atomically."),
+            ("MYID", "The id of this node."),
+            ("MYSHARDID", "The id of this node's shard."),
+            ("NODES", "All nodes, one line each."),
+            ("REPLICAS <node-id>", "The replicas of a primary."),
+            ("REPLICATE <node-id>", "Make this node a replica of a primary."),
+            ("RESET [HARD|SOFT]", "Forget all other nodes and all slots."),
+            ("SAVECONFIG", "Write the cluster's state to the disk."),
+            ("SET-CONFIG-EPOCH <epoch>", "Set the config epoch of a new node."),
+            ("SETSLOT <slot> (IMPORTING|MIGRATING|NODE) <node-id> | STABLE", "Move a slot, step by step."),
+            ("SHARDS", "The shards with their slots and nodes."),
+            ("SLOT-STATS SLOTSRANGE <first> <last> | ORDERBY <metric> [LIMIT <n>] [ASC|DESC]", "The usage by slot."),
+            ("SLOTS", "The ranges of slots with their nodes."),
+        ],
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cursor_of_each_slot_is_routed_to_it() {
+        for slot in 0..=LAST_SLOT {
+            assert_eq!(read_cursor(&cursor_text(slot, 0)), Some((slot, 0)));
+        }
+    }
+}

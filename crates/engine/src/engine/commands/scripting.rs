@@ -1,0 +1,339 @@
+//! EVAL, SCRIPT, FCALL, FUNCTION.
+
+use crate::clients::ClientFlags;
+use crate::commands::help;
+use crate::commands::options::{int, is};
+use crate::engine::Engine;
+use crate::engine::host::Host;
+use crate::engine::scripts::Program;
+use crate::error::{self, Error, Result, up_to_zero};
+use crate::rdb::VERSION_PLAIN;
+use crate::scripts::{RestorePolicy, Sha, parse_sha, sha_text};
+use crate::table::Run;
+use base::glob::glob_matches;
+use resp::Args;
+use script::Kind;
+use sha1::{Digest, Sha1};
+
+/// The handlers of this family.
+pub const COMMANDS: super::Family = &[
+    ("eval", Run::Host(|e, host, a| eval(e, host, a, false))),
+    ("eval_ro", Run::Host(|e, host, a| eval(e, host, a, true))),
+    ("evalsha", Run::Host(|e, host, a| evalsha(e, host, a, false))),
+    ("evalsha_ro", Run::Host(|e, host, a| evalsha(e, host, a, true))),
+    ("fcall", Run::Host(|e, host, a| fcall(e, host, a, false))),
+    ("fcall_ro", Run::Host(|e, host, a| fcall(e, host, a, true))),
+    ("function|delete", Run::Plain(function_delete)),
+    ("function|dump", Run::Plain(function_dump)),
+    ("function|flush", Run::Plain(function_flush)),
+    ("function|help", Run::Plain(function_help)),
+    ("function|kill", Run::Plain(function_kill)),
+    ("function|list", Run::Plain(function_list)),
+    ("function|load", Run::Plain(function_load)),
+    ("function|restore", Run::Plain(function_restore)),
+    ("function|stats", Run::Plain(function_stats)),
+    ("script|debug", Run::Plain(script_debug)),
+    ("script|exists", Run::Plain(script_exists)),
+    ("script|flush", Run::Plain(script_flush)),
+    ("script|help", Run::Plain(script_help)),
+    ("script|kill", Run::Plain(script_kill)),
+    ("script|load", Run::Plain(script_load)),
+    ("script|show", Run::Plain(script_show)),
+];
+
+fn sha_of(body: &[u8]) -> Sha {
+    Sha1::digest(body).into()
+}
+
+/// The number of keys, which the third argument tells.
+fn keys_of(a: &Args) -> Result<usize> {
+    let keys = int(&a[2])?;
+    if keys > a.len() as i64 - 3 {
+        return Err(error::NUMKEYS_TOO_LARGE);
+    }
+    usize::try_from(keys).map_err(|_| Error::fixed("ERR Number of keys can't be negative"))
+}
+
+fn eval(e: &mut Engine, host: &mut dyn Host, a: &Args, read_only: bool) -> Result {
+    e.show_monitors(a);
+    if e.client().flags.any(ClientFlags::DEBUGS) {
+        return eval_debugged(e, a, read_only);
+    }
+    let keys = keys_of(a)?;
+    let sha = sha_of(&a[1]);
+    e.cache_script(&sha, &a[1], false)?;
+    e.run_program(host, Program::Script(&sha), a, (3, keys), read_only)
+}
+
+/// As [`eval`], for a client that debugs its script.
+fn eval_debugged(e: &mut Engine, a: &Args, read_only: bool) -> Result {
+    if !e.client().flags.any(ClientFlags::DEBUGS_DATA) {
+        return e.debug_on_copy(a);
+    }
+    let begun = keys_of(a).and_then(|keys| {
+        let sha = sha_of(&a[1]);
+        e.cache_script(&sha, &a[1], false)?;
+        e.begin_debugging(Program::Script(&sha), a, (3, keys), read_only)
+    });
+    begun.inspect_err(|_| e.end_session_unbegun())
+}
+
+fn evalsha(e: &mut Engine, host: &mut dyn Host, a: &Args, read_only: bool) -> Result {
+    e.show_monitors(a);
+    let sha = parse_sha(&a[1]).ok_or(error::NO_SCRIPT)?;
+    let keys = keys_of(a)?;
+    e.run_program(host, Program::Script(&sha), a, (3, keys), read_only)
+}
+
+fn fcall(e: &mut Engine, host: &mut dyn Host, a: &Args, read_only: bool) -> Result {
+    e.show_monitors(a);
+    let found = e.scripts.functions.function(&a[1]).ok_or(Error::fixed("ERR Function not found"))?;
+    let function = Program::Function(&a[1], found.function, found.declared);
+    let keys = int(&a[2]).map_err(|_| Error::fixed("ERR Bad number of keys provided"))?;
+    if keys > a.len() as i64 - 3 {
+        return Err(error::NUMKEYS_TOO_LARGE);
+    }
+    let keys = usize::try_from(keys).map_err(|_| Error::fixed("ERR Number of keys can't be negative"))?;
+    e.run_program(host, function, a, (3, keys), read_only)
+}
+
+fn script_load(e: &mut Engine, a: &Args) -> Result {
+    let sha = sha_of(&a[2]);
+    e.cache_script(&sha, &a[2], true)?;
+    e.out.bulk(sha_text(&sha).as_bytes());
+    Ok(())
+}
+
+fn script_debug(e: &mut Engine, a: &Args) -> Result {
+    // What the debugger says goes out at once, and would overtake replies that wait.
+    if !e.out.buf.is_empty() {
+        return Err(Error::fixed("ERR SCRIPT DEBUG must be called outside a pipeline"));
+    }
+    let (debugs, on_data) = match &a[2] {
+        mode if is(mode, "NO") => (false, false),
+        mode if is(mode, "YES") => (true, false),
+        mode if is(mode, "SYNC") => (true, true),
+        _ => return Err(Error::fixed("ERR Use SCRIPT DEBUG YES/SYNC/NO")),
+    };
+    let flags = &mut e.client().flags;
+    flags.set(ClientFlags::DEBUGS, debugs);
+    flags.set(ClientFlags::DEBUGS_DATA, on_data);
+    e.out.ok();
+    Ok(())
+}
+
+fn script_exists(e: &mut Engine, a: &Args) -> Result {
+    e.out.array(a.len() - 2);
+    for sha in a.iter_from(2) {
+        let there = parse_sha(sha).is_some_and(|sha| e.scripts.get(&sha).is_some());
+        e.out.int(i64::from(there));
+    }
+    Ok(())
+}
+
+fn script_show(e: &mut Engine, a: &Args) -> Result {
+    let Engine { scripts, out, .. } = e;
+    let cached = parse_sha(&a[2]).and_then(|sha| scripts.get(&sha)).ok_or(error::NO_SCRIPT)?;
+    out.bulk(&cached.body);
+    Ok(())
+}
+
+fn script_flush(e: &mut Engine, a: &Args) -> Result {
+    if a.len() > 3 || a.get(2).is_some_and(|word| !is(word, "ASYNC") && !is(word, "SYNC")) {
+        return Err(Error::fixed("ERR SCRIPT FLUSH only support SYNC|ASYNC option"));
+    }
+    e.flush_scripts();
+    e.out.ok();
+    Ok(())
+}
+
+fn script_kill(e: &mut Engine, _: &Args) -> Result {
+    e.kill_script(Kind::Scripts)?;
+    e.out.ok();
+    Ok(())
+}
+
+fn script_help(e: &mut Engine, _: &Args) -> Result {
+    let lines = [
+        (
+            "DEBUG (YES|SYNC|NO)",
+            "Debug the next script of this connection: on a copy of the data, or on the data itself.",
+        ),
+        ("EXISTS <sha1> [<sha1> ...]", "Tell which of these scripts are cached."),
+        ("FLUSH [ASYNC|SYNC]", "Forget all cached scripts."),
+        ("KILL", "End the script that is running."),
+        ("LOAD <script>", "Cache a script without running it."),
+        ("SHOW <sha1>", "Return the text of a cached script."),
+    ];
+    help(e, "SCRIPT", &lines)
+}
+
+fn function_load(e: &mut Engine, a: &Args) -> Result {
+    let last = a.len() - 1;
+    let mut replace = false;
+    for word in a.iter_from(2).take(last - 2) {
+        if !is(word, "REPLACE") {
+            return Err(Error::quoting("ERR Unknown option given: ", word, ""));
+        }
+        replace = true;
+    }
+    let name = e.load_library(&a[last], replace)?;
+    e.store.fx.changed(1);
+    e.out.bulk(&name);
+    Ok(())
+}
+
+fn function_delete(e: &mut Engine, a: &Args) -> Result {
+    if !e.delete_library(&a[2]) {
+        return Err(Error::fixed("ERR Library not found"));
+    }
+    e.store.fx.changed(1);
+    e.out.ok();
+    Ok(())
+}
+
+fn function_flush(e: &mut Engine, a: &Args) -> Result {
+    if a.len() > 3 {
+        return Err(Error::subcommand_use("FUNCTION", &a[1]));
+    }
+    if a.get(2).is_some_and(|word| !is(word, "ASYNC") && !is(word, "SYNC")) {
+        return Err(Error::fixed("ERR FUNCTION FLUSH only supports SYNC|ASYNC option"));
+    }
+    e.flush_functions();
+    e.store.fx.changed(1);
+    e.out.ok();
+    Ok(())
+}
+
+fn function_kill(e: &mut Engine, _: &Args) -> Result {
+    e.kill_script(Kind::Functions)?;
+    e.out.ok();
+    Ok(())
+}
+
+fn function_dump(e: &mut Engine, _: &Args) -> Result {
+    let payload = persist::payload::encode_functions(&e.scripts.functions.texts());
+    e.out.bulk(&payload.map_err(|error| Error::new(format!("ERR {error}")))?);
+    Ok(())
+}
+
+fn function_restore(e: &mut Engine, a: &Args) -> Result {
+    if a.len() > 4 {
+        return Err(Error::subcommand_use("FUNCTION", &a[1]));
+    }
+    let policy = match a.get(3) {
+        None => RestorePolicy::Append,
+        Some(word) if is(word, "APPEND") => RestorePolicy::Append,
+        Some(word) if is(word, "REPLACE") => RestorePolicy::Replace,
+        Some(word) if is(word, "FLUSH") => RestorePolicy::Flush,
+        Some(_) => {
+            return Err(Error::fixed(
+                "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.",
+            ));
+        }
+    };
+    let payload = crate::commands::dump::open_payload(e, &a[2], false)?;
+    let texts = persist::payload::decode_functions(payload)
+        .map_err(|_| Error::fixed("ERR failed loading the given functions payload"))?;
+    e.restore_libraries(&texts, policy)?;
+    e.store.fx.changed(1);
+    if payload.version > VERSION_PLAIN {
+        // Libraries are encoded alike in all versions, and an older replica refuses a newer label.
+        let older = persist::payload::dump_payload(payload.body.to_vec(), VERSION_PLAIN);
+        e.store.fx.rewrite_words(e.store.db, (0..a.len()).map(|i| if i == 2 { &older } else { &a[i] }));
+    }
+    e.out.ok();
+    Ok(())
+}
+
+fn function_list(e: &mut Engine, a: &Args) -> Result {
+    let (mut with_code, mut pattern) = (false, None);
+    let mut words = a.iter_from(2);
+    while let Some(word) = words.next() {
+        if is(word, "WITHCODE") && !with_code {
+            with_code = true;
+        } else if is(word, "LIBRARYNAME") && pattern.is_none() {
+            pattern = Some(words.next().ok_or(Error::fixed("ERR library name argument was not given"))?);
+        } else {
+            return Err(Error::quoting("ERR Unknown argument ", word, ""));
+        }
+    }
+    let Engine { scripts, out, .. } = e;
+    let fits = |name: &[u8]| pattern.is_none_or(|pattern| glob_matches(pattern, name, true));
+    let listed: Vec<_> = scripts.functions.libraries().filter(|library| fits(&library.name)).collect();
+    out.array(listed.len());
+    for library in listed {
+        out.map(if with_code { 4 } else { 3 });
+        out.bulk(b"library_name");
+        out.bulk(&library.name);
+        out.bulk(b"engine");
+        out.bulk(b"LUA");
+        out.bulk(b"functions");
+        out.array(library.functions().len());
+        for function in library.functions() {
+            out.map(3);
+            out.bulk(b"name");
+            out.bulk(&function.name);
+            out.bulk(b"description");
+            match &function.description {
+                Some(text) => out.bulk(text),
+                None => out.null(),
+            }
+            out.bulk(b"flags");
+            out.set(function.declared.names().count());
+            function.declared.names().for_each(|name| out.simple(name));
+        }
+        if with_code {
+            out.bulk(b"library_code");
+            out.bulk(&library.code);
+        }
+    }
+    Ok(())
+}
+
+fn function_stats(e: &mut Engine, _: &Args) -> Result {
+    if e.script_suspended() && e.scripts.running_function().is_none() {
+        return Err(crate::engine::scripts::busy_with(Kind::Scripts));
+    }
+    let now_ns = (e.monotonic_ns)();
+    let request = e.scripts.aside_client().and_then(|client| e.blocking.request_of(client)).cloned();
+    let Engine { scripts, out, .. } = e;
+    out.map(2);
+    out.bulk(b"running_script");
+    match (scripts.running_function(), request) {
+        (Some((name, began_ns)), Some(request)) => {
+            out.map(3);
+            out.bulk(b"name");
+            out.bulk(up_to_zero(name));
+            out.bulk(b"command");
+            out.array(request.args().len());
+            request.args().iter().for_each(|word| out.bulk(word));
+            out.bulk(b"duration_ms");
+            out.int((now_ns.saturating_sub(began_ns) / 1_000_000) as i64);
+        }
+        _ => out.null(),
+    }
+    out.bulk(b"engines");
+    out.map(1);
+    out.bulk(b"LUA");
+    out.map(2);
+    out.bulk(b"libraries_count");
+    out.int(scripts.functions.libraries().len() as i64);
+    out.bulk(b"functions_count");
+    out.int(scripts.functions.functions() as i64);
+    Ok(())
+}
+
+fn function_help(e: &mut Engine, _: &Args) -> Result {
+    let lines = [
+        ("LOAD [REPLACE] <FUNCTION CODE>", "Load a library and register its functions."),
+        ("DELETE <LIBRARY NAME>", "Remove a library."),
+        ("LIST [LIBRARYNAME PATTERN] [WITHCODE]", "Return all libraries, or those whose names match."),
+        ("STATS", "Return the function that is running, and how many there are."),
+        ("KILL", "End the function that is running."),
+        ("FLUSH [ASYNC|SYNC]", "Remove all libraries."),
+        ("DUMP", "Return all libraries as a payload for RESTORE."),
+        ("RESTORE <PAYLOAD> [FLUSH|APPEND|REPLACE]", "Load the libraries of a payload."),
+    ];
+    help(e, "FUNCTION", &lines)
+}

@@ -1,0 +1,159 @@
+//! MULTI, EXEC, DISCARD, WATCH, UNWATCH.
+//!
+//! Dispatch does the queueing; here is what begins and ends it. Watched keys are kept by the
+//! store, which tells of each change; a client one of whose keys was changed fails its EXEC.
+
+use crate::clients::transaction::{Queue, Queued};
+use crate::clients::{ClientFlags, ClientKey, Watched};
+use crate::engine::Engine;
+use crate::engine::frame::Origin;
+use crate::engine::host::Host;
+use crate::error::{self, Error, Result};
+use crate::table::request::Request;
+use crate::table::{Command, Run};
+use resp::Args;
+
+/// The handlers of this family.
+pub const COMMANDS: super::Family = &[
+    ("discard", Run::Plain(discard)),
+    ("exec", Run::Host(exec)),
+    ("multi", Run::Plain(multi)),
+    ("unwatch", Run::Plain(unwatch)),
+    ("watch", Run::Plain(watch)),
+];
+
+fn multi(e: &mut Engine, _: &Args) -> Result {
+    let flags = &mut e.client().flags;
+    if flags.any(ClientFlags::MULTI) {
+        return Err(error::NESTED_MULTI);
+    }
+    flags.set(ClientFlags::MULTI, true);
+    e.out.ok();
+    Ok(())
+}
+
+fn discard(e: &mut Engine, _: &Args) -> Result {
+    if !e.client().flags.any(ClientFlags::MULTI) {
+        return Err(Error::fixed("ERR DISCARD without MULTI"));
+    }
+    e.discard_transaction();
+    e.out.ok();
+    Ok(())
+}
+
+fn exec(e: &mut Engine, host: &mut dyn Host, _: &Args) -> Result {
+    let key = e.current;
+    let flags = e.client().flags;
+    if !flags.any(ClientFlags::MULTI) {
+        return Err(error::EXEC_WITHOUT_MULTI);
+    }
+    if flags.any(ClientFlags::DIRTY_EXEC) {
+        e.discard_transaction();
+        return Err(error::EXEC_ABORT);
+    }
+    if flags.any(ClientFlags::DIRTY_CAS) || e.watches_expired(key) {
+        e.discard_transaction();
+        e.out.null_array();
+        return Ok(());
+    }
+    let queued = std::mem::take(&mut e.client().queued);
+    e.discard_transaction();
+    let is_unwanted = flags.any(ClientFlags::REPLY_OFF | ClientFlags::REPLY_SKIP);
+    e.scripts.unwanted_exec = is_unwanted.then_some(e.out.buf.len());
+    e.out.array(queued.len());
+    let db = e.store.db;
+    e.propagate(db, b"");
+    e.propagation.begin_transaction();
+    let exec = e.running.expect("a transaction runs in a command");
+    e.run_queued(host, queued.into_commands(), exec);
+    Ok(())
+}
+
+fn watch(e: &mut Engine, a: &Args) -> Result {
+    if e.client().flags.any(ClientFlags::MULTI) {
+        return Err(Error::fixed("ERR WATCH inside MULTI is not allowed"));
+    }
+    let (key, db) = (e.current, e.store.db);
+    for name in a.iter_from(1) {
+        if e.store.watches(name, key) {
+            continue;
+        }
+        // Watching is no look: a key that is past its time is not there, and stays to be found by somebody who reads.
+        let was_there = e.store.kind_of(db, name).is_some();
+        e.client().watched.push(Watched { db, key: name.into(), was_there });
+        e.store.watch(name, key, was_there);
+    }
+    e.out.ok();
+    Ok(())
+}
+
+fn unwatch(e: &mut Engine, _: &Args) -> Result {
+    e.unwatch_all(e.current);
+    e.out.ok();
+    Ok(())
+}
+
+impl Engine {
+    /// Runs the commands of the running client's transaction. False where a script among them has been put aside: the rest runs
+    /// when that has ended.
+    pub(crate) fn run_queued(
+        &mut self,
+        host: &mut dyn Host,
+        mut queued: std::vec::IntoIter<Queued>,
+        exec: &'static Command,
+    ) -> bool {
+        self.origin = Origin::Transaction;
+        while let Some(Queued { command, request }) = queued.next() {
+            let args = request.args();
+            let request = Request::new(command, &args);
+            match self.refuse_queued(&request) {
+                Some(error) => self.fail(&error),
+                None => self.call(host, &request),
+            }
+            if self.script_suspended() {
+                self.scripts.keep_rest(queued, exec);
+                self.origin = Origin::Client;
+                return false;
+            }
+            // What follows relies on the command that failed: after a refused SELECT it would write to another database.
+            if self.is_stream_broken() {
+                break;
+            }
+        }
+        self.origin = Origin::Client;
+        if self.propagation.end_transaction()
+            && let Some(client) = self.clients.get_mut(self.current)
+        {
+            client.write_offset = self.propagation.end_offset;
+        }
+        true
+    }
+
+    /// Forgets the running client's transaction and what it watches.
+    pub fn discard_transaction(&mut self) {
+        let key = self.current;
+        let client = self.client();
+        client.queued = Queue::default();
+        client.flags.set(ClientFlags::MULTI | ClientFlags::DIRTY_CAS | ClientFlags::DIRTY_EXEC, false);
+        self.unwatch_all(key);
+    }
+
+    /// Forgets what a client watches.
+    pub fn unwatch_all(&mut self, key: ClientKey) {
+        let Some(client) = self.clients.get_mut(key) else { return };
+        client.flags.set(ClientFlags::DIRTY_CAS, false);
+        for watched in std::mem::take(&mut client.watched) {
+            self.store.unwatch(watched.db, &watched.key, key);
+        }
+    }
+
+    /// Whether a watched key's time has come since it was watched. One that was missing or past its time then is
+    /// missing still.
+    fn watches_expired(&self, key: ClientKey) -> bool {
+        let is_past = |w: &Watched| {
+            let entry = self.store.keyspace.db(w.db).get(&w.key);
+            entry.is_some_and(|entry| self.store.is_expired(entry))
+        };
+        self.clients[key].watched.iter().any(|w| w.was_there && is_past(w))
+    }
+}

@@ -1,0 +1,90 @@
+//! The conditions that keep some commands from running, as the bits of one word. While it is zero, dispatch skips admission.
+
+/// Conditions of the whole server under which some commands are refused or need a check first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Conditions(u32);
+
+macro_rules! conditions {
+    ($($(#[$doc:meta])* $name:ident = $bit:literal;)*) => {
+        impl Conditions {
+            $($(#[$doc])* pub const $name: Self = Self(1 << $bit);)*
+        }
+    };
+}
+
+conditions! {
+    /// The data set is being loaded and may not be read.
+    LOADING = 0;
+    /// We are a replica that takes no writes of its own.
+    READ_ONLY = 1;
+    /// The link to the primary is down and old data may not be served.
+    STALE = 2;
+    /// `maxmemory` is set.
+    MEMORY = 3;
+    /// The last save failed and `stop-writes-on-bgsave-error` is set, or the append-only file cannot be written.
+    MISCONF = 4;
+    /// Fewer good replicas than `min-replicas-to-write`.
+    FEW_REPLICAS = 5;
+    /// Clients are paused.
+    PAUSED = 6;
+    /// Somebody is watching with MONITOR.
+    MONITORED = 7;
+    /// A new data set is being loaded while the old one is still served.
+    ASYNC_LOADING = 8;
+    /// Set beside `LOADING`: the data is there, and sentinels are asked for our role.
+    ASKING = 9;
+    /// A full sync is being received, whatever is served meanwhile.
+    RECEIVING = 10;
+    /// A script has been put aside: the data is in the middle of a change.
+    SCRIPT = 11;
+    /// We belong to a commit quorum and cannot commit: clients get no data, and nothing expires or is evicted.
+    NO_QUORUM = 12;
+    /// We are a node of a cluster: requests for the slots of others are redirected.
+    CLUSTER = 13;
+    /// The writers of some slots wait for a slot migration.
+    HELD_SLOTS = 14;
+    /// `cluster-slot-stats-enabled` is set in a cluster: each command is counted for its slot.
+    SLOT_STATS = 20;
+    /// A thread works on the value of a key, whose writers wait.
+    HELD_KEYS = 21;
+}
+
+impl Conditions {
+    /// The conditions that follow from the server's [`Status`](crate::engine::status::Status). The engine sets the others itself.
+    pub const OF_STATUS: Self = Self(
+        Self::LOADING.0
+            | Self::READ_ONLY.0
+            | Self::STALE.0
+            | Self::MISCONF.0
+            | Self::FEW_REPLICAS.0
+            | Self::ASYNC_LOADING.0
+            | Self::ASKING.0
+            | Self::RECEIVING.0
+            | Self::NO_QUORUM.0,
+    );
+
+    /// Of the conditions in `among`, exactly those in `holding` hold from now on.
+    pub(crate) fn replace(&mut self, among: Self, holding: Self) {
+        assert_eq!(holding.0 & !among.0, 0, "{holding:?} are not among {among:?}");
+        self.0 = self.0 & !among.0 | holding.0;
+    }
+
+    /// Whether any of `other` holds.
+    #[inline]
+    pub fn any(self, other: Self) -> bool {
+        self.0 & other.0 != 0
+    }
+
+    /// Sets or lifts a condition.
+    pub fn set(&mut self, other: Self, on: bool) {
+        if on { self.0 |= other.0 } else { self.0 &= !other.0 }
+    }
+}
+
+impl core::ops::BitOr for Conditions {
+    type Output = Self;
+    #[inline]
+    fn bitor(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+}

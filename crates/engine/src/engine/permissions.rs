@@ -1,0 +1,380 @@
+//! What the rights of users mean for clients: who is which user, whose requests are looked at, who is cut off.
+//!
+//! Only clients of users who may not do everything are looked at: they have the flag [`ClientFlags::LIMITED`], which takes their
+//! requests off the short way through dispatch. For all others users cost nothing. Scripts ask with [`Engine::check_rights`] and
+//! refuse with [`Engine::refuse_right`].
+
+use crate::clients::{Class, ClientFlags, ClientKey, Kept};
+use crate::engine::frame::Origin;
+use crate::engine::{Engine, Flow};
+use crate::error::{self, Error, up_to_zero};
+use crate::stats::shortened;
+use crate::table::Command;
+use crate::table::request::Request;
+use acl::log::{Context, Log, Reason, Refusal};
+use acl::rules::RulesError;
+use acl::{Denial, User, UserId, Users};
+use options::Config;
+use relay::Login;
+use resp::Args;
+use std::collections::BTreeSet;
+
+/// Users, and what was refused to them.
+#[derive(Debug)]
+pub struct Acl {
+    /// All users.
+    pub users: Users,
+    /// What was refused.
+    pub log: Log,
+    /// `requirepass` as the default user has last been given it.
+    requirepass: String,
+}
+
+impl Acl {
+    /// The users that the settings name.
+    pub fn new(config: &Config) -> Self {
+        let users = config.users().expect("the lines have been tried when the settings were read");
+        Self { users, log: Log::default(), requirepass: config.requirepass.get().to_owned() }
+    }
+
+    /// Takes over a `requirepass` that has changed: it becomes the one password of the default user. False where it has not.
+    pub fn apply_config(&mut self, config: &Config) -> bool {
+        let password = config.requirepass.get();
+        if *password == *self.requirepass {
+            return false;
+        }
+        self.requirepass = password.to_owned();
+        let mut user = self.users.default_user().clone();
+        user.set_password(password.as_bytes());
+        self.users.set(acl::DEFAULT_NAME, user);
+        true
+    }
+}
+
+/// What the client is told whose request is refused. It says no more of keys and channels than the client has sent.
+fn text_of(denial: Denial, user: &[u8], command: &Command) -> Error {
+    match denial {
+        Denial::Command => {
+            let after = format!(" has no permissions to run the '{}' command", command.spec.name);
+            Error::quoting("NOPERM User ", user, &after)
+        }
+        Denial::Key(_) => Error::fixed("NOPERM No permissions to access a key"),
+        Denial::Channel(_) => Error::fixed("NOPERM No permissions to access a channel"),
+    }
+}
+
+/// What `ACL DRYRUN` says of a refusal: with the key or the channel.
+pub(crate) fn full_text(denial: Denial, user: &[u8], command: &Command, args: &Args) -> Vec<u8> {
+    let (what, object, kind): (_, &[u8], _) = match denial {
+        Denial::Command => ("run", command.spec.name.as_bytes(), "command"),
+        Denial::Key(at) => ("access", up_to_zero(&args[at]), "key"),
+        Denial::Channel(at) => ("access", up_to_zero(&args[at]), "channel"),
+    };
+    let (before, after) = (format!(" has no permissions to {what} the '"), format!("' {kind}"));
+    [b"User ", user, before.as_bytes(), object, after.as_bytes()].concat()
+}
+
+impl Engine {
+    /// Whether a client's user may run this request. Clients of a user who may do everything are not looked at, nor is the link to our primary.
+    ///
+    /// # Errors
+    /// What it may not: the command, a key or a channel.
+    pub fn check_rights(&self, client: ClientKey, request: &Request) -> Result<(), Denial> {
+        let client = &self.clients[client];
+        if !client.flags.any(ClientFlags::LIMITED) {
+            return Ok(());
+        }
+        self.acl.users.get(client.user).check(&request.for_acl())
+    }
+
+    /// Whether the running client may also read keys that the request does not name, as SORT does for BY and GET.
+    pub fn may_read_all_keys(&self, request: &Request) -> bool {
+        self.clients.get(self.current).is_none_or(|client| {
+            !client.flags.any(ClientFlags::LIMITED)
+                || self.acl.users.get(client.user).may_read_all_keys(&request.for_acl())
+        })
+    }
+
+    /// Whether the running client may name another primary for this server.
+    pub fn may_replace_primary(&self) -> bool {
+        ["replicaof", "slaveof"].iter().any(|name| self.may_run(&[name, "NO", "ONE"]))
+    }
+
+    /// Whether the running client may run this request, whatever `rename-command` calls it.
+    pub fn may_run(&self, words: &[&str]) -> bool {
+        let request = Kept::of_words(words.iter().map(|word| word.as_bytes()));
+        let args = request.args();
+        self.table
+            .resolve(&args)
+            .is_ok_and(|command| self.check_rights(self.current, &Request::new(command, &args)).is_ok())
+    }
+
+    /// Notes that a request of the running client, or of its script, is refused, and gives the error for it.
+    pub fn refuse_right(&mut self, request: &Request, denial: Denial) -> Error {
+        let &Request { command, args, .. } = request;
+        let user = self.acl.users.name(self.clients[self.current].user).to_vec();
+        let object = match denial {
+            Denial::Command => command.spec.name.as_bytes(),
+            Denial::Key(at) | Denial::Channel(at) => &args[at],
+        };
+        let error = text_of(denial, &user, command);
+        self.note_refusal(args, denial.into(), object, &user);
+        match (self.origin, error.text().strip_prefix(b"NOPERM ")) {
+            (Origin::Script, Some(text)) => Error::new([b"ERR ACL failure in script: ", text].concat()),
+            _ => error,
+        }
+    }
+
+    fn note_refusal(&mut self, args: &Args, reason: Reason, object: &[u8], user: &[u8]) {
+        let context = match self.origin {
+            Origin::Script => Context::Script,
+            Origin::Transaction => Context::Multi,
+            Origin::Client if self.clients[self.current].flags.any(ClientFlags::MULTI) => Context::Multi,
+            Origin::Client => Context::TopLevel,
+        };
+        let client = self.client_line_with(self.current, args.raw().len(), shortened);
+        let refusal = Refusal { reason, context, object: shortened(object), user: shortened(user), client };
+        self.acl.log.add(refusal, self.store.now_ms, self.config.acllog_max_len.get() as usize);
+    }
+
+    /// Refuses the running client's request if its user may not run it.
+    #[cold]
+    pub(crate) fn refuse_without_right(&mut self, request: &Request) -> Option<Flow> {
+        let denial = self.check_rights(self.current, request).err()?;
+        let error = self.refuse_right(request, denial);
+        Some(self.refuse(Some(request.command), error))
+    }
+
+    /// The error for a queued request that the running client's user may not run any more when EXEC comes to it.
+    pub(crate) fn refuse_queued(&mut self, request: &Request) -> Option<Error> {
+        self.clients.get(self.current)?;
+        let denial = self.check_rights(self.current, request).err()?;
+        self.refuse_right(request, denial);
+        let reason = match denial {
+            Denial::Command => "no permission to execute the command or subcommand",
+            Denial::Key(_) => "no permission to touch the specified keys",
+            Denial::Channel(_) => "no permission to access one of the channels used as arguments",
+        };
+        Some(Error::new(format!(
+            "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This command is no longer allowed for the following reason: {reason}"
+        )))
+    }
+
+    /// Makes the running client this user if the password is right.
+    pub(crate) fn log_in(&mut self, args: &Args, name: &[u8], password: &[u8]) -> error::Result {
+        if self.origin.is_nested() && self.config.auth_failure_delay.get() > 0 {
+            return Err(Error::fixed("ERR AUTH is not allowed inside a transaction while auth-failure-delay is set"));
+        }
+        if !self.become_user_with(self.current, name, password) {
+            self.note_refusal(args, Reason::Auth, &args[0], name);
+            return Err(error::WRONG_PASS);
+        }
+        Ok(())
+    }
+
+    /// Makes a client this user if the password is right, and returns whether it is. A session keeps both for the next primary.
+    pub(crate) fn become_user_with(&mut self, key: ClientKey, name: &[u8], password: &[u8]) -> bool {
+        let Some(user) = self.acl.users.log_in(name, password) else { return false };
+        self.become_user(key, user, true);
+        if let Some(session) = &mut self.clients[key].session {
+            session.set_login(Login::Password { user: name.into(), password: password.into() });
+        }
+        true
+    }
+
+    fn become_user(&mut self, key: ClientKey, user: UserId, logged_in: bool) {
+        let client = &mut self.clients[key];
+        (client.user, client.logged_in) = (user, logged_in);
+        self.update_rights(key);
+    }
+
+    /// Works out what a client may do as the user that it is.
+    fn update_rights(&mut self, key: ClientKey) {
+        let open = self.acl.users.default_user().is_open();
+        let client = &mut self.clients[key];
+        let limited = !self.acl.users.get(client.user).is_unlimited();
+        client.authenticated = client.logged_in || open;
+        client.flags.set(ClientFlags::LIMITED, limited && !client.flags.any(ClientFlags::PRIMARY));
+    }
+
+    /// Makes a client the default user, as one that has just connected: it needs no password where that user has none.
+    pub fn become_default_user(&mut self, key: ClientKey) {
+        let open = self.acl.users.default_user().is_open();
+        self.become_user(key, UserId::DEFAULT, open);
+        if let Some(session) = &mut self.clients[key].session {
+            session.set_login(Login::Anonymous);
+        }
+    }
+
+    /// Makes a client the user of this name, who needs no password for it; false where there is no such user, or it is off.
+    pub fn become_named_user(&mut self, key: ClientKey, name: &[u8]) -> bool {
+        let Some(user) = self.acl.users.find(name).filter(|user| self.acl.users.get(*user).is_enabled()) else {
+            return false;
+        };
+        self.become_user(key, user, true);
+        true
+    }
+
+    /// Users have changed: what their clients may do has, too. Where no password is needed, all are let in, for as long as that lasts.
+    fn rights_changed(&mut self) {
+        for key in self.clients_of(|_| true) {
+            self.update_rights(key);
+        }
+    }
+
+    /// Takes over the settings that users depend on.
+    pub(crate) fn apply_users_config(&mut self) {
+        if self.acl.apply_config(&self.config) {
+            self.rights_changed();
+        }
+    }
+
+    /// Applies rules to a user, who is made if there is none of this name. Subscribers who lose a channel that they listen to are cut off.
+    ///
+    /// # Errors
+    /// The first rule that cannot be taken; nothing has changed then.
+    pub fn set_user(&mut self, name: &[u8], rules: &[&[u8]]) -> Result<(), RulesError> {
+        let terms = self.config.terms();
+        let old = self.acl.users.find(name).map(|id| self.acl.users.get(id).clone());
+        let user = old.clone().unwrap_or_else(|| User::new(terms)).with(rules, terms)?;
+        let id = self.acl.users.set(name, user);
+        // A new user has no clients yet.
+        if let Some(old) = old {
+            if !self.acl.users.get(id).keeps_channels_of(&old) {
+                self.cut_subscribers(&BTreeSet::from([id]));
+            }
+            // Whether the default user needs a password concerns all clients.
+            for key in self.clients_of(|user| user == id || id == UserId::DEFAULT) {
+                self.update_rights(key);
+            }
+        }
+        Ok(())
+    }
+
+    /// Cuts off the clients of these users that listen to what their user may not any more.
+    fn cut_subscribers(&mut self, users: &BTreeSet<UserId>) {
+        let loses = |client: &crate::clients::Client| {
+            let (user, s) = (self.acl.users.get(client.user), &client.subscriptions);
+            s.channels.iter().chain(&s.shard).any(|name| !user.may_subscribe(name, false))
+                || s.patterns.iter().any(|pattern| !user.may_subscribe(pattern, true))
+        };
+        let mut theirs = self.clients_of(|user| users.contains(&user));
+        theirs.retain(|key| self.clients[*key].class() == Class::PubSub && loses(&self.clients[*key]));
+        theirs.into_iter().for_each(|key| self.cut_off(key));
+    }
+
+    /// The clients of some users. It looks at every client, so a command calls it once and not for each user.
+    fn clients_of(&self, is_wanted: impl Fn(UserId) -> bool) -> Vec<ClientKey> {
+        #[cfg(test)]
+        tests::CLIENT_SCANS.set(tests::CLIENT_SCANS.get() + 1);
+        self.clients.iter().filter(|(_, client)| is_wanted(client.user)).map(|(key, _)| key).collect()
+    }
+
+    /// Closes a client; the running one still gets its reply.
+    fn cut_off(&mut self, key: ClientKey) {
+        if key == self.current { self.close_after_reply(key) } else { self.close(key) }
+    }
+
+    /// Deletes users and cuts off their clients. Returns how many of them existed.
+    pub fn delete_users<'a>(&mut self, names: impl Iterator<Item = &'a [u8]>) -> usize {
+        let deleted: BTreeSet<UserId> = names.filter_map(|name| self.acl.users.remove(name)).collect();
+        let theirs = self.clients_of(|user| deleted.contains(&user));
+        // No client may keep the number of a deleted user while another one is closed.
+        theirs.iter().for_each(|key| self.become_user(*key, UserId::DEFAULT, false));
+        theirs.into_iter().for_each(|key| self.cut_off(key));
+        deleted.len()
+    }
+
+    /// Puts other users in the place of all. Clients whose user is gone, or may not listen any more to what they listen to, are cut off.
+    pub fn replace_users(&mut self, users: Users) {
+        let old = std::mem::replace(&mut self.acl.users, users);
+        let moved: Vec<_> = self.clients.iter().map(|(key, c)| (key, self.acl.users.find(old.name(c.user)))).collect();
+        for (key, user) in moved {
+            self.clients[key].user = user.unwrap_or(UserId::DEFAULT);
+            if user.is_none() {
+                self.clients[key].logged_in = false;
+                self.cut_off(key);
+            }
+        }
+        let users = &self.acl.users;
+        let narrowed =
+            old.iter().filter_map(|(name, old)| users.find(name).filter(|id| !users.get(*id).keeps_channels_of(old)));
+        self.cut_subscribers(&narrowed.collect());
+        self.rights_changed();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use acl::rules::Terms;
+    use std::cell::Cell;
+
+    thread_local! {
+        pub static CLIENT_SCANS: Cell<usize> = const { Cell::new(0) };
+    }
+
+    #[test]
+    fn changing_many_users_does_not_scan_the_clients_for_each() {
+        let mut e = Engine::new(Config::default(), 1, || 0);
+        let names: Vec<Vec<u8>> = (0..10_000).map(|i| format!("u{i}").into_bytes()).collect();
+        let scans = CLIENT_SCANS.get();
+        names.iter().for_each(|name| e.set_user(name, &[b"on", b"nopass", b"&news"]).unwrap());
+        let clients = [&names[7], &names[9999]].map(|name| {
+            let client = e.clients.add("a:1".into(), "b:1".into(), -1, 0);
+            assert!(e.become_named_user(client, name));
+            client
+        });
+        let mut narrowed = e.acl.users.clone();
+        for name in &names {
+            narrowed.set(name, User::new(Terms::default()));
+        }
+        e.replace_users(narrowed);
+        assert_eq!(e.delete_users(names[..9999].iter().chain(&names[..5]).map(Vec::as_slice)), 9999);
+        assert_eq!(CLIENT_SCANS.get() - scans, 3);
+        assert_eq!(clients.map(|client| e.clients[client].flags.any(ClientFlags::CLOSING)), [true, false]);
+    }
+
+    #[test]
+    fn scripts_have_the_rights_of_who_runs_them() {
+        let mut e = Engine::new(Config::default(), 1, || 0);
+        let client = e.clients.add("a:1".into(), "b:1".into(), -1, 0);
+        e.set_user(b"u", &[b"on", b"nopass", b"+get", b"~a"]).unwrap();
+        let id = e.acl.users.find(b"u").unwrap();
+        e.begin(client);
+        e.become_user(client, id, true);
+        e.origin = Origin::Script;
+        for (words, expected) in [
+            (&["get", "a"][..], None),
+            (&["get", "b"], Some("ERR ACL failure in script: No permissions to access a key")),
+            (&["del", "a"], Some("ERR ACL failure in script: User u has no permissions to run the 'del' command")),
+        ] {
+            let request = Kept::of_words(words.iter().map(|word| word.as_bytes()));
+            let args = request.args();
+            let command = e.table.resolve(&args).unwrap();
+            let request = Request::new(command, &args);
+            let refusal = e.check_rights(client, &request).err();
+            let error = refusal.map(|denial| e.refuse_right(&request, denial).to_string());
+            assert_eq!(error.as_deref(), expected);
+        }
+        let newest = e.acl.log.entries().next().unwrap();
+        assert_eq!((newest.refusal.context, &*newest.refusal.object), (Context::Script, &b"del"[..]));
+    }
+
+    #[test]
+    fn a_new_requirepass_takes_the_place_of_the_line() {
+        let load = |text: &[u8]| {
+            let mut config = Config::default();
+            config.load(text, &mut |_| Err("no files here".into())).unwrap();
+            config
+        };
+        let text = b"user default on >old ~* &* +@all\n";
+        let mut config = load(text);
+        let mut acl = Acl::new(&config);
+        options::find(b"requirepass").unwrap().parse(&mut config, &[b"new"]).unwrap();
+        acl.apply_config(&config);
+        assert!(acl.users.default_user().may_log_in(b"new") && !acl.users.default_user().may_log_in(b"old"));
+        let again = load(&options::rewrite(text, &config, &acl.users, false)).users().unwrap();
+        assert_eq!(again.default_user(), acl.users.default_user());
+    }
+}

@@ -1,0 +1,123 @@
+//! The server's role and what it may do, as the engine is told by [`Engine::apply`]. The engine decides none of it.
+
+use crate::clients::pause::Holder;
+use crate::engine::Engine;
+use crate::engine::conditions::Conditions;
+use crate::error::{self, Error};
+use crate::store::effects::Readers;
+use options::Config;
+
+/// The decisions about the server's role that the engine follows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Status {
+    /// The server takes its writes from a primary.
+    pub is_replica: bool,
+    /// The host and port of that primary, if they are known.
+    pub primary: Option<(String, u16)>,
+    /// The replication ID. Sessions that leave this server take it with them.
+    pub replication_id: String,
+    /// Changes go into the replication log.
+    pub records: bool,
+    /// Another server may read the log, so Pub/Sub messages go into it too.
+    pub is_shared: bool,
+    /// There is an append-only file, which also takes the changes that stay out of the log.
+    pub appends: bool,
+    /// The append-only file holds all data.
+    pub aof_is_complete: bool,
+    /// On a replica, the database that the primary's stream has selected.
+    pub followed_db: usize,
+    /// The server is the primary of a commit quorum, even if `quorum_voters` is 0 already.
+    pub leads_quorum: bool,
+    /// The number of voters in the commit quorum's configuration.
+    pub quorum_voters: u8,
+    /// The name of the commit quorum.
+    pub quorum_group: Option<u64>,
+    /// Connections named `sentinel-…` get an error for `PING`, so that sentinels replace a primary that cannot commit.
+    pub fails_sentinel_pings: bool,
+    /// Those of [`Conditions::OF_STATUS`] that hold.
+    pub conditions: Conditions,
+    /// The error that writers get while [`Conditions::MISCONF`] holds.
+    pub disk_error: Error,
+    /// The holders for which writes wait without a time limit.
+    pub pauses: Vec<Holder>,
+}
+
+impl Status {
+    /// The status of a server that has decided nothing yet.
+    pub(crate) fn at_start(config: &Config) -> Self {
+        Self {
+            is_replica: false,
+            primary: config.replicaof.0.clone(),
+            replication_id: String::new(),
+            records: false,
+            is_shared: true,
+            appends: false,
+            aof_is_complete: false,
+            followed_db: 0,
+            leads_quorum: false,
+            quorum_voters: config.quorum_voters.get() as u8,
+            quorum_group: config.quorum_group.0,
+            fails_sentinel_pings: false,
+            conditions: Conditions::default(),
+            disk_error: error::MISCONF,
+            pauses: Vec::new(),
+        }
+    }
+}
+
+impl Engine {
+    /// The status that was last applied.
+    pub fn status(&self) -> &Status {
+        &self.status
+    }
+
+    /// Follows a new status. This is the only way in which the server's role reaches the engine.
+    pub fn apply(&mut self, status: Status) {
+        self.propagation.set_readers(Readers {
+            log: status.records,
+            other_servers: status.is_shared,
+            local_file: status.appends,
+        });
+        self.propagation.followed_db = status.followed_db;
+        self.store.removals.set_recording(status.appends || status.leads_quorum);
+        if self.status.leads_quorum != status.leads_quorum {
+            self.routing.turns.end_all();
+        }
+        if self.config.replicaof.0 != status.primary || self.store.is_replica != status.is_replica {
+            self.change_role(&status);
+        }
+        // `CONFIG GET` and `CONFIG REWRITE` show the present role, and not the one of the start.
+        self.config.replicaof.0.clone_from(&status.primary);
+        self.config.quorum_voters.0 = status.quorum_voters.into();
+        self.config.quorum_group.0 = status.quorum_group;
+
+        for holder in [Holder::Failover, Holder::Shutdown, Holder::SlowReplica] {
+            match (self.status.pauses.contains(&holder), status.pauses.contains(&holder)) {
+                (false, true) => self.pause_begin(holder, i64::MAX, true),
+                (true, false) => self.pause_end(holder),
+                (true, true) | (false, false) => {}
+            }
+        }
+        self.conditions.replace(Conditions::OF_STATUS, status.conditions);
+        self.status = status;
+    }
+
+    /// The server has another role or another primary. Clients that rely on the old one are sent away.
+    fn change_role(&mut self, status: &Status) {
+        let was_replica = self.store.is_replica;
+        if status.is_replica && !was_replica {
+            self.move_sessions(&status.replication_id);
+            if self.config.close_clients_on_demotion {
+                self.dismiss_clients();
+            }
+        }
+        if status.is_replica {
+            self.dismiss_blocked();
+        }
+        if status.is_replica != was_replica {
+            self.dismiss_sentinels();
+        }
+        self.stats.promotions += u64::from(was_replica && !status.is_replica);
+        self.store.is_replica = status.is_replica;
+    }
+}

@@ -1,0 +1,782 @@
+//! The databases as command handlers use them, and all that a look or a change sets off:
+//! expiry, access clocks, effects, watched keys, waiting clients, keyspace events.
+//!
+//! Handlers read with [`Store::get`] and the typed readers, change with the typed writers,
+//! and then say once what they did with [`Store::changed`].
+
+use crate::clients::ClientKey;
+use crate::clients::tracking::Tracking;
+use crate::error::{Result, WRONG_TYPE};
+use crate::store::effects::Effects;
+use crate::store::events::Event;
+use base::rng::Rng;
+use keyspace::memory::Meter;
+use keyspace::{
+    Db, Entry, EntryMut, EntryRef, Expiry, Keyspace, Limits, List, Order, Set, Stream, Value, ValueMut, ValueRef, ZSet,
+};
+use options::Config;
+use options::notify::Classes;
+use options::values::MaxMemoryPolicy;
+use polonius_the_crab::prelude::*;
+use resp::Args;
+use std::collections::{BTreeMap, BTreeSet};
+
+pub mod defrag;
+pub mod digest;
+pub mod effects;
+pub mod events;
+mod expiry;
+mod frequency;
+mod hashes;
+mod hint;
+mod observers;
+pub(crate) mod prefixes;
+mod removals;
+mod strings;
+pub mod types;
+
+pub use base::kind::KeyKind;
+pub(crate) use frequency::decayed;
+use frequency::{LFU_INITIAL, minutes, next_frequency};
+use observers::Queue;
+pub use observers::{WaiterId, Wake};
+
+/// How many keys are looked up at the same time.
+const AHEAD: usize = 16;
+/// Up to this many keys, a database is assumed to fit into a core's cache, and [`Store::look_ahead`] does not prefetch.
+const CACHED_KEYS_MAX: usize = 2048;
+
+/// How accesses are noted in entries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Access {
+    /// As a clock of seconds (24 bits, wrapping).
+    Clock,
+    /// As a counter that grows logarithmically and decays: minutes in the upper 16 bits, count in the lower 8.
+    Frequency,
+    /// As [`Access::Clock`], but only a change of the key counts. It is noted where observers hear of the change.
+    Modification,
+}
+
+impl Access {
+    fn of(policy: MaxMemoryPolicy) -> Self {
+        use MaxMemoryPolicy::*;
+        match policy {
+            AllKeysLfu | VolatileLfu => Self::Frequency,
+            AllKeysLrm | VolatileLrm => Self::Modification,
+            AllKeysLru | VolatileLru | AllKeysRandom | VolatileRandom | VolatileTtl | NoEviction => Self::Clock,
+        }
+    }
+}
+
+/// Names by key, in one database.
+type ByKey<T> = BTreeMap<Box<[u8]>, T>;
+
+/// Counters of the keyspace.
+#[derive(Debug, Default, Clone)]
+pub struct StoreStats {
+    /// Reads that found a key.
+    pub hits: u64,
+    /// Reads that found none.
+    pub misses: u64,
+    /// Keys that expired.
+    pub expired: u64,
+    /// Hash fields that expired.
+    pub expired_fields: u64,
+    /// Keys that were evicted.
+    pub evicted: u64,
+    /// Rounds of active expiry that ended because their time was up.
+    pub expire_cap_reached: u64,
+    /// What active expiry took, nanoseconds.
+    pub expire_ns: u64,
+    /// How many of the keys with an expiry are due and still there, in percent: a slow mean of samples.
+    pub expired_stale_percent: f64,
+}
+
+/// The databases and what surrounds them.
+pub struct Store {
+    /// The databases.
+    pub keyspace: Keyspace,
+    /// The running client's database.
+    pub db: usize,
+    /// The time, Unix milliseconds; the same for all that one batch does.
+    pub now_ms: i64,
+    /// Whether this server follows a primary: then only the primary expires keys.
+    pub is_replica: bool,
+    /// Whether the running command came from the primary: then nothing expires under it.
+    pub from_primary: bool,
+    /// Whether the running client's reads count as accesses.
+    pub no_touch: bool,
+    /// Reads do not remove what has expired (CLIENT PAUSE).
+    pub frozen: bool,
+    /// On a replica that takes writes: the names of keys that its own clients gave a time, with that time, by database.
+    pub own_expiring: BTreeMap<usize, Db>,
+    /// DEBUG SET-ACTIVE-EXPIRE.
+    pub active_expire: bool,
+    /// DEBUG SET-SKIP-CHECKSUM-VALIDATION: checksums of payloads and files are not looked at.
+    pub skip_checksums: bool,
+    /// Effects of the running command.
+    pub fx: Effects,
+    /// The command that removes a key whose time has come, for replicas: `UNLINK` or `DEL`, by `lazyfree-lazy-expire`.
+    pub expire_word: &'static [u8],
+    /// The command that removes an evicted key, for replicas: `UNLINK` or `DEL`, by `lazyfree-lazy-eviction`.
+    pub evict_word: &'static [u8],
+    /// The command that removes a key which another command has emptied, for replicas: `UNLINK` or `DEL`, by
+    /// `lazyfree-lazy-server-del`.
+    pub remove_word: &'static [u8],
+    /// Which keyspace events are wanted.
+    pub event_classes: Classes,
+    /// Keyspace events to be published.
+    pub events: Vec<Event>,
+    /// Clients one of whose watched keys was changed.
+    pub touched_watchers: Vec<ClientKey>,
+    /// Keys that somebody waits for and that have come to be.
+    ready: Vec<(usize, Box<[u8]>)>,
+    /// When keys are to be signalled without a change, Unix milliseconds, with their databases.
+    alarms: BTreeSet<(i64, usize, Box<[u8]>)>,
+    /// When small encodings give way to large ones.
+    pub limits: Limits,
+    /// Counters.
+    pub stats: StoreStats,
+    /// The keys that expired or were evicted.
+    pub removals: removals::Removals,
+    /// Memory in use.
+    pub meter: Meter,
+    /// Clients that are told when what they have read changes.
+    pub tracking: Tracking,
+    /// There are events, or clients to be told of changes.
+    pub news: bool,
+    /// Somebody watches, tracks or waits for any change: changes of keys are of interest.
+    observed: bool,
+    tracked: bool,
+    /// Who watches which keys, and whether a key was there when that began.
+    watched: Vec<ByKey<BTreeMap<ClientKey, bool>>>,
+    watch_count: usize,
+    waiting: Vec<ByKey<Queue>>,
+    wait_count: usize,
+    waits_for_changes: usize,
+    access: Access,
+    lfu_log_factor: i64,
+    lfu_decay_minutes: i64,
+    /// The access value of a key touched now, under [`Access::Clock`].
+    clock: u32,
+    rng: Rng,
+    hint: hint::Hint,
+}
+
+/// The limits of small encodings that the settings give.
+pub fn limits(config: &Config) -> Limits {
+    Limits {
+        list_max_listpack_size: config.list_max_listpack_size.get() as i32,
+        list_plain_bytes: 0,
+        hash_max_listpack_entries: config.hash_max_listpack_entries.get() as usize,
+        hash_max_listpack_value: config.hash_max_listpack_value.get() as usize,
+        set_max_intset_entries: config.set_max_intset_entries.get() as usize,
+        set_max_listpack_entries: config.set_max_listpack_entries.get() as usize,
+        set_max_listpack_value: config.set_max_listpack_value.get() as usize,
+        zset_max_listpack_entries: config.zset_max_listpack_entries.get() as usize,
+        zset_max_listpack_value: config.zset_max_listpack_value.get() as usize,
+        stream_node_max_bytes: config.stream_node_max_bytes.get() as usize,
+        stream_node_max_entries: config.stream_node_max_entries.get() as usize,
+        stream_window: keyspace::stream::Window {
+            duration_s: config.stream_idmp_duration.get() as u32,
+            max_size: config.stream_idmp_maxsize.get() as u32,
+        },
+    }
+}
+
+impl Store {
+    /// Empty databases.
+    pub fn new(databases: usize, order: Order, seed: u64) -> Self {
+        Self {
+            keyspace: Keyspace::with_order(databases, order),
+            db: 0,
+            now_ms: 0,
+            is_replica: false,
+            from_primary: false,
+            no_touch: false,
+            frozen: false,
+            own_expiring: BTreeMap::new(),
+            active_expire: true,
+            skip_checksums: false,
+            fx: Effects::default(),
+            expire_word: b"UNLINK",
+            evict_word: b"UNLINK",
+            remove_word: b"UNLINK",
+            event_classes: Classes::default(),
+            events: Vec::new(),
+            touched_watchers: Vec::new(),
+            ready: Vec::new(),
+            alarms: BTreeSet::new(),
+            limits: Limits::default(),
+            stats: StoreStats::default(),
+            removals: removals::Removals::default(),
+            meter: Meter::new(),
+            tracking: Tracking::default(),
+            news: false,
+            observed: false,
+            tracked: false,
+            watched: (0..databases).map(|_| ByKey::new()).collect(),
+            watch_count: 0,
+            waiting: (0..databases).map(|_| ByKey::new()).collect(),
+            wait_count: 0,
+            waits_for_changes: 0,
+            access: Access::Clock,
+            lfu_log_factor: 10,
+            lfu_decay_minutes: 1,
+            clock: 0,
+            rng: Rng::new(seed ^ 0x5EED),
+            hint: hint::Hint::default(),
+        }
+    }
+
+    /// Takes over the settings that concern the data.
+    pub fn apply_config(&mut self, config: &Config) {
+        self.event_classes = config.notify_keyspace_events.0;
+        let word = |lazy: bool| -> &'static [u8] { if lazy { b"UNLINK" } else { b"DEL" } };
+        self.expire_word = word(config.lazyfree_lazy_expire);
+        self.evict_word = word(config.lazyfree_lazy_eviction);
+        self.remove_word = word(config.lazyfree_lazy_server_del);
+        // DEBUG sets this one; it is no option.
+        let list_plain_bytes = self.limits.list_plain_bytes;
+        self.limits = Limits { list_plain_bytes, ..limits(config) };
+        self.access = Access::of(config.maxmemory_policy);
+        self.update_observed();
+        self.lfu_log_factor = config.lfu_log_factor.get();
+        self.lfu_decay_minutes = config.lfu_decay_time.get();
+        self.set_time(self.now_ms);
+    }
+
+    /// Sets the time, Unix milliseconds.
+    pub fn set_time(&mut self, now_ms: i64) {
+        self.now_ms = now_ms;
+        self.clock = (now_ms / 1000) as u32 & 0xFF_FFFF;
+    }
+
+    /// Whether accesses are kept as frequencies.
+    pub fn counts_frequency(&self) -> bool {
+        self.access == Access::Frequency
+    }
+
+    /// Hands in the hash of a key whose bytes are about to be looked up from this very place.
+    #[inline]
+    pub fn hint(&mut self, key: &[u8], hash: u64) {
+        self.hint = hint::Hint::new(key, hash);
+    }
+
+    /// Prefetches the keys of a command in groups of [`AHEAD`]. The keys are `a[1]`, `a[1 + step]` and so on. The command calls this before
+    /// it looks up `a[at]`; the call for the first key of a group prefetches the whole group.
+    #[inline(always)]
+    pub fn look_ahead(&self, a: &Args, at: usize, step: usize) {
+        if at + step < a.len() && (at - 1).is_multiple_of(AHEAD * step) && self.current().len() > CACHED_KEYS_MAX {
+            self.prefetch_keys(a, at, step);
+        }
+    }
+
+    fn prefetch_keys(&self, a: &Args, first: usize, step: usize) {
+        let mut hashes = [0; AHEAD];
+        let count = (a.len() - first).div_ceil(step).min(AHEAD);
+        for (i, hash) in hashes[..count].iter_mut().enumerate() {
+            *hash = self.keyspace.hash(&a[first + i * step]);
+        }
+        self.current().prefetch(&hashes[..count], &());
+    }
+
+    /// The hash of a key.
+    #[inline(always)]
+    pub fn hash(&self, key: &[u8]) -> u64 {
+        self.hint.hash(&self.keyspace, key)
+    }
+
+    /// Forgets the hint: the bytes it belonged to are no longer there.
+    #[inline]
+    pub fn clear_hint(&mut self) {
+        self.hint = hint::Hint::default();
+    }
+
+    /// The current database.
+    #[inline]
+    pub fn current(&self) -> &Db {
+        self.keyspace.db(self.db)
+    }
+
+    /// The current database.
+    #[inline]
+    pub fn current_mut(&mut self) -> &mut Db {
+        self.keyspace.db_mut(self.db)
+    }
+
+    /// Whether an entry is past its time, as commands see it.
+    #[inline]
+    pub fn is_expired(&self, entry: EntryRef<'_>) -> bool {
+        entry.expire_at().is_some_and(|at| at <= self.now_ms) && !self.from_primary
+    }
+
+    // Looking.
+
+    /// The entry of a live key, without counting the look.
+    pub fn peek(&mut self, key: &[u8]) -> Option<EntryRef<'_>> {
+        let mut this = self;
+        let hash = this.hash(key);
+        polonius!(|this| -> Option<EntryRef<'polonius>> {
+            match this.current().get_hashed(hash, key) {
+                Some(entry) => {
+                    if !this.is_expired(entry) {
+                        polonius_return!(Some(entry));
+                    }
+                }
+                None => polonius_return!(None),
+            }
+        });
+        this.expire(key, false);
+        None
+    }
+
+    /// The entry of a key as it is kept, also past its time: for those that look at memory and not at data.
+    #[inline]
+    pub fn kept(&self, key: &[u8]) -> Option<EntryRef<'_>> {
+        self.current().get_hashed(self.hash(key), key)
+    }
+
+    /// The entry of a live key, for a command that reads it.
+    #[inline]
+    pub fn get(&mut self, key: &[u8]) -> Option<EntryRef<'_>> {
+        let mut this = self;
+        let hash = this.hash(key);
+        polonius!(|this| -> Option<EntryRef<'polonius>> {
+            if let Some(entry) = this.keyspace.db(this.db).get_hashed(hash, key)
+                && !this.is_expired(entry)
+            {
+                this.stats.hits += 1;
+                let next = if this.no_touch {
+                    entry.access()
+                } else {
+                    match this.access {
+                        Access::Clock => this.clock,
+                        Access::Modification => entry.access(),
+                        Access::Frequency => next_frequency(
+                            entry.access(),
+                            this.now_ms,
+                            this.lfu_log_factor,
+                            this.lfu_decay_minutes,
+                            &mut this.rng,
+                        ),
+                    }
+                };
+                if entry.access() != next {
+                    entry.set_access(next);
+                }
+                polonius_return!(Some(entry));
+            }
+        });
+        this.missed(key);
+        None
+    }
+
+    /// The entry of a live key, for a command that looks at the key without using it: the look
+    /// counts, but is no access.
+    pub fn look(&mut self, key: &[u8]) -> Option<EntryRef<'_>> {
+        let mut this = self;
+        let hash = this.hash(key);
+        polonius!(|this| -> Option<EntryRef<'polonius>> {
+            if let Some(entry) =
+                this.keyspace.db(this.db).get_hashed(hash, key).filter(|entry| !this.is_expired(*entry))
+            {
+                this.stats.hits += 1;
+                polonius_return!(Some(entry));
+            }
+        });
+        this.missed(key);
+        None
+    }
+
+    /// As [`Store::look`], for a command that looks at how a key is kept: nobody is told of a miss.
+    pub fn look_quietly(&mut self, key: &[u8]) -> Option<EntryRef<'_>> {
+        match self.exists(key) {
+            true => self.stats.hits += 1,
+            false => self.stats.misses += 1,
+        }
+        self.peek(key)
+    }
+
+    #[cold]
+    fn missed(&mut self, key: &[u8]) {
+        self.stats.misses += 1;
+        self.expire_seen(key);
+        self.notify(Classes::KEY_MISS, "keymiss", key);
+    }
+
+    /// The entry of a live key, to be changed. A packed string gets an allocation of its own.
+    #[inline]
+    pub fn get_mut(&mut self, key: &[u8]) -> Option<&mut Entry> {
+        self.get_in_place(key).map(EntryMut::into_boxed)
+    }
+
+    /// The entry of a live key, to be changed where it is.
+    #[inline]
+    pub fn get_in_place(&mut self, key: &[u8]) -> Option<EntryMut<'_>> {
+        self.expire_if_due(key);
+        let hash = self.hash(key);
+        let db = self.db;
+        let found = self.keyspace.db_mut(db).get_mut_hashed(hash, key)?;
+        if !self.no_touch {
+            let entry = found.get();
+            let next = match self.access {
+                Access::Clock => self.clock,
+                Access::Modification => entry.access(),
+                Access::Frequency => next_frequency(
+                    entry.access(),
+                    self.now_ms,
+                    self.lfu_log_factor,
+                    self.lfu_decay_minutes,
+                    &mut self.rng,
+                ),
+            };
+            if entry.access() != next {
+                entry.set_access(next);
+            }
+        }
+        Some(found)
+    }
+
+    /// The entry of a key, to be changed; one with the container that `make` gives where there is none.
+    #[inline]
+    fn entry_or_new(&mut self, key: &[u8], make: impl FnOnce() -> Value) -> &mut Entry {
+        self.entry_or_insert(key, || Entry::new_value(key, make(), None))
+    }
+
+    /// The entry of a key, to be changed; `make` creates it, without an expiry, if there is none.
+    #[inline]
+    fn entry_or_insert(&mut self, key: &[u8], make: impl FnOnce() -> Entry) -> &mut Entry {
+        self.expire_if_due(key);
+        let (hash, fresh) = (self.hash(key), self.fresh_access());
+        if self.wait_count > 0 || self.event_classes.any(Classes::NEW) {
+            self.announce_if_new(hash, key);
+        }
+        let mut is_new = false;
+        let entry = self.keyspace.db_mut(self.db).get_or_insert_hashed(hash, key, || {
+            is_new = true;
+            make()
+        });
+        if is_new {
+            entry.set_access(fresh);
+        } else if !self.no_touch {
+            let next = match self.access {
+                Access::Clock => self.clock,
+                Access::Modification => entry.access(),
+                Access::Frequency => next_frequency(
+                    entry.access(),
+                    self.now_ms,
+                    self.lfu_log_factor,
+                    self.lfu_decay_minutes,
+                    &mut self.rng,
+                ),
+            };
+            if entry.access() != next {
+                entry.set_access(next);
+            }
+        }
+        entry
+    }
+
+    /// What the making of a key sets off, where it is not there yet and is about to be made.
+    #[cold]
+    fn announce_if_new(&mut self, hash: u64, key: &[u8]) {
+        if self.current().get_hashed(hash, key).is_none() {
+            self.signal(self.db, key);
+            self.notify(Classes::NEW, "new", key);
+        }
+    }
+
+    /// As [`Store::set_or_new`]; `make` gives the set where there is none, in the form that suits its members.
+    #[inline]
+    pub fn set_or_new_with(&mut self, key: &[u8], make: impl FnOnce() -> Set) -> Result<&mut Set> {
+        match self.entry_or_new(key, || Value::Set(make())).value_mut() {
+            Some(ValueMut::Set(set)) => Ok(set),
+            _ => Err(WRONG_TYPE),
+        }
+    }
+
+    /// The set under a key, to be read beside others: nothing is counted, and a key whose time is up is not there.
+    pub fn set_at(&self, key: &[u8]) -> Option<&Set> {
+        let entry = self.current().get_hashed(self.hash(key), key).filter(|entry| !self.is_expired(*entry))?;
+        if let ValueRef::Set(set) = entry.value() { Some(set) } else { None }
+    }
+
+    /// Whether a live key is there, without counting the look; an error where it holds another type.
+    pub fn holds(&mut self, key: &[u8], kind: KeyKind) -> Result<bool> {
+        match self.peek(key).map(|entry| entry.value().kind()) {
+            None => Ok(false),
+            Some(found) if found == kind => Ok(true),
+            Some(_) => Err(WRONG_TYPE),
+        }
+    }
+
+    /// Frees a value that is under no key, elsewhere if there is much of it.
+    pub fn discard_value(&mut self, value: Value) {
+        self.current_mut().discard(Entry::new_value(b"", value, None));
+    }
+
+    /// Whether a live key is there.
+    pub fn exists(&mut self, key: &[u8]) -> bool {
+        self.peek(key).is_some()
+    }
+
+    /// The type of what a live key of any database holds. Looking does not remove it if its time has come.
+    pub fn kind_of(&self, db: usize, key: &[u8]) -> Option<KeyKind> {
+        self.keyspace.db(db).get(key).filter(|entry| !self.is_expired(*entry)).map(|entry| entry.value().kind())
+    }
+
+    // Changing.
+
+    /// Sets a string without an expiry, whatever the key held. A value whose time was up is removed by its time first, as everywhere.
+    pub fn set_string(&mut self, key: &[u8], value: &[u8]) {
+        self.replace_by_string(key, value, Expiry::Clear);
+    }
+
+    /// As [`Store::set_string`], with an expiry.
+    pub fn set_string_until(&mut self, key: &[u8], value: &[u8], expiry: Expiry) {
+        self.replace_by_string(key, value, expiry);
+    }
+
+    #[inline(always)]
+    fn replace_by_string(&mut self, key: &[u8], value: &[u8], expiry: Expiry) {
+        let hash = self.hash(key);
+        let access = self.access_of_successor(hash, key);
+        let db = self.current_mut();
+        let before = db.len();
+        let (entry, old_at) = db.set_hashed(hash, key, value, expiry);
+        entry.get().set_access(access);
+        let is_new = db.len() > before;
+        if let Some(at) = old_at
+            && at <= self.now_ms
+            && !self.from_primary
+        {
+            self.overwritten_after_its_time(key);
+        } else if is_new {
+            self.notify(Classes::NEW, "new", key);
+        }
+    }
+
+    /// The access value of an entry that takes the place of what is under its key: to set a key anew is an access to it.
+    #[inline]
+    fn access_of_successor(&mut self, hash: u64, key: &[u8]) -> u32 {
+        if self.no_touch || self.access == Access::Frequency { self.inherited_access(hash, key) } else { self.clock }
+    }
+
+    /// The same where the old entry's access value matters.
+    #[cold]
+    fn inherited_access(&mut self, hash: u64, key: &[u8]) -> u32 {
+        let old = self.current().get_hashed(hash, key).filter(|entry| !self.is_expired(*entry)).map(EntryRef::access);
+        match old {
+            None => self.fresh_access(),
+            Some(old) if self.no_touch => old,
+            Some(old) => next_frequency(old, self.now_ms, self.lfu_log_factor, self.lfu_decay_minutes, &mut self.rng),
+        }
+    }
+
+    /// The entry of a live key, for a command that may write it. The lookup counts as an access even if the command then writes nothing.
+    #[inline]
+    pub fn look_to_change(&mut self, key: &[u8]) -> Option<EntryRef<'_>> {
+        let mut this = self;
+        let hash = this.hash(key);
+        polonius!(|this| -> Option<EntryRef<'polonius>> {
+            let Some(entry) = this.keyspace.db(this.db).get_hashed(hash, key) else { polonius_return!(None) };
+            if !this.is_expired(entry) {
+                if !this.no_touch {
+                    let (old, factor, decay) = (entry.access(), this.lfu_log_factor, this.lfu_decay_minutes);
+                    entry.set_access(match this.access {
+                        Access::Clock => this.clock,
+                        Access::Modification => old,
+                        Access::Frequency => next_frequency(old, this.now_ms, factor, decay, &mut this.rng),
+                    });
+                }
+                polonius_return!(Some(entry));
+            }
+        });
+        this.expire(key, false);
+        None
+    }
+
+    /// Whether [`Store::look_to_change`] finds the key.
+    #[inline]
+    pub fn exists_to_change(&mut self, key: &[u8]) -> bool {
+        self.look_to_change(key).is_some()
+    }
+
+    /// The access value of an entry that is made now.
+    #[inline]
+    pub fn fresh_access(&self) -> u32 {
+        match self.access {
+            Access::Clock | Access::Modification => self.clock,
+            Access::Frequency => minutes(self.now_ms) << 8 | LFU_INITIAL,
+        }
+    }
+
+    /// Puts a value under a key, replacing what was there.
+    pub fn insert(&mut self, key: &[u8], value: Value, expire_ms: Option<i64>) {
+        self.insert_entry(Entry::new_value(key, value, expire_ms));
+    }
+
+    /// Puts an entry into the current database, replacing what was under its key.
+    pub fn insert_entry(&mut self, entry: Entry) {
+        let access = self.access_of_successor(self.keyspace.hash(entry.key()), entry.key());
+        self.insert_with_access(entry, access);
+    }
+
+    /// As [`Store::insert_entry`] for an entry that had another name, or was in another database, and is used as often as before.
+    pub fn insert_moved(&mut self, entry: Entry) {
+        let access = if self.counts_frequency() { entry.access() } else { self.clock };
+        self.insert_with_access(entry, access);
+    }
+
+    fn insert_with_access(&mut self, entry: Entry, access: u32) {
+        entry.set_access(access);
+        if self.wait_count > 0 {
+            self.signal(self.db, entry.key());
+        }
+        let key: Option<Box<[u8]>> = self.event_classes.any(Classes::NEW).then(|| entry.key().into());
+        let db = self.current_mut();
+        let before = db.len();
+        db.insert(entry);
+        if let Some(key) = key.filter(|_| self.current().len() > before) {
+            self.notify(Classes::NEW, "new", &key);
+        }
+    }
+
+    /// Takes a key out, live or not.
+    pub fn remove(&mut self, key: &[u8]) -> Option<Entry> {
+        let hash = self.hash(key);
+        self.current_mut().remove_hashed(hash, key)
+    }
+
+    /// Removes a live key; whether there was one. Its memory is freed elsewhere if there is much of it.
+    pub fn delete(&mut self, key: &[u8]) -> bool {
+        self.expire_if_due(key);
+        self.delete_unread(key)
+    }
+
+    /// Removes a key, live or past its time, whose place nothing takes: that it has expired is not told apart. Whether
+    /// there was one.
+    pub fn delete_unread(&mut self, key: &[u8]) -> bool {
+        let hash = self.hash(key);
+        self.current_mut().delete_hashed(hash, key)
+    }
+
+    /// Removes a key whose container has become empty, and says so.
+    pub fn delete_if_empty(&mut self, key: &[u8]) -> bool {
+        let hash = self.hash(key);
+        let empty = self.current().get_hashed(hash, key).is_some_and(|entry| entry.value().is_empty());
+        if empty {
+            self.remove(key);
+            self.notify(Classes::GENERIC, "del", key);
+        }
+        empty
+    }
+
+    /// Sets or clears a key's expiry; false where there is no such key.
+    pub fn set_expire(&mut self, key: &[u8], at_ms: Option<i64>) -> bool {
+        let hash = self.hash(key);
+        self.current_mut().set_expire_hashed(hash, key, at_ms)
+    }
+
+    /// Says that the running command has changed `n` things of a key: it will be propagated,
+    /// watchers and subscribers are told.
+    #[inline]
+    pub fn changed(&mut self, class: Classes, event: &'static str, key: &[u8], n: u64) {
+        self.fx.changed(n);
+        self.touch(key);
+        self.notify(class, event, key);
+    }
+
+    /// Tells those who watch a key of the current database, or have read it and track it.
+    #[inline]
+    pub fn touch(&mut self, key: &[u8]) {
+        if self.observed {
+            self.tell_observers(self.db, key, true);
+        }
+    }
+
+    /// Tells those who watch an evicted key of the current database, or have read it and track it.
+    pub fn touch_evicted(&mut self, key: &[u8]) {
+        self.tell_observers(self.db, key, false);
+    }
+
+    /// Notes a keyspace event, if anybody may want it.
+    #[inline]
+    pub fn notify(&mut self, class: Classes, event: &'static str, key: &[u8]) {
+        if self.event_classes.any(class) {
+            self.notify_in(self.db, class, event, key);
+        }
+    }
+
+    /// Notes a keyspace event about a key of any database, if anybody may want it.
+    #[cold]
+    pub fn notify_in(&mut self, db: usize, class: Classes, event: &'static str, key: &[u8]) {
+        if self.event_classes.any(class) {
+            self.events.push(Event { name: event, db, key: key.into() });
+            self.news = true;
+        }
+    }
+
+    /// A source of chance.
+    pub fn rng(&mut self) -> &mut Rng {
+        &mut self.rng
+    }
+
+    /// The frequency count of an access value as of now.
+    pub fn frequency(&self, access: u32) -> u32 {
+        decayed(access, self.now_ms, self.lfu_decay_minutes)
+    }
+
+    /// Seconds since the access that a clock value tells of.
+    pub fn idle_seconds(&self, access: u32) -> u32 {
+        self.clock.wrapping_sub(access) & 0xFF_FFFF
+    }
+}
+
+macro_rules! containers {
+    ($($variant:ident: $read:ty, $change:ty, $get:ident, $get_mut:ident, $make:ident, $new:expr;)*) => {
+        impl Store {
+            $(
+                /// Reads the container under a key; an error where the key holds another type.
+                #[inline]
+                pub fn $get(&mut self, key: &[u8]) -> Result<Option<$read>> {
+                    match self.get(key).map(EntryRef::value) {
+                        None => Ok(None),
+                        Some(ValueRef::$variant(value)) => Ok(Some(value)),
+                        Some(_) => Err(WRONG_TYPE),
+                    }
+                }
+
+                /// The container under a key, to be changed; an error where the key holds another type.
+                #[inline]
+                pub fn $get_mut(&mut self, key: &[u8]) -> Result<Option<$change>> {
+                    match self.get_mut(key) {
+                        None => Ok(None),
+                        Some(entry) => match entry.value_mut() {
+                            Some(ValueMut::$variant(value)) => Ok(Some(value)),
+                            _ => Err(WRONG_TYPE),
+                        },
+                    }
+                }
+
+                /// The container under a key, to be changed; a new one where there is none. The caller puts
+                /// something into it: no key may be left with an empty container.
+                #[inline]
+                pub fn $make(&mut self, key: &[u8]) -> Result<$change> {
+                    match self.entry_or_new(key, || Value::$variant($new(key))).value_mut() {
+                        Some(ValueMut::$variant(value)) => Ok(value),
+                        _ => Err(WRONG_TYPE),
+                    }
+                }
+            )*
+        }
+    };
+}
+
+containers! {
+    List: &List, &mut List, list, list_mut, list_or_new, List::for_key;
+    Set: &Set, &mut Set, set, set_mut, set_or_new, Set::for_key;
+    ZSet: &ZSet, &mut ZSet, zset, zset_mut, zset_or_new, ZSet::for_key;
+    Stream: &Stream, &mut Stream, stream, stream_mut, stream_or_new, |_| Stream::new();
+}
