@@ -1,6 +1,5 @@
 //! `COMPAT.md` tells the truth about which commands there are.
 
-use engine::table::CommandTable;
 use spec::SPECS;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -44,7 +43,7 @@ fn every_command_is_sent_by_a_test_or_has_a_reason_to_be_missing() {
     let first_cells = compat.lines().filter_map(|row| row.strip_prefix("| ")?.split(" | ").next());
     let explained: BTreeSet<_> = first_cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
 
-    let tables = [CommandTable::get(), CommandTable::of_sentinel()];
+    let tables = [engine::engine::server_commands(), engine::engine::sentinel_commands()];
     let implemented: BTreeSet<_> =
         tables.iter().flat_map(|table| table.iter_all()).map(|command| command.spec.name).collect();
     let is_explained =

@@ -179,13 +179,14 @@ fn architecture_table(header: &str) -> Vec<Vec<String>> {
     rows
 }
 
-/// The server's sources, named from `src/`.
-fn server_sources() -> Vec<(String, String)> {
-    let of_server = |(name, text): (String, String)| Some((name.strip_prefix("crates/server/src/")?.to_owned(), text));
-    sources().into_iter().filter_map(of_server).filter(|(name, _)| name != "lib.rs").collect()
+/// The sources of a crate, named from `src/`.
+fn sources_of(krate: &str) -> Vec<(String, String)> {
+    let prefix = format!("crates/{krate}/src/");
+    let of_crate = |(name, text): (String, String)| Some((name.strip_prefix(&prefix)?.to_owned(), text));
+    sources().into_iter().filter_map(of_crate).filter(|(name, _)| name != "lib.rs").collect()
 }
 
-/// What a file of the server imports against the order of `layers`.
+/// What a file of the server or the engine imports against the order of `layers`.
 fn wrong_imports(layers: &[&str], name: &str, text: &str) -> Vec<String> {
     let module: Vec<_> = name.trim_end_matches(".rs").trim_end_matches("/mod").split('/').collect();
     let rank = |folder: &str| layers.iter().position(|layer| *layer == folder);
@@ -235,7 +236,18 @@ fn the_servers_folders_import_only_those_before_them() {
     ] {
         assert_eq!(!wrong_imports(&layers, name, code).is_empty(), is_wrong, "{name}: {code}");
     }
-    let wrong = server_sources().into_iter().flat_map(|(name, text)| wrong_imports(&layers, &name, &text));
+    let wrong = sources_of("server").into_iter().flat_map(|(name, text)| wrong_imports(&layers, &name, &text));
+    complain("these imports go against the order of folders in ARCHITECTURE.md", wrong.collect());
+}
+
+#[test]
+fn the_engines_folders_import_only_those_before_them() {
+    let rows = architecture_table("| part | owns");
+    // The crate's root has these two for all.
+    let layers: Vec<_> =
+        ["error", "REDIS_VERSION"].into_iter().chain(rows.iter().map(|cells| cells[0].as_str())).collect();
+    assert!(!wrong_imports(&layers, "commands/lists.rs", "use crate::engine::Engine;").is_empty());
+    let wrong = sources_of("engine").into_iter().flat_map(|(name, text)| wrong_imports(&layers, &name, &text));
     complain("these imports go against the order of folders in ARCHITECTURE.md", wrong.collect());
 }
 
@@ -301,14 +313,15 @@ fn commands_are_told_apart_by_their_facts() {
 
 #[test]
 fn the_event_loop_is_implemented_in_one_file() {
-    let files = server_sources().into_iter().filter(|(_, text)| text.contains("impl EventLoop"));
+    let files = sources_of("server").into_iter().filter(|(_, text)| text.contains("impl EventLoop"));
     assert_eq!(files.map(|(name, _)| name).collect::<Vec<_>>(), ["event_loop.rs"]);
 }
 
 #[test]
 fn the_architecture_is_short_and_names_files_that_exist() {
-    let text = fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
+    let mut text = fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
     assert!(text.lines().count() < 150);
+    text += &fs::read_to_string(root().join("docs/code-map.md")).unwrap();
     let names: Vec<_> = sources().into_iter().map(|(name, _)| format!("/{name}")).collect();
     let paths = text.split('`').skip(1).step_by(2).filter(|word| word.ends_with(".rs") || word.ends_with('/'));
     let exists = |path: &str| root().join(path).exists() || names.iter().any(|name| name.contains(&format!("/{path}")));

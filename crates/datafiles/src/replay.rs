@@ -148,7 +148,7 @@ pub struct Base {
 impl Base {
     /// Takes a snapshot of the engine's data.
     pub fn new(engine: &engine::engine::Engine, is_rdb: bool, position: Option<rdb::Position>) -> Self {
-        let mut options = SaveOptions::new(engine, keyspace::memory::used_memory(), position);
+        let mut options = engine.save_options(keyspace::memory::used_memory(), position);
         options.is_aof_base = true;
         options.syncs_incrementally = engine.config().aof_rewrite_incremental_fsync;
         let unix_s = engine.config().aof_timestamp_enabled.then_some(engine.store().now_ms / 1000);

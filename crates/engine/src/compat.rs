@@ -1,13 +1,13 @@
 //! The table of commands in `COMPAT.md`, made from the facts and from what is implemented.
 
-use crate::table::CommandTable;
+use crate::engine::server_commands;
 use spec::{Flags, SPECS};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
 /// The table as Markdown: each family with the commands that are there and those that are not yet.
 pub fn command_table() -> String {
-    let table = CommandTable::get();
+    let table = server_commands();
     let mut families: BTreeMap<&str, (Vec<String>, Vec<String>)> = BTreeMap::new();
     for spec in SPECS.iter().filter(|s| !s.flags.has(Flags::ONLY_SENTINEL)) {
         let (there, not_yet) = families.entry(spec.group).or_default();

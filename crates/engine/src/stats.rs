@@ -1,7 +1,6 @@
 //! What the server counts: commands, errors, connections, slow commands, latency events.
 
-use crate::engine::Engine;
-use crate::engine::frame::Origin;
+use crate::clients::{Clients, Origin};
 use crate::table::Command;
 use options::Config;
 use resp::Args;
@@ -412,37 +411,41 @@ impl Stats {
         self.peak_memory = old.peak_memory;
         self.peak_memory_at_s = old.peak_memory_at_s;
     }
-}
 
-impl Engine {
     /// Enters a slow command into the slow log and the latency events.
     #[cold]
-    pub(crate) fn command_was_slow(&mut self, command: &Command, args: &Args, took_ns: u64) {
-        let at_s = self.store.now_ms / 1000;
+    pub(crate) fn command_was_slow(
+        &mut self,
+        command: &Command,
+        args: &Args,
+        took_ns: u64,
+        at_s: i64,
+        clients: &Clients,
+        config: &Config,
+    ) {
         let event = if command.flags.has(spec::Flags::FAST) { "fast-command" } else { "command" };
-        self.stats.latency_event(event, at_s, took_ns / 1_000_000);
-        if took_ns < self.stats.slow_log_ns || command.flags.has(spec::Flags::SKIP_SLOWLOG) || self.stats.slow_max == 0
-        {
+        self.latency_event(event, at_s, took_ns / 1_000_000);
+        if took_ns < self.slow_log_ns || command.flags.has(spec::Flags::SKIP_SLOWLOG) || self.slow_max == 0 {
             return;
         }
         // A script calls commands for its client, but not from its address.
-        let client = self.clients.get(self.current).filter(|_| self.origin != Origin::Script);
+        let client = clients.caller().filter(|_| clients.origin != Origin::Script);
         let mut entry = Slow {
-            id: self.stats.slow_next_id,
+            id: self.slow_next_id,
             at_s,
             took_us: took_ns / 1000,
-            args: cut_args(command, args, &self.config),
+            args: cut_args(command, args, config),
             addr: client.map_or("?:0".into(), |c| c.addr.clone()),
             name: client.map_or(Box::default(), |c| c.name.clone()),
         };
-        if let Some(long) = self.long_value.as_ref().filter(|long| long.is_taken_by(command))
+        if let Some(long) = clients.long_value.as_ref().filter(|long| long.is_taken_by(command))
             && let Some(word) = entry.args.get_mut(long.index).filter(|word| word.is_empty())
         {
-            *word = shortened_to(long.value.view(), self.config.slowlog_entry_max_string_len.get() as usize);
+            *word = shortened_to(long.value.view(), config.slowlog_entry_max_string_len.get() as usize);
         }
-        self.stats.slow_next_id += 1;
-        self.stats.slow.push_front(entry);
-        self.stats.slow.truncate(self.stats.slow_max);
+        self.slow_next_id += 1;
+        self.slow.push_front(entry);
+        self.slow.truncate(self.slow_max);
     }
 }
 
@@ -526,7 +529,8 @@ mod tests {
         let mut spans = Vec::new();
         let limits = resp::Limits { bulk_bytes_max: 1 << 20, authenticated: true };
         resp::RequestParser::default().parse(&bytes, limits, &mut spans).unwrap();
-        let get = crate::table::CommandTable::get().find(b"mget").expect("there is MGET");
+        let table = crate::table::CommandTable::build(|_| true, false);
+        let get = table.find(b"mget").expect("there is MGET");
         let kept = cut_args(get, &Args::new(&bytes, &spans), &Config::default());
         assert_eq!(kept.len(), 32);
         assert_eq!(*kept[31], *b"... (9969 more arguments)");

@@ -27,7 +27,7 @@ fn an_acknowledgement_looks_only_at_the_clients_in_wait() {
     let [served, late, gone] = [10, 20, 30].map(|offset| waiting(&mut s, offset));
     assert_eq!(s.engine.blocking().awaiting_acknowledgements(), 3);
     s.engine.replicas_acknowledged(&[10]);
-    s.engine.forget_blocked(gone);
+    s.engine.give_up_request(gone);
     assert_eq!(s.engine.blocking().awaiting_acknowledgements(), 1);
     s.pass(101);
     assert_eq!([served, late].map(|client| s.shown_replies(client)), [["1"], ["0"]]);

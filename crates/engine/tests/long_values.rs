@@ -1,8 +1,9 @@
 //! Long values that are shared instead of being copied. An engine that copies them is the model.
 
 use crate::support::{Nowhere, Server};
-use engine::clients::long_values::{LeftOut, may_leave_out};
+use engine::clients::long_values::LeftOut;
 use engine::engine::Flow;
+use engine::engine::may_leave_out;
 use keyspace::Arriving;
 use resp::{Args, Limits, RequestParser, Status, encode_command};
 

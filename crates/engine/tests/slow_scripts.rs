@@ -82,7 +82,7 @@ fn a_client_that_wants_no_reply_gets_none() {
 #[test]
 fn commands_of_a_slow_script_are_counted() {
     let calls = |s: &Server, name: &str| {
-        let command = engine::table::CommandTable::get().find_full(name.as_bytes()).unwrap();
+        let command = engine::engine::server_commands().find_full(name.as_bytes()).unwrap();
         s.engine.stats().commands[usize::from(command.index)].calls
     };
     let mut s = server();

@@ -68,7 +68,7 @@ fn time_memory_and_flushes_change_keys() {
 
     server.run_as(writer, "SET big xxxxxxxx");
     server.run("GET big");
-    server.engine.store_mut().touch_evicted(b"big");
+    assert!(server.engine.store_mut().evict(b"big"));
     server.engine.propagate(0, b"");
     gets(&mut server, reader, &[">[\"invalidate\", [\"big\"]]"]);
 }

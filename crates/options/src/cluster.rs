@@ -88,6 +88,17 @@ impl Config {
         .filter(move |(is_fine, ..)| is_cluster && !is_fine)
         .map(|(_, option, reason)| ClusterConflict { option, reason })
     }
+
+    /// Whether each command is counted for its slot.
+    pub fn counts_slot_usage(&self) -> bool {
+        self.is_cluster()
+            && (self.cluster_slot_stats_enabled.has_cpu() || self.cluster_slot_stats_enabled.has_network())
+    }
+
+    /// Whether the server is a node of a cluster that has one database, as those of Redis do. Their errors apply then.
+    pub fn has_only_cluster_db(&self) -> bool {
+        self.is_cluster() && self.database_count() == 1
+    }
 }
 
 /// The option that says how many databases there are, for errors that ask the operator to raise it.

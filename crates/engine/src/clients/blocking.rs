@@ -4,14 +4,11 @@
 //! still finds nothing it goes on waiting in its old place. Clients that wait for the same
 //! key are served in the order in which they came.
 
-use crate::clients::{ClientFlags, ClientKey, Kept};
-use crate::engine::frame::Origin;
-use crate::engine::host::Host;
-use crate::engine::{Action, Engine};
+use crate::clients::action::Action;
+use crate::clients::{ClientFlags, ClientKey, Clients, Kept};
 use crate::error::Error;
 use crate::store::{Store, WaiterId, Wake};
-use crate::table::request::Request;
-use resp::Args;
+use resp::{Args, Out};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What a command answers that finds nothing where it may not wait. One that has waited in vain
@@ -66,6 +63,29 @@ impl Acknowledgements {
     }
 }
 
+/// What a data command returns if it finds nothing, and wants to wait for one of its keys.
+#[derive(Debug)]
+pub struct KeyWait {
+    request: Kept,
+    keys: Vec<Box<[u8]>>,
+    wake: Wake,
+    timeout_ms: i64,
+    in_vain: InVain,
+}
+
+impl KeyWait {
+    /// `request` is run again when one of `keys` may serve it. A `timeout_ms` of 0 waits forever.
+    pub fn new(request: &Args, keys: &[&[u8]], wake: Wake, timeout_ms: i64, in_vain: InVain) -> Self {
+        Self {
+            request: Kept::new(request),
+            keys: keys.iter().map(|key| (*key).into()).collect(),
+            wake,
+            timeout_ms,
+            in_vain,
+        }
+    }
+}
+
 /// Why a client waits.
 #[derive(Debug)]
 struct Wait {
@@ -83,7 +103,7 @@ struct Wait {
 
 /// What alone can end some clients' waiting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum End {
+pub(crate) enum End {
     /// The stop of the server, or its being called off.
     Shutdown,
     /// The answer, which comes from outside the engine.
@@ -92,6 +112,17 @@ enum End {
     Script,
     /// Its deadline.
     Deadline,
+}
+
+impl Wait {
+    fn new(request: Kept, deadline_ms: Option<i64>) -> Self {
+        Self { request, db: 0, keys: Vec::new(), waiter: 0, deadline_ms, ended_only_by: None, error: None }
+    }
+}
+
+/// The clock is rounded down to milliseconds, so only one more ensures that the whole timeout has passed.
+fn deadline_after(now_ms: i64, timeout_ms: i64) -> Option<i64> {
+    (timeout_ms > 0).then(|| now_ms.saturating_add(timeout_ms).saturating_add(1))
 }
 
 /// Everybody who waits.
@@ -156,346 +187,146 @@ impl Blocking {
         self.retrying == Some(client)
     }
 
-    /// Whether a key that somebody waits for may serve him now.
-    #[inline]
-    pub fn has_ready(&self, store: &Store) -> bool {
-        store.has_ready()
-    }
-}
-
-impl Engine {
-    /// The clock is rounded down to milliseconds, so only one more ensures that the whole timeout has passed.
-    fn deadline_after(&self, timeout_ms: i64) -> Option<i64> {
-        (timeout_ms > 0).then(|| self.steady_ms.saturating_add(timeout_ms).saturating_add(1))
+    /// Whether a client waits.
+    pub(crate) fn has(&self, client: ClientKey) -> bool {
+        self.waits.contains_key(&client)
     }
 
-    /// The running command finds nothing and waits for one of `keys`; `timeout_ms` 0 waits forever.
-    /// Inside a transaction nothing waits: it is answered at once.
-    pub fn block(&mut self, args: &Args, keys: &[&[u8]], wake: Wake, timeout_ms: i64, in_vain: InVain) {
-        if self.blocking.retrying == Some(self.current) {
-            self.blocking.still_waiting = true;
+    /// Whether the command that a client itself has sent, and that has just run for the first time or again, has to wait.
+    pub(crate) fn caller_waits(&self, clients: &Clients) -> bool {
+        if self.retries(clients.current) { self.still_waiting } else { clients.caller_has(ClientFlags::BLOCKED) }
+    }
+
+    /// Blocks the running client. Its request counts as executed only when the wait is over.
+    fn park(&mut self, clients: &mut Clients, wait: Wait) {
+        let key = clients.current;
+        if let Some(at_ms) = wait.deadline_ms {
+            self.deadlines.insert((at_ms, key));
+        }
+        self.waits.insert(key, wait);
+        clients[key].flags.set(ClientFlags::BLOCKED, true);
+        clients[key].traffic.commands -= 1;
+    }
+
+    /// The running client waits for keys. Inside a transaction or script nothing waits: it is answered at once.
+    pub(crate) fn wait_for_keys(
+        &mut self,
+        store: &mut Store,
+        clients: &mut Clients,
+        out: &mut Out,
+        wanted: KeyWait,
+        now_ms: i64,
+    ) {
+        if self.retries(clients.current) {
+            self.still_waiting = true;
             return;
         }
-        if self.origin.is_nested() || self.clients[self.current].flags.any(ClientFlags::PRIMARY) {
-            self.reply_in_vain(in_vain);
-            return;
+        if clients.origin.is_nested() || clients.caller_has(ClientFlags::PRIMARY) {
+            return match wanted.in_vain {
+                InVain::NullArray => out.null_array(),
+                InVain::Null => out.null(),
+            };
         }
-        let key = self.current;
-        let deadline_ms = self.deadline_after(timeout_ms);
-        if let Some(at) = deadline_ms {
-            self.blocking.deadlines.insert((at, key));
-        }
-        let mut distinct: Vec<Box<[u8]>> = Vec::with_capacity(keys.len());
-        let waiter = self.blocking.next_waiter;
-        self.blocking.next_waiter += 1;
-        for name in keys {
-            if self.store.wait_for(name, waiter, key, wake) {
-                distinct.push((*name).into());
-            }
-        }
-        let wait = Wait {
-            request: Kept::new(args),
-            db: self.store.db,
-            keys: distinct,
-            waiter,
-            deadline_ms,
-            ended_only_by: None,
-            error: None,
-        };
-        self.park(key, wait);
-    }
-
-    /// Whether the command that has just run, for the first time or again, has to wait.
-    pub(crate) fn waits(&self) -> bool {
-        match self.origin {
-            Origin::Script => false,
-            // Only a script that was put aside: the client itself waits for an earlier one, maybe.
-            Origin::Transaction => self.script_suspended(),
-            Origin::Client if self.blocking.retrying == Some(self.current) => self.blocking.still_waiting,
-            Origin::Client => self.clients.get(self.current).is_some_and(|c| c.flags.any(ClientFlags::BLOCKED)),
-        }
-    }
-
-    fn reply_in_vain(&mut self, in_vain: InVain) {
-        match in_vain {
-            InVain::NullArray => self.out.null_array(),
-            InVain::Null => self.out.null(),
-        }
+        let KeyWait { request, mut keys, wake, timeout_ms, .. } = wanted;
+        let waiter = self.next_waiter;
+        self.next_waiter += 1;
+        // A key that is named twice is kept once.
+        keys.retain(|name| store.wait_for(name, waiter, clients.current, wake));
+        self.park(
+            clients,
+            Wait { db: store.db, keys, waiter, ..Wait::new(request, deadline_after(now_ms, timeout_ms)) },
+        );
     }
 
     /// The running client waits until enough replicas have its writes.
-    /// `timeout_ms` 0 waits forever.
-    pub fn block_for_replicas(&mut self, args: &Args, wanted: Acknowledgements, timeout_ms: i64) {
-        let key = self.current;
-        self.blocking.acknowledgements.insert(key, wanted);
-        let deadline_ms = self.deadline_after(timeout_ms);
-        if let Some(at) = deadline_ms {
-            self.blocking.deadlines.insert((at, key));
-        }
-        let wait = Wait {
-            request: Kept::new(args),
-            db: self.store.db,
-            keys: Vec::new(),
-            waiter: 0,
-            deadline_ms,
-            ended_only_by: None,
-            error: None,
-        };
-        self.park(key, wait);
+    pub(crate) fn wait_for_replicas(
+        &mut self,
+        clients: &mut Clients,
+        args: &Args,
+        wanted: Acknowledgements,
+        timeout_ms: i64,
+        now_ms: i64,
+    ) {
+        self.acknowledgements.insert(clients.current, wanted);
+        self.park(clients, Wait::new(Kept::new(args), deadline_after(now_ms, timeout_ms)));
     }
 
-    /// The running client waits for the server to stop.
-    pub fn block_for_shutdown(&mut self, args: &Args) {
-        self.block_until(args, End::Shutdown);
+    /// The running client waits for `end`, and nothing else unblocks it.
+    pub(crate) fn wait_for(&mut self, clients: &mut Clients, args: &Args, end: End) {
+        self.park(clients, Wait { ended_only_by: Some(end), ..Wait::new(Kept::new(args), None) });
     }
 
-    /// The running client waits for an answer that comes from outside, by [`Engine::answer`].
-    pub fn block_for_answer(&mut self, args: &Args) {
-        self.block_until(args, End::Answer);
+    /// The running client gets an error at `at_ms`, and its next requests wait until then.
+    pub(crate) fn fail_at(&mut self, clients: &mut Clients, args: &Args, error: Error, at_ms: i64) {
+        let wait = Wait::new(Kept::new(args), Some(at_ms));
+        self.park(clients, Wait { ended_only_by: Some(End::Deadline), error: Some(error), ..wait });
     }
 
-    /// The running client waits for its script, which has been put aside.
-    pub(crate) fn block_for_script(&mut self, args: &Args) {
-        // A transaction may have several scripts that take long.
-        if !self.blocking.waits.contains_key(&self.current) {
-            self.block_until(args, End::Script);
-        }
+    /// What a client in `WAIT` or `WAITAOF` has counted so far.
+    pub(crate) fn acknowledgements_of(&self, client: ClientKey) -> Option<Acknowledgements> {
+        self.acknowledgements.get(&client).copied()
     }
 
-    /// Makes a client wait. Its request counts among those that it has had executed when the wait is over.
-    fn park(&mut self, key: ClientKey, wait: Wait) {
-        self.blocking.waits.insert(key, wait);
-        let client = &mut self.clients[key];
-        client.flags.set(ClientFlags::BLOCKED, true);
-        client.traffic.commands -= 1;
+    /// The clients in `WAIT` and `WAITAOF`, for counting new acknowledgements.
+    pub(crate) fn acknowledgements_mut(&mut self) -> impl Iterator<Item = (ClientKey, &mut Acknowledgements)> {
+        self.acknowledgements.iter_mut().map(|(key, wanted)| (*key, wanted))
     }
 
-    fn block_until(&mut self, args: &Args, end: End) {
-        let key = self.current;
-        let wait = Wait {
-            request: Kept::new(args),
-            db: self.store.db,
-            keys: Vec::new(),
-            waiter: 0,
-            deadline_ms: None,
-            ended_only_by: Some(end),
-            error: None,
-        };
-        self.park(key, wait);
+    /// A client whose time is up, with the error that it gets, if any.
+    #[inline]
+    pub(crate) fn next_timed_out(&self, now_ms: i64) -> Option<(ClientKey, Option<Error>)> {
+        let (_, key) = self.deadlines.first().filter(|(at_ms, _)| *at_ms <= now_ms)?;
+        Some((*key, self.waits.get(key).and_then(|wait| wait.error.clone())))
     }
 
-    /// The running client is told of an error only after so long, and its next requests wait meanwhile.
-    pub(crate) fn fail_late(&mut self, args: &Args, error: Error, delay_ms: i64) {
-        let key = self.current;
-        self.block_until(args, End::Deadline);
-        let deadline_ms = self.steady_ms.saturating_add(delay_ms);
-        let wait = self.blocking.waits.get_mut(&key).expect("it has just begun to wait");
-        wait.deadline_ms = Some(deadline_ms);
-        wait.error = Some(error);
-        self.blocking.deadlines.insert((deadline_ms, key));
+    /// The clients that wait for keys or replicas.
+    pub(crate) fn unblockable(&self) -> Vec<ClientKey> {
+        self.waits.iter().filter(|(_, wait)| wait.ended_only_by.is_none()).map(|(key, _)| *key).collect()
     }
 
-    /// Answers a client that waits for that, and lets it go on.
-    pub fn answer(&mut self, key: ClientKey, write: impl FnOnce(&mut resp::Out)) {
-        let Some(wait) = self.blocking.waits.get(&key) else { return };
-        if let Ok(command) = self.resolve(&wait.request.args()) {
-            // It was not counted when it began to wait.
-            self.stats.command_ran(command.index, 0, false);
-        }
-        self.reply_late(key, write);
-        self.unblock(key);
+    /// A client's request is about to run again. Returns the request, its database, and the client whose retry this one interrupts.
+    pub(crate) fn begin_retry(&mut self, key: ClientKey) -> (Kept, usize, Option<ClientKey>) {
+        self.still_waiting = false;
+        (self.waits[&key].request.clone(), self.waits[&key].db, self.retrying.replace(key))
     }
 
-    /// Writes the reply of a client that has waited, unless it wants none.
-    fn reply_late(&mut self, key: ClientKey, write: impl FnOnce(&mut resp::Out)) {
-        let flags = &mut self.clients[key].flags;
-        let is_unwanted = flags.any(ClientFlags::REPLY_OFF | ClientFlags::REPLY_SKIP);
-        flags.set(ClientFlags::REPLY_SKIP, false);
-        let mut bytes = 0;
-        if !is_unwanted {
-            let out = self.output_of(key);
-            let start = out.buf.len();
-            write(out);
-            bytes = out.buf.len() - start;
-        }
-        self.count_unblocked_for_slot(key, bytes);
+    /// Returns whether the request has been served.
+    pub(crate) fn end_retry(&mut self, outer: Option<ClientKey>) -> bool {
+        self.retrying = outer;
+        !self.still_waiting
     }
 
     /// The clients that wait for the server to stop.
     pub fn clients_in_shutdown(&self) -> Vec<ClientKey> {
-        let waits = self.blocking.waits.iter();
+        let waits = self.waits.iter();
         waits.filter(|(_, wait)| wait.ended_only_by == Some(End::Shutdown)).map(|(key, _)| *key).collect()
     }
 
     /// Whether CLIENT UNBLOCK may end a client's waiting.
     pub fn may_be_unblocked(&self, key: ClientKey) -> bool {
-        self.blocking.waits.get(&key).is_some_and(|wait| wait.ended_only_by.is_none())
-    }
-
-    /// Replicas have acknowledged these offsets: answers the clients that waited for them.
-    pub fn replicas_acknowledged(&mut self, offsets: &[u64]) {
-        let mut served = Vec::new();
-        for (key, wanted) in &mut self.blocking.acknowledgements {
-            if wanted.local.is_none() && wanted.count(None, offsets) {
-                served.push(*key);
-            }
-        }
-        for key in served {
-            self.unblock_with(key, None);
-        }
-    }
-
-    /// This server and its replicas have synced these offsets: answers clients in WAITAOF. Returns whether any still wait.
-    pub fn fsyncs_acknowledged(&mut self, synced: Option<u64>, replicas: &[u64]) -> bool {
-        let (mut served, mut any_waits) = (Vec::new(), false);
-        for (key, wanted) in self.blocking.acknowledgements.iter_mut().filter(|(_, wanted)| wanted.local.is_some()) {
-            if !self.config.appendonly && wanted.local.is_some_and(|local| local.is_wanted) {
-                served.push((*key, Some(crate::error::AOF_DISABLED)));
-            } else if wanted.count(synced, replicas) {
-                served.push((*key, None));
-            } else {
-                any_waits = true;
-            }
-        }
-        for (key, error) in served {
-            self.unblock_with(key, error.as_ref());
-        }
-        any_waits
+        self.waits.get(&key).is_some_and(|wait| wait.ended_only_by.is_none())
     }
 
     /// Takes a client out of every queue; false where it did not wait.
-    pub fn forget_blocked(&mut self, key: ClientKey) -> bool {
-        let Some(wait) = self.blocking.waits.remove(&key) else { return false };
-        self.blocking.acknowledgements.remove(&key);
+    pub(crate) fn forget(&mut self, store: &mut Store, key: ClientKey) -> bool {
+        let Some(wait) = self.waits.remove(&key) else { return false };
+        self.acknowledgements.remove(&key);
         if let Some(at) = wait.deadline_ms {
-            self.blocking.deadlines.remove(&(at, key));
+            self.deadlines.remove(&(at, key));
         }
         for name in &wait.keys {
-            self.store.no_longer_wait_for(wait.db, name, wait.waiter);
+            store.no_longer_wait_for(wait.db, name, wait.waiter);
         }
         true
-    }
-
-    /// A client has left while its request was blocked or paused. That request gets no reply and takes no element.
-    pub fn give_up_request(&mut self, key: ClientKey) {
-        self.forget_blocked(key);
     }
 
     /// Ends a client's waiting; it has got its reply.
-    pub(crate) fn unblock(&mut self, key: ClientKey) {
-        self.forget_blocked(key);
-        if let Some(client) = self.clients.get_mut(key) {
+    pub(crate) fn unblock(&mut self, store: &mut Store, clients: &mut Clients, key: ClientKey) {
+        self.forget(store, key);
+        if let Some(client) = clients.get_mut(key) {
             client.flags.set(ClientFlags::BLOCKED | ClientFlags::ASKING, false);
             client.traffic.commands += 1;
-            self.actions.push_back(Action::Resume(key));
+            clients.actions.push_back(Action::Resume(key));
         }
-    }
-
-    /// Ends a client's waiting from outside: as if its time were up, or with an error.
-    /// False where it does not wait.
-    pub fn unblock_with(&mut self, key: ClientKey, error: Option<&Error>) -> bool {
-        let Some(wait) = self.blocking.waits.get(&key) else { return false };
-        let replicas = self.blocking.acknowledgements.get(&key).copied();
-        if let Ok(command) = self.resolve(&wait.request.args()) {
-            // It was not counted when it began to wait.
-            self.stats.command_ran(command.index, 0, error.is_some());
-        }
-        if let Some(error) = error {
-            self.stats.count_error(error.code());
-        }
-        self.reply_late(key, |out| match (error, replicas) {
-            (Some(error), _) => out.error(error.text()),
-            (None, Some(counted)) => counted.reply(out),
-            (None, None) => out.null_array(),
-        });
-        self.unblock(key);
-        true
-    }
-
-    /// Begins to follow a primary: clients that wait would wait in the wrong place. They are told, and closed, since
-    /// only then do their libraries look for the new primary.
-    pub fn dismiss_blocked(&mut self) {
-        const ROLE_CHANGED: Error = Error::fixed(
-            "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)",
-        );
-        let waiting = self.blocking.waits.iter().filter(|(_, wait)| wait.ended_only_by.is_none());
-        for key in waiting.map(|(key, _)| *key).collect::<Vec<_>>() {
-            self.unblock_with(key, Some(&ROLE_CHANGED));
-            self.close_after_reply(key);
-        }
-    }
-
-    /// The role of this server has changed: sentinels are to come and ask anew, which they otherwise do every ten seconds. One whose
-    /// command has changed the role knows it.
-    pub fn dismiss_sentinels(&mut self) {
-        let knows = self.running.map(|_| self.current);
-        let sentinels =
-            self.clients.iter().filter(|(key, c)| c.flags.any(ClientFlags::SENTINEL) && Some(*key) != knows);
-        for key in sentinels.map(|(key, _)| key).collect::<Vec<_>>() {
-            self.close(key);
-        }
-    }
-
-    /// Answers those whose time is up.
-    pub fn end_waits(&mut self) {
-        while let Some(&(at, key)) = self.blocking.deadlines.first() {
-            if at > self.steady_ms {
-                break;
-            }
-            let error = self.blocking.waits.get(&key).and_then(|wait| wait.error.clone());
-            self.unblock_with(key, error.as_ref());
-        }
-    }
-
-    /// Runs the commands of waiting clients whose keys have got something.
-    #[cold]
-    pub fn serve_blocked(&mut self, host: &mut dyn Host) {
-        self.catch_up_time();
-        // Serving one client may make another key ready (BLMOVE), hence the outer loop.
-        while self.store.has_ready() {
-            for (db, name) in self.store.take_ready() {
-                let mut last = None;
-                while let Some((waiter, key)) = self.store.next_to_wake(db, &name, last) {
-                    last = Some(waiter);
-                    if !self.passes_over(key) {
-                        self.retry(host, key);
-                    }
-                }
-            }
-        }
-    }
-
-    fn retry(&mut self, host: &mut dyn Host, key: ClientKey) {
-        let outer = self.step_aside();
-        let outer_retrying = self.blocking.retrying.replace(key);
-        let request = self.blocking.waits[&key].request.clone();
-        let wait_db = self.blocking.waits[&key].db;
-        self.blocking.still_waiting = false;
-
-        self.begin(key);
-        self.store.db = wait_db;
-        let args = request.args();
-        // Its user may have lost the right since.
-        let request = self.resolve(&args).map(|command| Request::new(command, &args));
-        if let Ok(request) = request.as_ref()
-            && self.refuse_without_right(request).is_none()
-        {
-            // `MIGRATE` may have taken its keys, which is what wakes a reader of a group.
-            match self.is_cluster().then(|| self.redirect_for(request, request.command.flags)).flatten() {
-                Some(error) => _ = self.refuse(Some(request.command), error),
-                None => self.call(host, request),
-            }
-        }
-        let served = !self.blocking.still_waiting;
-        self.end();
-        if served {
-            if !self.clients[key].in_dirty_list {
-                self.clients[key].in_dirty_list = true;
-                self.dirty_clients.push(key);
-            }
-            self.unblock(key);
-        }
-        self.blocking.retrying = outer_retrying;
-        self.step_back(outer);
     }
 }

@@ -12,9 +12,10 @@
 //! Replicas and the link to our primary have limits of their own and are not counted. What CLIENT NO-EVICT protects is
 //! counted, but stands in no bucket.
 
-use crate::clients::transit::{Share, Transit};
-use crate::clients::{Class, Client, ClientFlags, ClientKey, Watched};
-use crate::engine::Engine;
+use crate::clients::transit::{Moment, Share, Transit};
+use crate::clients::{Client, ClientFlags, ClientKey, Clients, Watched};
+use options::Config;
+use resp::Out;
 use std::collections::BTreeSet;
 
 const BUCKET_MIN_LOG: u32 = 15;
@@ -70,8 +71,8 @@ fn bucket(bytes: usize) -> usize {
 }
 
 impl Client {
-    /// Bytes that it takes, but for the buffer of its waiting replies.
-    fn memory_beside_output(&self) -> usize {
+    /// The bytes that it takes, if `out` holds its waiting replies.
+    pub(crate) fn memory_bytes(&self, out: &Out) -> usize {
         let traffic = &self.traffic;
         // Of a buffer that is filling, only what has been written to takes memory.
         let filled = traffic.argument_bytes + traffic.query_bytes;
@@ -81,6 +82,8 @@ impl Client {
         let prefixes = self.tracking.as_ref().map_or(0, |t| t.prefixes.len());
         size_of::<Self>()
             + query
+            + out.buf.capacity()
+            + out.shared_len()
             + self.send_buffers()
             + traffic.sending_shared_bytes
             + self.queued.memory_bytes()
@@ -89,18 +92,10 @@ impl Client {
     }
 }
 
-impl Engine {
-    /// Bytes that a client takes.
-    pub fn client_memory_bytes(&self, key: ClientKey) -> usize {
-        let client = &self.clients[key];
-        // The running client's output is with the engine until its requests are done.
-        let out = if key == self.current { &self.out } else { &client.out };
-        client.memory_beside_output() + out.buf.capacity() + out.shared_len() + self.blocking.memory_of(key)
-    }
-
-    /// Takes the limit from the settings; all clients are counted anew.
-    pub(crate) fn limit_client_memory(&mut self) {
-        let (given, maxmemory) = (self.config.maxmemory_clients.0, self.config.maxmemory.get());
+impl Clients {
+    /// Takes the limits from the options. Returns whether they have changed: all clients must then be counted again.
+    pub(crate) fn apply_memory_limits(&mut self, config: &Config) -> bool {
+        let (given, maxmemory) = (config.maxmemory_clients.0, config.maxmemory.get());
         let limit = match given {
             0 => None,
             bytes @ 1.. => Some(bytes as usize),
@@ -110,61 +105,53 @@ impl Engine {
         };
         let limit = limit.map(|bytes| bytes.max(LIMIT_MIN));
         let limits = (limit, maxmemory > 0);
-        if limits == (self.client_memory.limit, self.client_memory.has_maxmemory) {
-            return;
+        if limits == (self.memory.limit, self.memory.has_maxmemory) {
+            return false;
         }
-        self.client_memory = ClientMemory { limit, has_maxmemory: maxmemory > 0, ..ClientMemory::default() };
-        for key in self.clients.keys() {
-            (self.clients[key].counted_bytes, self.clients[key].transit) = (0, Share::default());
-            self.count_client_memory(key);
+        self.memory = ClientMemory { limit, has_maxmemory: maxmemory > 0, ..ClientMemory::default() };
+        for (_, client) in &mut self.slab {
+            client.counted_bytes = 0;
+            client.transit = Share::default();
+        }
+        true
+    }
+
+    /// A client's buffers may have changed.
+    #[inline]
+    pub(crate) fn note_buffers(&mut self, key: ClientKey) {
+        if let Some(client) = self.slab.get_mut(key.0 as usize) {
+            self.memory.note_buffers(key, client);
         }
     }
 
-    /// Counts a client anew, where there is a limit.
-    pub fn count_client_memory(&mut self, key: ClientKey) {
-        if let Some(client) = self.clients.get_mut(key) {
-            self.client_memory.note_buffers(key, client);
-        }
-        if !self.client_memory.is_limited() || self.clients.get(key).is_none() {
-            return;
-        }
-        let bytes = match self.clients[key].class() {
-            Class::Normal | Class::PubSub => self.client_memory_bytes(key),
-            Class::Replica | Class::Primary => 0,
-        };
-        let client = &mut self.clients[key];
-        let before = std::mem::replace(&mut client.counted_bytes, bytes);
-        let memory = &mut self.client_memory;
-        memory.forget(key, before);
-        memory.total += bytes;
+    /// Measures the buffers that may have changed.
+    pub(crate) fn measure_buffers(&mut self, moment: Moment) {
+        self.memory.transit.measure_listed(&mut self.slab, moment);
+    }
+
+    /// A client now takes so many bytes of `maxmemory-clients`.
+    pub(crate) fn count_memory(&mut self, key: ClientKey, bytes: usize) {
+        let client = &mut self.slab[key.0 as usize];
+        self.memory.forget(key, std::mem::replace(&mut client.counted_bytes, bytes));
+        self.memory.total += bytes;
         if bytes > 0 && !client.flags.any(ClientFlags::NO_EVICT) {
-            memory.buckets[bucket(bytes)].insert(key);
+            self.memory.buckets[bucket(bytes)].insert(key);
         }
     }
 
-    /// Counts all clients anew, where there is a limit: their state changes also between their requests.
-    pub fn count_all_client_memory(&mut self) {
-        if self.client_memory.is_watched() {
-            for key in self.clients.keys() {
-                self.count_client_memory(key);
-            }
-        }
-    }
-
-    pub(crate) fn forget_client_memory(&mut self, key: ClientKey) {
-        if let Some(client) = self.clients.get_mut(key) {
-            let before = std::mem::take(&mut client.counted_bytes);
-            self.client_memory.forget(key, before);
-            self.client_memory.transit.forget(client);
+    pub(crate) fn forget_memory(&mut self, key: ClientKey) {
+        if let Some(client) = self.slab.get_mut(key.0 as usize) {
+            self.memory.forget(key, std::mem::take(&mut client.counted_bytes));
+            self.memory.transit.forget(client);
         }
     }
 
     /// The next client to be closed, while all together take more than they may.
-    pub fn next_evicted_client(&self) -> Option<ClientKey> {
-        if self.client_memory.limit.is_none_or(|limit| self.client_memory.total < limit) {
+    pub fn next_evicted(&self) -> Option<ClientKey> {
+        if self.memory.limit.is_none_or(|limit| self.memory.total < limit) {
             return None;
         }
-        self.client_memory.buckets.iter().rev().find_map(|bucket| bucket.first().copied())
+        self.memory.buckets.iter().rev().find_map(|bucket| bucket.first().copied())
     }
 }
 

@@ -1,8 +1,10 @@
-//! What the server knows of each connection: who it is, what it has asked for, what is to
-//! be sent to it. Sockets are elsewhere; a client is known to them by its [`ClientKey`].
+//! The clients, and which of them runs. Sockets are elsewhere: the server knows a client by its [`ClientKey`].
+//!
+//! While a client runs, its replies are not in its [`Client::out`] but with the engine. Methods that may need them take them as `out`.
 
 pub mod action;
 pub mod blocking;
+mod client;
 pub mod long_values;
 pub mod memory;
 pub mod pause;
@@ -12,393 +14,89 @@ pub mod tracking;
 pub mod transaction;
 pub mod transit;
 
-use crate::clients::pubsub::Subscriptions;
-use crate::clients::tracking::Interest;
-use crate::clients::transaction::Queue;
-use acl::UserId;
-use resp::{Args, Out, Span};
+pub use crate::store::ClientKey;
+pub use crate::table::request::Kept;
+pub use client::{Class, Client, ClientFlags, OUTPUT_LIMIT_BYTES_MIN, Traffic, Watched};
+
+use crate::table::Command;
+use action::Action;
+use long_values::LeftOut;
+use memory::ClientMemory;
+use options::Config;
+use resp::{Out, Protocol};
+use sessions::Sessions;
 use slab::Slab;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
-/// Where a client is in the table. A key may be given to another client after the first is gone.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct ClientKey(pub u32);
-
-/// Facts of a client that change how its commands are treated; see [`Client::flags`].
+/// Where a command comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct ClientFlags(u32);
-
-macro_rules! client_flags {
-    ($($(#[$doc:meta])* $name:ident = $bit:literal;)*) => {
-        impl ClientFlags {
-            $($(#[$doc])* pub const $name: Self = Self(1 << $bit);)*
-        }
-    };
+pub enum Origin {
+    /// A client sent it and waits for its reply.
+    #[default]
+    Client,
+    /// EXEC runs it.
+    Transaction,
+    /// A script or a function calls it.
+    Script,
 }
 
-client_flags! {
-    /// It is inside MULTI: commands are queued.
-    MULTI = 0;
-    /// A watched key was changed: EXEC will fail.
-    DIRTY_CAS = 1;
-    /// A queued command was refused: EXEC will fail.
-    DIRTY_EXEC = 2;
-    /// It waits in a blocking command.
-    BLOCKED = 3;
-    /// It has subscriptions.
-    PUBSUB = 4;
-    /// It gets a copy of every command (MONITOR).
-    MONITOR = 5;
-    /// It is a replica of ours: it asked for the replication stream.
-    REPLICA = 6;
-    /// It is our primary's link: its commands are the replication stream.
-    PRIMARY = 7;
-    /// It is closed when its replies have been sent.
-    CLOSE_AFTER_REPLY = 8;
-    /// CLIENT REPLY OFF.
-    REPLY_OFF = 9;
-    /// CLIENT REPLY SKIP: the reply of the running command is dropped.
-    REPLY_SKIP = 10;
-    /// CLIENT REPLY SKIP was just asked for: the next command's reply is dropped.
-    REPLY_SKIP_NEXT = 11;
-    /// CLIENT NO-EVICT.
-    NO_EVICT = 12;
-    /// CLIENT NO-TOUCH: its reads do not count as accesses.
-    NO_TOUCH = 13;
-    /// It came over a Unix socket.
-    UNIX = 14;
-    /// It is being closed; nothing more is run for it.
-    CLOSING = 15;
-    /// It has been put off by CLIENT PAUSE.
-    POSTPONED = 16;
-    /// READONLY: a replica answers its reads, although it could be sent to the primary.
-    READONLY = 17;
-    /// It is told when what it has read changes (CLIENT TRACKING).
-    TRACKING = 18;
-    /// Its user may not do everything: each request is looked at.
-    LIMITED = 19;
-    /// It is a sentinel that has introduced itself.
-    SENTINEL = 20;
-    /// SCRIPT DEBUG: its next script is debugged.
-    DEBUGS = 21;
-    /// Its script is debugged on the data itself, and not on a copy.
-    DEBUGS_DATA = 22;
-    /// It debugs a script: its requests are for the debugger.
-    DEBUGGING = 23;
-    /// CLIENT CAPA REDIRECT: where we are a replica it wants to hear of the primary.
-    REDIRECTED = 24;
-    /// It belongs to another member of our commit quorum.
-    VOTER = 25;
-    /// Its connection is encrypted.
-    TLS = 26;
-    /// ASKING came before the running command or transaction: a slot that is being imported serves it.
-    ASKING = 27;
-    /// ASKING is the running command.
-    ASKING_NEXT = 28;
-    /// It has come through `primary-port`, here or on a replica.
-    SESSION = 29;
-    /// It is a session that is leaving for the primary, and runs nothing more here.
-    MOVING = 30;
-    /// It is the stream of a slot import.
-    IMPORT = 31;
-}
-
-impl ClientFlags {
-    /// Flags that take a command off the short way through dispatch.
-    pub const SPECIAL: Self = Self(
-        Self::MULTI.0
-            | Self::BLOCKED.0
-            | Self::PUBSUB.0
-            | Self::MONITOR.0
-            | Self::REPLICA.0
-            | Self::PRIMARY.0
-            | Self::REPLY_OFF.0
-            | Self::REPLY_SKIP.0
-            | Self::REPLY_SKIP_NEXT.0
-            | Self::NO_TOUCH.0
-            | Self::TRACKING.0
-            | Self::LIMITED.0
-            | Self::DEBUGS.0
-            | Self::DEBUGGING.0
-            | Self::REDIRECTED.0
-            | Self::ASKING.0
-            | Self::ASKING_NEXT.0
-            | Self::IMPORT.0
-            | Self::MOVING.0
-            | Self::CLOSING.0
-            | Self::CLOSE_AFTER_REPLY.0,
-    );
-
-    /// Whether any flag of `other` is set.
+impl Origin {
+    /// Whether the command is one step of a larger one: it may not wait, and its reply is part of another.
     #[inline]
-    pub fn any(self, other: Self) -> bool {
-        self.0 & other.0 != 0
-    }
-
-    /// Sets or clears the flags of `other`.
-    #[inline]
-    pub fn set(&mut self, other: Self, on: bool) {
-        if on { self.0 |= other.0 } else { self.0 &= !other.0 }
-    }
-
-    /// A request is over: what it has asked for the next one applies now. ASKING lasts for a whole transaction.
-    pub(crate) fn end_request(&mut self) {
-        self.set(Self::REPLY_SKIP, self.any(Self::REPLY_SKIP_NEXT));
-        if !self.any(Self::MULTI) {
-            self.set(Self::ASKING, self.any(Self::ASKING_NEXT));
-        }
-        self.set(Self::REPLY_SKIP_NEXT | Self::ASKING_NEXT, false);
+    pub fn is_nested(self) -> bool {
+        self != Self::Client
     }
 }
 
-impl core::ops::BitOr for ClientFlags {
-    type Output = Self;
-    fn bitor(self, other: Self) -> Self {
-        Self(self.0 | other.0)
-    }
-}
-
-/// A request kept beyond its buffer: queued by MULTI, or waiting in a blocking command.
-#[derive(Clone, Debug)]
-pub struct Kept {
-    bytes: Box<[u8]>,
-    spans: Box<[Span]>,
-}
-
-impl Kept {
-    /// Copies a request.
-    pub fn new(args: &Args) -> Self {
-        Self { bytes: args.raw().into(), spans: args.spans().into() }
-    }
-
-    /// The request of these words.
-    pub fn of_words<'a>(words: impl ExactSizeIterator<Item = &'a [u8]>) -> Self {
-        let (mut bytes, mut spans) = (Vec::new(), Vec::new());
-        resp::encode_command(&mut bytes, words);
-        let limits = resp::Limits { bulk_bytes_max: i64::MAX, authenticated: true };
-        resp::RequestParser::default().parse(&bytes, limits, &mut spans).expect("it was just encoded");
-        Self { bytes: bytes.into(), spans: spans.into() }
-    }
-
-    /// The request as it was.
-    pub fn args(&self) -> Args<'_> {
-        Args::new(&self.bytes, &self.spans)
-    }
-
-    /// Bytes that it takes.
-    pub fn memory_bytes(&self) -> usize {
-        self.bytes.len() + size_of_val(&*self.spans) + size_of::<Self>()
-    }
-}
-
-/// A key that a client watches.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Watched {
-    /// Its database.
-    pub db: usize,
-    /// The key.
-    pub key: Box<[u8]>,
-    /// Whether it was there when watching began.
-    pub was_there: bool,
-}
-
-/// Where the bytes of a connection stand; kept up by the server for `CLIENT LIST` and limits.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Traffic {
-    /// Bytes waiting in the query buffer; of an unfinished request, from the unfinished argument on.
-    pub query_bytes: usize,
-    /// Bytes of an unfinished request's finished arguments.
-    pub argument_bytes: usize,
-    /// The query buffer's capacity, with the memory of the values that are received apart from it.
-    pub query_capacity: usize,
-    /// The memory of those values.
-    pub values_capacity: usize,
-    /// Bytes handed to the socket and not sent yet.
-    pub sending_bytes: usize,
-    /// How many of these are strings that are shared with the data.
-    pub sending_shared_bytes: usize,
-    /// The capacity of the buffer that holds the others.
-    pub sending_capacity: usize,
-    /// Bytes that waited behind an unfinished send at the end of the last round.
-    pub backed_up_bytes: usize,
-    /// The capacity of the buffer kept for the next send.
-    pub spare_bytes: usize,
-    /// All bytes received.
-    pub received_bytes: u64,
-    /// All bytes sent.
-    pub sent_bytes: u64,
-    /// Commands run.
-    pub commands: u64,
-}
-
-impl Traffic {
-    /// A value of `len` bytes that was received apart from the query buffer is input no longer.
-    pub(crate) fn forget_value(&mut self, len: usize, allocated: usize) {
-        let allocated = allocated.min(self.values_capacity);
-        self.query_bytes = self.query_bytes.saturating_sub(len);
-        self.query_capacity -= allocated;
-        self.values_capacity -= allocated;
-    }
-}
-
-/// So much a client may always leave unread, as in Redis, which keeps the first replies in a buffer of this size: the
-/// smallest limit still lets small replies through.
-pub const OUTPUT_LIMIT_BYTES_MIN: usize = 16 << 10;
-
-/// The class that output limits and `CLIENT KILL TYPE` go by.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Class {
-    /// An ordinary client.
-    Normal,
-    /// A replica.
-    Replica,
-    /// A client with subscriptions.
-    PubSub,
-    /// The link to our primary.
-    Primary,
-}
-
-/// One connection.
+/// All connections, the one whose command runs, and what the server has to do for them.
 #[derive(Debug)]
-pub struct Client {
-    /// Unique for the life of the process; rises with each connection.
-    pub id: u64,
-    /// The peer, `ip:port` or `path:0`.
-    pub addr: String,
-    /// Our end of it.
-    pub laddr: String,
-    /// The socket's descriptor, for `CLIENT LIST`; -1 where there is none.
-    pub fd: i32,
-    /// `CLIENT SETNAME`.
-    pub name: Box<[u8]>,
-    /// `CLIENT SETINFO LIB-NAME`.
-    pub lib_name: Box<[u8]>,
-    /// `CLIENT SETINFO LIB-VER`.
-    pub lib_version: Box<[u8]>,
-    /// The selected database.
-    pub db: usize,
-    /// The turn that its last `ASKING` has taken.
-    pub turn: Option<base::turns::Turn>,
-    /// State that changes how commands are treated.
-    pub flags: ClientFlags,
-    /// It has given a password, or needed none when it connected.
-    pub logged_in: bool,
-    /// Whether it may run commands that need authentication: it is logged in, or nobody needs to be.
-    pub authenticated: bool,
-    /// Whose rights it has.
-    pub user: UserId,
-    /// Replies waiting to be sent.
-    pub out: Out,
-    /// Whoever takes `out` sends shared strings too, so long values need not be copied into it.
-    pub takes_shared: bool,
-    /// Commands queued by MULTI.
-    pub queued: Queue,
-    /// Keys watched.
-    pub watched: Vec<Watched>,
-    /// What it is subscribed to.
-    pub subscriptions: Subscriptions,
-    /// What it tracks; there while it has the flag `TRACKING`.
-    pub tracking: Option<Box<Interest>>,
-    /// When it connected, milliseconds on the steady clock.
-    pub created_ms: i64,
-    /// When it last sent a command, milliseconds on the steady clock.
-    pub active_ms: i64,
-    /// Its last command, an index into the command table.
-    pub last_command: Option<u16>,
-    /// The end of the replication stream after its last write, for WAIT.
-    pub write_offset: u64,
-    /// Byte counts of its connection.
-    pub traffic: Traffic,
-    /// When its output first passed the soft limit, milliseconds on the steady clock.
-    pub soft_limit_since_ms: Option<i64>,
-    /// What it takes of the memory of clients, where that is limited.
-    pub counted_bytes: usize,
-    /// What `maxmemory` leaves out of its buffers.
-    pub transit: crate::clients::transit::Share,
-    /// Whether the server has been told that `out` holds something.
-    pub in_dirty_list: bool,
-    /// What moves with a client of `primary-port`.
-    pub(crate) session: Option<Box<crate::clients::sessions::Session>>,
-}
-
-impl Client {
-    /// The class that limits and filters go by.
-    pub fn class(&self) -> Class {
-        if self.flags.any(ClientFlags::PRIMARY) {
-            Class::Primary
-        } else if self.flags.any(ClientFlags::REPLICA) && !self.flags.any(ClientFlags::MONITOR) {
-            Class::Replica
-        } else if self.flags.any(ClientFlags::PUBSUB) {
-            Class::PubSub
-        } else {
-            Class::Normal
-        }
-    }
-
-    /// Whether it is connected over IPv6.
-    pub fn is_ipv6(&self) -> bool {
-        self.addr.starts_with('[')
-    }
-
-    /// Whether it is a sentinel. Those of other products show that only by the name that they give their connections.
-    pub fn is_sentinel(&self) -> bool {
-        self.flags.any(ClientFlags::SENTINEL) || self.name.starts_with(b"sentinel-")
-    }
-
-    /// Bytes of the buffers of a send that is under way and of the next one.
-    pub fn send_buffers(&self) -> usize {
-        self.traffic.sending_capacity + self.traffic.spare_bytes
-    }
-
-    /// Bytes of memory that waiting replies take.
-    pub fn output_bytes(&self) -> usize {
-        self.out.len() + self.traffic.sending_bytes
-    }
-}
-
-/// All connections.
-#[derive(Debug, Default)]
 pub struct Clients {
     slab: Slab<Box<Client>>,
     by_id: BTreeMap<u64, ClientKey>,
     last_id: u64,
+    /// The running client, or [`ClientKey::NONE`].
+    pub(crate) current: ClientKey,
+    /// The running command.
+    pub(crate) running: Option<&'static Command>,
+    /// Where the running command comes from.
+    pub(crate) origin: Origin,
+    /// The value that is left out of the running request.
+    pub(crate) long_value: Option<LeftOut>,
+    /// Messages for the running client that follow its command's reply, in the protocol that it speaks.
+    pub(crate) deferred: Out,
+    /// Clients, other than the running one, that have new output.
+    pub(crate) dirty: Vec<ClientKey>,
+    /// Clients in `MONITOR` mode.
+    pub(crate) monitors: Vec<ClientKey>,
+    pub(crate) memory: ClientMemory,
+    pub(crate) sessions: Sessions,
+    /// Work for the server, in the order in which it was asked for.
+    pub(crate) actions: VecDeque<Action>,
 }
 
 impl Clients {
+    pub(crate) fn new(seed: u64) -> Self {
+        Self {
+            slab: Slab::new(),
+            by_id: BTreeMap::new(),
+            last_id: 0,
+            current: ClientKey::NONE,
+            running: None,
+            origin: Origin::Client,
+            long_value: None,
+            deferred: Out::default(),
+            dirty: Vec::new(),
+            monitors: Vec::new(),
+            memory: ClientMemory::default(),
+            sessions: Sessions::new(seed),
+            actions: VecDeque::new(),
+        }
+    }
+
     /// Adds a client that has just connected.
     pub fn add(&mut self, addr: String, laddr: String, fd: i32, now_ms: i64) -> ClientKey {
         self.last_id += 1;
-        let key = self.slab.insert(Box::new(Client {
-            id: self.last_id,
-            addr,
-            laddr,
-            fd,
-            name: Box::default(),
-            lib_name: Box::default(),
-            lib_version: Box::default(),
-            turn: None,
-            db: 0,
-            flags: ClientFlags::default(),
-            logged_in: true,
-            authenticated: true,
-            user: UserId::DEFAULT,
-            out: Out::default(),
-            takes_shared: false,
-            queued: Queue::default(),
-            watched: Vec::new(),
-            subscriptions: Subscriptions::default(),
-            tracking: None,
-            created_ms: now_ms,
-            active_ms: now_ms,
-            last_command: None,
-            write_offset: 0,
-            traffic: Traffic::default(),
-            soft_limit_since_ms: None,
-            counted_bytes: 0,
-            transit: crate::clients::transit::Share::default(),
-            in_dirty_list: false,
-            session: None,
-        }));
+        let key = self.slab.insert(Box::new(Client::new(self.last_id, addr, laddr, fd, now_ms)));
         let key = ClientKey(u32::try_from(key).expect("maxclients keeps the table far below 2^32"));
         self.by_id.insert(self.last_id, key);
         key
@@ -408,6 +106,9 @@ impl Clients {
     pub fn remove(&mut self, key: ClientKey) -> Option<Box<Client>> {
         let client = self.slab.try_remove(key.0 as usize)?;
         self.by_id.remove(&client.id);
+        self.dirty.retain(|other| *other != key);
+        // The next client may get the same key.
+        self.actions.retain(|action| action.client() != Some(key));
         Some(client)
     }
 
@@ -449,6 +150,119 @@ impl Clients {
     /// The keys of all clients, oldest first.
     pub fn keys(&self) -> Vec<ClientKey> {
         self.by_id.values().copied().collect()
+    }
+
+    /// The running client, unless there is none or it has been removed.
+    #[inline]
+    pub(crate) fn caller(&self) -> Option<&Client> {
+        self.get(self.current)
+    }
+
+    /// See [`Clients::caller`].
+    #[inline]
+    pub(crate) fn caller_mut(&mut self) -> Option<&mut Client> {
+        self.get_mut(self.current)
+    }
+
+    /// Whether the running client has any of these flags.
+    #[inline]
+    pub(crate) fn caller_has(&self, flags: ClientFlags) -> bool {
+        self.caller().is_some_and(|client| client.flags.any(flags))
+    }
+
+    /// The running client's replies go back to it.
+    #[inline]
+    pub(crate) fn return_output(&mut self, key: ClientKey, out: &mut Out) -> Option<&mut Client> {
+        let client = self.slab.get_mut(key.0 as usize)?;
+        client.out = std::mem::take(out);
+        self.memory.note_buffers(key, client);
+        Some(client)
+    }
+
+    /// Where output for `key` goes, whether it is the running client or another one.
+    pub(crate) fn output_of<'a>(&'a mut self, out: &'a mut Out, key: ClientKey) -> &'a mut Out {
+        if key == self.current {
+            return out;
+        }
+        self.note_buffers(key);
+        self.note_output(key);
+        &mut self[key].out
+    }
+
+    /// Lists a client that does not run among those that have new output.
+    pub(crate) fn note_output(&mut self, key: ClientKey) {
+        if !std::mem::replace(&mut self[key].in_dirty_list, true) {
+            self.dirty.push(key);
+        }
+    }
+
+    /// The protocol of the running client. A script's `out` has a protocol of its own.
+    pub(crate) fn protocol(&self, out: &Out) -> Protocol {
+        if self.origin == Origin::Script { self.deferred.protocol } else { out.protocol }
+    }
+
+    /// Where a message for `key` goes. One for the running client follows its command's reply.
+    pub(crate) fn messages_of<'a>(&'a mut self, out: &'a mut Out, key: ClientKey) -> &'a mut Out {
+        if key != self.current {
+            return self.output_of(out, key);
+        }
+        self.deferred.protocol = self.protocol(out);
+        &mut self.deferred
+    }
+
+    /// Asks the server to close a client when its replies have been sent.
+    pub fn close_after_reply(&mut self, key: ClientKey) {
+        if let Some(client) = self.get_mut(key) {
+            client.flags.set(ClientFlags::CLOSE_AFTER_REPLY, true);
+            self.actions.push_back(Action::CloseAfterReply(key));
+        }
+    }
+
+    /// How many clients are of a class.
+    pub fn count_class(&self, class: Class) -> usize {
+        self.iter().filter(|(_, c)| c.class() == class).count()
+    }
+
+    /// Bytes of replies from which on the running client will be closed for its output limit: what would come
+    /// after them need not be made.
+    pub(crate) fn reply_cap(&self, config: &Config) -> usize {
+        let limits = &config.client_output_buffer_limit.0;
+        let hard = match self.caller().map(Client::class) {
+            Some(Class::Normal) => limits[0].hard_bytes,
+            Some(Class::PubSub) => limits[2].hard_bytes,
+            _ => 0,
+        };
+        match hard {
+            1.. if !self.origin.is_nested() => (hard as usize).max(OUTPUT_LIMIT_BYTES_MIN),
+            _ => usize::MAX,
+        }
+    }
+
+    /// Whether the running client is our primary, and nothing more of its stream may run.
+    #[inline]
+    pub(crate) fn is_stream_broken(&self) -> bool {
+        let flags = self.caller().map_or(ClientFlags::default(), |client| client.flags);
+        flags.any(ClientFlags::CLOSING) && flags.any(ClientFlags::PRIMARY)
+    }
+
+    /// The running client is our primary, and its stream cannot be applied: nothing more of it is run.
+    #[cold]
+    pub(crate) fn break_stream(&mut self, what: String) {
+        let key = self.current;
+        self[key].flags.set(ClientFlags::CLOSING, true);
+        self.actions.push_back(Action::StreamBroken(key, what));
+    }
+
+    /// The running client, which must be there.
+    #[inline]
+    pub(crate) fn client(&self) -> &Client {
+        &self[self.current]
+    }
+
+    /// See [`Clients::client`].
+    #[inline]
+    pub(crate) fn client_mut(&mut self) -> &mut Client {
+        &mut self.slab[self.current.0 as usize]
     }
 }
 

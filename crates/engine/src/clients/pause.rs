@@ -3,8 +3,6 @@
 //! Five hold commands back, each on its own account: `CLIENT PAUSE`, a shutdown that waits for its
 //! replicas, a failover, a replica that is too slow, and a sentinel that replaces us. One of them ending does not end the others' pause.
 
-use crate::engine::{Action, Conditions, Engine};
-
 /// Who holds commands back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Holder {
@@ -68,37 +66,6 @@ impl Pause {
     /// Whether expiry and eviction, which write, must wait too.
     pub fn holds_writes(&self, now_ms: i64) -> bool {
         self.holds(now_ms, true)
-    }
-}
-
-impl Engine {
-    /// Holds commands back until `until_ms`: all, or those that may write. Expiry and eviction write, and wait too.
-    pub fn pause_begin(&mut self, holder: Holder, until_ms: i64, writes_only: bool) {
-        self.pause.begin(holder, until_ms, writes_only);
-        self.pause_changed();
-    }
-
-    /// Ends what one holder holds back.
-    pub fn pause_end(&mut self, holder: Holder) {
-        self.pause.end(holder);
-        self.pause_changed();
-    }
-
-    /// A pause has begun or ended, maybe because its time is up: the commands that it postponed resume.
-    pub fn pause_changed(&mut self) {
-        if self.pause.lifted(self.steady_ms) {
-            // What still has to wait is postponed again.
-            self.actions.push_back(Action::ResumePostponed);
-        }
-        self.conditions.set(Conditions::PAUSED, self.pause.holds_writes(self.steady_ms));
-        self.freeze_while_paused();
-    }
-
-    /// Keeps expired keys only while no write can run: a write that skips such a key does something else on a replica, which still sees it.
-    /// A transaction or script that began before the pause may keep writing.
-    pub(crate) fn freeze_while_paused(&mut self) {
-        let may_still_write = !self.store.frozen && self.propagation.is_in_transaction();
-        self.store.frozen = self.pause.holds_writes(self.steady_ms) && !may_still_write;
     }
 }
 

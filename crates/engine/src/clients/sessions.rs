@@ -4,11 +4,10 @@
 //!   begin_session, restore_session ─► it runs ─► move_sessions ─► it waits for its last replies ─► take_session
 //! ```
 
-use crate::clients::{Class, Client, ClientFlags, ClientKey};
-use crate::engine::commands::connection::check_name;
-use crate::engine::{Action, Engine};
+use crate::clients::action::Action;
+use crate::clients::{Class, Client, ClientFlags, ClientKey, Clients};
 use crate::error::Error;
-use relay::{Framer, Login, Origin, REPLAY_BYTES_MAX, STATE_BYTES_MAX, SessionToken, State};
+use relay::{Framer, Login, Origin, STATE_BYTES_MAX, SessionToken, State};
 use resp::Protocol;
 use std::fmt;
 
@@ -141,7 +140,7 @@ impl Session {
 }
 
 /// Whether a client has state that means nothing on another server, or is being closed.
-fn is_bound(client: &Client) -> bool {
+pub(crate) fn is_bound(client: &Client) -> bool {
     let transaction = ClientFlags::MULTI | ClientFlags::DIRTY_CAS;
     let listening = ClientFlags::PUBSUB | ClientFlags::TRACKING | ClientFlags::MONITOR;
     let silent = ClientFlags::REPLY_OFF | ClientFlags::REPLY_SKIP | ClientFlags::REPLY_SKIP_NEXT;
@@ -157,7 +156,9 @@ impl Client {
         let Some(mut session) = self.session.take_if(|session| session.framer.is_some()) else { return };
         let mut framer = session.framer.take().expect("it was just seen");
         let has_changed = framer.has_begun_after(output.len()) && session.refresh(self);
-        executed.into_iter().for_each(|bytes| framer.note_executed(bytes));
+        if let Some(bytes) = executed {
+            framer.note_executed(bytes);
+        }
         let waits = self.flags.any(ClientFlags::BLOCKED | ClientFlags::MOVING);
         let is_at_rest = is_all && executed.is_some() && !waits && !is_bound(self) && session.encoded().is_some();
         framer.frame(output, session.encoded().filter(|_| has_changed), self.write_offset, is_at_rest);
@@ -166,7 +167,7 @@ impl Client {
     }
 }
 
-impl Engine {
+impl Clients {
     /// A client of `primary-port` is ready for its first request. `history` is the replication ID if this server serves; otherwise the
     /// session moves at once. `certified` is the user that its certificate has made it.
     pub fn begin_session(&mut self, key: ClientKey, history: Option<&str>, certified: Option<&str>) {
@@ -177,51 +178,11 @@ impl Engine {
             (None, Some(_)) => Origin::Certified,
             (None, None) => Origin::New,
         };
-        self.clients[key].session = Some(Session::new(state, origin));
+        self[key].session = Some(Session::new(state, origin));
         if history.is_none() {
-            self.clients[key].flags.set(ClientFlags::MOVING, true);
+            self[key].flags.set(ClientFlags::MOVING, true);
             self.sessions.moving.push(key);
         }
-    }
-
-    /// Makes the running client the session that has this state, whoever it was before. `may_vouch` says whether whoever brings the state
-    /// is believed that a certificate names the user.
-    ///
-    /// # Errors
-    /// If the session does not fit this server. The client may have lost its login then.
-    pub fn restore_session(&mut self, state: State, written: u64, may_vouch: bool) -> Result<(), Unfit> {
-        let key = self.current;
-        if [&state.name, &state.lib_name, &state.lib_version].iter().any(|name| check_name(name).is_err()) {
-            return Err(Unfit::Malformed);
-        }
-        if state.db >= self.store.keyspace.databases() {
-            return Err(Unfit::Database);
-        }
-        self.become_default_user(key);
-        let is_known = match &state.login {
-            Login::Anonymous => self.clients[key].authenticated || !state.is_admitted,
-            Login::Password { user, password } => self.become_user_with(key, user, password),
-            Login::Certificate(_) if !may_vouch => return Err(Unfit::Unvouched),
-            Login::Certificate(user) => self.become_named_user(key, user),
-        };
-        if !is_known {
-            return Err(Unfit::Login);
-        }
-        let client = &mut self.clients[key];
-        for (letter, flag) in SWITCHES {
-            client.flags.set(flag, state.switches.contains(&letter));
-        }
-        client.flags.set(ClientFlags::SESSION, true);
-        client.name = state.name[..].into();
-        (client.lib_name, client.lib_version) = (state.lib_name[..].into(), state.lib_version[..].into());
-        (client.db, self.store.db, client.write_offset) = (state.db, state.db, written);
-        self.store.no_touch = client.flags.any(ClientFlags::NO_TOUCH);
-        self.out.protocol = if state.is_resp3 { Protocol::V3 } else { Protocol::V2 };
-        if state.cursor_mark == self.sessions.cursor_mark {
-            self.sessions.cursor_mark = state.cursor_mark % CURSOR_MARKS + 1;
-        }
-        client.session = Some(Session::new(State { cursor_mark: 0, ..state }, Origin::Moved));
-        Ok(())
     }
 
     /// Closes the running client if it is a session that takes a sentinel's name. A sentinel that watched `primary-port` would point the
@@ -230,11 +191,11 @@ impl Engine {
         let id = name
             .strip_prefix(b"sentinel-")
             .and_then(|rest| rest.strip_suffix(b"-cmd").or(rest.strip_suffix(b"-pubsub")));
-        if id.is_none_or(|id| id.len() != 8) || !self.client().flags.any(ClientFlags::SESSION) {
+        if id.is_none_or(|id| id.len() != 8) || !self.caller_has(ClientFlags::SESSION) {
             return Ok(());
         }
         if !std::mem::replace(&mut self.sessions.has_warned, true) {
-            let addr = self.client().addr.clone();
+            let addr = self[self.current].addr.clone();
             let warning = format!(
                 "The sentinel at {addr} is refused on primary-port: `sentinel monitor` must name the ordinary port"
             );
@@ -246,7 +207,8 @@ impl Engine {
 
     /// The mark of the running client's cursors, or 0 if it is no session.
     pub(crate) fn mark_cursors(&mut self) -> u8 {
-        let Some(session) = self.clients.get_mut(self.current).and_then(|client| client.session.as_mut()) else {
+        let Some(session) = self.slab.get_mut(self.current.0 as usize).and_then(|client| client.session.as_mut())
+        else {
             return 0;
         };
         if std::mem::replace(&mut session.state.cursor_mark, self.sessions.cursor_mark) != self.sessions.cursor_mark {
@@ -255,43 +217,18 @@ impl Engine {
         self.sessions.cursor_mark
     }
 
-    /// The running client is a session whose relay has just been answered. All further output is framed.
-    pub fn begin_frames(&mut self) {
-        let client = &mut self.clients[self.current];
-        let framer = Framer::new(client.traffic.received_bytes, self.out.buf.len());
+    /// The running client is a session whose relay has just been answered. All output after `answer_end` is framed.
+    pub fn begin_frames(&mut self, answer_end: usize) {
+        let client = &mut self.slab[self.current.0 as usize];
+        let framer = Framer::new(client.traffic.received_bytes, answer_end);
         // A frame tells its length, and the framer sees only the buffer.
         client.takes_shared = false;
         client.session.as_mut().expect("the session has been restored").framer = Some(framer);
     }
 
-    /// This server has given up the role of primary, which it had under this replication ID. No session runs another request here.
-    pub fn move_sessions(&mut self, history: &str) {
-        let runs = |client: &Client| client.session.is_some() && !client.flags.any(ClientFlags::MOVING);
-        let keys: Vec<_> = self.clients.iter().filter(|(_, client)| runs(client)).map(|(key, _)| key).collect();
-        for key in keys {
-            if is_bound(&self.clients[key]) && !self.clients[key].flags.any(ClientFlags::BLOCKED) {
-                self.close_after_reply(key);
-                continue;
-            }
-            // Any other blocked request gets its answer or an error here, before the session moves or is closed.
-            let request = self.blocking.request_of(key).map(|request| request.args().raw());
-            let replay = request.filter(|request| self.may_be_unblocked(key) && request.len() <= REPLAY_BYTES_MAX);
-            let replay = replay.map(<[u8]>::to_vec).unwrap_or_default();
-            if !replay.is_empty() {
-                self.forget_blocked(key);
-                self.clients[key].flags.set(ClientFlags::BLOCKED, false);
-            }
-            let client = &mut self.clients[key];
-            client.flags.set(ClientFlags::MOVING, true);
-            let session = client.session.as_mut().expect("only sessions were chosen");
-            (session.replay, session.state.history, session.encoded) = (replay, history.into(), None);
-            self.sessions.moving.push(key);
-        }
-    }
-
     /// Ends a moving session here, and returns what continues it. A session that cannot move is closed instead.
     pub fn take_session(&mut self, key: ClientKey) -> Option<Leaving> {
-        let client = &mut self.clients[key];
+        let client = &mut self[key];
         let mut session = client.session.take()?;
         session.refresh(client);
         client.flags.set(ClientFlags::MOVING | ClientFlags::POSTPONED, false);
@@ -311,17 +248,37 @@ impl Engine {
         let stays = ClientFlags::SESSION | ClientFlags::VOTER | ClientFlags::BLOCKED | ClientFlags::CLOSE_AFTER_REPLY;
         let goes =
             |client: &Client| matches!(client.class(), Class::Normal | Class::PubSub) && !client.flags.any(stays);
-        let keys = self.clients.iter().filter(|(key, client)| goes(client) && Some(*key) != knows);
+        let keys = self.iter().filter(|(key, client)| goes(client) && Some(*key) != knows);
         for key in keys.map(|(key, _)| key).collect::<Vec<_>>() {
             self.close_after_reply(key);
         }
     }
 
-    /// The same option: the running client has been told `READONLY`.
-    #[cold]
-    pub(crate) fn dismiss_writer(&mut self) {
-        if self.origin != crate::engine::frame::Origin::Script && self.store.is_replica && !self.store.from_primary {
-            self.close_after_reply(self.current);
+    /// Gives a client the state of a session, whose last write ended at `written`. The caller has checked it, and logged the client in.
+    pub(crate) fn adopt_session(&mut self, key: ClientKey, state: State, written: u64) {
+        let client = &mut self.slab[key.0 as usize];
+        for (letter, flag) in SWITCHES {
+            client.flags.set(flag, state.switches.contains(&letter));
         }
+        client.flags.set(ClientFlags::SESSION, true);
+        client.name = state.name[..].into();
+        client.lib_name = state.lib_name[..].into();
+        client.lib_version = state.lib_version[..].into();
+        client.db = state.db;
+        client.write_offset = written;
+        if state.cursor_mark == self.sessions.cursor_mark {
+            self.sessions.cursor_mark = state.cursor_mark % CURSOR_MARKS + 1;
+        }
+        client.session = Some(Session::new(State { cursor_mark: 0, ..state }, Origin::Moved));
+    }
+
+    /// A session runs nothing more here, and waits to be taken to the next primary, which runs `replay` first.
+    pub(crate) fn begin_moving(&mut self, key: ClientKey, history: &str, replay: Vec<u8>) {
+        self[key].flags.set(ClientFlags::MOVING, true);
+        let session = self[key].session.as_mut().expect("only sessions move");
+        session.replay = replay;
+        session.state.history = history.into();
+        session.encoded = None;
+        self.sessions.moving.push(key);
     }
 }

@@ -1,8 +1,8 @@
 //! What a client has queued between MULTI and EXEC: requests that are resolved already, and what they want in all.
 
 use crate::clients::Kept;
-use crate::engine::admission::RequestFlags;
 use crate::table::Command;
+use crate::table::request::RequestFlags;
 
 /// One queued command.
 #[derive(Clone, Debug)]

@@ -11,19 +11,15 @@
 //! | long values that only replies still hold | once the client has stalled; while a key owns them they are data |
 //! | events and invalidations that eviction itself caused | never: evicting for them would cause more |
 //!
-//! Whoever resizes a client's buffers only lists the client. [`Transit::settle`] measures the listed ones before a decision.
+//! Whoever resizes a client's buffers only lists the client. [`Transit::measure_listed`] measures the listed ones before a decision.
 
-use crate::clients::{Class, Client, ClientKey, Clients};
-use keyspace::size_class;
+use crate::clients::{Class, Client, ClientKey};
+use crate::store::effects::allocated;
 use resp::Out;
+use slab::Slab;
 
 /// A client that has had no request run and no send finished for this long is holding its buffers.
 const STALL_MS: i64 = 1000;
-
-/// The memory that the allocator sets aside for a buffer of this capacity.
-pub fn allocated(capacity: usize) -> usize {
-    if capacity == 0 { 0 } else { size_class(capacity) }
-}
 
 /// One client's part.
 #[derive(Clone, Copy, Debug, Default)]
@@ -69,7 +65,7 @@ pub struct Transit {
 }
 
 impl Transit {
-    /// The bytes that do not count, as of the last [`Transit::settle`].
+    /// The bytes that do not count, as of the last [`Transit::measure_listed`].
     #[inline]
     pub fn exempt(&self) -> usize {
         self.exempt
@@ -83,7 +79,7 @@ impl Transit {
     }
 
     #[inline]
-    pub(crate) fn is_settled(&self) -> bool {
+    pub(crate) fn is_measured(&self) -> bool {
         self.listed.is_empty()
     }
 
@@ -109,9 +105,9 @@ impl Transit {
     }
 
     /// Measures the listed clients.
-    pub(crate) fn settle(&mut self, clients: &mut Clients, moment: Moment) {
+    pub(crate) fn measure_listed(&mut self, clients: &mut Slab<Box<Client>>, moment: Moment) {
         while let Some(key) = self.listed.pop() {
-            let Some(client) = clients.get_mut(key) else { continue };
+            let Some(client) = clients.get_mut(key.0 as usize) else { continue };
             let replies = if key == moment.running.0 { moment.running.1 } else { &client.out };
             let share = measure(client, replies, moment);
             self.replace(&mut client.transit, share);

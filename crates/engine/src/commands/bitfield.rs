@@ -4,7 +4,7 @@
 
 use super::bitmaps::bit_offset;
 use super::options::{int, is};
-use crate::engine::Engine;
+use crate::commands::{Call, ReadCall, View, WriteCall};
 use crate::error::{self, Error, Result};
 use base::num::parse_i64;
 use keyspace::{Entry, StrRef};
@@ -37,7 +37,7 @@ struct Field {
 }
 
 impl Field {
-    fn parse(e: &Engine, kind: &[u8], offset: &[u8]) -> Result<Self> {
+    fn parse(e: &Call<impl View>, kind: &[u8], offset: &[u8]) -> Result<Self> {
         let (signed, width) = match error::up_to_zero(kind).split_first().map(|(sign, n)| (sign, parse_i64(n))) {
             Some((b'i', Some(width @ 1..=64))) => (true, width as u32),
             Some((b'u', Some(width @ 1..=63))) => (false, width as u32),
@@ -106,7 +106,7 @@ impl Field {
     }
 }
 
-fn parse(e: &Engine, a: &Args) -> Result<Vec<(Field, Action)>> {
+fn parse(e: &Call<impl View>, a: &Args) -> Result<Vec<(Field, Action)>> {
     let (mut steps, mut overflow, mut i) = (Vec::new(), Overflow::Wrap, 2);
     while let Some(word) = a.get(i) {
         let left = a.len() - i - 1;
@@ -138,7 +138,7 @@ fn written_len(steps: &[(Field, Action)]) -> Option<usize> {
     steps.iter().filter(|(_, action)| *action != Action::Get).map(|(field, _)| field.end()).max()
 }
 
-fn read(e: &mut Engine, key: &[u8], steps: &[(Field, Action)]) -> Result {
+fn read(e: &mut ReadCall, key: &[u8], steps: &[(Field, Action)]) -> Result {
     let digits = &mut [0; 20];
     let string = e.store.string(key, digits)?.unwrap_or_default();
     e.out.array(steps.len());
@@ -146,7 +146,7 @@ fn read(e: &mut Engine, key: &[u8], steps: &[(Field, Action)]) -> Result {
     Ok(())
 }
 
-pub(super) fn bitfield_ro(e: &mut Engine, a: &Args) -> Result {
+pub(super) fn bitfield_ro(e: &mut ReadCall, a: &Args) -> Result {
     let steps = parse(e, a)?;
     if written_len(&steps).is_some() {
         return Err(Error::fixed("ERR BITFIELD_RO only supports the GET subcommand"));
@@ -154,9 +154,9 @@ pub(super) fn bitfield_ro(e: &mut Engine, a: &Args) -> Result {
     read(e, &a[1], &steps)
 }
 
-pub(super) fn bitfield(e: &mut Engine, a: &Args) -> Result {
+pub(super) fn bitfield(e: &mut WriteCall, a: &Args) -> Result {
     let (key, steps) = (&a[1], parse(e, a)?);
-    let Some(len) = written_len(&steps) else { return read(e, key, &steps) };
+    let Some(len) = written_len(&steps) else { return read(&mut e.reading(), key, &steps) };
     let entry = e.store.entry_or_empty_string(key);
     let (grows, last) =
         entry.string(&mut [0; 20]).map(|s| (s.len() < len, s.byte(len - 1))).ok_or(error::WRONG_TYPE)?;

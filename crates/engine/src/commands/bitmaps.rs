@@ -1,9 +1,9 @@
 //! Bitmaps: single bits, ranges of bits and bitwise operations on strings. Integers inside strings are in `bitfield`.
 
 use super::options::{int, int_in, is, within};
-use crate::engine::Engine;
+use crate::commands::Handler::{Read, Write};
+use crate::commands::{Call, ReadCall, View, WriteCall};
 use crate::error::{self, Error, Result};
-use crate::table::Run;
 use base::num::parse_i64;
 use keyspace::bitmap::{self, Operation};
 use keyspace::{Entry, StrRef};
@@ -12,31 +12,31 @@ use resp::Args;
 
 /// The handlers of this family.
 pub const COMMANDS: super::Family = &[
-    ("bitcount", Run::Plain(bitcount)),
-    ("bitfield", Run::Plain(super::bitfield::bitfield)),
-    ("bitfield_ro", Run::Plain(super::bitfield::bitfield_ro)),
-    ("bitop", Run::Plain(bitop)),
-    ("bitpos", Run::Plain(bitpos)),
-    ("getbit", Run::Plain(getbit)),
-    ("setbit", Run::Plain(setbit)),
+    ("bitcount", Read(bitcount)),
+    ("bitfield", Write(super::bitfield::bitfield)),
+    ("bitfield_ro", Read(super::bitfield::bitfield_ro)),
+    ("bitop", Write(bitop)),
+    ("bitpos", Read(bitpos)),
+    ("getbit", Read(getbit)),
+    ("setbit", Write(setbit)),
 ];
 
 /// Parses an offset in units of `width` bits, and returns it in bits.
-pub(super) fn bit_offset(e: &Engine, arg: &[u8], width: u32) -> Result<usize> {
+pub(super) fn bit_offset(e: &Call<impl View>, arg: &[u8], width: u32) -> Result<usize> {
     parse_i64(arg)
         .and_then(|n| usize::try_from(n.wrapping_mul(width.into())).ok())
         .filter(|bits| super::strings::check_length(e, Some(bits / 8 + 1)).is_ok())
         .ok_or(Error::fixed("ERR bit offset is not an integer or out of range"))
 }
 
-fn getbit(e: &mut Engine, a: &Args) -> Result {
+fn getbit(e: &mut ReadCall, a: &Args) -> Result {
     let offset = bit_offset(e, &a[2], 1)?;
     let byte = e.store.string(&a[1], &mut [0; 20])?.map_or(0, |string| string.byte(offset / 8));
     e.out.int(i64::from(byte & (0x80 >> (offset % 8)) != 0));
     Ok(())
 }
 
-fn setbit(e: &mut Engine, a: &Args) -> Result {
+fn setbit(e: &mut WriteCall, a: &Args) -> Result {
     let offset = bit_offset(e, &a[2], 1)?;
     let on = within(&a[3], 0..=1, "ERR bit is not an integer or out of range")? == 1;
     let (index, mask) = (offset / 8, 0x80 >> (offset % 8));
@@ -82,7 +82,7 @@ impl BitRange {
     }
 }
 
-fn bitcount(e: &mut Engine, a: &Args) -> Result {
+fn bitcount(e: &mut ReadCall, a: &Args) -> Result {
     // Unlike BITPOS, it reports a bad end before a bad unit.
     if a.len() == 5 {
         int(&a[3])?;
@@ -97,7 +97,7 @@ fn bitcount(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn bitpos(e: &mut Engine, a: &Args) -> Result {
+fn bitpos(e: &mut ReadCall, a: &Args) -> Result {
     let bit = int_in(&a[2], 0..=1, Error::fixed("ERR The bit argument must be 1 or 0."))? == 1;
     let range = BitRange::parse(a, 3)?;
     let found = match e.store.string(&a[1], &mut [0; 20])? {
@@ -111,7 +111,7 @@ fn bitpos(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn bitop(e: &mut Engine, a: &Args) -> Result {
+fn bitop(e: &mut WriteCall, a: &Args) -> Result {
     let operation = match &a[1] {
         word if is(word, "AND") => Operation::And,
         word if is(word, "OR") => Operation::Or,

@@ -1,12 +1,13 @@
 //! DUMP and RESTORE: one value as bytes, in the format of RDB files with a version and a checksum.
 
 use super::options::{int, is};
-use crate::engine::{Action, Engine};
+use crate::commands::Handler::Read;
+use crate::commands::{ReadCall, WriteCall};
 use crate::error::{self, Error, Result};
 use crate::rdb::{LoadOptions, Loader, VERSION_PLAIN, backlen_for, version_for, write_value};
-use crate::store::Store;
 use crate::store::types::{Commands, DataType, Written, with_type};
-use crate::table::Run;
+use crate::store::{Lookup, Store};
+use base::kind::Feature;
 use base::private::Private;
 use base::text::quoted;
 use keyspace::stream::StreamFormat;
@@ -24,8 +25,7 @@ use persist::writer::WriterOptions;
 use resp::Args;
 
 /// The handlers of this family.
-pub const COMMANDS: super::Family =
-    &[("dump", Run::Plain(dump)), ("restore", Run::Plain(restore)), ("restore-asking", Run::Plain(restore_asking))];
+pub const COMMANDS: super::Family = &[("dump", Read(dump))];
 
 fn has_expiring_fields(entry: EntryRef<'_>) -> bool {
     matches!(entry.value(), ValueRef::Hash(hash) if hash.expiry_bound().is_some())
@@ -65,8 +65,8 @@ pub struct Dump(Entry, Format);
 
 impl Dump {
     /// Reads a key of the current database.
-    pub fn of(e: &mut Engine, key: &[u8]) -> Option<Self> {
-        Some(Self(e.store.get(key)?.to_entry(), Format::of(&e.config)))
+    pub fn of(e: &mut ReadCall, key: &[u8]) -> Option<Self> {
+        Some(Self(e.store.get(key)?.to_entry(), Format::of(e.config)))
     }
 
     /// The key.
@@ -98,8 +98,10 @@ impl Dump {
 pub struct Refusal(Error, Option<String>);
 
 impl Refusal {
-    fn report(self, e: &mut Engine) -> Error {
-        e.actions.extend(self.1.map(Action::Warn));
+    fn report(self, e: &mut WriteCall) -> Error {
+        if let Some(warning) = self.1 {
+            e.warn(warning);
+        }
         self.0
     }
 }
@@ -114,11 +116,11 @@ fn check_footer(bytes: &[u8], skip_checksum: bool) -> std::result::Result<Payloa
 }
 
 /// [`check_footer`] for a command.
-pub(crate) fn open_payload<'a>(e: &mut Engine, bytes: &'a [u8], skip_checksum: bool) -> Result<Payload<'a>> {
+pub(crate) fn open_payload<'a>(e: &mut WriteCall, bytes: &'a [u8], skip_checksum: bool) -> Result<Payload<'a>> {
     check_footer(bytes, skip_checksum).map_err(|refusal| refusal.report(e))
 }
 
-fn dump(e: &mut Engine, a: &Args) -> Result {
+fn dump(e: &mut ReadCall, a: &Args) -> Result {
     match Dump::of(e, &a[1]) {
         Some(value) => e.out.bulk(&value.payload()?),
         None => e.out.null(),
@@ -203,11 +205,11 @@ pub struct Decoded {
 }
 
 impl Decoder {
-    pub(crate) fn new(e: &Engine) -> Self {
+    pub(crate) fn new(store: &Store, config: &Config) -> Self {
         Self {
-            options: LoadOptions::from_config(&e.config, e.store.now_ms),
-            skips_checksum: e.store.skip_checksums,
-            propagated: e.propagation.is_read().then(|| Format::of(&e.config)),
+            options: LoadOptions::from_config(config, store.now_ms),
+            skips_checksum: store.skip_checksums,
+            propagated: store.propagation.is_read().then(|| Format::of(config)),
         }
     }
 
@@ -248,7 +250,7 @@ fn read_value(key: &[u8], payload: Payload<'_>, options: LoadOptions) -> std::re
 }
 
 /// Propagates the commands that create an entry, in place of the request.
-fn propagate_as_commands(e: &mut Engine, entry: EntryRef<'_>, expire_at: Option<i64>) {
+fn propagate_as_commands(e: &mut WriteCall, entry: EntryRef<'_>, expire_at: Option<i64>) {
     struct Propagated<'a>(&'a mut Store);
 
     impl Commands for Propagated<'_> {
@@ -262,7 +264,7 @@ fn propagate_as_commands(e: &mut Engine, entry: EntryRef<'_>, expire_at: Option<
         }
     }
 
-    let (store, key) = (&mut e.store, entry.key());
+    let (store, key) = (&mut *e.store, entry.key());
     store.fx.rewrite(store.db, &[store.remove_word, key]);
     with_type!(entry, value => value.rewrite(key, &mut Propagated(store))).expect("collecting effects cannot fail");
     if let Some(at) = expire_at {
@@ -271,8 +273,8 @@ fn propagate_as_commands(e: &mut Engine, entry: EntryRef<'_>, expire_at: Option<
 }
 
 /// For a request that Redis 7.0 does not know: propagates what it has stored under `key`, or that it has deleted the key.
-pub(super) fn propagate_stored(e: &mut Engine, key: &[u8]) {
-    if e.store.fx.dirty == 0 || !e.propagation.is_read() {
+pub(super) fn propagate_stored(e: &mut WriteCall, key: &[u8]) {
+    if e.store.fx.dirty == 0 || !e.store.propagation.is_read() {
         return;
     }
     match e.store.kept(key).map(EntryRef::to_entry) {
@@ -281,23 +283,12 @@ pub(super) fn propagate_stored(e: &mut Engine, key: &[u8]) {
     }
 }
 
-fn restore(e: &mut Engine, a: &Args) -> Result {
-    let result = store_payload(e, a);
-    e.end_decoding(e.current);
-    result
-}
-
-fn restore_asking(e: &mut Engine, a: &Args) -> Result {
-    if e.has_missed_turn(&a[1]) {
-        e.end_decoding(e.current);
-        return Err(Error::fixed(
-            "TRYAGAIN The key comes too late: its move has gone on, or this node was elected since",
-        ));
-    }
-    restore(e, a)
-}
-
-fn store_payload(e: &mut Engine, a: &Args) -> Result {
+/// `RESTORE`. `decoded` is the value, if a thread has decoded it.
+pub(crate) fn restore(
+    e: &mut WriteCall,
+    a: &Args,
+    decoded: Option<&mut Option<std::result::Result<Decoded, Refusal>>>,
+) -> Result {
     let o = restore_options(a)?;
     let key = &a[1];
     if !o.replace {
@@ -310,7 +301,7 @@ fn store_payload(e: &mut Engine, a: &Args) -> Result {
     if ttl < 0 {
         return Err(Error::fixed("ERR Invalid TTL value, must be >= 0"));
     }
-    let decoded = e.take_decoded().unwrap_or_else(|| Decoder::new(e).decode(key, &a[3]));
+    let decoded = decoded.and_then(Option::take).unwrap_or_else(|| Decoder::new(e.store, e.config).decode(key, &a[3]));
     let Decoded { entry, needs_relabelling, relabelled } = decoded.map_err(|refusal| refusal.report(e))?;
     let db = e.store.db;
     let at = (ttl > 0).then(|| if o.absolute { ttl } else { ttl.saturating_add(e.store.now_ms) });
@@ -333,11 +324,11 @@ fn store_payload(e: &mut Engine, a: &Args) -> Result {
     }
     // The first replica may have come while a thread was decoding.
     let older = match relabelled {
-        None if needs_relabelling && e.propagation.is_read() => Some(Format::of(&e.config).payload(entry.view())?),
+        None if needs_relabelling && e.store.propagation.is_read() => Some(Format::of(e.config).payload(entry.view())?),
         older => older,
     };
     if stream_format(entry.view()) != StreamFormat::Plain {
-        super::streams::warn_of_old_replicas(e);
+        e.note_newer_command(Feature::NewerStreams);
     }
     e.store.insert_entry(entry);
     if at.is_some() {
@@ -352,7 +343,7 @@ fn store_payload(e: &mut Engine, a: &Args) -> Result {
         }
         _ => None,
     };
-    if let (Some(access), Some(entry)) = (access, e.store.peek(key)) {
+    if let (Some(access), Some(entry)) = (access, e.store.lookup(key, Lookup::NO_EFFECTS)) {
         entry.set_access(access);
     }
     e.store.changed(Classes::GENERIC, "restore", key, 1);

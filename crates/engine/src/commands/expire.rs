@@ -4,24 +4,25 @@
 //! later means the same moment.
 
 use super::options::{Unit, int, is};
-use crate::engine::Engine;
+use crate::commands::Handler::{Read, Write};
+use crate::commands::{ReadCall, WriteCall};
 use crate::error::{Error, Result};
-use crate::table::Run;
+use crate::store::Lookup;
 use keyspace::EntryRef;
 use options::notify::Classes;
 use resp::Args;
 
 /// The handlers of this family.
 pub const COMMANDS: super::Family = &[
-    ("expire", Run::Plain(expire)),
-    ("expireat", Run::Plain(expireat)),
-    ("expiretime", Run::Plain(expiretime)),
-    ("persist", Run::Plain(persist)),
-    ("pexpire", Run::Plain(pexpire)),
-    ("pexpireat", Run::Plain(pexpireat)),
-    ("pexpiretime", Run::Plain(pexpiretime)),
-    ("pttl", Run::Plain(pttl)),
-    ("ttl", Run::Plain(ttl)),
+    ("expire", Write(expire)),
+    ("expireat", Write(expireat)),
+    ("expiretime", Read(expiretime)),
+    ("persist", Write(persist)),
+    ("pexpire", Write(pexpire)),
+    ("pexpireat", Write(pexpireat)),
+    ("pexpiretime", Read(pexpiretime)),
+    ("pttl", Read(pttl)),
+    ("ttl", Read(ttl)),
 ];
 
 /// When an expiry is set, by the one that is there.
@@ -63,12 +64,12 @@ impl Conditions {
     }
 }
 
-fn set(e: &mut Engine, a: &Args, unit: Unit, command: &str) -> Result {
+fn set(e: &mut WriteCall, a: &Args, unit: Unit, command: &str) -> Result {
     let conditions = if a.len() > 3 { Conditions::read(a)? } else { Conditions::default() };
     let n = int(&a[2])?;
     let at = unit.moment_ms(n, e.store.now_ms).ok_or_else(|| Error::invalid_expire(command))?;
     let key = &a[1];
-    let present = e.store.look_to_change(key).map(EntryRef::expire_at);
+    let present = e.store.lookup(key, Lookup::WRITE).map(EntryRef::expire_at);
     if conditions != Conditions::default() && !present.is_some_and(|present| conditions.allow(present, at)) {
         e.out.int(0);
         return Ok(());
@@ -99,26 +100,26 @@ fn set(e: &mut Engine, a: &Args, unit: Unit, command: &str) -> Result {
     Ok(())
 }
 
-fn expire(e: &mut Engine, a: &Args) -> Result {
+fn expire(e: &mut WriteCall, a: &Args) -> Result {
     set(e, a, Unit { ms: 1000, absolute: false }, "expire")
 }
 
-fn pexpire(e: &mut Engine, a: &Args) -> Result {
+fn pexpire(e: &mut WriteCall, a: &Args) -> Result {
     set(e, a, Unit { ms: 1, absolute: false }, "pexpire")
 }
 
-fn expireat(e: &mut Engine, a: &Args) -> Result {
+fn expireat(e: &mut WriteCall, a: &Args) -> Result {
     set(e, a, Unit { ms: 1000, absolute: true }, "expireat")
 }
 
-fn pexpireat(e: &mut Engine, a: &Args) -> Result {
+fn pexpireat(e: &mut WriteCall, a: &Args) -> Result {
     set(e, a, Unit { ms: 1, absolute: true }, "pexpireat")
 }
 
 /// Replies with a key's expiry in some unit: −2 without the key, −1 without an expiry.
-fn show(e: &mut Engine, key: &[u8], unit: Unit) -> Result {
+fn show(e: &mut ReadCall, key: &[u8], unit: Unit) -> Result {
     let now_ms = e.store.now_ms;
-    let shown = match e.store.look(key).map(EntryRef::expire_at) {
+    let shown = match e.store.lookup(key, Lookup::NO_TOUCH).map(EntryRef::expire_at) {
         None => -2,
         Some(None) => -1,
         Some(Some(at)) => {
@@ -130,24 +131,24 @@ fn show(e: &mut Engine, key: &[u8], unit: Unit) -> Result {
     Ok(())
 }
 
-fn ttl(e: &mut Engine, a: &Args) -> Result {
+fn ttl(e: &mut ReadCall, a: &Args) -> Result {
     show(e, &a[1], Unit { ms: 1000, absolute: false })
 }
 
-fn pttl(e: &mut Engine, a: &Args) -> Result {
+fn pttl(e: &mut ReadCall, a: &Args) -> Result {
     show(e, &a[1], Unit { ms: 1, absolute: false })
 }
 
-fn expiretime(e: &mut Engine, a: &Args) -> Result {
+fn expiretime(e: &mut ReadCall, a: &Args) -> Result {
     show(e, &a[1], Unit { ms: 1000, absolute: true })
 }
 
-fn pexpiretime(e: &mut Engine, a: &Args) -> Result {
+fn pexpiretime(e: &mut ReadCall, a: &Args) -> Result {
     show(e, &a[1], Unit { ms: 1, absolute: true })
 }
 
-fn persist(e: &mut Engine, a: &Args) -> Result {
-    let had_expiry = e.store.look_to_change(&a[1]).is_some_and(|entry| entry.expire_at().is_some());
+fn persist(e: &mut WriteCall, a: &Args) -> Result {
+    let had_expiry = e.store.lookup(&a[1], Lookup::WRITE).is_some_and(|entry| entry.expire_at().is_some());
     if had_expiry {
         e.store.set_expire(&a[1], None);
         e.store.changed(Classes::GENERIC, "persist", &a[1], 1);

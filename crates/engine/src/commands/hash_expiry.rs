@@ -5,10 +5,10 @@
 
 use super::hashes::reply_value;
 use super::options::{Unit, int, is, within};
-use crate::engine::Engine;
+use crate::commands::Handler::{Read, Write};
+use crate::commands::{Call, ReadCall, View, WriteCall};
 use crate::error::{self, Error, Result};
 use crate::store::KeyKind;
-use crate::table::Run;
 use base::kind::Feature;
 use base::num::format_i64;
 use keyspace::hash::FIELD_EXPIRY_MAX;
@@ -19,18 +19,18 @@ use std::ops::Range;
 
 /// The handlers of this family.
 pub const COMMANDS: super::Family = &[
-    ("hexpire", Run::Plain(|e, a| hexpire(e, a, EX))),
-    ("hexpireat", Run::Plain(|e, a| hexpire(e, a, EXAT))),
-    ("hexpiretime", Run::Plain(|e, a| httl(e, a, EXAT))),
-    ("hgetdel", Run::Plain(hgetdel)),
-    ("hgetex", Run::Plain(hgetex)),
-    ("hpersist", Run::Plain(hpersist)),
-    ("hpexpire", Run::Plain(|e, a| hexpire(e, a, PX))),
-    ("hpexpireat", Run::Plain(|e, a| hexpire(e, a, PXAT))),
-    ("hpexpiretime", Run::Plain(|e, a| httl(e, a, PXAT))),
-    ("hpttl", Run::Plain(|e, a| httl(e, a, PX))),
-    ("hsetex", Run::Plain(hsetex)),
-    ("httl", Run::Plain(|e, a| httl(e, a, EX))),
+    ("hexpire", Write(|e, a| hexpire(e, a, EX))),
+    ("hexpireat", Write(|e, a| hexpire(e, a, EXAT))),
+    ("hexpiretime", Read(|e, a| httl(e, a, EXAT))),
+    ("hgetdel", Write(hgetdel)),
+    ("hgetex", Write(hgetex)),
+    ("hpersist", Write(hpersist)),
+    ("hpexpire", Write(|e, a| hexpire(e, a, PX))),
+    ("hpexpireat", Write(|e, a| hexpire(e, a, PXAT))),
+    ("hpexpiretime", Read(|e, a| httl(e, a, PXAT))),
+    ("hpttl", Read(|e, a| httl(e, a, PX))),
+    ("hsetex", Write(hsetex)),
+    ("httl", Read(|e, a| httl(e, a, EX))),
 ];
 
 const EX: Unit = Unit { ms: 1000, absolute: false };
@@ -57,7 +57,7 @@ pub(super) enum Change {
 
 impl Change {
     /// Parses the time at `at`. One that has passed deletes the field.
-    fn parse(e: &Engine, a: &Args, at: usize, unit: Unit) -> Result<Self> {
+    fn parse(e: &Call<impl View>, a: &Args, at: usize, unit: Unit) -> Result<Self> {
         let n = int(a.get(at).ok_or(Error::fixed("ERR missing expire time"))?)?;
         if n < 0 {
             return Err(Error::fixed("ERR invalid expire time, must be >= 0"));
@@ -85,7 +85,7 @@ impl Change {
 }
 
 /// Propagates a change of some fields, in place of the request.
-pub(super) fn propagate(e: &mut Engine, key: &[u8], change: Change, fields: &[&[u8]]) {
+pub(super) fn propagate(e: &mut WriteCall, key: &[u8], change: Change, fields: &[&[u8]]) {
     let (time, count) = (&mut [0; 20], &mut [0; 20]);
     let count = format_i64(fields.len() as i64, count);
     let head: &[&[u8]] = match change {
@@ -93,14 +93,14 @@ pub(super) fn propagate(e: &mut Engine, key: &[u8], change: Change, fields: &[&[
         Change::Persist => &[b"HPERSIST", key, b"FIELDS", count],
         Change::Delete => &[b"HDEL", key],
     };
-    if change != Change::Delete && e.propagation.note_newer_command(Feature::FieldExpiry) {
-        e.actions.push_back(crate::clients::action::Action::WarnOfOldReplicas(Feature::FieldExpiry));
+    if change != Change::Delete {
+        e.note_newer_command(Feature::FieldExpiry);
     }
     e.store.fx.rewrite(e.store.db, &[head, fields].concat());
 }
 
 /// Reports the fields that a command has changed, if any, and deletes the key if it is empty now.
-fn finish(e: &mut Engine, key: &[u8], change: Change, fields: &[&[u8]]) {
+fn finish(e: &mut WriteCall, key: &[u8], change: Change, fields: &[&[u8]]) {
     if fields.is_empty() {
         return;
     }
@@ -179,7 +179,7 @@ impl Syntax {
     }
 }
 
-fn httl(e: &mut Engine, a: &Args, unit: Unit) -> Result {
+fn httl(e: &mut ReadCall, a: &Args, unit: Unit) -> Result {
     let since = if unit.absolute { 0 } else { e.store.now_ms };
     let hash = e.store.hash_value(&a[1])?;
     let fields = words(a, &only_fields(a)?);
@@ -196,13 +196,13 @@ fn httl(e: &mut Engine, a: &Args, unit: Unit) -> Result {
 
 /// Changes each field at `fields` whose present expiry is `allowed`, and replies with a code for each.
 fn change_each(
-    e: &mut Engine,
+    e: &mut WriteCall,
     a: &Args,
     fields: &Range<usize>,
     change: Change,
     allowed: impl Fn(Option<i64>) -> bool,
 ) -> Result {
-    let (out, mut changed) = (&mut e.out, Vec::new());
+    let (out, mut changed) = (&mut *e.out, Vec::new());
     out.array(fields.len());
     let found = e.store.change_hash(&a[1], words(a, fields), |hash| {
         for field in words(a, fields) {
@@ -225,13 +225,13 @@ fn change_each(
     Ok(())
 }
 
-fn hpersist(e: &mut Engine, a: &Args) -> Result {
+fn hpersist(e: &mut WriteCall, a: &Args) -> Result {
     e.store.holds(&a[1], KeyKind::Hash)?;
     change_each(e, a, &only_fields(a)?, Change::Persist, |_| true)
 }
 
 /// `HEXPIRE key time [NX | XX | GT | LT] FIELDS count field …`
-fn hexpire(e: &mut Engine, a: &Args, unit: Unit) -> Result {
+fn hexpire(e: &mut WriteCall, a: &Args, unit: Unit) -> Result {
     e.store.holds(&a[1], KeyKind::Hash)?;
     let change = Change::parse(e, a, 2, unit)?;
     let mut given = [false; 4];
@@ -252,8 +252,8 @@ fn hexpire(e: &mut Engine, a: &Args, unit: Unit) -> Result {
 }
 
 /// Replies with the value of each field at `fields`, and then changes it.
-fn get_each(e: &mut Engine, a: &Args, fields: &Range<usize>, change: Option<Change>) -> Result {
-    let (out, mut changed) = (&mut e.out, Vec::new());
+fn get_each(e: &mut WriteCall, a: &Args, fields: &Range<usize>, change: Option<Change>) -> Result {
+    let (out, mut changed) = (&mut *e.out, Vec::new());
     out.array(fields.len());
     let found = e.store.change_hash(&a[1], words(a, fields), |hash| {
         for field in words(a, fields) {
@@ -273,13 +273,13 @@ fn get_each(e: &mut Engine, a: &Args, fields: &Range<usize>, change: Option<Chan
     Ok(())
 }
 
-fn hgetdel(e: &mut Engine, a: &Args) -> Result {
+fn hgetdel(e: &mut WriteCall, a: &Args) -> Result {
     e.store.holds(&a[1], KeyKind::Hash)?;
     get_each(e, a, &only_fields(a)?, Some(Change::Delete))
 }
 
 /// `HGETEX key [EX s | PX ms | EXAT s | PXAT ms | PERSIST] FIELDS count field …`
-fn hgetex(e: &mut Engine, a: &Args) -> Result {
+fn hgetex(e: &mut WriteCall, a: &Args) -> Result {
     e.store.holds(&a[1], KeyKind::Hash)?;
     let mut change = None;
     let fields = Syntax::Get.parse(a, 2, |at| {
@@ -310,7 +310,7 @@ struct SetOptions {
 }
 
 impl SetOptions {
-    fn parse(e: &Engine, a: &Args) -> Result<Self> {
+    fn parse(e: &Call<impl View>, a: &Args) -> Result<Self> {
         // Valkey takes an option twice, and passes that on.
         let strict = !e.store.from_primary;
         let mut o = Self::default();
@@ -346,7 +346,7 @@ impl SetOptions {
 }
 
 /// `HSETEX key [NX | XX] [FNX | FXX] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL] FIELDS count field value …`
-fn hsetex(e: &mut Engine, a: &Args) -> Result {
+fn hsetex(e: &mut WriteCall, a: &Args) -> Result {
     let (key, o) = (&a[1], SetOptions::parse(e, a)?);
     let fields = || words(a, &o.pairs).step_by(2);
     if o.key_exists.is_some() || o.fields_exist.is_some() {
@@ -383,7 +383,7 @@ fn hsetex(e: &mut Engine, a: &Args) -> Result {
     if o.change.is_some() {
         e.store.notify(Classes::HASH, "hexpire", key);
     }
-    if e.propagation.is_read() {
+    if e.store.propagation.is_read() {
         e.store.fx.rewrite(e.store.db, &[b"HSET", key].into_iter().chain(words(a, &o.pairs)).collect::<Vec<_>>());
         if let Some(change) = o.change {
             propagate(e, key, change, &fields().collect::<Vec<_>>());

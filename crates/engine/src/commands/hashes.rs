@@ -2,9 +2,9 @@
 
 use super::options::{int, is, signed_count};
 use super::{bulk_elem, hash_expiry, sampling, scan};
-use crate::engine::Engine;
+use crate::commands::Handler::{Read, Write};
+use crate::commands::{ReadCall, WriteCall};
 use crate::error::{self, Error, Result};
-use crate::table::Run;
 use base::listpack::Elem;
 use base::num::{I64_TEXT_MAX, LongDouble, format_i64};
 use keyspace::{Expiry, LiveHash};
@@ -13,38 +13,38 @@ use resp::{Args, Out, Protocol};
 
 /// The handlers of this family.
 pub const COMMANDS: super::Family = &[
-    ("hdel", Run::Plain(hdel)),
-    ("hexists", Run::Plain(hexists)),
-    ("hget", Run::Plain(hget)),
-    ("hgetall", Run::Plain(hgetall)),
-    ("hincrby", Run::Plain(hincrby)),
-    ("hincrbyfloat", Run::Plain(hincrbyfloat)),
-    ("hkeys", Run::Plain(hkeys)),
-    ("hlen", Run::Plain(hlen)),
-    ("hmget", Run::Plain(hmget)),
-    ("hmset", Run::Plain(hmset)),
-    ("hrandfield", Run::Plain(hrandfield)),
-    ("hscan", Run::Plain(hscan)),
-    ("hset", Run::Plain(hset)),
-    ("hsetnx", Run::Plain(hsetnx)),
-    ("hstrlen", Run::Plain(hstrlen)),
-    ("hvals", Run::Plain(hvals)),
+    ("hdel", Write(hdel)),
+    ("hexists", Read(hexists)),
+    ("hget", Read(hget)),
+    ("hgetall", Read(hgetall)),
+    ("hincrby", Write(hincrby)),
+    ("hincrbyfloat", Write(hincrbyfloat)),
+    ("hkeys", Read(hkeys)),
+    ("hlen", Read(hlen)),
+    ("hmget", Read(hmget)),
+    ("hmset", Write(hmset)),
+    ("hrandfield", Read(hrandfield)),
+    ("hscan", Read(hscan)),
+    ("hset", Write(hset)),
+    ("hsetnx", Write(hsetnx)),
+    ("hstrlen", Read(hstrlen)),
+    ("hvals", Read(hvals)),
 ];
 
-fn hset(e: &mut Engine, a: &Args) -> Result {
+fn hset(e: &mut WriteCall, a: &Args) -> Result {
     let added = set_fields(e, a, "hset")?;
     e.out.int(added);
     Ok(())
 }
 
-fn hmset(e: &mut Engine, a: &Args) -> Result {
+fn hmset(e: &mut WriteCall, a: &Args) -> Result {
     set_fields(e, a, "hmset")?;
     e.out.ok();
     Ok(())
 }
 
 /// Sets all fields of a request; how many are new.
-fn set_fields(e: &mut Engine, a: &Args, command: &str) -> Result<i64> {
+fn set_fields(e: &mut WriteCall, a: &Args, command: &str) -> Result<i64> {
     if !a.len().is_multiple_of(2) {
         return Err(Error::arity(command));
     }
@@ -61,7 +61,7 @@ fn set_fields(e: &mut Engine, a: &Args, command: &str) -> Result<i64> {
     Ok(added as i64)
 }
 
-fn hsetnx(e: &mut Engine, a: &Args) -> Result {
+fn hsetnx(e: &mut WriteCall, a: &Args) -> Result {
     let limits = e.store.limits;
     let new = e.store.change_or_create_hash(&a[1], [&a[2]], |hash| {
         !hash.as_ref().contains(&a[2]) && hash.insert(&a[2], &a[3], &limits)
@@ -73,7 +73,7 @@ fn hsetnx(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn hincrby(e: &mut Engine, a: &Args) -> Result {
+fn hincrby(e: &mut WriteCall, a: &Args) -> Result {
     let by = int(&a[3])?;
     let limits = e.store.limits;
     // Nothing below fails where the hash is new: only a value that is there can be no number or too large.
@@ -91,7 +91,7 @@ fn hincrby(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn hincrbyfloat(e: &mut Engine, a: &Args) -> Result {
+fn hincrbyfloat(e: &mut WriteCall, a: &Args) -> Result {
     let by = LongDouble::parse(&a[3]).ok_or(error::NOT_FLOAT)?;
     let zero = LongDouble::from_i64(0);
     // Only what is infinite stays so when nothing is added to it.
@@ -127,22 +127,22 @@ pub(super) fn reply_value(out: &mut Out, value: Option<Elem<'_>>) {
     }
 }
 
-fn hget(e: &mut Engine, a: &Args) -> Result {
+fn hget(e: &mut ReadCall, a: &Args) -> Result {
     let value = e.store.hash_value(&a[1])?.and_then(|hash| hash.get(&a[2]));
-    reply_value(&mut e.out, value);
+    reply_value(e.out, value);
     Ok(())
 }
 
-fn hmget(e: &mut Engine, a: &Args) -> Result {
+fn hmget(e: &mut ReadCall, a: &Args) -> Result {
     let hash = e.store.hash_value(&a[1])?;
     e.out.array(a.len() - 2);
     for field in a.iter_from(2) {
-        reply_value(&mut e.out, hash.and_then(|hash| hash.get(field)));
+        reply_value(e.out, hash.and_then(|hash| hash.get(field)));
     }
     Ok(())
 }
 
-fn hdel(e: &mut Engine, a: &Args) -> Result {
+fn hdel(e: &mut WriteCall, a: &Args) -> Result {
     let outcome = e.store.change_hash(&a[1], a.iter_from(2), |hash| {
         (a.iter_from(2).filter(|field| hash.remove(field)).count(), hash.as_ref().is_empty())
     })?;
@@ -157,56 +157,56 @@ fn hdel(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn hlen(e: &mut Engine, a: &Args) -> Result {
+fn hlen(e: &mut ReadCall, a: &Args) -> Result {
     let len = e.store.whole_hash(&a[1])?.map_or(0, LiveHash::len);
     e.out.int(len as i64);
     Ok(())
 }
 
-fn hstrlen(e: &mut Engine, a: &Args) -> Result {
+fn hstrlen(e: &mut ReadCall, a: &Args) -> Result {
     let value = e.store.hash_value(&a[1])?.and_then(|hash| hash.get(&a[2]));
     e.out.int(value.map_or(0, Elem::text_len) as i64);
     Ok(())
 }
 
-fn hexists(e: &mut Engine, a: &Args) -> Result {
+fn hexists(e: &mut ReadCall, a: &Args) -> Result {
     let there = e.store.hash_value(&a[1])?.is_some_and(|hash| hash.contains(&a[2]));
     e.out.int(i64::from(there));
     Ok(())
 }
 
-fn hgetall(e: &mut Engine, a: &Args) -> Result {
+fn hgetall(e: &mut ReadCall, a: &Args) -> Result {
     let hash = e.store.whole_hash(&a[1])?;
     e.out.map(hash.map_or(0, LiveHash::len));
     for (field, value) in hash.into_iter().flat_map(LiveHash::iter) {
-        bulk_elem(&mut e.out, field);
-        bulk_elem(&mut e.out, value);
+        bulk_elem(e.out, field);
+        bulk_elem(e.out, value);
     }
     Ok(())
 }
 
-fn hkeys(e: &mut Engine, a: &Args) -> Result {
+fn hkeys(e: &mut ReadCall, a: &Args) -> Result {
     let hash = e.store.whole_hash(&a[1])?;
     e.out.array(hash.map_or(0, LiveHash::len));
-    hash.into_iter().flat_map(LiveHash::iter).for_each(|(field, _)| bulk_elem(&mut e.out, field));
+    hash.into_iter().flat_map(LiveHash::iter).for_each(|(field, _)| bulk_elem(e.out, field));
     Ok(())
 }
 
-fn hvals(e: &mut Engine, a: &Args) -> Result {
+fn hvals(e: &mut ReadCall, a: &Args) -> Result {
     let hash = e.store.whole_hash(&a[1])?;
     e.out.array(hash.map_or(0, LiveHash::len));
-    hash.into_iter().flat_map(LiveHash::iter).for_each(|(_, value)| bulk_elem(&mut e.out, value));
+    hash.into_iter().flat_map(LiveHash::iter).for_each(|(_, value)| bulk_elem(e.out, value));
     Ok(())
 }
 
-fn hscan(e: &mut Engine, a: &Args) -> Result {
+fn hscan(e: &mut ReadCall, a: &Args) -> Result {
     let cursor = scan::Cursor::read(e, &a[2])?;
     let Some(hash) = e.store.hash_value(&a[1])? else {
-        cursor.reply(&mut e.out, |_| (0, 0));
+        cursor.reply(e.out, |_| (0, 0));
         return Ok(());
     };
     let o = scan::ScanOptions::read(a, 3, scan::Over::Fields)?;
-    cursor.reply(&mut e.out, |out| {
+    cursor.reply(e.out, |out| {
         let mut n = 0;
         let next = hash.scan(cursor.position, o.count, |field, value| {
             if o.matches(field.as_bytes(&mut [0; I64_TEXT_MAX])) {
@@ -223,11 +223,11 @@ fn hscan(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn hrandfield(e: &mut Engine, a: &Args) -> Result {
+fn hrandfield(e: &mut ReadCall, a: &Args) -> Result {
     let Some(count) = a.get(2) else {
-        let rng = &mut e.rng;
+        let rng = &mut *e.rng;
         let field = e.store.whole_hash(&a[1])?.and_then(|hash| hash.random(|| rng.next_u64()));
-        reply_value(&mut e.out, field.map(|(field, _)| field));
+        reply_value(e.out, field.map(|(field, _)| field));
         return Ok(());
     };
     let count = signed_count(count)?;
@@ -250,7 +250,7 @@ fn hrandfield(e: &mut Engine, a: &Args) -> Result {
             return Ok(());
         }
     };
-    let (out, rng) = (&mut e.out, &mut e.rng);
+    let (out, rng) = (&mut *e.out, &mut *e.rng);
     let nested = with_values && out.protocol == Protocol::V3;
     let n = if count < 0 { count.unsigned_abs() as usize } else { hash.len().min(count as usize) };
     out.array(if with_values && !nested { 2 * n } else { n });

@@ -3,9 +3,9 @@
 //! A dense value is changed in place. A sparse one is changed in a copy, so a command that finds it corrupt changes nothing.
 
 use super::options::is;
-use crate::engine::Engine;
+use crate::commands::Handler::{Read, Write};
+use crate::commands::{ReadCall, WriteCall};
 use crate::error::{self, Error, Result};
-use crate::table::Run;
 use keyspace::hyperloglog::check::{Failure, self_test};
 use keyspace::hyperloglog::{DenseMut, EMPTY, Hll, Invalid, Registers, Sample, count_patch, invalidate_count};
 use keyspace::{Entry, EntryRef, ValueRef};
@@ -14,11 +14,11 @@ use resp::Args;
 
 /// The handlers of this family.
 pub const COMMANDS: super::Family = &[
-    ("pfadd", Run::Plain(pfadd)),
-    ("pfcount", Run::Plain(pfcount)),
-    ("pfdebug", Run::Plain(pfdebug)),
-    ("pfmerge", Run::Plain(pfmerge)),
-    ("pfselftest", Run::Plain(pfselftest)),
+    ("pfadd", Write(pfadd)),
+    ("pfcount", Write(pfcount)),
+    ("pfdebug", Write(pfdebug)),
+    ("pfmerge", Write(pfmerge)),
+    ("pfselftest", Read(pfselftest)),
 ];
 
 fn error_of(invalid: Invalid) -> Error {
@@ -53,7 +53,7 @@ fn make_dense(entry: &mut Entry) -> Result<bool> {
     Ok(true)
 }
 
-fn pfadd(e: &mut Engine, a: &Args) -> Result {
+fn pfadd(e: &mut WriteCall, a: &Args) -> Result {
     let (key, samples) = (&a[1], a.iter_from(2).map(Sample::of));
     let sparse_max = e.config.hll_sparse_max_bytes.get() as usize;
     let changes = match e.store.get_mut(key) {
@@ -83,7 +83,7 @@ fn pfadd(e: &mut Engine, a: &Args) -> Result {
 }
 
 /// Merges all keys of the request into `union`; true if any of them is dense.
-fn merge_keys(e: &mut Engine, a: &Args, union: &mut Registers) -> Result<bool> {
+fn merge_keys(e: &mut WriteCall, a: &Args, union: &mut Registers) -> Result<bool> {
     let mut any_dense = false;
     for key in a.iter_from(1) {
         if let Some(hll) = e.store.get(key).map(hll_of).transpose()? {
@@ -94,7 +94,7 @@ fn merge_keys(e: &mut Engine, a: &Args, union: &mut Registers) -> Result<bool> {
     Ok(any_dense)
 }
 
-fn pfcount(e: &mut Engine, a: &Args) -> Result {
+fn pfcount(e: &mut WriteCall, a: &Args) -> Result {
     let count = if a.len() == 2 { count_one(e, &a[1])? } else { count_union(e, a)? };
     e.out.int(count);
     Ok(())
@@ -102,13 +102,13 @@ fn pfcount(e: &mut Engine, a: &Args) -> Result {
 
 // Not inlined, so that a cached count does not pay for 16 KiB of stack.
 #[inline(never)]
-fn count_union(e: &mut Engine, a: &Args) -> Result<i64> {
+fn count_union(e: &mut WriteCall, a: &Args) -> Result<i64> {
     let mut union = Registers::default();
     merge_keys(e, a, &mut union)?;
     Ok(union.count())
 }
 
-fn count_one(e: &mut Engine, key: &[u8]) -> Result<i64> {
+fn count_one(e: &mut WriteCall, key: &[u8]) -> Result<i64> {
     let Some(hll) = e.store.get(key).map(hll_of).transpose()? else { return Ok(0) };
     if let Some(count) = hll.cached_count() {
         return Ok(count);
@@ -123,7 +123,7 @@ fn count_one(e: &mut Engine, key: &[u8]) -> Result<i64> {
     Ok(count)
 }
 
-fn pfmerge(e: &mut Engine, a: &Args) -> Result {
+fn pfmerge(e: &mut WriteCall, a: &Args) -> Result {
     let mut union = Registers::default();
     let any_dense = merge_keys(e, a, &mut union)?;
     let entry = e.store.entry_or_empty_string(&a[1]);
@@ -145,7 +145,7 @@ fn pfmerge(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn pfdebug(e: &mut Engine, a: &Args) -> Result {
+fn pfdebug(e: &mut WriteCall, a: &Args) -> Result {
     let entry = e.store.get_mut(&a[2]).ok_or(Error::fixed("ERR The specified key does not exist"))?;
     let hll = hll_of(entry.view())?;
     let mut converted = false;
@@ -172,7 +172,7 @@ fn pfdebug(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn pfselftest(e: &mut Engine, _: &Args) -> Result {
+fn pfselftest(e: &mut ReadCall, _: &Args) -> Result {
     self_test().map(|()| e.out.ok()).map_err(|failure| match failure {
         Failure::Registers => Error::fixed("ERR TESTFAILED dense/sparse disagree"),
         Failure::Estimate => Error::fixed("ERR TESTFAILED Too big error"),

@@ -1,16 +1,16 @@
 //! `INCREX`: an increment within bounds, with an expiry. Replicas get the outcome as `SET` or `DEL`.
 
 use super::options::{Unit, expiry, is};
-use crate::engine::Engine;
+use crate::commands::Handler::Write;
+use crate::commands::WriteCall;
 use crate::error::{self, Error, Result};
-use crate::table::Run;
 use base::num::{LongDouble, parse_i64};
 use keyspace::{EntryRef, Expiry};
 use options::notify::Classes;
 use resp::{Args, Out};
 
 /// The handlers of this family.
-pub const COMMANDS: super::Family = &[("increx", Run::Plain(increx))];
+pub const COMMANDS: super::Family = &[("increx", Write(increx))];
 
 /// What integers and floats have in common here.
 trait Number: Copy + PartialOrd {
@@ -161,7 +161,7 @@ impl<'a> Options<'a> {
 }
 
 /// `INCREX key [BYINT n | BYFLOAT x] [LBOUND x] [UBOUND x] [SATURATE] [EX s | PX ms | EXAT s | PXAT ms | PERSIST] [ENX]`
-fn increx(e: &mut Engine, a: &Args) -> Result {
+fn increx(e: &mut WriteCall, a: &Args) -> Result {
     let o = Options::parse(a)?;
     match o.increment.unwrap_or(Increment::Int(1)) {
         Increment::Int(by) => increment(e, &a[1], by, &o),
@@ -169,7 +169,7 @@ fn increx(e: &mut Engine, a: &Args) -> Result {
     }
 }
 
-fn increment<N: Number>(e: &mut Engine, key: &[u8], by: N, o: &Options<'_>) -> Result {
+fn increment<N: Number>(e: &mut WriteCall, key: &[u8], by: N, o: &Options<'_>) -> Result {
     let (least, greatest) = N::bounds();
     let lower = o.lower.map_or(Ok(least), |text| N::argument("LBOUND", text))?;
     let upper = o.upper.map_or(Ok(greatest), |text| N::argument("UBOUND", text))?;
@@ -190,14 +190,14 @@ fn increment<N: Number>(e: &mut Engine, key: &[u8], by: N, o: &Options<'_>) -> R
     let new = match old.plus(by) {
         Some(sum) if (lower..=upper).contains(&sum) => sum,
         _ if !o.saturate => {
-            reply(&mut e.out, old, N::zero());
+            reply(e.out, old, N::zero());
             return Ok(());
         }
         Some(sum) if sum < lower => lower,
         None if by < N::zero() => lower,
         Some(_) | None => upper,
     };
-    reply(&mut e.out, new, new.minus(old).ok_or(N::STEP_OVERFLOW)?);
+    reply(e.out, new, new.minus(old).ok_or(N::STEP_OVERFLOW)?);
     e.store.expire_if_due(key);
     let had_expiry = e.store.kept(key).and_then(EntryRef::expire_at).is_some();
     let expiry = if had_expiry && o.only_first_expiry { Expiry::Keep } else { wanted };
@@ -214,8 +214,8 @@ fn reply<N: Number>(out: &mut Out, value: N, step: N) {
     step.reply(out);
 }
 
-fn store(e: &mut Engine, key: &[u8], value: &[u8], event: &'static str, expiry: Expiry) {
-    let (db, store) = (e.store.db, &mut e.store);
+fn store(e: &mut WriteCall, key: &[u8], value: &[u8], event: &'static str, expiry: Expiry) {
+    let (db, store) = (e.store.db, &mut *e.store);
     if matches!(expiry, Expiry::At(at) if at <= store.now_ms) && !store.is_replica && !store.from_primary {
         if store.delete(key) {
             store.changed(Classes::GENERIC, "del", key, 1);

@@ -4,11 +4,11 @@
 //! for a value of any size.
 
 use super::options::{int, int32, is};
-use crate::engine::cluster::slot_of_pattern;
-use crate::engine::{Action, Engine};
+use crate::commands::Handler::{Read, Write};
+use crate::commands::scan::slot_of_pattern;
+use crate::commands::{Call, ReadCall, View, WriteCall};
 use crate::error::{self, Error, Result};
-use crate::store::Store;
-use crate::table::Run;
+use crate::store::{Lookup, Reader, Store};
 use base::glob::glob_matches;
 use base::slots::{SLOTS, Slot};
 use keyspace::{EntryRef, ValueRef};
@@ -17,33 +17,32 @@ use resp::{Args, Out};
 
 /// The handlers of this family.
 pub const COMMANDS: super::Family = &[
-    ("copy", Run::Plain(copy)),
-    ("dbsize", Run::Plain(dbsize)),
-    ("del", Run::Plain(del)),
-    ("exists", Run::Plain(exists)),
-    ("flushall", Run::Plain(flushall)),
-    ("flushdb", Run::Plain(flushdb)),
-    ("keys", Run::Plain(keys)),
-    ("move", Run::Plain(move_key)),
-    ("object|encoding", Run::Plain(object_encoding)),
-    ("object|freq", Run::Plain(object_freq)),
-    ("object|help", Run::Plain(object_help)),
-    ("object|idletime", Run::Plain(object_idletime)),
-    ("object|refcount", Run::Plain(object_refcount)),
-    ("randomkey", Run::Plain(randomkey)),
-    ("rename", Run::Plain(rename)),
-    ("renamenx", Run::Plain(renamenx)),
-    ("swapdb", Run::Plain(swapdb)),
-    ("touch", Run::Plain(touch)),
-    ("type", Run::Plain(type_of)),
-    ("unlink", Run::Plain(del)),
+    ("copy", Write(copy)),
+    ("dbsize", Read(dbsize)),
+    ("del", Write(del)),
+    ("exists", Read(exists)),
+    ("keys", Read(keys)),
+    ("memory|usage", Read(memory_usage)),
+    ("move", Write(move_key)),
+    ("object|encoding", Read(object_encoding)),
+    ("object|freq", Read(object_freq)),
+    ("object|help", Read(object_help)),
+    ("object|idletime", Read(object_idletime)),
+    ("object|refcount", Read(object_refcount)),
+    ("randomkey", Read(randomkey)),
+    ("rename", Write(rename)),
+    ("renamenx", Write(renamenx)),
+    ("swapdb", Write(swapdb)),
+    ("touch", Read(touch)),
+    ("type", Read(type_of)),
+    ("unlink", Write(del)),
 ];
 
 /// DEL and UNLINK: what is slow to free is freed elsewhere in both.
-fn del(e: &mut Engine, a: &Args) -> Result {
+fn del(e: &mut WriteCall, a: &Args) -> Result {
     let mut n = 0;
     for at in 1..a.len() {
-        e.store.look_ahead(a, at, 1);
+        e.store.prefetch_ahead(a, at, 1);
         let key = &a[at];
         if e.store.delete(key) {
             e.store.changed(Classes::GENERIC, "del", key, 1);
@@ -54,51 +53,48 @@ fn del(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn count_keys(e: &mut Engine, a: &Args, is_there: impl Fn(&mut Store, &[u8]) -> bool) -> usize {
+fn count_keys(e: &mut ReadCall, a: &Args, is_there: impl Fn(&mut Reader, &[u8]) -> bool) -> usize {
     let mut n = 0;
     for at in 1..a.len() {
-        e.store.look_ahead(a, at, 1);
+        e.store.prefetch_ahead(a, at, 1);
         let key = &a[at];
         n += usize::from(is_there(&mut e.store, key));
     }
     n
 }
 
-fn exists(e: &mut Engine, a: &Args) -> Result {
-    let n = count_keys(e, a, |store, key| store.look(key).is_some());
+fn exists(e: &mut ReadCall, a: &Args) -> Result {
+    let n = count_keys(e, a, |store, key| store.lookup(key, Lookup::NO_TOUCH).is_some());
     e.out.int(n as i64);
     Ok(())
 }
 
-fn touch(e: &mut Engine, a: &Args) -> Result {
-    // `CLIENT NO-TOUCH` does not apply to this command.
-    let no_touch = std::mem::take(&mut e.store.no_touch);
-    let n = count_keys(e, a, |store, key| store.get(key).is_some());
-    e.store.no_touch = no_touch;
+fn touch(e: &mut ReadCall, a: &Args) -> Result {
+    let n = count_keys(e, a, |store, key| store.access(key));
     e.out.int(n as i64);
     Ok(())
 }
 
-fn type_of(e: &mut Engine, a: &Args) -> Result {
-    let name = e.store.look(&a[1]).map_or("none", |entry| entry.value().kind().name());
+fn type_of(e: &mut ReadCall, a: &Args) -> Result {
+    let name = e.store.lookup(&a[1], Lookup::NO_TOUCH).map_or("none", |entry| entry.value().kind().name());
     e.out.simple(name);
     Ok(())
 }
 
-fn rename(e: &mut Engine, a: &Args) -> Result {
+fn rename(e: &mut WriteCall, a: &Args) -> Result {
     rename_key(e, &a[1], &a[2], true)?;
     e.out.ok();
     Ok(())
 }
 
-fn renamenx(e: &mut Engine, a: &Args) -> Result {
+fn renamenx(e: &mut WriteCall, a: &Args) -> Result {
     let renamed = rename_key(e, &a[1], &a[2], false)?;
     e.out.int(i64::from(renamed));
     Ok(())
 }
 
 /// Whether the key has got its new name; a key keeps its own name without a change.
-fn rename_key(e: &mut Engine, from: &[u8], to: &[u8], over_existing: bool) -> Result<bool> {
+fn rename_key(e: &mut WriteCall, from: &[u8], to: &[u8], over_existing: bool) -> Result<bool> {
     if !e.store.exists(from) {
         return Err(error::NO_SUCH_KEY);
     }
@@ -114,21 +110,21 @@ fn rename_key(e: &mut Engine, from: &[u8], to: &[u8], over_existing: bool) -> Re
 }
 
 /// The number of a database that is there.
-fn database(e: &Engine, arg: &[u8]) -> Result<usize> {
+fn database(e: &Call<impl View>, arg: &[u8]) -> Result<usize> {
     let index = usize::try_from(int32(arg)?).ok().filter(|db| *db < e.store.keyspace.databases());
     index.ok_or(error::DB_OUT_OF_RANGE)
 }
 
 /// Does something with another database as the current one.
-fn within<R>(e: &mut Engine, db: usize, work: impl FnOnce(&mut Engine) -> R) -> R {
+fn within<R>(e: &mut WriteCall, db: usize, work: impl FnOnce(&mut WriteCall) -> R) -> R {
     let outer = std::mem::replace(&mut e.store.db, db);
     let result = work(e);
     e.store.db = outer;
     result
 }
 
-fn move_key(e: &mut Engine, a: &Args) -> Result {
-    if e.has_only_cluster_db() && !e.store.from_primary {
+fn move_key(e: &mut WriteCall, a: &Args) -> Result {
+    if e.config.has_only_cluster_db() && !e.store.from_primary {
         return Err(Error::fixed("ERR MOVE is not allowed in cluster mode"));
     }
     let to = database(e, &a[2])?;
@@ -152,14 +148,14 @@ fn move_key(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn copy(e: &mut Engine, a: &Args) -> Result {
+fn copy(e: &mut WriteCall, a: &Args) -> Result {
     let (mut to, mut replace) = (e.store.db, false);
     let mut i = 3;
     while i < a.len() {
         match () {
             () if is(&a[i], "REPLACE") => replace = true,
             () if is(&a[i], "DB") && i + 1 < a.len() => {
-                if e.has_only_cluster_db() && !e.store.from_primary && int32(&a[i + 1])? > 0 {
+                if e.config.has_only_cluster_db() && !e.store.from_primary && int32(&a[i + 1])? > 0 {
                     return Err(Error::fixed("ERR Copying to another database is not allowed in cluster mode"));
                 }
                 to = database(e, &a[i + 1])?;
@@ -190,11 +186,11 @@ fn copy(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn keys(e: &mut Engine, a: &Args) -> Result {
+fn keys(e: &mut ReadCall, a: &Args) -> Result {
     let pattern = &a[1];
     let all = *pattern == *b"*";
     let cap = e.reply_cap();
-    let (store, slot) = (&e.store, slot_of_pattern(pattern).filter(|_| e.is_cluster()));
+    let (store, slot) = (&e.store, slot_of_pattern(pattern).filter(|_| e.config.is_cluster()));
     e.out.counted(Out::array, |out| {
         let mut n = 0;
         // Returns whether there is room for more.
@@ -222,9 +218,9 @@ fn keys(e: &mut Engine, a: &Args) -> Result {
 /// Tries of RANDOMKEY where every key it comes upon has expired and may not be removed.
 const RANDOM_TRIES: usize = 100;
 
-fn randomkey(e: &mut Engine, _: &Args) -> Result {
+fn randomkey(e: &mut ReadCall, _: &Args) -> Result {
     for tried in 1.. {
-        let rng = &mut e.rng;
+        let rng = &mut *e.rng;
         let Some(entry) = e.store.current().random(|| rng.next_u64()) else { break };
         if e.store.keyspace.is_hidden(entry.key()) {
             if tried < RANDOM_TRIES {
@@ -240,8 +236,7 @@ fn randomkey(e: &mut Engine, _: &Args) -> Result {
             return Ok(());
         }
         let key = entry.key().to_vec();
-        e.store.expire_seen(&key);
-        e.propagate_apart();
+        e.expire_apart(&key);
     }
     e.out.null();
     Ok(())
@@ -255,13 +250,13 @@ fn first_visible_key(store: &Store) -> Option<Box<[u8]>> {
     key
 }
 
-fn dbsize(e: &mut Engine, _: &Args) -> Result {
+fn dbsize(e: &mut ReadCall, _: &Args) -> Result {
     e.out.int(e.store.keyspace.visible_counts(e.store.db).0 as i64);
     Ok(())
 }
 
-fn swapdb(e: &mut Engine, a: &Args) -> Result {
-    if e.is_cluster() && !e.store.from_primary {
+fn swapdb(e: &mut WriteCall, a: &Args) -> Result {
+    if e.config.is_cluster() && !e.store.from_primary {
         return Err(Error::fixed("ERR SWAPDB is not allowed in cluster mode"));
     }
     let number = |arg: &[u8], which: &str| {
@@ -286,7 +281,7 @@ fn swapdb(e: &mut Engine, a: &Args) -> Result {
 }
 
 /// Empties databases. Their contents are freed elsewhere, whether ASYNC was said or not.
-fn flush(e: &mut Engine, a: &Args, databases: std::ops::Range<usize>) -> Result {
+pub(crate) fn flush(e: &mut WriteCall, a: &Args, databases: std::ops::Range<usize>) -> Result {
     if a.len() > 2 || a.get(1).is_some_and(|mode| !is(mode, "ASYNC") && !is(mode, "SYNC")) {
         return Err(error::SYNTAX);
     }
@@ -297,8 +292,7 @@ fn flush(e: &mut Engine, a: &Args, databases: std::ops::Range<usize>) -> Result 
     Ok(())
 }
 
-fn empty(e: &mut Engine, databases: std::ops::Range<usize>) {
-    e.note_flush();
+pub(crate) fn empty(e: &mut WriteCall, databases: std::ops::Range<usize>) {
     for db in databases {
         e.store.touch_all_watchers(db, None);
         let n = e.store.keyspace.db_mut(db).flush();
@@ -307,28 +301,8 @@ fn empty(e: &mut Engine, databases: std::ops::Range<usize>) {
     }
 }
 
-/// Does what `FLUSHALL` does, without a reply, and propagates it.
-pub fn empty_all(e: &mut Engine) {
-    empty(e, 0..e.store.keyspace.databases());
-    e.store.fx.rewrite(e.store.db, &[b"FLUSHALL"]);
-    e.propagate_apart();
-    e.actions.push_back(Action::Flushed);
-}
-
-fn flushdb(e: &mut Engine, a: &Args) -> Result {
-    let db = e.store.db;
-    flush(e, a, db..db + 1)
-}
-
-fn flushall(e: &mut Engine, a: &Args) -> Result {
-    let all = 0..e.store.keyspace.databases();
-    flush(e, a, all)?;
-    e.actions.push_back(Action::Flushed);
-    Ok(())
-}
-
-fn object_encoding(e: &mut Engine, a: &Args) -> Result {
-    match e.store.look_quietly(&a[2]).map(crate::store::types::encoding_of) {
+fn object_encoding(e: &mut ReadCall, a: &Args) -> Result {
+    match e.store.lookup(&a[2], Lookup::NO_TOUCH_NO_NOTIFY).map(crate::store::types::encoding_of) {
         Some(name) => e.out.bulk(name.as_bytes()),
         None => e.out.null(),
     }
@@ -338,12 +312,12 @@ fn object_encoding(e: &mut Engine, a: &Args) -> Result {
 /// Numbers below this are shared objects in Redis, which shows them with the largest count.
 const SHARED_INTEGERS: i64 = 10_000;
 
-fn object_refcount(e: &mut Engine, a: &Args) -> Result {
+fn object_refcount(e: &mut ReadCall, a: &Args) -> Result {
     use options::values::MaxMemoryPolicy::{AllKeysRandom, NoEviction, VolatileRandom, VolatileTtl};
     let keeps_accesses =
         !matches!(e.config.maxmemory_policy, NoEviction | VolatileRandom | VolatileTtl | AllKeysRandom);
     let shares = !(e.config.maxmemory.get() > 0 && keeps_accesses);
-    match e.store.look_quietly(&a[2]).map(EntryRef::value) {
+    match e.store.lookup(&a[2], Lookup::NO_TOUCH_NO_NOTIFY).map(EntryRef::value) {
         Some(ValueRef::Int(n)) if shares && (0..SHARED_INTEGERS).contains(&n) => e.out.int(i64::from(i32::MAX)),
         Some(_) => e.out.int(1),
         None => e.out.null(),
@@ -351,8 +325,8 @@ fn object_refcount(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn object_idletime(e: &mut Engine, a: &Args) -> Result {
-    let Some(access) = e.store.look_quietly(&a[2]).map(EntryRef::access) else {
+fn object_idletime(e: &mut ReadCall, a: &Args) -> Result {
+    let Some(access) = e.store.lookup(&a[2], Lookup::NO_TOUCH_NO_NOTIFY).map(EntryRef::access) else {
         e.out.null();
         return Ok(());
     };
@@ -365,8 +339,8 @@ fn object_idletime(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn object_freq(e: &mut Engine, a: &Args) -> Result {
-    let Some(access) = e.store.look_quietly(&a[2]).map(EntryRef::access) else {
+fn object_freq(e: &mut ReadCall, a: &Args) -> Result {
+    let Some(access) = e.store.lookup(&a[2], Lookup::NO_TOUCH_NO_NOTIFY).map(EntryRef::access) else {
         e.out.null();
         return Ok(());
     };
@@ -379,9 +353,9 @@ fn object_freq(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn object_help(e: &mut Engine, _: &Args) -> Result {
+fn object_help(e: &mut ReadCall, _: &Args) -> Result {
     super::help(
-        e,
+        e.out,
         "OBJECT",
         &[
             ("ENCODING <key>", "The form in which the value of <key> is kept."),
@@ -390,4 +364,21 @@ fn object_help(e: &mut Engine, _: &Args) -> Result {
             ("REFCOUNT <key>", "The number of references to the value of <key>."),
         ],
     )
+}
+
+fn memory_usage(e: &mut ReadCall, a: &Args) -> Result {
+    // How much of a big value is looked at is bounded whatever the option says; it is checked all the same.
+    for i in (3..a.len()).step_by(2) {
+        if !is(&a[i], "SAMPLES") || i + 1 >= a.len() {
+            return Err(error::SYNTAX);
+        }
+        if int(&a[i + 1])? < 0 {
+            return Err(error::SYNTAX);
+        }
+    }
+    match e.store.kept(&a[2]).map(keyspace::EntryRef::memory_usage) {
+        Some(bytes) => e.out.int(bytes as i64),
+        None => e.out.null(),
+    }
+    Ok(())
 }

@@ -2,33 +2,33 @@
 
 use super::bulk_elem;
 use super::options::{count, index_range, int, is, numbered_keys, signed_count, within};
-use crate::engine::Engine;
+use crate::commands::Handler::{Read, Write};
+use crate::commands::{ReadCall, WriteCall};
 use crate::error::{self, Error, Result};
 use crate::store::{KeyKind, Store};
-use crate::table::Run;
 use keyspace::{Limits, List, Value};
 use options::notify::Classes;
 use resp::{Args, Out};
 
 /// The handlers of this family.
 pub const COMMANDS: super::Family = &[
-    ("lindex", Run::Plain(lindex)),
-    ("linsert", Run::Plain(linsert)),
-    ("llen", Run::Plain(llen)),
-    ("lmove", Run::Plain(lmove)),
-    ("lmpop", Run::Plain(lmpop)),
-    ("lpop", Run::Plain(|e, a| pop(e, a, End::Left))),
-    ("lpos", Run::Plain(lpos)),
-    ("lpush", Run::Plain(|e, a| push(e, a, End::Left))),
-    ("lpushx", Run::Plain(|e, a| push_if_there(e, a, End::Left))),
-    ("lrange", Run::Plain(lrange)),
-    ("lrem", Run::Plain(lrem)),
-    ("lset", Run::Plain(lset)),
-    ("ltrim", Run::Plain(ltrim)),
-    ("rpop", Run::Plain(|e, a| pop(e, a, End::Right))),
-    ("rpoplpush", Run::Plain(rpoplpush)),
-    ("rpush", Run::Plain(|e, a| push(e, a, End::Right))),
-    ("rpushx", Run::Plain(|e, a| push_if_there(e, a, End::Right))),
+    ("lindex", Read(lindex)),
+    ("linsert", Write(linsert)),
+    ("llen", Read(llen)),
+    ("lmove", Write(lmove)),
+    ("lmpop", Write(lmpop)),
+    ("lpop", Write(|e, a| pop(e, a, End::Left))),
+    ("lpos", Read(lpos)),
+    ("lpush", Write(|e, a| push(e, a, End::Left))),
+    ("lpushx", Write(|e, a| push_if_there(e, a, End::Left))),
+    ("lrange", Read(lrange)),
+    ("lrem", Write(lrem)),
+    ("lset", Write(lset)),
+    ("ltrim", Write(ltrim)),
+    ("rpop", Write(|e, a| pop(e, a, End::Right))),
+    ("rpoplpush", Write(rpoplpush)),
+    ("rpush", Write(|e, a| push(e, a, End::Right))),
+    ("rpushx", Write(|e, a| push_if_there(e, a, End::Right))),
 ];
 
 /// An end of a list.
@@ -71,7 +71,7 @@ impl End {
 }
 
 #[inline(always)]
-fn push(e: &mut Engine, a: &Args, end: End) -> Result {
+fn push(e: &mut WriteCall, a: &Args, end: End) -> Result {
     let limits = e.store.limits;
     let list = e.store.list_or_new(&a[1])?;
     let len = push_all(list, a, end, &limits);
@@ -79,7 +79,7 @@ fn push(e: &mut Engine, a: &Args, end: End) -> Result {
     Ok(())
 }
 
-fn push_if_there(e: &mut Engine, a: &Args, end: End) -> Result {
+fn push_if_there(e: &mut WriteCall, a: &Args, end: End) -> Result {
     let limits = e.store.limits;
     match e.store.list_mut(&a[1])? {
         None => e.out.int(0),
@@ -106,7 +106,7 @@ fn push_all(list: &mut List, a: &Args, end: End, limits: &Limits) -> usize {
 }
 
 #[inline(always)]
-fn pushed(e: &mut Engine, a: &Args, end: End, len: usize) {
+fn pushed(e: &mut WriteCall, a: &Args, end: End, len: usize) {
     e.store.changed(Classes::LIST, end.pushed(), &a[1], a.len() as u64 - 2);
     e.out.int(len as i64);
 }
@@ -135,9 +135,9 @@ pub(super) fn popped(store: &mut Store, key: &[u8], end: End, n: usize, emptied:
 }
 
 /// Pops one element and replies with it; false where there is no such list.
-pub(super) fn pop_one(e: &mut Engine, key: &[u8], end: End, before: impl FnOnce(&mut Out)) -> Result<bool> {
+pub(super) fn pop_one(e: &mut WriteCall, key: &[u8], end: End, before: impl FnOnce(&mut Out)) -> Result<bool> {
     let limits = e.store.limits;
-    let out = &mut e.out;
+    let out = &mut *e.out;
     let Some(list) = e.store.list_mut(key)? else { return Ok(false) };
     before(out);
     match end {
@@ -146,13 +146,13 @@ pub(super) fn pop_one(e: &mut Engine, key: &[u8], end: End, before: impl FnOnce(
     }
     .expect("a list under a key has an element");
     let emptied = list.is_empty();
-    popped(&mut e.store, key, end, 1, emptied);
+    popped(e.store, key, end, 1, emptied);
     Ok(true)
 }
 
 /// Pops up to `n` elements and replies with them as an array; how many, or nothing where there is no such list.
 pub(super) fn pop_many(
-    e: &mut Engine,
+    e: &mut WriteCall,
     key: &[u8],
     end: End,
     n: usize,
@@ -161,18 +161,18 @@ pub(super) fn pop_many(
     let limits = e.store.limits;
     let Some(list) = e.store.list_mut(key)? else { return Ok(None) };
     let n = n.min(list.len());
-    before(&mut e.out);
-    reply_end(&mut e.out, list, end, n);
+    before(e.out);
+    reply_end(e.out, list, end, n);
     if n > 0 {
         let offcuts = drop_end(list, end, n, &limits);
         let emptied = list.is_empty();
         offcuts.into_heavy().for_each(|list| e.store.discard_value(Value::List(list)));
-        popped(&mut e.store, key, end, n, emptied);
+        popped(e.store, key, end, n, emptied);
     }
     Ok(Some(n))
 }
 
-fn pop(e: &mut Engine, a: &Args, end: End) -> Result {
+fn pop(e: &mut WriteCall, a: &Args, end: End) -> Result {
     match a.len() {
         2 => {
             if !pop_one(e, &a[1], end, |_| {})? {
@@ -190,7 +190,7 @@ fn pop(e: &mut Engine, a: &Args, end: End) -> Result {
     Ok(())
 }
 
-fn llen(e: &mut Engine, a: &Args) -> Result {
+fn llen(e: &mut ReadCall, a: &Args) -> Result {
     let len = e.store.list(&a[1])?.map_or(0, List::len);
     e.out.int(len as i64);
     Ok(())
@@ -202,19 +202,19 @@ fn absolute(index: i64, len: usize) -> Option<usize> {
     usize::try_from(index).ok()
 }
 
-fn lindex(e: &mut Engine, a: &Args) -> Result {
+fn lindex(e: &mut ReadCall, a: &Args) -> Result {
     let Some(list) = e.store.list(&a[1])? else {
         e.out.null();
         return Ok(());
     };
     match absolute(int(&a[2])?, list.len()).and_then(|index| list.get(index)) {
-        Some(elem) => bulk_elem(&mut e.out, elem),
+        Some(elem) => bulk_elem(e.out, elem),
         None => e.out.null(),
     }
     Ok(())
 }
 
-fn lset(e: &mut Engine, a: &Args) -> Result {
+fn lset(e: &mut WriteCall, a: &Args) -> Result {
     let limits = e.store.limits;
     let list = e.store.list_mut(&a[1])?.ok_or(error::NO_SUCH_KEY)?;
     let index = absolute(int(&a[2])?, list.len()).ok_or(error::INDEX_OUT_OF_RANGE)?;
@@ -226,7 +226,7 @@ fn lset(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn linsert(e: &mut Engine, a: &Args) -> Result {
+fn linsert(e: &mut WriteCall, a: &Args) -> Result {
     let after = match () {
         () if is(&a[2], "AFTER") => true,
         () if is(&a[2], "BEFORE") => false,
@@ -249,7 +249,7 @@ fn linsert(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn lrange(e: &mut Engine, a: &Args) -> Result {
+fn lrange(e: &mut ReadCall, a: &Args) -> Result {
     let (start, stop) = (int(&a[2])?, int(&a[3])?);
     let range = e.store.list(&a[1])?.and_then(|list| Some((list, index_range(start, stop, list.len())?)));
     let Some((list, (first, last))) = range else {
@@ -259,12 +259,12 @@ fn lrange(e: &mut Engine, a: &Args) -> Result {
     let n = last - first + 1;
     e.out.array(n);
     for elem in list.iter_from(first).take(n) {
-        bulk_elem(&mut e.out, elem);
+        bulk_elem(e.out, elem);
     }
     Ok(())
 }
 
-fn ltrim(e: &mut Engine, a: &Args) -> Result {
+fn ltrim(e: &mut WriteCall, a: &Args) -> Result {
     let (start, stop) = (int(&a[2])?, int(&a[3])?);
     let limits = e.store.limits;
     if let Some(list) = e.store.list_mut(&a[1])? {
@@ -282,7 +282,7 @@ fn ltrim(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn lrem(e: &mut Engine, a: &Args) -> Result {
+fn lrem(e: &mut WriteCall, a: &Args) -> Result {
     let count = signed_count(&a[2])?;
     let limits = e.store.limits;
     let mut removed = 0;
@@ -300,7 +300,7 @@ fn lrem(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn lpos(e: &mut Engine, a: &Args) -> Result {
+fn lpos(e: &mut ReadCall, a: &Args) -> Result {
     let (mut rank, mut count, mut looked_at) = (1, None, 0);
     let mut words = a.iter_from(3);
     while let Some(word) = words.next() {
@@ -339,7 +339,7 @@ fn lpos(e: &mut Engine, a: &Args) -> Result {
 
 /// Moves an element from one end of a list to an end of another (or the same) and replies with it; false where there
 /// is nothing to move.
-pub(super) fn move_one(e: &mut Engine, from: &[u8], to: &[u8], from_end: End, to_end: End) -> Result<bool> {
+pub(super) fn move_one(e: &mut WriteCall, from: &[u8], to: &[u8], from_end: End, to_end: End) -> Result<bool> {
     if !e.store.holds(from, KeyKind::List)? {
         return Ok(false);
     }
@@ -356,12 +356,12 @@ pub(super) fn move_one(e: &mut Engine, from: &[u8], to: &[u8], from_end: End, to
     to_end.push(target, &value, &limits);
     // The change is counted once, as the pop.
     e.store.changed(Classes::LIST, to_end.pushed(), to, 0);
-    popped(&mut e.store, from, from_end, 1, emptied);
+    popped(e.store, from, from_end, 1, emptied);
     e.out.bulk(&value);
     Ok(true)
 }
 
-fn lmove(e: &mut Engine, a: &Args) -> Result {
+fn lmove(e: &mut WriteCall, a: &Args) -> Result {
     let (from_end, to_end) = (End::parse(&a[3])?, End::parse(&a[4])?);
     if !move_one(e, &a[1], &a[2], from_end, to_end)? {
         e.out.null();
@@ -369,7 +369,7 @@ fn lmove(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn rpoplpush(e: &mut Engine, a: &Args) -> Result {
+fn rpoplpush(e: &mut WriteCall, a: &Args) -> Result {
     if !move_one(e, &a[1], &a[2], End::Right, End::Left)? {
         e.out.null();
     }
@@ -394,7 +394,7 @@ pub(super) fn mpop_options<'a>(a: &Args<'a>, at: usize) -> Result<(Vec<&'a [u8]>
 
 /// Pops up to `n` elements from the first of `keys` that has any, replies with the key and them, and propagates it
 /// as a plain pop; false where all are empty.
-pub(super) fn mpop(e: &mut Engine, keys: &[&[u8]], end: End, n: usize) -> Result<bool> {
+pub(super) fn mpop(e: &mut WriteCall, keys: &[&[u8]], end: End, n: usize) -> Result<bool> {
     for key in keys {
         let before = |out: &mut Out| {
             out.array(2);
@@ -409,7 +409,7 @@ pub(super) fn mpop(e: &mut Engine, keys: &[&[u8]], end: End, n: usize) -> Result
     Ok(false)
 }
 
-fn lmpop(e: &mut Engine, a: &Args) -> Result {
+fn lmpop(e: &mut WriteCall, a: &Args) -> Result {
     let (keys, end, n) = mpop_options(a, 1)?;
     if !mpop(e, &keys, end, n)? {
         e.out.null_array();

@@ -5,23 +5,23 @@
 
 use super::lists::{End, move_one, mpop, mpop_options, pop_one};
 use super::options::timeout_ms;
-use crate::clients::blocking::InVain;
-use crate::engine::Engine;
+use crate::clients::blocking::{InVain, KeyWait};
+use crate::commands::Handler::WriteOrWait;
+use crate::commands::WriteCall;
 use crate::error::Result;
 use crate::store::{KeyKind, Wake};
-use crate::table::Run;
 use resp::{Args, Out};
 
 /// The handlers of this family.
 pub const COMMANDS: super::Family = &[
-    ("blmove", Run::Plain(blmove)),
-    ("blmpop", Run::Plain(blmpop)),
-    ("blpop", Run::Plain(|e, a| bpop(e, a, End::Left))),
-    ("brpop", Run::Plain(|e, a| bpop(e, a, End::Right))),
-    ("brpoplpush", Run::Plain(brpoplpush)),
+    ("blmove", WriteOrWait(blmove)),
+    ("blmpop", WriteOrWait(blmpop)),
+    ("blpop", WriteOrWait(|e, a| bpop(e, a, End::Left))),
+    ("brpop", WriteOrWait(|e, a| bpop(e, a, End::Right))),
+    ("brpoplpush", WriteOrWait(brpoplpush)),
 ];
 
-fn bpop(e: &mut Engine, a: &Args, end: End) -> Result {
+fn bpop(e: &mut WriteCall, a: &Args, end: End) -> Result<Option<KeyWait>> {
     let last = a.len() - 1;
     let timeout = timeout_ms(&a[last])?;
     let keys = || a.iter_from(1).take(last - 1);
@@ -33,42 +33,41 @@ fn bpop(e: &mut Engine, a: &Args, end: End) -> Result {
         if pop_one(e, key, end, before)? {
             let db = e.store.db;
             e.store.fx.rewrite(db, &[end.pop_command(), key]);
-            return Ok(());
+            return Ok(None);
         }
     }
     let keys: Vec<&[u8]> = keys().collect();
-    e.block(a, &keys, Wake::Holds(KeyKind::List), timeout, InVain::NullArray);
-    Ok(())
+    Ok(Some(KeyWait::new(a, &keys, Wake::Holds(KeyKind::List), timeout, InVain::NullArray)))
 }
 
-fn blmpop(e: &mut Engine, a: &Args) -> Result {
+fn blmpop(e: &mut WriteCall, a: &Args) -> Result<Option<KeyWait>> {
     let (keys, end, n) = mpop_options(a, 2)?;
     let timeout = timeout_ms(&a[1])?;
     if !mpop(e, &keys, end, n)? {
-        e.block(a, &keys, Wake::Holds(KeyKind::List), timeout, InVain::NullArray);
+        return Ok(Some(KeyWait::new(a, &keys, Wake::Holds(KeyKind::List), timeout, InVain::NullArray)));
     }
-    Ok(())
+    Ok(None)
 }
 
-fn blmove(e: &mut Engine, a: &Args) -> Result {
+fn blmove(e: &mut WriteCall, a: &Args) -> Result<Option<KeyWait>> {
     let (from_end, to_end) = (End::parse(&a[3])?, End::parse(&a[4])?);
     let timeout = timeout_ms(&a[5])?;
     if move_one(e, &a[1], &a[2], from_end, to_end)? {
         let db = e.store.db;
         e.store.fx.rewrite(db, &[b"LMOVE", &a[1], &a[2], &a[3], &a[4]]);
     } else {
-        e.block(a, &[&a[1]], Wake::Holds(KeyKind::List), timeout, InVain::Null);
+        return Ok(Some(KeyWait::new(a, &[&a[1]], Wake::Holds(KeyKind::List), timeout, InVain::Null)));
     }
-    Ok(())
+    Ok(None)
 }
 
-fn brpoplpush(e: &mut Engine, a: &Args) -> Result {
+fn brpoplpush(e: &mut WriteCall, a: &Args) -> Result<Option<KeyWait>> {
     let timeout = timeout_ms(&a[3])?;
     if move_one(e, &a[1], &a[2], End::Right, End::Left)? {
         let db = e.store.db;
         e.store.fx.rewrite(db, &[b"RPOPLPUSH", &a[1], &a[2]]);
     } else {
-        e.block(a, &[&a[1]], Wake::Holds(KeyKind::List), timeout, InVain::Null);
+        return Ok(Some(KeyWait::new(a, &[&a[1]], Wake::Holds(KeyKind::List), timeout, InVain::Null)));
     }
-    Ok(())
+    Ok(None)
 }

@@ -1,18 +1,16 @@
-//! The commands, by family. Each family's module lists its handlers by name; the facts of the
-//! commands (arity, flags, keys) are in the table of [`spec`].
+//! The data commands, by family. Each family's module lists its handlers by name. The facts of the commands (arity, flags, keys) are in
+//! the crate `spec`.
 //!
-//! A handler gets the engine and the request. It reads its arguments with the helpers of
-//! [`options`], looks and changes through [`crate::store::Store`], writes its reply to
-//! `engine.out`, says once what it changed with `store.changed`, and names other effects
-//! (`store.fx.rewrite`) where a replay of the request would not give the same. It checks
-//! everything before it changes anything.
+//! A handler gets a [`Call`] and the request. It reads its arguments with the helpers of [`options`], and checks everything before it
+//! changes anything. It writes its reply to `out`, reports each change once with `store.changed`, and names other effects
+//! (`store.fx.rewrite`) if a replay of the request would not give the same result.
 
-use crate::engine::Engine;
 use crate::error::Result;
-use crate::table::Run;
 
 mod bitfield;
 mod bitmaps;
+mod call;
+pub(crate) mod cluster_scan;
 pub mod dump;
 mod expire;
 mod geo;
@@ -28,14 +26,16 @@ mod sampling;
 pub(crate) mod scan;
 mod set_algebra;
 mod sets;
-mod sort;
+pub(crate) mod sort;
 mod sorted_sets;
 mod streams;
 pub(crate) mod string_conditions;
 pub mod strings;
 
+pub use call::{Call, Handler, ReadCall, View, WriteCall};
+
 /// Handlers by command name; subcommands as `container|name`.
-pub type Family = &'static [(&'static str, Run)];
+pub type Family = &'static [(&'static str, Handler)];
 
 /// All families.
 pub static FAMILIES: &[Family] = &[
@@ -53,7 +53,6 @@ pub static FAMILIES: &[Family] = &[
     scan::COMMANDS,
     set_algebra::COMMANDS,
     sets::COMMANDS,
-    sort::COMMANDS,
     sorted_sets::COMMANDS,
     streams::COMMANDS,
     string_conditions::COMMANDS,
@@ -70,12 +69,12 @@ fn bulk_elem(out: &mut resp::Out, elem: base::listpack::Elem<'_>) {
 }
 
 /// Replies with the help of a container command: each subcommand's form and what it does.
-pub fn help(e: &mut Engine, container: &str, lines: &[(&str, &str)]) -> Result {
-    e.out.array(lines.len() * 2 + 3);
-    e.out.simple(&format!("{container} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"));
+pub fn help(out: &mut resp::Out, container: &str, lines: &[(&str, &str)]) -> Result {
+    out.array(lines.len() * 2 + 3);
+    out.simple(&format!("{container} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"));
     for (form, meaning) in lines.iter().chain(&[("HELP", "Print this help.")]) {
-        e.out.simple(form);
-        e.out.simple(&format!("    {meaning}"));
+        out.simple(form);
+        out.simple(&format!("    {meaning}"));
     }
     Ok(())
 }

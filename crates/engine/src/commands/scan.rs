@@ -4,18 +4,19 @@
 //! the last is given, however much changes in between.
 
 use super::options::{int, is};
-use crate::engine::Engine;
+use crate::commands::Handler::Read;
+use crate::commands::ReadCall;
 use crate::error::{self, Error, Result};
-use crate::table::Run;
 use base::glob::glob_matches;
 use base::num::{F64_TEXT_MAX, I64_TEXT_MAX, format_f64};
 use base::slots::Slot;
+use base::slots::slot_of;
 use keyspace::EntryRef;
 use resp::{Args, Out};
 use std::ops::RangeInclusive;
 
 /// The handlers of this family.
-pub const COMMANDS: super::Family = &[("scan", Run::Plain(scan))];
+pub const COMMANDS: super::Family = &[("scan", Read(scan))];
 
 /// What is walked over; it decides which options there are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,7 +83,7 @@ impl<'a> ScanOptions<'a> {
 
     /// The only slot whose keys can match.
     pub(crate) fn slot_of_pattern(&self) -> Option<Slot> {
-        self.pattern.and_then(crate::engine::cluster::slot_of_pattern)
+        self.pattern.and_then(crate::commands::scan::slot_of_pattern)
     }
 
     /// Whether a name looks as it must.
@@ -106,7 +107,7 @@ pub struct Cursor {
 impl Cursor {
     /// Reads the running client's cursor. A session of `primary-port` may bring one from another primary, where the order is another.
     /// Its walk then begins again, so that it repeats elements instead of missing some.
-    pub fn read(e: &mut Engine, arg: &[u8]) -> Result<Self> {
+    pub fn read(e: &mut ReadCall, arg: &[u8]) -> Result<Self> {
         let (cursor, mark) = (cursor(arg)?, u64::from(e.mark_cursors()));
         let is_foreign = mark != 0 && ![0, mark].contains(&(cursor >> MARK_SHIFT));
         Ok(Self { position: if is_foreign { 0 } else { cursor }, mark })
@@ -161,17 +162,17 @@ fn reply_spelled_portion(
     out.buf[start..].rotate_right(header_len);
 }
 
-fn scan(e: &mut Engine, a: &Args) -> Result {
+fn scan(e: &mut ReadCall, a: &Args) -> Result {
     let cursor = Cursor::read(e, &a[1])?;
     let options = ScanOptions::read(a, 2, Over::Keys)?;
-    let slots = options.slot_of_pattern().filter(|_| e.is_cluster()).map(|slot| slot..=slot);
+    let slots = options.slot_of_pattern().filter(|_| e.config.is_cluster()).map(|slot| slot..=slot);
     reply_keys(e, slots, cursor.position, &options, |next| cursor.spell(next));
     Ok(())
 }
 
 /// Replies with a portion of the keys, or of the keys of some slots. `spell` gives the text of the next cursor.
 pub(crate) fn reply_keys(
-    e: &mut Engine,
+    e: &mut ReadCall,
     slots: Option<RangeInclusive<Slot>>,
     position: u64,
     options: &ScanOptions,
@@ -179,7 +180,7 @@ pub(crate) fn reply_keys(
 ) {
     let store = &e.store;
     let mut expired: Vec<Box<[u8]>> = Vec::new();
-    reply_spelled_portion(&mut e.out, spell, |out| {
+    reply_spelled_portion(e.out, spell, |out| {
         let mut n = 0;
         let offer = |entry: EntryRef<'_>| {
             if !options.matches(entry.key()) || store.keyspace.is_hidden(entry.key()) {
@@ -201,20 +202,19 @@ pub(crate) fn reply_keys(
     });
     // What a walk comes upon and is past its time goes, as it does when it is looked up.
     for key in expired {
-        e.store.expire_seen(&key);
-        e.propagate_apart();
+        e.expire_apart(&key);
     }
 }
 
 /// `ZSCAN key cursor [MATCH pattern] [COUNT count]`
-pub fn zscan(e: &mut Engine, a: &Args) -> Result {
+pub fn zscan(e: &mut ReadCall, a: &Args) -> Result {
     let cursor = Cursor::read(e, &a[2])?;
     let Some(zset) = e.store.zset(&a[1])? else {
-        cursor.reply(&mut e.out, |_| (0, 0));
+        cursor.reply(e.out, |_| (0, 0));
         return Ok(());
     };
     let options = ScanOptions::read(a, 3, Over::Scored)?;
-    cursor.reply(&mut e.out, |out| {
+    cursor.reply(e.out, |out| {
         let mut n = 0;
         let next = zset.scan(cursor.position, options.count, |member, score| {
             if options.matches(member.as_bytes(&mut [0; I64_TEXT_MAX])) {
@@ -229,6 +229,14 @@ pub fn zscan(e: &mut Engine, a: &Args) -> Result {
         (next, n)
     });
     Ok(())
+}
+
+/// The slot of the only keys that a pattern can match, if its literal beginning tells.
+pub(crate) fn slot_of_pattern(pattern: &[u8]) -> Option<Slot> {
+    match pattern.iter().position(|byte| b"*?[\\".contains(byte)) {
+        None => Some(slot_of(pattern)),
+        Some(at) => base::slots::hash_tag(&pattern[..at]).map(|_| slot_of(&pattern[..at])),
+    }
 }
 
 #[cfg(test)]

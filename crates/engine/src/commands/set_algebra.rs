@@ -12,10 +12,10 @@
 
 use super::bulk_elem;
 use super::options::{is, numbered_keys, within};
-use crate::engine::Engine;
+use crate::commands::Handler::{Read, Write};
+use crate::commands::{ReadCall, WriteCall};
 use crate::error::{self, Result};
-use crate::store::Store;
-use crate::table::Run;
+use crate::store::Reader;
 use base::listpack::Elem;
 use base::num::I64_TEXT_MAX;
 use keyspace::{Limits, Set, Value};
@@ -25,13 +25,13 @@ use std::ops::ControlFlow;
 
 /// The handlers of this family.
 pub const COMMANDS: super::Family = &[
-    ("sdiff", Run::Plain(|e, a| reply(e, a, Operation::Difference))),
-    ("sdiffstore", Run::Plain(|e, a| store(e, a, Operation::Difference))),
-    ("sinter", Run::Plain(|e, a| reply(e, a, Operation::Intersection))),
-    ("sintercard", Run::Plain(sintercard)),
-    ("sinterstore", Run::Plain(|e, a| store(e, a, Operation::Intersection))),
-    ("sunion", Run::Plain(|e, a| reply(e, a, Operation::Union))),
-    ("sunionstore", Run::Plain(|e, a| store(e, a, Operation::Union))),
+    ("sdiff", Read(|e, a| reply(e, a, Operation::Difference))),
+    ("sdiffstore", Write(|e, a| store(e, a, Operation::Difference))),
+    ("sinter", Read(|e, a| reply(e, a, Operation::Intersection))),
+    ("sintercard", Read(sintercard)),
+    ("sinterstore", Write(|e, a| store(e, a, Operation::Intersection))),
+    ("sunion", Read(|e, a| reply(e, a, Operation::Union))),
+    ("sunionstore", Write(|e, a| store(e, a, Operation::Union))),
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ enum Operation {
 const UNION_SETS_MAX: usize = 4;
 
 /// Looks at every key once, as a read; an error where one holds no set.
-fn check<'a>(store: &mut Store, keys: impl Iterator<Item = &'a [u8]>) -> Result {
+fn check<'a>(store: &mut Reader, keys: impl Iterator<Item = &'a [u8]>) -> Result {
     for key in keys {
         store.set(key)?;
     }
@@ -144,10 +144,10 @@ fn each(operation: Operation, sets: &[Option<&Set>], limits: &Limits, mut give: 
     }
 }
 
-fn reply(e: &mut Engine, a: &Args, operation: Operation) -> Result {
+fn reply(e: &mut ReadCall, a: &Args, operation: Operation) -> Result {
     check(&mut e.store, a.iter_from(1))?;
     let limits = e.store.limits;
-    let (store, out) = (&e.store, &mut e.out);
+    let (store, out) = (&e.store, &mut *e.out);
     let sets: Vec<Option<&Set>> = a.iter_from(1).map(|key| store.set_at(key)).collect();
     let mut made = None;
     out.counted(resp::Out::set, |out| {
@@ -187,9 +187,9 @@ fn result(operation: Operation, sets: &[Option<&Set>], limits: &Limits) -> (Set,
     (result, made)
 }
 
-fn store(e: &mut Engine, a: &Args, operation: Operation) -> Result {
+fn store(e: &mut WriteCall, a: &Args, operation: Operation) -> Result {
     let to = &a[1];
-    check(&mut e.store, a.iter_from(2))?;
+    check(&mut Reader::new(e.store), a.iter_from(2))?;
     let sets: Vec<Option<&Set>> = a.iter_from(2).map(|key| e.store.set_at(key)).collect();
     let (set, made) = result(operation, &sets, &e.store.limits);
     if let Some(made) = made {
@@ -212,7 +212,7 @@ fn store(e: &mut Engine, a: &Args, operation: Operation) -> Result {
     Ok(())
 }
 
-fn sintercard(e: &mut Engine, a: &Args) -> Result {
+fn sintercard(e: &mut ReadCall, a: &Args) -> Result {
     let keys = numbered_keys(a, 1)?.ok_or(error::NUMKEYS_TOO_LARGE)?;
     let mut limit = 0;
     let mut words = a.iter_from(2 + keys.len());

@@ -2,10 +2,10 @@
 
 use super::options::{count, signed_count};
 use super::{bulk_elem, sampling, scan};
-use crate::engine::Engine;
+use crate::commands::Handler::{Read, Write};
+use crate::commands::{ReadCall, WriteCall};
 use crate::error::{self, Result};
 use crate::store::KeyKind;
-use crate::table::Run;
 use base::num::I64_TEXT_MAX;
 use keyspace::{Set, Value};
 use options::notify::Classes;
@@ -13,19 +13,19 @@ use resp::Args;
 
 /// The handlers of this family.
 pub const COMMANDS: super::Family = &[
-    ("sadd", Run::Plain(sadd)),
-    ("scard", Run::Plain(scard)),
-    ("sismember", Run::Plain(sismember)),
-    ("smembers", Run::Plain(smembers)),
-    ("smismember", Run::Plain(smismember)),
-    ("smove", Run::Plain(smove)),
-    ("spop", Run::Plain(spop)),
-    ("srandmember", Run::Plain(srandmember)),
-    ("srem", Run::Plain(srem)),
-    ("sscan", Run::Plain(sscan)),
+    ("sadd", Write(sadd)),
+    ("scard", Read(scard)),
+    ("sismember", Read(sismember)),
+    ("smembers", Read(smembers)),
+    ("smismember", Read(smismember)),
+    ("smove", Write(smove)),
+    ("spop", Write(spop)),
+    ("srandmember", Read(srandmember)),
+    ("srem", Write(srem)),
+    ("sscan", Read(sscan)),
 ];
 
-fn sadd(e: &mut Engine, a: &Args) -> Result {
+fn sadd(e: &mut WriteCall, a: &Args) -> Result {
     let limits = e.store.limits;
     let n = a.len() - 2;
     let set = e.store.set_or_new_with(&a[1], || Set::for_members(&a[1], &a[2], n, &limits))?;
@@ -43,7 +43,7 @@ fn sadd(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn srem(e: &mut Engine, a: &Args) -> Result {
+fn srem(e: &mut WriteCall, a: &Args) -> Result {
     let mut removed = 0;
     if let Some(set) = e.store.set_mut(&a[1])? {
         for member in a.iter_from(2) {
@@ -61,7 +61,7 @@ fn srem(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn smove(e: &mut Engine, a: &Args) -> Result {
+fn smove(e: &mut WriteCall, a: &Args) -> Result {
     let (from, to, member) = (&a[1], &a[2], &a[3]);
     let there = e.store.holds(from, KeyKind::Set);
     // Both are looked at before anything is answered.
@@ -90,13 +90,13 @@ fn smove(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn sismember(e: &mut Engine, a: &Args) -> Result {
+fn sismember(e: &mut ReadCall, a: &Args) -> Result {
     let there = e.store.set(&a[1])?.is_some_and(|set| set.contains(&a[2]));
     e.out.int(i64::from(there));
     Ok(())
 }
 
-fn smismember(e: &mut Engine, a: &Args) -> Result {
+fn smismember(e: &mut ReadCall, a: &Args) -> Result {
     let set = e.store.set(&a[1])?;
     e.out.array(a.len() - 2);
     for member in a.iter_from(2) {
@@ -105,27 +105,27 @@ fn smismember(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn scard(e: &mut Engine, a: &Args) -> Result {
+fn scard(e: &mut ReadCall, a: &Args) -> Result {
     let len = e.store.set(&a[1])?.map_or(0, Set::len);
     e.out.int(len as i64);
     Ok(())
 }
 
-fn smembers(e: &mut Engine, a: &Args) -> Result {
+fn smembers(e: &mut ReadCall, a: &Args) -> Result {
     let set = e.store.set(&a[1])?;
     e.out.set(set.map_or(0, Set::len));
-    set.into_iter().flat_map(Set::iter).for_each(|member| bulk_elem(&mut e.out, member));
+    set.into_iter().flat_map(Set::iter).for_each(|member| bulk_elem(e.out, member));
     Ok(())
 }
 
-fn sscan(e: &mut Engine, a: &Args) -> Result {
+fn sscan(e: &mut ReadCall, a: &Args) -> Result {
     let cursor = scan::Cursor::read(e, &a[2])?;
     let Some(set) = e.store.set(&a[1])? else {
-        cursor.reply(&mut e.out, |_| (0, 0));
+        cursor.reply(e.out, |_| (0, 0));
         return Ok(());
     };
     let o = scan::ScanOptions::read(a, 3, scan::Over::Members)?;
-    cursor.reply(&mut e.out, |out| {
+    cursor.reply(e.out, |out| {
         let mut n = 0;
         let next = set.scan(cursor.position, o.count, |member| {
             if o.matches(member.as_bytes(&mut [0; I64_TEXT_MAX])) {
@@ -138,14 +138,14 @@ fn sscan(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn srandmember(e: &mut Engine, a: &Args) -> Result {
+fn srandmember(e: &mut ReadCall, a: &Args) -> Result {
     if a.len() > 3 {
         return Err(error::SYNTAX);
     }
     let Some(count) = a.get(2) else {
-        let rng = &mut e.rng;
+        let rng = &mut *e.rng;
         match e.store.set(&a[1])?.and_then(|set| set.random(|| rng.next_u64())) {
-            Some(member) => bulk_elem(&mut e.out, member),
+            Some(member) => bulk_elem(e.out, member),
             None => e.out.null(),
         }
         return Ok(());
@@ -162,7 +162,7 @@ fn srandmember(e: &mut Engine, a: &Args) -> Result {
             return Ok(());
         }
     };
-    let (out, rng) = (&mut e.out, &mut e.rng);
+    let (out, rng) = (&mut *e.out, &mut *e.rng);
     let n = if count < 0 { count.unsigned_abs() as usize } else { set.len().min(count as usize) };
     out.array(n);
     if count < 0 {
@@ -185,7 +185,7 @@ fn srandmember(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn spop(e: &mut Engine, a: &Args) -> Result {
+fn spop(e: &mut WriteCall, a: &Args) -> Result {
     match a.len() {
         2 => spop_one(e, &a[1]),
         3 => {
@@ -196,8 +196,8 @@ fn spop(e: &mut Engine, a: &Args) -> Result {
     }
 }
 
-fn spop_one(e: &mut Engine, key: &[u8]) -> Result {
-    let rng = &mut e.rng;
+fn spop_one(e: &mut WriteCall, key: &[u8]) -> Result {
+    let rng = &mut *e.rng;
     let Some(set) = e.store.set_mut(key)? else {
         e.out.null();
         return Ok(());
@@ -220,7 +220,7 @@ const POP_FACTOR: usize = 5;
 /// How many members one SREM takes away on replicas.
 const SREM_BATCH: usize = 1024;
 
-fn spop_many(e: &mut Engine, key: &[u8], n: usize) -> Result {
+fn spop_many(e: &mut WriteCall, key: &[u8], n: usize) -> Result {
     let (limits, db) = (e.store.limits, e.store.db);
     let set = match e.store.set_mut(key)? {
         Some(set) if n > 0 => set,
@@ -232,7 +232,7 @@ fn spop_many(e: &mut Engine, key: &[u8], n: usize) -> Result {
     let len = set.len();
     if n >= len {
         e.out.set(len);
-        set.iter().for_each(|member| bulk_elem(&mut e.out, member));
+        set.iter().for_each(|member| bulk_elem(e.out, member));
         // Redis reads the whole set as SMEMBERS does, and counts it.
         e.store.stats.hits += 1;
         e.store.changed(Classes::SET, "spop", key, len as u64);
@@ -242,7 +242,7 @@ fn spop_many(e: &mut Engine, key: &[u8], n: usize) -> Result {
         e.store.fx.rewrite(db, &[word, key]);
         return Ok(());
     }
-    let rng = &mut e.rng;
+    let rng = &mut *e.rng;
     let mut popped: Vec<Vec<u8>> = Vec::new();
     if (len - n).saturating_mul(POP_FACTOR) > n {
         for _ in 0..n {

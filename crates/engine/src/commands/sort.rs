@@ -2,13 +2,10 @@
 //! what other keys say about them.
 
 use super::options::{c_double, int, is};
-use crate::engine::Engine;
-use crate::engine::cluster::slot_of_pattern;
-use crate::engine::frame::Origin;
+use crate::commands::scan::slot_of_pattern;
+use crate::commands::{ReadCall, WriteCall};
 use crate::error::{self, Error, Result};
-use crate::store::Store;
-use crate::table::Run;
-use crate::table::request::Request;
+use crate::store::Reader;
 use base::listpack::Elem;
 use base::num::parse_f64;
 use base::slots::slot_of;
@@ -16,9 +13,6 @@ use keyspace::{EntryRef, List, Value, ValueRef};
 use options::notify::Classes;
 use resp::Args;
 use std::cmp::Ordering;
-
-/// The handlers of this family.
-pub const COMMANDS: super::Family = &[("sort", Run::Plain(sort)), ("sort_ro", Run::Plain(sort_ro))];
 
 /// The options of SORT.
 #[derive(Default)]
@@ -95,7 +89,7 @@ struct Item {
 
 /// What a pattern says about an element: the element itself for `#`, else the string under the
 /// key that has the element in the place of the star, or a field of the hash there (`key->field`).
-fn resolve(store: &mut Store, pattern: &[u8], element: &[u8]) -> Option<Vec<u8>> {
+fn resolve(store: &mut Reader, pattern: &[u8], element: &[u8]) -> Option<Vec<u8>> {
     if pattern == b"#" {
         return Some(element.to_vec());
     }
@@ -121,24 +115,70 @@ fn selected(limit: Option<(i64, i64)>, len: usize) -> std::ops::Range<usize> {
     start..start + count
 }
 
-fn sort(e: &mut Engine, a: &Args) -> Result {
-    run(e, a, false)
+/// `SORT_RO`. With `all_keys` the user may read the keys that `BY` and `GET` name.
+pub(crate) fn sort_ro(e: &mut ReadCall, a: &Args, all_keys: bool) -> Result {
+    let mut o = Options::read(a, true, all_keys, e.config.is_cluster() && !e.store.from_primary)?;
+    let (items, _) = select(e, &a[1], &mut o)?;
+    reply(e, &items, &o);
+    Ok(())
 }
 
-fn sort_ro(e: &mut Engine, a: &Args) -> Result {
-    run(e, a, true)
+/// `SORT`. See [`sort_ro`].
+pub(crate) fn sort(e: &mut WriteCall, a: &Args, all_keys: bool) -> Result {
+    let mut o = Options::read(a, false, all_keys, e.config.is_cluster() && !e.store.from_primary)?;
+    let (items, is_portable) = select(&mut e.reading(), &a[1], &mut o)?;
+    let Some(destination) = o.store else {
+        reply(&mut e.reading(), &items, &o);
+        return Ok(());
+    };
+    let (limits, mut list) = (e.store.limits, List::new());
+    each_result(&mut Reader::new(e.store), &items, &o, |text| list.push_back(text.unwrap_or_default(), &limits));
+    if !is_portable {
+        propagate_list(e, destination, &list);
+    }
+    let n = list.len();
+    if n > 0 {
+        e.store.expire_if_due(destination);
+        e.store.insert(destination, Value::List(list), None);
+        e.store.changed(Classes::LIST, "sortstore", destination, n as u64);
+    } else if e.store.delete_unread(destination) {
+        e.store.changed(Classes::GENERIC, "del", destination, 1);
+    }
+    e.out.int(n as i64);
+    Ok(())
 }
 
-fn run(e: &mut Engine, a: &Args, read_only: bool) -> Result {
-    let all_keys = e.running.is_none_or(|command| e.may_read_all_keys(&Request::new(command, a)));
-    let mut o = Options::read(a, read_only, all_keys, e.is_cluster() && !e.store.from_primary)?;
+fn reply(e: &mut ReadCall, items: &[Item], o: &Options<'_>) {
+    e.out.array(items.len() * o.get.len().max(1));
+    each_result(&mut e.store, items, o, |text| match text {
+        Some(text) => e.out.bulk(text),
+        None => e.out.null(),
+    });
+}
+
+/// Gives each element to `take`, or else what the patterns of `GET` find for it.
+fn each_result(store: &mut Reader, items: &[Item], o: &Options<'_>, mut take: impl FnMut(Option<&[u8]>)) {
+    for item in items {
+        if o.get.is_empty() {
+            take(Some(&item.element));
+        }
+        for pattern in &o.get {
+            take(resolve(store, pattern, &item.element).as_deref());
+        }
+    }
+}
+
+/// The elements within `LIMIT`, in their order, and whether every product would sort them alike.
+fn select(e: &mut ReadCall, key: &[u8], o: &mut Options<'_>) -> Result<(Vec<Item>, bool)> {
     let mut sorted = o.by.is_none_or(|pattern| pattern.contains(&b'*'));
-    let value = e.store.get(&a[1]).map(EntryRef::value);
-    let has_effects = o.store.is_some() || e.origin == Origin::Script;
+    let has_effects = o.store.is_some() || e.is_from_script();
+    let value = e.store.get(key).map(EntryRef::value);
     let needs_order = matches!(value, Some(ValueRef::Set(_))) && has_effects;
     if needs_order && !sorted {
         // What is stored is replicated by running the command there, and a set has no order of its own. A script may store it.
-        (sorted, o.alpha, o.by) = (true, true, None);
+        sorted = true;
+        o.alpha = true;
+        o.by = None;
     }
     let item = |element: Elem<'_>| Item { element: element.to_vec(), number: 0.0, text: None };
     let mut part = None;
@@ -172,56 +212,16 @@ fn run(e: &mut Engine, a: &Args, read_only: bool) -> Result {
         // Elements with equal weights stay in this order.
         items.sort_by(|x, y| x.element.cmp(&y.element));
     }
-    let is_portable = !sorted || rank_and_sort(&mut e.store, &mut items, &o)?;
+    let is_portable = !sorted || rank_and_sort(&mut e.store, &mut items, o)?;
     let part = part.unwrap_or_else(|| selected(o.limit, items.len()));
-    let chosen = &items[part];
-    let n = chosen.len() * o.get.len().max(1);
-    match o.store {
-        None => {
-            e.out.array(n);
-            for item in chosen {
-                if o.get.is_empty() {
-                    e.out.bulk(&item.element);
-                }
-                for pattern in &o.get {
-                    match resolve(&mut e.store, pattern, &item.element) {
-                        Some(text) => e.out.bulk(&text),
-                        None => e.out.null(),
-                    }
-                }
-            }
-        }
-        Some(destination) => {
-            let limits = e.store.limits;
-            let mut list = List::new();
-            for item in chosen {
-                if o.get.is_empty() {
-                    list.push_back(&item.element, &limits);
-                }
-                for pattern in &o.get {
-                    let text = resolve(&mut e.store, pattern, &item.element).unwrap_or_default();
-                    list.push_back(&text, &limits);
-                }
-            }
-            if !is_portable {
-                propagate_list(e, destination, &list);
-            }
-            if n > 0 {
-                e.store.expire_if_due(destination);
-                e.store.insert(destination, Value::List(list), None);
-                e.store.changed(Classes::LIST, "sortstore", destination, n as u64);
-            } else if e.store.delete_unread(destination) {
-                e.store.changed(Classes::GENERIC, "del", destination, 1);
-            }
-            e.out.int(n as i64);
-        }
-    }
-    Ok(())
+    items.truncate(part.end);
+    items.drain(..part.start);
+    Ok((items, is_portable))
 }
 
 /// Propagates the stored list in place of the request.
 #[cold]
-fn propagate_list(e: &mut Engine, key: &[u8], list: &List) {
+fn propagate_list(e: &mut WriteCall, key: &[u8], list: &List) {
     let elements: Vec<_> = list.iter().map(|element| element.to_vec()).collect();
     e.store.fx.rewrite(e.store.db, &[b"UNLINK", key]);
     for some in elements.chunks(1024) {
@@ -233,7 +233,7 @@ fn propagate_list(e: &mut Engine, key: &[u8], list: &List) {
 }
 
 /// Finds what each element is sorted by, and sorts. Returns whether every product reads the weights alike: they are plain decimals.
-fn rank_and_sort(store: &mut Store, items: &mut [Item], o: &Options<'_>) -> Result<bool> {
+fn rank_and_sort(store: &mut Reader, items: &mut [Item], o: &Options<'_>) -> Result<bool> {
     let (mut unreadable, mut is_portable) = (false, true);
     for item in items.iter_mut() {
         let by = match o.by {

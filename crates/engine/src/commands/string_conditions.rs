@@ -3,17 +3,17 @@
 //! Replicas get the outcome, a plain `SET` or `DEL`.
 
 use super::options::is;
-use crate::engine::Engine;
+use crate::commands::Handler::{Read, Write};
+use crate::commands::{ReadCall, WriteCall};
 use crate::error::{Error, Result};
-use crate::table::Run;
+use crate::store::Lookup;
 use keyspace::StrRef;
 use options::notify::Classes;
 use resp::Args;
 use xxhash_rust::xxh3::Xxh3Default;
 
 /// The handlers of this family.
-pub const COMMANDS: super::Family =
-    &[("delex", Run::Plain(delex)), ("delifeq", Run::Plain(delifeq)), ("digest", Run::Plain(digest))];
+pub const COMMANDS: super::Family = &[("delex", Write(delex)), ("delifeq", Write(delifeq)), ("digest", Read(digest))];
 
 /// How many hexadecimal digits a digest has.
 const DIGEST_LEN: usize = 16;
@@ -39,7 +39,7 @@ impl Comparison {
     }
 
     /// Whether the condition holds. A missing key differs from everything; another type is an error.
-    pub(super) fn holds(self, e: &mut Engine, key: &[u8], operand: &[u8]) -> Result<bool> {
+    pub(super) fn holds(self, e: &mut WriteCall, key: &[u8], operand: &[u8]) -> Result<bool> {
         let digits = &mut [0; 20];
         let is_equal = match (e.store.string_to_change(key, digits)?, self) {
             (None, _) => false,
@@ -60,7 +60,7 @@ fn digest_of(string: StrRef<'_>) -> String {
     format!("{:0DIGEST_LEN$x}", hasher.digest())
 }
 
-fn digest(e: &mut Engine, a: &Args) -> Result {
+fn digest(e: &mut ReadCall, a: &Args) -> Result {
     match e.store.string(&a[1], &mut [0; 20])? {
         Some(string) => e.out.bulk(digest_of(string).as_bytes()),
         None => e.out.null(),
@@ -68,7 +68,7 @@ fn digest(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn delete_if(e: &mut Engine, key: &[u8], is_wanted: bool) {
+fn delete_if(e: &mut WriteCall, key: &[u8], is_wanted: bool) {
     let deleted = is_wanted && e.store.delete(key);
     if deleted {
         e.store.changed(Classes::GENERIC, "del", key, 1);
@@ -77,18 +77,18 @@ fn delete_if(e: &mut Engine, key: &[u8], is_wanted: bool) {
     e.out.int(deleted.into());
 }
 
-fn delifeq(e: &mut Engine, a: &Args) -> Result {
+fn delifeq(e: &mut WriteCall, a: &Args) -> Result {
     let is_equal = Comparison::Equal.holds(e, &a[1], &a[2])?;
     delete_if(e, &a[1], is_equal);
     Ok(())
 }
 
 /// `DELEX key [IFEQ value | IFNE value | IFDEQ digest | IFDNE digest]`
-fn delex(e: &mut Engine, a: &Args) -> Result {
+fn delex(e: &mut WriteCall, a: &Args) -> Result {
     let key = &a[1];
     let is_wanted = match a.len() {
         2 => true,
-        4 => match e.store.peek(key).map(|entry| entry.string(&mut [0; 20]).is_some()) {
+        4 => match e.store.lookup(key, Lookup::NO_EFFECTS).map(|entry| entry.string(&mut [0; 20]).is_some()) {
             None => false,
             Some(false) => return Err(Error::fixed("ERR Key should be of string type if conditions are specified")),
             Some(true) => Comparison::of_word(&a[2])

@@ -3,9 +3,10 @@
 use super::options::{Unit, expiry, index_range, int, is, within};
 use super::string_conditions::Comparison;
 use crate::clients::long_values::SHARED_BYTES_MIN;
-use crate::engine::Engine;
+use crate::commands::Handler::{Read, Write};
+use crate::commands::{Call, ReadCall, View, WriteCall};
 use crate::error::{self, Error, Result};
-use crate::table::Run;
+use crate::store::Lookup;
 use base::listpack::Elem;
 use base::num::{LongDouble, format_i64};
 use keyspace::{EntryRef, Expiry, LongString, StrRef, ValueRef};
@@ -14,40 +15,40 @@ use resp::Args;
 
 /// The handlers of this family.
 pub const COMMANDS: super::Family = &[
-    ("append", Run::Plain(append)),
-    ("decr", Run::Plain(decr)),
-    ("decrby", Run::Plain(decrby)),
-    ("get", Run::Plain(get)),
-    ("getdel", Run::Plain(getdel)),
-    ("getex", Run::Plain(getex)),
-    ("getrange", Run::Plain(getrange)),
-    ("getset", Run::Plain(getset)),
-    ("incr", Run::Plain(incr)),
-    ("incrby", Run::Plain(incrby)),
-    ("incrbyfloat", Run::Plain(incrbyfloat)),
-    ("lcs", Run::Plain(lcs)),
-    ("mget", Run::Plain(mget)),
-    ("mset", Run::Plain(mset)),
-    ("msetex", Run::Plain(msetex)),
-    ("msetnx", Run::Plain(msetnx)),
-    ("psetex", Run::Plain(psetex)),
-    ("set", Run::Plain(set)),
-    ("setex", Run::Plain(setex)),
-    ("setnx", Run::Plain(setnx)),
-    ("setrange", Run::Plain(setrange)),
-    ("strlen", Run::Plain(strlen)),
-    ("substr", Run::Plain(getrange)),
+    ("append", Write(append)),
+    ("decr", Write(decr)),
+    ("decrby", Write(decrby)),
+    ("get", Read(get)),
+    ("getdel", Write(getdel)),
+    ("getex", Write(getex)),
+    ("getrange", Read(getrange)),
+    ("getset", Write(getset)),
+    ("incr", Write(incr)),
+    ("incrby", Write(incrby)),
+    ("incrbyfloat", Write(incrbyfloat)),
+    ("lcs", Read(lcs)),
+    ("mget", Read(mget)),
+    ("mset", Write(mset)),
+    ("msetex", Write(msetex)),
+    ("msetnx", Write(msetnx)),
+    ("psetex", Write(psetex)),
+    ("set", Write(set)),
+    ("setex", Write(setex)),
+    ("setnx", Write(setnx)),
+    ("setrange", Write(setrange)),
+    ("strlen", Read(strlen)),
+    ("substr", Read(getrange)),
 ];
 
 /// Replies with the string under a key, or null.
 #[inline(always)]
-fn reply_string(e: &mut Engine, key: &[u8]) -> Result {
+fn reply_string(e: &mut ReadCall, key: &[u8]) -> Result {
     if reply_if_string(e, key) { Ok(()) } else { Err(error::WRONG_TYPE) }
 }
 
 /// The same; false, and no reply, where the key holds another type.
 #[inline(always)]
-fn reply_if_string(e: &mut Engine, key: &[u8]) -> bool {
+fn reply_if_string(e: &mut ReadCall, key: &[u8]) -> bool {
     let Some(entry) = e.store.get(key) else {
         e.out.null();
         return true;
@@ -72,11 +73,11 @@ fn long_string(entry: EntryRef<'_>) -> Option<LongString> {
 }
 
 #[cold]
-fn reply_whole(e: &mut Engine, string: LongString) {
+fn reply_whole(e: &mut ReadCall, string: LongString) {
     e.reply_long(&string, 0..string.view().len());
 }
 
-fn get(e: &mut Engine, a: &Args) -> Result {
+fn get(e: &mut ReadCall, a: &Args) -> Result {
     reply_string(e, &a[1])
 }
 
@@ -95,7 +96,7 @@ struct SetOptions {
 
 impl SetOptions {
     #[inline]
-    fn expiry(&self, e: &Engine, a: &Args, command: &str) -> Result<Expiry> {
+    fn expiry(&self, e: &Call<impl View>, a: &Args, command: &str) -> Result<Expiry> {
         Ok(match self.time {
             Some((unit, at)) => expiry(&a[at], unit, e.store.now_ms, command)?,
             None if self.keep_ttl => Expiry::Keep,
@@ -139,8 +140,8 @@ fn set_options(a: &Args, mut i: usize, from_primary: bool) -> Result<SetOptions>
     Ok(o)
 }
 
-fn set(e: &mut Engine, a: &Args) -> Result {
-    if a.len() != 3 || e.long_value.is_some() {
+fn set(e: &mut WriteCall, a: &Args) -> Result {
+    if a.len() != 3 || e.has_long_value() {
         return set_with_options(e, a);
     }
     let (key, value) = (&a[1], &a[2]);
@@ -150,7 +151,7 @@ fn set(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn set_with_options(e: &mut Engine, a: &Args) -> Result {
+fn set_with_options(e: &mut WriteCall, a: &Args) -> Result {
     let o = set_options(a, 3, e.store.from_primary)?;
     let wanted = o.expiry(e, a, "set")?;
     // A time in milliseconds means the same later, so the request can be replayed as it is. Older replicas know no comparisons.
@@ -163,7 +164,7 @@ fn set_with_options(e: &mut Engine, a: &Args) -> Result {
         allowed = comparison.holds(e, &a[1], &a[at])?;
     }
     if o.get {
-        reply_string(e, &a[1])?;
+        reply_string(&mut e.reading(), &a[1])?;
     }
     if !allowed {
         if !o.get {
@@ -181,15 +182,12 @@ fn set_with_options(e: &mut Engine, a: &Args) -> Result {
 /// Sets a string and propagates it, unless its request can be replayed as it is (`verbatim`), as a plain SET with an
 /// absolute time, which means the same whenever and wherever it is replayed. A time that has passed already is stored as well: the
 /// key then expires like any other, which listeners to `expired` see.
-fn store_expiring(e: &mut Engine, a: &Args, value: &[u8], expiry: Expiry, keep_ttl: bool, verbatim: bool) {
+fn store_expiring(e: &mut WriteCall, a: &Args, value: &[u8], expiry: Expiry, keep_ttl: bool, verbatim: bool) {
     let key = &a[1];
     if keep_ttl {
         e.store.expire_if_due(key);
     }
-    match &e.long_value {
-        None => e.store.set_string_until(key, value, expiry),
-        Some(long) => e.store.set_long_string(key, &long.value, expiry),
-    }
+    e.set_to_value(key, value, expiry);
     e.store.changed(Classes::STRING, "set", key, 1);
     if let Expiry::At(_) = expiry {
         e.store.notify(Classes::GENERIC, "expire", key);
@@ -201,14 +199,14 @@ fn store_expiring(e: &mut Engine, a: &Args, value: &[u8], expiry: Expiry, keep_t
         Expiry::Keep => &[b"SET", key, value, b"KEEPTTL"],
         Expiry::Clear => &[b"SET", key, value],
     };
-    if e.long_value.is_some() {
+    if e.has_long_value() {
         e.propagate_long(a, words.get(3..));
     } else if !verbatim {
         e.store.fx.rewrite(e.store.db, words);
     }
 }
 
-fn setnx(e: &mut Engine, a: &Args) -> Result {
+fn setnx(e: &mut WriteCall, a: &Args) -> Result {
     if e.store.exists_to_change(&a[1]) {
         e.out.int(0);
         return Ok(());
@@ -219,23 +217,23 @@ fn setnx(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn setex(e: &mut Engine, a: &Args) -> Result {
+fn setex(e: &mut WriteCall, a: &Args) -> Result {
     set_with_time(e, a, Unit { ms: 1000, absolute: false }, "setex")
 }
 
-fn psetex(e: &mut Engine, a: &Args) -> Result {
+fn psetex(e: &mut WriteCall, a: &Args) -> Result {
     set_with_time(e, a, Unit { ms: 1, absolute: false }, "psetex")
 }
 
-fn set_with_time(e: &mut Engine, a: &Args, unit: Unit, command: &str) -> Result {
+fn set_with_time(e: &mut WriteCall, a: &Args, unit: Unit, command: &str) -> Result {
     let expiry = expiry(&a[2], unit, e.store.now_ms, command)?;
     store_expiring(e, a, &a[3], expiry, false, false);
     e.out.ok();
     Ok(())
 }
 
-fn getset(e: &mut Engine, a: &Args) -> Result {
-    reply_string(e, &a[1])?;
+fn getset(e: &mut WriteCall, a: &Args) -> Result {
+    reply_string(&mut e.reading(), &a[1])?;
     e.store.set_string(&a[1], &a[2]);
     e.store.changed(Classes::STRING, "set", &a[1], 1);
     let db = e.store.db;
@@ -243,8 +241,8 @@ fn getset(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn getdel(e: &mut Engine, a: &Args) -> Result {
-    reply_string(e, &a[1])?;
+fn getdel(e: &mut WriteCall, a: &Args) -> Result {
+    reply_string(&mut e.reading(), &a[1])?;
     if e.store.delete(&a[1]) {
         e.store.changed(Classes::GENERIC, "del", &a[1], 1);
         let db = e.store.db;
@@ -253,7 +251,7 @@ fn getdel(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn getex(e: &mut Engine, a: &Args) -> Result {
+fn getex(e: &mut WriteCall, a: &Args) -> Result {
     let (mut persist, mut time) = (false, None);
     let mut i = 2;
     while i < a.len() {
@@ -267,13 +265,13 @@ fn getex(e: &mut Engine, a: &Args) -> Result {
         }
         i += 1;
     }
-    let Some(entry) = e.store.peek(&a[1]) else {
-        return reply_string(e, &a[1]);
+    let Some(entry) = e.store.lookup(&a[1], Lookup::NO_EFFECTS) else {
+        return reply_string(&mut e.reading(), &a[1]);
     };
     let had_expiry = entry.expire_at().is_some();
     // A wrong time is an error only where the key holds a string.
     let reply_start = e.out.buf.len();
-    reply_string(e, &a[1])?;
+    reply_string(&mut e.reading(), &a[1])?;
     let expiry_wanted = match time.map(|(unit, at)| expiry(&a[at], unit, e.store.now_ms, "getex")) {
         Some(Ok(expiry)) => Some(expiry),
         Some(Err(error)) => {
@@ -305,7 +303,7 @@ fn getex(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn strlen(e: &mut Engine, a: &Args) -> Result {
+fn strlen(e: &mut ReadCall, a: &Args) -> Result {
     let mut digits = [0; 20];
     let len = e.store.string(&a[1], &mut digits)?.map_or(0, StrRef::len);
     e.out.int(len as i64);
@@ -321,7 +319,7 @@ const STRING_BYTES_MAX: u64 = 64 << 30;
 ///
 /// # Errors
 /// [`error::STRING_TOO_LONG`].
-pub fn check_length(e: &Engine, len: Option<usize>) -> Result {
+pub fn check_length(e: &Call<impl View>, len: Option<usize>) -> Result {
     let allowed = if e.store.from_primary { u64::MAX } else { e.config.proto_max_bulk_len.get() as u64 };
     match len {
         Some(len) if len as u64 <= allowed.min(STRING_BYTES_MAX) => Ok(()),
@@ -329,7 +327,7 @@ pub fn check_length(e: &Engine, len: Option<usize>) -> Result {
     }
 }
 
-fn append(e: &mut Engine, a: &Args) -> Result {
+fn append(e: &mut WriteCall, a: &Args) -> Result {
     let mut digits = [0; 20];
     let old = e.store.string_to_change(&a[1], &mut digits)?.map(StrRef::len);
     check_length(e, old.unwrap_or(0).checked_add(a[2].len()))?;
@@ -348,7 +346,7 @@ fn append(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn setrange(e: &mut Engine, a: &Args) -> Result {
+fn setrange(e: &mut WriteCall, a: &Args) -> Result {
     let offset = int(&a[2])?;
     let offset = usize::try_from(offset).map_err(|_| error::OFFSET_OUT_OF_RANGE)?;
     let mut digits = [0; 20];
@@ -368,7 +366,7 @@ fn setrange(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn getrange(e: &mut Engine, a: &Args) -> Result {
+fn getrange(e: &mut ReadCall, a: &Args) -> Result {
     let (start, end) = (int(&a[2])?, int(&a[3])?);
     let mut digits = [0; 20];
     let entry = e.store.get(&a[1]);
@@ -390,10 +388,10 @@ fn getrange(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn mget(e: &mut Engine, a: &Args) -> Result {
+fn mget(e: &mut ReadCall, a: &Args) -> Result {
     e.out.array(a.len() - 1);
     for at in 1..a.len() {
-        e.store.look_ahead(a, at, 1);
+        e.store.prefetch_ahead(a, at, 1);
         if !reply_if_string(e, &a[at]) {
             e.out.null();
         }
@@ -405,15 +403,15 @@ fn pairs(a: &Args, command: &str) -> Result {
     if a.len().is_multiple_of(2) { Err(Error::arity(command)) } else { Ok(()) }
 }
 
-fn set_all(e: &mut Engine, a: &Args) {
+fn set_all(e: &mut WriteCall, a: &Args) {
     for i in (1..a.len()).step_by(2) {
-        e.store.look_ahead(a, i, 2);
+        e.store.prefetch_ahead(a, i, 2);
         e.store.set_string(&a[i], &a[i + 1]);
         e.store.changed(Classes::STRING, "set", &a[i], 1);
     }
 }
 
-fn mset(e: &mut Engine, a: &Args) -> Result {
+fn mset(e: &mut WriteCall, a: &Args) -> Result {
     pairs(a, "mset")?;
     set_all(e, a);
     e.out.ok();
@@ -421,7 +419,7 @@ fn mset(e: &mut Engine, a: &Args) -> Result {
 }
 
 /// `MSETEX count key value … [NX | XX] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]`
-fn msetex(e: &mut Engine, a: &Args) -> Result {
+fn msetex(e: &mut WriteCall, a: &Args) -> Result {
     let end = 2 + 2 * within(&a[1], 1..=i32::MAX.into(), "ERR invalid numkeys value or out of range")? as usize;
     let o = set_options(a, end, false)?;
     if end > a.len() || o.get || o.comparison.is_some() {
@@ -454,7 +452,7 @@ fn msetex(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn msetnx(e: &mut Engine, a: &Args) -> Result {
+fn msetnx(e: &mut WriteCall, a: &Args) -> Result {
     pairs(a, "msetnx")?;
     let any = a.iter_from(1).step_by(2).any(|key| e.store.exists_to_change(key));
     if !any {
@@ -464,24 +462,24 @@ fn msetnx(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn incr(e: &mut Engine, a: &Args) -> Result {
+fn incr(e: &mut WriteCall, a: &Args) -> Result {
     increment(e, &a[1], 1)
 }
 
-fn decr(e: &mut Engine, a: &Args) -> Result {
+fn decr(e: &mut WriteCall, a: &Args) -> Result {
     increment(e, &a[1], -1)
 }
 
-fn incrby(e: &mut Engine, a: &Args) -> Result {
+fn incrby(e: &mut WriteCall, a: &Args) -> Result {
     increment(e, &a[1], int(&a[2])?)
 }
 
-fn decrby(e: &mut Engine, a: &Args) -> Result {
+fn decrby(e: &mut WriteCall, a: &Args) -> Result {
     let by = int(&a[2])?.checked_neg().ok_or(Error::fixed("ERR decrement would overflow"))?;
     increment(e, &a[1], by)
 }
 
-fn increment(e: &mut Engine, key: &[u8], by: i64) -> Result {
+fn increment(e: &mut WriteCall, key: &[u8], by: i64) -> Result {
     let sum = match e.store.get_in_place(key) {
         None => {
             e.store.set_string(key, format_i64(by, &mut [0; 20]));
@@ -509,7 +507,7 @@ fn parse_counter(value: ValueRef<'_>) -> Result<i64> {
     }
 }
 
-fn incrbyfloat(e: &mut Engine, a: &Args) -> Result {
+fn incrbyfloat(e: &mut WriteCall, a: &Args) -> Result {
     let mut digits = [0; 20];
     let old = match e.store.string_to_change(&a[1], &mut digits)? {
         Some(bytes) if bytes.len() > keyspace::chunked::FLAT_MAX => return Err(error::NOT_FLOAT),
@@ -531,7 +529,7 @@ fn incrbyfloat(e: &mut Engine, a: &Args) -> Result {
 /// Cells of the table that LCS may fill, however high `proto-max-bulk-len` is: 4 bytes each.
 const LCS_CELLS_MAX: usize = 1 << 28;
 
-fn lcs(e: &mut Engine, a: &Args) -> Result {
+fn lcs(e: &mut ReadCall, a: &Args) -> Result {
     // Both keys are read before either is found wrong, and before the options.
     let entries = [&a[1], &a[2]].map(|key| e.store.get(key).map(EntryRef::to_entry));
     let string = |index: usize, digits| {

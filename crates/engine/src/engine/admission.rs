@@ -15,36 +15,9 @@ use crate::clients::ClientFlags;
 use crate::clients::pause::{Holder, Pause};
 use crate::engine::{Conditions, Engine};
 use crate::error::{self, Error};
+use crate::table::request::RequestFlags;
 use resp::Protocol;
 use spec::Flags;
-
-/// What a request wants to do: the flags of its command, or those of several commands that run as one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RequestFlags {
-    /// Flags that at least one of the commands has.
-    pub any: Flags,
-    /// Flags that all of them have.
-    pub all: Flags,
-}
-
-impl Default for RequestFlags {
-    /// No command at all.
-    fn default() -> Self {
-        Self { any: Flags(0), all: Flags(u64::MAX) }
-    }
-}
-
-impl RequestFlags {
-    /// One command.
-    pub fn of(flags: Flags) -> Self {
-        Self { any: flags, all: flags }
-    }
-
-    /// These commands and others.
-    pub fn and(self, others: Self) -> Self {
-        Self { any: Flags(self.any.0 | others.any.0), all: Flags(self.all.0 & others.all.0) }
-    }
-}
 
 /// What a decision depends on besides the request.
 #[derive(Clone, Copy, Debug)]
@@ -164,7 +137,7 @@ impl Engine {
             memory_fits: !self.lacks_room(),
             pause: self.pause,
             follows: false,
-            steady_ms: self.steady_ms,
+            steady_ms: self.clock.steady_ms,
         };
         match decide("set", flags, RequestFlags::of(flags), &now) {
             Verdict::Refuse(error) => Some(String::from_utf8_lossy(error.code()).into_owned()),
@@ -212,10 +185,10 @@ fn unable_to_read(own: Flags, request_flags: RequestFlags, conditions: Condition
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::table::CommandTable;
+    use crate::engine::server_commands;
 
     fn check(request: &[&str], client: ClientFlags, conditions: Conditions, expected: &Verdict) {
-        let flags = |name: &str| CommandTable::get().find_full(name.as_bytes()).unwrap().flags;
+        let flags = |name: &str| server_commands().find_full(name.as_bytes()).unwrap().flags;
         let own = flags(request[0]);
         let queued = request[1..].iter().map(|name| RequestFlags::of(flags(name)));
         let request_flags = queued.fold(RequestFlags::of(own), RequestFlags::and);

@@ -12,8 +12,9 @@
 //! question is whether any database was lent to be changed. Release builds have none of this.
 
 use crate::engine::Engine;
-use crate::store::effects::Effects;
-use crate::table::{Command, Run};
+use crate::engine::handlers::Run;
+use crate::store::effects::Propagated;
+use crate::table::Command;
 use keyspace::{EntryRef, Keyspace, StrRef, hash};
 use spec::Flags;
 
@@ -21,26 +22,6 @@ use spec::Flags;
 const ELEMENTS_MAX: usize = 256;
 /// Bytes of strings up to which data is compared.
 const BYTES_MAX: usize = 64 << 10;
-
-/// What the steps of a command have propagated.
-#[derive(Debug, Default)]
-pub(crate) struct Said {
-    /// Anything.
-    anything: bool,
-    /// Because of a change.
-    change: bool,
-    /// A change that the command itself made, and not time.
-    own_change: bool,
-}
-
-impl Said {
-    /// A step ends with these effects.
-    pub(crate) fn note(&mut self, effects: &Effects) {
-        self.anything |= !effects.is_nothing();
-        self.change |= effects.tell_of_change();
-        self.own_change |= effects.dirty > 0;
-    }
-}
 
 /// How things were before a command.
 pub(crate) struct Audit(Option<Before>);
@@ -56,13 +37,13 @@ impl Audit {
         // What the server does for a command (loading a file, taking a role) and what EXEC runs is looked at elsewhere.
         // Names without a change to data: SWAPDB of a database with itself counts as one, as in Redis. Libraries of functions are
         // data, too, and in no database.
-        let is_plain = matches!(command.run, Run::Plain(_))
+        let is_plain = matches!(e.handlers[usize::from(command.index)], Run::Data(_) | Run::Admin(_))
             && !command.flags.has(Flags::ALWAYS_DIRTY)
             && command.spec.group != "scripting";
         if !is_plain || !e.store.fx.is_nothing() {
             return Self(None);
         }
-        e.audited = Said::default();
+        e.store.audited = Propagated::default();
         Self(Some(Before { data: fingerprint(&e.store.keyspace), lent: e.store.keyspace.lent() }))
     }
 
@@ -71,17 +52,17 @@ impl Audit {
         let Some(before) = self.0 else { return };
         let name = command.spec.name;
         let lent = e.store.keyspace.lent() > before.lent;
-        assert!(lent || !e.audited.change, "{name} propagates a change of data that it has not touched");
+        assert!(lent || !e.store.audited.change, "{name} propagates a change of data that it has not touched");
         if !lent || before.data.is_none() {
             return;
         }
         let after = fingerprint(&e.store.keyspace);
         assert!(
-            after.is_none() || after == before.data || e.audited.anything,
+            after.is_none() || after == before.data || e.store.audited.anything,
             "{name} changed data without saying so: no replica and no data file would know"
         );
         let may_write = command.flags.any(Flags::WRITE | Flags::MAY_REPLICATE);
-        assert!(may_write || !e.audited.own_change, "{name} writes, and its facts do not say so");
+        assert!(may_write || !e.store.audited.own_change, "{name} writes, and its facts do not say so");
     }
 }
 
@@ -133,7 +114,7 @@ mod tests {
     use crate::commands::options::int;
     use crate::engine::host::{Host, HostCommand};
     use crate::error::Result;
-    use crate::table::CommandTable;
+
     use crate::table::request::Request;
     use options::Config;
     use options::notify::Classes;
@@ -157,8 +138,8 @@ mod tests {
         let mut spans = Vec::new();
         let limits = resp::Limits { bulk_bytes_max: 1 << 20, authenticated: true };
         resp::RequestParser::default().parse(&bytes, limits, &mut spans).unwrap();
-        let command = CommandTable::get().find(name.as_bytes()).unwrap().with_handler(Run::Plain(handler));
-        e.call(&mut Nowhere, &Request::new(Box::leak(Box::new(command)), &Args::new(&bytes, &spans)));
+        e.handlers = vec![Run::Admin(handler); e.handlers.len()].leak();
+        e.call(&mut Nowhere, &Request::new(e.table.find(name.as_bytes()).unwrap(), &Args::new(&bytes, &spans)));
     }
 
     #[test]

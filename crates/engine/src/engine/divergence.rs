@@ -3,8 +3,8 @@
 //! A write that the primary ran and the replica cannot run must never be acknowledged, so it breaks the stream and a full sync follows.
 //! The replica skips a failed command only where that is expected or asked for; [`Outcome::of`] has the list.
 
+use crate::clients::Origin;
 use crate::clients::{Class, Client, ClientFlags};
-use crate::engine::frame::Origin;
 use crate::engine::{Action, Engine};
 use crate::error::{self, Error};
 use crate::table::Command;
@@ -62,21 +62,6 @@ impl Outcome {
 }
 
 impl Engine {
-    /// Whether the running client is our primary, and nothing more of its stream may run.
-    #[inline]
-    pub(crate) fn is_stream_broken(&self) -> bool {
-        let flags = self.clients.get(self.current).map_or(ClientFlags::default(), |client| client.flags);
-        flags.any(ClientFlags::CLOSING) && flags.any(ClientFlags::PRIMARY)
-    }
-
-    /// The running client is our primary, and its stream cannot be applied: nothing more of it is run.
-    #[cold]
-    pub(crate) fn break_stream(&mut self, what: String) {
-        let key = self.current;
-        self.client().flags.set(ClientFlags::CLOSING, true);
-        self.actions.push_back(Action::StreamBroken(key, what));
-    }
-
     /// An error on the link between a primary and its replica reaches nobody, and may mean that their data is no longer the same.
     ///
     /// # Panics
@@ -85,24 +70,24 @@ impl Engine {
     pub(crate) fn report_divergence(&mut self, error: &Error, command: Option<&Command>) {
         let flags = command.map_or(Flags(0), |command| command.flags);
         let command = command.map_or("<unknown>", |command| command.spec.name);
-        if self.clients.get(self.current).is_some_and(|client| client.flags.any(ClientFlags::IMPORT)) {
+        if self.clients.caller_has(ClientFlags::IMPORT) {
             return self.fail_import(error, command);
         }
-        let (us, them, outcome) = match self.clients.get(self.current).map(Client::class) {
-            Some(Class::Primary) => ("replica", "master", Outcome::of(flags, error, self.origin, &self.config)),
+        let (us, them, outcome) = match self.clients.caller().map(Client::class) {
+            Some(Class::Primary) => ("replica", "master", Outcome::of(flags, error, self.clients.origin, &self.config)),
             Some(Class::Replica) => ("master", "replica", Outcome::Skip),
             Some(Class::Normal | Class::PubSub) | None => return,
         };
         self.stats.unexpected_errors += 1;
         let text = error.logged();
         if outcome == Outcome::SkipWrite {
-            self.propagation.note_skipped_write();
+            self.store.propagation.note_skipped_write();
         }
         match outcome {
-            Outcome::Skip | Outcome::SkipWrite => self.actions.push_back(Action::Warn(format!(
+            Outcome::Skip | Outcome::SkipWrite => self.clients.actions.push_back(Action::Warn(format!(
                 "== CRITICAL == This {us} is sending an error to its {them}: '-{text}' after processing the command '{command}'"
             ))),
-            Outcome::BreakStream => self.break_stream(format!("the command '{command}' fails on this server: {text}")),
+            Outcome::BreakStream => self.clients.break_stream(format!("the command '{command}' fails on this server: {text}")),
             Outcome::Panic => panic!(
                 "This {us} panicked sending an error to its {them}: '-{text}' after processing the command '{command}' (propagation-error-behavior)"
             ),

@@ -9,29 +9,9 @@
 //!   │       └ Frame           the output of EXEC, the database of the caller
 //! ```
 
-use crate::clients::ClientKey;
+use crate::clients::{ClientKey, Origin};
 use crate::engine::Engine;
-use resp::{Out, Protocol};
-
-/// Where a command comes from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub enum Origin {
-    /// A client sent it and waits for its reply.
-    #[default]
-    Client,
-    /// EXEC runs it.
-    Transaction,
-    /// A script or a function calls it.
-    Script,
-}
-
-impl Origin {
-    /// Whether the command is one step of a larger one: it may not wait, and its reply is part of another.
-    #[inline]
-    pub fn is_nested(self) -> bool {
-        self != Self::Client
-    }
-}
+use resp::Out;
 
 /// What the engine was in the middle of when it turned to something else.
 #[derive(Debug)]
@@ -67,13 +47,13 @@ impl Frame {
 impl Engine {
     /// Lays down what runs now. Another frame must be taken up, or a client begun, before a command runs.
     pub(crate) fn lay_down(&mut self) -> Frame {
-        self.deferred.protocol = self.client_protocol();
+        self.clients.deferred.protocol = self.clients.protocol(&self.out);
         Frame {
-            client: self.current,
+            client: self.clients.current,
             db: self.store.db,
             out: std::mem::take(&mut self.out),
-            deferred: std::mem::take(&mut self.deferred),
-            origin: std::mem::take(&mut self.origin),
+            deferred: std::mem::take(&mut self.clients.deferred),
+            origin: std::mem::take(&mut self.clients.origin),
             from_primary: self.store.from_primary,
             no_touch: self.store.no_touch,
         }
@@ -82,10 +62,7 @@ impl Engine {
     /// Lays down what runs now for a command of another client. Meanwhile this one may be sent messages, which follow its reply.
     pub(crate) fn step_aside(&mut self) -> Frame {
         let mut frame = self.lay_down();
-        if let Some(client) = self.clients.get_mut(frame.client) {
-            client.out = frame.take_out();
-            self.client_memory.note_buffers(frame.client, client);
-        }
+        self.clients.return_output(frame.client, &mut frame.out);
         frame
     }
 
@@ -97,15 +74,14 @@ impl Engine {
         self.take_up(frame);
     }
 
-    /// What the running client speaks. A script has replies in a protocol of its own.
-    pub(crate) fn client_protocol(&self) -> Protocol {
-        if self.origin == Origin::Script { self.deferred.protocol } else { self.out.protocol }
-    }
-
     /// Goes on with what was laid down.
     pub(crate) fn take_up(&mut self, frame: Frame) {
-        let Frame { client, db, out, deferred, origin, from_primary, no_touch } = frame;
-        (self.current, self.origin, self.out, self.deferred) = (client, origin, out, deferred);
-        (self.store.db, self.store.from_primary, self.store.no_touch) = (db, from_primary, no_touch);
+        self.clients.current = frame.client;
+        self.clients.origin = frame.origin;
+        self.clients.deferred = frame.deferred;
+        self.out = frame.out;
+        self.store.db = frame.db;
+        self.store.from_primary = frame.from_primary;
+        self.store.no_touch = frame.no_touch;
     }
 }

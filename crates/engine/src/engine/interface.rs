@@ -5,6 +5,7 @@ use crate::clients::blocking::Blocking;
 use crate::clients::memory::ClientMemory;
 use crate::clients::{ClientKey, Clients};
 use crate::engine::conditions::Conditions;
+use crate::rdb::{Position, SaveOptions};
 
 use crate::clients::pause::Pause;
 use crate::clients::pubsub::PubSub;
@@ -56,11 +57,11 @@ parts! {
     /// The scripts and functions.
     scripts, scripts_mut: Scripts = scripts;
     /// What the clients of `primary-port` share.
-    sessions, sessions_mut: Sessions = sessions;
+    sessions, sessions_mut: Sessions = clients.sessions;
     /// The effects that have not reached the replication log yet.
-    propagation: Stream = propagation;
+    propagation: Stream = store.propagation;
     /// The memory of the clients.
-    client_memory: ClientMemory = client_memory;
+    client_memory: ClientMemory = clients.memory;
     /// The users and their rights.
     acl: Acl = acl;
     /// The subscriptions.
@@ -70,7 +71,7 @@ parts! {
     /// The pauses in force.
     pause: Pause = pause;
     /// The work that waits for the server.
-    actions: VecDeque<Action> = actions;
+    actions: VecDeque<Action> = clients.actions;
 }
 
 impl Engine {
@@ -83,12 +84,12 @@ impl Engine {
     /// The client whose command runs.
     #[inline]
     pub fn current(&self) -> ClientKey {
-        self.current
+        self.clients.current
     }
 
     /// Whether the running command is a step of a transaction or a script, and so may not wait.
     pub fn is_nested(&self) -> bool {
-        self.origin.is_nested()
+        self.clients.origin.is_nested()
     }
 
     /// The conditions under which commands are refused or checked.
@@ -110,23 +111,61 @@ impl Engine {
     /// The time for limits and durations, in milliseconds on a clock that is never set.
     #[inline]
     pub fn steady_ms(&self) -> i64 {
-        self.steady_ms
+        self.clock.steady_ms
     }
 
     /// When the time was last set, and when the last command ended, on the clock of durations.
     #[inline]
     pub fn batch_ns(&self) -> std::ops::Range<u64> {
-        self.time_set_ns..self.tick_ns
+        self.clock.batch_ns()
     }
 
     /// Runs a slice of active defragmentation. Returns when the next slice is due, if one has run.
     pub fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Option<i64> {
-        defragmenter.run(self.steady_ms, &self.config, &mut self.store.keyspace, self.monotonic_ns)
+        defragmenter.run(self.clock.steady_ms, &self.config, &mut self.store.keyspace, self.clock.monotonic_ns)
+    }
+
+    /// How the data is saved now, with so many bytes of memory in use. `replication` names the data, for a later partial resync.
+    pub fn save_options(&self, used_memory: usize, replication: Option<Position>) -> SaveOptions {
+        let mut options = SaveOptions::new(&self.config, &self.store, &self.scripts.functions, used_memory);
+        options.is_appended = self.status.aof_is_complete && self.config.appendonly;
+        options.replication = replication;
+        options
+    }
+
+    /// The slots that are migrating or importing, as a full sync lists them.
+    pub fn open_slots(&self) -> &str {
+        self.routing.routes().open_slots()
+    }
+
+    /// Does what `FLUSHALL` does, without a reply, and propagates it.
+    pub fn empty_all(&mut self) {
+        let all = 0..self.store.keyspace.databases();
+        crate::commands::keys::empty(&mut self.write_call(), all);
+        self.note_flush();
+        self.store.fx.rewrite(self.store.db, &[b"FLUSHALL"]);
+        self.propagate_apart();
+        self.defer(Action::Flushed);
+    }
+
+    /// Where output for a client goes, whether it is the running one or another.
+    pub fn output_of(&mut self, key: ClientKey) -> &mut Out {
+        self.clients.output_of(&mut self.out, key)
+    }
+
+    /// Delivers a message to the subscribers on this server, and returns their number.
+    pub fn publish(&mut self, channel: &[u8], payload: &[u8]) -> usize {
+        self.pubsub.publish(&mut self.clients, &mut self.out, channel, payload)
+    }
+
+    /// Drops a client's subscriptions without telling it.
+    pub fn forget_subscriptions(&mut self, key: ClientKey) {
+        self.pubsub.forget(&mut self.clients, key);
     }
 
     /// Adds a client that has just connected from `addr` to `laddr`.
     pub fn add_client(&mut self, addr: String, laddr: String, fd: i32) -> ClientKey {
-        self.clients.add(addr, laddr, fd, self.steady_ms)
+        self.clients.add(addr, laddr, fd, self.clock.steady_ms)
     }
 
     // Statistics.
@@ -150,29 +189,29 @@ impl Engine {
 
     /// Leaves work for the server to do after the batch.
     pub fn defer(&mut self, action: Action) {
-        self.actions.push_back(action);
+        self.clients.actions.push_back(action);
     }
 
     /// Takes back waiting work that has been done meanwhile.
     pub fn withdraw(&mut self, done: &Action) {
-        self.actions.retain(|action| action != done);
+        self.clients.actions.retain(|action| action != done);
     }
 
     /// The next piece of work.
     #[inline]
     pub fn next_action(&mut self) -> Option<Action> {
-        self.actions.pop_front()
+        self.clients.actions.pop_front()
     }
 
     /// Whether a client other than the running one has new output.
     #[inline]
     pub fn has_unprompted_output(&self) -> bool {
-        !self.dirty_clients.is_empty()
+        !self.clients.dirty.is_empty()
     }
 
     /// Takes the list of those clients.
     pub fn take_unprompted_output(&mut self) -> Vec<ClientKey> {
-        std::mem::take(&mut self.dirty_clients)
+        std::mem::take(&mut self.clients.dirty)
     }
 
     // The replication log.
@@ -180,45 +219,45 @@ impl Engine {
     /// Passes the waiting effects to `record`, which appends them to the replication log.
     #[inline]
     pub fn take_effects(&mut self, record: impl FnMut(&[u8])) {
-        if !self.propagation.bytes.is_empty() {
+        if !self.store.propagation.bytes.is_empty() {
             // The log is trimmed, and measured, at the end of the round.
-            self.uncounted_bytes += self.propagation.read(record);
-            self.propagation.clear_bytes();
+            self.memory.uncounted_bytes += self.store.propagation.read(record);
+            self.store.propagation.clear_bytes();
         }
     }
 
     /// The effects that go only into the append-only file, each with the offset where it belongs. The caller removes those that it takes.
     #[inline]
     pub fn local_effects(&mut self) -> &mut Vec<(u64, Vec<u8>)> {
-        &mut self.propagation.local
+        &mut self.store.propagation.local
     }
 
     /// The replication log ends at this offset.
     #[inline]
     pub fn set_log_end(&mut self, offset: u64) {
-        self.propagation.end_offset = offset;
+        self.store.propagation.end_offset = offset;
     }
 
     /// The primary's stream has selected this database.
     #[inline]
     pub fn set_followed_db(&mut self, db: usize) {
-        self.propagation.followed_db = db;
+        self.store.propagation.followed_db = db;
     }
 
     /// A reader of the log begins at its end, so the next effect selects its database first.
     pub fn begin_log_reader(&mut self) {
-        self.propagation.forget_selected();
+        self.store.propagation.forget_selected();
     }
 
     /// Propagates encoded commands that change no data, such as a heartbeat.
     pub fn propagate_raw(&mut self, bytes: &[u8]) {
-        self.propagation.append_raw(bytes);
+        self.store.propagation.append_raw(bytes);
     }
 
     /// Takes the last configuration entry of a commit quorum that the primary's stream has brought.
     #[inline]
     pub fn take_config_entry(&mut self) -> Option<String> {
-        self.arrived_record.take()
+        self.config_entry.take()
     }
 
     // The server's own memory.
@@ -227,27 +266,27 @@ impl Engine {
     /// read yet, and the bytes that it counts but no eviction frees, such as the replication backlog.
     #[inline]
     pub fn set_server_memory(&mut self, uncounted_bytes: usize, overhead_bytes: usize) {
-        self.uncounted_bytes = uncounted_bytes;
-        self.overhead_bytes = overhead_bytes;
+        self.memory.uncounted_bytes = uncounted_bytes;
+        self.memory.overhead_bytes = overhead_bytes;
     }
 
     /// The server has allocated more that `maxmemory` does not count.
     #[inline]
     pub fn add_uncounted(&mut self, bytes: usize) {
-        self.uncounted_bytes += bytes;
+        self.memory.uncounted_bytes += bytes;
     }
 
     /// Another thread has been given this much more to free.
     pub fn add_freeing(&mut self, bytes: usize) {
-        self.freeing_bytes += bytes;
+        self.memory.freeing_bytes += bytes;
     }
 
     /// Another thread has this much left to free.
     #[inline]
     pub fn set_freeing(&mut self, bytes: usize) {
-        if bytes != self.freeing_bytes {
+        if bytes != self.memory.freeing_bytes {
             // In this order nothing counts that has been freed meanwhile.
-            self.freeing_bytes = bytes;
+            self.memory.freeing_bytes = bytes;
             self.store.meter.refresh();
         }
     }

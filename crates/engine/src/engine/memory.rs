@@ -1,32 +1,17 @@
-//! Eviction: when memory is used up, keys give way by the policy of `maxmemory-policy`.
-//!
-//! As in Redis the least recently used, least often used or least recently modified key is found by sampling: each round
-//! looks at a few random keys and keeps the best candidates in a pool, so that good ones
-//! seen earlier are not forgotten. `volatile-ttl` needs no sample: the store finds the key
-//! that expires next.
+//! What `maxmemory` and `maxmemory-clients` count, and when keys are evicted. [`crate::store::eviction`] chooses them.
 //!
 //! Keys are evicted for data, not for bytes that only pass through: effects on their way to the log, what slow replicas have still to
 //! read, the parsed batch, the buffers of saves and full syncs, and those of clients that keep up ([`crate::clients::transit`]). Otherwise the `DEL`
 //! of each evicted key would evict the next one.
 
 use crate::clients::transit::Moment;
+use crate::clients::{Class, ClientKey};
 use crate::engine::Engine;
-use keyspace::EntryRef;
-use options::notify::Classes;
-use options::values::MaxMemoryPolicy::{self, *};
+use crate::store::eviction::Victims;
+use options::values::MaxMemoryPolicy::*;
 
-/// Candidates remembered between rounds.
-const POOL_MAX: usize = 16;
-/// Keys of a sample, whatever `maxmemory-samples` says: more find no better candidates, and take long.
-const SAMPLES_MAX: i64 = 64;
-/// Keys of a database that tell how many are due and still there.
-const SAMPLED_FOR_EXPIRY: usize = 20;
-/// Bytes that a transaction may leave to be freed after it.
-const TRASH_MAX: usize = 32 << 20;
 /// So many bytes of the buffers count all the same: under light load `used_memory` then stays below `maxmemory`, as monitors expect.
 const BUFFERS_COUNTED: usize = 128 << 10;
-/// After so many samples with nothing but keys of a move, the other slots are searched.
-const SAMPLES_BEFORE_SEARCH: usize = 8;
 /// Keys evicted between two looks at the clock.
 const ROUNDS: usize = 16;
 
@@ -40,27 +25,19 @@ fn time_limit_ns(tenacity: i64) -> u64 {
     }
 }
 
-/// Candidates, the best last.
+/// The server's own memory, as it has reported it, and the state of eviction.
 #[derive(Debug, Default)]
-pub struct Pool(Vec<(u64, usize, Box<[u8]>)>);
-
-impl Pool {
-    fn offer(&mut self, score: u64, db: usize, entry: EntryRef<'_>) {
-        if self.0.len() == POOL_MAX && self.0[0].0 >= score {
-            return;
-        }
-        if self.0.iter().any(|(_, d, key)| *d == db && **key == *entry.key()) {
-            return;
-        }
-        let at = self.0.partition_point(|(s, ..)| *s < score);
-        self.0.insert(at, (score, db, entry.key().into()));
-        if self.0.len() > POOL_MAX {
-            self.0.remove(0);
-        }
-    }
+pub(super) struct Memory {
+    /// Memory that `maxmemory` does not count: what slow replicas have not read yet, and the parsed batch.
+    pub uncounted_bytes: usize,
+    /// Memory that `maxmemory` counts and no eviction frees: that of the empty server, and the replication backlog.
+    pub overhead_bytes: usize,
+    /// Memory that another thread is about to free.
+    pub freeing_bytes: usize,
+    victims: Victims,
 }
 
-/// What eviction has come to.
+/// The result of eviction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Room {
     /// Memory in use is below `maxmemory`, or will be when what was evicted has been freed.
@@ -74,7 +51,7 @@ pub enum Room {
 impl Engine {
     /// Whether the server may remove keys and hash fields unasked, by eviction or active expiry. Both are writes.
     pub fn may_remove_keys(&self) -> bool {
-        !self.pause.holds_writes(self.steady_ms)
+        !self.pause.holds_writes(self.clock.steady_ms)
             && !self.conditions.any(crate::engine::conditions::Conditions::NO_QUORUM)
     }
 
@@ -103,7 +80,7 @@ impl Engine {
     pub fn evict(&mut self) -> Room {
         let limit = self.config.maxmemory.get() as usize;
         let is_exempt = self.store.is_replica && self.config.replica_ignore_maxmemory;
-        if !self.client_memory.transit.is_settled() {
+        if !self.clients.memory.transit.is_measured() {
             self.measure_buffers(false);
         }
         let room = if limit == 0 || self.counted_memory() <= limit || is_exempt {
@@ -111,18 +88,18 @@ impl Engine {
         } else {
             self.evict_down_to(limit)
         };
-        self.stats.note_memory_limit(self.steady_ms, room != Room::Enough);
+        self.stats.note_memory_limit(self.clock.steady_ms, room != Room::Enough);
         room
     }
 
     fn evict_down_to(&mut self, limit: usize) -> Room {
         self.store.meter.refresh();
-        if let Some(client) = self.clients.get_mut(self.current) {
-            self.client_memory.note_buffers(self.current, client);
+        if self.clients.caller().is_some() {
+            self.clients.note_buffers(self.clients.current);
             self.measure_buffers(false);
         }
         let policy = self.config.maxmemory_policy;
-        let started_ns = (self.monotonic_ns)();
+        let started_ns = self.clock.now_ns();
         // Telling clients and replicas of evicted keys takes memory too; that must not make more keys go.
         let (mut evicted, mut told) = (0, 0);
         let limit_ns = time_limit_ns(self.config.maxmemory_eviction_tenacity.get());
@@ -136,58 +113,31 @@ impl Engine {
             if is_late {
                 break Room::Later;
             }
-            let Some(took) = (policy != NoEviction).then(|| self.evict_one(policy)).flatten() else {
+            let Some(took) = (policy != NoEviction).then(|| self.evict_one()).flatten() else {
                 break Room::Lacking;
             };
             told += took;
             evicted += 1;
-            is_late = evicted % ROUNDS == 0 && (self.monotonic_ns)().saturating_sub(started_ns) > limit_ns;
+            is_late = evicted % ROUNDS == 0 && self.clock.now_ns().saturating_sub(started_ns) > limit_ns;
         };
         if evicted > 0 {
-            let took_ms = (self.monotonic_ns)().saturating_sub(started_ns) / 1_000_000;
+            let took_ms = self.clock.now_ns().saturating_sub(started_ns) / 1_000_000;
             self.stats.latency_event("eviction-cycle", self.store.now_ms / 1000, took_ms);
             // The command that needs the room begins now.
-            self.tick_ns = (self.monotonic_ns)();
+            self.clock.restart_tick();
         }
         room
-    }
-
-    /// Takes a sample of keys that active expiry has left although they are due; `all_done`: there are none.
-    pub fn note_stale_keys(&mut self, all_done: bool) {
-        let now_ms = self.store.now_ms;
-        let (mut seen, mut due) = (0, 0);
-        let rng = &mut self.rng;
-        for db in self.store.keyspace.iter().take_while(|_| !all_done).filter(|db| db.expires_len() > 0) {
-            db.sample_for_eviction(
-                SAMPLED_FOR_EXPIRY,
-                true,
-                || rng.next_u64(),
-                |entry| {
-                    seen += 1;
-                    due += u32::from(entry.expire_at().is_some_and(|at| at <= now_ms));
-                },
-            );
-        }
-        let percent = if seen == 0 { 0.0 } else { 100.0 * f64::from(due) / f64::from(seen) };
-        let mean = &mut self.store.stats.expired_stale_percent;
-        // The weight that Redis gives to a round.
-        *mean += (percent - *mean) * 0.05;
-    }
-
-    /// Frees what the steps of a transaction have given up, here and now, if it is much: another thread gets the rest after the last step.
-    pub(crate) fn free_much_trash(&mut self) {
-        let keyspace = &mut self.store.keyspace;
-        if keyspace.has_trash() && keyspace.weigh_trash() > TRASH_MAX {
-            keyspace.take_trash().free_here();
-        }
     }
 
     /// Memory in use as `maxmemory` counts it: without that of scripts, and what is only there until a snapshot has been read, or another
     /// thread has freed it.
     #[inline]
     fn counted_memory(&self) -> usize {
-        let used =
-            self.store.meter.used().saturating_sub(self.exempt_bytes() + self.freeing_bytes + self.scripts.bytes);
+        let used = self
+            .store
+            .meter
+            .used()
+            .saturating_sub(self.exempt_bytes() + self.memory.freeing_bytes + self.scripts.bytes);
         let kept = match self.store.keyspace.kept() {
             0 => 0,
             // It is in part an estimate. A snapshot keeps no more than the data that there was, however long it is read.
@@ -199,19 +149,20 @@ impl Engine {
     /// The memory of buffers that `maxmemory` does not count, bytes.
     #[inline]
     pub fn exempt_bytes(&self) -> usize {
-        let (transit, meter) = (&self.client_memory.transit, &self.store.meter);
+        let (transit, meter) = (&self.clients.memory.transit, &self.store.meter);
         let buffers = transit.exempt()
             + transit.exempt_of_lent(meter.only_lent())
             + meter.reader_buffers()
-            + self.propagation.buffer_bytes()
+            + self.store.propagation.buffer_bytes()
             + self.store.fx.buffer_bytes()
-            + self.deferred.buf.capacity();
-        self.uncounted_bytes + buffers.saturating_sub(BUFFERS_COUNTED)
+            + self.clients.deferred.buf.capacity();
+        self.memory.uncounted_bytes + buffers.saturating_sub(BUFFERS_COUNTED)
     }
 
     fn measure_buffers(&mut self, is_evicting: bool) {
-        let moment = Moment { steady_ms: self.steady_ms, running: (self.current, &self.out), is_evicting };
-        self.client_memory.transit.settle(&mut self.clients, moment);
+        let moment =
+            Moment { steady_ms: self.clock.steady_ms, running: (self.clients.current, &self.out), is_evicting };
+        self.clients.measure_buffers(moment);
     }
 
     /// The same when all has been freed that commands of this round have given up.
@@ -221,18 +172,11 @@ impl Engine {
     }
 
     /// Evicts a key, if there is one; the bytes that telling of it took.
-    pub(crate) fn evict_one(&mut self, policy: MaxMemoryPolicy) -> Option<usize> {
-        let (db, key) = self.pick_victim(policy)?;
+    pub(crate) fn evict_one(&mut self) -> Option<usize> {
+        let (db, key) = self.memory.victims.pick(&self.store, &self.config, &mut self.rng)?;
         let mut told = 0;
         let outer_db = std::mem::replace(&mut self.store.db, db);
-        if let Some(entry) = self.store.remove(&key) {
-            self.store.keyspace.db_mut(db).discard(entry);
-            self.store.stats.evicted += 1;
-            self.store.removals.note(&self.store.keyspace, &key);
-            self.store.touch_evicted(&key);
-            self.store.notify(Classes::EVICTED, "evicted", &key);
-            let word = self.store.evict_word;
-            self.store.fx.rewrite(db, &[word, &key]);
+        if self.store.evict(&key) {
             let before = self.counted_memory();
             self.propagate(db, b"");
             self.measure_buffers(true);
@@ -242,79 +186,33 @@ impl Engine {
         Some(told)
     }
 
-    fn pick_victim(&mut self, policy: MaxMemoryPolicy) -> Option<(usize, Box<[u8]>)> {
-        let volatile = matches!(policy, VolatileLru | VolatileLfu | VolatileLrm | VolatileRandom | VolatileTtl);
-        let databases = self.store.keyspace.databases();
-        match policy {
-            // Only sampling can pass over the keys of a move.
-            _ if self.store.keyspace.spared().is_some() => self.pick_from_pool(policy, volatile),
-            VolatileTtl => {
-                let all = (0..databases).filter_map(|db| {
-                    let entry = self.store.keyspace.db(db).nearest_expiry()?;
-                    Some((entry.expire_at()?, db, entry))
-                });
-                all.min_by_key(|(at, ..)| *at).map(|(_, db, entry)| (db, entry.key().into()))
-            }
-            AllKeysRandom | VolatileRandom => {
-                let start = self.evict_next_db;
-                for i in 0..databases {
-                    let db = (start + i) % databases;
-                    let mut found = None;
-                    let rng = &mut self.rng;
-                    let sample = self.store.keyspace.db(db).sample_for_eviction(
-                        1,
-                        volatile,
-                        || rng.next_u64(),
-                        |entry| found = Some(entry.key().into()),
-                    );
-                    if sample > 0 {
-                        self.evict_next_db = (db + 1) % databases;
-                        return found.map(|key| (db, key));
-                    }
-                }
-                None
-            }
-            AllKeysLru | VolatileLru | AllKeysLrm | VolatileLrm | AllKeysLfu | VolatileLfu | NoEviction => {
-                self.pick_from_pool(policy, volatile)
-            }
+    /// The bytes that a client takes.
+    pub fn client_memory_bytes(&self, key: ClientKey) -> usize {
+        let client = &self.clients[key];
+        client.memory_bytes(if key == self.clients.current { &self.out } else { &client.out })
+            + self.blocking.memory_of(key)
+    }
+
+    /// Counts a client again, if there is a limit.
+    pub fn count_client_memory(&mut self, key: ClientKey) {
+        self.clients.note_buffers(key);
+        if self.clients.memory.is_limited()
+            && let Some(client) = self.clients.get(key)
+        {
+            let bytes = match client.class() {
+                Class::Normal | Class::PubSub => self.client_memory_bytes(key),
+                Class::Replica | Class::Primary => 0,
+            };
+            self.clients.count_memory(key, bytes);
         }
     }
 
-    fn pick_from_pool(&mut self, policy: MaxMemoryPolicy, volatile: bool) -> Option<(usize, Box<[u8]>)> {
-        let samples = self.config.maxmemory_samples.get().min(SAMPLES_MAX) as usize;
-        for round in 0..64 {
-            let mut any = 0;
-            for db in 0..self.store.keyspace.databases() {
-                let (rng, pool, store) = (&mut self.rng, &mut self.evict_pool, &self.store);
-                let offer = |entry: EntryRef<'_>| {
-                    if store.keyspace.is_spared(entry.key()) {
-                        return;
-                    }
-                    let score = match policy {
-                        VolatileTtl => u64::MAX - entry.expire_at().unwrap_or(i64::MAX).max(0) as u64,
-                        AllKeysLfu | VolatileLfu => 255 - u64::from(store.frequency(entry.access())),
-                        AllKeysLru | VolatileLru | AllKeysLrm | VolatileLrm | AllKeysRandom | VolatileRandom
-                        | NoEviction => u64::from(store.idle_seconds(entry.access())),
-                    };
-                    pool.offer(score, db, entry);
-                };
-                let (keys, random) = (store.keyspace.db(db), || rng.next_u64());
-                any += match store.keyspace.spared().filter(|_| round >= SAMPLES_BEFORE_SEARCH) {
-                    Some(spared) => keys.sample_without(spared, samples, volatile, random, offer),
-                    None => keys.sample_for_eviction(samples, volatile, random, offer),
-                };
-            }
-            if any == 0 {
-                return None;
-            }
-            while let Some((_, db, key)) = self.evict_pool.0.pop() {
-                let there =
-                    self.store.keyspace.db(db).get(&key).is_some_and(|entry| !volatile || entry.expire_at().is_some());
-                if there && !self.store.keyspace.is_spared(&key) {
-                    return Some((db, key));
-                }
+    /// Counts all clients anew, where there is a limit: their state changes also between their requests.
+    pub fn count_all_client_memory(&mut self) {
+        if self.clients.memory.is_watched() {
+            for key in self.clients.keys() {
+                self.count_client_memory(key);
             }
         }
-        None
     }
 }

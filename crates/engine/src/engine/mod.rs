@@ -13,51 +13,63 @@
 //! takes replies from the clients, effects from [`Engine::propagation`] and work it must do from
 //! [`Engine::actions`].
 
-pub(crate) mod admission;
+mod admission;
 #[cfg(debug_assertions)]
 mod audit;
+mod blocking;
+mod clock;
 pub mod cluster;
-pub mod commands;
+mod commands;
 mod conditions;
 mod divergence;
-pub(crate) mod frame;
+mod frame;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
+mod handlers;
 pub mod host;
 mod interface;
+mod long_values;
 pub mod memory;
 mod monitor;
+mod pause;
 pub mod permissions;
 pub mod replay;
-pub(crate) mod scripts;
+mod scripts;
+mod sessions;
 pub mod status;
 
 pub use crate::clients::action::Action;
 use crate::clients::blocking::Blocking;
-use crate::clients::memory::ClientMemory;
 use crate::clients::pause::Pause;
 use crate::clients::pubsub::PubSub;
+use crate::clients::tracking::Tracker;
 use crate::clients::transaction::Queued;
-use crate::clients::{Class, Client, ClientFlags, ClientKey, Clients, Kept, OUTPUT_LIMIT_BYTES_MIN};
-use crate::engine::admission::{Context, RequestFlags, Verdict};
-use crate::engine::cluster::Routing;
+use crate::clients::{ClientFlags, ClientKey, Clients, Kept, Origin};
+use crate::commands::{Call, Handler, ReadCall, WriteCall};
+use crate::engine::admission::{Context, Verdict};
 pub use crate::engine::conditions::Conditions;
-use crate::engine::frame::Origin;
 use crate::engine::host::Host;
 use crate::engine::permissions::Acl;
 use crate::engine::status::Status;
 use crate::error::{self, Error};
+use crate::routing::Routing;
 use crate::scripts::Scripts;
 use crate::stats::Stats;
-use crate::store::Store;
-use crate::store::effects::Stream;
-use crate::table::request::Request;
-use crate::table::{Command, CommandTable, Run};
+use crate::store::{Reader, Store};
+use crate::table::request::{Request, RequestFlags};
+use crate::table::{Command, CommandTable};
 use base::rng::Rng;
+use clock::Clock;
+use cluster::Cluster;
+use handlers::{Handlers, Run};
+pub use handlers::{sentinel_commands, server_commands};
+pub use long_values::may_leave_out;
+use memory::Memory;
 use options::Config;
 use resp::{Args, Out};
+use scripts::Runs;
 use spec::Flags;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 /// What became of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,206 +89,119 @@ pub enum Flow {
 /// The replication log keeps at least so much, as in Redis.
 const BACKLOG_BYTES_MIN: i64 = 16 << 10;
 
-/// The state of the server as commands see it.
+/// The data, the clients, and everything else that commands work on. Only administrative commands see all of it.
 pub struct Engine {
-    /// The data, and what a change to it sets off.
-    pub(crate) store: Store,
-    /// Replies of the running client.
-    pub(crate) out: Out,
-    /// Messages for the running client that follow its command's reply, in the protocol that it speaks.
-    pub(crate) deferred: Out,
-    /// The client whose command runs.
-    pub(crate) current: ClientKey,
-    /// All connections.
-    pub(crate) clients: Clients,
-    /// What they take of the memory.
-    pub(crate) client_memory: ClientMemory,
-    /// Effects for replicas and disk.
-    pub(crate) propagation: Stream,
-    /// Settings.
-    pub(crate) config: Config,
-    /// Users and their rights.
-    pub(crate) acl: Acl,
-    /// The commands.
-    pub(crate) table: &'static CommandTable,
-    /// `rename-command`: the table's name by the name that clients use; nothing where the name is taken away.
-    pub(crate) renamed: BTreeMap<Box<[u8]>, Option<Box<[u8]>>>,
-    /// Conditions under which commands are refused.
-    pub(crate) conditions: Conditions,
-    /// The role, and what follows from it.
-    pub(crate) status: Status,
-    /// The last record of a commit quorum that the primary's stream has brought, until the server takes it.
-    pub(crate) arrived_record: Option<String>,
-    /// The owners of the slots, in cluster mode.
-    pub(crate) routing: Routing,
-    /// Subscriptions.
-    pub(crate) pubsub: PubSub,
-    /// Clients that wait.
-    pub(crate) blocking: Blocking,
-    /// CLIENT PAUSE.
-    pub(crate) pause: Pause,
-    /// Scripts and functions.
-    pub(crate) scripts: Scripts,
-    /// Counters, slow log, latency events.
-    pub(crate) stats: Stats,
-    /// Work for the server.
-    pub(crate) actions: VecDeque<Action>,
-    /// Clients, other than the running one, whose `out` has got something.
-    pub(crate) dirty_clients: Vec<ClientKey>,
-    /// What the clients of `primary-port` share.
-    pub(crate) sessions: crate::clients::sessions::Sessions,
-    /// Clients in MONITOR mode.
-    pub(crate) monitors: Vec<ClientKey>,
-    /// A source of chance for commands that pick at random; seeded by the server.
-    pub(crate) rng: Rng,
-    /// A monotonic clock in nanoseconds, for durations.
-    pub(crate) monotonic_ns: fn() -> u64,
-    /// When the running command began, on that clock.
-    pub(crate) tick_ns: u64,
-    /// The time for time limits and durations, milliseconds, on a clock that is never set. The time of day is `store.now_ms`: it is for what
-    /// has a date, as the expiry of keys.
-    pub(crate) steady_ms: i64,
-    /// The time that was last set, Unix microseconds.
-    time_set_us: i64,
-    /// When the time was last set, on that clock.
-    pub(crate) time_set_ns: u64,
-    /// The time at which it stands still for the script that runs, Unix microseconds.
-    pub(crate) frozen_us: Option<i64>,
-    /// Where the running command comes from.
-    pub(crate) origin: Origin,
-    /// Candidates for eviction.
-    pub(crate) evict_pool: crate::engine::memory::Pool,
-    /// The database that random eviction looks at next.
-    pub(crate) evict_next_db: usize,
-    /// The server's own memory that `maxmemory` does not count: what slow replicas have not read yet, and the parsed batch.
-    pub(crate) uncounted_bytes: usize,
-    /// Memory that `maxmemory` counts and no eviction frees: that of the empty server, and the replication backlog.
-    pub(crate) overhead_bytes: usize,
-    /// What another thread is about to free, in bytes.
-    pub(crate) freeing_bytes: usize,
-    /// The command that runs.
-    pub(crate) running: Option<&'static Command>,
-    /// The value that is left out of the running request.
-    pub(crate) long_value: Option<crate::clients::long_values::LeftOut>,
-    /// When the operator was last told of a client that speaks HTTP, Unix milliseconds.
-    attack_told_ms: Option<i64>,
-    /// What the running command has said of its changes so far.
-    #[cfg(debug_assertions)]
-    pub(crate) audited: crate::engine::audit::Said,
+    store: Store,
+    /// The replies of the running client.
+    out: Out,
+    clients: Clients,
+    config: Config,
+    /// The random generator of commands such as `SPOP`. The server seeds it.
+    rng: Rng,
+    table: &'static CommandTable,
+    /// The handler of each command in `table`, by its index.
+    handlers: &'static [Run],
+    /// `rename-command`: the name in the table, by the name that clients use. `None` if the command is removed.
+    renamed: BTreeMap<Box<[u8]>, Option<Box<[u8]>>>,
+    conditions: Conditions,
+    status: Status,
+    /// The last configuration entry of a commit quorum that the primary's stream has brought, until the server takes it.
+    config_entry: Option<String>,
+    acl: Acl,
+    routing: Routing,
+    cluster: Cluster,
+    pubsub: PubSub,
+    blocking: Blocking,
+    pause: Pause,
+    scripts: Scripts,
+    runs: Runs,
+    stats: Stats,
+    clock: Clock,
+    memory: Memory,
+    /// When the operator was last warned of an HTTP client, on the steady clock.
+    http_warned_ms: Option<i64>,
 }
 
-/// So long the operator is not told again of clients that speak HTTP.
-const ATTACK_PERIOD_MS: i64 = 60_000;
+/// The minimum interval between warnings about HTTP clients.
+const HTTP_WARNING_PERIOD_MS: i64 = 60_000;
 
 impl Engine {
     /// An engine with empty databases.
     pub fn new(config: Config, seed: u64, monotonic_ns: fn() -> u64) -> Self {
-        let table = if config.sentinel { CommandTable::of_sentinel() } else { CommandTable::get() };
+        let handlers = if config.sentinel { Handlers::of_sentinel() } else { Handlers::of_server() };
         let mut engine = Self {
             store: Store::new(config.database_count(), config.key_order(), seed),
             out: Out::default(),
-            deferred: Out::default(),
-            current: ClientKey(u32::MAX),
-            clients: Clients::default(),
-            client_memory: ClientMemory::default(),
-            propagation: Stream::default(),
-            table,
-            renamed: BTreeMap::new(),
-            acl: Acl::new(&config),
+            clients: Clients::new(seed),
+            rng: Rng::new(seed),
+            table: &handlers.table,
+            handlers: &handlers.runs,
+            renamed: config.renames(),
             conditions: Conditions::default(),
             status: Status::at_start(&config),
-            arrived_record: None,
+            config_entry: None,
+            acl: Acl::new(&config),
             routing: Routing::default(),
+            cluster: Cluster::default(),
             pubsub: PubSub::default(),
             blocking: Blocking::default(),
             pause: Pause::default(),
-            scripts: Scripts::default(),
-            stats: Stats::new(table.indices),
-            actions: VecDeque::new(),
-            dirty_clients: Vec::new(),
-            sessions: crate::clients::sessions::Sessions::new(seed),
-            monitors: Vec::new(),
-            rng: Rng::new(seed),
-            monotonic_ns,
-            tick_ns: monotonic_ns(),
-            steady_ms: 0,
-            time_set_us: 0,
-            time_set_ns: monotonic_ns(),
-            frozen_us: None,
-            origin: Origin::Client,
-            evict_pool: crate::engine::memory::Pool::default(),
-            evict_next_db: 0,
-            uncounted_bytes: 0,
-            overhead_bytes: 0,
-            freeing_bytes: 0,
-            running: None,
-            long_value: None,
-            attack_told_ms: None,
-            #[cfg(debug_assertions)]
-            audited: crate::engine::audit::Said::default(),
+            scripts: Scripts::new(seed),
+            runs: Runs::default(),
+            stats: Stats::new(handlers.table.indices),
+            clock: Clock::new(monotonic_ns),
+            memory: Memory::default(),
+            http_warned_ms: None,
             config,
         };
         engine.conditions.set(Conditions::CLUSTER, engine.config.is_cluster());
-        engine.renamed = engine.config.renames();
         engine.apply_config();
         engine
     }
 
-    /// Takes over those settings that are kept elsewhere in a faster form; to be called
-    /// after each change of `config`.
+    /// Copies options into the parts that keep them in a faster form. Call it after each change of the options.
     pub fn apply_config(&mut self) {
         self.conditions.set(Conditions::MEMORY, self.config.maxmemory.get() > 0);
-        // What is less is not kept less, and shown as what it is.
+        // Raise a smaller backlog to the minimum, and report the raised value.
         self.config.repl_backlog_size.0 = self.config.repl_backlog_size.get().max(BACKLOG_BYTES_MIN);
         self.stats.apply_config(&self.config);
         self.store.apply_config(&self.config);
         self.apply_slot_stats();
         self.limit_tracked_keys();
-        self.limit_client_memory();
+        if self.clients.apply_memory_limits(&self.config) {
+            self.count_all_client_memory();
+        }
         self.apply_users_config();
     }
 
-    /// Sets the time of the following commands, on both clocks: Unix milliseconds.
+    /// Sets the time of the following commands on both clocks, Unix milliseconds.
     pub fn set_time(&mut self, now_ms: i64) {
         self.set_clocks(now_ms * 1000, now_ms);
     }
 
-    /// Sets both clocks: the time of day in Unix microseconds, and `steady_ms`.
+    /// Sets the time of day, in Unix microseconds, and the steady clock.
     pub fn set_clocks(&mut self, now_us: i64, steady_ms: i64) {
         self.store.set_time(now_us / 1000);
-        self.steady_ms = steady_ms;
+        self.clock.set(now_us, steady_ms);
         if self.conditions.any(Conditions::PAUSED) {
             self.freeze_while_paused();
         }
-        self.time_set_us = now_us;
-        self.tick_ns = (self.monotonic_ns)();
-        self.time_set_ns = self.tick_ns;
     }
 
-    /// The time of day now, Unix microseconds: the batch's time and what has passed since it was set. For a script it stands still.
-    pub fn time_us(&self) -> i64 {
-        let passed_us = || ((self.monotonic_ns)().saturating_sub(self.time_set_ns) / 1000) as i64;
-        self.frozen_us.unwrap_or_else(|| self.time_set_us + passed_us())
-    }
-
-    /// Moves the time on by what the last command took, where that was long: a client that has waited
-    /// must not be served what expired meanwhile.
+    /// Advances the time by what the batch has taken, so that a client that has waited is not served a key that expired meanwhile.
     pub fn catch_up_time(&mut self) {
-        let passed_ms = self.tick_ns.saturating_sub(self.time_set_ns) / 1_000_000;
+        let passed_ms = self.clock.catch_up();
         if passed_ms > 0 {
-            self.time_set_ns += passed_ms * 1_000_000;
-            self.time_set_us += passed_ms as i64 * 1000;
-            self.store.set_time(self.store.now_ms + passed_ms as i64);
-            self.steady_ms += passed_ms as i64;
+            self.store.set_time(self.store.now_ms + passed_ms);
         }
     }
 
     /// Makes `key` the running client.
     #[inline]
     pub fn begin(&mut self, key: ClientKey) {
-        self.current = key;
+        self.clients.current = key;
         let client = &mut self.clients[key];
-        client.active_ms = self.steady_ms;
+        client.active_ms = self.clock.steady_ms;
         self.out = std::mem::take(&mut client.out);
         self.store.db = client.db;
         self.store.from_primary = client.flags.any(ClientFlags::PRIMARY);
@@ -286,33 +211,17 @@ impl Engine {
     /// The running client's requests are done for now; its replies go back to it.
     #[inline]
     pub fn end(&mut self) {
-        if let Some(client) = self.clients.get_mut(self.current) {
-            client.out = std::mem::take(&mut self.out);
+        if let Some(client) = self.clients.return_output(self.clients.current, &mut self.out) {
             client.db = self.store.db;
-            self.client_memory.note_buffers(self.current, client);
         }
-        self.current = ClientKey(u32::MAX);
+        self.clients.current = ClientKey::NONE;
         self.store.from_primary = false;
     }
 
     /// The running client.
     #[inline]
     pub fn client(&mut self) -> &mut crate::clients::Client {
-        &mut self.clients[self.current]
-    }
-
-    /// Where output for `key` goes, be it the running client or another one.
-    pub fn output_of(&mut self, key: ClientKey) -> &mut Out {
-        if key == self.current {
-            return &mut self.out;
-        }
-        let client = &mut self.clients[key];
-        self.client_memory.note_buffers(key, client);
-        if !client.in_dirty_list {
-            client.in_dirty_list = true;
-            self.dirty_clients.push(key);
-        }
-        &mut client.out
+        self.clients.client_mut()
     }
 
     /// The command that a request names, where nothing more has to be known to tell it: it has no subcommands, the number of arguments is
@@ -332,7 +241,7 @@ impl Engine {
                 Err((command, error)) => return self.refuse_unresolved(args, command, error),
             },
         };
-        let client = &mut self.clients[self.current];
+        let client = self.clients.client_mut();
         client.last_command = Some(command.index);
         client.traffic.commands += 1;
         if !client.authenticated && !command.flags.has(Flags::NO_AUTH) {
@@ -341,7 +250,7 @@ impl Engine {
         let request = Request::new(command, args);
         let is_special = client.flags.any(ClientFlags::SPECIAL);
         if (self.conditions != Conditions::default() || is_special)
-            && (self.conditions != Conditions::CLUSTER || is_special || !self.is_settled_here(command, args))
+            && (self.conditions != Conditions::CLUSTER || is_special || !self.router().is_settled_here(command, args))
             && let Some(flow) = self.admit(&request)
         {
             return flow;
@@ -355,7 +264,7 @@ impl Engine {
         if self.renamed.is_empty() {
             return self.table.resolve(args);
         }
-        let is_primary = || self.clients.get(self.current).is_some_and(|c| c.flags.any(ClientFlags::PRIMARY));
+        let is_primary = || self.clients.caller_has(ClientFlags::PRIMARY);
         match self.table.resolve_renamed(args, &self.renamed) {
             // Other names are for clients: our primary says `DEL` where a key has expired, whatever it is called here.
             Err((None, _)) if is_primary() => self.table.resolve(args),
@@ -390,15 +299,15 @@ impl Engine {
             return self.refuse(command, error);
         }
         if self.client().flags.any(ClientFlags::PRIMARY) {
-            self.break_stream("POST or Host: as a command, as a browser sends".into());
+            self.clients.break_stream("POST or Host: as a command, as a browser sends".into());
             return Flow::Dropped;
         }
         // A browser was made to send this by some web page; what follows may be commands in the request's body.
-        let key = self.current;
-        if self.attack_told_ms.is_none_or(|then| self.steady_ms - then >= ATTACK_PERIOD_MS) {
-            self.attack_told_ms = Some(self.steady_ms);
+        let key = self.clients.current;
+        if self.http_warned_ms.is_none_or(|then| self.clock.steady_ms - then >= HTTP_WARNING_PERIOD_MS) {
+            self.http_warned_ms = Some(self.clock.steady_ms);
             let addr = self.clients.get(key).map_or("?", |client| &client.addr);
-            self.actions.push_back(Action::Warn(format!(
+            self.clients.actions.push_back(Action::Warn(format!(
                 "Possible SECURITY ATTACK detected. The client {addr} sent POST or Host: as a command, as a browser does when a web page sends requests to this port (Cross Protocol Scripting). Its connection is closed; others like it within a minute are closed without a word."
             )));
         }
@@ -413,14 +322,15 @@ impl Engine {
             // Its data changes in a way that ours does not, and in our append-only file the request would stop the next start.
             self.stats.unexpected_errors += 1;
             let text = error.logged();
-            self.break_stream(format!("{}; this server cannot run it", text.strip_prefix("ERR ").unwrap_or(&text)));
+            self.clients
+                .break_stream(format!("{}; this server cannot run it", text.strip_prefix("ERR ").unwrap_or(&text)));
             return Flow::Dropped;
         }
         if let Some(command) = command {
             self.stats.commands[usize::from(command.index)].rejected += 1;
         }
-        self.end_decoding(self.current);
-        let client = &mut self.clients[self.current];
+        self.end_decoding(self.clients.current);
+        let client = self.clients.client_mut();
         let reply_start = self.out.buf.len();
         if command.is_some_and(|c| c.flags.has(Flags::RUNS_QUEUED)) {
             self.discard_transaction();
@@ -430,7 +340,7 @@ impl Engine {
             self.fail(&error);
         }
         self.end_reply_skip(reply_start);
-        self.refused_tracked(command);
+        self.tracker().refused_tracked(command);
         self.report_divergence(&error, command);
         Flow::Done
     }
@@ -454,8 +364,13 @@ impl Engine {
             self.stats.count_error(error.code());
         }
         self.out.error(error.text());
-        if self.config.close_clients_on_demotion && error.code() == b"READONLY" {
-            self.dismiss_writer();
+        if self.config.close_clients_on_demotion
+            && error.code() == b"READONLY"
+            && self.clients.origin != Origin::Script
+            && self.store.is_replica
+            && !self.store.from_primary
+        {
+            self.clients.close_after_reply(self.clients.current);
         }
     }
 
@@ -463,7 +378,7 @@ impl Engine {
     #[cold]
     fn admit(&mut self, request: &Request) -> Option<Flow> {
         let &Request { command, args, .. } = request;
-        let client = self.clients[self.current].flags;
+        let client = self.clients.client().flags;
         if client.any(ClientFlags::DEBUGS | ClientFlags::DEBUGGING)
             && let Some(flow) = self.admit_debugging(command, args)
         {
@@ -480,7 +395,7 @@ impl Engine {
             return Some(Flow::Postponed);
         }
         let request_flags = if command.flags.has(Flags::RUNS_QUEUED) {
-            RequestFlags::of(command.flags).and(self.clients[self.current].queued.request_flags())
+            RequestFlags::of(command.flags).and(self.clients.client().queued.request_flags())
         } else if command.program.is_some() {
             RequestFlags::of(self.flags_of_program(command, args))
         } else {
@@ -514,11 +429,11 @@ impl Engine {
             disk_error: &self.status.disk_error,
             pause: self.pause,
             follows: self.config.replicaof.0.is_some() && !self.is_cluster(),
-            steady_ms: self.steady_ms,
+            steady_ms: self.clock.steady_ms,
         };
         match admission::decide(command.spec.name, command.flags, request_flags, &now) {
             Verdict::Run if self.waits_for_decoding(request) => Some(Flow::Postponed),
-            Verdict::Run if self.routing.moves.is_active() => self.admit_in_move(request, request_flags),
+            Verdict::Run if self.cluster.moves.is_active() => self.admit_in_move(request, request_flags),
             Verdict::Run => None,
             Verdict::Refuse(error) => Some(self.refuse(Some(command), error)),
             Verdict::Postpone => Some(Flow::Postponed),
@@ -536,7 +451,7 @@ impl Engine {
             }
             Verdict::Drop => Some(Flow::Dropped),
             Verdict::BreakStream => {
-                self.break_stream(format!("unexpected command '{}'", command.spec.name));
+                self.clients.break_stream(format!("unexpected command '{}'", command.spec.name));
                 Some(Flow::Dropped)
             }
         }
@@ -544,7 +459,7 @@ impl Engine {
 
     /// Keeps a command of a transaction until EXEC.
     fn queue(&mut self, command: &'static Command, request_flags: RequestFlags, args: &Args) -> Flow {
-        let client = &mut self.clients[self.current];
+        let client = self.clients.client_mut();
         let request = Kept::new(args);
         let bytes = client.queued.memory_bytes() + request.memory_bytes();
         if bytes as i64 > self.config.client_query_buffer_limit.get() {
@@ -562,9 +477,9 @@ impl Engine {
     #[cold]
     fn refuse_endless_transaction(&mut self, from_primary: bool) -> Flow {
         if from_primary {
-            self.break_stream("a transaction that exceeds client-query-buffer-limit".into());
+            self.clients.break_stream("a transaction that exceeds client-query-buffer-limit".into());
         } else {
-            self.actions.push_back(Action::CloseForInput(self.current));
+            self.clients.actions.push_back(Action::CloseForInput(self.clients.current));
             self.client().flags.set(ClientFlags::CLOSING, true);
         }
         Flow::Dropped
@@ -574,41 +489,44 @@ impl Engine {
     #[inline]
     pub fn call(&mut self, host: &mut dyn Host, request: &Request) {
         let &Request { command, args, .. } = request;
-        let outer = self.running.replace(command);
+        let outer = self.clients.running.replace(command);
         // Of EXEC, too, whose commands move the tick on.
-        let began_ns = self.tick_ns;
+        let began_ns = self.clock.tick_ns;
         #[cfg(debug_assertions)]
         let audit = crate::engine::audit::Audit::begin(self, command);
         let reply_start = self.out.buf.len();
         let db = self.store.db;
-        let result = match command.run {
-            Run::Plain(handler) => handler(self, args),
-            Run::Host(handler) => handler(self, host, args),
-            Run::Container => Err(Error::arity(command.spec.name)),
-        };
+        let result = self.run_handler(host, command, args);
         let mut failed = false;
         if let Err(error) = result {
             failed = true;
             self.fail(&error);
             self.report_divergence(&error, Some(command));
         }
-        let now_ns = (self.monotonic_ns)();
+        let now_ns = self.clock.now_ns();
         let took_ns = now_ns.saturating_sub(began_ns);
-        self.tick_ns = now_ns;
-        let special = self.clients.get(self.current).is_some_and(|c| c.flags.any(ClientFlags::SPECIAL));
+        self.clock.tick_ns = now_ns;
+        let special = self.clients.caller_has(ClientFlags::SPECIAL);
         // A command that waits is counted when it has been served.
         if !(special && self.waits()) {
             self.stats.command_ran(command.index, took_ns, failed);
             if took_ns >= self.stats.slow_ns {
-                self.command_was_slow(command, args, took_ns);
+                self.stats.command_was_slow(
+                    command,
+                    args,
+                    took_ns,
+                    self.store.now_ms / 1000,
+                    &self.clients,
+                    &self.config,
+                );
             }
         }
         if self.conditions.any(Conditions::MONITORED | Conditions::SLOT_STATS) {
             self.observe(request, took_ns, reply_start);
         }
         self.propagate(db, args.raw());
-        if self.origin.is_nested() {
-            self.free_much_trash();
+        if self.clients.origin.is_nested() {
+            self.store.free_much_trash();
         }
         #[cfg(debug_assertions)]
         audit.end(self, command);
@@ -616,19 +534,48 @@ impl Engine {
             if !self.waits() {
                 self.end_reply_skip(reply_start);
             }
-            self.after_tracked(request);
+            if self.tracker().after_tracked(request) {
+                self.limit_tracked_keys();
+            }
         }
-        if !self.deferred.buf.is_empty() && !self.origin.is_nested() {
-            self.out.buf.append(&mut self.deferred.buf);
+        if !self.clients.deferred.buf.is_empty() && !self.clients.origin.is_nested() {
+            self.out.buf.append(&mut self.clients.deferred.buf);
         }
-        self.running = outer;
+        self.clients.running = outer;
+    }
+
+    #[inline(always)]
+    fn run_handler(&mut self, host: &mut dyn Host, command: &Command, args: &Args) -> error::Result {
+        let wait = match self.handlers[usize::from(command.index)] {
+            Run::Data(Handler::Read(handler)) => return handler(&mut self.read_call(), args),
+            Run::Data(Handler::Write(handler)) => return handler(&mut self.write_call(), args),
+            Run::Data(Handler::ReadOrWait(handler)) => handler(&mut self.read_call(), args)?,
+            Run::Data(Handler::WriteOrWait(handler)) => handler(&mut self.write_call(), args)?,
+            Run::Admin(handler) => return handler(self, args),
+            Run::Host(handler) => return handler(self, host, args),
+            Run::Container => return Err(Error::arity(command.spec.name)),
+        };
+        if let Some(wait) = wait {
+            self.blocking.wait_for_keys(&mut self.store, &mut self.clients, &mut self.out, wait, self.clock.steady_ms);
+        }
+        Ok(())
+    }
+
+    /// What the handler of a read command sees.
+    #[inline(always)]
+    pub fn read_call(&mut self) -> ReadCall<'_> {
+        Call::new(Reader::new(&mut self.store), &mut self.out, &self.config, &mut self.rng, &mut self.clients)
+    }
+
+    /// What the handler of a write command sees.
+    #[inline(always)]
+    fn write_call(&mut self) -> WriteCall<'_> {
+        Call::new(&mut self.store, &mut self.out, &self.config, &mut self.rng, &mut self.clients)
     }
 
     /// Propagates what the step that ends here has changed.
     #[inline(always)]
     pub fn propagate(&mut self, db: usize, request: &[u8]) {
-        #[cfg(debug_assertions)]
-        self.audited.note(&self.store.fx);
         // Most reads have no effects, so they skip the call.
         if !self.store.fx.is_clear() || self.store.news {
             self.propagate_effects(db, request);
@@ -636,21 +583,15 @@ impl Engine {
     }
 
     fn propagate_effects(&mut self, db: usize, request: &[u8]) {
-        let store = &mut self.store;
-        if store.fx.dirty > 0 {
-            self.stats.note_changes(store.fx.dirty);
-            if store.is_replica && !store.from_primary {
-                store.remember_own_expiring(db, request);
-            }
+        if self.store.fx.dirty > 0 {
+            self.stats.note_changes(self.store.fx.dirty);
         }
-        if !store.from_primary
-            && self.propagation.record(&mut store.fx, db, request)
-            && let Some(client) = self.clients.get_mut(self.current)
+        if self.store.record_effects(db, request)
+            && let Some(client) = self.clients.caller_mut()
         {
-            client.write_offset = self.propagation.end_offset;
+            client.write_offset = self.store.propagation.end_offset;
         }
-        store.fx.clear();
-        if store.news {
+        if self.store.news {
             self.flush_notifications();
         }
     }
@@ -671,10 +612,10 @@ impl Engine {
                 client.flags.set(ClientFlags::DIRTY_CAS, true);
             }
         }
-        self.tell_tracking();
-        self.publish_events();
+        self.tracker().tell_tracking();
+        self.pubsub.publish_events(&mut self.clients, &mut self.out, &mut self.store);
         // What this took is not the next command's time.
-        self.tick_ns = (self.monotonic_ns)();
+        self.clock.restart_tick();
     }
 
     /// What follows a command outside a transaction: blocked clients that can now be served,
@@ -682,10 +623,10 @@ impl Engine {
     #[inline]
     fn after_command(&mut self, host: &mut dyn Host) -> Flow {
         // Nobody sees what a script that has been put aside has done so far.
-        if self.blocking.has_ready(&self.store) && !self.script_suspended() {
+        if self.store.has_ready() && !self.script_suspended() {
             self.serve_blocked(host);
         }
-        match self.clients.get(self.current) {
+        match self.clients.caller() {
             None => Flow::Close,
             Some(client) if client.flags.any(ClientFlags::SPECIAL) => {
                 if client.flags.any(ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY) {
@@ -704,7 +645,8 @@ impl Engine {
     /// everything that would be answered to our primary.
     #[cold]
     fn end_reply_skip(&mut self, start: usize) {
-        let Some(client) = self.clients.get_mut(self.current).filter(|_| !self.origin.is_nested()) else { return };
+        let is_nested = self.is_nested();
+        let Some(client) = self.clients.caller_mut().filter(|_| !is_nested) else { return };
         let flags = client.flags;
         if flags.any(ClientFlags::REPLICA)
             && self.out.buf.len() > start
@@ -714,7 +656,7 @@ impl Engine {
             self.out.truncate(start);
             client.flags.set(ClientFlags::CLOSING, true);
             let name = command.map_or("an unknown command", |command| command.spec.name);
-            self.actions.push_back(Action::CloseReplica(self.current, name));
+            self.clients.actions.push_back(Action::CloseReplica(self.clients.current, name));
             return;
         }
         let unwanted = ClientFlags::REPLY_OFF | ClientFlags::REPLY_SKIP | ClientFlags::PRIMARY;
@@ -724,40 +666,17 @@ impl Engine {
         client.flags.end_request();
     }
 
-    /// Bytes of replies from which on the running client will be closed for its output limit: what would come
-    /// after them need not be made.
-    pub fn reply_cap(&self) -> usize {
-        let limits = &self.config.client_output_buffer_limit.0;
-        let hard = match self.clients.get(self.current).map(Client::class) {
-            Some(Class::Normal) => limits[0].hard_bytes,
-            Some(Class::PubSub) => limits[2].hard_bytes,
-            _ => 0,
-        };
-        match hard {
-            1.. if !self.origin.is_nested() => (hard as usize).max(OUTPUT_LIMIT_BYTES_MIN),
-            _ => usize::MAX,
-        }
-    }
-
     /// Asks the server to close a client; it runs no more commands.
     pub fn close(&mut self, key: ClientKey) {
         if let Some(client) = self.clients.get_mut(key)
             && !client.flags.any(ClientFlags::CLOSING)
         {
             client.flags.set(ClientFlags::CLOSING, true);
-            self.actions.push_back(Action::Close(key));
-            if self.may_be_unblocked(key) {
+            self.clients.actions.push_back(Action::Close(key));
+            if self.blocking.may_be_unblocked(key) {
                 // What it would be served with would be lost.
-                self.forget_blocked(key);
+                self.blocking.forget(&mut self.store, key);
             }
-        }
-    }
-
-    /// Asks the server to close a client when its replies have been sent.
-    pub fn close_after_reply(&mut self, key: ClientKey) {
-        if let Some(client) = self.clients.get_mut(key) {
-            client.flags.set(ClientFlags::CLOSE_AFTER_REPLY, true);
-            self.actions.push_back(Action::CloseAfterReply(key));
         }
     }
 
@@ -765,24 +684,34 @@ impl Engine {
     pub fn remove_client(&mut self, key: ClientKey) {
         self.forget_subscriptions(key);
         self.unwatch_all(key);
-        self.untrack(key);
-        self.forget_client_memory(key);
-        self.forget_blocked(key);
+        self.tracker().untrack(key);
+        self.clients.forget_memory(key);
+        self.blocking.forget(&mut self.store, key);
         self.forget_debugger(key);
         self.end_decoding(key);
-        self.monitors.retain(|&m| m != key);
-        self.conditions.set(Conditions::MONITORED, !self.monitors.is_empty());
-        if self.scripts.outlives(key) {
+        self.clients.monitors.retain(|&m| m != key);
+        self.conditions.set(Conditions::MONITORED, !self.clients.monitors.is_empty());
+        if self.runs.outlives(key) {
             return;
         }
         self.clients.remove(key);
-        self.dirty_clients.retain(|&k| k != key);
-        // The next client may have its key.
-        self.actions.retain(|order| order.client() != Some(key));
     }
 
-    /// How many clients are of a class.
-    pub fn count_class(&self, class: Class) -> usize {
-        self.clients.iter().filter(|(_, c)| c.class() == class).count()
+    fn tracker(&mut self) -> Tracker<'_> {
+        Tracker { store: &mut self.store, clients: &mut self.clients, out: &mut self.out }
+    }
+
+    /// Applies `tracking-table-max-keys`.
+    fn limit_tracked_keys(&mut self) {
+        let mut tracker = Tracker { store: &mut self.store, clients: &mut self.clients, out: &mut self.out };
+        tracker.limit_keys(self.config.tracking_table_max_keys.get() as usize, &mut self.rng);
+    }
+
+    /// At the end of a batch, sends each client in broadcast mode one invalidation for each prefix.
+    #[inline]
+    pub fn broadcast_invalidations(&mut self) {
+        if self.store.tracking.has_broadcasts() {
+            self.tracker().broadcast_invalidations();
+        }
     }
 }

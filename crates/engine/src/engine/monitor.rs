@@ -1,7 +1,7 @@
 //! Observing each command: for clients in `MONITOR` mode, and for the statistics of slots.
 
 use crate::clients::ClientFlags;
-use crate::engine::frame::Origin;
+use crate::clients::Origin;
 use crate::engine::{Conditions, Engine};
 use crate::table::Command;
 use crate::table::request::Request;
@@ -18,7 +18,7 @@ impl Engine {
         // It is shown when it first comes, and not again when it is tried again.
         if self.conditions.any(Conditions::MONITORED)
             && !request.command.flags.any(Flags::SKIP_MONITOR | Flags::ADMIN)
-            && !self.blocking.retries(self.current)
+            && !self.blocking.retries(self.clients.current)
         {
             self.feed_monitors(request.command, request.args);
         }
@@ -28,9 +28,9 @@ impl Engine {
     #[cold]
     pub(crate) fn feed_monitors(&mut self, command: &Command, args: &Args) {
         let db = self.store.db;
-        let now_us = self.time_us();
-        let from = match self.clients.get(self.current) {
-            _ if self.origin == Origin::Script => "lua".into(),
+        let now_us = self.clock.time_us();
+        let from = match self.clients.caller() {
+            _ if self.clients.origin == Origin::Script => "lua".into(),
             None => "?".into(),
             Some(client) if client.flags.any(ClientFlags::UNIX) => format!("unix:{}", self.config.unixsocket.get()),
             Some(client) => client.addr.clone(),
@@ -40,7 +40,7 @@ impl Engine {
             line.push(b' ');
             base::text::quote(arg, &mut line);
         }
-        for key in self.monitors.clone() {
+        for key in self.clients.monitors.clone() {
             let out = self.output_of(key);
             out.buf.push(b'+');
             out.raw(&line);

@@ -4,8 +4,8 @@
 //! requests off the short way through dispatch. For all others users cost nothing. Scripts ask with [`Engine::check_rights`] and
 //! refuse with [`Engine::refuse_right`].
 
+use crate::clients::Origin;
 use crate::clients::{Class, ClientFlags, ClientKey, Kept};
-use crate::engine::frame::Origin;
 use crate::engine::{Engine, Flow};
 use crate::error::{self, Error, up_to_zero};
 use crate::stats::shortened;
@@ -89,7 +89,7 @@ impl Engine {
 
     /// Whether the running client may also read keys that the request does not name, as SORT does for BY and GET.
     pub fn may_read_all_keys(&self, request: &Request) -> bool {
-        self.clients.get(self.current).is_none_or(|client| {
+        self.clients.caller().is_none_or(|client| {
             !client.flags.any(ClientFlags::LIMITED)
                 || self.acl.users.get(client.user).may_read_all_keys(&request.for_acl())
         })
@@ -106,33 +106,33 @@ impl Engine {
         let args = request.args();
         self.table
             .resolve(&args)
-            .is_ok_and(|command| self.check_rights(self.current, &Request::new(command, &args)).is_ok())
+            .is_ok_and(|command| self.check_rights(self.clients.current, &Request::new(command, &args)).is_ok())
     }
 
     /// Notes that a request of the running client, or of its script, is refused, and gives the error for it.
     pub fn refuse_right(&mut self, request: &Request, denial: Denial) -> Error {
         let &Request { command, args, .. } = request;
-        let user = self.acl.users.name(self.clients[self.current].user).to_vec();
+        let user = self.acl.users.name(self.clients.client().user).to_vec();
         let object = match denial {
             Denial::Command => command.spec.name.as_bytes(),
             Denial::Key(at) | Denial::Channel(at) => &args[at],
         };
         let error = text_of(denial, &user, command);
         self.note_refusal(args, denial.into(), object, &user);
-        match (self.origin, error.text().strip_prefix(b"NOPERM ")) {
+        match (self.clients.origin, error.text().strip_prefix(b"NOPERM ")) {
             (Origin::Script, Some(text)) => Error::new([b"ERR ACL failure in script: ", text].concat()),
             _ => error,
         }
     }
 
     fn note_refusal(&mut self, args: &Args, reason: Reason, object: &[u8], user: &[u8]) {
-        let context = match self.origin {
+        let context = match self.clients.origin {
             Origin::Script => Context::Script,
             Origin::Transaction => Context::Multi,
-            Origin::Client if self.clients[self.current].flags.any(ClientFlags::MULTI) => Context::Multi,
+            Origin::Client if self.clients.client().flags.any(ClientFlags::MULTI) => Context::Multi,
             Origin::Client => Context::TopLevel,
         };
-        let client = self.client_line_with(self.current, args.raw().len(), shortened);
+        let client = self.client_line_with(self.clients.current, args.raw().len(), shortened);
         let refusal = Refusal { reason, context, object: shortened(object), user: shortened(user), client };
         self.acl.log.add(refusal, self.store.now_ms, self.config.acllog_max_len.get() as usize);
     }
@@ -140,15 +140,15 @@ impl Engine {
     /// Refuses the running client's request if its user may not run it.
     #[cold]
     pub(crate) fn refuse_without_right(&mut self, request: &Request) -> Option<Flow> {
-        let denial = self.check_rights(self.current, request).err()?;
+        let denial = self.check_rights(self.clients.current, request).err()?;
         let error = self.refuse_right(request, denial);
         Some(self.refuse(Some(request.command), error))
     }
 
     /// The error for a queued request that the running client's user may not run any more when EXEC comes to it.
     pub(crate) fn refuse_queued(&mut self, request: &Request) -> Option<Error> {
-        self.clients.get(self.current)?;
-        let denial = self.check_rights(self.current, request).err()?;
+        self.clients.caller()?;
+        let denial = self.check_rights(self.clients.current, request).err()?;
         self.refuse_right(request, denial);
         let reason = match denial {
             Denial::Command => "no permission to execute the command or subcommand",
@@ -162,10 +162,10 @@ impl Engine {
 
     /// Makes the running client this user if the password is right.
     pub(crate) fn log_in(&mut self, args: &Args, name: &[u8], password: &[u8]) -> error::Result {
-        if self.origin.is_nested() && self.config.auth_failure_delay.get() > 0 {
+        if self.clients.origin.is_nested() && self.config.auth_failure_delay.get() > 0 {
             return Err(Error::fixed("ERR AUTH is not allowed inside a transaction while auth-failure-delay is set"));
         }
-        if !self.become_user_with(self.current, name, password) {
+        if !self.become_user_with(self.clients.current, name, password) {
             self.note_refusal(args, Reason::Auth, &args[0], name);
             return Err(error::WRONG_PASS);
         }
@@ -272,7 +272,7 @@ impl Engine {
 
     /// Closes a client; the running one still gets its reply.
     fn cut_off(&mut self, key: ClientKey) {
-        if key == self.current { self.close_after_reply(key) } else { self.close(key) }
+        if key == self.clients.current { self.clients.close_after_reply(key) } else { self.close(key) }
     }
 
     /// Deletes users and cuts off their clients. Returns how many of them existed.
@@ -343,7 +343,7 @@ mod tests {
         let id = e.acl.users.find(b"u").unwrap();
         e.begin(client);
         e.become_user(client, id, true);
-        e.origin = Origin::Script;
+        e.clients.origin = Origin::Script;
         for (words, expected) in [
             (&["get", "a"][..], None),
             (&["get", "b"], Some("ERR ACL failure in script: No permissions to access a key")),

@@ -82,14 +82,14 @@ impl Replayer {
 
     /// The last record of a commit quorum so far.
     pub fn record(&self) -> Option<&str> {
-        self.engine.arrived_record.as_deref()
+        self.engine.config_entry.as_deref()
     }
 
     /// Starts from the data of an RDB file.
     pub fn start_from(&mut self, loaded: Loaded) {
-        self.engine.arrived_record = loaded.replication.and_then(|position| position.quorum);
+        self.engine.config_entry = loaded.replication.and_then(|position| position.quorum);
         self.engine.store.replace_data(loaded.keyspace);
-        self.engine.replace_functions(loaded.functions);
+        self.engine.scripts.replace_functions(loaded.functions);
     }
 
     /// Runs commands in database `db`, after prefetching their keys.
@@ -134,7 +134,7 @@ impl Replayer {
         engine.execute(&mut NoServer, Some(command), args);
         engine.store.clear_hint();
         assert!(!engine.script_suspended(), "a script runs to its end while the clock stands still");
-        while let Some(order) = engine.actions.pop_front() {
+        while let Some(order) = engine.clients.actions.pop_front() {
             if let Action::StreamBroken(_, what) = order {
                 return Err(ReplayError::Failed(what));
             } else if let Action::Warn(text) = order {
@@ -149,7 +149,7 @@ impl Replayer {
 
     /// The data. The caller fills in its position and how long loading took.
     pub fn finish(mut self) -> Loaded {
-        let functions = LoadedLibraries::take_from(&mut self.engine);
+        let functions = LoadedLibraries::take_from(&mut self.engine.scripts);
         let keyspace = std::mem::replace(&mut self.engine.store.keyspace, Keyspace::new(1));
         Loaded {
             keys: keyspace.iter().map(|db| db.len() as u64).sum(),

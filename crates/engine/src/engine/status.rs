@@ -73,15 +73,15 @@ impl Engine {
 
     /// Follows a new status. This is the only way in which the server's role reaches the engine.
     pub fn apply(&mut self, status: Status) {
-        self.propagation.set_readers(Readers {
+        self.store.propagation.set_readers(Readers {
             log: status.records,
             other_servers: status.is_shared,
             local_file: status.appends,
         });
-        self.propagation.followed_db = status.followed_db;
+        self.store.propagation.followed_db = status.followed_db;
         self.store.removals.set_recording(status.appends || status.leads_quorum);
         if self.status.leads_quorum != status.leads_quorum {
-            self.routing.turns.end_all();
+            self.cluster.turns.end_all();
         }
         if self.config.replicaof.0 != status.primary || self.store.is_replica != status.is_replica {
             self.change_role(&status);
@@ -108,7 +108,7 @@ impl Engine {
         if status.is_replica && !was_replica {
             self.move_sessions(&status.replication_id);
             if self.config.close_clients_on_demotion {
-                self.dismiss_clients();
+                self.clients.dismiss_clients();
             }
         }
         if status.is_replica {

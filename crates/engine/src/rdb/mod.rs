@@ -14,9 +14,9 @@ pub use cancel::CancelToken;
 pub use dialect::backlen_for;
 pub(crate) use dialect::{VERSION_PLAIN, version_for};
 
-use crate::engine::Engine;
 use crate::rdb::quorum::{AUX_RECORD, record_of};
-use crate::scripts::LoadedLibraries;
+use crate::scripts::{Functions, LoadedLibraries};
+use crate::store::Store;
 use crate::store::types::{DataType, with_type};
 use base::intset::Intset;
 use base::kind::KeyKind;
@@ -64,7 +64,7 @@ pub struct SaveOptions {
     /// The file is the base of an append-only file.
     pub is_aof_base: bool,
     /// The append-only file holds this data too, and will hold what follows.
-    is_appended: bool,
+    pub(crate) is_appended: bool,
     /// `rdb-save-incremental-fsync`.
     pub syncs_incrementally: bool,
     /// `rdbcompression`.
@@ -115,21 +115,19 @@ fn access_kind(policy: MaxMemoryPolicy) -> AccessKind {
 }
 
 impl SaveOptions {
-    /// As the settings say, for a save of the engine's data now, with so many bytes of memory in use. `replication` names the data,
-    /// where a partial resync is to be possible with it.
-    pub fn new(engine: &Engine, used_memory: usize, replication: Option<Position>) -> Self {
-        let config = &engine.config;
+    /// As the settings say, for a save of this data now, with so many bytes of memory in use.
+    pub(crate) fn new(config: &Config, store: &Store, functions: &Functions, used_memory: usize) -> Self {
         Self {
-            functions: engine.scripts.functions.texts(),
+            functions: functions.texts(),
             is_aof_base: false,
-            is_appended: engine.status.aof_is_complete && config.appendonly,
+            is_appended: false,
             syncs_incrementally: config.rdb_save_incremental_fsync,
             compress: config.rdbcompression,
             checksum: config.rdbchecksum,
             dialect: config.rdb_dialect,
             backlen: None,
-            replication,
-            now_ms: engine.store.now_ms,
+            replication: None,
+            now_ms: store.now_ms,
             used_memory,
             access: access_kind(config.maxmemory_policy),
             decay_minutes: config.lfu_decay_time.get(),
@@ -138,17 +136,15 @@ impl SaveOptions {
             open_slots: String::new(),
         }
     }
-}
 
-impl SaveOptions {
     /// The libraries of functions are not written.
     pub fn leave_functions_out(&mut self) {
         self.functions.clear();
     }
 
     /// The data goes to a replica, which inherits the open slots with it.
-    pub fn add_open_slots(&mut self, engine: &Engine) {
-        self.open_slots = engine.routing.routes().open_slots().into();
+    pub fn add_open_slots(&mut self, list: &str) {
+        self.open_slots = list.into();
     }
 
     /// Call after each key, with the number written so far: sleeps for `rdb-key-save-delay`, and fails if the save is cancelled.

@@ -435,7 +435,7 @@ fn show_reply<'a>(reply: &'a [u8], text: &mut Vec<u8>) -> &'a [u8] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clients::Kept;
+    use crate::table::request::Kept;
 
     fn say(session: &mut Session, request: &str) -> Reaction {
         session.hear(&Kept::of_words(request.split(' ').map(str::as_bytes).collect::<Vec<_>>().into_iter()).args())

@@ -4,7 +4,7 @@
 //! loaded whole or not at all.
 
 use super::declared::Declared;
-use crate::engine::Engine;
+use super::{Scripts, Terms};
 use crate::error::{Error, Result};
 use resp::Out;
 use script::{Answer, Function, Job, Kind, Step, Vm};
@@ -217,11 +217,11 @@ pub struct LoadedLibraries {
 }
 
 impl LoadedLibraries {
-    /// Moves the libraries out of an engine.
-    pub(crate) fn take_from(engine: &mut Engine) -> Self {
-        engine.scripts.discarded.clear();
-        engine.scripts.replace(Kind::Functions, None);
-        Self { vm: engine.scripts.discarded.pop(), functions: std::mem::take(&mut engine.scripts.functions) }
+    /// Moves the libraries out of the scripts of an engine.
+    pub(crate) fn take_from(scripts: &mut Scripts) -> Self {
+        scripts.discarded.clear();
+        scripts.replace(Kind::Functions, None);
+        Self { vm: scripts.discarded.pop(), functions: std::mem::take(&mut scripts.functions) }
     }
 
     /// Adds one, unless `cancelled` becomes true meanwhile or its code does not come to an end.
@@ -249,14 +249,14 @@ impl LoadedLibraries {
     }
 }
 
-impl Engine {
+impl Scripts {
     /// Compiles libraries in an interpreter: all of them or none.
-    fn compile_libraries(&self, mut vm: Vm, texts: &[impl AsRef<[u8]>]) -> (Vm, Result<Vec<Library>>) {
+    fn compile_libraries(&self, terms: Terms, mut vm: Vm, texts: &[impl AsRef<[u8]>]) -> (Vm, Result<Vec<Library>>) {
         let mut libraries: Vec<Library> = Vec::with_capacity(texts.len());
         for text in texts {
-            let began_ns = (self.monotonic_ns)();
-            let took_ms = || (self.monotonic_ns)().saturating_sub(began_ns) / 1_000_000;
-            let ms_max = if self.store.from_primary { OBEYED_LOAD_MAX.as_millis() as u64 } else { LOAD_MS_MAX };
+            let began_ns = (terms.monotonic_ns)();
+            let took_ms = || (terms.monotonic_ns)().saturating_sub(began_ns) / 1_000_000;
+            let ms_max = if terms.from_primary { OBEYED_LOAD_MAX.as_millis() as u64 } else { LOAD_MS_MAX };
             let ends = || (took_ms() > ms_max).then_some("FUNCTION LOAD timeout");
             let (back, library) = compile(vm, text.as_ref(), ends);
             vm = back;
@@ -272,28 +272,28 @@ impl Engine {
     }
 
     /// Loads a library; gives its name.
-    pub fn load_library(&mut self, text: &[u8], replace: bool) -> Result<Box<[u8]>> {
+    pub fn load_library(&mut self, terms: Terms, text: &[u8], replace: bool) -> Result<Box<[u8]>> {
         let (name, _) = header(text)?;
-        if !replace && self.scripts.functions.libraries.contains_key(&name) {
+        if !replace && self.functions.libraries.contains_key(&name) {
             return Err(Error::quoting("ERR Library '", &name, "' already exists"));
         }
-        self.add_libraries(&[text])?;
+        self.add_libraries(terms, &[text])?;
         Ok(name)
     }
 
     /// Adds libraries in the place of those with the same names: all of them or none.
-    fn add_libraries(&mut self, texts: &[impl AsRef<[u8]>]) -> Result {
-        let vm = self.take_vm(Kind::Functions);
-        let (mut vm, libraries) = self.compile_libraries(vm, texts);
-        let added = libraries.and_then(|libraries| self.scripts.functions.add(&mut vm, libraries));
+    fn add_libraries(&mut self, terms: Terms, texts: &[impl AsRef<[u8]>]) -> Result {
+        let vm = self.take_vm(terms, Kind::Functions);
+        let (mut vm, libraries) = self.compile_libraries(terms, vm, texts);
+        let added = libraries.and_then(|libraries| self.functions.add(&mut vm, libraries));
         self.give_vm(Kind::Functions, vm);
         added
     }
 
     /// Removes a library; false where there is none of this name.
-    pub fn delete_library(&mut self, name: &[u8]) -> bool {
-        let mut vm = self.take_vm(Kind::Functions);
-        let removed = self.scripts.functions.remove(&mut vm, name);
+    pub fn delete_library(&mut self, terms: Terms, name: &[u8]) -> bool {
+        let mut vm = self.take_vm(terms, Kind::Functions);
+        let removed = self.functions.remove(&mut vm, name);
         self.give_vm(Kind::Functions, vm);
         removed
     }
@@ -304,12 +304,12 @@ impl Engine {
     }
 
     /// Puts libraries in the place of those that are there, or adds them: all of them or, where one fails, none.
-    pub fn restore_libraries(&mut self, texts: &[impl AsRef<[u8]>], policy: RestorePolicy) -> Result {
+    pub fn restore_libraries(&mut self, terms: Terms, texts: &[impl AsRef<[u8]>], policy: RestorePolicy) -> Result {
         match policy {
             RestorePolicy::Flush => {
                 let seed = self.rng.next_u64();
                 let (mut vm, libraries) =
-                    self.compile_libraries(Vm::new(Kind::Functions, super::MEMORY_MAX, seed), texts);
+                    self.compile_libraries(terms, Vm::new(Kind::Functions, super::MEMORY_MAX, seed), texts);
                 let mut functions = Functions::default();
                 functions.add(&mut vm, libraries?)?;
                 self.replace_functions(LoadedLibraries { vm: Some(vm), functions });
@@ -318,13 +318,13 @@ impl Engine {
             RestorePolicy::Append => {
                 for text in texts {
                     let (name, _) = header(text.as_ref())?;
-                    if self.scripts.functions.libraries.contains_key(&name) {
+                    if self.functions.libraries.contains_key(&name) {
                         return Err(Error::quoting("ERR Library ", &name, " already exists"));
                     }
                 }
-                self.add_libraries(texts)
+                self.add_libraries(terms, texts)
             }
-            RestorePolicy::Replace => self.add_libraries(texts),
+            RestorePolicy::Replace => self.add_libraries(terms, texts),
         }
     }
 
@@ -335,8 +335,8 @@ impl Engine {
             vm.set_seed(self.rng.next_u64());
             vm
         });
-        self.scripts.replace(Kind::Functions, vm);
-        self.scripts.functions = functions;
+        self.replace(Kind::Functions, vm);
+        self.functions = functions;
     }
 }
 
@@ -363,13 +363,13 @@ mod tests {
         format!("#!lua name={name}\n{functions}").into_bytes()
     }
 
-    fn names(e: &Engine) -> Vec<String> {
+    fn names(scripts: &Scripts) -> Vec<String> {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let of = |library: &Library| {
             let functions: Vec<_> = library.functions().map(|function| text(&function.name)).collect();
             format!("{}: {}", text(&library.name), functions.join(" "))
         };
-        e.scripts.functions.libraries().map(of).collect()
+        scripts.functions.libraries().map(of).collect()
     }
 
     #[test]
@@ -383,36 +383,36 @@ mod tests {
 
     #[test]
     fn libraries_are_loaded_whole_or_not_at_all() {
-        let mut e = Engine::new(Config::default(), 1, || 0);
-        e.load_library(&library("a", "f g"), false).unwrap();
+        let (mut scripts, terms) = (Scripts::new(1), Terms::new(&Config::default(), false, || 0));
+        scripts.load_library(terms, &library("a", "f g"), false).unwrap();
         let error = |result: Result<Box<[u8]>>| result.unwrap_err().to_string();
-        assert_eq!(error(e.load_library(&library("a", "h"), false)), "ERR Library 'a' already exists");
-        assert_eq!(error(e.load_library(&library("b", "h g"), false)), "ERR Function g already exists");
-        assert_eq!(error(e.load_library(b"#!lua name=b\n", false)), "ERR No functions registered");
-        assert_eq!(names(&e), ["a: f g"]);
-        e.load_library(&library("a", "g h"), true).unwrap();
-        assert_eq!(names(&e), ["a: g h"]);
+        assert_eq!(error(scripts.load_library(terms, &library("a", "h"), false)), "ERR Library 'a' already exists");
+        assert_eq!(error(scripts.load_library(terms, &library("b", "h g"), false)), "ERR Function g already exists");
+        assert_eq!(error(scripts.load_library(terms, b"#!lua name=b\n", false)), "ERR No functions registered");
+        assert_eq!(names(&scripts), ["a: f g"]);
+        scripts.load_library(terms, &library("a", "g h"), true).unwrap();
+        assert_eq!(names(&scripts), ["a: g h"]);
 
         let restored = [library("c", "x"), library("b", "h")];
-        assert!(e.restore_libraries(&restored, RestorePolicy::Append).is_err());
-        assert_eq!(names(&e), ["a: g h"]);
-        e.restore_libraries(&[library("a", "y"), library("b", "h")], RestorePolicy::Replace).unwrap();
-        assert_eq!(names(&e), ["a: y", "b: h"]);
-        e.restore_libraries(&restored, RestorePolicy::Flush).unwrap();
-        assert_eq!(names(&e), ["b: h", "c: x"]);
-        assert!(e.delete_library(b"b") && !e.delete_library(b"b"));
-        assert_eq!(names(&e), ["c: x"]);
+        assert!(scripts.restore_libraries(terms, &restored, RestorePolicy::Append).is_err());
+        assert_eq!(names(&scripts), ["a: g h"]);
+        scripts.restore_libraries(terms, &[library("a", "y"), library("b", "h")], RestorePolicy::Replace).unwrap();
+        assert_eq!(names(&scripts), ["a: y", "b: h"]);
+        scripts.restore_libraries(terms, &restored, RestorePolicy::Flush).unwrap();
+        assert_eq!(names(&scripts), ["b: h", "c: x"]);
+        assert!(scripts.delete_library(terms, b"b") && !scripts.delete_library(terms, b"b"));
+        assert_eq!(names(&scripts), ["c: x"]);
     }
 
     #[test]
     fn names_of_libraries_differ_in_case_and_those_of_functions_do_not() {
-        let mut e = Engine::new(Config::default(), 1, || 0);
-        e.load_library(&library("Lib", "f"), false).unwrap();
-        e.load_library(&library("Lib", "f"), true).unwrap();
-        assert!(e.load_library(&library("lib", "F"), false).is_err(), "F is taken");
-        e.load_library(&library("lib", "g"), false).unwrap();
-        assert_eq!(names(&e), ["Lib: f", "lib: g"]);
-        assert!(e.scripts.functions.function(b"F").is_some() && !e.delete_library(b"LIB"));
+        let (mut scripts, terms) = (Scripts::new(1), Terms::new(&Config::default(), false, || 0));
+        scripts.load_library(terms, &library("Lib", "f"), false).unwrap();
+        scripts.load_library(terms, &library("Lib", "f"), true).unwrap();
+        assert!(scripts.load_library(terms, &library("lib", "F"), false).is_err(), "F is taken");
+        scripts.load_library(terms, &library("lib", "g"), false).unwrap();
+        assert_eq!(names(&scripts), ["Lib: f", "lib: g"]);
+        assert!(scripts.functions.function(b"F").is_some() && !scripts.delete_library(terms, b"LIB"));
     }
 
     #[test]
@@ -426,13 +426,13 @@ mod tests {
         assert!(loaded.add(endless, &AtomicBool::new(true)).is_err(), "nobody waits for it any more");
         // Each look at the clock finds a millisecond gone.
         static LOOKS: AtomicU64 = AtomicU64::new(0);
-        let mut e = Engine::new(Config::default(), 1, || LOOKS.fetch_add(1_000_000, Ordering::Relaxed));
-        e.load_library(&library("old", "f"), false).unwrap();
-        e.config.maxmemory = options::values::Bytes(8 << 20);
-        e.replace_functions(loaded);
-        assert_eq!(names(&e), ["large: f"]);
+        let (mut scripts, terms) =
+            (Scripts::new(1), Terms::new(&Config::default(), false, || LOOKS.fetch_add(1_000_000, Ordering::Relaxed)));
+        scripts.load_library(terms, &library("old", "f"), false).unwrap();
+        scripts.replace_functions(loaded);
+        assert_eq!(names(&scripts), ["large: f"]);
         // What cannot be restored changes nothing.
-        assert!(e.restore_libraries(&[large.to_vec(), endless.to_vec()], RestorePolicy::Flush).is_err());
-        assert_eq!(names(&e), ["large: f"]);
+        assert!(scripts.restore_libraries(terms, &[large.to_vec(), endless.to_vec()], RestorePolicy::Flush).is_err());
+        assert_eq!(names(&scripts), ["large: f"]);
     }
 }

@@ -15,14 +15,13 @@ pub(crate) mod debug;
 pub mod declared;
 mod functions;
 
-use crate::engine::scripts::{Aside, debug_copy};
 pub use functions::{Functions, Library, LoadedLibraries, RestorePolicy};
 pub use script::Kind;
 
-use crate::clients::ClientKey;
-use crate::engine::Engine;
 use crate::error::{Error, Result};
+use base::rng::Rng;
 use declared::Declared;
+use options::Config;
 use script::{CompileError, Function, Vm};
 use std::collections::BTreeMap;
 
@@ -48,8 +47,27 @@ pub struct Cached {
     used: Option<u64>,
 }
 
+/// The limits under which code is compiled and run.
+#[derive(Clone, Copy, Debug)]
+pub struct Terms {
+    /// The memory that an interpreter may use, in bytes.
+    pub memory_max: usize,
+    /// The code comes from the primary, which has accepted it already.
+    from_primary: bool,
+    monotonic_ns: fn() -> u64,
+}
+
+impl Terms {
+    /// The limits that the options give.
+    #[inline]
+    pub fn new(config: &Config, from_primary: bool, monotonic_ns: fn() -> u64) -> Self {
+        let max = config.lua_memory_limit.get() as usize;
+        Self { memory_max: if from_primary { max.max(MEMORY_MAX) } else { max }, from_primary, monotonic_ns }
+    }
+}
+
 /// All that the engine keeps for scripts and functions.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Scripts {
     evals: Option<Vm>,
     calls: Option<Vm>,
@@ -63,16 +81,12 @@ pub struct Scripts {
     pub may_call_all: bool,
     /// The libraries of functions.
     pub functions: Functions,
-    /// Where the output of the EXEC that runs begins, if its client wants none of it.
-    pub(crate) unwanted_exec: Option<usize>,
-    /// The script that has been put aside, if any.
-    pub(crate) aside: Option<Box<Aside>>,
     /// Bytes that the interpreters used when nothing ran in them.
     pub(crate) bytes: usize,
     /// Interpreters that nobody needs any more: freeing them takes as long as they have values.
     pub discarded: Vec<Vm>,
-    /// Scripts that are debugged on copies of the data, by their clients.
-    pub(crate) copies: BTreeMap<ClientKey, Box<debug_copy::DebugCopy>>,
+    /// Seeds the interpreters.
+    rng: Rng,
 }
 
 /// The bytes that forty hexadecimal digits stand for.
@@ -105,6 +119,22 @@ pub fn sha_text(sha: &Sha) -> String {
 }
 
 impl Scripts {
+    pub(crate) fn new(seed: u64) -> Self {
+        Self {
+            evals: None,
+            calls: None,
+            cache: BTreeMap::new(),
+            by_use: BTreeMap::new(),
+            uses: 0,
+            evicted: 0,
+            may_call_all: false,
+            functions: Functions::default(),
+            bytes: 0,
+            discarded: Vec::new(),
+            rng: Rng::new(seed ^ 0x10A),
+        }
+    }
+
     /// How many scripts are cached.
     pub fn cached(&self) -> usize {
         self.cache.len()
@@ -153,19 +183,11 @@ impl Scripts {
         self.discarded.extend(old);
         self.bytes = self.vm_memory(Kind::Scripts) + self.vm_memory(Kind::Functions);
     }
-}
 
-impl Engine {
-    /// Bytes of memory that an interpreter may use.
-    pub(crate) fn vm_memory_max(&self) -> usize {
-        let max = self.config.lua_memory_limit.get() as usize;
-        if self.store.from_primary { max.max(MEMORY_MAX) } else { max }
-    }
-
-    /// Takes the interpreter of a kind, which is made where there is none yet. It comes back by [`Engine::give_vm`].
-    pub(crate) fn take_vm(&mut self, kind: Kind) -> Vm {
-        let memory_max = self.vm_memory_max();
-        let mut vm = match self.scripts.slot(kind).take() {
+    /// Takes the interpreter of a kind, which is made where there is none yet. It comes back by [`Scripts::give_vm`].
+    pub(crate) fn take_vm(&mut self, terms: Terms, kind: Kind) -> Vm {
+        let memory_max = terms.memory_max;
+        let mut vm = match self.slot(kind).take() {
             Some(vm) => vm,
             None => Vm::new(kind, memory_max, self.rng.next_u64()),
         };
@@ -174,26 +196,26 @@ impl Engine {
     }
 
     pub(crate) fn give_vm(&mut self, kind: Kind, vm: Vm) {
-        self.scripts.replace(kind, Some(vm));
+        self.replace(kind, Some(vm));
     }
 
     /// Compiles a script if it is not cached. `keep` says that it must not be evicted.
-    pub fn cache_script(&mut self, sha: &Sha, body: &[u8], keep: bool) -> Result {
-        if let Some(cached) = self.scripts.cache.get_mut(sha) {
+    pub fn cache_script(&mut self, terms: Terms, sha: &Sha, body: &[u8], keep: bool) -> Result {
+        if let Some(cached) = self.cache.get_mut(sha) {
             if keep && let Some(used) = cached.used.take() {
-                self.scripts.by_use.remove(&used);
+                self.by_use.remove(&used);
             }
             return Ok(());
         }
         let (declared, code) = Declared::of_script(body)?;
-        let mut vm = self.take_vm(Kind::Scripts);
+        let mut vm = self.take_vm(terms, Kind::Scripts);
         let mut compiled = vm.compile(code);
-        while compiled == Err(CompileError::NoMemory) && self.scripts.evict(&mut vm, EVICTED_TOGETHER) {
+        while compiled == Err(CompileError::NoMemory) && self.evict(&mut vm, EVICTED_TOGETHER) {
             vm.collect();
             compiled = vm.compile(code);
         }
-        if !keep && self.scripts.by_use.len() >= EVALS_MAX {
-            self.scripts.evict(&mut vm, 1);
+        if !keep && self.by_use.len() >= EVALS_MAX {
+            self.evict(&mut vm, 1);
         }
         self.give_vm(Kind::Scripts, vm);
         let function = compiled.map_err(|error| {
@@ -203,18 +225,18 @@ impl Engine {
             };
             Error::new([b"ERR Error compiling script (new function): ", why].concat())
         })?;
-        let used = (!keep).then_some(self.scripts.uses);
+        let used = (!keep).then_some(self.uses);
         if let Some(used) = used {
-            self.scripts.by_use.insert(used, *sha);
-            self.scripts.uses += 1;
+            self.by_use.insert(used, *sha);
+            self.uses += 1;
         }
-        self.scripts.cache.insert(*sha, Cached { body: body.into(), declared, function, used });
+        self.cache.insert(*sha, Cached { body: body.into(), declared, function, used });
         Ok(())
     }
 
     /// Notes that a script is being used, and gives what is needed to run it.
     pub(crate) fn use_script(&mut self, sha: &Sha) -> Option<(Function, Option<Declared>)> {
-        let Scripts { cache, by_use, uses, .. } = &mut self.scripts;
+        let Scripts { cache, by_use, uses, .. } = self;
         let cached = cache.get_mut(sha)?;
         if let Some(used) = &mut cached.used
             && *used + 1 != *uses
@@ -229,9 +251,9 @@ impl Engine {
 
     /// Forgets all scripts, and the interpreter with them.
     pub fn flush_scripts(&mut self) {
-        self.scripts.cache.clear();
-        self.scripts.by_use.clear();
-        self.scripts.replace(Kind::Scripts, None);
+        self.cache.clear();
+        self.by_use.clear();
+        self.replace(Kind::Scripts, None);
     }
 }
 

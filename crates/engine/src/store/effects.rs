@@ -15,8 +15,8 @@
 //! MULTI … EXEC                MULTI  effects of each command  EXEC
 //! ```
 
-use crate::clients::transit::allocated;
 use base::kind::Feature;
+use keyspace::size_class;
 use resp::Inserts;
 use std::ops::Range;
 
@@ -518,6 +518,33 @@ impl Stream {
         if wrap {
             self.end_transaction();
         }
+    }
+}
+
+/// The memory that the allocator sets aside for a buffer of this capacity.
+pub fn allocated(capacity: usize) -> usize {
+    if capacity == 0 { 0 } else { size_class(capacity) }
+}
+
+/// What the steps of a command have propagated.
+#[cfg(debug_assertions)]
+#[derive(Debug, Default)]
+pub(crate) struct Propagated {
+    /// Anything.
+    pub anything: bool,
+    /// Because of a change.
+    pub change: bool,
+    /// A change that the command itself made, and not time.
+    pub own_change: bool,
+}
+
+#[cfg(debug_assertions)]
+impl Propagated {
+    /// A step ends with these effects.
+    pub(crate) fn note(&mut self, effects: &Effects) {
+        self.anything |= !effects.is_nothing();
+        self.change |= effects.tell_of_change();
+        self.own_change |= effects.dirty > 0;
     }
 }
 

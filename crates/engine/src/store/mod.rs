@@ -4,8 +4,6 @@
 //! Handlers read with [`Store::get`] and the typed readers, change with the typed writers,
 //! and then say once what they did with [`Store::changed`].
 
-use crate::clients::ClientKey;
-use crate::clients::tracking::Tracking;
 use crate::error::{Result, WRONG_TYPE};
 use crate::store::effects::Effects;
 use crate::store::events::Event;
@@ -16,56 +14,62 @@ use keyspace::{
 };
 use options::Config;
 use options::notify::Classes;
-use options::values::MaxMemoryPolicy;
 use polonius_the_crab::prelude::*;
 use resp::Args;
 use std::collections::{BTreeMap, BTreeSet};
+use tracking::Tracking;
 
 pub mod defrag;
 pub mod digest;
 pub mod effects;
 pub mod events;
+pub(crate) mod eviction;
 mod expiry;
 mod frequency;
 mod hashes;
 mod hint;
 mod observers;
 pub(crate) mod prefixes;
+mod reader;
 mod removals;
 mod strings;
+pub mod tracking;
 pub mod types;
 
 pub use base::kind::KeyKind;
 pub(crate) use frequency::decayed;
-use frequency::{LFU_INITIAL, minutes, next_frequency};
+use frequency::{Access, Accesses, LFU_INITIAL, minutes};
 use observers::Queue;
-pub use observers::{WaiterId, Wake};
+pub use observers::{ClientKey, WaiterId, Wake};
+pub use reader::Reader;
 
 /// How many keys are looked up at the same time.
 const AHEAD: usize = 16;
-/// Up to this many keys, a database is assumed to fit into a core's cache, and [`Store::look_ahead`] does not prefetch.
+/// Up to this many keys, a database is assumed to fit into a core's cache, and [`Store::prefetch_ahead`] does not prefetch.
 const CACHED_KEYS_MAX: usize = 2048;
 
-/// How accesses are noted in entries.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Access {
-    /// As a clock of seconds (24 bits, wrapping).
-    Clock,
-    /// As a counter that grows logarithmically and decays: minutes in the upper 16 bits, count in the lower 8.
-    Frequency,
-    /// As [`Access::Clock`], but only a change of the key counts. It is noted where observers hear of the change.
-    Modification,
+/// What a lookup does besides finding its key.
+#[derive(Clone, Copy, Debug)]
+pub struct Lookup {
+    /// It counts as a hit or a miss.
+    counts: bool,
+    /// A miss causes the event `keymiss`.
+    notifies: bool,
+    /// A hit is an access, for eviction.
+    touches: bool,
 }
 
-impl Access {
-    fn of(policy: MaxMemoryPolicy) -> Self {
-        use MaxMemoryPolicy::*;
-        match policy {
-            AllKeysLfu | VolatileLfu => Self::Frequency,
-            AllKeysLrm | VolatileLrm => Self::Modification,
-            AllKeysLru | VolatileLru | AllKeysRandom | VolatileRandom | VolatileTtl | NoEviction => Self::Clock,
-        }
-    }
+impl Lookup {
+    /// A read of the value.
+    pub const READ: Self = Self { counts: true, notifies: true, touches: true };
+    /// A read about the key, such as `TYPE`, which is no access.
+    pub const NO_TOUCH: Self = Self { touches: false, ..Self::READ };
+    /// A read about how the key is stored, such as `OBJECT`, which causes no event either.
+    pub const NO_TOUCH_NO_NOTIFY: Self = Self { notifies: false, ..Self::NO_TOUCH };
+    /// Before a write. It is an access even if the command then writes nothing.
+    pub const WRITE: Self = Self { touches: true, ..Self::NO_EFFECTS };
+    /// None of these.
+    pub const NO_EFFECTS: Self = Self { counts: false, notifies: false, touches: false };
 }
 
 /// Names by key, in one database.
@@ -116,6 +120,11 @@ pub struct Store {
     pub skip_checksums: bool,
     /// Effects of the running command.
     pub fx: Effects,
+    /// The effects of earlier commands, on their way to the replication log.
+    pub(crate) propagation: effects::Stream,
+    /// What the running command has propagated so far.
+    #[cfg(debug_assertions)]
+    pub(crate) audited: effects::Propagated,
     /// The command that removes a key whose time has come, for replicas: `UNLINK` or `DEL`, by `lazyfree-lazy-expire`.
     pub expire_word: &'static [u8],
     /// The command that removes an evicted key, for replicas: `UNLINK` or `DEL`, by `lazyfree-lazy-eviction`.
@@ -154,11 +163,7 @@ pub struct Store {
     waiting: Vec<ByKey<Queue>>,
     wait_count: usize,
     waits_for_changes: usize,
-    access: Access,
-    lfu_log_factor: i64,
-    lfu_decay_minutes: i64,
-    /// The access value of a key touched now, under [`Access::Clock`].
-    clock: u32,
+    accesses: Accesses,
     rng: Rng,
     hint: hint::Hint,
 }
@@ -199,6 +204,9 @@ impl Store {
             active_expire: true,
             skip_checksums: false,
             fx: Effects::default(),
+            propagation: effects::Stream::default(),
+            #[cfg(debug_assertions)]
+            audited: effects::Propagated::default(),
             expire_word: b"UNLINK",
             evict_word: b"UNLINK",
             remove_word: b"UNLINK",
@@ -220,10 +228,7 @@ impl Store {
             waiting: (0..databases).map(|_| ByKey::new()).collect(),
             wait_count: 0,
             waits_for_changes: 0,
-            access: Access::Clock,
-            lfu_log_factor: 10,
-            lfu_decay_minutes: 1,
-            clock: 0,
+            accesses: Accesses::new(seed),
             rng: Rng::new(seed ^ 0x5EED),
             hint: hint::Hint::default(),
         }
@@ -239,22 +244,20 @@ impl Store {
         // DEBUG sets this one; it is no option.
         let list_plain_bytes = self.limits.list_plain_bytes;
         self.limits = Limits { list_plain_bytes, ..limits(config) };
-        self.access = Access::of(config.maxmemory_policy);
+        self.accesses.apply_config(config);
         self.update_observed();
-        self.lfu_log_factor = config.lfu_log_factor.get();
-        self.lfu_decay_minutes = config.lfu_decay_time.get();
         self.set_time(self.now_ms);
     }
 
     /// Sets the time, Unix milliseconds.
     pub fn set_time(&mut self, now_ms: i64) {
         self.now_ms = now_ms;
-        self.clock = (now_ms / 1000) as u32 & 0xFF_FFFF;
+        self.accesses.set_time(now_ms);
     }
 
     /// Whether accesses are kept as frequencies.
     pub fn counts_frequency(&self) -> bool {
-        self.access == Access::Frequency
+        self.accesses.kind == Access::Frequency
     }
 
     /// Hands in the hash of a key whose bytes are about to be looked up from this very place.
@@ -266,7 +269,7 @@ impl Store {
     /// Prefetches the keys of a command in groups of [`AHEAD`]. The keys are `a[1]`, `a[1 + step]` and so on. The command calls this before
     /// it looks up `a[at]`; the call for the first key of a group prefetches the whole group.
     #[inline(always)]
-    pub fn look_ahead(&self, a: &Args, at: usize, step: usize) {
+    pub fn prefetch_ahead(&self, a: &Args, at: usize, step: usize) {
         if at + step < a.len() && (at - 1).is_multiple_of(AHEAD * step) && self.current().len() > CACHED_KEYS_MAX {
             self.prefetch_keys(a, at, step);
         }
@@ -313,96 +316,50 @@ impl Store {
 
     // Looking.
 
-    /// The entry of a live key, without counting the look.
-    pub fn peek(&mut self, key: &[u8]) -> Option<EntryRef<'_>> {
+    /// The entry of a live key, for a command that reads it.
+    #[inline]
+    pub fn get(&mut self, key: &[u8]) -> Option<EntryRef<'_>> {
+        self.lookup(key, Lookup::READ)
+    }
+
+    /// The entry of a live key. `flags` say what else the lookup does. A key whose time is up is removed, if this server may do that.
+    #[inline(always)]
+    pub fn lookup(&mut self, key: &[u8], flags: Lookup) -> Option<EntryRef<'_>> {
         let mut this = self;
         let hash = this.hash(key);
         polonius!(|this| -> Option<EntryRef<'polonius>> {
-            match this.current().get_hashed(hash, key) {
-                Some(entry) => {
-                    if !this.is_expired(entry) {
-                        polonius_return!(Some(entry));
+            match this.keyspace.db(this.db).get_hashed(hash, key) {
+                Some(entry) if !this.is_expired(entry) => {
+                    this.stats.hits += u64::from(flags.counts);
+                    if flags.touches && !this.no_touch {
+                        let next = this.accesses.next(entry.access(), this.now_ms);
+                        if entry.access() != next {
+                            entry.set_access(next);
+                        }
                     }
+                    polonius_return!(Some(entry));
                 }
-                None => polonius_return!(None),
+                None if !flags.counts => polonius_return!(None),
+                Some(_) | None => {}
             }
         });
-        this.expire(key, false);
+        this.missed(key, flags);
         None
+    }
+
+    #[cold]
+    fn missed(&mut self, key: &[u8], flags: Lookup) {
+        self.stats.misses += u64::from(flags.counts);
+        self.expire_seen(key);
+        if flags.notifies {
+            self.notify(Classes::KEY_MISS, "keymiss", key);
+        }
     }
 
     /// The entry of a key as it is kept, also past its time: for those that look at memory and not at data.
     #[inline]
     pub fn kept(&self, key: &[u8]) -> Option<EntryRef<'_>> {
         self.current().get_hashed(self.hash(key), key)
-    }
-
-    /// The entry of a live key, for a command that reads it.
-    #[inline]
-    pub fn get(&mut self, key: &[u8]) -> Option<EntryRef<'_>> {
-        let mut this = self;
-        let hash = this.hash(key);
-        polonius!(|this| -> Option<EntryRef<'polonius>> {
-            if let Some(entry) = this.keyspace.db(this.db).get_hashed(hash, key)
-                && !this.is_expired(entry)
-            {
-                this.stats.hits += 1;
-                let next = if this.no_touch {
-                    entry.access()
-                } else {
-                    match this.access {
-                        Access::Clock => this.clock,
-                        Access::Modification => entry.access(),
-                        Access::Frequency => next_frequency(
-                            entry.access(),
-                            this.now_ms,
-                            this.lfu_log_factor,
-                            this.lfu_decay_minutes,
-                            &mut this.rng,
-                        ),
-                    }
-                };
-                if entry.access() != next {
-                    entry.set_access(next);
-                }
-                polonius_return!(Some(entry));
-            }
-        });
-        this.missed(key);
-        None
-    }
-
-    /// The entry of a live key, for a command that looks at the key without using it: the look
-    /// counts, but is no access.
-    pub fn look(&mut self, key: &[u8]) -> Option<EntryRef<'_>> {
-        let mut this = self;
-        let hash = this.hash(key);
-        polonius!(|this| -> Option<EntryRef<'polonius>> {
-            if let Some(entry) =
-                this.keyspace.db(this.db).get_hashed(hash, key).filter(|entry| !this.is_expired(*entry))
-            {
-                this.stats.hits += 1;
-                polonius_return!(Some(entry));
-            }
-        });
-        this.missed(key);
-        None
-    }
-
-    /// As [`Store::look`], for a command that looks at how a key is kept: nobody is told of a miss.
-    pub fn look_quietly(&mut self, key: &[u8]) -> Option<EntryRef<'_>> {
-        match self.exists(key) {
-            true => self.stats.hits += 1,
-            false => self.stats.misses += 1,
-        }
-        self.peek(key)
-    }
-
-    #[cold]
-    fn missed(&mut self, key: &[u8]) {
-        self.stats.misses += 1;
-        self.expire_seen(key);
-        self.notify(Classes::KEY_MISS, "keymiss", key);
     }
 
     /// The entry of a live key, to be changed. A packed string gets an allocation of its own.
@@ -420,17 +377,7 @@ impl Store {
         let found = self.keyspace.db_mut(db).get_mut_hashed(hash, key)?;
         if !self.no_touch {
             let entry = found.get();
-            let next = match self.access {
-                Access::Clock => self.clock,
-                Access::Modification => entry.access(),
-                Access::Frequency => next_frequency(
-                    entry.access(),
-                    self.now_ms,
-                    self.lfu_log_factor,
-                    self.lfu_decay_minutes,
-                    &mut self.rng,
-                ),
-            };
+            let next = self.accesses.next(entry.access(), self.now_ms);
             if entry.access() != next {
                 entry.set_access(next);
             }
@@ -460,17 +407,7 @@ impl Store {
         if is_new {
             entry.set_access(fresh);
         } else if !self.no_touch {
-            let next = match self.access {
-                Access::Clock => self.clock,
-                Access::Modification => entry.access(),
-                Access::Frequency => next_frequency(
-                    entry.access(),
-                    self.now_ms,
-                    self.lfu_log_factor,
-                    self.lfu_decay_minutes,
-                    &mut self.rng,
-                ),
-            };
+            let next = self.accesses.next(entry.access(), self.now_ms);
             if entry.access() != next {
                 entry.set_access(next);
             }
@@ -504,7 +441,7 @@ impl Store {
 
     /// Whether a live key is there, without counting the look; an error where it holds another type.
     pub fn holds(&mut self, key: &[u8], kind: KeyKind) -> Result<bool> {
-        match self.peek(key).map(|entry| entry.value().kind()) {
+        match self.lookup(key, Lookup::NO_EFFECTS).map(|entry| entry.value().kind()) {
             None => Ok(false),
             Some(found) if found == kind => Ok(true),
             Some(_) => Err(WRONG_TYPE),
@@ -518,7 +455,7 @@ impl Store {
 
     /// Whether a live key is there.
     pub fn exists(&mut self, key: &[u8]) -> bool {
-        self.peek(key).is_some()
+        self.lookup(key, Lookup::NO_EFFECTS).is_some()
     }
 
     /// The type of what a live key of any database holds. Looking does not remove it if its time has come.
@@ -560,7 +497,11 @@ impl Store {
     /// The access value of an entry that takes the place of what is under its key: to set a key anew is an access to it.
     #[inline]
     fn access_of_successor(&mut self, hash: u64, key: &[u8]) -> u32 {
-        if self.no_touch || self.access == Access::Frequency { self.inherited_access(hash, key) } else { self.clock }
+        if self.no_touch || self.accesses.kind == Access::Frequency {
+            self.inherited_access(hash, key)
+        } else {
+            self.accesses.clock
+        }
     }
 
     /// The same where the old entry's access value matters.
@@ -570,44 +511,21 @@ impl Store {
         match old {
             None => self.fresh_access(),
             Some(old) if self.no_touch => old,
-            Some(old) => next_frequency(old, self.now_ms, self.lfu_log_factor, self.lfu_decay_minutes, &mut self.rng),
+            Some(old) => self.accesses.next(old, self.now_ms),
         }
     }
 
-    /// The entry of a live key, for a command that may write it. The lookup counts as an access even if the command then writes nothing.
-    #[inline]
-    pub fn look_to_change(&mut self, key: &[u8]) -> Option<EntryRef<'_>> {
-        let mut this = self;
-        let hash = this.hash(key);
-        polonius!(|this| -> Option<EntryRef<'polonius>> {
-            let Some(entry) = this.keyspace.db(this.db).get_hashed(hash, key) else { polonius_return!(None) };
-            if !this.is_expired(entry) {
-                if !this.no_touch {
-                    let (old, factor, decay) = (entry.access(), this.lfu_log_factor, this.lfu_decay_minutes);
-                    entry.set_access(match this.access {
-                        Access::Clock => this.clock,
-                        Access::Modification => old,
-                        Access::Frequency => next_frequency(old, this.now_ms, factor, decay, &mut this.rng),
-                    });
-                }
-                polonius_return!(Some(entry));
-            }
-        });
-        this.expire(key, false);
-        None
-    }
-
-    /// Whether [`Store::look_to_change`] finds the key.
+    /// Whether a live key is there, for a command that may write it.
     #[inline]
     pub fn exists_to_change(&mut self, key: &[u8]) -> bool {
-        self.look_to_change(key).is_some()
+        self.lookup(key, Lookup::WRITE).is_some()
     }
 
     /// The access value of an entry that is made now.
     #[inline]
     pub fn fresh_access(&self) -> u32 {
-        match self.access {
-            Access::Clock | Access::Modification => self.clock,
+        match self.accesses.kind {
+            Access::Clock | Access::Modification => self.accesses.clock,
             Access::Frequency => minutes(self.now_ms) << 8 | LFU_INITIAL,
         }
     }
@@ -625,7 +543,7 @@ impl Store {
 
     /// As [`Store::insert_entry`] for an entry that had another name, or was in another database, and is used as often as before.
     pub fn insert_moved(&mut self, entry: Entry) {
-        let access = if self.counts_frequency() { entry.access() } else { self.clock };
+        let access = if self.counts_frequency() { entry.access() } else { self.accesses.clock };
         self.insert_with_access(entry, access);
     }
 
@@ -688,17 +606,25 @@ impl Store {
         self.notify(class, event, key);
     }
 
+    /// Ends a step: moves its effects into the stream. `request` is the request as it came. Returns whether anything was written.
+    #[inline]
+    pub(crate) fn record_effects(&mut self, db: usize, request: &[u8]) -> bool {
+        #[cfg(debug_assertions)]
+        self.audited.note(&self.fx);
+        if self.fx.dirty > 0 && self.is_replica && !self.from_primary {
+            self.remember_own_expiring(db, request);
+        }
+        let has_written = !self.from_primary && self.propagation.record(&mut self.fx, db, request);
+        self.fx.clear();
+        has_written
+    }
+
     /// Tells those who watch a key of the current database, or have read it and track it.
     #[inline]
     pub fn touch(&mut self, key: &[u8]) {
         if self.observed {
             self.tell_observers(self.db, key, true);
         }
-    }
-
-    /// Tells those who watch an evicted key of the current database, or have read it and track it.
-    pub fn touch_evicted(&mut self, key: &[u8]) {
-        self.tell_observers(self.db, key, false);
     }
 
     /// Notes a keyspace event, if anybody may want it.
@@ -725,12 +651,12 @@ impl Store {
 
     /// The frequency count of an access value as of now.
     pub fn frequency(&self, access: u32) -> u32 {
-        decayed(access, self.now_ms, self.lfu_decay_minutes)
+        decayed(access, self.now_ms, self.accesses.lfu_decay_minutes)
     }
 
     /// Seconds since the access that a clock value tells of.
     pub fn idle_seconds(&self, access: u32) -> u32 {
-        self.clock.wrapping_sub(access) & 0xFF_FFFF
+        self.accesses.clock.wrapping_sub(access) & 0xFF_FFFF
     }
 }
 

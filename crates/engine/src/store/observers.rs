@@ -3,10 +3,18 @@
 //! They are looked for at each change, so one flag says whether there is anybody at all.
 
 use super::{KeyKind, Store};
-use crate::clients::ClientKey;
 use keyspace::Keyspace;
 use std::collections::BTreeMap;
 use std::ops::Bound;
+
+/// Where a client is in the table. A key may be given to another client after the first is gone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct ClientKey(pub u32);
+
+impl ClientKey {
+    /// The key of no client.
+    pub const NONE: Self = Self(u32::MAX);
+}
 
 /// A place in the order of those who wait: who comes later has a greater one.
 pub type WaiterId = u64;
@@ -70,16 +78,16 @@ impl Store {
 
     pub(super) fn update_observed(&mut self) {
         // The policies by modification share this flag, so that they cost the other policies nothing.
-        let notes_changes = self.access == super::Access::Modification;
+        let notes_changes = self.accesses.kind == super::frequency::Access::Modification;
         self.observed = self.tracked || self.watch_count > 0 || self.waits_for_changes > 0 || notes_changes;
     }
 
     #[cold]
     pub(super) fn tell_observers(&mut self, db: usize, key: &[u8], by_command: bool) {
-        if self.access == super::Access::Modification
+        if self.accesses.kind == super::frequency::Access::Modification
             && let Some(entry) = self.keyspace.db(db).get(key)
         {
-            entry.set_access(self.clock);
+            entry.set_access(self.accesses.clock);
         }
         if let Some(watchers) = self.watched[db].get(key) {
             self.touched_watchers.extend(watchers.keys());

@@ -1,4 +1,4 @@
-//! The commands that are implemented: each one's facts and its handler, found by name.
+//! The commands that are implemented: each one's facts, found by name.
 //!
 //! A name is looked up as two words, which cover it whole up to 16 bytes (they overlap where it is shorter), through a table
 //! of 2,048 slots: no allocation, no loop over its bytes and no lower-casing copy.
@@ -6,41 +6,18 @@
 pub(crate) mod names;
 pub mod request;
 
-use crate::commands;
-use crate::engine::Engine;
-use crate::engine::host::Host;
-use crate::error::{Error, Result, up_to_zero};
+use crate::error::{Error, up_to_zero};
 use crate::table::names::RoutedBy;
 use keyspace::End;
 use resp::Args;
 use spec::{Flags, KeySpec, NamedBy, SPECS, Spec};
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
-
-/// A handler: it writes its reply to `engine.out` and says its effects to `engine.store`.
-pub type Handler = fn(&mut Engine, &Args) -> Result;
-
-/// A handler that also needs what is outside the engine: files, sockets, the replication log.
-pub type HostHandler = fn(&mut Engine, &mut dyn Host, &Args) -> Result;
-
-/// How a command is carried out.
-#[derive(Clone, Copy)]
-pub enum Run {
-    /// By the engine alone.
-    Plain(Handler),
-    /// With the server's help.
-    Host(HostHandler),
-    /// By one of its subcommands.
-    Container,
-}
 
 /// One implemented command or subcommand.
 pub struct Command {
     /// Its facts.
     pub spec: &'static Spec,
-    /// Its handler.
-    pub run: Run,
-    /// Its place in the table, for statistics.
+    /// Its place in the table, by which its handler and its statistics are found.
     pub index: u16,
     /// Subcommands, of a container.
     pub subcommands: Vec<Command>,
@@ -71,29 +48,6 @@ impl std::fmt::Debug for Command {
 }
 
 impl Command {
-    /// The same command with another handler, for tests of what surrounds handlers.
-    #[cfg(test)]
-    pub(crate) fn with_handler(&self, run: Run) -> Self {
-        let Self { spec, index, flags, program, first_key, routed_by, end, args_min, args_max, words, case, .. } =
-            *self;
-        let subcommands = Vec::new();
-        Self {
-            spec,
-            run,
-            index,
-            subcommands,
-            flags,
-            program,
-            first_key,
-            routed_by,
-            end,
-            args_min,
-            args_max,
-            words,
-            case,
-        }
-    }
-
     /// The subcommand with this name.
     pub fn subcommand(&self, name: &[u8]) -> Option<&Command> {
         self.subcommands.iter().find(|c| c.own_name().as_bytes().eq_ignore_ascii_case(name))
@@ -124,17 +78,6 @@ const EMPTY: u16 = u16::MAX;
 
 /// The place of a key that a command does not have.
 pub const NO_KEY: u8 = u8::MAX;
-
-/// The handlers of all families, by the command's full name.
-fn handlers() -> BTreeMap<&'static str, Run> {
-    let mut handlers = BTreeMap::new();
-    for family in commands::FAMILIES.iter().chain(crate::engine::commands::FAMILIES) {
-        for &(name, run) in *family {
-            assert!(handlers.insert(name, run).is_none(), "command {name} is listed twice");
-        }
-    }
-    handlers
-}
 
 /// The longest name that [`Words`] cover.
 const WORDS_BYTES: usize = 16;
@@ -179,26 +122,11 @@ impl Words {
 }
 
 impl CommandTable {
-    /// The table of a server.
-    pub fn get() -> &'static CommandTable {
-        static TABLE: OnceLock<CommandTable> = OnceLock::new();
-        TABLE.get_or_init(|| Self::build(handlers(), false))
-    }
-
-    /// The table of a sentinel: its own commands, and those of a server's that make sense without data.
-    pub fn of_sentinel() -> &'static CommandTable {
-        static TABLE: OnceLock<CommandTable> = OnceLock::new();
-        TABLE.get_or_init(|| {
-            let mut handlers = handlers();
-            handlers.extend(crate::engine::commands::SENTINEL.iter().copied());
-            Self::build(handlers, true)
-        })
-    }
-
-    fn build(mut handlers: BTreeMap<&'static str, Run>, sentinel: bool) -> CommandTable {
+    /// The table of a server's or a sentinel's commands, as far as they have handlers.
+    pub(crate) fn build(has_handler: impl Fn(&str) -> bool, sentinel: bool) -> CommandTable {
         let mut table = CommandTable { commands: Vec::new(), slots: Box::new([EMPTY; SLOTS]), indices: 0 };
         let mut index = 0u16;
-        let mut make = |spec: &'static Spec, run: Run| {
+        let mut make = |spec: &'static Spec| {
             index += 1;
             let flags = spec.dispatch_flags();
             let program = spec.program;
@@ -211,7 +139,6 @@ impl CommandTable {
             let end = if flags.has(Flags::AT_THE_BACK) { End::Back } else { End::Front };
             Command {
                 spec,
-                run,
                 index,
                 subcommands,
                 flags,
@@ -225,24 +152,15 @@ impl CommandTable {
                 case,
             }
         };
-        for name in handlers.keys() {
-            assert!(SPECS.iter().any(|s| s.name == *name), "the handler of {name} has no facts");
-        }
         let belonging = || SPECS.iter().filter(|s| s.belongs(sentinel));
         for spec in belonging().filter(|s| !s.name.contains('|')) {
             let prefix = format!("{}|", spec.name);
-            let mut subcommands = Vec::new();
-            for sub in belonging().filter(|s| s.name.starts_with(&prefix)) {
-                if let Some(run) = handlers.remove(sub.name) {
-                    subcommands.push(make(sub, run));
-                }
+            let subs = belonging().filter(|sub| sub.name.starts_with(&prefix) && has_handler(sub.name));
+            let subcommands: Vec<Command> = subs.map(&mut make).collect();
+            if subcommands.is_empty() && !has_handler(spec.name) {
+                continue;
             }
-            let run = match handlers.remove(spec.name) {
-                Some(run) => run,
-                None if !subcommands.is_empty() => Run::Container,
-                None => continue,
-            };
-            let mut command = make(spec, run);
+            let mut command = make(spec);
             command.subcommands = subcommands;
             table.commands.push(command);
         }
@@ -372,9 +290,12 @@ fn unknown(args: &Args) -> Error {
 mod tests {
     use super::*;
 
+    static TABLES: std::sync::LazyLock<[CommandTable; 2]> =
+        std::sync::LazyLock::new(|| [false, true].map(|sentinel| CommandTable::build(|_| true, sentinel)));
+
     /// What `find` gives is what a look at every name gives.
     fn check(name: &[u8]) {
-        for table in [CommandTable::get(), CommandTable::of_sentinel()] {
+        for table in &*TABLES {
             let expected = table.iter().find(|c| c.spec.name.as_bytes().eq_ignore_ascii_case(name));
             let found = table.find(name);
             assert_eq!(found.map(|c| c.spec.name), expected.map(|c| c.spec.name), "{}", name.escape_ascii());
@@ -395,7 +316,7 @@ mod tests {
             ("spublish", NO_KEY),
             ("ping", NO_KEY),
         ] {
-            if let Some(command) = CommandTable::get().find_full(name.as_bytes()) {
+            if let Some(command) = TABLES[0].find_full(name.as_bytes()) {
                 assert_eq!(command.first_key, expected, "{name}");
             }
         }
@@ -403,7 +324,7 @@ mod tests {
 
     #[test]
     fn names_are_found_in_any_case_and_nothing_else_is() {
-        for name in CommandTable::get().iter().map(|c| c.spec.name.as_bytes()) {
+        for name in TABLES[0].iter().map(|c| c.spec.name.as_bytes()) {
             check(name);
             check(&name.to_ascii_uppercase());
             for at in 0..name.len() {

@@ -8,6 +8,8 @@
 
 use crate::table::Command;
 use resp::Args;
+use resp::Span;
+use spec::Flags;
 use spec::request_keys::{KeyCache, KeyUse};
 
 /// A request whose command has been looked up.
@@ -36,5 +38,66 @@ impl<'a> Request<'a> {
     #[inline]
     pub fn for_acl(&self) -> acl::Request<'_> {
         acl::Request { spec: self.command.spec, args: self.args, keys: &self.keys }
+    }
+}
+
+/// A request kept beyond its buffer: queued by MULTI, or waiting in a blocking command.
+#[derive(Clone, Debug)]
+pub struct Kept {
+    bytes: Box<[u8]>,
+    spans: Box<[Span]>,
+}
+
+impl Kept {
+    /// Copies a request.
+    pub fn new(args: &Args) -> Self {
+        Self { bytes: args.raw().into(), spans: args.spans().into() }
+    }
+
+    /// The request of these words.
+    pub fn of_words<'a>(words: impl ExactSizeIterator<Item = &'a [u8]>) -> Self {
+        let (mut bytes, mut spans) = (Vec::new(), Vec::new());
+        resp::encode_command(&mut bytes, words);
+        let limits = resp::Limits { bulk_bytes_max: i64::MAX, authenticated: true };
+        resp::RequestParser::default().parse(&bytes, limits, &mut spans).expect("it was just encoded");
+        Self { bytes: bytes.into(), spans: spans.into() }
+    }
+
+    /// The request as it was.
+    pub fn args(&self) -> Args<'_> {
+        Args::new(&self.bytes, &self.spans)
+    }
+
+    /// Bytes that it takes.
+    pub fn memory_bytes(&self) -> usize {
+        self.bytes.len() + size_of_val(&*self.spans) + size_of::<Self>()
+    }
+}
+
+/// What a request wants to do: the flags of its command, or those of several commands that run as one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RequestFlags {
+    /// Flags that at least one of the commands has.
+    pub any: Flags,
+    /// Flags that all of them have.
+    pub all: Flags,
+}
+
+impl Default for RequestFlags {
+    /// No command at all.
+    fn default() -> Self {
+        Self { any: Flags(0), all: Flags(u64::MAX) }
+    }
+}
+
+impl RequestFlags {
+    /// One command.
+    pub fn of(flags: Flags) -> Self {
+        Self { any: flags, all: flags }
+    }
+
+    /// These commands and others.
+    pub fn and(self, others: Self) -> Self {
+        Self { any: Flags(self.any.0 | others.any.0), all: Flags(self.all.0 & others.all.0) }
     }
 }

@@ -103,7 +103,7 @@ fn every_way_to_a_new_database_keeps_the_order_by_slot() {
     fill(&mut s, "b", 300);
     s.check(&[("HSET {f} a 1", "1"), ("HPEXPIRE {f} 5 FIELDS 1 a", "[1]")]);
     let mut file = Vec::new();
-    let options = rdb::SaveOptions::new(&s.engine, 0, None);
+    let options = s.engine.save_options(0, None);
     rdb::write_snapshot(s.engine.store().keyspace.snapshot(), &mut file, &options).unwrap();
     let spawn = |job| std::thread::Builder::new().spawn(job).map(drop);
     for threads in [None, Some(Threads { count: 2, spawn })] {

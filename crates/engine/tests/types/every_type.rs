@@ -2,7 +2,6 @@
 
 use crate::support::peer::Peer;
 use crate::support::{Server, values, words};
-use engine::rdb::SaveOptions;
 use engine::rdb::rewrite::write_commands;
 use engine::store::digest::Digest;
 use keyspace::defrag::{Moves, Pass};
@@ -42,7 +41,7 @@ fn filled() -> (Server, Vec<String>) {
 /// The commands that a rewrite of a server's data consists of.
 pub fn rewritten(s: &Server) -> Vec<Vec<Vec<u8>>> {
     let mut file = Vec::new();
-    write_commands(s.engine.store().keyspace.snapshot(), &mut file, &SaveOptions::new(&s.engine, 0, None)).unwrap();
+    write_commands(s.engine.store().keyspace.snapshot(), &mut file, &s.engine.save_options(0, None)).unwrap();
     let words = |command| match command {
         Value::Array(words) => words.iter().map(|word| word.as_bytes().unwrap().to_vec()).collect(),
         other => panic!("{other:?} is not a command"),

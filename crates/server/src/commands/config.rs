@@ -202,7 +202,7 @@ pub fn rewrite(e: &mut Engine, all: bool) -> Result {
 /// CONFIG HELP.
 pub fn help(e: &mut Engine) -> Result {
     engine::commands::help(
-        e,
+        e.out(),
         "CONFIG",
         &[
             ("GET <pattern> [<pattern> ...]", "The options whose names fit, and their values."),

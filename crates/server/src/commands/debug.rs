@@ -184,7 +184,7 @@ fn populate(e: &mut Engine, a: &Args) -> Result {
     let count = int(&a[2])?;
     let prefix = a.get(3).unwrap_or(b"key");
     let size = a.get(4).map(int).transpose()?.map(|size| size.max(0) as usize);
-    engine::commands::strings::check_length(e, Some(size.unwrap_or(0)))?;
+    engine::commands::strings::check_length(&e.read_call(), Some(size.unwrap_or(0)))?;
     for i in 0..count {
         let mut key = prefix.to_vec();
         key.extend_from_slice(format!(":{i}").as_bytes());
@@ -235,7 +235,11 @@ fn reload(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         &services.persistence.loading.progress,
     );
     let loaded = loaded.map_err(|error| error.to_string()).and_then(|loaded| {
-        let restored = e.restore_libraries(&loaded.functions.texts(), policy).map_err(|error| error.to_string());
+        let terms = e.script_terms();
+        let restored = e
+            .scripts_mut()
+            .restore_libraries(terms, &loaded.functions.texts(), policy)
+            .map_err(|error| error.to_string());
         restored.map(|()| loaded)
     });
     match loaded {

@@ -61,7 +61,7 @@ pub fn migrate(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let Migration { copy, replace, login, keys } = Migration::parse(a)?;
     let (timeout, db) = (int(&a[5])?, int(&a[4])?);
     let timeout = Duration::from_millis(if timeout > 0 { timeout } else { TIMEOUT_MS } as u64);
-    let values: Vec<Dump> = keys.into_iter().filter_map(|key| Dump::of(e, key)).collect();
+    let values: Vec<Dump> = keys.into_iter().filter_map(|key| Dump::of(&mut e.read_call(), key)).collect();
     if values.is_empty() {
         e.out().simple("NOKEY");
         return Ok(());

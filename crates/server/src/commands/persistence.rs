@@ -136,7 +136,7 @@ pub fn shutdown(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
 /// The server keeps running, so the clients that wait in `SHUTDOWN` get an error.
 pub fn fail_shutdown(e: &mut Engine) {
     let error = Error::fixed("ERR Errors trying to SHUTDOWN. Check logs.");
-    for key in e.clients_in_shutdown() {
+    for key in e.blocking().clients_in_shutdown() {
         e.unblock_with(key, Some(&error));
     }
 }

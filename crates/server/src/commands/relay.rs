@@ -21,7 +21,8 @@ pub fn introduce(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let answer = admit(services, e, introduction);
     answer.encode(e.out());
     if matches!(answer, Answer::Relaying { .. }) {
-        e.begin_frames();
+        let answer_end = e.out().buf.len();
+        e.clients_mut().begin_frames(answer_end);
     }
     Ok(())
 }

@@ -321,7 +321,8 @@ fn compare_groups(services: &mut Services, e: &mut Engine, name: &[u8]) -> Resul
         services.stranger_logged_ms = Some(e.steady_ms());
         log!(Warning, "Refusing the server at {}: its group-name is '{theirs}', not '{own}'", seen_ip(e));
     }
-    e.close_after_reply(e.current());
+    let key = e.current();
+    e.clients_mut().close_after_reply(key);
     Err(Error::new(format!("{} its group-name is '{own}', not '{theirs}'", group_name::REFUSAL)))
 }
 

@@ -48,7 +48,7 @@ pub fn accepted(Context { engine, connections, membership, .. }: &mut Context, i
         Listening::Primary { is_secure } => {
             engine.clients_mut()[key].flags.set(ClientFlags::SESSION, true);
             if !is_secure {
-                engine.begin_session(key, membership.serving_history(), None);
+                engine.clients_mut().begin_session(key, membership.serving_history(), None);
             }
         }
         Listening::Tcp | Listening::Unix => connections.net_mut().delegate(id),
@@ -69,7 +69,7 @@ pub fn secured(cx: &mut Context, id: ConnId) {
     let is_session = client.flags.any(ClientFlags::SESSION);
     let user = become_certified_user(cx, id, key);
     if is_session {
-        cx.engine.begin_session(key, cx.membership.serving_history(), user.as_deref());
+        cx.engine.clients_mut().begin_session(key, cx.membership.serving_history(), user.as_deref());
     } else {
         cx.connections.net_mut().delegate(id);
     }

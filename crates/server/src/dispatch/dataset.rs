@@ -15,7 +15,7 @@ pub fn data_path(engine: &Engine) -> PathBuf {
 
 /// What a snapshot's file says besides the data. With the replication ID and offset a restarted server can resume.
 pub fn save_options(engine: &Engine, membership: &Membership) -> SaveOptions {
-    SaveOptions::new(engine, keyspace::memory::used_memory(), membership.position(engine))
+    engine.save_options(keyspace::memory::used_memory(), membership.position(engine))
 }
 
 /// The event loop has spent the time since `begun_ns` on handing a snapshot to a thread.
@@ -30,7 +30,7 @@ pub fn drop_data(engine: &mut Engine) {
     log!(Notice, "MASTER <-> REPLICA sync: Flushing old data");
     let empty = engine.store().keyspace.empty_like();
     engine.store_mut().replace_data(empty);
-    engine.flush_functions();
+    engine.scripts_mut().flush_functions();
     engine.flush_notifications();
 }
 
@@ -46,6 +46,6 @@ pub fn replace_data(engine: &mut Engine, loaded: Loaded, source: &str) {
     log!(Notice, "DB loaded from {source}: {seconds}.{millis:03} seconds, {rate} keys/s");
     (engine.stats_mut().loaded_keys, engine.stats_mut().load_expired_keys) = (keys, expired);
     engine.store_mut().replace_data(loaded.keyspace);
-    engine.replace_functions(loaded.functions);
+    engine.scripts_mut().replace_functions(loaded.functions);
     engine.flush_notifications();
 }

@@ -147,7 +147,7 @@ pub fn refuse(cx: &mut Context, Refused { client, output, closes }: Refused) {
     }
     cx.engine.stats_mut().count_error(error.code());
     if !stays_in_step {
-        cx.engine.close_after_reply(key);
+        cx.engine.clients_mut().close_after_reply(key);
     }
 }
 

@@ -185,7 +185,7 @@ fn expire_keys(engine: &mut Engine, is_starting: bool) -> bool {
     let took_ns = monotonic_ns() - started;
     engine.note_latency("expire-cycle", took_ns / 1_000_000);
     engine.store_mut().stats.expire_ns += took_ns;
-    engine.note_stale_keys(all_done);
+    engine.store_mut().note_stale_keys(all_done);
     all_done
 }
 

@@ -41,7 +41,7 @@ pub fn close_for_output(cx: &mut Context, id: ConnId) {
 
 /// Closes clients, large ones first, while all together take more memory than they may.
 pub fn evict_clients(cx: &mut Context) {
-    while let Some(key) = cx.engine.next_evicted_client() {
+    while let Some(key) = cx.engine.clients().next_evicted() {
         log!(Notice, "Evicting client: {}", cx.engine.logged_client_line(key));
         cx.engine.stats_mut().evicted_clients += 1;
         match cx.conn_of(key) {

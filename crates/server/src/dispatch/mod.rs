@@ -22,9 +22,10 @@ use crate::io::{Batch, Conn, Connections, Part, Peer, Rules, Value, Wait};
 use crate::os::log::log;
 use crate::os::worker::LoopHandle;
 use context::{key_of, wait_of};
-use engine::clients::long_values::{LeftOut, may_leave_out};
+use engine::clients::long_values::LeftOut;
 use engine::clients::{ClientFlags, ClientKey, Traffic};
 use engine::engine::host::Host;
+use engine::engine::may_leave_out;
 use engine::engine::{Conditions, Engine, Flow};
 use keyspace::{End, Intents, KeyHash};
 use member::Event;
@@ -392,7 +393,7 @@ impl Dispatcher {
                 self.leaving.push((id, error));
             } else if let Some(key) = cx.key(id).filter(|_| error.is_none() && is_owed_replies(cx, id)) {
                 cx.engine.give_up_request(key);
-                cx.engine.close_after_reply(key);
+                cx.engine.clients_mut().close_after_reply(key);
             } else {
                 cx.ended(id, error);
             }
@@ -411,7 +412,7 @@ impl Dispatcher {
 
     /// Measures that memory, and returns by how many bytes it has grown.
     fn measure(&mut self, connections: &Connections) -> usize {
-        let all = self.batch.allocations().map(engine::clients::transit::allocated).sum::<usize>()
+        let all = self.batch.allocations().map(engine::store::effects::allocated).sum::<usize>()
             + connections.net().tls_buffer_bytes();
         let before = std::mem::replace(&mut self.exempt_bytes, all.saturating_sub(COUNTED_BYTES));
         self.exempt_bytes.saturating_sub(before)
@@ -470,7 +471,7 @@ fn protocol_error(cx: &mut Context, id: ConnId, key: ClientKey, error: &resp::Pr
     log!(Verbose, "{error} from client: {}", cx.client_text(id));
     cx.engine.stats_mut().count_error(b"ERR");
     cx.engine.output_of(key).error(&[&b"ERR Protocol error: "[..], &error.0].concat());
-    cx.engine.close_after_reply(key);
+    cx.engine.clients_mut().close_after_reply(key);
 }
 
 /// Reports to the engine how much a client has sent that has not run.

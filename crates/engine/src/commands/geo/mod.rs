@@ -2,29 +2,29 @@
 
 use super::options::{float, is};
 use super::sorted_sets::{AddOptions, add_members};
-use crate::engine::Engine;
+use crate::commands::Handler::{Read, Write};
+use crate::commands::{ReadCall, WriteCall};
 use crate::error::{self, Error, Result};
-use crate::table::Run;
 use grid::Point;
 use keyspace::ZSet;
 use resp::{Args, Out};
-use search::{Form, search};
+use search::{Form, search, search_and_store};
 
 mod grid;
 mod search;
 
 /// The handlers of this family.
 pub const COMMANDS: super::Family = &[
-    ("geoadd", Run::Plain(geoadd)),
-    ("geodist", Run::Plain(geodist)),
-    ("geohash", Run::Plain(geohash)),
-    ("geopos", Run::Plain(geopos)),
-    ("georadius", Run::Plain(|e, a| search(e, a, Form::Radius, true))),
-    ("georadius_ro", Run::Plain(|e, a| search(e, a, Form::Radius, false))),
-    ("georadiusbymember", Run::Plain(|e, a| search(e, a, Form::RadiusByMember, true))),
-    ("georadiusbymember_ro", Run::Plain(|e, a| search(e, a, Form::RadiusByMember, false))),
-    ("geosearch", Run::Plain(|e, a| search(e, a, Form::Search, false))),
-    ("geosearchstore", Run::Plain(|e, a| search(e, a, Form::Search, true))),
+    ("geoadd", Write(geoadd)),
+    ("geodist", Read(geodist)),
+    ("geohash", Read(geohash)),
+    ("geopos", Read(geopos)),
+    ("georadius", Write(|e, a| search_and_store(e, a, Form::Radius))),
+    ("georadius_ro", Read(|e, a| search(e, a, Form::Radius))),
+    ("georadiusbymember", Write(|e, a| search_and_store(e, a, Form::RadiusByMember))),
+    ("georadiusbymember_ro", Read(|e, a| search(e, a, Form::RadiusByMember))),
+    ("geosearch", Read(|e, a| search(e, a, Form::Search))),
+    ("geosearchstore", Write(|e, a| search_and_store(e, a, Form::Search))),
 ];
 
 /// Parses the longitude at `at` and the latitude after it.
@@ -83,7 +83,7 @@ fn reply_point(out: &mut Out, point: Point) {
 }
 
 /// `GEOADD key [NX | XX] [CH] longitude latitude member [longitude latitude member …]`
-fn geoadd(e: &mut Engine, a: &Args) -> Result {
+fn geoadd(e: &mut WriteCall, a: &Args) -> Result {
     let (mut conditions, mut count_updates, mut first) = (AddOptions::default(), false, 2);
     for word in a.iter_from(2) {
         match word {
@@ -104,7 +104,7 @@ fn geoadd(e: &mut Engine, a: &Args) -> Result {
     };
     let members = || a.iter_from(first + 2).step_by(3);
     let outcome = add_members(e, &a[1], scores, members, conditions)?;
-    if outcome.added + outcome.updated > 0 && e.propagation.is_read() {
+    if outcome.added + outcome.updated > 0 && e.store.propagation.is_read() {
         let head: Vec<&[u8]> = [&b"ZADD"[..]].into_iter().chain(a.iter().take(first).skip(1)).collect();
         propagate_scores(e, &head, scores.iter().copied().zip(members()));
     }
@@ -113,7 +113,7 @@ fn geoadd(e: &mut Engine, a: &Args) -> Result {
 }
 
 /// Propagates `head` followed by scores and members, in place of the request.
-fn propagate_scores<'a>(e: &mut Engine, head: &[&[u8]], pairs: impl ExactSizeIterator<Item = (f64, &'a [u8])>) {
+fn propagate_scores<'a>(e: &mut WriteCall, head: &[&[u8]], pairs: impl ExactSizeIterator<Item = (f64, &'a [u8])>) {
     let mut buffers = vec![[0; base::num::F64_TEXT_MAX]; pairs.len()];
     let mut words = Vec::with_capacity(head.len() + 2 * pairs.len());
     words.extend(head);
@@ -123,37 +123,37 @@ fn propagate_scores<'a>(e: &mut Engine, head: &[&[u8]], pairs: impl ExactSizeIte
     e.store.fx.rewrite(e.store.db, &words);
 }
 
-fn geodist(e: &mut Engine, a: &Args) -> Result {
+fn geodist(e: &mut ReadCall, a: &Args) -> Result {
     if a.len() > 5 {
         return Err(error::SYNTAX);
     }
     let unit = a.get(4).map_or(Ok(1.0), unit_m)?;
     let zset = e.store.zset(&a[1])?;
     match locate(zset, &a[2]).zip(locate(zset, &a[3])) {
-        Some((from, to)) => reply_distance(&mut e.out, from.distance_m(to) / unit),
+        Some((from, to)) => reply_distance(e.out, from.distance_m(to) / unit),
         None => e.out.null(),
     }
     Ok(())
 }
 
 /// Replies with one element for each member of the request.
-fn reply_each(e: &mut Engine, a: &Args, found: fn(&mut Out, Point), missing: fn(&mut Out)) -> Result {
+fn reply_each(e: &mut ReadCall, a: &Args, found: fn(&mut Out, Point), missing: fn(&mut Out)) -> Result {
     let zset = e.store.zset(&a[1])?;
     e.out.array(a.len() - 2);
     for member in a.iter_from(2) {
         match locate(zset, member) {
-            Some(point) => found(&mut e.out, point),
-            None => missing(&mut e.out),
+            Some(point) => found(e.out, point),
+            None => missing(e.out),
         }
     }
     Ok(())
 }
 
-fn geohash(e: &mut Engine, a: &Args) -> Result {
+fn geohash(e: &mut ReadCall, a: &Args) -> Result {
     reply_each(e, a, |out, point| out.bulk(&point.geohash()), Out::null)
 }
 
-fn geopos(e: &mut Engine, a: &Args) -> Result {
+fn geopos(e: &mut ReadCall, a: &Args) -> Result {
     reply_each(e, a, reply_point, Out::null_array)
 }
 

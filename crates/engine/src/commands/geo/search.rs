@@ -5,7 +5,7 @@ use super::{locate, point, propagate_scores, reply_distance, reply_point, unit_m
 use crate::commands::bulk_elem;
 use crate::commands::options::{int_in, is};
 use crate::commands::sorted_sets::store_result;
-use crate::engine::Engine;
+use crate::commands::{ReadCall, WriteCall};
 use crate::error::{self, Error, Result};
 use base::listpack::Elem;
 use base::num::{is_hexadecimal, parse_f64};
@@ -197,6 +197,10 @@ impl<'a> Query<'a> {
         matches
     }
 
+    fn matches<'z>(&self, zset: Option<&'z ZSet>) -> Vec<Match<'z>> {
+        zset.zip(self.shape).map(|(zset, shape)| self.run(zset, shape)).unwrap_or_default()
+    }
+
     fn reply(&self, out: &mut Out, matches: &[Match<'_>]) {
         out.array(matches.len());
         for found in matches {
@@ -218,13 +222,14 @@ impl<'a> Query<'a> {
 }
 
 /// Runs a search; `writes` tells whether the command may store its result.
-pub fn search(e: &mut Engine, a: &Args, form: Form, writes: bool) -> Result {
+pub fn search_and_store(e: &mut WriteCall, a: &Args, form: Form) -> Result {
+    let is_propagated = e.store.propagation.is_read();
     let limits = e.store.limits;
-    let zset = e.store.zset(&a[if form == Form::Search && writes { 2 } else { 1 }])?;
-    let query = Query::parse(a, form, writes, zset)?;
-    let matches = zset.zip(query.shape).map(|(zset, shape)| query.run(zset, shape)).unwrap_or_default();
+    let zset = e.store.zset(&a[if form == Form::Search { 2 } else { 1 }])?;
+    let query = Query::parse(a, form, true, zset)?;
+    let matches = query.matches(zset);
     let Some(destination) = query.destination else {
-        query.reply(&mut e.out, &matches);
+        query.reply(e.out, &matches);
         return Ok(());
     };
     // A replica might break ties differently, round a sine differently, or refuse a hexadecimal number.
@@ -234,7 +239,7 @@ pub fn search(e: &mut Engine, a: &Args, form: Form, writes: bool) -> Result {
     for found in &matches {
         let score = if query.store_distance { found.distance_m / query.unit_m } else { found.score };
         result.insert(found.member.as_bytes(&mut [0; 20]), score, &limits);
-        if !replayable && e.propagation.is_read() {
+        if !replayable && is_propagated {
             propagated.push((score, found.member.to_vec()));
         }
     }
@@ -248,5 +253,13 @@ pub fn search(e: &mut Engine, a: &Args, form: Form, writes: bool) -> Result {
             propagate_scores(e, &[b"ZADD", destination], pairs.iter().map(|(score, member)| (*score, &member[..])));
         }
     }
+    Ok(())
+}
+
+/// The forms that cannot store their result.
+pub fn search(e: &mut ReadCall, a: &Args, form: Form) -> Result {
+    let zset = e.store.zset(&a[1])?;
+    let query = Query::parse(a, form, false, zset)?;
+    query.reply(e.out, &query.matches(zset));
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use super::super::options::{float, is};
 use super::{pass_on_in_digits, reply_score};
-use crate::engine::Engine;
+use crate::commands::WriteCall;
 use crate::error::{self, Error, Result};
 use base::num::{is_hexadecimal, parse_f64};
 use keyspace::zset::Change;
@@ -67,7 +67,7 @@ impl AddOptions {
 }
 
 /// Gives the members that follow at `first` (score, member, score, member …) their scores.
-fn add(e: &mut Engine, a: &Args, first: usize, conditions: AddOptions) -> Result<Outcome> {
+fn add(e: &mut WriteCall, a: &Args, first: usize, conditions: AddOptions) -> Result<Outcome> {
     // All scores are read before anything is changed; one alone needs no memory for that.
     let (one, many);
     let scores: &[f64] = if a.len() - first == 2 {
@@ -90,7 +90,7 @@ fn add(e: &mut Engine, a: &Args, first: usize, conditions: AddOptions) -> Result
 /// Gives each of `members` its score as far as the conditions allow, and reports the change to the store.
 #[inline]
 pub fn add_members<'a, M: Iterator<Item = &'a [u8]>>(
-    e: &mut Engine,
+    e: &mut WriteCall,
     key: &[u8],
     scores: &[f64],
     members: impl Fn() -> M,
@@ -126,7 +126,7 @@ pub fn add_members<'a, M: Iterator<Item = &'a [u8]>>(
 }
 
 /// `ZADD key [NX | XX] [GT | LT] [CH] [INCR] score member [score member …]`
-pub fn zadd(e: &mut Engine, a: &Args) -> Result {
+pub fn zadd(e: &mut WriteCall, a: &Args) -> Result {
     let mut conditions = AddOptions::default();
     let mut count_updates = false;
     let mut first = 2;
@@ -162,7 +162,7 @@ pub fn zadd(e: &mut Engine, a: &Args) -> Result {
     }
     let outcome = add(e, a, first, conditions)?;
     match outcome.last_score {
-        Some(score) if c.increment => reply_score(&mut e.out, score),
+        Some(score) if c.increment => reply_score(e.out, score),
         None if c.increment => e.out.null(),
         _ => e.out.int((outcome.added + if count_updates { outcome.updated } else { 0 }) as i64),
     }
@@ -170,13 +170,13 @@ pub fn zadd(e: &mut Engine, a: &Args) -> Result {
 }
 
 /// `ZINCRBY key increment member`
-pub fn zincrby(e: &mut Engine, a: &Args) -> Result {
+pub fn zincrby(e: &mut WriteCall, a: &Args) -> Result {
     // As in Redis an option of ZADD in the place of the score is one here as well, and leaves no pair.
     if ["NX", "XX", "GT", "LT", "CH", "INCR"].iter().any(|option| is(&a[2], option)) {
         return Err(error::SYNTAX);
     }
     let outcome = add(e, a, 2, AddOptions { increment: true, ..AddOptions::default() })?;
     let score = outcome.last_score.expect("without conditions every member gets its score");
-    reply_score(&mut e.out, score);
+    reply_score(e.out, score);
     Ok(())
 }

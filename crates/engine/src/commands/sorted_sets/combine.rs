@@ -2,7 +2,7 @@
 
 use super::super::options::{int, is};
 use super::{pass_on_in_digits, reply_header, reply_pair, store_result};
-use crate::engine::Engine;
+use crate::commands::{ReadCall, WriteCall};
 use crate::error::{self, Error, Result};
 use base::listpack::Elem;
 use base::num::{I64_TEXT_MAX, is_hexadecimal, parse_f64, parse_i64};
@@ -110,10 +110,10 @@ struct Request {
     limit: usize,
 }
 
-fn read(e: &mut Engine, a: &Args, numkeys_at: usize, operation: Operation, purpose: Purpose) -> Result<Request> {
+fn read(e: &mut ReadCall, a: &Args, numkeys_at: usize, operation: Operation, purpose: Purpose) -> Result<Request> {
     let numkeys = int(&a[numkeys_at])?;
     if numkeys < 1 {
-        let name = e.running.map_or("", |command| command.spec.name);
+        let name = e.name();
         return Err(Error::new(format!("ERR at least 1 input key is needed for '{name}' command")));
     }
     let first = numkeys_at + 1;
@@ -222,18 +222,18 @@ fn evaluate(request: &mut Request, operation: Operation) -> Vec<(Vec<u8>, f64)> 
     result
 }
 
-fn reply(e: &mut Engine, a: &Args, operation: Operation) -> Result {
+fn reply(e: &mut ReadCall, a: &Args, operation: Operation) -> Result {
     let mut request = read(e, a, 1, operation, Purpose::Reply)?;
     let result = evaluate(&mut request, operation);
-    reply_header(&mut e.out, result.len(), request.with_scores);
+    reply_header(e.out, result.len(), request.with_scores);
     for (member, score) in &result {
-        reply_pair(&mut e.out, Elem::Bytes(member), *score, request.with_scores);
+        reply_pair(e.out, Elem::Bytes(member), *score, request.with_scores);
     }
     Ok(())
 }
 
-fn store(e: &mut Engine, a: &Args, operation: Operation, event: &'static str) -> Result {
-    let mut request = read(e, a, 2, operation, Purpose::Store)?;
+fn store(e: &mut WriteCall, a: &Args, operation: Operation, event: &'static str) -> Result {
+    let mut request = read(&mut e.reading(), a, 2, operation, Purpose::Store)?;
     let result = evaluate(&mut request, operation);
     let options_at = 3 + request.inputs.len();
     drop(request);
@@ -256,37 +256,37 @@ fn store(e: &mut Engine, a: &Args, operation: Operation, event: &'static str) ->
 }
 
 /// `ZUNION numkeys key [key …] [WEIGHTS weight …] [AGGREGATE SUM | MIN | MAX | COUNT] [WITHSCORES]`
-pub fn zunion(e: &mut Engine, a: &Args) -> Result {
+pub fn zunion(e: &mut ReadCall, a: &Args) -> Result {
     reply(e, a, Operation::Union)
 }
 
 /// `ZINTER numkeys key [key …] [WEIGHTS weight …] [AGGREGATE SUM | MIN | MAX | COUNT] [WITHSCORES]`
-pub fn zinter(e: &mut Engine, a: &Args) -> Result {
+pub fn zinter(e: &mut ReadCall, a: &Args) -> Result {
     reply(e, a, Operation::Intersection)
 }
 
 /// `ZDIFF numkeys key [key …] [WITHSCORES]`
-pub fn zdiff(e: &mut Engine, a: &Args) -> Result {
+pub fn zdiff(e: &mut ReadCall, a: &Args) -> Result {
     reply(e, a, Operation::Difference)
 }
 
 /// `ZUNIONSTORE destination numkeys key [key …] [WEIGHTS weight …] [AGGREGATE SUM | MIN | MAX | COUNT]`
-pub fn zunionstore(e: &mut Engine, a: &Args) -> Result {
+pub fn zunionstore(e: &mut WriteCall, a: &Args) -> Result {
     store(e, a, Operation::Union, "zunionstore")
 }
 
 /// `ZINTERSTORE destination numkeys key [key …] [WEIGHTS weight …] [AGGREGATE SUM | MIN | MAX | COUNT]`
-pub fn zinterstore(e: &mut Engine, a: &Args) -> Result {
+pub fn zinterstore(e: &mut WriteCall, a: &Args) -> Result {
     store(e, a, Operation::Intersection, "zinterstore")
 }
 
 /// `ZDIFFSTORE destination numkeys key [key …]`
-pub fn zdiffstore(e: &mut Engine, a: &Args) -> Result {
+pub fn zdiffstore(e: &mut WriteCall, a: &Args) -> Result {
     store(e, a, Operation::Difference, "zdiffstore")
 }
 
 /// `ZINTERCARD numkeys key [key …] [LIMIT limit]`
-pub fn zintercard(e: &mut Engine, a: &Args) -> Result {
+pub fn zintercard(e: &mut ReadCall, a: &Args) -> Result {
     let mut request = read(e, a, 1, Operation::Intersection, Purpose::Count)?;
     let (mut n, limit) = (0, request.limit);
     intersect(&mut request, |_, _| {

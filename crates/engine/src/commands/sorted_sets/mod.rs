@@ -3,9 +3,9 @@
 //! Every kind of range, by rank, score or member, is first turned into ranks, so that replying,
 //! storing, counting and removing are each written once.
 
-use crate::engine::Engine;
+use crate::commands::Handler::{Read, Write, WriteOrWait};
+use crate::commands::{ReadCall, WriteCall};
 use crate::error::{self, Error, Result};
-use crate::table::Run;
 use base::listpack::Elem;
 use base::num::{F64_TEXT_MAX, format_f64, is_hexadecimal, parse_f64};
 use keyspace::{Value, ZSet};
@@ -23,41 +23,41 @@ pub(super) use add::{AddOptions, add_members};
 
 /// The handlers of this family.
 pub const COMMANDS: super::Family = &[
-    ("bzmpop", Run::Plain(pop::bzmpop)),
-    ("bzpopmax", Run::Plain(pop::bzpopmax)),
-    ("bzpopmin", Run::Plain(pop::bzpopmin)),
-    ("zadd", Run::Plain(add::zadd)),
-    ("zcard", Run::Plain(zcard)),
-    ("zcount", Run::Plain(range::zcount)),
-    ("zdiff", Run::Plain(combine::zdiff)),
-    ("zdiffstore", Run::Plain(combine::zdiffstore)),
-    ("zincrby", Run::Plain(add::zincrby)),
-    ("zinter", Run::Plain(combine::zinter)),
-    ("zintercard", Run::Plain(combine::zintercard)),
-    ("zinterstore", Run::Plain(combine::zinterstore)),
-    ("zlexcount", Run::Plain(range::zlexcount)),
-    ("zmpop", Run::Plain(pop::zmpop)),
-    ("zmscore", Run::Plain(zmscore)),
-    ("zpopmax", Run::Plain(pop::zpopmax)),
-    ("zpopmin", Run::Plain(pop::zpopmin)),
-    ("zrandmember", Run::Plain(random::zrandmember)),
-    ("zrange", Run::Plain(range::zrange)),
-    ("zrangebylex", Run::Plain(range::zrangebylex)),
-    ("zrangebyscore", Run::Plain(range::zrangebyscore)),
-    ("zrangestore", Run::Plain(range::zrangestore)),
-    ("zrank", Run::Plain(zrank)),
-    ("zrem", Run::Plain(zrem)),
-    ("zremrangebylex", Run::Plain(range::zremrangebylex)),
-    ("zremrangebyrank", Run::Plain(range::zremrangebyrank)),
-    ("zremrangebyscore", Run::Plain(range::zremrangebyscore)),
-    ("zrevrange", Run::Plain(range::zrevrange)),
-    ("zrevrangebylex", Run::Plain(range::zrevrangebylex)),
-    ("zrevrangebyscore", Run::Plain(range::zrevrangebyscore)),
-    ("zrevrank", Run::Plain(zrevrank)),
-    ("zscan", Run::Plain(super::scan::zscan)),
-    ("zscore", Run::Plain(zscore)),
-    ("zunion", Run::Plain(combine::zunion)),
-    ("zunionstore", Run::Plain(combine::zunionstore)),
+    ("bzmpop", WriteOrWait(pop::bzmpop)),
+    ("bzpopmax", WriteOrWait(pop::bzpopmax)),
+    ("bzpopmin", WriteOrWait(pop::bzpopmin)),
+    ("zadd", Write(add::zadd)),
+    ("zcard", Read(zcard)),
+    ("zcount", Read(range::zcount)),
+    ("zdiff", Read(combine::zdiff)),
+    ("zdiffstore", Write(combine::zdiffstore)),
+    ("zincrby", Write(add::zincrby)),
+    ("zinter", Read(combine::zinter)),
+    ("zintercard", Read(combine::zintercard)),
+    ("zinterstore", Write(combine::zinterstore)),
+    ("zlexcount", Read(range::zlexcount)),
+    ("zmpop", Write(pop::zmpop)),
+    ("zmscore", Read(zmscore)),
+    ("zpopmax", Write(pop::zpopmax)),
+    ("zpopmin", Write(pop::zpopmin)),
+    ("zrandmember", Read(random::zrandmember)),
+    ("zrange", Read(range::zrange)),
+    ("zrangebylex", Read(range::zrangebylex)),
+    ("zrangebyscore", Read(range::zrangebyscore)),
+    ("zrangestore", Write(range::zrangestore)),
+    ("zrank", Read(zrank)),
+    ("zrem", Write(zrem)),
+    ("zremrangebylex", Write(range::zremrangebylex)),
+    ("zremrangebyrank", Write(range::zremrangebyrank)),
+    ("zremrangebyscore", Write(range::zremrangebyscore)),
+    ("zrevrange", Read(range::zrevrange)),
+    ("zrevrangebylex", Read(range::zrevrangebylex)),
+    ("zrevrangebyscore", Read(range::zrevrangebyscore)),
+    ("zrevrank", Read(zrevrank)),
+    ("zscan", Read(super::scan::zscan)),
+    ("zscore", Read(zscore)),
+    ("zunion", Read(combine::zunion)),
+    ("zunionstore", Write(combine::zunionstore)),
 ];
 
 /// Replies with a score: a double of RESP3, its text in RESP2.
@@ -102,7 +102,7 @@ fn reply_pair(out: &mut Out, member: Elem<'_>, score: f64, with_scores: bool) {
 
 /// Stores a result under a key, whatever it held, or deletes the key if the result is empty;
 /// replies with the number of members. Whether anything has changed.
-pub(super) fn store_result(e: &mut Engine, destination: &[u8], result: ZSet, event: &'static str) -> bool {
+pub(super) fn store_result(e: &mut WriteCall, destination: &[u8], result: ZSet, event: &'static str) -> bool {
     let n = result.len();
     let mut changed = true;
     if n > 0 {
@@ -121,7 +121,7 @@ pub(super) fn store_result(e: &mut Engine, destination: &[u8], result: ZSet, eve
 /// Passes a request on with those of its numbers in digits that are hexadecimal: some replicas would refuse them. `numbers` says
 /// where numbers stand.
 #[cold]
-fn pass_on_in_digits(e: &mut Engine, a: &Args, numbers: impl Fn(usize) -> bool) {
+fn pass_on_in_digits(e: &mut WriteCall, a: &Args, numbers: impl Fn(usize) -> bool) {
     let mut words: Vec<Vec<u8>> = a.iter().map(<[u8]>::to_vec).collect();
     for (_, word) in words.iter_mut().enumerate().filter(|(i, word)| numbers(*i) && is_hexadecimal(word)) {
         let value = parse_f64(word).expect("the request has been carried out");
@@ -131,33 +131,33 @@ fn pass_on_in_digits(e: &mut Engine, a: &Args, numbers: impl Fn(usize) -> bool) 
     e.store.fx.rewrite(db, &words.iter().map(|word| &word[..]).collect::<Vec<_>>());
 }
 
-fn zcard(e: &mut Engine, a: &Args) -> Result {
+fn zcard(e: &mut ReadCall, a: &Args) -> Result {
     let n = e.store.zset(&a[1])?.map_or(0, ZSet::len);
     e.out.int(n as i64);
     Ok(())
 }
 
-fn zscore(e: &mut Engine, a: &Args) -> Result {
+fn zscore(e: &mut ReadCall, a: &Args) -> Result {
     match e.store.zset(&a[1])?.and_then(|zset| zset.score(&a[2])) {
-        Some(score) => reply_score(&mut e.out, score),
+        Some(score) => reply_score(e.out, score),
         None => e.out.null(),
     }
     Ok(())
 }
 
-fn zmscore(e: &mut Engine, a: &Args) -> Result {
+fn zmscore(e: &mut ReadCall, a: &Args) -> Result {
     let zset = e.store.zset(&a[1])?;
     e.out.array(a.len() - 2);
     for member in a.iter_from(2) {
         match zset.and_then(|zset| zset.score(member)) {
-            Some(score) => reply_score(&mut e.out, score),
+            Some(score) => reply_score(e.out, score),
             None => e.out.null(),
         }
     }
     Ok(())
 }
 
-fn zrem(e: &mut Engine, a: &Args) -> Result {
+fn zrem(e: &mut WriteCall, a: &Args) -> Result {
     let (mut removed, mut emptied) = (0, false);
     if let Some(zset) = e.store.zset_mut(&a[1])? {
         for member in a.iter_from(2) {
@@ -171,7 +171,7 @@ fn zrem(e: &mut Engine, a: &Args) -> Result {
 }
 
 /// What follows when members have been taken out: the event, and the end of an empty key.
-fn took_out(e: &mut Engine, key: &[u8], event: &'static str, removed: u64, emptied: bool) {
+fn took_out(e: &mut WriteCall, key: &[u8], event: &'static str, removed: u64, emptied: bool) {
     if removed > 0 {
         e.store.changed(Classes::ZSET, event, key, removed);
         if emptied {
@@ -180,15 +180,15 @@ fn took_out(e: &mut Engine, key: &[u8], event: &'static str, removed: u64, empti
     }
 }
 
-fn zrank(e: &mut Engine, a: &Args) -> Result {
+fn zrank(e: &mut ReadCall, a: &Args) -> Result {
     rank(e, a, false)
 }
 
-fn zrevrank(e: &mut Engine, a: &Args) -> Result {
+fn zrevrank(e: &mut ReadCall, a: &Args) -> Result {
     rank(e, a, true)
 }
 
-fn rank(e: &mut Engine, a: &Args, reverse: bool) -> Result {
+fn rank(e: &mut ReadCall, a: &Args, reverse: bool) -> Result {
     if a.len() > 4 {
         return Err(Error::arity(if reverse { "zrevrank" } else { "zrank" }));
     }
@@ -208,7 +208,7 @@ fn rank(e: &mut Engine, a: &Args, reverse: bool) -> Result {
             e.out.int(shown as i64);
             if with_score {
                 let score = zset.score(&a[2]).expect("a member with a rank has a score");
-                reply_score(&mut e.out, score);
+                reply_score(e.out, score);
             }
         }
     }

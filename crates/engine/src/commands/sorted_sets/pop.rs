@@ -2,8 +2,8 @@
 
 use super::super::options::{count, int_in, is, timeout_ms};
 use super::{nested, reply_pair, took_out};
-use crate::clients::blocking::InVain;
-use crate::engine::Engine;
+use crate::clients::blocking::{InVain, KeyWait};
+use crate::commands::WriteCall;
 use crate::error::{self, Error, Result};
 use crate::store::{KeyKind, Wake};
 use keyspace::ZSet;
@@ -40,14 +40,14 @@ enum Shape {
 
 /// Takes up to `wanted` members out and replies with them; how many there were. False for `None`:
 /// there is no such key, and nothing is replied.
-fn take(e: &mut Engine, key: &[u8], end: End, wanted: usize, shape: Shape) -> Result<Option<usize>> {
+fn take(e: &mut WriteCall, key: &[u8], end: End, wanted: usize, shape: Shape) -> Result<Option<usize>> {
     let Some(zset) = e.store.zset_mut(key)? else { return Ok(None) };
     let n = wanted.min(zset.len());
     if n == 0 {
         e.out.array(0);
         return Ok(Some(0));
     }
-    let out = &mut e.out;
+    let out = &mut *e.out;
     let pairs = match shape {
         Shape::Members { counted } => {
             let pairs = counted && nested(out);
@@ -92,7 +92,7 @@ fn take(e: &mut Engine, key: &[u8], end: End, wanted: usize, shape: Shape) -> Re
     Ok(Some(n))
 }
 
-fn pop(e: &mut Engine, a: &Args, end: End) -> Result {
+fn pop(e: &mut WriteCall, a: &Args, end: End) -> Result {
     if a.len() > 3 {
         return Err(error::SYNTAX);
     }
@@ -104,37 +104,36 @@ fn pop(e: &mut Engine, a: &Args, end: End) -> Result {
 }
 
 /// `ZPOPMIN key [count]`
-pub fn zpopmin(e: &mut Engine, a: &Args) -> Result {
+pub fn zpopmin(e: &mut WriteCall, a: &Args) -> Result {
     pop(e, a, End::Min)
 }
 
 /// `ZPOPMAX key [count]`
-pub fn zpopmax(e: &mut Engine, a: &Args) -> Result {
+pub fn zpopmax(e: &mut WriteCall, a: &Args) -> Result {
     pop(e, a, End::Max)
 }
 
-fn blocking_pop(e: &mut Engine, a: &Args, end: End) -> Result {
+fn blocking_pop(e: &mut WriteCall, a: &Args, end: End) -> Result<Option<KeyWait>> {
     let last = a.len() - 1;
     let timeout_ms = timeout_ms(&a[last])?;
     for key in a.iter_from(1).take(last - 1) {
         if take(e, key, end, 1, Shape::KeyAndOne)?.is_some() {
             let db = e.store.db;
             e.store.fx.rewrite(db, &[end.command(), key]);
-            return Ok(());
+            return Ok(None);
         }
     }
     let keys: Vec<&[u8]> = a.iter_from(1).take(last - 1).collect();
-    e.block(a, &keys, Wake::Holds(KeyKind::ZSet), timeout_ms, InVain::NullArray);
-    Ok(())
+    Ok(Some(KeyWait::new(a, &keys, Wake::Holds(KeyKind::ZSet), timeout_ms, InVain::NullArray)))
 }
 
 /// `BZPOPMIN key [key …] timeout`
-pub fn bzpopmin(e: &mut Engine, a: &Args) -> Result {
+pub fn bzpopmin(e: &mut WriteCall, a: &Args) -> Result<Option<KeyWait>> {
     blocking_pop(e, a, End::Min)
 }
 
 /// `BZPOPMAX key [key …] timeout`
-pub fn bzpopmax(e: &mut Engine, a: &Args) -> Result {
+pub fn bzpopmax(e: &mut WriteCall, a: &Args) -> Result<Option<KeyWait>> {
     blocking_pop(e, a, End::Max)
 }
 
@@ -170,7 +169,7 @@ fn multi(a: &Args, numkeys_at: usize) -> Result<Multi> {
 }
 
 /// Serves the first key that is there; false where none is.
-fn multi_pop(e: &mut Engine, keys: &[&[u8]], m: &Multi) -> Result<bool> {
+fn multi_pop(e: &mut WriteCall, keys: &[&[u8]], m: &Multi) -> Result<bool> {
     for key in keys {
         if let Some(n) = take(e, key, m.end, m.wanted, Shape::KeyAndPairs)? {
             let db = e.store.db;
@@ -182,7 +181,7 @@ fn multi_pop(e: &mut Engine, keys: &[&[u8]], m: &Multi) -> Result<bool> {
 }
 
 /// `ZMPOP numkeys key [key …] MIN | MAX [COUNT count]`
-pub fn zmpop(e: &mut Engine, a: &Args) -> Result {
+pub fn zmpop(e: &mut WriteCall, a: &Args) -> Result {
     let m = multi(a, 1)?;
     let keys: Vec<&[u8]> = a.iter_from(2).take(m.keys_end - 2).collect();
     if !multi_pop(e, &keys, &m)? {
@@ -192,12 +191,12 @@ pub fn zmpop(e: &mut Engine, a: &Args) -> Result {
 }
 
 /// `BZMPOP timeout numkeys key [key …] MIN | MAX [COUNT count]`
-pub fn bzmpop(e: &mut Engine, a: &Args) -> Result {
+pub fn bzmpop(e: &mut WriteCall, a: &Args) -> Result<Option<KeyWait>> {
     let m = multi(a, 2)?;
     let timeout_ms = timeout_ms(&a[1])?;
     let keys: Vec<&[u8]> = a.iter_from(3).take(m.keys_end - 3).collect();
     if !multi_pop(e, &keys, &m)? {
-        e.block(a, &keys, Wake::Holds(KeyKind::ZSet), timeout_ms, InVain::NullArray);
+        return Ok(Some(KeyWait::new(a, &keys, Wake::Holds(KeyKind::ZSet), timeout_ms, InVain::NullArray)));
     }
-    Ok(())
+    Ok(None)
 }

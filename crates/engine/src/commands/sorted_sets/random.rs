@@ -3,7 +3,7 @@
 use super::super::options::{int_in, is};
 use super::super::sampling;
 use super::{reply_header, reply_member, reply_pair};
-use crate::engine::Engine;
+use crate::commands::ReadCall;
 use crate::error::{self, Error, Result};
 use base::rng::Rng;
 use resp::Args;
@@ -25,11 +25,11 @@ fn distinct_ranks(rng: &mut Rng, count: usize, len: usize) -> BTreeSet<usize> {
 }
 
 /// `ZRANDMEMBER key [count [WITHSCORES]]`
-pub fn zrandmember(e: &mut Engine, a: &Args) -> Result {
+pub fn zrandmember(e: &mut ReadCall, a: &Args) -> Result {
     let Some(count) = a.get(2) else {
-        let rng = &mut e.rng;
+        let rng = &mut *e.rng;
         match e.store.zset(&a[1])?.and_then(|zset| zset.random(|| rng.next_u64())) {
-            Some((member, _)) => reply_member(&mut e.out, member),
+            Some((member, _)) => reply_member(e.out, member),
             None => e.out.null(),
         }
         return Ok(());
@@ -52,7 +52,7 @@ pub fn zrandmember(e: &mut Engine, a: &Args) -> Result {
             return Ok(());
         }
     };
-    let (out, rng, len) = (&mut e.out, &mut e.rng, zset.len());
+    let (out, rng, len) = (&mut *e.out, &mut *e.rng, zset.len());
     if count < 0 {
         if sampling::repeats_too_often(count, cap) {
             return Err(error::OUT_OF_RANGE);

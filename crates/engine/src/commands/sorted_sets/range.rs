@@ -2,7 +2,7 @@
 
 use super::range_args::{By, Query, Span};
 use super::{reply_header, reply_pair, store_result, took_out};
-use crate::engine::Engine;
+use crate::commands::{ReadCall, WriteCall};
 use crate::error::Result;
 use base::num::I64_TEXT_MAX;
 use keyspace::ZSet;
@@ -16,54 +16,54 @@ fn walk(zset: &ZSet, ranks: Range<usize>, reverse: bool) -> std::iter::Take<Iter
     from.take(ranks.len())
 }
 
-fn reply_range(e: &mut Engine, a: &Args, by: Option<By>, reverse: Option<bool>) -> Result {
+fn reply_range(e: &mut ReadCall, a: &Args, by: Option<By>, reverse: Option<bool>) -> Result {
     let query = Query::read(a, 1, by, reverse, false)?;
     let Some(zset) = e.store.zset(&a[1])? else {
         e.out.array(0);
         return Ok(());
     };
     let ranks = query.ranks(zset);
-    reply_header(&mut e.out, ranks.len(), query.with_scores);
+    reply_header(e.out, ranks.len(), query.with_scores);
     if !ranks.is_empty() {
         for (member, score) in walk(zset, ranks, query.reverse) {
-            reply_pair(&mut e.out, member, score, query.with_scores);
+            reply_pair(e.out, member, score, query.with_scores);
         }
     }
     Ok(())
 }
 
 /// `ZRANGE key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]`
-pub fn zrange(e: &mut Engine, a: &Args) -> Result {
+pub fn zrange(e: &mut ReadCall, a: &Args) -> Result {
     reply_range(e, a, None, None)
 }
 
 /// `ZREVRANGE key start stop [WITHSCORES]`
-pub fn zrevrange(e: &mut Engine, a: &Args) -> Result {
+pub fn zrevrange(e: &mut ReadCall, a: &Args) -> Result {
     reply_range(e, a, Some(By::Rank), Some(true))
 }
 
 /// `ZRANGEBYSCORE key min max [WITHSCORES] [LIMIT offset count]`
-pub fn zrangebyscore(e: &mut Engine, a: &Args) -> Result {
+pub fn zrangebyscore(e: &mut ReadCall, a: &Args) -> Result {
     reply_range(e, a, Some(By::Score), Some(false))
 }
 
 /// `ZREVRANGEBYSCORE key max min [WITHSCORES] [LIMIT offset count]`
-pub fn zrevrangebyscore(e: &mut Engine, a: &Args) -> Result {
+pub fn zrevrangebyscore(e: &mut ReadCall, a: &Args) -> Result {
     reply_range(e, a, Some(By::Score), Some(true))
 }
 
 /// `ZRANGEBYLEX key min max [LIMIT offset count]`
-pub fn zrangebylex(e: &mut Engine, a: &Args) -> Result {
+pub fn zrangebylex(e: &mut ReadCall, a: &Args) -> Result {
     reply_range(e, a, Some(By::Lex), Some(false))
 }
 
 /// `ZREVRANGEBYLEX key max min [LIMIT offset count]`
-pub fn zrevrangebylex(e: &mut Engine, a: &Args) -> Result {
+pub fn zrevrangebylex(e: &mut ReadCall, a: &Args) -> Result {
     reply_range(e, a, Some(By::Lex), Some(true))
 }
 
 /// `ZRANGESTORE destination source min max [BYSCORE | BYLEX] [REV] [LIMIT offset count]`
-pub fn zrangestore(e: &mut Engine, a: &Args) -> Result {
+pub fn zrangestore(e: &mut WriteCall, a: &Args) -> Result {
     let query = Query::read(a, 2, None, None, true)?;
     let limits = e.store.limits;
     let (mut result, mut ranks) = (ZSet::new(), 0..0);
@@ -85,7 +85,7 @@ pub fn zrangestore(e: &mut Engine, a: &Args) -> Result {
 }
 
 /// Names the range by its ranks to replicas, which all find the same members there.
-fn pass_on_ranks(e: &mut Engine, command: &[&[u8]], ranks: &Range<usize>) {
+fn pass_on_ranks(e: &mut WriteCall, command: &[&[u8]], ranks: &Range<usize>) {
     // No range begins behind its end.
     let (first, last) = if ranks.is_empty() { (1, 0) } else { (ranks.start, ranks.end - 1) };
     let (first, last) = (first.to_string(), last.to_string());
@@ -93,7 +93,7 @@ fn pass_on_ranks(e: &mut Engine, command: &[&[u8]], ranks: &Range<usize>) {
     e.store.fx.rewrite(db, &[command, &[first.as_bytes(), last.as_bytes()]].concat());
 }
 
-fn count(e: &mut Engine, a: &Args, by: By) -> Result {
+fn count(e: &mut ReadCall, a: &Args, by: By) -> Result {
     let span = Span::read(by, &a[2], &a[3])?;
     let n = e.store.zset(&a[1])?.map_or(0, |zset| span.ranks(zset, false).len());
     e.out.int(n as i64);
@@ -101,16 +101,16 @@ fn count(e: &mut Engine, a: &Args, by: By) -> Result {
 }
 
 /// `ZCOUNT key min max`
-pub fn zcount(e: &mut Engine, a: &Args) -> Result {
+pub fn zcount(e: &mut ReadCall, a: &Args) -> Result {
     count(e, a, By::Score)
 }
 
 /// `ZLEXCOUNT key min max`
-pub fn zlexcount(e: &mut Engine, a: &Args) -> Result {
+pub fn zlexcount(e: &mut ReadCall, a: &Args) -> Result {
     count(e, a, By::Lex)
 }
 
-fn remove(e: &mut Engine, a: &Args, by: By, event: &'static str) -> Result {
+fn remove(e: &mut WriteCall, a: &Args, by: By, event: &'static str) -> Result {
     let span = Span::read(by, &a[2], &a[3])?;
     let (mut removed, mut emptied, mut ranks) = (0, false, 0..0);
     if let Some(zset) = e.store.zset_mut(&a[1])? {
@@ -127,16 +127,16 @@ fn remove(e: &mut Engine, a: &Args, by: By, event: &'static str) -> Result {
 }
 
 /// `ZREMRANGEBYRANK key start stop`
-pub fn zremrangebyrank(e: &mut Engine, a: &Args) -> Result {
+pub fn zremrangebyrank(e: &mut WriteCall, a: &Args) -> Result {
     remove(e, a, By::Rank, "zremrangebyrank")
 }
 
 /// `ZREMRANGEBYSCORE key min max`
-pub fn zremrangebyscore(e: &mut Engine, a: &Args) -> Result {
+pub fn zremrangebyscore(e: &mut WriteCall, a: &Args) -> Result {
     remove(e, a, By::Score, "zremrangebyscore")
 }
 
 /// `ZREMRANGEBYLEX key min max`
-pub fn zremrangebylex(e: &mut Engine, a: &Args) -> Result {
+pub fn zremrangebylex(e: &mut WriteCall, a: &Args) -> Result {
     remove(e, a, By::Lex, "zremrangebylex")
 }

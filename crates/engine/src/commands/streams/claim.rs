@@ -1,10 +1,12 @@
 //! Commands that change pending entries: `XACK`, `XNACK`, `XCLAIM`, `XAUTOCLAIM`.
 
 use super::effects::GroupEffects;
-use super::{find_group, group_mut, ids, no_key_or_group, reply_each, reply_entry, warn_of_old_replicas};
+use super::{find_group, group_mut, ids, no_key_or_group, reply_each, reply_entry};
+use crate::commands::WriteCall;
 use crate::commands::options::{int_in, is, within};
-use crate::engine::Engine;
 use crate::error::{self, Error, Result};
+use crate::store::Reader;
+use base::kind::Feature;
 use base::num::parse_i64;
 use keyspace::stream::{Delivery, Group, Log, Pending, StreamEntry, StreamId, Window};
 use resp::{Args, Out};
@@ -12,11 +14,11 @@ use resp::{Args, Out};
 /// `XAUTOCLAIM` looks at up to so many pending entries for each one that it is to claim.
 const ATTEMPTS_PER_CLAIM: usize = 10;
 
-pub(super) fn xack(e: &mut Engine, a: &Args) -> Result {
+pub(super) fn xack(e: &mut WriteCall, a: &Args) -> Result {
     let mut acknowledged = 0;
-    if find_group(&mut e.store, &a[1], &a[2])?.is_some() {
+    if find_group(&mut Reader::new(e.store), &a[1], &a[2])?.is_some() {
         a.iter_from(4).try_for_each(|arg| ids::exact(arg).map(drop))?;
-        let (group, _) = group_mut(&mut e.store, &a[1], &a[2])?;
+        let (group, _) = group_mut(e.store, &a[1], &a[2])?;
         for arg in a.iter_from(3) {
             acknowledged += u64::from(group.acknowledge(ids::exact(arg)?).is_some());
         }
@@ -27,9 +29,9 @@ pub(super) fn xack(e: &mut Engine, a: &Args) -> Result {
 }
 
 /// `XNACK key group SILENT | FAIL | FATAL IDS count id … [RETRYCOUNT count] [FORCE]`
-pub(super) fn xnack(e: &mut Engine, a: &Args) -> Result {
+pub(super) fn xnack(e: &mut WriteCall, a: &Args) -> Result {
     let (key, name, window) = (&a[1], &a[2], e.store.limits.stream_window);
-    let (group, log) = group_mut(&mut e.store, key, name)?;
+    let (group, log) = group_mut(e.store, key, name)?;
     let next_count: fn(i64) -> i64 = match &a[3] {
         mode if is(mode, "SILENT") => |count| (count - 1).max(0),
         mode if is(mode, "FAIL") => |count| count,
@@ -71,7 +73,7 @@ pub(super) fn xnack(e: &mut Engine, a: &Args) -> Result {
         e.store.current_mut().note_stream(key, None);
         e.store.fx.changed(released);
         e.store.signal(e.store.db, key);
-        warn_of_old_replicas(e);
+        e.note_newer_command(Feature::NewerStreams);
     }
     e.out.int(released as i64);
     Ok(())
@@ -137,9 +139,9 @@ fn number(arg: &[u8], what: &str, command: &str) -> Result<i64> {
     parse_i64(arg).ok_or_else(|| Error::new(format!("ERR Invalid {what} argument for {command}")))
 }
 
-pub(super) fn xclaim(e: &mut Engine, a: &Args) -> Result {
+pub(super) fn xclaim(e: &mut WriteCall, a: &Args) -> Result {
     let (key, name, consumer, now_ms) = (&a[1], &a[2], &a[3], e.store.now_ms);
-    find_group(&mut e.store, key, name)?.ok_or_else(|| no_key_or_group(key, name, ""))?;
+    find_group(&mut Reader::new(e.store), key, name)?.ok_or_else(|| no_key_or_group(key, name, ""))?;
     let number = |arg, what| number(arg, what, "XCLAIM");
     let mut claim = Claim { consumer, now_ms, min_idle_ms: number(&a[4], "min-idle-time")?, ..Claim::default() };
     let ids: Vec<_> = a.iter_from(5).map_while(|arg| ids::exact(arg).ok()).collect();
@@ -159,7 +161,7 @@ pub(super) fn xclaim(e: &mut Engine, a: &Args) -> Result {
     }
 
     let mut effects = GroupEffects::new(e);
-    let (group, log) = group_mut(&mut e.store, key, name)?;
+    let (group, log) = group_mut(e.store, key, name)?;
     if group.see(consumer, now_ms) {
         effects.created();
     }
@@ -171,7 +173,7 @@ pub(super) fn xclaim(e: &mut Engine, a: &Args) -> Result {
         must_tell_progress &= matches!(outcome, Outcome::Skipped);
         if let Outcome::Claimed(entry) = outcome { Some(entry) } else { None }
     });
-    reply_each(&mut e.out, claimed, |out, entry| claim.reply(out, entry));
+    reply_each(e.out, claimed, |out, entry| claim.reply(out, entry));
     if must_tell_progress {
         effects.moved(group.progress);
     }
@@ -183,9 +185,9 @@ pub(super) fn xclaim(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-pub(super) fn xautoclaim(e: &mut Engine, a: &Args) -> Result {
+pub(super) fn xautoclaim(e: &mut WriteCall, a: &Args) -> Result {
     let (key, name, consumer, now_ms) = (&a[1], &a[2], &a[3], e.store.now_ms);
-    let exists = find_group(&mut e.store, key, name).map(|group| group.is_some());
+    let exists = find_group(&mut Reader::new(e.store), key, name).map(|group| group.is_some());
     let mut claim =
         Claim { consumer, now_ms, min_idle_ms: number(&a[4], "min-idle-time", "XAUTOCLAIM")?, ..Claim::default() };
     let start = ids::start(&a[5])?;
@@ -203,7 +205,7 @@ pub(super) fn xautoclaim(e: &mut Engine, a: &Args) -> Result {
     }
 
     let mut effects = GroupEffects::new(e);
-    let (group, log) = group_mut(&mut e.store, key, name)?;
+    let (group, log) = group_mut(e.store, key, name)?;
     if group.see(consumer, now_ms) {
         effects.created();
     }
@@ -220,8 +222,8 @@ pub(super) fn xautoclaim(e: &mut Engine, a: &Args) -> Result {
     }
     e.out.array(3);
     e.out.bulk(&cursor.unwrap_or_default().text());
-    reply_each(&mut e.out, claimed.into_iter(), |out, entry| claim.reply(out, entry));
-    reply_each(&mut e.out, dropped.into_iter(), |out, id| out.bulk(&id.text()));
+    reply_each(e.out, claimed.into_iter(), |out, entry| claim.reply(out, entry));
+    reply_each(e.out, dropped.into_iter(), |out, id| out.bulk(&id.text()));
     effects.finish(e, key, name, consumer);
     Ok(())
 }

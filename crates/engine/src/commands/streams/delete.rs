@@ -3,8 +3,8 @@
 //! Replicas get the outcome as `XACK`, `XDEL` and `XTRIM`, which Redis 7.0 knows.
 
 use super::ids;
+use crate::commands::WriteCall;
 use crate::commands::options::{is, within};
-use crate::engine::Engine;
 use crate::error::{self, Error, Result};
 use crate::store::Store;
 use crate::store::types::stream::restore_counters;
@@ -121,14 +121,14 @@ impl Removed {
     }
 
     /// Reports what `XDELEX` or `XACKDEL` has done.
-    fn finish(self, e: &mut Engine, key: &[u8]) {
+    fn finish(self, e: &mut WriteCall, key: &[u8]) {
         e.store.fx.changed(self.acknowledged.values().map(|ids| ids.len() as u64).sum());
         if !self.entries.is_empty() {
             e.store.changed(Classes::STREAM, "xdel", key, self.entries.len() as u64);
         }
-        if e.propagation.is_read() {
-            self.propagate_acknowledgements(&mut e.store, key);
-            propagate_ids(&mut e.store, &[b"XDEL", key], &self.entries);
+        if e.store.propagation.is_read() {
+            self.propagate_acknowledgements(e.store, key);
+            propagate_ids(e.store, &[b"XDEL", key], &self.entries);
         }
     }
 }
@@ -161,12 +161,12 @@ fn parse<'a>(a: &Args<'a>, mut at: usize) -> Result<(References, Vec<&'a [u8]>)>
     Ok((references.unwrap_or(References::Keep), ids.ok_or(Error::fixed("ERR IDS option is required"))?))
 }
 
-fn reply_none_found(e: &mut Engine, count: usize) {
+fn reply_none_found(e: &mut WriteCall, count: usize) {
     e.out.array(count);
     (0..count).for_each(|_| e.out.int(NOT_FOUND));
 }
 
-pub(super) fn xdelex(e: &mut Engine, a: &Args) -> Result {
+pub(super) fn xdelex(e: &mut WriteCall, a: &Args) -> Result {
     let stream = e.store.stream_mut(&a[1])?;
     let (references, words) = parse(a, 2)?;
     let Some(stream) = stream else {
@@ -180,7 +180,7 @@ pub(super) fn xdelex(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-pub(super) fn xackdel(e: &mut Engine, a: &Args) -> Result {
+pub(super) fn xackdel(e: &mut WriteCall, a: &Args) -> Result {
     let (stream, name) = (e.store.stream_mut(&a[1])?, &a[2]);
     let (references, words) = parse(a, 3)?;
     let Some(stream) = stream.filter(|stream| stream.groups().get(name).is_some()) else {

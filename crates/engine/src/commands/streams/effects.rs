@@ -2,7 +2,7 @@
 //!
 //! They are collected while the group is borrowed from the store, and only if anybody reads the replication stream.
 
-use crate::engine::Engine;
+use crate::commands::{Call, View, WriteCall};
 use keyspace::stream::{Delivery, Progress, StreamId};
 use options::notify::Classes;
 
@@ -17,9 +17,9 @@ pub(super) struct GroupEffects {
 }
 
 impl GroupEffects {
-    pub(super) fn new(e: &Engine) -> Self {
+    pub(super) fn new(e: &Call<impl View>) -> Self {
         Self {
-            is_replicated: e.propagation.is_read(),
+            is_replicated: e.store.propagation.is_read(),
             claims: Vec::new(),
             changes: 0,
             is_new_consumer: false,
@@ -60,7 +60,7 @@ impl GroupEffects {
     }
 
     /// Reports the changes in the place of the request.
-    pub(super) fn finish(self, e: &mut Engine, key: &[u8], group: &[u8], consumer: &[u8]) {
+    pub(super) fn finish(self, e: &mut WriteCall, key: &[u8], group: &[u8], consumer: &[u8]) {
         if self.is_new_consumer {
             e.store.notify(Classes::STREAM, "xgroup-createconsumer", key);
         }

@@ -2,7 +2,7 @@
 
 use super::{ids, no_group};
 use crate::commands::options::{int_in, is};
-use crate::engine::Engine;
+use crate::commands::{ReadCall, WriteCall};
 use crate::error::{Error, Result};
 use crate::store::Store;
 use keyspace::Value;
@@ -42,7 +42,7 @@ fn changed(store: &mut Store, event: &'static str, key: &[u8]) {
     store.notify(Classes::STREAM, event, key);
 }
 
-pub(super) fn create(e: &mut Engine, a: &Args) -> Result {
+pub(super) fn create(e: &mut WriteCall, a: &Args) -> Result {
     let (key, mut may_create) = (&a[2], false);
     let entries_read = entries_read(a, |word| {
         may_create |= is(word, "MKSTREAM");
@@ -63,57 +63,57 @@ pub(super) fn create(e: &mut Engine, a: &Args) -> Result {
     if newest.is_none() {
         e.store.touch(key);
     }
-    changed(&mut e.store, "xgroup-create", key);
+    changed(e.store, "xgroup-create", key);
     e.out.ok();
     Ok(())
 }
 
-pub(super) fn set_id(e: &mut Engine, a: &Args) -> Result {
+pub(super) fn set_id(e: &mut WriteCall, a: &Args) -> Result {
     let entries_read = entries_read(a, |_| false)?;
-    let (group, log) = named_group(&mut e.store, a)?;
+    let (group, log) = named_group(e.store, a)?;
     if a.len() > 7 {
         return Err(misuse(a));
     }
     let last_id = if &a[4] == b"$" { log.counters().last_id } else { ids::bound(&a[4], 0)? };
     group.progress = progress(last_id, entries_read, log);
-    changed(&mut e.store, "xgroup-setid", &a[2]);
+    changed(e.store, "xgroup-setid", &a[2]);
     e.out.ok();
     Ok(())
 }
 
-pub(super) fn destroy(e: &mut Engine, a: &Args) -> Result {
+pub(super) fn destroy(e: &mut WriteCall, a: &Args) -> Result {
     let removed = e.store.stream_mut(&a[2])?.ok_or(NO_KEY)?.remove_group(&a[3]);
     e.out.int(removed.is_some().into());
     if let Some(garbage) = removed {
         e.store.discard_value(Value::Stream(garbage));
-        changed(&mut e.store, "xgroup-destroy", &a[2]);
+        changed(e.store, "xgroup-destroy", &a[2]);
         // Its blocked consumers get an error.
         e.store.signal(e.store.db, &a[2]);
     }
     Ok(())
 }
 
-pub(super) fn create_consumer(e: &mut Engine, a: &Args) -> Result {
+pub(super) fn create_consumer(e: &mut WriteCall, a: &Args) -> Result {
     let now_ms = e.store.now_ms;
-    let (group, _) = named_group(&mut e.store, a)?;
+    let (group, _) = named_group(e.store, a)?;
     let created = group.consumer(&a[4]).is_none() && group.see(&a[4], now_ms);
     if created {
-        changed(&mut e.store, "xgroup-createconsumer", &a[2]);
+        changed(e.store, "xgroup-createconsumer", &a[2]);
     }
     e.out.int(created.into());
     Ok(())
 }
 
-pub(super) fn delete_consumer(e: &mut Engine, a: &Args) -> Result {
-    let pending = named_group(&mut e.store, a)?.0.remove_consumer(&a[4]);
+pub(super) fn delete_consumer(e: &mut WriteCall, a: &Args) -> Result {
+    let pending = named_group(e.store, a)?.0.remove_consumer(&a[4]);
     if pending.is_some() {
-        changed(&mut e.store, "xgroup-delconsumer", &a[2]);
+        changed(e.store, "xgroup-delconsumer", &a[2]);
     }
     e.out.int(pending.unwrap_or(0) as i64);
     Ok(())
 }
 
-pub(super) fn help(e: &mut Engine, _: &Args) -> Result {
+pub(super) fn help(e: &mut ReadCall, _: &Args) -> Result {
     let lines = [
         (
             "CREATE <key> <group> <id|$> [MKSTREAM] [ENTRIESREAD <count>]",
@@ -124,5 +124,5 @@ pub(super) fn help(e: &mut Engine, _: &Args) -> Result {
         ("DESTROY <key> <group>", "Remove a group."),
         ("SETID <key> <group> <id|$> [ENTRIESREAD <count>]", "Make a group read after <id>."),
     ];
-    crate::commands::help(e, "XGROUP", &lines)
+    crate::commands::help(e.out, "XGROUP", &lines)
 }

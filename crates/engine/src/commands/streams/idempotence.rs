@@ -3,10 +3,11 @@
 //! The primary alone decides what is a duplicate. Tokens expire by each server's own clock, so a replica that decided too could
 //! drop an entry or add one. Replicas therefore get a plain `XADD` and an `XIDMPRECORD`.
 
-use super::{ids, warn_of_old_replicas};
+use super::ids;
+use crate::commands::WriteCall;
 use crate::commands::options::{int, is};
-use crate::engine::Engine;
 use crate::error::{self, Error, Result};
+use base::kind::Feature;
 use keyspace::Stream;
 use keyspace::stream::{Idempotence, StreamId, Window, token_expiry};
 use resp::Args;
@@ -59,19 +60,19 @@ pub(super) fn remembered(stream: &Stream, producer: &[u8], token: &[u8], now_ms:
 }
 
 /// Records a token in a stream that exists, and propagates that.
-pub(super) fn record(e: &mut Engine, key: &[u8], producer: &[u8], token: &[u8], id: StreamId) -> Result {
+pub(super) fn record(e: &mut WriteCall, key: &[u8], producer: &[u8], token: &[u8], id: StreamId) -> Result {
     let window = e.store.limits.stream_window;
     let state = e.store.stream_mut(key)?.ok_or(error::NO_SUCH_KEY)?.idempotence_or_new(window);
     state.record(producer, token, id);
     let expiry_ms = token_expiry(id, state.window());
     e.store.current_mut().note_stream(key, Some(expiry_ms));
-    warn_of_old_replicas(e);
+    e.note_newer_command(Feature::NewerStreams);
     e.store.fx.rewrite(e.store.db, &[b"XIDMPRECORD", key, producer, token, &id.text()]);
     Ok(())
 }
 
 /// `XIDMPRECORD key producer token id`
-pub(super) fn xidmprecord(e: &mut Engine, a: &Args) -> Result {
+pub(super) fn xidmprecord(e: &mut WriteCall, a: &Args) -> Result {
     let (key, producer, token, id) = (&a[1], &a[2], &a[3], ids::exact(&a[4])?);
     // A rewrite records whatever a file has held, and our token may outlive the primary's.
     let decides = !e.store.from_primary;
@@ -100,7 +101,7 @@ pub(super) fn xidmprecord(e: &mut Engine, a: &Args) -> Result {
 }
 
 /// `XCFGSET key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]`
-pub(super) fn xcfgset(e: &mut Engine, a: &Args) -> Result {
+pub(super) fn xcfgset(e: &mut WriteCall, a: &Args) -> Result {
     let configured = e.store.limits.stream_window;
     let stream = e.store.stream_mut(&a[1])?.ok_or(error::NO_SUCH_KEY)?;
     let (mut duration_s, mut max_size, mut words) = (None, None, a.iter_from(2));
@@ -127,7 +128,7 @@ pub(super) fn xcfgset(e: &mut Engine, a: &Args) -> Result {
         e.store.current_mut().note_stream(&a[1], None);
         e.store.fx.changed(1);
         e.store.touch(&a[1]);
-        warn_of_old_replicas(e);
+        e.note_newer_command(Feature::NewerStreams);
     }
     e.out.ok();
     Ok(())

@@ -2,8 +2,8 @@
 
 use super::claim::is_claimable;
 use super::{find_group, ids, limit, no_group, no_key_or_group, reply_each, reply_entry};
+use crate::commands::ReadCall;
 use crate::commands::options::{int, is};
-use crate::engine::Engine;
 use crate::error::{self, Error, Result};
 use keyspace::stream::{Counters, Group, Pending, StreamId};
 use resp::{Args, Out};
@@ -21,7 +21,7 @@ fn since(then_ms: i64, now_ms: i64) -> i64 {
     now_ms.saturating_sub(then_ms).max(0)
 }
 
-pub(super) fn stream(e: &mut Engine, a: &Args) -> Result {
+pub(super) fn stream(e: &mut ReadCall, a: &Args) -> Result {
     let stream = e.store.stream(&a[2])?.ok_or(error::NO_SUCH_KEY)?;
     let full = match a.len() {
         3 => None,
@@ -31,7 +31,7 @@ pub(super) fn stream(e: &mut Engine, a: &Args) -> Result {
         }
         _ => return Err(Error::subcommand_use("XINFO", &a[1])),
     };
-    let (out, log, counters) = (&mut e.out, stream.log(), stream.counters());
+    let (out, log, counters) = (&mut *e.out, stream.log(), stream.counters());
     // Clients that were written for Redis 7 refuse fields that they do not know, so newer ones appear only where they say something.
     out.map(if full.is_some() { 9 } else { 10 } + if stream.idempotence().is_some() { 6 } else { 0 });
     field(out, "length").int(counters.len as i64);
@@ -113,9 +113,9 @@ fn full_group(out: &mut Out, group: &Group, counters: &Counters, count: usize) {
     });
 }
 
-pub(super) fn groups(e: &mut Engine, a: &Args) -> Result {
+pub(super) fn groups(e: &mut ReadCall, a: &Args) -> Result {
     let stream = e.store.stream(&a[2])?.ok_or(error::NO_SUCH_KEY)?;
-    reply_each(&mut e.out, stream.groups().iter(), |out, group| {
+    reply_each(e.out, stream.groups().iter(), |out, group| {
         out.map(6);
         field(out, "name").bulk(group.name());
         field(out, "consumers").int(group.consumers().len() as i64);
@@ -125,11 +125,11 @@ pub(super) fn groups(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-pub(super) fn consumers(e: &mut Engine, a: &Args) -> Result {
+pub(super) fn consumers(e: &mut ReadCall, a: &Args) -> Result {
     let now_ms = e.store.now_ms;
     let stream = e.store.stream(&a[2])?.ok_or(error::NO_SUCH_KEY)?;
     let group = stream.groups().get(&a[3]).ok_or_else(|| no_group(&a[2], &a[3]))?;
-    reply_each(&mut e.out, group.consumers().iter(), |out, consumer| {
+    reply_each(e.out, group.consumers().iter(), |out, consumer| {
         out.map(4);
         field(out, "name").bulk(consumer.name());
         field(out, "pending").int(consumer.pending_count() as i64);
@@ -139,7 +139,7 @@ pub(super) fn consumers(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-pub(super) fn help(e: &mut Engine, _: &Args) -> Result {
+pub(super) fn help(e: &mut ReadCall, _: &Args) -> Result {
     let lines = [
         ("CONSUMERS <key> <group>", "List the consumers of a group."),
         ("GROUPS <key>", "List the groups of a stream."),
@@ -148,14 +148,14 @@ pub(super) fn help(e: &mut Engine, _: &Args) -> Result {
             "Describe a stream; FULL adds its entries, groups and pending entries.",
         ),
     ];
-    crate::commands::help(e, "XINFO", &lines)
+    crate::commands::help(e.out, "XINFO", &lines)
 }
 
-pub(super) fn xpending(e: &mut Engine, a: &Args) -> Result {
+pub(super) fn xpending(e: &mut ReadCall, a: &Args) -> Result {
     let missing = || no_key_or_group(&a[1], &a[2], "");
     let (min_idle_ms, at) = match a.len() {
         3 => {
-            pending_summary(&mut e.out, find_group(&mut e.store, &a[1], &a[2])?.ok_or_else(missing)?);
+            pending_summary(e.out, find_group(&mut e.store, &a[1], &a[2])?.ok_or_else(missing)?);
             return Ok(());
         }
         6..=9 if is(&a[3], "IDLE") => (int(&a[4])?, 5),
@@ -173,7 +173,7 @@ pub(super) fn xpending(e: &mut Engine, a: &Args) -> Result {
     let wanted = all
         .take_while(|pending| pending.delivery.id <= end)
         .filter(|pending| is_claimable(pending, min_idle_ms, now_ms));
-    reply_each(&mut e.out, wanted.take(count), |out, pending| reply_pending(out, pending, idle_ms(pending)));
+    reply_each(e.out, wanted.take(count), |out, pending| reply_pending(out, pending, idle_ms(pending)));
     Ok(())
 }
 

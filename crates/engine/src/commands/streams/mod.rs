@@ -23,52 +23,43 @@ mod read;
 mod write;
 
 use super::bulk_elem;
-use crate::engine::{Action, Engine};
+use crate::commands::Handler::{Read, ReadOrWait, Write, WriteOrWait};
 use crate::error::{Error, Result, up_to_zero};
-use crate::store::Store;
-use crate::table::Run;
-use base::kind::Feature;
+use crate::store::{Reader, Store};
 use keyspace::stream::{Group, Log, StreamEntry};
 use resp::Out;
 
 /// The handlers of this family.
 pub const COMMANDS: super::Family = &[
-    ("xack", Run::Plain(claim::xack)),
-    ("xackdel", Run::Plain(delete::xackdel)),
-    ("xadd", Run::Plain(write::xadd)),
-    ("xautoclaim", Run::Plain(claim::xautoclaim)),
-    ("xcfgset", Run::Plain(idempotence::xcfgset)),
-    ("xclaim", Run::Plain(claim::xclaim)),
-    ("xdel", Run::Plain(write::xdel)),
-    ("xdelex", Run::Plain(delete::xdelex)),
-    ("xgroup|create", Run::Plain(groups::create)),
-    ("xgroup|createconsumer", Run::Plain(groups::create_consumer)),
-    ("xgroup|delconsumer", Run::Plain(groups::delete_consumer)),
-    ("xgroup|destroy", Run::Plain(groups::destroy)),
-    ("xgroup|help", Run::Plain(groups::help)),
-    ("xgroup|setid", Run::Plain(groups::set_id)),
-    ("xidmprecord", Run::Plain(idempotence::xidmprecord)),
-    ("xinfo|consumers", Run::Plain(info::consumers)),
-    ("xinfo|groups", Run::Plain(info::groups)),
-    ("xinfo|help", Run::Plain(info::help)),
-    ("xinfo|stream", Run::Plain(info::stream)),
-    ("xlen", Run::Plain(read::xlen)),
-    ("xnack", Run::Plain(claim::xnack)),
-    ("xpending", Run::Plain(info::xpending)),
-    ("xrange", Run::Plain(read::xrange)),
-    ("xread", Run::Plain(read::xread)),
-    ("xreadgroup", Run::Plain(read::xreadgroup)),
-    ("xrevrange", Run::Plain(read::xrevrange)),
-    ("xsetid", Run::Plain(write::xsetid)),
-    ("xtrim", Run::Plain(write::xtrim)),
+    ("xack", Write(claim::xack)),
+    ("xackdel", Write(delete::xackdel)),
+    ("xadd", Write(write::xadd)),
+    ("xautoclaim", Write(claim::xautoclaim)),
+    ("xcfgset", Write(idempotence::xcfgset)),
+    ("xclaim", Write(claim::xclaim)),
+    ("xdel", Write(write::xdel)),
+    ("xdelex", Write(delete::xdelex)),
+    ("xgroup|create", Write(groups::create)),
+    ("xgroup|createconsumer", Write(groups::create_consumer)),
+    ("xgroup|delconsumer", Write(groups::delete_consumer)),
+    ("xgroup|destroy", Write(groups::destroy)),
+    ("xgroup|help", Read(groups::help)),
+    ("xgroup|setid", Write(groups::set_id)),
+    ("xidmprecord", Write(idempotence::xidmprecord)),
+    ("xinfo|consumers", Read(info::consumers)),
+    ("xinfo|groups", Read(info::groups)),
+    ("xinfo|help", Read(info::help)),
+    ("xinfo|stream", Read(info::stream)),
+    ("xlen", Read(read::xlen)),
+    ("xnack", Write(claim::xnack)),
+    ("xpending", Read(info::xpending)),
+    ("xrange", Read(read::xrange)),
+    ("xread", ReadOrWait(read::xread)),
+    ("xreadgroup", WriteOrWait(read::xreadgroup)),
+    ("xrevrange", Read(read::xrevrange)),
+    ("xsetid", Write(write::xsetid)),
+    ("xtrim", Write(write::xtrim)),
 ];
-
-/// Call before propagating what no form of Redis 7.0 can express.
-pub(super) fn warn_of_old_replicas(e: &mut Engine) {
-    if e.propagation.note_newer_command(Feature::NewerStreams) {
-        e.actions.push_back(Action::WarnOfOldReplicas(Feature::NewerStreams));
-    }
-}
 
 #[inline]
 fn reply_entry(out: &mut Out, entry: StreamEntry<'_>) {
@@ -123,7 +114,7 @@ fn no_group(key: &[u8], group: &[u8]) -> Error {
 }
 
 /// A group, if it and its key exist. The lookup counts as a read.
-fn find_group<'a>(store: &'a mut Store, key: &[u8], name: &[u8]) -> Result<Option<&'a Group>> {
+fn find_group<'a>(store: &'a mut Reader, key: &[u8], name: &[u8]) -> Result<Option<&'a Group>> {
     Ok(store.stream(key)?.and_then(|stream| stream.groups().get(name)))
 }
 

@@ -7,36 +7,36 @@ use super::claim::is_claimable;
 use super::effects::GroupEffects;
 use super::{find_group, group_mut, ids, limit, no_key_or_group, reply_each, reply_entry, reply_id_and_fields};
 use crate::clients::Kept;
-use crate::clients::blocking::InVain;
+use crate::clients::blocking::{InVain, KeyWait};
 use crate::commands::options::{int, is};
-use crate::engine::Engine;
+use crate::commands::{Call, ReadCall, WriteCall};
 use crate::error::{self, Error, Result};
-use crate::store::{KeyKind, Wake};
+use crate::store::{KeyKind, Reader, Wake};
 use base::num::parse_i64;
 use keyspace::Stream;
 use keyspace::stream::{Delivery, Group, Log, Pending, StreamEntry, StreamId};
 use resp::{Args, Out, Protocol};
 
-pub(super) fn xlen(e: &mut Engine, a: &Args) -> Result {
+pub(super) fn xlen(e: &mut ReadCall, a: &Args) -> Result {
     e.out.int(e.store.stream(&a[1])?.map_or(0, Stream::len) as i64);
     Ok(())
 }
 
-pub(super) fn xrange(e: &mut Engine, a: &Args) -> Result {
+pub(super) fn xrange(e: &mut ReadCall, a: &Args) -> Result {
     let (start, end) = (ids::start(&a[2])?, ids::end(&a[3])?);
     range(e, a, |out, log, count| {
         reply_each(out, log.starting_at(start).take_while(|entry| entry.id <= end).take(count), reply_entry)
     })
 }
 
-pub(super) fn xrevrange(e: &mut Engine, a: &Args) -> Result {
+pub(super) fn xrevrange(e: &mut ReadCall, a: &Args) -> Result {
     let (start, end) = (ids::start(&a[3])?, ids::end(&a[2])?);
     range(e, a, |out, log, count| {
         reply_each(out, log.back_from(end).take_while(|entry| entry.id >= start).take(count), reply_entry)
     })
 }
 
-fn range(e: &mut Engine, a: &Args, reply: impl FnOnce(&mut Out, &Log, usize)) -> Result {
+fn range(e: &mut ReadCall, a: &Args, reply: impl FnOnce(&mut Out, &Log, usize)) -> Result {
     let (mut count, mut words) = (i64::MAX, a.iter_from(4));
     while let Some(word) = words.next() {
         count = int(words.next().filter(|_| is(word, "COUNT")).ok_or(error::SYNTAX)?)?;
@@ -44,13 +44,13 @@ fn range(e: &mut Engine, a: &Args, reply: impl FnOnce(&mut Out, &Log, usize)) ->
     match e.store.stream(&a[1])? {
         None => e.out.array(0),
         Some(_) if count <= 0 => e.out.null_array(),
-        Some(stream) => reply(&mut e.out, stream.log(), count as usize),
+        Some(stream) => reply(e.out, stream.log(), count as usize),
     }
     Ok(())
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Reader {
+enum Reading {
     Alone,
     InGroup,
 }
@@ -70,7 +70,7 @@ struct Read<'a> {
 }
 
 impl<'a> Read<'a> {
-    fn parse(args: &'a Args<'a>, reader: Reader, now_ms: i64) -> Result<Self> {
+    fn parse(args: &'a Args<'a>, reading: Reading, now_ms: i64) -> Result<Self> {
         let mut read = Read {
             args,
             keys_at: 0,
@@ -80,9 +80,9 @@ impl<'a> Read<'a> {
             no_ack: false,
             min_idle_ms: None,
         };
-        let needs_group = |option: &str| match reader {
-            Reader::InGroup => Ok(()),
-            Reader::Alone => Err(Error::new(format!(
+        let needs_group = |option: &str| match reading {
+            Reading::InGroup => Ok(()),
+            Reading::Alone => Err(Error::new(format!(
                 "ERR The {option} option is only supported by XREADGROUP. You called XREAD instead."
             ))),
         };
@@ -118,7 +118,7 @@ impl<'a> Read<'a> {
             0 => Err(error::SYNTAX),
             rest if rest.is_multiple_of(2) => Ok(Read { keys_at: args.len() - rest, ..read }),
             _ => {
-                let (name, newest) = if reader == Reader::Alone { ("xread", '$') } else { ("xreadgroup", '>') };
+                let (name, newest) = if reading == Reading::Alone { ("xread", '$') } else { ("xreadgroup", '>') };
                 Err(Error::new(format!(
                     "ERR Unbalanced '{name}' list of streams: for each stream key an ID or '{newest}' must be specified."
                 )))
@@ -136,7 +136,11 @@ impl<'a> Read<'a> {
     }
 
     /// Calls `serve` with each key and id, which says whether it has replied for that stream; whether any has.
-    fn reply(&self, e: &mut Engine, mut serve: impl FnMut(&mut Engine, &[u8], &[u8]) -> Result<bool>) -> Result<bool> {
+    fn reply<'c, S>(
+        &self,
+        e: &mut Call<'c, S>,
+        mut serve: impl FnMut(&mut Call<'c, S>, &[u8], &[u8]) -> Result<bool>,
+    ) -> Result<bool> {
         let (start, mut served) = (e.out.buf.len(), 0);
         for (key, id) in self.streams() {
             served += usize::from(serve(e, key, id)?);
@@ -207,10 +211,13 @@ impl<'a> Read<'a> {
     }
 
     /// There is nothing to read: says so, or blocks until `request` is worth running again.
-    fn wait(&self, e: &mut Engine, request: &Args, wake: Wake) {
-        let Some(timeout_ms) = self.timeout_ms else { return e.out.null_array() };
+    fn wait(&self, out: &mut Out, request: &Args, wake: Wake) -> Option<KeyWait> {
+        let Some(timeout_ms) = self.timeout_ms else {
+            out.null_array();
+            return None;
+        };
         let keys: Vec<_> = self.streams().map(|(key, _)| key).collect();
-        e.block(request, &keys, wake, timeout_ms, InVain::NullArray);
+        Some(KeyWait::new(request, &keys, wake, timeout_ms, InVain::NullArray))
     }
 }
 
@@ -247,8 +254,8 @@ fn read_position(arg: &[u8], stream: Option<&Stream>) -> Result<StreamId> {
     }
 }
 
-pub(super) fn xread(e: &mut Engine, a: &Args) -> Result {
-    let read = Read::parse(a, Reader::Alone, e.store.now_ms)?;
+pub(super) fn xread(e: &mut ReadCall, a: &Args) -> Result<Option<KeyWait>> {
+    let read = Read::parse(a, Reading::Alone, e.store.now_ms)?;
     let mut newest = Vec::new();
     for (i, (key, arg)) in read.streams().enumerate() {
         let id = read_position(arg, e.store.stream(key)?)?;
@@ -259,18 +266,18 @@ pub(super) fn xread(e: &mut Engine, a: &Args) -> Result {
     let served = read.reply(e, |e, key, arg| {
         let Some(stream) = e.store.stream(key)? else { return Ok(false) };
         let Some(start) = start_after(stream.log(), read_position(arg, Some(stream))?) else { return Ok(false) };
-        reply_key(&mut e.out, key);
-        reply_each(&mut e.out, stream.log().starting_at(start).take(read.count), reply_entry);
+        reply_key(e.out, key);
+        reply_each(e.out, stream.log().starting_at(start).take(read.count), reply_entry);
         Ok(true)
     })?;
     if !served && newest.is_empty() {
-        read.wait(e, a, Wake::Holds(KeyKind::Stream));
+        return Ok(read.wait(e.out, a, Wake::Holds(KeyKind::Stream)));
     } else if !served {
         let mut words: Vec<&[u8]> = a.iter().collect();
         newest.iter().for_each(|(at, id)| words[*at] = id);
-        read.wait(e, &Kept::of_words(words.into_iter()).args(), Wake::Holds(KeyKind::Stream));
+        return Ok(read.wait(e.out, &Kept::of_words(words.into_iter()).args(), Wake::Holds(KeyKind::Stream)));
     }
-    Ok(())
+    Ok(None)
 }
 
 /// Where `XREADGROUP` starts in the consumer's history; `None` for new entries, which the greatest id also stands for in Redis.
@@ -286,12 +293,12 @@ fn history_start(arg: &[u8]) -> Result<Option<StreamId>> {
     }
 }
 
-pub(super) fn xreadgroup(e: &mut Engine, a: &Args) -> Result {
+pub(super) fn xreadgroup(e: &mut WriteCall, a: &Args) -> Result<Option<KeyWait>> {
     let now_ms = e.store.now_ms;
-    let read = Read::parse(a, Reader::InGroup, now_ms)?;
+    let read = Read::parse(a, Reading::InGroup, now_ms)?;
     let (name, consumer) = read.names.ok_or(Error::fixed("ERR Missing GROUP option for XREADGROUP"))?;
     for (key, arg) in read.streams() {
-        find_group(&mut e.store, key, name)?
+        find_group(&mut Reader::new(e.store), key, name)?
             .ok_or_else(|| no_key_or_group(key, name, " in XREADGROUP with GROUP option"))?;
         history_start(arg)?;
     }
@@ -299,38 +306,37 @@ pub(super) fn xreadgroup(e: &mut Engine, a: &Args) -> Result {
         // Redis counts both of its lookups.
         e.store.stats.hits += 1;
         let mut effects = GroupEffects::new(e);
-        let (group, log) = group_mut(&mut e.store, key, name)?;
+        let (group, log) = group_mut(e.store, key, name)?;
         if group.see(consumer, now_ms) {
             effects.created();
         }
         let served = if let Some(start) = history_start(arg)? {
-            reply_key(&mut e.out, key);
+            reply_key(e.out, key);
             let ids: Vec<_> =
                 group.pending_of(consumer, start).take(read.count).map(|pending| pending.delivery.id).collect();
-            reply_history(&mut e.out, group, log, &ids, now_ms);
+            reply_history(e.out, group, log, &ids, now_ms);
             if !ids.is_empty() {
                 effects.reread();
             }
             true
         } else {
-            read.deliver(&mut e.out, key, (group, log), &mut effects, now_ms)
+            read.deliver(e.out, key, (group, log), &mut effects, now_ms)
         };
         effects.finish(e, key, name, consumer);
         Ok(served)
     })?;
     if served {
-        return Ok(());
+        return Ok(None);
     }
     if let Some(min_idle_ms) = read.min_idle_ms.filter(|_| read.timeout_ms.is_some()) {
         for (key, _) in read.streams() {
-            let (group, log) = group_mut(&mut e.store, key, name)?;
+            let (group, log) = group_mut(e.store, key, name)?;
             // An entry that is delivered from now on cannot be claimed before the oldest one, or than one delivered now.
             let oldest_ms = claim_queue(group, log).next().map_or(now_ms, |(pending, _)| pending.delivery.time_ms);
             e.store.signal_at(key, oldest_ms.min(now_ms).saturating_add(min_idle_ms));
         }
     }
-    read.wait(e, a, Wake::Changes);
-    Ok(())
+    Ok(read.wait(e.out, a, Wake::Changes))
 }
 
 /// The pending entries that still exist, in the order in which `CLAIM` takes them.

@@ -3,8 +3,8 @@
 use super::delete::{References, Removed};
 use super::idempotence::{self, Producer};
 use super::ids::{self, NewId};
+use crate::commands::WriteCall;
 use crate::commands::options::{int_in, is};
-use crate::engine::Engine;
 use crate::error::{self, Error, Result};
 use crate::store::Store;
 use crate::store::types::stream::RESET_MAX_DELETED;
@@ -145,7 +145,7 @@ fn replicate_exact<'a>(
     store.fx.rewrite(store.db, &words);
 }
 
-pub(super) fn xadd(e: &mut Engine, a: &Args) -> Result {
+pub(super) fn xadd(e: &mut WriteCall, a: &Args) -> Result {
     let (key, mut options, mut producer, mut may_create, mut at) = (&a[1], TrimOptions::default(), None, true, 2);
     while at < a.len() && &a[at] != b"*" {
         match options.read(a, at)? {
@@ -171,7 +171,7 @@ pub(super) fn xadd(e: &mut Engine, a: &Args) -> Result {
     let token = producer.map(|producer| (producer.name, producer.token(pairs.clone())));
     let entry = NewEntry::new(pairs).ok_or(Error::fixed("ERR Elements are too large to be stored"))?;
 
-    let store = &mut e.store;
+    let store = &mut *e.store;
     let (limits, now_ms) = (store.limits, store.now_ms);
     if let Some((producer, token)) = token.as_ref().filter(|_| wanted == NewId::Auto) {
         // Redis propagates a duplicate with its `*`, and a new entry with its id.
@@ -206,7 +206,7 @@ pub(super) fn xadd(e: &mut Engine, a: &Args) -> Result {
     store.signal(store.db, key);
     // With the options of Redis 8, the trim becomes a command of its own. It comes last, because XIDMPRECORD needs the entry.
     let is_split = options.references.is_some() || token.is_some();
-    if e.propagation.is_read() {
+    if store.propagation.is_read() {
         let words = (0..a.len()).map(|i| if i == at { &*text } else { &a[i] });
         match &trim {
             _ if is_split => {
@@ -222,14 +222,14 @@ pub(super) fn xadd(e: &mut Engine, a: &Args) -> Result {
     }
     if let Some((trim, threshold)) = trim.zip(options.threshold) {
         if is_split && trim.entries() > 0 {
-            trim.propagate(&mut e.store, b"XTRIM", key, threshold);
+            trim.propagate(e.store, b"XTRIM", key, threshold);
         }
-        trim.dispose(&mut e.store);
+        trim.dispose(e.store);
     }
     Ok(())
 }
 
-pub(super) fn xtrim(e: &mut Engine, a: &Args) -> Result {
+pub(super) fn xtrim(e: &mut WriteCall, a: &Args) -> Result {
     let (key, mut options, mut at) = (&a[1], TrimOptions::default(), 2);
     while at < a.len() {
         at = options.read(a, at)?.ok_or(error::SYNTAX)?;
@@ -248,15 +248,15 @@ pub(super) fn xtrim(e: &mut Engine, a: &Args) -> Result {
     if removed > 0 {
         e.store.changed(Classes::STREAM, "xtrim", key, removed as u64);
         if options.approximate || options.references.is_some() {
-            trim.propagate(&mut e.store, &a[0], key, threshold);
+            trim.propagate(e.store, &a[0], key, threshold);
         }
     }
-    trim.dispose(&mut e.store);
+    trim.dispose(e.store);
     e.out.int(removed as i64);
     Ok(())
 }
 
-pub(super) fn xdel(e: &mut Engine, a: &Args) -> Result {
+pub(super) fn xdel(e: &mut WriteCall, a: &Args) -> Result {
     let mut deleted = 0;
     if let Some(stream) = e.store.stream_mut(&a[1])? {
         a.iter_from(3).try_for_each(|arg| ids::exact(arg).map(drop))?;
@@ -271,7 +271,7 @@ pub(super) fn xdel(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-pub(super) fn xsetid(e: &mut Engine, a: &Args) -> Result {
+pub(super) fn xsetid(e: &mut WriteCall, a: &Args) -> Result {
     let last_id = ids::exact(&a[2])?;
     let (mut added, mut max_deleted) = (None, None);
     let mut words = a.iter_from(3);

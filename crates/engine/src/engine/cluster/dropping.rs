@@ -26,7 +26,7 @@ impl Engine {
 
     /// Deletes the keys of slots that this primary has lost. [`Engine::drop_more_slots`] continues what one step leaves.
     pub fn drop_slots(&mut self, slots: &SlotSet) {
-        self.routing.dropping.extend(slots.iter());
+        self.cluster.dropping.extend(slots.iter());
         self.empty_returned_slots();
         self.drop_more_slots();
     }
@@ -35,28 +35,28 @@ impl Engine {
     pub fn drop_more_slots(&mut self) -> bool {
         if self.store.is_replica {
             // Its data is what its primary sends.
-            self.routing.dropping = SlotSet::default();
+            self.cluster.dropping = SlotSet::default();
         }
         if self.script_suspended() || !self.may_remove_keys() {
             return false;
         }
         let mut budget = KEYS_PER_STEP;
-        for slot in self.routing.dropping.clone().iter() {
+        for slot in self.cluster.dropping.clone().iter() {
             budget = budget.saturating_sub(self.delete_from_slot(slot, budget));
             if budget == 0 {
                 return true;
             }
-            self.routing.dropping.remove(slot);
+            self.cluster.dropping.remove(slot);
         }
         false
     }
 
     /// A slot that comes back must be empty before clients use it: old keys must not return, and new ones must stay.
     pub(super) fn empty_returned_slots(&mut self) {
-        for slot in self.routing.dropping.clone().iter() {
-            if self.routing.routes.is_here(slot) && !self.store.is_replica {
+        for slot in self.cluster.dropping.clone().iter() {
+            if self.routing.routes().is_here(slot) && !self.store.is_replica {
                 self.delete_from_slot(slot, usize::MAX);
-                self.routing.dropping.remove(slot);
+                self.cluster.dropping.remove(slot);
             }
         }
     }

@@ -5,11 +5,12 @@
 //!
 //! A big `RESTORE` is postponed too, until its value is decoded. It is then admitted again, and judged by the state of that moment.
 
-use super::{RoutedBy, each_name};
-use crate::clients::{ClientFlags, ClientKey};
+use crate::clients::{Client, ClientFlags, ClientKey};
 use crate::commands::dump::{Decoded, Decoder, Refusal};
 use crate::engine::{Action, Conditions, Engine};
+use crate::routing::is_big_restore;
 use crate::table::Command;
+use crate::table::names::each_name;
 use crate::table::request::Request;
 use base::slots::{Slot, SlotSet, slot_of};
 use resp::Args;
@@ -18,8 +19,6 @@ use std::collections::BTreeSet;
 
 /// The most threads at a time. Further commands run on the event loop.
 const HOLDS_MAX: usize = 16;
-/// A payload of this size takes about a millisecond to decode.
-const BIG_PAYLOAD_BYTES: usize = 64 << 10;
 /// Values that take this much memory take about as long to encode.
 const BIG_VALUES_BYTES: usize = 256 << 10;
 
@@ -78,20 +77,30 @@ pub(crate) struct Holds {
     has_passed_over: bool,
 }
 
-/// Whether a request is a `RESTORE` that is worth a thread.
-pub(super) fn is_big_restore(command: &Command, args: &Args) -> bool {
-    command.routed_by == RoutedBy::Payload && args[3].len() >= BIG_PAYLOAD_BYTES
+impl Holds {
+    fn restore_of(&mut self, client: Option<&Client>) -> Option<&mut Hold> {
+        let id = client?.id;
+        self.all.iter_mut().find(|hold| hold.client == id && !matches!(hold.stage, Stage::Migrating { .. }))
+    }
+
+    /// What a thread has decoded for this client's `RESTORE`.
+    pub(crate) fn decoded_for(&mut self, client: Option<&Client>) -> Option<&mut Option<Result<Decoded, Refusal>>> {
+        match &mut self.restore_of(client)?.stage {
+            Stage::Decoded(result) => Some(result),
+            Stage::Migrating { .. } | Stage::Decoding => None,
+        }
+    }
 }
 
 impl Engine {
     fn hold(&mut self, keys: BTreeSet<Box<[u8]>>, bytes: usize, stage: Stage) -> Option<HoldId> {
-        let (holds, slot) = (&mut self.routing.holds, slot_of(keys.first()?));
+        let (holds, slot) = (&mut self.cluster.holds, slot_of(keys.first()?));
         if holds.all.len() == HOLDS_MAX {
             return None;
         }
         let id = HoldId(holds.next_id);
         holds.next_id += 1;
-        holds.all.push(Hold { id, client: self.clients[self.current].id, slot, keys, bytes, stage });
+        holds.all.push(Hold { id, client: self.clients.client().id, slot, keys, bytes, stage });
         self.conditions.set(Conditions::HELD_KEYS, true);
         Some(id)
     }
@@ -103,7 +112,7 @@ impl Engine {
         bytes: usize,
         has_turn: bool,
     ) -> Option<HoldId> {
-        if (bytes < BIG_VALUES_BYTES && !has_turn) || !self.is_cluster() || self.origin.is_nested() {
+        if (bytes < BIG_VALUES_BYTES && !has_turn) || !self.is_cluster() || self.clients.origin.is_nested() {
             return None;
         }
         self.hold(keys.map(Box::from).collect(), bytes, Stage::Migrating { has_turn })
@@ -111,16 +120,16 @@ impl Engine {
 
     /// Ends a hold, and lets its writers resume.
     pub fn release(&mut self, id: HoldId) {
-        let Some(at) = self.routing.holds.all.iter().position(|hold| hold.id == id) else { return };
-        if let Stage::Decoded(result) = self.routing.holds.all.remove(at).stage {
+        let Some(at) = self.cluster.holds.all.iter().position(|hold| hold.id == id) else { return };
+        if let Stage::Decoded(result) = self.cluster.holds.all.remove(at).stage {
             self.discard_decoded(result);
         }
-        self.conditions.set(Conditions::HELD_KEYS, !self.routing.holds.all.is_empty());
-        self.actions.push_back(Action::ResumePostponed);
+        self.conditions.set(Conditions::HELD_KEYS, !self.cluster.holds.all.is_empty());
+        self.clients.actions.push_back(Action::ResumePostponed);
     }
 
     fn migrations(&self) -> impl Iterator<Item = &Hold> {
-        self.routing.holds.all.iter().filter(|hold| matches!(hold.stage, Stage::Migrating { .. }))
+        self.cluster.holds.all.iter().filter(|hold| matches!(hold.stage, Stage::Migrating { .. }))
     }
 
     /// Whether any `MIGRATE` has yet to delete its keys.
@@ -140,27 +149,27 @@ impl Engine {
 
     /// Whether this shard owns or imports a slot.
     pub fn has_slot(&self, slot: Slot) -> bool {
-        self.routing.routes.is_here(slot)
+        self.routing.routes().is_here(slot)
     }
 
     /// A hold's thread has freed its buffers.
     pub fn forget_buffers_of(&mut self, id: HoldId) {
-        self.routing.holds.all.iter_mut().filter(|hold| hold.id == id).for_each(|hold| hold.bytes = 0);
+        self.cluster.holds.all.iter_mut().filter(|hold| hold.id == id).for_each(|hold| hold.bytes = 0);
     }
 
     /// About the memory of the threads' buffers, which is no reason to evict keys.
     #[inline]
     pub fn held_bytes(&self) -> usize {
-        self.routing.holds.all.iter().map(|hold| hold.bytes).sum()
+        self.cluster.holds.all.iter().map(|hold| hold.bytes).sum()
     }
 
     /// Whether a command of this client may write a key that another client holds.
     pub(super) fn may_write_held_key(&self, client: ClientKey, command: &Command, args: &Args) -> bool {
         let own = self.clients[client].id;
-        let mut holds = self.routing.holds.all.iter().filter(|hold| hold.client != own);
+        let mut holds = self.cluster.holds.all.iter().filter(|hold| hold.client != own);
         if command.program.is_some() {
             // A script may use keys that it has not declared. `route_from_script` stops it in other slots.
-            let slot = self.slot_of_request(command, args).ok().flatten();
+            let slot = self.router().slot_of_request(command, args).ok().flatten();
             return self.flags_of_program(command, args).any(Flags::WRITE | Flags::MAY_REPLICATE)
                 && holds.any(|hold| slot.is_none_or(|slot| slot == hold.slot));
         }
@@ -182,8 +191,8 @@ impl Engine {
     pub(crate) fn waits_for_held_key(&self, request: &Request) -> bool {
         let mut waits = false;
         if !self.store.is_replica {
-            self.each_request(request.command, request.args, |command, args| {
-                waits |= self.may_write_held_key(self.current, command, args);
+            self.router().each_request(request.command, request.args, |command, args| {
+                waits |= self.may_write_held_key(self.clients.current, command, args);
             });
         }
         waits
@@ -195,24 +204,15 @@ impl Engine {
             |args: Args| self.resolve(&args).is_ok_and(|command| self.may_write_held_key(client, command, &args));
         let waits = self.conditions.any(Conditions::HELD_KEYS)
             && self.blocking.request_of(client).is_some_and(|request| is_held(request.args()));
-        self.routing.holds.has_passed_over |= waits;
+        self.cluster.holds.has_passed_over |= waits;
         waits
     }
 
     /// Signals the keys of the clients that were passed over. Call only while writes may run.
     pub fn wake_passed_over(&mut self) {
-        if std::mem::take(&mut self.routing.holds.has_passed_over) {
+        if std::mem::take(&mut self.cluster.holds.has_passed_over) {
             (0..self.store.keyspace.databases()).for_each(|db| self.store.signal_all(db));
         }
-    }
-
-    fn restore_of(&mut self, client: ClientKey) -> Option<&mut Hold> {
-        let id = self.clients.get(client)?.id;
-        self.routing
-            .holds
-            .all
-            .iter_mut()
-            .find(|hold| hold.client == id && !matches!(hold.stage, Stage::Migrating { .. }))
     }
 
     /// Whether a request that could run now is a `RESTORE` that waits for a thread.
@@ -227,41 +227,34 @@ impl Engine {
         if self.client().flags.any(ClientFlags::PRIMARY) {
             return false;
         }
-        if let Some(hold) = self.restore_of(self.current) {
+        if let Some(hold) = self.cluster.holds.restore_of(self.clients.caller()) {
             return matches!(hold.stage, Stage::Decoding);
         }
         let (key, payload) = (&args[1], &args[3]);
         let Some(id) = self.hold([key.into()].into(), payload.len(), Stage::Decoding) else { return false };
-        let decoding = Decoding { id, decoder: Decoder::new(self), key: key.into(), payload: payload.into() };
-        self.routing.holds.unstarted.push(decoding);
+        let decoding =
+            Decoding { id, decoder: Decoder::new(&self.store, &self.config), key: key.into(), payload: payload.into() };
+        self.cluster.holds.unstarted.push(decoding);
         true
     }
 
     /// Work for a thread.
     pub fn next_decoding(&mut self) -> Option<Decoding> {
-        self.routing.holds.unstarted.pop()
+        self.cluster.holds.unstarted.pop()
     }
 
     /// A thread has ended, with the result of [`Decoding::run`] unless it has failed.
     pub fn decoded(&mut self, id: HoldId, result: Option<Result<Decoded, Refusal>>) {
-        let Some(hold) = self.routing.holds.all.iter_mut().find(|hold| hold.id == id) else {
+        let Some(hold) = self.cluster.holds.all.iter_mut().find(|hold| hold.id == id) else {
             return self.discard_decoded(result);
         };
         hold.stage = Stage::Decoded(result);
-        self.actions.push_back(Action::ResumePostponed);
-    }
-
-    /// What a thread has decoded for the running `RESTORE`.
-    pub(crate) fn take_decoded(&mut self) -> Option<Result<Decoded, Refusal>> {
-        match &mut self.restore_of(self.current)?.stage {
-            Stage::Decoded(result) => result.take(),
-            Stage::Migrating { .. } | Stage::Decoding => None,
-        }
+        self.clients.actions.push_back(Action::ResumePostponed);
     }
 
     /// A client's request has run or was refused, or the client is gone: if that was a big `RESTORE`, its hold ends.
     pub(crate) fn end_decoding(&mut self, client: ClientKey) {
-        if let Some(id) = self.restore_of(client).map(|hold| hold.id) {
+        if let Some(id) = self.cluster.holds.restore_of(self.clients.get(client)).map(|hold| hold.id) {
             self.release(id);
         }
     }

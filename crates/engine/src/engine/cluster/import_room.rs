@@ -120,18 +120,18 @@ impl Engine {
     /// The error for a request of an import stream that shows that the import does not fit. It must be asked before anything is evicted.
     #[cold]
     pub(crate) fn shortage_of_import(&mut self, request: &Request) -> Option<Error> {
-        let client = &self.clients[self.current];
+        let client = self.clients.client();
         if client.flags.any(ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY) {
             return None;
         }
         if request.command.flags.has(Flags::CONTROLS_IMPORT) {
             let (id, bytes) = (client.id, announced_size(request.args)?);
-            let size = self.routing.moves.room.sizes.entry(id).or_default();
+            let size = self.cluster.moves.room.sizes.entry(id).or_default();
             let wanted = Size { announced: Some(bytes), ..*size };
             let shortage = self.shortage(wanted, ANNOUNCED_PERCENT);
             // A size that is refused must not make other imports fail.
             if shortage.is_none() {
-                self.routing.moves.room.sizes.insert(id, wanted);
+                self.cluster.moves.room.sizes.insert(id, wanted);
             }
             shortage
         } else if request.command.flags.has(Flags::DENYOOM) {
@@ -148,7 +148,7 @@ impl Engine {
         if limit == 0 || self.config.maxmemory_policy == NoEviction {
             return None;
         }
-        let mut size = *self.routing.moves.room.sizes.entry(self.clients[self.current].id).or_default();
+        let mut size = *self.cluster.moves.room.sizes.entry(self.clients.client().id).or_default();
         // The own data may have shrunk by itself.
         if self.own_data().evicted_keys == self.store.stats.evicted && self.memory_to_come() + bytes <= limit {
             return None;
@@ -159,13 +159,14 @@ impl Engine {
 
     /// The error if the imports would displace more than this share of the evictable data, with this size for the running one.
     fn shortage(&mut self, size: Size, percent: usize) -> Option<Error> {
-        let (limit, id) = (self.config.maxmemory.get() as usize, self.clients[self.current].id);
+        let (limit, id) = (self.config.maxmemory.get() as usize, self.clients.client().id);
         if limit == 0 {
             return None;
         }
         let own = self.own_data();
-        let mut room = limit.saturating_sub(self.overhead_bytes + own.bytes - own.evictable_bytes / 100 * percent);
-        for (_, other) in self.routing.moves.room.sizes.iter().filter(|(other, _)| **other != id) {
+        let mut room =
+            limit.saturating_sub(self.memory.overhead_bytes + own.bytes - own.evictable_bytes / 100 * percent);
+        for (_, other) in self.cluster.moves.room.sizes.iter().filter(|(other, _)| **other != id) {
             room = room.saturating_sub(other.needed());
         }
         let needed = size.needed();
@@ -187,11 +188,11 @@ impl Engine {
     /// It is measured once, and again after a change of the settings.
     fn own_data(&mut self) -> OwnData {
         let settings = (self.config.maxmemory.get() as usize, self.config.maxmemory_policy);
-        if let Some(own) = self.routing.moves.room.own.filter(|own| own.settings == settings) {
+        if let Some(own) = self.cluster.moves.room.own.filter(|own| own.settings == settings) {
             return own;
         }
-        let imported: usize = self.routing.moves.room.sizes.values().map(|size| size.taken).sum();
-        let bytes = self.memory_to_come().saturating_sub(self.overhead_bytes + imported);
+        let imported: usize = self.cluster.moves.room.sizes.values().map(|size| size.taken).sum();
+        let bytes = self.memory_to_come().saturating_sub(self.memory.overhead_bytes + imported);
         let (keyspace, rng) = (&self.store.keyspace, &mut self.rng);
         let evictable_bytes = match self.config.maxmemory_policy {
             NoEviction => 0,
@@ -206,6 +207,6 @@ impl Engine {
             }
         };
         let own = OwnData { bytes, evictable_bytes, settings, evicted_keys: self.store.stats.evicted };
-        *self.routing.moves.room.own.insert(own)
+        *self.cluster.moves.room.own.insert(own)
     }
 }

@@ -2,13 +2,13 @@
 
 use super::import_room::ImportRoom;
 use crate::clients::{ClientFlags, ClientKey};
-use crate::engine::admission::RequestFlags;
 use crate::engine::host::{Host, HostCommand};
 use crate::engine::{Action, Conditions, Engine, Flow};
 use crate::error::{Error, Result};
 use crate::table::Command;
 use crate::table::names::each_name;
 use crate::table::request::Request;
+use crate::table::request::RequestFlags;
 use base::slots::{Slot, SlotSet, slot_of};
 use resp::{Args, RequestParser, Status};
 use spec::Flags;
@@ -80,8 +80,8 @@ impl Engine {
     /// Writers to `held` wait from now on, and so do readers of its part `sealed`. The keys of `hidden` are neither listed nor counted.
     /// No key of any of them expires or is evicted.
     pub fn restrict_slots(&mut self, held: &SlotSet, sealed: &SlotSet, hidden: &SlotSet) {
-        (self.routing.moves.sealed, self.routing.moves.has_sealed) = (sealed.clone(), !sealed.is_empty());
-        self.routing.moves.held = held.clone();
+        (self.cluster.moves.sealed, self.cluster.moves.has_sealed) = (sealed.clone(), !sealed.is_empty());
+        self.cluster.moves.held = held.clone();
         self.store.keyspace.hide(hidden);
         self.store.keyspace.spare(&held.iter().chain(hidden.iter()).collect());
         self.update_waiting();
@@ -89,17 +89,17 @@ impl Engine {
 
     /// Writers to these slots wait too, but a script that has begun may still write to them.
     pub fn slow_slots(&mut self, slowed: &SlotSet) {
-        if self.routing.moves.slowed != *slowed {
-            self.routing.moves.slowed = slowed.clone();
+        if self.cluster.moves.slowed != *slowed {
+            self.cluster.moves.slowed = slowed.clone();
             self.update_waiting();
         }
     }
 
     fn update_waiting(&mut self) {
-        let moves = &mut self.routing.moves;
+        let moves = &mut self.cluster.moves;
         if !moves.waiting.is_empty() {
             // What still has to wait is postponed again.
-            self.actions.push_back(Action::ResumePostponed);
+            self.clients.actions.push_back(Action::ResumePostponed);
         }
         moves.waiting =
             SlotSet::from_bytes(&std::array::from_fn(|at| moves.held.as_bytes()[at] | moves.slowed.as_bytes()[at]));
@@ -110,20 +110,20 @@ impl Engine {
     /// The last check of a request that is about to run while slots move. `Some` if it does not run in the usual way.
     #[cold]
     pub(crate) fn admit_in_move(&mut self, request: &Request, wanted: RequestFlags) -> Option<Flow> {
-        let client = self.clients[self.current].flags;
+        let client = self.clients.client().flags;
         if client.any(ClientFlags::IMPORT) {
             return self.run_imported(request);
         }
-        let (moves, writes) = (&self.routing.moves, wanted.any.any(Flags::WRITE | Flags::MAY_REPLICATE));
+        let (moves, writes) = (&self.cluster.moves, wanted.any.any(Flags::WRITE | Flags::MAY_REPLICATE));
         if client.any(ClientFlags::PRIMARY) || (!writes && !moves.has_sealed) {
             return None;
         }
         let (closed, mut waits) = (if writes { &moves.waiting } else { &moves.sealed }, false);
-        self.each_request(request.command, request.args, |command, args| {
+        self.router().each_request(request.command, request.args, |command, args| {
             let mut has_slot = false;
             each_name(command, args, |name| {
                 has_slot = true;
-                waits |= command.routed_by.names_keys() && closed.contains(self.slot_of_name(name));
+                waits |= command.routed_by.names_keys() && closed.contains(self.router().slot_of_name(name));
             });
             let may_reach_any = command.program.is_some() || command.flags.has(Flags::CLEARS_SLOTS);
             waits |= writes && !has_slot && may_reach_any && !moves.held.is_empty();
@@ -134,13 +134,13 @@ impl Engine {
     /// What has happened since the last call, if anything has.
     #[inline]
     pub fn take_move_news(&mut self) -> Option<MoveNews> {
-        let news = &mut self.routing.moves.news;
+        let news = &mut self.cluster.moves.news;
         (*news != MoveNews::default()).then(|| std::mem::take(news))
     }
 
     /// A database is emptied, or the slot of an import.
     pub(crate) fn note_flush(&mut self) {
-        self.routing.moves.news.was_flushed = self.is_cluster();
+        self.cluster.moves.news.was_flushed = self.is_cluster();
     }
 
     // The source.
@@ -148,7 +148,7 @@ impl Engine {
     /// Passes each write since the last call to `take`, with its slot and database. Writes are kept only while `keeps` is set.
     pub fn take_slot_writes(&mut self, keeps: bool, mut take: impl FnMut(Slot, usize, &[u8])) {
         let (limits, mut spans) = (resp::Limits { bulk_bytes_max: i64::MAX, authenticated: true }, Vec::new());
-        for (db, bytes) in self.propagation.take_tapped(keeps) {
+        for (db, bytes) in self.store.propagation.take_tapped(keeps) {
             let mut rest = &bytes[..];
             while let Ok(Status::Complete { len }) = RequestParser::default().parse(rest, limits, &mut spans) {
                 let args = Args::new(&rest[..len], &spans);
@@ -169,14 +169,14 @@ impl Engine {
     pub fn import_from(&mut self, client: ClientKey, slots: SlotSet) {
         let Some(client) = self.clients.get_mut(client) else { return };
         client.flags.set(ClientFlags::IMPORT | ClientFlags::NO_EVICT, true);
-        self.routing.moves.imports.insert(client.id, slots);
-        self.routing.moves.is_active = true;
+        self.cluster.moves.imports.insert(client.id, slots);
+        self.cluster.moves.is_active = true;
     }
 
     /// The import of the client with this id is over. The caller closes that client.
     pub fn end_import(&mut self, id: u64) {
-        self.routing.moves.imports.remove(&id);
-        self.routing.moves.room.end(id);
+        self.cluster.moves.imports.remove(&id);
+        self.cluster.moves.room.end(id);
         self.update_waiting();
     }
 
@@ -185,12 +185,12 @@ impl Engine {
         if command.flags.has(Flags::IN_IMPORT) {
             return None;
         }
-        let slots = self.routing.moves.imports.get(&self.clients[self.current].id);
+        let slots = self.cluster.moves.imports.get(&self.clients.client().id);
         let is_write = command.flags.has(Flags::WRITE)
             && command.flags.has(Flags::STREAMED)
             && !command.flags.has(Flags::BLOCKING)
             && command.routed_by.names_keys();
-        let is_inside = matches!(self.slot_of_request(command, args), Ok(Some(slot)) if slots.is_some_and(|slots| slots.contains(slot)));
+        let is_inside = matches!(self.router().slot_of_request(command, args), Ok(Some(slot)) if slots.is_some_and(|slots| slots.contains(slot)));
         (!is_write || !is_inside)
             .then_some(Error::fixed("ERR The command is no write to the slots that are being imported"))
     }
@@ -208,7 +208,7 @@ impl Engine {
         self.call(&mut NoServer, request);
         let bytes_after = self.memory_to_come();
         (self.store.from_primary, self.store.event_classes) = (false, events);
-        if self.clients[self.current].flags.any(ClientFlags::CLOSE_AFTER_REPLY) {
+        if self.clients.client().flags.any(ClientFlags::CLOSE_AFTER_REPLY) {
             return Some(Flow::Close);
         }
         self.out.truncate(reply_start);
@@ -216,7 +216,7 @@ impl Engine {
             self.store.fx.always();
             self.propagate(self.store.db, request.args.raw());
         }
-        self.routing.moves.room.note_write(self.clients[self.current].id, bytes_before, bytes_after);
+        self.cluster.moves.room.note_write(self.clients.client().id, bytes_before, bytes_after);
         // A short request such as SETRANGE can take much more than its length, by which it was admitted.
         if bytes_after > bytes_before + request.args.raw().len()
             && let Some(error) = self.shortage_for_write(0)
@@ -238,20 +238,20 @@ impl Engine {
             }
             _ => format!("Failed to process command '{command}' during slot migration: {}", error.logged()),
         };
-        self.routing.moves.news.failed.push((self.clients[self.current].id, why));
-        self.close_after_reply(self.current);
+        self.cluster.moves.news.failed.push((self.clients.client().id, why));
+        self.clients.close_after_reply(self.clients.current);
     }
 
     /// Whether keys of these slots still wait to be deleted.
     pub fn is_dropping(&self, slots: &SlotSet) -> bool {
-        self.routing.dropping.as_bytes().iter().zip(slots.as_bytes()).any(|(a, b)| a & b != 0)
+        self.cluster.dropping.as_bytes().iter().zip(slots.as_bytes()).any(|(a, b)| a & b != 0)
     }
 
     // The target's replicas.
 
     /// Puts a command that changes no data into the replication stream.
     pub fn tell_replicas(&mut self, words: &[&[u8]]) {
-        self.store.fx.rewrite(self.propagation.selected().unwrap_or(0), words);
+        self.store.fx.rewrite(self.store.propagation.selected().unwrap_or(0), words);
         self.propagate_apart();
     }
 
@@ -269,7 +269,7 @@ impl Engine {
 
     /// The primary has listed its imports.
     pub fn note_imports(&mut self, list: String) {
-        self.routing.moves.news.imports = self.is_cluster().then_some(list);
+        self.cluster.moves.news.imports = self.is_cluster().then_some(list);
     }
 }
 

@@ -2,10 +2,11 @@
 //!
 //! A transaction or script counts as one command, for the slot that its commands use. One that uses several slots counts for none.
 
-use super::{RoutedBy, Routes};
+use crate::clients::Origin;
 use crate::clients::{ClientFlags, ClientKey};
-use crate::engine::frame::Origin;
 use crate::engine::{Conditions, Engine};
+use crate::routing::Routes;
+use crate::table::names::RoutedBy;
 use crate::table::request::Request;
 use base::slots::{SLOTS, Slot, slot_of};
 
@@ -84,21 +85,20 @@ impl Meter {
 impl Engine {
     /// Follows `cluster-slot-stats-enabled`.
     pub(crate) fn apply_slot_stats(&mut self) {
-        let kinds = self.config.cluster_slot_stats_enabled;
-        self.conditions.set(Conditions::SLOT_STATS, self.is_cluster() && (kinds.has_cpu() || kinds.has_network()));
+        self.conditions.set(Conditions::SLOT_STATS, self.config.counts_slot_usage());
         if !self.conditions.any(Conditions::SLOT_STATS) {
-            self.routing.meter.running = Default::default();
+            self.cluster.meter.running = Default::default();
         }
     }
 
     /// `CONFIG RESETSTAT`.
     pub fn reset_slot_stats(&mut self) {
-        self.routing.meter.slots = Vec::new();
+        self.cluster.meter.slots = Vec::new();
     }
 
     /// So many replicas get each propagated byte.
     pub fn set_replica_count(&mut self, replicas: usize) {
-        self.routing.meter.replicas = replicas as u64;
+        self.cluster.meter.replicas = replicas as u64;
     }
 
     /// Counts a command that has returned and has not been propagated yet. Its reply begins at `reply_start`.
@@ -106,40 +106,45 @@ impl Engine {
         let &Request { command, args, .. } = request;
         let (is_suspended, is_exec) = (self.script_suspended(), command.routed_by == RoutedBy::Transaction);
         // A blocked command counts when it is served. What runs beside a suspended script uses no slot.
-        let is_left_out = if is_suspended { self.client_of_script() != Some(self.current) } else { self.waits() };
-        if is_left_out && !self.origin.is_nested() {
+        let is_left_out =
+            if is_suspended { self.client_of_script() != Some(self.clients.current) } else { self.waits() };
+        if is_left_out && !self.clients.origin.is_nested() {
             return;
         }
-        let slot = if is_exec { None } else { self.slot_of_request(command, args).ok().flatten() };
+        let slot = if is_exec { None } else { self.router().slot_of_request(command, args).ok().flatten() };
         let request_bytes = args.raw().len() as u64;
         let mut usage = Usage {
             cpu_us: 0,
-            bytes_in: if self.origin == Origin::Script { 0 } else { request_bytes + u64::from(is_exec) * MULTI_BYTES },
-            bytes_out: self.store.fx.propagated_bytes(args.raw()) as u64 * self.routing.meter.replicas,
+            bytes_in: if self.clients.origin == Origin::Script {
+                0
+            } else {
+                request_bytes + u64::from(is_exec) * MULTI_BYTES
+            },
+            bytes_out: self.store.fx.propagated_bytes(args.raw()) as u64 * self.cluster.meter.replicas,
         };
-        let has_ended = !self.origin.is_nested() && !is_suspended;
+        let has_ended = !self.clients.origin.is_nested() && !is_suspended;
         if has_ended {
             // Most commands take less than a microsecond, so each gets the ones that it has completed in its command's total.
             let total_ns = self.stats.commands[usize::from(command.index)].nanos;
             usage.cpu_us = total_ns / 1000 - total_ns.saturating_sub(took_ns) / 1000;
             let unwanted = ClientFlags::REPLY_OFF | ClientFlags::REPLY_SKIP | ClientFlags::PRIMARY;
-            if self.clients.get(self.current).is_some_and(|client| !client.flags.any(unwanted)) {
+            if self.clients.caller().is_some_and(|client| !client.flags.any(unwanted)) {
                 usage.bytes_out += self.out.buf.len().saturating_sub(reply_start) as u64;
             }
         }
-        self.routing.meter.note(slot, usage);
+        self.cluster.meter.note(slot, usage);
         if has_ended {
-            self.routing.meter.end_command();
+            self.cluster.meter.end_command();
         }
     }
 
     /// Counts the end of a script or transaction that was suspended.
     pub(crate) fn count_resumed_for_slot(&mut self, began_ns: u64, reply_start: usize) {
         if self.conditions.any(Conditions::SLOT_STATS) {
-            let cpu_us = (self.monotonic_ns)().saturating_sub(began_ns) / 1000;
+            let cpu_us = self.clock.now_ns().saturating_sub(began_ns) / 1000;
             let bytes_out = self.out.buf.len().saturating_sub(reply_start) as u64;
-            self.routing.meter.note(None, Usage { cpu_us, bytes_in: 0, bytes_out });
-            self.routing.meter.end_command();
+            self.cluster.meter.note(None, Usage { cpu_us, bytes_in: 0, bytes_out });
+            self.cluster.meter.end_command();
         }
     }
 
@@ -148,18 +153,18 @@ impl Engine {
         if self.conditions.any(Conditions::SLOT_STATS)
             && let Some(args) = self.blocking.request_of(client).map(|request| request.args())
             && let Some(command) = self.resolve(&args).ok().filter(|command| command.routed_by.names_keys())
-            && let Ok(Some(slot)) = self.slot_of_request(command, &args)
+            && let Ok(Some(slot)) = self.router().slot_of_request(command, &args)
             && self.routing.routes().is_here(slot)
         {
             let usage = Usage { cpu_us: 0, bytes_in: args.raw().len() as u64, bytes_out: reply_bytes as u64 };
-            self.routing.meter.add(slot, usage);
+            self.cluster.meter.add(slot, usage);
         }
     }
 
     /// Counts what the subscribers of a shard channel were sent.
     pub(crate) fn count_messages_for_slot(&mut self, channel: &[u8], bytes: usize) {
         if self.conditions.any(Conditions::SLOT_STATS) {
-            self.routing.meter.add(slot_of(channel), Usage { bytes_out: bytes as u64, ..Usage::default() });
+            self.cluster.meter.add(slot_of(channel), Usage { bytes_out: bytes as u64, ..Usage::default() });
         }
     }
 }

@@ -2,9 +2,9 @@
 
 use crate::commands::options::{int, is};
 use crate::engine::Engine;
+use crate::engine::handlers::Run;
 use crate::engine::permissions;
 use crate::error::{Error, Result};
-use crate::table::Run;
 use crate::table::request::Request;
 use acl::Selector;
 use acl::log::Entry;
@@ -13,17 +13,17 @@ use resp::{Args, Out};
 use spec::Categories;
 
 /// The handlers of this family. Those that need files or random bytes are in [`super::outside`].
-pub const COMMANDS: super::Family = &[
-    ("acl|cat", Run::Plain(cat)),
-    ("acl|deluser", Run::Plain(deluser)),
-    ("acl|dryrun", Run::Plain(dryrun)),
-    ("acl|getuser", Run::Plain(getuser)),
-    ("acl|help", Run::Plain(help)),
-    ("acl|list", Run::Plain(list)),
-    ("acl|log", Run::Plain(log)),
-    ("acl|setuser", Run::Plain(setuser)),
-    ("acl|users", Run::Plain(users)),
-    ("acl|whoami", Run::Plain(whoami)),
+pub(in crate::engine) const COMMANDS: super::Family = &[
+    ("acl|cat", Run::Admin(cat)),
+    ("acl|deluser", Run::Admin(deluser)),
+    ("acl|dryrun", Run::Admin(dryrun)),
+    ("acl|getuser", Run::Admin(getuser)),
+    ("acl|help", Run::Admin(help)),
+    ("acl|list", Run::Admin(list)),
+    ("acl|log", Run::Admin(log)),
+    ("acl|setuser", Run::Admin(setuser)),
+    ("acl|users", Run::Admin(users)),
+    ("acl|whoami", Run::Admin(whoami)),
 ];
 
 fn cat(e: &mut Engine, a: &Args) -> Result {
@@ -194,7 +194,7 @@ fn log_entry(out: &mut Out, entry: &Entry, now_ms: i64) {
 
 fn help(e: &mut Engine, _: &Args) -> Result {
     crate::commands::help(
-        e,
+        &mut e.out,
         "ACL",
         &[
             ("CAT [<category>]", "The categories of commands; the commands of one if given."),

@@ -8,37 +8,37 @@ use crate::clients::tracking::{Interest, Mode};
 use crate::clients::{Class, Client, ClientFlags, ClientKey};
 use crate::commands::options::{int, is};
 use crate::engine::Engine;
+use crate::engine::handlers::Run;
 use crate::error::{self, Error, Result, up_to_zero};
 use crate::store::prefixes::{Prefixes, overlapping_pair};
-use crate::table::Run;
 use acl::UserId;
 use resp::{Args, Protocol};
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
 /// The handlers of this family.
-pub const COMMANDS: super::Family = &[
-    ("client|caching", Run::Plain(caching)),
-    ("client|getname", Run::Plain(getname)),
-    ("client|getredir", Run::Plain(getredir)),
-    ("client|help", Run::Plain(help)),
-    ("client|id", Run::Plain(id)),
-    ("client|info", Run::Plain(info)),
-    ("client|kill", Run::Plain(kill)),
-    ("client|list", Run::Plain(list)),
-    ("client|no-evict", Run::Plain(no_evict)),
-    ("client|no-touch", Run::Plain(no_touch)),
-    ("client|capa", Run::Plain(capa)),
-    ("readonly", Run::Plain(readonly)),
-    ("readwrite", Run::Plain(readwrite)),
-    ("client|pause", Run::Plain(pause)),
-    ("client|reply", Run::Plain(reply)),
-    ("client|setinfo", Run::Plain(setinfo)),
-    ("client|setname", Run::Plain(setname)),
-    ("client|tracking", Run::Plain(tracking)),
-    ("client|trackinginfo", Run::Plain(trackinginfo)),
-    ("client|unblock", Run::Plain(unblock)),
-    ("client|unpause", Run::Plain(unpause)),
+pub(in crate::engine) const COMMANDS: super::Family = &[
+    ("client|caching", Run::Admin(caching)),
+    ("client|getname", Run::Admin(getname)),
+    ("client|getredir", Run::Admin(getredir)),
+    ("client|help", Run::Admin(help)),
+    ("client|id", Run::Admin(id)),
+    ("client|info", Run::Admin(info)),
+    ("client|kill", Run::Admin(kill)),
+    ("client|list", Run::Admin(list)),
+    ("client|no-evict", Run::Admin(no_evict)),
+    ("client|no-touch", Run::Admin(no_touch)),
+    ("client|capa", Run::Admin(capa)),
+    ("readonly", Run::Admin(readonly)),
+    ("readwrite", Run::Admin(readwrite)),
+    ("client|pause", Run::Admin(pause)),
+    ("client|reply", Run::Admin(reply)),
+    ("client|setinfo", Run::Admin(setinfo)),
+    ("client|setname", Run::Admin(setname)),
+    ("client|tracking", Run::Admin(tracking)),
+    ("client|trackinginfo", Run::Admin(trackinginfo)),
+    ("client|unblock", Run::Admin(unblock)),
+    ("client|unpause", Run::Admin(unpause)),
 ];
 
 /// The letters of a client's state, `N` where there is nothing to tell.
@@ -93,7 +93,7 @@ impl Engine {
     pub(crate) fn client_line_with(&self, key: ClientKey, argv_bytes: usize, shown: fn(&[u8]) -> Box<[u8]>) -> String {
         let client = &self.clients[key];
         // The running client's output and database are with the engine until its requests are done.
-        let running = key == self.current;
+        let running = key == self.clients.current;
         let (out, db) = if running { (&self.out, self.store.db) } else { (&client.out, client.db) };
         let name = |bytes: &[u8]| base::text::as_word(&String::from_utf8_lossy(&shown(bytes))).into_owned();
         let command = client.last_command.and_then(|i| self.table.iter_all().find(|c| c.index == i));
@@ -106,7 +106,7 @@ impl Engine {
         let omem = waiting - obl;
         let total = self.client_memory_bytes(key) + if running { argv_bytes } else { 0 };
         let mut text = String::with_capacity(400);
-        let seconds_since = |at_ms: i64| (self.steady_ms - at_ms).max(0) / 1000;
+        let seconds_since = |at_ms: i64| (self.clock.steady_ms - at_ms).max(0) / 1000;
         let _ = write!(
             text,
             "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={} db={db} sub={} psub={} ssub={} multi={} watch={} qbuf={} qbuf-free={} argv-mem={} multi-mem={multi_bytes} rbs={} rbp={} obl={} oll={} omem={omem} tot-mem={total} events={} cmd={} user={} redir={} resp={} lib-name={} lib-ver={} tot-net-in={} tot-net-out={} tot-cmds={}",
@@ -156,7 +156,7 @@ fn id(e: &mut Engine, _: &Args) -> Result {
 }
 
 fn info(e: &mut Engine, a: &Args) -> Result {
-    let mut line = e.client_line(e.current, a.raw().len());
+    let mut line = e.client_line(e.clients.current, a.raw().len());
     line.push('\n');
     e.out.verbatim("txt", line.as_bytes());
     Ok(())
@@ -259,8 +259,8 @@ fn kill(e: &mut Engine, a: &Args) -> Result {
             }
         }
     }
-    let now_ms = e.steady_ms;
-    let me = e.current;
+    let now_ms = e.clock.steady_ms;
+    let me = e.clients.current;
     // A sentinel closes a whole class so that clients look for the new primary, which sessions do by themselves.
     let spares_sessions = e.clients[me].is_sentinel() && a.len() == 4 && filter.class.is_some();
     let is_spared =
@@ -269,7 +269,7 @@ fn kill(e: &mut Engine, a: &Args) -> Result {
         e.clients.iter().filter(|(k, c)| filter.fits(c, now_ms) && !is_spared(*k, c)).map(|(k, _)| k).collect();
     for &key in &chosen {
         // The one who asks still gets the answer.
-        if key == me { e.close_after_reply(key) } else { e.close(key) }
+        if key == me { e.clients.close_after_reply(key) } else { e.close(key) }
     }
     match (old_form, chosen.is_empty()) {
         (true, true) => return Err(Error::fixed("ERR No such client")),
@@ -298,7 +298,7 @@ fn setname(e: &mut Engine, a: &Args) -> Result {
     if !is_plain(&a[2]) {
         return Err(Error::fixed("ERR Client names cannot contain spaces, newlines or special characters."));
     }
-    e.refuse_sentinel_session(&a[2])?;
+    e.clients.refuse_sentinel_session(&a[2])?;
     e.client().name = a[2].into();
     e.out.ok();
     Ok(())
@@ -384,7 +384,7 @@ fn pause(e: &mut Engine, a: &Args) -> Result {
     if ms < 0 {
         return Err(error::TIMEOUT_NEGATIVE);
     }
-    let until_ms = e.steady_ms.checked_add(ms).ok_or(error::TIMEOUT_NOT_INTEGER)?;
+    let until_ms = e.clock.steady_ms.checked_add(ms).ok_or(error::TIMEOUT_NOT_INTEGER)?;
     let holder = if e.client().flags.any(ClientFlags::SENTINEL) { Holder::Sentinel } else { Holder::Client };
     e.pause_begin(holder, until_ms, writes_only);
     e.out.ok();
@@ -430,7 +430,7 @@ fn unblock(e: &mut Engine, a: &Args) -> Result {
     let id = int(&a[2])?;
     let key = u64::try_from(id).ok().and_then(|id| e.clients.key_of(id));
     let done = key
-        .filter(|key| e.may_be_unblocked(*key))
+        .filter(|key| e.blocking.may_be_unblocked(*key))
         .is_some_and(|key| e.unblock_with(key, with_error.then_some(&UNBLOCKED)));
     e.out.int(i64::from(done));
     Ok(())
@@ -561,9 +561,10 @@ fn tracking(e: &mut Engine, a: &Args) -> Result {
     let options = TrackingOptions::parse(e, a)?;
     if on_off(&a[2])? {
         let interest = options.interest(e.client().tracking.as_deref())?;
-        e.track(interest);
+        e.tracker().track(interest);
     } else {
-        e.untrack(e.current);
+        let key = e.clients.current;
+        e.tracker().untrack(key);
     }
     e.out.ok();
     Ok(())
@@ -633,7 +634,7 @@ fn trackinginfo(e: &mut Engine, _: &Args) -> Result {
 
 fn help(e: &mut Engine, _: &Args) -> Result {
     crate::commands::help(
-        e,
+        &mut e.out,
         "CLIENT",
         &[
             ("CACHING (YES|NO)", "Whether the keys of the next command are tracked (OPTIN, OPTOUT)."),

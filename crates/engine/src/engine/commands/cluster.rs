@@ -1,39 +1,37 @@
 //! The commands of cluster mode that need only the data and the routes. The other subcommands of CLUSTER are handed to the server.
 
 use crate::clients::ClientFlags;
-use crate::commands::options::{as_slot, slot};
-use crate::commands::options::{int, is};
-use crate::commands::scan::{self, Over, ScanOptions};
+use crate::commands::options::{as_slot, int, is, slot};
+use crate::commands::{Call, cluster_scan};
 use crate::engine::Engine;
+use crate::engine::handlers::Run;
 use crate::engine::host::{Host, HostCommand};
 use crate::error::{self, Error, Result};
-use crate::table::Run;
-use base::slots::{SLOTS, Slot, SlotSet, hash_tag, slot_of};
-use keyspace::db::slot_of_cursor;
+use crate::store::Reader;
+use base::slots::{SLOTS, Slot, SlotSet, slot_of};
 use resp::Args;
 use std::cmp::Reverse;
-use std::sync::OnceLock;
 
 /// The handlers of this family.
-pub const COMMANDS: super::Family = &[
-    ("asking", Run::Plain(asking)),
+pub(in crate::engine) const COMMANDS: super::Family = &[
+    ("asking", Run::Admin(asking)),
     ("cluster|addslots", Run::Host(hand_over)),
     ("cluster|addslotsrange", Run::Host(hand_over)),
     ("cluster|bumpepoch", Run::Host(hand_over)),
     ("cluster|cancelslotmigrations", Run::Host(hand_over)),
     ("cluster|count-failure-reports", Run::Host(hand_over)),
-    ("cluster|countkeysinslot", Run::Plain(countkeysinslot)),
+    ("cluster|countkeysinslot", Run::Admin(countkeysinslot)),
     ("cluster|delslots", Run::Host(hand_over)),
     ("cluster|delslotsrange", Run::Host(hand_over)),
     ("cluster|failover", Run::Host(hand_over)),
-    ("cluster|flushslot", Run::Plain(flushslot)),
+    ("cluster|flushslot", Run::Admin(flushslot)),
     ("cluster|flushslots", Run::Host(hand_over)),
     ("cluster|forget", Run::Host(hand_over)),
-    ("cluster|getkeysinslot", Run::Plain(getkeysinslot)),
+    ("cluster|getkeysinslot", Run::Admin(getkeysinslot)),
     ("cluster|getslotmigrations", Run::Host(hand_over)),
-    ("cluster|help", Run::Plain(help)),
+    ("cluster|help", Run::Admin(help)),
     ("cluster|info", Run::Host(hand_over)),
-    ("cluster|keyslot", Run::Plain(keyslot)),
+    ("cluster|keyslot", Run::Admin(keyslot)),
     ("cluster|links", Run::Host(hand_over)),
     ("cluster|meet", Run::Host(hand_over)),
     ("cluster|migrateslots", Run::Host(hand_over)),
@@ -48,11 +46,11 @@ pub const COMMANDS: super::Family = &[
     ("cluster|setslot", Run::Host(hand_over)),
     ("cluster|shards", Run::Host(hand_over)),
     ("cluster|slaves", Run::Host(hand_over)),
-    ("cluster|slot-stats", Run::Plain(slot_stats)),
+    ("cluster|slot-stats", Run::Admin(slot_stats)),
     ("cluster|slots", Run::Host(hand_over)),
     ("cluster|syncslots", Run::Host(hand_over)),
-    ("clusterscan", Run::Plain(clusterscan)),
-    ("trimslots", Run::Plain(trimslots)),
+    ("clusterscan", Run::Admin(clusterscan)),
+    ("trimslots", Run::Admin(trimslots)),
 ];
 
 const LAST_SLOT: Slot = SLOTS as Slot - 1;
@@ -72,9 +70,9 @@ fn hand_over(e: &mut Engine, host: &mut dyn Host, a: &Args) -> Result {
 
 fn asking(e: &mut Engine, _: &Args) -> Result {
     require_cluster(e)?;
-    if !e.origin.is_nested() {
+    if !e.clients.origin.is_nested() {
         e.client().flags.set(ClientFlags::ASKING_NEXT, true);
-        e.client().turn = Some(e.routing.turns.take());
+        e.client().turn = Some(e.cluster.turns.take());
     }
     e.out.ok();
     Ok(())
@@ -175,9 +173,9 @@ fn metrics(e: &Engine) -> Vec<Metric> {
     let kinds = e.config.cluster_slot_stats_enabled;
     let all: [(bool, Metric); 4] = [
         (true, ("key-count", |e, slot| e.keys_in_slot(slot) as u64)),
-        (kinds.has_cpu(), ("cpu-usec", |e, slot| e.routing.meter.of(slot).cpu_us)),
-        (kinds.has_network(), ("network-bytes-in", |e, slot| e.routing.meter.of(slot).bytes_in)),
-        (kinds.has_network(), ("network-bytes-out", |e, slot| e.routing.meter.of(slot).bytes_out)),
+        (kinds.has_cpu(), ("cpu-usec", |e, slot| e.cluster.meter.of(slot).cpu_us)),
+        (kinds.has_network(), ("network-bytes-in", |e, slot| e.cluster.meter.of(slot).bytes_in)),
+        (kinds.has_network(), ("network-bytes-out", |e, slot| e.cluster.meter.of(slot).bytes_out)),
     ];
     all.into_iter().filter_map(|(is_on, metric)| is_on.then_some(metric)).collect()
 }
@@ -243,75 +241,10 @@ fn ranking(a: &Args) -> Result<(usize, bool)> {
     Ok((limit.unwrap_or(SLOTS), is_ascending.unwrap_or(false)))
 }
 
-/// A hash tag of each slot.
-fn tag_of(slot: Slot) -> [u8; 3] {
-    static TAGS: OnceLock<Vec<[u8; 3]>> = OnceLock::new();
-    let build = || {
-        let letters = || (b'0'..=b'z').filter(u8::is_ascii_alphanumeric).rev();
-        let mut tags = vec![[0; 3]; SLOTS];
-        for tag in letters().flat_map(|a| letters().flat_map(move |b| letters().map(move |c| [a, b, c]))) {
-            tags[usize::from(slot_of(&tag))] = tag;
-        }
-        tags
-    };
-    TAGS.get_or_init(build)[usize::from(slot)]
-}
-
-/// Tells this process's order of keys within a slot from that of any other.
-fn fingerprint() -> String {
-    format!("{:x}", keyspace::hash(b"the order of keys") as u32)
-}
-
-/// A cursor of CLUSTERSCAN is `fingerprint-{tag}-position`. Clients route it as a key, by its tag.
-fn cursor_text(slot: Slot, position: u64) -> Vec<u8> {
-    [fingerprint().as_bytes(), b"-{", &tag_of(slot), b"}-", position.to_string().as_bytes()].concat()
-}
-
-/// The slot of a cursor and the position in it. A cursor from another process begins its slot anew.
-fn read_cursor(text: &[u8]) -> Option<(Slot, u64)> {
-    let tag = hash_tag(text)?;
-    let open = text.iter().position(|byte| *byte == b'{')?;
-    let own = text[..open].strip_suffix(b"-")?;
-    let position = base::num::parse_i64(text[open + tag.len() + 2..].strip_prefix(b"-")?)?;
-    let (slot, position) = (slot_of(text), u64::try_from(position).ok()?);
-    let is_known = own == fingerprint().as_bytes() && slot_of_cursor(position) == slot;
-    Some((slot, if is_known { position } else { 0 }))
-}
-
-fn clusterscan(e: &mut Engine, a: &Args) -> Result {
-    require_cluster(e)?;
-    let options = ScanOptions::read(a, 2, Over::Cluster)?;
-    let place = (a[1] != *b"0").then(|| read_cursor(&a[1]).ok_or(Error::fixed("ERR Invalid cursor"))).transpose()?;
-    if place.zip(options.slot).is_some_and(|((slot, _), wanted)| slot != wanted) {
-        return Err(Error::fixed("ERR Cursor slot mismatch with SLOT argument"));
-    }
-    let only = options.slot.or(options.slot_of_pattern());
-    let reply_only = |e: &mut Engine, cursor: &[u8]| {
-        e.out.array(2);
-        e.out.bulk(cursor);
-        e.out.array(0);
-        Ok(())
-    };
-    if options.slot_of_pattern().is_some_and(|slot| Some(slot) != only) {
-        return reply_only(e, b"0");
-    }
-    let Some((first, position)) = place.filter(|(slot, _)| only.is_none_or(|only| only == *slot)) else {
-        return reply_only(e, &cursor_text(only.unwrap_or(0), 0));
-    };
-    let end = only.unwrap_or(LAST_SLOT);
-    let last = (first..end).find(|slot| !e.routing.routes().is_of_shard(slot + 1)).unwrap_or(end);
-    scan::reply_keys(e, Some(first..=last), position, &options, |next| match next {
-        0 if last == end => b"0".to_vec(),
-        0 => cursor_text(last + 1, 0),
-        next => cursor_text(slot_of_cursor(next), next),
-    });
-    Ok(())
-}
-
 fn help(e: &mut Engine, _: &Args) -> Result {
     require_cluster(e)?;
     crate::commands::help(
-        e,
+        &mut e.out,
         "CLUSTER",
         &[
             ("ADDSLOTS <slot> [<slot> ...]", "Assign slots to this node."),
@@ -349,14 +282,8 @@ fn help(e: &mut Engine, _: &Args) -> Result {
     )
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_cursor_of_each_slot_is_routed_to_it() {
-        for slot in 0..=LAST_SLOT {
-            assert_eq!(read_cursor(&cursor_text(slot, 0)), Some((slot, 0)));
-        }
-    }
+fn clusterscan(e: &mut Engine, a: &Args) -> Result {
+    require_cluster(e)?;
+    let mut call = Call::new(Reader::new(&mut e.store), &mut e.out, &e.config, &mut e.rng, &mut e.clients);
+    cluster_scan::clusterscan(&mut call, a, |slot| e.routing.routes().is_of_shard(slot))
 }

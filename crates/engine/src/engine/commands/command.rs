@@ -2,24 +2,25 @@
 
 use crate::commands::options::is;
 use crate::engine::Engine;
+use crate::engine::handlers::Run;
 use crate::error::{self, Error, Result};
+use crate::table::Command;
 use crate::table::request::Request;
-use crate::table::{Command, Run};
 use base::glob::glob_matches;
 use resp::{Args, Out};
 use spec::docs::{complexity, history, summary};
 use spec::{Arg, Begin, Categories, Find, Flags, KeySpec, Spec};
 
 /// The handlers of this family.
-pub const COMMANDS: super::Family = &[
-    ("command", Run::Plain(all)),
-    ("command|count", Run::Plain(count)),
-    ("command|docs", Run::Plain(docs)),
-    ("command|getkeys", Run::Plain(getkeys)),
-    ("command|getkeysandflags", Run::Plain(getkeysandflags)),
-    ("command|help", Run::Plain(help)),
-    ("command|info", Run::Plain(info)),
-    ("command|list", Run::Plain(list)),
+pub(in crate::engine) const COMMANDS: super::Family = &[
+    ("command", Run::Admin(all)),
+    ("command|count", Run::Admin(count)),
+    ("command|docs", Run::Admin(docs)),
+    ("command|getkeys", Run::Admin(getkeys)),
+    ("command|getkeysandflags", Run::Admin(getkeysandflags)),
+    ("command|help", Run::Admin(help)),
+    ("command|info", Run::Admin(info)),
+    ("command|list", Run::Admin(list)),
 ];
 
 /// The first key, the last (from the end if negative) and the step, as clients older than key
@@ -402,7 +403,7 @@ fn getkeysandflags(e: &mut Engine, a: &Args) -> Result {
 
 fn help(e: &mut Engine, _: &Args) -> Result {
     crate::commands::help(
-        e,
+        &mut e.out,
         "COMMAND",
         &[
             ("(no subcommand)", "The facts of all commands."),
@@ -419,11 +420,11 @@ fn help(e: &mut Engine, _: &Args) -> Result {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::table::CommandTable;
+    use crate::engine::{sentinel_commands, server_commands};
 
     #[test]
     fn every_implemented_command_has_a_summary() {
-        let all = CommandTable::get().iter_all().chain(CommandTable::of_sentinel().iter_all());
+        let all = server_commands().iter_all().chain(sentinel_commands().iter_all());
         let missing: Vec<&str> = all.map(|c| c.spec.name).filter(|name| summary(name).is_empty()).collect();
         assert_eq!(missing, Vec::<&str>::new());
     }
@@ -432,7 +433,7 @@ mod tests {
     fn every_implemented_command_has_a_complexity() {
         // What these cost depends on what others do; Redis says nothing of it either.
         const OPEN: &[&str] = &["lolwut", "monitor", "psync", "sync"];
-        let all = || CommandTable::get().iter_all().chain(CommandTable::of_sentinel().iter_all()).map(|c| c.spec);
+        let all = || server_commands().iter_all().chain(sentinel_commands().iter_all()).map(|c| c.spec);
         let missing: Vec<&str> = all().map(|s| s.name).filter(|name| complexity(name).is_empty()).collect();
         assert!(missing.iter().all(|name| OPEN.contains(name)), "{missing:?}");
     }

@@ -4,29 +4,29 @@ use crate::clients::action::Action;
 use crate::clients::{Class, ClientFlags};
 use crate::commands::options::{int32, is};
 use crate::engine::Engine;
+use crate::engine::handlers::Run;
 use crate::error::{self, Error, Result};
-use crate::table::Run;
 use acl::DEFAULT_NAME;
 use resp::{Args, Protocol};
 
 /// The handlers of this family.
-pub const COMMANDS: super::Family = &[
-    ("auth", Run::Plain(auth)),
-    ("echo", Run::Plain(echo)),
-    ("hello", Run::Plain(hello)),
-    ("ping", Run::Plain(ping)),
-    ("quit", Run::Plain(quit)),
-    ("reset", Run::Plain(reset)),
-    ("select", Run::Plain(select)),
+pub(in crate::engine) const COMMANDS: super::Family = &[
+    ("auth", Run::Admin(auth)),
+    ("echo", Run::Admin(echo)),
+    ("hello", Run::Admin(hello)),
+    ("ping", Run::Admin(ping)),
+    ("quit", Run::Admin(quit)),
+    ("reset", Run::Admin(reset)),
+    ("select", Run::Admin(select)),
 ];
 
 /// A primary tells its replicas things in the argument of `PING`, which other products ignore.
 #[cold]
 fn read_primarys_ping(e: &mut Engine, argument: &[u8]) {
     if let Some(sent_ms) = base::num::parse_i64(argument) {
-        e.actions.push_back(Action::Heartbeat(sent_ms));
+        e.clients.actions.push_back(Action::Heartbeat(sent_ms));
     } else if let Some(record) = crate::rdb::quorum::record_of(argument) {
-        e.arrived_record = Some(record);
+        e.config_entry = Some(record);
     } else {
         e.read_imports(argument);
     }
@@ -36,12 +36,10 @@ fn ping(e: &mut Engine, a: &Args) -> Result {
     if a.len() > 2 {
         return Err(Error::arity("ping"));
     }
-    let flags = e.clients.get(e.current).map_or(ClientFlags::default(), |c| c.flags);
+    let flags = e.clients.caller().map_or(ClientFlags::default(), |c| c.flags);
     if flags.any(ClientFlags::PRIMARY) {
         a.get(1).into_iter().for_each(|argument| read_primarys_ping(e, argument));
-    } else if e.status.fails_sentinel_pings
-        && e.clients.get(e.current).is_some_and(|c| c.name.starts_with(b"sentinel-"))
-    {
+    } else if e.status.fails_sentinel_pings && e.clients.caller().is_some_and(|c| c.name.starts_with(b"sentinel-")) {
         return Err(error::CANNOT_COMMIT);
     }
     let subscribed = flags.any(ClientFlags::PUBSUB);
@@ -65,7 +63,7 @@ fn echo(e: &mut Engine, a: &Args) -> Result {
 
 fn quit(e: &mut Engine, _: &Args) -> Result {
     e.out.ok();
-    e.close_after_reply(e.current);
+    e.clients.close_after_reply(e.clients.current);
     Ok(())
 }
 
@@ -79,7 +77,7 @@ fn select(e: &mut Engine, a: &Args) -> Result {
             e.out.ok();
             Ok(())
         }
-        _ if e.has_only_cluster_db() && !e.store.from_primary => {
+        _ if e.config.has_only_cluster_db() && !e.store.from_primary => {
             Err(Error::fixed("ERR SELECT is not allowed in cluster mode"))
         }
         _ => Err(error::DB_OUT_OF_RANGE),
@@ -91,8 +89,8 @@ fn select(e: &mut Engine, a: &Args) -> Result {
 fn log_in(e: &mut Engine, a: &Args, user: &[u8], password: &[u8]) -> Result<bool> {
     let delay_ms = e.config.auth_failure_delay.get();
     match e.log_in(a, user, password) {
-        Err(error) if delay_ms > 0 && !e.origin.is_nested() => {
-            e.fail_late(a, error, delay_ms);
+        Err(error) if delay_ms > 0 && !e.clients.origin.is_nested() => {
+            e.blocking.fail_at(&mut e.clients, a, error, e.clock.steady_ms.saturating_add(delay_ms));
             Ok(false)
         }
         result => result.map(|()| true),
@@ -192,15 +190,15 @@ fn hello(e: &mut Engine, a: &Args) -> Result {
 }
 
 fn reset(e: &mut Engine, _: &Args) -> Result {
-    let key = e.current;
+    let key = e.clients.current;
     if matches!(e.client().class(), Class::Primary | Class::Replica) {
         return Err(Error::fixed("ERR can only reset normal client connections"));
     }
     e.discard_transaction();
     e.forget_subscriptions(key);
-    e.untrack(key);
-    e.monitors.retain(|m| *m != key);
-    e.conditions.set(crate::engine::Conditions::MONITORED, !e.monitors.is_empty());
+    e.tracker().untrack(key);
+    e.clients.monitors.retain(|m| *m != key);
+    e.conditions.set(crate::engine::Conditions::MONITORED, !e.clients.monitors.is_empty());
     e.store.db = 0;
     e.store.no_touch = false;
     e.out.protocol = Protocol::V2;

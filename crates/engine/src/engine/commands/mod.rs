@@ -5,18 +5,22 @@ mod client;
 mod cluster;
 mod command;
 pub mod connection;
+mod data;
 mod outside;
 mod pubsub;
 mod scripting;
 mod server;
 mod transactions;
 
-pub use outside::SENTINEL;
+pub(super) use outside::SENTINEL;
 
-use crate::commands::Family;
+use super::handlers::Run;
+
+/// Handlers by command name. A subcommand's name is `container|name`.
+type Family = &'static [(&'static str, Run)];
 
 /// All families.
-pub static FAMILIES: &[Family] = &[
+pub(super) static FAMILIES: &[Family] = &[
     acl::COMMANDS,
     client::COMMANDS,
     cluster::COMMANDS,
@@ -28,4 +32,5 @@ pub static FAMILIES: &[Family] = &[
     server::COMMANDS,
     transactions::COMMANDS,
     outside::ROLES,
+    data::COMMANDS,
 ];

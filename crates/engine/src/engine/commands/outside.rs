@@ -2,15 +2,15 @@
 
 use crate::commands::options::is;
 use crate::engine::Engine;
+use crate::engine::handlers::Run;
 use crate::engine::host::{Host, HostCommand};
 use crate::error::{Error, Result};
-use crate::table::Run;
 use resp::Args;
 
 macro_rules! outside {
     ($(#[$doc:meta])* $table:ident: $($name:literal => $command:ident),* $(,)?) => {
         $(#[$doc])*
-        pub const $table: super::Family = &[$(
+        pub(in crate::engine) const $table: super::Family = &[$(
             ($name, Run::Host(|e: &mut Engine, host: &mut dyn Host, a: &Args| -> Result { host.command(HostCommand::$command, e, a) })),
         )*];
     };
@@ -49,7 +49,7 @@ outside! {
 }
 
 /// The commands that change the server's role. In a cluster, CLUSTER does that.
-pub const ROLES: super::Family =
+pub(in crate::engine) const ROLES: super::Family =
     &[("failover", Run::Host(failover)), ("replicaof", Run::Host(replicaof)), ("slaveof", Run::Host(replicaof))];
 
 fn failover(e: &mut Engine, host: &mut dyn Host, a: &Args) -> Result {

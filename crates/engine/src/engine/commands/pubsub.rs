@@ -1,43 +1,43 @@
 //! SUBSCRIBE and its like, PUBLISH, PUBSUB.
 
 use crate::clients::pubsub::Kind;
+use crate::engine::handlers::Run;
 use crate::engine::{Action, Engine};
 use crate::error::{Error, Result};
-use crate::table::Run;
 use base::glob::glob_matches;
 use resp::Args;
 
 /// The handlers of this family.
-pub const COMMANDS: super::Family = &[
-    ("psubscribe", Run::Plain(psubscribe)),
-    ("publish", Run::Plain(publish)),
-    ("pubsub|channels", Run::Plain(channels)),
-    ("pubsub|help", Run::Plain(help)),
-    ("pubsub|numpat", Run::Plain(numpat)),
-    ("pubsub|numsub", Run::Plain(numsub)),
-    ("pubsub|shardchannels", Run::Plain(shardchannels)),
-    ("pubsub|shardnumsub", Run::Plain(shardnumsub)),
-    ("punsubscribe", Run::Plain(punsubscribe)),
-    ("spublish", Run::Plain(spublish)),
-    ("ssubscribe", Run::Plain(ssubscribe)),
-    ("subscribe", Run::Plain(subscribe)),
-    ("sunsubscribe", Run::Plain(sunsubscribe)),
-    ("unsubscribe", Run::Plain(unsubscribe)),
+pub(in crate::engine) const COMMANDS: super::Family = &[
+    ("psubscribe", Run::Admin(psubscribe)),
+    ("publish", Run::Admin(publish)),
+    ("pubsub|channels", Run::Admin(channels)),
+    ("pubsub|help", Run::Admin(help)),
+    ("pubsub|numpat", Run::Admin(numpat)),
+    ("pubsub|numsub", Run::Admin(numsub)),
+    ("pubsub|shardchannels", Run::Admin(shardchannels)),
+    ("pubsub|shardnumsub", Run::Admin(shardnumsub)),
+    ("punsubscribe", Run::Admin(punsubscribe)),
+    ("spublish", Run::Admin(spublish)),
+    ("ssubscribe", Run::Admin(ssubscribe)),
+    ("subscribe", Run::Admin(subscribe)),
+    ("sunsubscribe", Run::Admin(sunsubscribe)),
+    ("unsubscribe", Run::Admin(unsubscribe)),
 ];
 
 fn begin(e: &mut Engine, a: &Args, kind: Kind) -> Result {
     for name in a.iter_from(1) {
-        e.subscribe(kind, name);
+        e.pubsub.subscribe(&mut e.clients, &mut e.out, kind, name);
     }
     Ok(())
 }
 
 fn end(e: &mut Engine, a: &Args, kind: Kind) -> Result {
     if a.len() == 1 {
-        e.unsubscribe_all(kind);
+        e.pubsub.unsubscribe_all(&mut e.clients, &mut e.out, kind);
     }
     for name in a.iter_from(1) {
-        e.unsubscribe(kind, name);
+        e.pubsub.unsubscribe(&mut e.clients, &mut e.out, kind, name);
     }
     Ok(())
 }
@@ -51,7 +51,7 @@ fn psubscribe(e: &mut Engine, a: &Args) -> Result {
 }
 
 fn ssubscribe(e: &mut Engine, a: &Args) -> Result {
-    if e.origin.is_nested() {
+    if e.clients.origin.is_nested() {
         return Err(Error::fixed("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client"));
     }
     begin(e, a, Kind::Shard)
@@ -73,9 +73,9 @@ fn sunsubscribe(e: &mut Engine, a: &Args) -> Result {
 fn propagate_message(e: &mut Engine, a: &Args, sharded: bool) {
     if e.is_cluster() {
         if !e.store.from_primary {
-            e.actions.push_back(Action::Publish { sharded, channel: a[1].into(), message: a[2].into() });
+            e.clients.actions.push_back(Action::Publish { sharded, channel: a[1].into(), message: a[2].into() });
         }
-    } else if e.propagation.enabled && !e.propagation.drops_messages {
+    } else if e.store.propagation.enabled && !e.store.propagation.drops_messages {
         e.store.fx.always();
     }
 }
@@ -146,7 +146,7 @@ fn numpat(e: &mut Engine, _: &Args) -> Result {
 
 fn help(e: &mut Engine, _: &Args) -> Result {
     crate::commands::help(
-        e,
+        &mut e.out,
         "PUBSUB",
         &[
             ("CHANNELS [<pattern>]", "The channels that have subscribers; those matching <pattern> if given."),

@@ -4,41 +4,41 @@ use crate::clients::ClientFlags;
 use crate::commands::help;
 use crate::commands::options::{int, is};
 use crate::engine::Engine;
+use crate::engine::handlers::Run;
 use crate::engine::host::Host;
 use crate::engine::scripts::Program;
 use crate::error::{self, Error, Result, up_to_zero};
 use crate::rdb::VERSION_PLAIN;
 use crate::scripts::{RestorePolicy, Sha, parse_sha, sha_text};
-use crate::table::Run;
 use base::glob::glob_matches;
 use resp::Args;
 use script::Kind;
 use sha1::{Digest, Sha1};
 
 /// The handlers of this family.
-pub const COMMANDS: super::Family = &[
+pub(in crate::engine) const COMMANDS: super::Family = &[
     ("eval", Run::Host(|e, host, a| eval(e, host, a, false))),
     ("eval_ro", Run::Host(|e, host, a| eval(e, host, a, true))),
     ("evalsha", Run::Host(|e, host, a| evalsha(e, host, a, false))),
     ("evalsha_ro", Run::Host(|e, host, a| evalsha(e, host, a, true))),
     ("fcall", Run::Host(|e, host, a| fcall(e, host, a, false))),
     ("fcall_ro", Run::Host(|e, host, a| fcall(e, host, a, true))),
-    ("function|delete", Run::Plain(function_delete)),
-    ("function|dump", Run::Plain(function_dump)),
-    ("function|flush", Run::Plain(function_flush)),
-    ("function|help", Run::Plain(function_help)),
-    ("function|kill", Run::Plain(function_kill)),
-    ("function|list", Run::Plain(function_list)),
-    ("function|load", Run::Plain(function_load)),
-    ("function|restore", Run::Plain(function_restore)),
-    ("function|stats", Run::Plain(function_stats)),
-    ("script|debug", Run::Plain(script_debug)),
-    ("script|exists", Run::Plain(script_exists)),
-    ("script|flush", Run::Plain(script_flush)),
-    ("script|help", Run::Plain(script_help)),
-    ("script|kill", Run::Plain(script_kill)),
-    ("script|load", Run::Plain(script_load)),
-    ("script|show", Run::Plain(script_show)),
+    ("function|delete", Run::Admin(function_delete)),
+    ("function|dump", Run::Admin(function_dump)),
+    ("function|flush", Run::Admin(function_flush)),
+    ("function|help", Run::Admin(function_help)),
+    ("function|kill", Run::Admin(function_kill)),
+    ("function|list", Run::Admin(function_list)),
+    ("function|load", Run::Admin(function_load)),
+    ("function|restore", Run::Admin(function_restore)),
+    ("function|stats", Run::Admin(function_stats)),
+    ("script|debug", Run::Admin(script_debug)),
+    ("script|exists", Run::Admin(script_exists)),
+    ("script|flush", Run::Admin(script_flush)),
+    ("script|help", Run::Admin(script_help)),
+    ("script|kill", Run::Admin(script_kill)),
+    ("script|load", Run::Admin(script_load)),
+    ("script|show", Run::Admin(script_show)),
 ];
 
 fn sha_of(body: &[u8]) -> Sha {
@@ -61,7 +61,7 @@ fn eval(e: &mut Engine, host: &mut dyn Host, a: &Args, read_only: bool) -> Resul
     }
     let keys = keys_of(a)?;
     let sha = sha_of(&a[1]);
-    e.cache_script(&sha, &a[1], false)?;
+    e.scripts.cache_script(e.script_terms(), &sha, &a[1], false)?;
     e.run_program(host, Program::Script(&sha), a, (3, keys), read_only)
 }
 
@@ -72,7 +72,7 @@ fn eval_debugged(e: &mut Engine, a: &Args, read_only: bool) -> Result {
     }
     let begun = keys_of(a).and_then(|keys| {
         let sha = sha_of(&a[1]);
-        e.cache_script(&sha, &a[1], false)?;
+        e.scripts.cache_script(e.script_terms(), &sha, &a[1], false)?;
         e.begin_debugging(Program::Script(&sha), a, (3, keys), read_only)
     });
     begun.inspect_err(|_| e.end_session_unbegun())
@@ -99,7 +99,7 @@ fn fcall(e: &mut Engine, host: &mut dyn Host, a: &Args, read_only: bool) -> Resu
 
 fn script_load(e: &mut Engine, a: &Args) -> Result {
     let sha = sha_of(&a[2]);
-    e.cache_script(&sha, &a[2], true)?;
+    e.scripts.cache_script(e.script_terms(), &sha, &a[2], true)?;
     e.out.bulk(sha_text(&sha).as_bytes());
     Ok(())
 }
@@ -142,7 +142,7 @@ fn script_flush(e: &mut Engine, a: &Args) -> Result {
     if a.len() > 3 || a.get(2).is_some_and(|word| !is(word, "ASYNC") && !is(word, "SYNC")) {
         return Err(Error::fixed("ERR SCRIPT FLUSH only support SYNC|ASYNC option"));
     }
-    e.flush_scripts();
+    e.scripts.flush_scripts();
     e.out.ok();
     Ok(())
 }
@@ -165,7 +165,7 @@ fn script_help(e: &mut Engine, _: &Args) -> Result {
         ("LOAD <script>", "Cache a script without running it."),
         ("SHOW <sha1>", "Return the text of a cached script."),
     ];
-    help(e, "SCRIPT", &lines)
+    help(&mut e.out, "SCRIPT", &lines)
 }
 
 fn function_load(e: &mut Engine, a: &Args) -> Result {
@@ -177,14 +177,14 @@ fn function_load(e: &mut Engine, a: &Args) -> Result {
         }
         replace = true;
     }
-    let name = e.load_library(&a[last], replace)?;
+    let name = e.scripts.load_library(e.script_terms(), &a[last], replace)?;
     e.store.fx.changed(1);
     e.out.bulk(&name);
     Ok(())
 }
 
 fn function_delete(e: &mut Engine, a: &Args) -> Result {
-    if !e.delete_library(&a[2]) {
+    if !e.scripts.delete_library(e.script_terms(), &a[2]) {
         return Err(Error::fixed("ERR Library not found"));
     }
     e.store.fx.changed(1);
@@ -199,7 +199,7 @@ fn function_flush(e: &mut Engine, a: &Args) -> Result {
     if a.get(2).is_some_and(|word| !is(word, "ASYNC") && !is(word, "SYNC")) {
         return Err(Error::fixed("ERR FUNCTION FLUSH only supports SYNC|ASYNC option"));
     }
-    e.flush_functions();
+    e.scripts.flush_functions();
     e.store.fx.changed(1);
     e.out.ok();
     Ok(())
@@ -232,10 +232,10 @@ fn function_restore(e: &mut Engine, a: &Args) -> Result {
             ));
         }
     };
-    let payload = crate::commands::dump::open_payload(e, &a[2], false)?;
+    let payload = crate::commands::dump::open_payload(&mut e.write_call(), &a[2], false)?;
     let texts = persist::payload::decode_functions(payload)
         .map_err(|_| Error::fixed("ERR failed loading the given functions payload"))?;
-    e.restore_libraries(&texts, policy)?;
+    e.scripts.restore_libraries(e.script_terms(), &texts, policy)?;
     e.store.fx.changed(1);
     if payload.version > VERSION_PLAIN {
         // Libraries are encoded alike in all versions, and an older replica refuses a newer label.
@@ -292,15 +292,15 @@ fn function_list(e: &mut Engine, a: &Args) -> Result {
 }
 
 fn function_stats(e: &mut Engine, _: &Args) -> Result {
-    if e.script_suspended() && e.scripts.running_function().is_none() {
+    if e.script_suspended() && e.runs.running_function().is_none() {
         return Err(crate::engine::scripts::busy_with(Kind::Scripts));
     }
-    let now_ns = (e.monotonic_ns)();
-    let request = e.scripts.aside_client().and_then(|client| e.blocking.request_of(client)).cloned();
-    let Engine { scripts, out, .. } = e;
+    let now_ns = e.clock.now_ns();
+    let request = e.runs.aside_client().and_then(|client| e.blocking.request_of(client)).cloned();
+    let Engine { scripts, runs, out, .. } = e;
     out.map(2);
     out.bulk(b"running_script");
-    match (scripts.running_function(), request) {
+    match (runs.running_function(), request) {
         (Some((name, began_ns)), Some(request)) => {
             out.map(3);
             out.bulk(b"name");
@@ -335,5 +335,5 @@ fn function_help(e: &mut Engine, _: &Args) -> Result {
         ("DUMP", "Return all libraries as a payload for RESTORE."),
         ("RESTORE <PAYLOAD> [FLUSH|APPEND|REPLACE]", "Load the libraries of a payload."),
     ];
-    help(e, "FUNCTION", &lines)
+    help(&mut e.out, "FUNCTION", &lines)
 }

@@ -2,40 +2,40 @@
 
 use crate::clients::ClientFlags;
 use crate::commands::options::{int, is};
+use crate::engine::handlers::Run;
 use crate::engine::{Conditions, Engine};
 use crate::error::{self, Error, Result};
 use crate::stats::{Histogram, LAG_EVENT};
-use crate::table::{Command, Run};
+use crate::table::Command;
 use resp::{Args, Out};
 use std::fmt::Write;
 
 /// The handlers of this family.
-pub const COMMANDS: super::Family = &[
-    ("latency|doctor", Run::Plain(latency_doctor)),
-    ("latency|graph", Run::Plain(latency_graph)),
-    ("latency|help", Run::Plain(latency_help)),
-    ("latency|histogram", Run::Plain(latency_histogram)),
-    ("latency|history", Run::Plain(latency_history)),
-    ("latency|latest", Run::Plain(latency_latest)),
-    ("latency|reset", Run::Plain(latency_reset)),
-    ("lolwut", Run::Plain(lolwut)),
-    ("memory|help", Run::Plain(memory_help)),
-    ("memory|usage", Run::Plain(memory_usage)),
-    ("module|help", Run::Plain(module_help)),
-    ("module|list", Run::Plain(module_list)),
-    ("module|load", Run::Plain(module_load)),
-    ("module|loadex", Run::Plain(module_load)),
-    ("module|unload", Run::Plain(module_unload)),
-    ("monitor", Run::Plain(monitor)),
-    ("slowlog|get", Run::Plain(slowlog_get)),
-    ("slowlog|help", Run::Plain(slowlog_help)),
-    ("slowlog|len", Run::Plain(slowlog_len)),
-    ("slowlog|reset", Run::Plain(slowlog_reset)),
-    ("time", Run::Plain(time)),
+pub(in crate::engine) const COMMANDS: super::Family = &[
+    ("latency|doctor", Run::Admin(latency_doctor)),
+    ("latency|graph", Run::Admin(latency_graph)),
+    ("latency|help", Run::Admin(latency_help)),
+    ("latency|histogram", Run::Admin(latency_histogram)),
+    ("latency|history", Run::Admin(latency_history)),
+    ("latency|latest", Run::Admin(latency_latest)),
+    ("latency|reset", Run::Admin(latency_reset)),
+    ("lolwut", Run::Admin(lolwut)),
+    ("memory|help", Run::Admin(memory_help)),
+    ("module|help", Run::Admin(module_help)),
+    ("module|list", Run::Admin(module_list)),
+    ("module|load", Run::Admin(module_load)),
+    ("module|loadex", Run::Admin(module_load)),
+    ("module|unload", Run::Admin(module_unload)),
+    ("monitor", Run::Admin(monitor)),
+    ("slowlog|get", Run::Admin(slowlog_get)),
+    ("slowlog|help", Run::Admin(slowlog_help)),
+    ("slowlog|len", Run::Admin(slowlog_len)),
+    ("slowlog|reset", Run::Admin(slowlog_reset)),
+    ("time", Run::Admin(time)),
 ];
 
 fn time(e: &mut Engine, _: &Args) -> Result {
-    let us = e.time_us();
+    let us = e.clock.time_us();
     e.out.array(2);
     e.out.bulk_int(us / 1_000_000);
     e.out.bulk_int(us % 1_000_000);
@@ -74,13 +74,13 @@ fn lolwut(e: &mut Engine, a: &Args) -> Result {
 }
 
 fn monitor(e: &mut Engine, _: &Args) -> Result {
-    if e.origin.is_nested() {
+    if e.clients.origin.is_nested() {
         return Err(Error::fixed("ERR MONITOR isn't allowed for DENY BLOCKING client"));
     }
-    let key = e.current;
+    let key = e.clients.current;
     if !e.client().flags.any(ClientFlags::MONITOR | ClientFlags::REPLICA) {
         e.client().flags.set(ClientFlags::MONITOR, true);
-        e.monitors.push(key);
+        e.clients.monitors.push(key);
         e.conditions.set(Conditions::MONITORED, true);
     }
     e.out.ok();
@@ -127,7 +127,7 @@ fn slowlog_reset(e: &mut Engine, _: &Args) -> Result {
 
 fn slowlog_help(e: &mut Engine, _: &Args) -> Result {
     crate::commands::help(
-        e,
+        &mut e.out,
         "SLOWLOG",
         &[
             (
@@ -280,7 +280,7 @@ fn latency_histogram(e: &mut Engine, a: &Args) -> Result {
 
 fn latency_help(e: &mut Engine, _: &Args) -> Result {
     crate::commands::help(
-        e,
+        &mut e.out,
         "LATENCY",
         &[
             ("DOCTOR", "What the recorded peaks suggest."),
@@ -298,7 +298,7 @@ fn latency_help(e: &mut Engine, _: &Args) -> Result {
 
 fn module_help(e: &mut Engine, _: &Args) -> Result {
     crate::commands::help(
-        e,
+        &mut e.out,
         "MODULE",
         &[
             ("LIST", "The loaded modules: none."),
@@ -322,26 +322,9 @@ fn module_unload(_: &mut Engine, _: &Args) -> Result {
     Err(Error::fixed("ERR Error unloading module: no such module with that name"))
 }
 
-fn memory_usage(e: &mut Engine, a: &Args) -> Result {
-    // How much of a big value is looked at is bounded whatever the option says; it is checked all the same.
-    for i in (3..a.len()).step_by(2) {
-        if !is(&a[i], "SAMPLES") || i + 1 >= a.len() {
-            return Err(error::SYNTAX);
-        }
-        if int(&a[i + 1])? < 0 {
-            return Err(error::SYNTAX);
-        }
-    }
-    match e.store.kept(&a[2]).map(keyspace::EntryRef::memory_usage) {
-        Some(bytes) => e.out.int(bytes as i64),
-        None => e.out.null(),
-    }
-    Ok(())
-}
-
 fn memory_help(e: &mut Engine, _: &Args) -> Result {
     crate::commands::help(
-        e,
+        &mut e.out,
         "MEMORY",
         &[
             ("DOCTOR", "What the figures suggest."),

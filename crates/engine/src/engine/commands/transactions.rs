@@ -3,23 +3,24 @@
 //! Dispatch does the queueing; here is what begins and ends it. Watched keys are kept by the
 //! store, which tells of each change; a client one of whose keys was changed fails its EXEC.
 
+use crate::clients::Origin;
 use crate::clients::transaction::{Queue, Queued};
 use crate::clients::{ClientFlags, ClientKey, Watched};
 use crate::engine::Engine;
-use crate::engine::frame::Origin;
+use crate::engine::handlers::Run;
 use crate::engine::host::Host;
 use crate::error::{self, Error, Result};
+use crate::table::Command;
 use crate::table::request::Request;
-use crate::table::{Command, Run};
 use resp::Args;
 
 /// The handlers of this family.
-pub const COMMANDS: super::Family = &[
-    ("discard", Run::Plain(discard)),
+pub(in crate::engine) const COMMANDS: super::Family = &[
+    ("discard", Run::Admin(discard)),
     ("exec", Run::Host(exec)),
-    ("multi", Run::Plain(multi)),
-    ("unwatch", Run::Plain(unwatch)),
-    ("watch", Run::Plain(watch)),
+    ("multi", Run::Admin(multi)),
+    ("unwatch", Run::Admin(unwatch)),
+    ("watch", Run::Admin(watch)),
 ];
 
 fn multi(e: &mut Engine, _: &Args) -> Result {
@@ -42,7 +43,7 @@ fn discard(e: &mut Engine, _: &Args) -> Result {
 }
 
 fn exec(e: &mut Engine, host: &mut dyn Host, _: &Args) -> Result {
-    let key = e.current;
+    let key = e.clients.current;
     let flags = e.client().flags;
     if !flags.any(ClientFlags::MULTI) {
         return Err(error::EXEC_WITHOUT_MULTI);
@@ -59,12 +60,12 @@ fn exec(e: &mut Engine, host: &mut dyn Host, _: &Args) -> Result {
     let queued = std::mem::take(&mut e.client().queued);
     e.discard_transaction();
     let is_unwanted = flags.any(ClientFlags::REPLY_OFF | ClientFlags::REPLY_SKIP);
-    e.scripts.unwanted_exec = is_unwanted.then_some(e.out.buf.len());
+    e.runs.unwanted_exec = is_unwanted.then_some(e.out.buf.len());
     e.out.array(queued.len());
     let db = e.store.db;
     e.propagate(db, b"");
-    e.propagation.begin_transaction();
-    let exec = e.running.expect("a transaction runs in a command");
+    e.store.propagation.begin_transaction();
+    let exec = e.clients.running.expect("a transaction runs in a command");
     e.run_queued(host, queued.into_commands(), exec);
     Ok(())
 }
@@ -73,7 +74,7 @@ fn watch(e: &mut Engine, a: &Args) -> Result {
     if e.client().flags.any(ClientFlags::MULTI) {
         return Err(Error::fixed("ERR WATCH inside MULTI is not allowed"));
     }
-    let (key, db) = (e.current, e.store.db);
+    let (key, db) = (e.clients.current, e.store.db);
     for name in a.iter_from(1) {
         if e.store.watches(name, key) {
             continue;
@@ -88,7 +89,7 @@ fn watch(e: &mut Engine, a: &Args) -> Result {
 }
 
 fn unwatch(e: &mut Engine, _: &Args) -> Result {
-    e.unwatch_all(e.current);
+    e.unwatch_all(e.clients.current);
     e.out.ok();
     Ok(())
 }
@@ -102,7 +103,7 @@ impl Engine {
         mut queued: std::vec::IntoIter<Queued>,
         exec: &'static Command,
     ) -> bool {
-        self.origin = Origin::Transaction;
+        self.clients.origin = Origin::Transaction;
         while let Some(Queued { command, request }) = queued.next() {
             let args = request.args();
             let request = Request::new(command, &args);
@@ -111,27 +112,27 @@ impl Engine {
                 None => self.call(host, &request),
             }
             if self.script_suspended() {
-                self.scripts.keep_rest(queued, exec);
-                self.origin = Origin::Client;
+                self.runs.keep_rest(queued, exec);
+                self.clients.origin = Origin::Client;
                 return false;
             }
             // What follows relies on the command that failed: after a refused SELECT it would write to another database.
-            if self.is_stream_broken() {
+            if self.clients.is_stream_broken() {
                 break;
             }
         }
-        self.origin = Origin::Client;
-        if self.propagation.end_transaction()
-            && let Some(client) = self.clients.get_mut(self.current)
+        self.clients.origin = Origin::Client;
+        if self.store.propagation.end_transaction()
+            && let Some(client) = self.clients.caller_mut()
         {
-            client.write_offset = self.propagation.end_offset;
+            client.write_offset = self.store.propagation.end_offset;
         }
         true
     }
 
     /// Forgets the running client's transaction and what it watches.
     pub fn discard_transaction(&mut self) {
-        let key = self.current;
+        let key = self.clients.current;
         let client = self.client();
         client.queued = Queue::default();
         client.flags.set(ClientFlags::MULTI | ClientFlags::DIRTY_CAS | ClientFlags::DIRTY_EXEC, false);

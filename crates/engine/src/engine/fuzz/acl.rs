@@ -2,7 +2,7 @@
 //! written, and rights must agree with each other.
 
 use crate::clients::Kept;
-use crate::table::CommandTable;
+use crate::engine::server_commands;
 use crate::table::request::Request;
 use acl::rules::{Terms, is_user_name};
 use acl::{User, Users, file};
@@ -33,7 +33,7 @@ pub fn fuzz_acl(data: &[u8]) {
     for line in REQUESTS {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         let request = Kept::of_words(words.into_iter());
-        let command = CommandTable::get().resolve(&request.args()).expect("these are requests");
+        let command = server_commands().resolve(&request.args()).expect("these are requests");
         let args = request.args();
         let request = Request::new(command, &args);
         let result = user.check(&request.for_acl());

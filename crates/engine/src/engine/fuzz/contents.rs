@@ -57,7 +57,7 @@ pub(super) fn survives_a_save(engine: &Engine) -> Contents {
     let keyspace = &engine.store.keyspace;
     let before = contents(keyspace);
     for compress in [false, true] {
-        let mut options = SaveOptions::new(engine, 0, None);
+        let mut options = engine.save_options(0, None);
         options.compress = compress;
         let loaded = reloaded(keyspace.snapshot(), &options, &engine.config, engine.store.now_ms);
         assert!(contents(&loaded) == before, "what was saved is what is loaded");

@@ -62,7 +62,7 @@ impl Side {
 
     fn with_config(config: Config) -> Side {
         let mut engine = Engine::new(config, 1, || 0);
-        engine.propagation.enabled = true;
+        engine.store.propagation.enabled = true;
         engine.set_time(START_MS);
         let mut side = Side { engine, clients: Vec::new() };
         for _ in 0..CLIENTS {
@@ -146,7 +146,7 @@ impl Side {
                     None => sync = Some(FullSync::begin(&mut self.engine)),
                 },
                 Step::Evict => {
-                    self.engine.evict_one(self.engine.config.maxmemory_policy);
+                    self.engine.evict_one();
                     self.actions();
                 }
             }
@@ -158,7 +158,9 @@ impl Side {
     /// Replaces `@key` with what `DUMP key` returns.
     fn insert_payload(&mut self, word: &mut Vec<u8>) {
         let Some(key) = word.strip_prefix(b"@") else { return };
-        if let Some(Ok(payload)) = crate::commands::dump::Dump::of(&mut self.engine, key).map(|value| value.payload()) {
+        if let Some(Ok(payload)) =
+            crate::commands::dump::Dump::of(&mut self.engine.read_call(), key).map(|value| value.payload())
+        {
             *word = payload;
         }
         // The lookup may have removed an expired key.
@@ -171,7 +173,7 @@ impl Side {
     }
 
     fn actions(&mut self) {
-        for order in std::mem::take(&mut self.engine.actions) {
+        for order in std::mem::take(&mut self.engine.clients.actions) {
             match order {
                 Action::StreamBroken(_, what) => panic!("a replica refuses what its primary sends: {what}"),
                 Action::Close(key)
@@ -224,7 +226,7 @@ impl Side {
 pub fn fuzz_commands(data: &[u8]) {
     let mut primary = Side::new();
     let starts = primary.run(data);
-    let effects = std::mem::take(&mut primary.engine.propagation.bytes);
+    let effects = std::mem::take(&mut primary.engine.store.propagation.bytes);
     if effects.is_empty() && !primary.engine.has_data() {
         return;
     }

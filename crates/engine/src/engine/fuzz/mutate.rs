@@ -4,7 +4,7 @@
 //! used already. A new command is covered as soon as it has a handler. Malformed requests come from mutating well-formed ones.
 
 use super::program::{SAMPLES, SETTINGS, SMALL};
-use crate::table::CommandTable;
+use crate::engine::server_commands;
 use base::rng::Rng;
 use spec::{Arg, Flags, SPECS, Spec};
 use std::sync::LazyLock;
@@ -62,7 +62,7 @@ const MODES: &[&str] = &[
 
 /// The commands that have a handler.
 static COMMANDS: LazyLock<Vec<&Spec>> = LazyLock::new(|| {
-    let has_handler = |spec: &&Spec| CommandTable::get().find_full(spec.name.as_bytes()).is_some();
+    let has_handler = |spec: &&Spec| server_commands().find_full(spec.name.as_bytes()).is_some();
     SPECS.iter().filter(has_handler).filter(|spec| spec.group != "scripting").collect()
 });
 
@@ -191,7 +191,7 @@ impl Mutator {
     }
 
     fn new_line(&mut self) -> Line {
-        let used = self.used_word(0).and_then(|name| CommandTable::get().find(&name));
+        let used = self.used_word(0).and_then(|name| server_commands().find(&name));
         match (self.below(12), used) {
             (0, _) => split(self.pick(MODES).as_bytes()),
             (1, _) => {
@@ -292,7 +292,7 @@ mod tests {
         let runs_here =
             |spec: &&&Spec| !spec.keys.is_empty() && !matches!(spec.name, "migrate" | "clusterscan" | "object|freq");
         for spec in COMMANDS.iter().filter(runs_here) {
-            let index = CommandTable::get().find_full(spec.name.as_bytes()).unwrap().index;
+            let index = server_commands().find_full(spec.name.as_bytes()).unwrap().index;
             let succeeds = (0..2000).any(|_| {
                 let mut side = Side::new();
                 side.run(&mutator.request(spec).join(&b' '));

@@ -18,7 +18,7 @@
 //! Limits: sizes are capped so that a run takes milliseconds. Nothing runs Lua: time stands still here, so an endless script would never
 //! be stopped.
 
-use crate::table::CommandTable;
+use crate::engine::server_commands;
 
 /// The most lines of a program.
 const LINES_MAX: usize = 200;
@@ -204,7 +204,7 @@ fn words(line: &[u8], budget: &mut usize) -> Option<Vec<Vec<u8>>> {
 }
 
 fn takes_too_long(request: &[Vec<u8>]) -> bool {
-    let Some(command) = CommandTable::get().find(&request[0]) else { return false };
+    let Some(command) = server_commands().find(&request[0]) else { return false };
     let is_huge = || request.get(2).and_then(|count| number(count)).is_some_and(|count| HUGE_COUNTS.contains(&count));
     command.spec.group == "scripting"
         || command.spec.name == "pfselftest"

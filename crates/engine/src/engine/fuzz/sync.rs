@@ -5,7 +5,6 @@
 
 use super::contents::{Contents, contents, reloaded};
 use crate::engine::Engine;
-use crate::rdb::SaveOptions;
 use keyspace::{Keyspace, Snapshot};
 use options::Config;
 
@@ -28,9 +27,13 @@ pub(super) struct FullSync {
 impl FullSync {
     /// Takes the snapshot.
     pub(super) fn begin(engine: &mut Engine) -> Self {
-        engine.propagation.forget_selected();
+        engine.store.propagation.forget_selected();
         let keyspace = &engine.store.keyspace;
-        Self { expected: contents(keyspace), snapshot: keyspace.snapshot(), offset: engine.propagation.bytes.len() }
+        Self {
+            expected: contents(keyspace),
+            snapshot: keyspace.snapshot(),
+            offset: engine.store.propagation.bytes.len(),
+        }
     }
 
     /// Reads the snapshot, as a replica with default settings does.
@@ -38,7 +41,7 @@ impl FullSync {
     /// # Panics
     /// If a later write has changed the snapshot.
     pub(super) fn finish(self, engine: &Engine) -> Start {
-        let options = SaveOptions::new(engine, 0, None);
+        let options = engine.save_options(0, None);
         let keyspace = reloaded(self.snapshot, &options, &Config::default(), engine.store.now_ms);
         assert!(contents(&keyspace) == self.expected, "a snapshot keeps the data of the moment when it was taken");
         Start { keyspace, offset: self.offset }

@@ -66,13 +66,13 @@ impl DebugCopy {
 impl Engine {
     /// Begins a session of the running client on a copy of the data. It runs from the end of this round on.
     pub(crate) fn debug_on_copy(&mut self, args: &Args) -> Result {
-        if self.origin.is_nested() {
+        if self.clients.origin.is_nested() {
             return Err(Error::fixed("ERR Scripts in a transaction can only be debugged by SCRIPT DEBUG SYNC"));
         }
         let before = self.store.meter.used() as i64;
         let mut copy = self.copy_for_debugging();
         copy.bytes = self.store.meter.used() as i64 - before;
-        self.scripts.copies.insert(self.current, Box::new(copy));
+        self.runs.copies.insert(self.clients.current, Box::new(copy));
         self.client().flags.set(ClientFlags::DEBUGGING, true);
         self.block_for_script(args);
         Ok(())
@@ -84,17 +84,17 @@ impl Engine {
         // for the session.
         let fits = !self.conditions.any(Conditions::MEMORY) || self.make_room();
         config.maxmemory_policy = MaxMemoryPolicy::NoEviction;
-        let mut engine = Engine::new(config, self.rng.next_u64(), self.monotonic_ns);
+        let mut engine = Engine::new(config, self.rng.next_u64(), self.clock.monotonic_ns);
         engine.store.keyspace = self.store.keyspace.copy();
         engine.store.limits = self.store.limits;
         engine.store.is_replica = self.store.is_replica;
         engine.acl.users = self.acl.users.clone();
-        engine.routing = self.routing.for_copy();
+        engine.routing = self.routing.clone();
         engine.conditions = self.conditions;
         engine.conditions.set(Conditions::PAUSED | Conditions::MONITORED, false);
         engine.conditions.set(Conditions::MEMORY, !fits);
-        let own = &self.clients[self.current];
-        let client = engine.clients.add(own.addr.clone(), own.laddr.clone(), -1, self.steady_ms);
+        let own = self.clients.client();
+        let client = engine.clients.add(own.addr.clone(), own.laddr.clone(), -1, self.clock.steady_ms);
         let twin = &mut engine.clients[client];
         (twin.db, twin.user, twin.name) = (self.store.db, own.user, own.name.clone());
         twin.out.protocol = self.out.protocol;
@@ -109,19 +109,19 @@ impl Engine {
     /// Goes on with the scripts that are debugged on copies.
     #[cold]
     pub(super) fn go_on_with_copies(&mut self, host: &mut dyn Host) {
-        for key in self.scripts.copies.keys().copied().collect::<Vec<_>>() {
+        for key in self.runs.copies.keys().copied().collect::<Vec<_>>() {
             let request = self.blocking.request_of(key).cloned();
-            let Some(mut copy) = self.scripts.copies.remove(&key) else { continue };
+            let Some(mut copy) = self.runs.copies.remove(&key) else { continue };
             if request.is_some() || copy.runs() {
                 let before = self.store.meter.used() as i64;
-                copy.engine.set_clocks(self.time_us(), self.steady_ms);
+                copy.engine.set_clocks(self.clock.time_us(), self.clock.steady_ms);
                 // While the script runs, its client's request is the one that has let it go on.
                 let request = request.as_ref().filter(|_| !copy.runs()).map(|request| request.args());
                 copy.go_on(host, request.as_ref());
                 self.take_from_copy(key, &mut copy);
                 copy.bytes += self.store.meter.used() as i64 - before;
-                if copy.bytes > self.vm_memory_max() as i64
-                    && let Some(aside) = &mut copy.engine.scripts.aside
+                if copy.bytes > self.script_terms().memory_max as i64
+                    && let Some(aside) = &mut copy.engine.runs.aside
                 {
                     aside.run.answer = Answer::Kill("not enough memory for the copy of the data");
                 }
@@ -130,16 +130,16 @@ impl Engine {
                 self.client_debugged(key);
                 self.discard_copy(*copy);
             } else {
-                self.scripts.copies.insert(key, copy);
+                self.runs.copies.insert(key, copy);
             }
         }
     }
 
     /// Passes on what a session has to say to its client and to the log.
     fn take_from_copy(&mut self, key: ClientKey, copy: &mut DebugCopy) {
-        for order in std::mem::take(&mut copy.engine.actions) {
+        for order in std::mem::take(&mut copy.engine.clients.actions) {
             match order {
-                Action::Log(..) => self.actions.push_back(order),
+                Action::Log(..) => self.clients.actions.push_back(order),
                 // There is no connection behind the other engine's client, and nobody else to be warned of it.
                 Action::Close(_)
                 | Action::CloseAfterReply(_)
@@ -163,7 +163,7 @@ impl Engine {
                 | Action::Sleep(_) => {}
             }
         }
-        copy.engine.dirty_clients.clear();
+        copy.engine.clients.dirty.clear();
         let twin = &mut copy.engine.clients[copy.client];
         twin.in_dirty_list = false;
         let reply = std::mem::take(&mut twin.out.buf);
@@ -171,7 +171,7 @@ impl Engine {
             self.output_of(key).raw(&reply);
         }
         if !copy.runs() {
-            self.unblock(key);
+            self.blocking.unblock(&mut self.store, &mut self.clients, key);
         }
     }
 
@@ -180,18 +180,18 @@ impl Engine {
         if let Some(client) = self.clients.get_mut(key) {
             client.flags.set(ClientFlags::DEBUGS | ClientFlags::DEBUGGING, false);
         }
-        self.close_after_reply(key);
+        self.clients.close_after_reply(key);
     }
 
     /// A connection has ended: a session that it had on a copy is over.
     pub(crate) fn forget_debugger(&mut self, key: ClientKey) {
-        if let Some(copy) = self.scripts.copies.remove(&key) {
+        if let Some(copy) = self.runs.copies.remove(&key) {
             self.discard_copy(*copy);
         }
     }
 
     fn discard_copy(&mut self, mut copy: DebugCopy) {
-        if let Some(aside) = copy.engine.scripts.aside.take() {
+        if let Some(aside) = copy.engine.runs.aside.take() {
             aside.run.give_up();
         }
         self.store.keyspace.discard(std::mem::replace(&mut copy.engine.store.keyspace, Keyspace::new(0)));
@@ -199,6 +199,6 @@ impl Engine {
 
     /// Memory that sessions on copies have taken.
     pub fn debug_copies_bytes(&self) -> usize {
-        self.scripts.copies.values().map(|copy| copy.counted_bytes()).sum()
+        self.runs.copies.values().map(|copy| copy.counted_bytes()).sum()
     }
 }

@@ -57,8 +57,8 @@ impl Run {
 impl Engine {
     /// Whether a script that has been put aside has something to do, and does not wait for its debugger.
     pub fn script_runs(&self) -> bool {
-        let runs = self.scripts.aside.as_ref().is_some_and(|aside| !aside.run.stands_still());
-        runs || self.scripts.copies.values().any(|copy| copy.runs())
+        let runs = self.runs.aside.as_ref().is_some_and(|aside| !aside.run.stands_still());
+        runs || self.runs.copies.values().any(|copy| copy.runs())
     }
 
     /// What a client that debugs may not do as others do.
@@ -90,7 +90,7 @@ impl Engine {
             session: Session::new(&args[1]),
             stands: false,
             answer: Answer::Go,
-            resumed_ns: (self.monotonic_ns)(),
+            resumed_ns: self.clock.now_ns(),
             is_alone: false,
         };
         let run = self.begin_run(program, args, keys, read_only, Some(Box::new(debugged)))?;
@@ -100,13 +100,13 @@ impl Engine {
 
     /// The script that the running client wanted to debug cannot begin: the session ends before the error is told.
     pub(crate) fn end_session_unbegun(&mut self) {
-        if self.origin.is_nested() {
+        if self.clients.origin.is_nested() {
             return;
         }
         self.out.array(1);
         self.out.simple("<endsession>");
         self.client().flags.set(ClientFlags::DEBUGS | ClientFlags::DEBUGS_DATA, false);
-        self.close_after_reply(self.current);
+        self.clients.close_after_reply(self.clients.current);
     }
 
     /// Whether a script that was put aside may go on. One that stands still hears what its client has said.
@@ -132,7 +132,7 @@ impl Engine {
                     debugged.answer = Answer::Tell;
                 }
             }
-            debugged.resumed_ns = (self.monotonic_ns)();
+            debugged.resumed_ns = self.clock.now_ns();
         }
         debugged.stands = false;
         true
@@ -140,7 +140,7 @@ impl Engine {
 
     /// The server is to stop: a script that stands still goes on to its end, as if its client had left.
     pub fn hasten_debugged_script(&mut self) {
-        if let Some(debugged) = self.scripts.aside.as_mut().and_then(|aside| aside.run.debugged.as_mut()) {
+        if let Some(debugged) = self.runs.aside.as_mut().and_then(|aside| aside.run.debugged.as_mut()) {
             debugged.go_on_alone();
         }
     }
@@ -150,7 +150,7 @@ impl Engine {
         let Some(client) = self.clients.get_mut(key) else { return };
         session.write_lines(&mut client.out);
         if !std::mem::replace(&mut client.in_dirty_list, true) {
-            self.dirty_clients.push(key);
+            self.clients.dirty.push(key);
         }
     }
 
@@ -159,13 +159,13 @@ impl Engine {
         if let Some(client) = self.clients.get_mut(key) {
             client.flags.set(ClientFlags::DEBUGGING, true);
         }
-        self.unblock(key);
+        self.blocking.unblock(&mut self.store, &mut self.clients, key);
     }
 
     /// As [`Engine::drive`], for a script that is debugged: false, too, where it stops.
     pub(super) fn drive_debugged(&mut self, host: &mut dyn Host, run: &mut Run, client: ClientKey) -> bool {
         let Some(mut debugged) = run.debugged.take() else { return true };
-        let slice_ends_ns = (self.monotonic_ns)().saturating_add(SLICE_NS);
+        let slice_ends_ns = self.clock.now_ns().saturating_add(SLICE_NS);
         let has_ended = loop {
             let answer = std::mem::replace(&mut debugged.answer, Answer::Go);
             let is_killed = matches!(run.answer, Answer::Kill(_));
@@ -185,7 +185,7 @@ impl Engine {
                 Step::MayRun => self.tell_rights(run),
                 Step::Log(level) => self.log_of_script(run, level),
                 Step::Pause => {
-                    let now_ns = (self.monotonic_ns)();
+                    let now_ns = self.clock.now_ns();
                     if self.is_endless(now_ns.saturating_sub(debugged.resumed_ns)) {
                         debugged.time_is_up(run);
                     }

@@ -1,7 +1,7 @@
 //! Running scripts and functions.
 
-pub(crate) mod debug_copy;
+mod debug_copy;
 mod debugging;
 mod run;
 
-pub(crate) use run::{Aside, Program, busy_with};
+pub(crate) use run::{Program, Runs, busy_with};

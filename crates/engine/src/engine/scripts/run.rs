@@ -13,14 +13,14 @@
 
 use super::debugging::Debugged;
 use crate::clients::transaction::Queued;
-use crate::clients::{ClientFlags, ClientKey};
-use crate::engine::cluster::ScriptRoutes;
-use crate::engine::frame::{Frame, Origin};
+use crate::clients::{ClientFlags, ClientKey, Origin};
+use crate::engine::frame::Frame;
 use crate::engine::host::Host;
-use crate::engine::{Action, Conditions, Engine};
+use crate::engine::{Action, BTreeMap, Conditions, Engine};
 use crate::error::{self, Error, Result};
+use crate::routing::ScriptRoutes;
 use crate::scripts::declared::Declared;
-use crate::scripts::{Scripts, Sha, sha_text};
+use crate::scripts::{Sha, Terms, sha_text};
 use crate::store::effects::Route;
 use crate::table::Command;
 use crate::table::request::Request;
@@ -108,7 +108,18 @@ pub(crate) struct Aside {
     unwanted_from: Option<usize>,
 }
 
-impl Scripts {
+/// The scripts that have begun and not ended.
+#[derive(Debug, Default)]
+pub(crate) struct Runs {
+    /// Where the output of the EXEC that runs begins, if its client wants none of it.
+    pub(crate) unwanted_exec: Option<usize>,
+    /// The script that has been put aside, if any.
+    pub(crate) aside: Option<Box<Aside>>,
+    /// Scripts that are debugged on copies of the data, by their clients.
+    pub(crate) copies: BTreeMap<ClientKey, Box<super::debug_copy::DebugCopy>>,
+}
+
+impl Runs {
     /// The client whose script has been put aside.
     pub(crate) fn aside_client(&self) -> Option<ClientKey> {
         self.aside.as_ref().map(|aside| aside.client)
@@ -170,7 +181,7 @@ impl Engine {
     ) -> Result<Run> {
         let (kind, function, declared, name): (Kind, Function, Option<Declared>, Name) = match program {
             Program::Script(sha) => {
-                let (function, declared) = self.use_script(sha).ok_or(error::NO_SCRIPT)?;
+                let (function, declared) = self.scripts.use_script(sha).ok_or(error::NO_SCRIPT)?;
                 (Kind::Scripts, function, declared, Name::Script(*sha))
             }
             Program::Function(name, function, declared) => {
@@ -183,11 +194,11 @@ impl Engine {
         let declares = |flag| declared.is_some_and(|declared| declared.has(flag));
         // A script without a shebang is older than the rule of one slot.
         let may_cross_slots = declared.is_none() || declares(Declared::ALLOW_CROSS_SLOT_KEYS);
-        let routes = self.script_routes(args.get(first_key).filter(|_| keys > 0), may_cross_slots);
+        let routes = self.router().script_routes(args.get(first_key).filter(|_| keys > 0), may_cross_slots);
         if routes.is_some() && declares(Declared::NO_CLUSTER) {
             return Err(Error::fixed("ERR Can not run script on cluster, 'no-cluster' flag is set."));
         }
-        let command = self.running.expect("a script runs in a command");
+        let command = self.clients.running.expect("a script runs in a command");
         let out_of_memory = self.conditions.any(Conditions::MEMORY) && !self.store.from_primary && !self.make_room();
         let given = args.iter_from(first_key);
         let (mut few, many): ([&[u8]; FEW], Vec<&[u8]>);
@@ -202,8 +213,8 @@ impl Engine {
         };
         let (keys, words) = words.split_at(keys);
 
-        let frozen_us = self.time_us();
-        let mut vm = self.take_vm(kind);
+        let frozen_us = self.clock.time_us();
+        let mut vm = self.scripts.take_vm(self.script_terms(), kind);
         let in_quorum = self.config.quorum_voters.get() > 0 || self.status.leads_quorum;
         vm.set_must_propagate(in_quorum && !self.store.from_primary);
         let (mut caller, own) = self.begin_script();
@@ -222,34 +233,35 @@ impl Engine {
             out_of_memory,
             wrote: false,
             effects_max: self
+                .store
                 .propagation
                 .pending_bytes()
                 .saturating_add(self.config.client_query_buffer_limit.get() as usize),
             routes,
-            began_ns: self.tick_ns,
+            began_ns: self.clock.tick_ns,
             answer: Answer::Go,
             debugged,
         };
         self.take_up(own);
-        self.propagation.begin_transaction();
-        self.frozen_us = Some(frozen_us);
+        self.store.propagation.begin_transaction();
+        self.clock.frozen_us = Some(frozen_us);
         Ok(run)
     }
 
     /// Lets a run go on until it ends; false where it has taken so long that others must be looked after.
     fn drive(&mut self, host: &mut dyn Host, run: &mut Run) -> bool {
-        let slice_ends_ns = (self.monotonic_ns)().saturating_add(SLICE_NS);
+        let slice_ends_ns = self.clock.now_ns().saturating_add(SLICE_NS);
         loop {
             match run.running.step(run.answer) {
                 Step::Call => {
                     self.call_of_script(host, run);
-                    if self.tick_ns >= slice_ends_ns {
+                    if self.clock.tick_ns >= slice_ends_ns {
                         return false;
                     }
                 }
                 Step::MayRun => self.tell_rights(run),
                 Step::Log(level) => self.log_of_script(run, level),
-                Step::Pause if (self.monotonic_ns)() >= slice_ends_ns => return false,
+                Step::Pause if self.clock.now_ns() >= slice_ends_ns => return false,
                 // Only a run that is debugged tells of itself, and `debugging.rs` drives it.
                 Step::Pause | Step::Debug(_) => {}
                 Step::Done => return true,
@@ -266,7 +278,9 @@ impl Engine {
             Err((command, _)) => command.filter(|command| command.subcommands.is_empty() || args.len() == 1),
         };
         *run.running.reply() = match named {
-            Some(command) if self.check_rights(self.current, &Request::new(command, &args)).is_ok() => b"1".to_vec(),
+            Some(command) if self.check_rights(self.clients.current, &Request::new(command, &args)).is_ok() => {
+                b"1".to_vec()
+            }
             Some(_) => b"0".to_vec(),
             None => Vec::new(),
         };
@@ -274,7 +288,7 @@ impl Engine {
 
     pub(super) fn log_of_script(&mut self, run: &Run, level: i32) {
         let text = String::from_utf8_lossy(&run.running.request()[0]).into_owned();
-        self.actions.push_back(Action::Log(level as u8, text));
+        self.clients.actions.push_back(Action::Log(level as u8, text));
     }
 
     /// Runs a command that a script calls; false where it may not.
@@ -282,7 +296,7 @@ impl Engine {
     pub(super) fn call_of_script(&mut self, host: &mut dyn Host, run: &mut Run) -> bool {
         self.out.buf.clear();
         self.out.protocol = run.running.protocol();
-        if let Some(client) = self.clients.get_mut(self.current) {
+        if let Some(client) = self.clients.caller_mut() {
             client.traffic.commands += 1;
         }
         let args = run.running.request();
@@ -297,15 +311,15 @@ impl Engine {
             Ok(request) => {
                 run.wrote |= request.command.flags.has(Flags::WRITE);
                 // What the script did before is not the command's time.
-                self.tick_ns = (self.monotonic_ns)();
+                self.clock.restart_tick();
                 let destinations = run.running.destinations();
-                self.propagation.route = match (destinations.replicas, destinations.aof) {
+                self.store.propagation.route = match (destinations.replicas, destinations.aof) {
                     (true, _) => Route::Stream,
                     (false, true) => Route::Local,
                     (false, false) => Route::Nowhere,
                 };
                 self.call(host, &request);
-                self.propagation.route = Route::Stream;
+                self.store.propagation.route = Route::Stream;
                 if self.out.take_cut() {
                     self.out.buf = Vec::new();
                     self.fail(&Error::fixed("ERR not enough memory for the reply to this command"));
@@ -347,7 +361,7 @@ impl Engine {
             return refuse(Error::fixed("ERR Can not execute the command on a stale replica"));
         }
         let request = Request::new(command, args);
-        if let Err(denial) = self.check_rights(self.current, &request) {
+        if let Err(denial) = self.check_rights(self.clients.current, &request) {
             return refuse(self.refuse_right(&request, denial));
         }
         if run.read_only && flags.any(Flags::WRITE | Flags::MAY_REPLICATE) {
@@ -356,7 +370,7 @@ impl Engine {
         // Effects stay in memory until the script ends, however little data they leave behind. Replicas have the same limit.
         if !obeyed
             && flags.any(Flags::WRITE | Flags::MAY_REPLICATE)
-            && self.propagation.pending_bytes() > run.effects_max
+            && self.store.propagation.pending_bytes() > run.effects_max
         {
             return refuse(Error::fixed("ERR not enough memory: the script's writes exceed client-query-buffer-limit"));
         }
@@ -386,8 +400,8 @@ impl Engine {
     /// A run has ended: the caller's frame comes back, with the reply.
     fn end_run(&mut self, run: Run) -> Result {
         let Run { mut running, kind, name, caller, reply_start, wrote, .. } = run;
-        self.propagation.end_transaction();
-        self.frozen_us = None;
+        self.store.propagation.end_transaction();
+        self.clock.frozen_us = None;
         let failure = running.take_failure();
         let mut out = std::mem::take(running.out());
         let reply = out.buf.get(reply_start..).unwrap_or_default();
@@ -412,21 +426,21 @@ impl Engine {
                 Ok(())
             }
         };
-        self.give_vm(kind, running.finish());
-        let messages = std::mem::take(&mut self.deferred.buf);
+        self.scripts.give_vm(kind, running.finish());
+        let messages = std::mem::take(&mut self.clients.deferred.buf);
         self.take_up(caller);
         self.out = out;
-        self.deferred.buf.extend_from_slice(&messages);
-        if wrote && let Some(client) = self.clients.get_mut(self.current) {
-            client.write_offset = self.propagation.end_offset;
+        self.clients.deferred.buf.extend_from_slice(&messages);
+        if wrote && let Some(client) = self.clients.caller_mut() {
+            client.write_offset = self.store.propagation.end_offset;
         }
         result
     }
 
     /// The run waits until the event loop has done a round; its client waits with it.
     pub(super) fn put_aside(&mut self, mut run: Run, args: &Args) {
-        let client = self.current;
-        let time = (self.store.now_ms, self.frozen_us.take().unwrap_or_default());
+        let client = self.clients.current;
+        let time = (self.store.now_ms, self.clock.frozen_us.take().unwrap_or_default());
         let own = self.lay_down();
         // The caller's frame stays with the run; until the command returns, one like it is here.
         let protocol = run.running.out().protocol;
@@ -436,12 +450,12 @@ impl Engine {
         let unwanted =
             self.clients[client].flags.any(ClientFlags::REPLY_OFF | ClientFlags::REPLY_SKIP | ClientFlags::PRIMARY);
         let reply_start = match run.caller.origin() {
-            Origin::Transaction => self.scripts.unwanted_exec.unwrap_or(run.reply_start),
+            Origin::Transaction => self.runs.unwanted_exec.unwrap_or(run.reply_start),
             Origin::Client | Origin::Script => run.reply_start,
         };
         let unwanted_from = unwanted.then_some(reply_start);
         let aside = Aside { run, own, client, time, rest: None, told: false, gone: false, unwanted_from };
-        self.scripts.aside = Some(Box::new(aside));
+        self.runs.aside = Some(Box::new(aside));
     }
 
     /// Whether a script has been put aside: the data is in the middle of a change.
@@ -452,12 +466,12 @@ impl Engine {
 
     /// Whose script has been put aside.
     pub fn client_of_script(&self) -> Option<ClientKey> {
-        self.scripts.aside.as_ref().map(|aside| aside.client)
+        self.runs.aside.as_ref().map(|aside| aside.client)
     }
 
     /// The error for those who want something while a script runs too long; nothing as long as they may just wait.
     pub fn busy(&self) -> Option<Error> {
-        let run = &self.scripts.aside.as_ref()?.run;
+        let run = &self.runs.aside.as_ref()?.run;
         self.is_slow(run).then(|| busy_with(run.kind))
     }
 
@@ -482,7 +496,7 @@ impl Engine {
     /// Shows MONITOR a command that calls others, before these.
     pub(crate) fn show_monitors(&mut self, args: &Args) {
         if self.conditions.any(Conditions::MONITORED)
-            && let Some(command) = self.running
+            && let Some(command) = self.clients.running
         {
             self.feed_monitors(command, args);
         }
@@ -490,44 +504,44 @@ impl Engine {
 
     /// Goes on with the script that was put aside.
     pub fn resume_script(&mut self, host: &mut dyn Host) {
-        if !self.scripts.copies.is_empty() {
+        if !self.runs.copies.is_empty() {
             self.go_on_with_copies(host);
         }
-        let Some(mut aside) = self.scripts.aside.take() else { return };
+        let Some(mut aside) = self.runs.aside.take() else { return };
         if !aside.told && self.is_slow(&aside.run) {
             aside.told = true;
             self.tell_of_slow_run(&aside.run);
         }
         if !self.may_go_on(&mut aside) {
-            self.scripts.aside = Some(aside);
+            self.runs.aside = Some(aside);
             return;
         }
         let Aside { mut run, own, client, mut time, mut rest, told, gone, unwanted_from } = *aside;
         if told && run.debugged.is_none() {
             // A script that runs too long may wait for a time that never comes while its clock stands still. So `TIME` moves
             // on, but keys still must not expire between two of its commands.
-            time.1 = self.time_us();
+            time.1 = self.clock.time_us();
         }
         let outer = self.lay_down();
         let outer_ms = self.store.now_ms;
         self.take_up(own);
         self.store.set_time(time.0);
-        self.frozen_us = Some(time.1);
+        self.clock.frozen_us = Some(time.1);
         let has_ended = match run.debugged {
             None => self.drive(host, &mut run),
             Some(_) => self.drive_debugged(host, &mut run, client),
         };
         if !has_ended {
-            self.frozen_us = None;
+            self.clock.frozen_us = None;
             let own = self.lay_down();
             self.take_up(outer);
             self.store.set_time(outer_ms);
-            self.scripts.aside = Some(Box::new(Aside { run, own, client, time, rest, told, gone, unwanted_from }));
+            self.runs.aside = Some(Box::new(Aside { run, own, client, time, rest, told, gone, unwanted_from }));
             return;
         }
         let was_debugged = run.debugged.is_some();
         // A person's time is not the command's.
-        let began_ns = if was_debugged { (self.monotonic_ns)() } else { run.began_ns };
+        let began_ns = if was_debugged { self.clock.now_ns() } else { run.began_ns };
         let (command, reply_start) = (run.command, run.reply_start);
         self.conditions.set(Conditions::SCRIPT, false);
         let result = self.end_run(run);
@@ -539,7 +553,7 @@ impl Engine {
         if let Some((queued, exec)) = rest.take() {
             if !self.run_queued(host, queued, exec) {
                 // Another script of the transaction was put aside: the reply so far is with it.
-                if let Some(aside) = &mut self.scripts.aside {
+                if let Some(aside) = &mut self.runs.aside {
                     (aside.gone, aside.unwanted_from) = (gone, unwanted_from);
                 }
                 self.take_up(outer);
@@ -550,24 +564,31 @@ impl Engine {
         self.count_resumed_for_slot(began_ns, reply_start);
         self.end_late(client, outer, unwanted_from);
         if was_debugged {
-            self.close_after_reply(client);
+            self.clients.close_after_reply(client);
         }
         if gone {
             self.remove_client(client);
         }
-        if self.blocking.has_ready(&self.store) {
+        if self.store.has_ready() {
             self.serve_blocked(host);
         }
     }
 
     /// A command has ended that began in an earlier round.
     fn command_ended_late(&mut self, command: &'static Command, began_ns: u64, failed: bool) {
-        let took_ns = (self.monotonic_ns)().saturating_sub(began_ns);
+        let took_ns = self.clock.now_ns().saturating_sub(began_ns);
         self.stats.command_ran(command.index, took_ns, failed);
         if took_ns >= self.stats.slow_ns
-            && let Some(request) = self.blocking.request_of(self.current).cloned()
+            && let Some(request) = self.blocking.request_of(self.clients.current).cloned()
         {
-            self.command_was_slow(command, &request.args(), took_ns);
+            self.stats.command_was_slow(
+                command,
+                &request.args(),
+                took_ns,
+                self.store.now_ms / 1000,
+                &self.clients,
+                &self.config,
+            );
         }
     }
 
@@ -575,7 +596,7 @@ impl Engine {
     fn end_late(&mut self, key: ClientKey, outer: Frame, unwanted_from: Option<usize>) {
         let (mut reply, db) = (std::mem::take(&mut self.out), self.store.db);
         reply.truncate(unwanted_from.unwrap_or(usize::MAX));
-        reply.buf.append(&mut self.deferred.buf);
+        reply.buf.append(&mut self.clients.deferred.buf);
         self.take_up(outer);
         let Some(client) = self.clients.get_mut(key) else { return };
         client.db = db;
@@ -584,15 +605,15 @@ impl Engine {
         client.out.protocol = reply.protocol;
         client.out.append(reply);
         if !std::mem::replace(&mut client.in_dirty_list, true) {
-            self.dirty_clients.push(key);
+            self.clients.dirty.push(key);
         }
         // Whoever has waited comes first: the next request of this one may be a script, too.
-        self.actions.push_back(Action::ResumePostponed);
-        self.unblock(key);
+        self.clients.actions.push_back(Action::ResumePostponed);
+        self.blocking.unblock(&mut self.store, &mut self.clients, key);
     }
 
     fn ran_ms(&self, run: &Run) -> u64 {
-        (self.monotonic_ns)().saturating_sub(run.began_ns) / 1_000_000
+        self.clock.now_ns().saturating_sub(run.began_ns) / 1_000_000
     }
 
     /// Whether a run has taken longer than `busy-reply-threshold`.
@@ -609,16 +630,16 @@ impl Engine {
         };
         let text = run.name.text();
         let name = String::from_utf8_lossy(&text);
-        self.actions.push_back(Action::Warn(format!(
+        self.clients.actions.push_back(Action::Warn(format!(
             "Slow script detected: still in execution after {ran_ms} milliseconds. You can try killing the script using the {command} command. Script name is: {name}."
         )));
         // Clients that have waited until now are told.
-        self.actions.push_back(Action::ResumePostponed);
+        self.clients.actions.push_back(Action::ResumePostponed);
     }
 
     /// `SCRIPT KILL` and `FUNCTION KILL`.
     pub(crate) fn kill_script(&mut self, kind: Kind) -> Result {
-        let Some(aside) = &mut self.scripts.aside else {
+        let Some(aside) = &mut self.runs.aside else {
             return Err(Error::fixed("NOTBUSY No scripts in execution right now."));
         };
         if self.clients.get(aside.client).is_some_and(|client| client.flags.any(ClientFlags::PRIMARY)) {
@@ -642,8 +663,14 @@ impl Engine {
     fn begin_script(&mut self) -> (Frame, Frame) {
         let caller = self.lay_down();
         // The reply of a command becomes values of the script: a larger one would find no room there.
-        let own = caller.nested(Origin::Script, Out::with_max(Protocol::V2, self.vm_memory_max()));
+        let own = caller.nested(Origin::Script, Out::with_max(Protocol::V2, self.script_terms().memory_max));
         (caller, own)
+    }
+
+    /// The limits of the running client's scripts.
+    #[inline]
+    pub fn script_terms(&self) -> Terms {
+        Terms::new(&self.config, self.store.from_primary, self.clock.monotonic_ns)
     }
 }
 

@@ -139,7 +139,7 @@ impl ClusterHost for Host<'_> {
             Action::Close(link) => driver.links.close(link),
             Action::Save { id, text } => driver.file.save(id, text),
             Action::Changed => self.update_routes(),
-            Action::Flush => engine::commands::keys::empty_all(engine),
+            Action::Flush => engine.empty_all(),
             Action::DropSlots(slots) => engine.drop_slots(&slots),
             Action::Move(action) => driver.moves.carry_out(engine, action),
             Action::Deliver { sharded, channel, message } => engine.deliver_from_bus(sharded, &channel, &message),

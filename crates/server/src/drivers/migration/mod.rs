@@ -1,7 +1,7 @@
 //! The driver of `MIGRATE`, and of the threads that decode for `RESTORE`.
 //!
 //! A key is deleted here only when the target has confirmed it. Mostly that happens on the event loop, and no other client is served
-//! meanwhile, as in Redis. In a cluster big values go to a thread, and the engine holds their keys (`engine/src/routing/holds.rs`).
+//! meanwhile, as in Redis. In a cluster big values go to a thread, and the engine holds their keys (`engine/src/engine/cluster/holds.rs`).
 //! A commit quorum does that with all keys of a migrating slot (`turn.rs`).
 
 mod exchange;

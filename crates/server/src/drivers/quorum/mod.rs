@@ -43,7 +43,7 @@ impl Quorum {
 }
 
 fn close_clients(cx: &mut Context) {
-    let in_shutdown: Vec<ClientKey> = cx.engine.clients_in_shutdown().into_iter().collect();
+    let in_shutdown: Vec<ClientKey> = cx.engine.blocking().clients_in_shutdown().into_iter().collect();
     let is_client = |key| {
         let conn = cx.conn_of(key).and_then(|id| cx.connections.get(id));
         conn.is_some_and(|conn| conn.peer == Peer::Client) && !in_shutdown.contains(&key)
@@ -56,7 +56,7 @@ fn close_clients(cx: &mut Context) {
             // A script is still running: it is this client's, or it could wake this client.
             cx.engine.close(key);
         } else if !flags.any(ClientFlags::VOTER | ClientFlags::CLOSE_AFTER_REPLY) {
-            cx.engine.close_after_reply(key);
+            cx.engine.clients_mut().close_after_reply(key);
         }
     }
 }

@@ -122,7 +122,7 @@ impl Relay {
             };
             if flags.any(ClientFlags::BLOCKED) || cx.membership.sendable(key.0).is_some() {
                 cx.engine.sessions_mut().moving.push(key);
-            } else if let Some(leaving) = cx.engine.take_session(key) {
+            } else if let Some(leaving) = cx.engine.clients_mut().take_session(key) {
                 self.take_over(cx, key, conn, leaving);
             }
         }
@@ -200,7 +200,7 @@ impl Relay {
         engine.end();
         if let Err(unfit) = resumed {
             log!(Verbose, "primary-port closes {}: {unfit}", engine.clients()[key].addr);
-            engine.close_after_reply(key);
+            engine.clients_mut().close_after_reply(key);
         } else if engine.store().is_replica {
             // The relay's view is that of the last round's end.
             engine.move_sessions(cx.membership.node().lineage().history().id.as_str());

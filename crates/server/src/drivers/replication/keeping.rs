@@ -50,7 +50,7 @@ impl Keeping {
             AtRisk::DataFile => None,
         };
         // Without a position, a server that opens the copy belongs to no group.
-        let options = SaveOptions::new(engine, keyspace::memory::used_memory(), None);
+        let options = engine.save_options(keyspace::memory::used_memory(), None);
         let files_max = engine.config().repl_keep_replaced_files.get() as usize;
         Self { snapshot, options, place: Place::of(engine), files_max, threads }
     }

@@ -191,7 +191,7 @@ impl Transfers {
         let begun_ns = crate::os::clock::monotonic_ns();
         let mut options = dataset::save_options(cx.engine, cx.membership);
         options.cancel = Some(group.cancel.clone());
-        options.add_open_slots(cx.engine);
+        options.add_open_slots(cx.engine.open_slots());
         options.backlen = Some(backlen);
         options.dialect = if for_valkey { RdbDialect::Valkey } else { RdbDialect::Redis };
         if parts == Parts::Nothing {

@@ -159,7 +159,7 @@ impl Streams {
                 self.sort_writes(engine);
                 if let Some(import) = self.imports.remove(&job) {
                     if let Some(key) = import.client(engine) {
-                        engine.close_after_reply(key);
+                        engine.clients_mut().close_after_reply(key);
                     }
                     engine.end_import(import.id);
                 }

@@ -6,9 +6,8 @@
 use crate::os::log::log;
 use crate::os::{process, worker};
 use base::slots::SlotSet;
-use engine::clients::transit::allocated;
 use engine::engine::Engine;
-use engine::rdb::SaveOptions;
+use engine::store::effects::allocated;
 use net::Waker;
 use persist::{Sink, SinkError};
 use std::collections::VecDeque;
@@ -66,7 +65,7 @@ impl Outflow {
 
     /// Queues the keys that the slots have now, behind their size.
     pub fn push_snapshot(&mut self, engine: &Engine, slots: Box<SlotSet>, waker: &Waker) {
-        let (snapshot, options) = (engine.store().keyspace.snapshot(), SaveOptions::new(engine, 0, None));
+        let (snapshot, options) = (engine.store().keyspace.snapshot(), engine.save_options(0, None));
         let (sender, receiver) = sync_channel(CHUNKS_AHEAD);
         let mut chunks = Chunks { sender, ahead_bytes: self.ahead_bytes.clone(), waker: waker.clone() };
         let (wanted, alarm) = (slots.clone(), waker.clone());
