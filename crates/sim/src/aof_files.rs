@@ -1,7 +1,7 @@
 //! A server's append-only file on its simulated disk, and the threads that work on it.
 
 use crate::disk::SimDisk;
-use aof::{Directory, Job, Location, Outcome};
+use aof::{Action, Directory, Job, Location, Outcome};
 use base::rng::Rng;
 use persist::SinkError;
 use persist::disk::Handle;
@@ -27,6 +27,22 @@ pub fn write_base(file: &Handle, commands: &[u8]) -> Result<(), SinkError> {
 }
 
 impl AofFiles {
+    /// The files on this disk, before a process has read them.
+    pub fn on(disk: SimDisk) -> Self {
+        Self { disk, ..Self::default() }
+    }
+
+    /// Notes the work that an action asks for. `base` encodes the present data.
+    pub fn accept(&mut self, action: Action, base: impl FnOnce() -> Vec<u8>) {
+        match action {
+            Action::Run(job) => assert!(self.job.replace(job).is_none(), "one job at a time"),
+            Action::Snapshot { .. } => self.snapshot = Some(base()),
+            Action::WriteBase { rewrite, file } => self.base = Some((rewrite, file)),
+            Action::CancelBase => (self.snapshot, self.base) = (None, None),
+            Action::Close(_) | Action::Log(..) => {}
+        }
+    }
+
     /// The directory of a process that starts.
     pub fn attach(&mut self) -> &mut Directory {
         let location = Location { dir: "aof".into(), stem: "a".into() };
@@ -53,7 +69,7 @@ impl AofFiles {
 
     /// The process has ended, and the page cache survives.
     pub fn kill(&mut self) {
-        *self = Self { disk: self.disk.image().after_kill(), ..Self::default() };
+        *self = Self::on(self.disk.image().after_kill());
     }
 
     /// The machine has lost power, after [`AofFiles::kill`].

@@ -62,7 +62,7 @@ impl World {
         };
         let others = self.group.servers.iter().enumerate().filter(|(at, _)| *at != server);
         others
-            .filter_map(|(_, other)| other.node()?.lineage().position())
+            .filter_map(|(_, other)| other.member()?.position())
             .any(|(other_id, offset)| other_id == id && offset > end)
     }
 
@@ -103,7 +103,7 @@ impl World {
             // A server that it has not heard of may lead others.
             nobody_leads: (0..self.servers.len())
                 .filter(|s| *s == primary || as_known(*s).is_some())
-                .all(|s| self.group.servers[s].node().is_none_or(|n| n.is_replica() && !n.is_linked())),
+                .all(|s| self.group.servers[s].member().is_none_or(|n| n.is_replica() && !n.is_linked())),
             info_age_ms: if down_for_ms.is_some() { 5000 } else { self.plan.info_ms * 3 },
             others: &others,
         };

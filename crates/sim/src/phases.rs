@@ -29,7 +29,7 @@ pub fn agreement(world: &World) -> Result<usize, String> {
     if !world.server_runs(primary) {
         return Err(format!("the primary {primary} is dead"));
     }
-    for i in (0..world.servers.len()).filter(|i| world.group.servers[*i].member.is_some()) {
+    for i in (0..world.servers.len()).filter(|i| world.group.servers[*i].node.is_some()) {
         if i == primary {
             if let Some(other) = world.group.follows(i) {
                 return Err(format!("the primary {i} is a replica of {other}"));

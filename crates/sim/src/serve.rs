@@ -6,7 +6,7 @@ use crate::net::{ConnId, NodeId, Payload};
 use crate::replication::{Data, DataFile, PORT, Question, address, server_at};
 use crate::server::{Disk, Server};
 use crate::world::{Happening, World};
-use member::{Answer, Event, Writes};
+use member::{Answer, Event, Member, Writes};
 use repl::FailoverRequest;
 use sentinel::{Hello, Reply};
 use std::fmt::Write;
@@ -27,6 +27,7 @@ fn error(text: &str) -> Reply {
 impl World {
     /// A command arrives at a server that runs.
     pub(crate) fn serve(&mut self, server: usize, conn: ConnId, args: Vec<Vec<u8>>) {
+        self.group.wake(server);
         // PUBLISH counts as a write: it and all behind it on its connection wait for the end of a pause.
         let paused = self.holds_writes(server);
         if !self.conns[conn].deferred.is_empty() || (paused && args[0] == b"PUBLISH") {
@@ -147,9 +148,9 @@ impl World {
     /// What `INFO` says.
     fn info(&self, server: usize) -> String {
         let (now_ms, group, process) = (self.now as i64, &self.group.servers[server], &self.servers[server]);
-        let node = group.node().expect("it answers");
+        let member = group.member().expect("it answers");
         let mut text = String::with_capacity(900);
-        let role = if node.is_replica() { "slave" } else { "master" };
+        let role = if member.is_replica() { "slave" } else { "master" };
         let _ = write!(
             text,
             "# Server\r\nredis_version:7.2.4\r\nrun_id:{}\r\n\r\n# Replication\r\nrole:{role}\r\n",
@@ -158,33 +159,33 @@ impl World {
         if self.plan.watched {
             text.push_str("rekindle_version:0.1.0\r\n");
         }
-        if let Some(link) = node.link() {
+        if let Some(link) = member.link() {
             let ((host, port), status) = (link.primary(), if link.is_up() { "up" } else { "down" });
             let _ = write!(
                 text,
                 "master_host:{host}\r\nmaster_port:{port}\r\nmaster_link_status:{status}\r\nslave_repl_offset:{}\r\n",
-                node.offset()
+                member.offset()
             );
             if !link.is_up() {
-                let seconds = link.down_s(now_ms, node.is_watched());
+                let seconds = link.down_s(now_ms, member.node().is_watched());
                 let _ = write!(text, "master_link_down_since_seconds:{seconds}\r\n");
             }
-            let priority = if node.has_lost_data_to_sync() { 0 } else { process.priority };
+            let priority = if member.node().has_lost_data_to_sync() { 0 } else { process.priority };
             let _ = write!(text, "slave_priority:{priority}\r\nreplica_announced:1\r\n");
         }
-        let replicas = node.replicas();
+        let replicas = member.replicas();
         for (n, (id, replica)) in replicas.iter().enumerate() {
             let (ip, port) = replicas.contact(id).map_or(("", 0), |contact| (contact.ip(), contact.port));
             let (state, offset) = (replica.state_name(), replica.acknowledged());
             let _ = write!(text, "slave{n}:ip={ip},port={port},state={state},offset={offset},lag=0\r\n");
         }
-        let history = node.history();
+        let history = member.history();
         let _ = write!(
             text,
             "master_replid:{}\r\nmaster_replid2:{}\r\nmaster_repl_offset:{}\r\nsecond_repl_offset:{}\r\n",
             history.id,
             history.second_id,
-            node.offset(),
+            member.offset(),
             history.second_offset
         );
         if !self.plan.old_servers {
@@ -195,7 +196,7 @@ impl World {
                 self.group.tree.len(process.loaded)
             );
         }
-        if let Some(ms) = node.started_as_primary_ms_ago(now_ms).filter(|_| !self.plan.old_servers) {
+        if let Some(ms) = member.node().started_as_primary_ms_ago(now_ms).filter(|_| !self.plan.old_servers) {
             let _ = write!(text, "started_as_primary_ms_ago:{ms}\r\n");
         }
         let keys = self.group.tree.len(group.data);
@@ -241,8 +242,8 @@ impl World {
     pub(crate) fn look_at_servers(&mut self, knows: Option<ConnId>) {
         for server in 0..self.servers.len() {
             let holds = self.member_holds_writes(server);
-            let Some(node) = self.group.servers[server].node() else { continue };
-            let (is_replica, is_linked) = (node.is_replica(), node.is_linked());
+            let Some(member) = self.group.servers[server].member() else { continue };
+            let (is_replica, is_linked) = (member.is_replica(), member.is_linked());
             let process = &mut self.servers[server];
             if is_linked && std::mem::take(&mut process.has_lost) {
                 process.regained_at = Some(self.now);
@@ -265,7 +266,7 @@ impl World {
     /// A starting server asks a sentinel for the primary, until it gets an answer or the time is up.
     pub(crate) fn ask_sentinel(&mut self, question: Question) {
         let (server, at) = (question.server, self.nodes.len() + question.server);
-        if self.group.servers[server].member.is_none() || self.group.servers[server].run != question.run {
+        if self.group.servers[server].node.is_none() || self.group.servers[server].run != question.run {
             return;
         }
         if self.now >= question.until && self.server_runs(server) {
@@ -299,12 +300,12 @@ impl World {
     /// Whether a server does anything now.
     pub fn server_runs(&self, server: usize) -> bool {
         let server = &self.group.servers[server];
-        server.member.is_some() && self.now >= server.hung_until
+        server.node.is_some() && self.now >= server.hung_until
     }
 
     /// Whether the stream of its primary reaches a server.
     pub fn is_linked(&self, server: usize) -> bool {
-        self.group.servers[server].node().is_some_and(repl::Node::is_linked)
+        self.group.servers[server].member().is_some_and(Member::is_linked)
     }
 
     /// Whether clients that write to a server have to wait.
@@ -343,12 +344,12 @@ impl World {
     /// Notes what a server has before it ends, to tell whether its next start has lost any of it.
     pub fn remember_data(&mut self, server: usize) {
         let group = &self.group.servers[server];
-        let Some(node) = group.node() else { return };
+        let Some(member) = group.member() else { return };
         let process = &mut self.servers[server];
         if group.serves() {
             // Old servers forget whose history their own began with.
-            let forgets = self.plan.old_servers && !node.is_replica();
-            process.had = DataFile { data: group.data, position: node.lineage().position().filter(|_| !forgets) };
+            let forgets = self.plan.old_servers && !member.is_replica();
+            process.had = DataFile { data: group.data, position: member.position().filter(|_| !forgets) };
             // What it had when it had run for long enough is its data, however much was lost before.
             process.has_lost &= self.now < process.started_at + LOSS_MS;
         }
@@ -356,7 +357,7 @@ impl World {
 
     /// Kills a server.
     pub fn crash_server(&mut self, server: usize, reset: bool) {
-        if self.group.servers[server].member.is_none() {
+        if self.group.servers[server].node.is_none() {
             return;
         }
         self.tell(|| format!("server {server} crashes"));
@@ -372,7 +373,7 @@ impl World {
 
     /// Starts it again.
     pub fn start_server(&mut self, server: usize, disk: Disk) {
-        if self.group.servers[server].member.is_some() || self.servers[server].dead_for_good {
+        if self.group.servers[server].node.is_some() || self.servers[server].dead_for_good {
             return;
         }
         self.group.strangers.remove(&server);

@@ -385,7 +385,7 @@ impl World {
             true => (self.nodes[to].sentinel.is_some(), self.nodes[to].run),
             false => {
                 let server = &self.group.servers[to - sentinels];
-                (server.member.is_some(), server.run)
+                (server.node.is_some(), server.run)
             }
         };
         let c = &mut self.conns[conn];

@@ -1,4 +1,4 @@
-//! The crash simulator: a real [`aof::Aof`] and [`repl::Node`] on a [simulated disk](crate::disk), with a list of writes as data.
+//! The crash simulator: a real [`node::DataNode`] on a [simulated disk](crate::disk), with a list of writes as data.
 //!
 //! ```text
 //!   model primary ─► the server ─► model replica        random steps: writes, transactions, slow jobs, rewrites, disk faults,

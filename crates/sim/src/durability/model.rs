@@ -1,12 +1,12 @@
 //! What the server's data was at each moment and what it has promised, and the check of a recovery against that.
 
+use crate::aof_files::AofFiles;
 use crate::disk::SimDisk;
-use aof::{AofError, Directory, Location, Opened, Preamble, RecoverOptions, Refusal, Replay};
+use aof::{AofError, Directory, Opened, Preamble, RecoverOptions, Refusal, Replay};
 use member::files::{SnapshotHeader, Source, choose};
 use persist::disk::{Cursor, Disk, Mode};
 use repl::ReplicationId;
 use resp::{Args, Value};
-use std::sync::Arc;
 
 /// One write: its database and its number. Odd numbers are local writes, which are in no stream.
 pub(super) type Write = (usize, u64);
@@ -135,7 +135,7 @@ impl Snapshot {
 
 /// What the files hold after a start.
 pub(super) struct Recovered {
-    pub directory: Directory,
+    pub files: AofFiles,
     pub opened: Opened,
     pub data: Vec<Write>,
 }
@@ -165,17 +165,17 @@ impl Model {
 
     /// Starts from the disk as the server does, and checks the result against the versions from `oldest` on.
     pub fn recover(&self, disk: &SimDisk, oldest: usize, options: RecoverOptions) -> Result<Recovered, Violation> {
-        let mut directory = Directory::new(Arc::new(disk.clone()), Location { dir: "aof".into(), stem: "a".into() });
-        let mut data = Collect(Vec::new());
+        let (mut files, mut data) = (AofFiles::on(disk.clone()), Collect(Vec::new()));
+        let directory = files.attach();
         let found = directory.find().map_err(Violation::Unloadable)?;
         let modified = disk.stat(SNAPSHOT.as_ref()).ok().map(|stat| stat.modified);
         let opened = match choose(found, modified, || Ok(Snapshot::load(disk)))? {
-            Source::Aof => aof::recover(&mut directory, options, &mut data),
+            Source::Aof => aof::recover(directory, options, &mut data),
             Source::Snapshot(saved) => {
                 data.0 = saved;
-                create(&mut directory, &data.0)
+                create(directory, &data.0)
             }
-            Source::Nothing => create(&mut directory, &[]),
+            Source::Nothing => create(directory, &[]),
         };
         let (opened, Collect(data)) = (opened.map_err(Violation::Unloadable)?, data);
         if !self.versions[oldest..].contains(&data) {
@@ -190,6 +190,6 @@ impl Model {
                 return Err(Violation::WrongPosition);
             }
         }
-        Ok(Recovered { directory, opened, data })
+        Ok(Recovered { files, opened, data })
     }
 }

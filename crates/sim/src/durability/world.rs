@@ -3,12 +3,16 @@
 use super::model::{
     History, Model, Recovered, SNAPSHOT, Snapshot, Violation, Write, encode, encode_writes, replicated,
 };
+use crate::aof_files::AofFiles;
 use crate::disk::{Fault, Image, SimDisk};
-use aof::{Directory, Fsync, Job, Outcome, RecoverOptions, Settings};
+use crate::replication::take_sendable;
+use aof::{Fsync, Outcome, RecoverOptions, Settings};
 use base::rng::Rng;
 use member::files::SnapshotHeader;
 use member::{Access, Action, EngineState, Event, Loaded, Member, Now, Output, Start, SyncRequest};
-use persist::disk::{Disk, Handle, Mode};
+use node::round::{self, RoundHost};
+use node::{DataNode, Host};
+use persist::disk::{Disk, Mode};
 use repl::{Feed, Identity, PsyncAnswer, ReplicaId, ReplicationId};
 use std::collections::VecDeque;
 
@@ -59,16 +63,13 @@ struct Save {
 
 /// Everything that a crash takes with it.
 struct Process {
-    member: Member,
-    directory: Directory,
+    node: DataNode,
+    files: AofFiles,
     data: Vec<Write>,
     /// The database that the stream has selected.
     db: Option<usize>,
     local: Vec<(u64, Vec<u8>)>,
-    job: Option<Job>,
     outcome: Option<Outcome>,
-    snapshot: Vec<Write>,
-    base: Option<(u64, Handle)>,
     /// The unsent output of each client.
     outputs: [VecDeque<Reply>; CLIENTS],
     /// The version that last changed each key of a primary, while the file was complete.
@@ -79,6 +80,8 @@ struct Process {
     answered: Vec<Reply>,
     /// The offset at which each version of the current log appeared.
     offsets: Vec<(u64, usize)>,
+    /// What the member has last sent to its primary.
+    to_primary: Option<Vec<u8>>,
 }
 
 struct World<'a> {
@@ -94,6 +97,10 @@ struct World<'a> {
     /// The history of the model primary, while the server is a replica.
     primary: Option<ReplicationId>,
     writes: u64,
+    /// What the commit gate has not seen yet.
+    batch: Batch,
+    /// The first broken promise within the steps of a round.
+    violation: Option<Violation>,
     counts: &'a mut Counts,
 }
 
@@ -130,7 +137,7 @@ pub fn run_seed(seed: u64, counts: &mut Counts) -> Result<(), Violation> {
             .expect("the disk works");
     }
     disk.take_images();
-    let process = Process::start(model.recover(&disk, 0, options)?, settings, false, Now::default(), &mut rng);
+    let (process, loaded) = Process::new(model.recover(&disk, 0, options)?, settings, false, &mut rng);
     let mut world = World {
         rng,
         now: Now::default(),
@@ -142,8 +149,11 @@ pub fn run_seed(seed: u64, counts: &mut Counts) -> Result<(), Violation> {
         replica: None,
         primary: None,
         writes: 0,
+        batch: Batch::Empty,
+        violation: None,
         counts,
     };
+    world.start(loaded);
     world.round(Batch::Empty)?;
     (0..STEPS).try_for_each(|_| world.step())?;
     world.heal()
@@ -158,87 +168,141 @@ fn member_settings(aof: Settings) -> member::Settings {
 }
 
 impl Process {
-    fn start(recovered: Recovered, settings: Settings, is_replica: bool, now: Now, rng: &mut Rng) -> Self {
-        let Recovered { directory, opened, data } = recovered;
-        let mut process = Self {
-            member: Member::new(random_bytes(rng), member_settings(settings)),
-            directory,
+    /// A process that has not started, and what its member is to load.
+    fn new(recovered: Recovered, settings: Settings, is_replica: bool, rng: &mut Rng) -> (Self, Loaded) {
+        let Recovered { files, opened, data } = recovered;
+        let process = Self {
+            node: DataNode::new(Member::new(random_bytes(rng), member_settings(settings))),
+            files,
             data,
             db: is_replica.then(|| opened.position.map_or(0, |(_, db)| db)),
             local: Vec::new(),
-            job: None,
             outcome: None,
-            snapshot: Vec::new(),
-            base: None,
             outputs: Default::default(),
             changed: [0; 2],
             save: None,
             saved: None,
             answered: Vec::new(),
             offsets: Vec::new(),
+            to_primary: None,
         };
-        let follows = is_replica.then(|| ("primary".into(), 1));
-        process.handle(now, Event::Start(Box::new(Start { follows, ..Start::default() })));
         let position = opened.position.map(|(position, _)| (position.id, position.offset));
-        process.handle(now, Event::Loaded(Box::new(Loaded { position, aof: Some(opened), ..Loaded::default() })));
-        process.handle(now, Event::Installed { is_empty: false });
-        process
+        (process, Loaded { position, aof: Some(opened), ..Loaded::default() })
     }
 
-    fn member(&mut self) -> &mut Member {
-        self.member.set_engine_state(EngineState { stream_db: self.db.unwrap_or(0), ..EngineState::default() });
-        &mut self.member
+    fn member(&self) -> &Member {
+        self.node.member()
     }
 
-    fn handle(&mut self, now: Now, event: Event) {
-        self.member().handle(now, event);
+    fn member_mut(&mut self) -> &mut Member {
+        let member = self.node.member_mut();
+        member.set_engine_state(EngineState { stream_db: self.db.unwrap_or(0), ..EngineState::default() });
+        member
     }
 
-    /// Does what the member asks for, until it has something to send to its primary.
-    fn run_actions(&mut self, counts: &mut Counts) -> Option<Vec<u8>> {
-        loop {
-            match self.member.poll()? {
-                Action::Aof(aof::Action::Run(job)) => {
-                    assert!(self.job.replace(job).is_none() && self.outcome.is_none(), "one job at a time");
-                }
-                Action::Aof(aof::Action::Snapshot { .. }) => {
-                    self.snapshot = self.data.clone();
-                    self.db = self.db.filter(|_| self.member.node().is_replica());
-                }
-                Action::Aof(aof::Action::WriteBase { rewrite, file }) => self.base = Some((rewrite, file)),
-                Action::Aof(aof::Action::CancelBase) => self.base = None,
-                Action::Quorum(_) => unreachable!("no server of this world is in a commit quorum"),
-                Action::Refuse(refused) => {
-                    self.outputs[refused.client as usize].truncate(refused.output.start);
-                    counts.refusals += 1;
-                }
-                Action::Replication(repl::Action::Send { bytes, .. }) => return Some(bytes),
-                Action::Aof(aof::Action::Close(_) | aof::Action::Log(..))
-                | Action::Replication(_)
-                | Action::Log(..)
-                | Action::InstallData
-                | Action::Ready
-                | Action::AofSynced
-                | Action::AofFailed
-                | Action::Release(_) => {}
-                Action::AskSentinels { .. }
-                | Action::MatchPrimary { .. }
-                | Action::StoreSentinels { .. }
-                | Action::Stop(_) => {
-                    unreachable!("this world has no sentinels and no stops")
-                }
-            }
+    fn run_job(&mut self) {
+        if let Some((outcome, _)) = self.files.run_job() {
+            self.outcome = Some(outcome);
         }
     }
 }
 
+impl Host for World<'_> {
+    fn node(&self) -> &DataNode {
+        &self.process.node
+    }
+
+    fn node_mut(&mut self) -> &mut DataNode {
+        &mut self.process.node
+    }
+
+    fn change<T>(&mut self, call: impl FnOnce(&mut Member, Now) -> T) -> T {
+        call(self.process.member_mut(), self.now)
+    }
+}
+
+impl RoundHost for World<'_> {
+    fn now(&self) -> Now {
+        self.now
+    }
+
+    fn carry_out(&mut self, action: Action) {
+        let process = &mut self.process;
+        match action {
+            Action::Aof(action) => {
+                assert!(!matches!(action, aof::Action::Run(_)) || process.outcome.is_none(), "one job at a time");
+                if matches!(action, aof::Action::Snapshot { .. }) && !process.member().is_replica() {
+                    process.db = None;
+                }
+                process.files.accept(action, || encode_writes(&process.data));
+            }
+            Action::Refuse(refused) => {
+                process.outputs[refused.client as usize].truncate(refused.output.start);
+                self.counts.refusals += 1;
+            }
+            Action::Replication(repl::Action::Send { bytes, .. }) => process.to_primary = Some(bytes),
+            Action::InstallData => self.handle(Event::Installed { is_empty: false }),
+            Action::Replication(_)
+            | Action::Log(..)
+            | Action::Ready
+            | Action::AofSynced
+            | Action::AofFailed
+            | Action::Release(_) => {}
+            Action::AskSentinels { .. }
+            | Action::MatchPrimary { .. }
+            | Action::StoreSentinels { .. }
+            | Action::Quorum(_)
+            | Action::Stop(_) => unreachable!("this world has no sentinels, no commit quorum and no stops"),
+        }
+    }
+
+    fn hold_replies(&mut self) {
+        self.pass_gate();
+    }
+
+    /// The outcome of a job may take a few rounds to arrive.
+    fn append(&mut self) {
+        if let Some(outcome) = self.process.outcome.take_if(|_| self.rng.below(4) > 0) {
+            self.handle(Event::JobDone { outcome, sync_ns: Some(2_000_000) });
+        }
+        self.handle(Event::Append);
+    }
+
+    fn has_job_ended(&mut self, waits: bool) -> bool {
+        if waits {
+            self.process.run_job();
+        }
+        waits && self.process.outcome.is_some()
+    }
+
+    /// The disk's states so far are judged before the replica and the clients get new promises.
+    fn feed_replicas(&mut self, _may_flush: bool) {
+        self.violation = self.check_images().and_then(|()| self.feed_replica()).err();
+    }
+
+    fn send_replies(&mut self) {
+        self.answer();
+    }
+}
+
 impl World<'_> {
+    fn start(&mut self, loaded: Loaded) {
+        let follows = self.primary.map(|_| ("primary".into(), 1));
+        round::start(self, Start { follows, ..Start::default() }, |_| ());
+        self.input(Event::Loaded(Box::new(loaded)));
+    }
+
+    fn input(&mut self, event: Event) {
+        round::input(self, |world| world.handle(event));
+    }
+
     fn step(&mut self) -> Result<(), Violation> {
+        round::begin(self, self.now.ms);
         match self.rng.below(116) {
             0..28 => return self.write(),
             28..70 => self.work(),
             70..76 => self.now.ms += self.rng.below(2500) as i64,
-            76..78 => self.process.handle(self.now, Event::Rewrite),
+            76..78 => self.handle(Event::Rewrite),
             78..81 => {
                 let error = Fault::ErrorAfter(self.rng.below(12));
                 self.disk.set_fault([Fault::Full, Fault::ReadOnly, error, error][self.rng.below(4) as usize]);
@@ -246,7 +310,7 @@ impl World<'_> {
             81..88 => self.repair(),
             88..90 => self.set_appendonly(false),
             90..94 => self.attach_replica()?,
-            94..96 => self.process.handle(self.now, Event::ClientGone(REPLICA)),
+            94..96 => self.handle(Event::ClientGone(REPLICA)),
             96..98 => self.change_role()?,
             98..101 => self.restart()?,
             101..108 => self.save(),
@@ -260,7 +324,7 @@ impl World<'_> {
 
     fn set_appendonly(&mut self, enabled: bool) {
         self.settings.enabled = enabled;
-        self.process.handle(self.now, Event::Configure(Box::new(member_settings(self.settings))));
+        self.handle(Event::Configure(Box::new(member_settings(self.settings))));
     }
 
     fn repair(&mut self) {
@@ -274,7 +338,7 @@ impl World<'_> {
         match process.save.take() {
             Some(save) => process.saved = save.snapshot.save(&self.disk).ok().and(save.beats_aof),
             None => {
-                let aof = process.member.aof();
+                let aof = process.member().aof();
                 let header = SnapshotHeader { created_s: Some(self.disk.clock_s()), was_appended: aof.is_healthy() };
                 let beats_aof = aof.is_idle().then_some(self.model.versions.len() - 1);
                 process.save = Some(Save { snapshot: Snapshot { data: process.data.clone(), header }, beats_aof });
@@ -285,7 +349,7 @@ impl World<'_> {
     /// A command or transaction from a client or from the primary, an eviction, a heartbeat, or a local write.
     fn write(&mut self) -> Result<(), Violation> {
         let process = &mut self.process;
-        if self.primary.is_none() && process.member.aof().failure().is_some() {
+        if self.primary.is_none() && process.member().aof().failure().is_some() {
             return Ok(());
         }
         let (count, is_local) = (self.rng.below(4), self.rng.below(8) == 0);
@@ -305,19 +369,21 @@ impl World<'_> {
             encode(&mut bytes, "EXEC", None);
         }
         if is_local {
-            process.db.into_iter().for_each(|db| encode(&mut bytes, "SELECT", Some(db as u64)));
-            process.local.push((process.member.node().offset(), bytes));
+            if let Some(db) = process.db {
+                encode(&mut bytes, "SELECT", Some(db as u64));
+            }
+            process.local.push((process.member().offset(), bytes));
         } else {
             process.db = selected;
             if self.primary.is_some() {
-                process.member.receive(&bytes, false)
+                process.node.member_mut().receive(&bytes, false)
             } else {
-                process.member.record(&bytes)
+                process.node.member_mut().record(&bytes)
             }
-            let node = process.member.node();
-            let history = self.model.histories.iter_mut().find(|history| history.id == node.history().id);
+            let (id, offset) = (process.member().history().id, process.member().offset());
+            let history = self.model.histories.iter_mut().find(|history| history.id == id);
             history.expect("each round registers the history").stream.extend(bytes);
-            process.offsets.push((node.offset(), self.model.versions.len()));
+            process.offsets.push((offset, self.model.versions.len()));
         }
         self.model.versions.push(process.data.clone());
         let key = selected.filter(|_| count == 1).map(|db| db as u64);
@@ -327,13 +393,12 @@ impl World<'_> {
 
     /// One of the threads makes progress.
     fn work(&mut self) {
-        let process = &mut self.process;
-        if let Some((rewrite, file)) = process.base.take_if(|_| self.rng.below(3) == 0) {
-            let result = file.write_at(&encode_writes(&process.snapshot), 0);
-            let result = result.map_err(|error| persist::SinkError::new(error.to_string()));
-            process.handle(self.now, Event::BaseWritten(rewrite, result));
-        } else if let Some(job) = process.job.take() {
-            process.outcome = Some(process.directory.run(job));
+        if self.rng.below(3) == 0
+            && let Some((rewrite, result)) = self.process.files.write_base()
+        {
+            self.input(Event::BaseWritten(rewrite, result));
+        } else {
+            self.process.run_job();
         }
     }
 
@@ -342,17 +407,15 @@ impl World<'_> {
         self.register_history();
         self.now = Now { ns: self.now.ns + 1_000_000, unix_s: self.now.ms / 1000, ..self.now };
         let promises = (self.model.synced, self.model.written);
-        self.pass_gate(batch);
-        let process = &mut self.process;
-        if let Some(outcome) = process.outcome.take_if(|_| self.rng.below(4) > 0) {
-            process.handle(self.now, Event::JobDone { outcome, sync_ns: Some(2_000_000) });
+        self.batch = batch;
+        round::end(self);
+        if let Some(violation) = self.violation.take() {
+            return Err(violation);
         }
-        process.handle(self.now, Event::Append);
-        while process.run_actions(self.counts).is_some() {}
-        self.check_images()?;
-        self.answer();
+        // Without an append-only file the round has not looked at either.
+        self.batch = Batch::Empty;
+        self.process.local.clear();
         self.promise_snapshot();
-        self.feed_replica()?;
         if promises != (self.model.synced, self.model.written) {
             self.crash(self.disk.image(), false)?;
         }
@@ -360,15 +423,16 @@ impl World<'_> {
     }
 
     /// Shows the commit gate what happened in a round, and the reply that a client is to get.
-    fn pass_gate(&mut self, batch: Batch) {
+    fn pass_gate(&mut self) {
+        let batch = self.batch;
         let (process, client) = (&mut self.process, self.rng.below(CLIENTS as u64) as usize);
         let (start, mut local) = (process.outputs[client].len(), std::mem::take(&mut process.local));
-        let is_complete = process.member.aof().is_healthy();
+        let is_complete = process.member().aof().is_healthy();
         if !is_complete {
             // A write that ran before the file was complete promises nothing, so neither does a read of it.
             process.changed = [0; 2];
         }
-        if let Some(mut gate) = process.member().commit(self.now, member::BootTime::default(), &mut local) {
+        if let Some(mut gate) = process.member_mut().commit(self.now, member::BootTime::default(), &mut local) {
             match batch {
                 Batch::Empty => {}
                 Batch::Eviction(key) => gate.removed(Some(key)),
@@ -387,7 +451,7 @@ impl World<'_> {
         };
         if is_complete {
             let is_write = matches!(batch, Batch::Request(Access::Write(_)));
-            self.counts.held_reads += u64::from(!is_write && process.member.sendable(client as u32) == Some(start));
+            self.counts.held_reads += u64::from(!is_write && process.member().sendable(client as u32) == Some(start));
             process.outputs[client].push_back(Reply { version, ran_ms: self.now.ms, is_write });
         }
     }
@@ -395,10 +459,12 @@ impl World<'_> {
     /// Once the new base is being written, a snapshot from the time when `appendonly` was off must win over the old files.
     fn promise_snapshot(&mut self) {
         let process = &mut self.process;
-        if process.member.aof().is_healthy() {
+        if process.member().aof().is_healthy() {
             process.saved = None;
-            process.save.iter_mut().for_each(|save| save.beats_aof = None);
-        } else if let Some(version) = process.saved.take_if(|_| process.base.is_some() && self.settings.enabled) {
+            if let Some(save) = &mut process.save {
+                save.beats_aof = None;
+            }
+        } else if let Some(version) = process.saved.take_if(|_| process.files.base.is_some() && self.settings.enabled) {
             self.model.synced = self.model.synced.max(version);
             self.counts.snapshots += 1;
         }
@@ -406,11 +472,11 @@ impl World<'_> {
 
     /// A new replication id continues the second id, if there is one.
     fn register_history(&mut self) {
-        let node = self.process.member.node();
-        let Some((id, offset)) = node.lineage().position().filter(|(id, _)| self.model.history(*id).is_none()) else {
+        let member = self.process.member();
+        let Some((id, offset)) = member.position().filter(|(id, _)| self.model.history(*id).is_none()) else {
             return;
         };
-        let history = match self.model.history(node.history().second_id) {
+        let history = match self.model.history(member.history().second_id) {
             Some(old) => History {
                 id,
                 stream: old.stream_until(offset).expect("the position was checked").to_vec(),
@@ -423,13 +489,11 @@ impl World<'_> {
 
     /// Sends the replies that may leave, and notes what they and `WAITAOF` promise.
     fn answer(&mut self) {
-        let Process { member, outputs, answered, changed, .. } = &mut self.process;
+        let Process { node, outputs, answered, changed, .. } = &mut self.process;
+        let member = node.member_mut();
         let is_complete = member.aof().is_healthy();
         for (client, output) in (0..).zip(outputs) {
-            let count = member
-                .sendable(client)
-                .inspect(|count| member.shift_output(client, Some(*count)))
-                .unwrap_or(output.len());
+            let count = take_sendable(member, client, output.len());
             for reply in output.drain(..count) {
                 answered.push(reply);
                 if is_complete {
@@ -459,33 +523,33 @@ impl World<'_> {
     }
 
     fn attach_replica(&mut self) -> Result<(), Violation> {
-        let node = self.process.member.node();
-        let (own, end) = (node.history().id, node.offset());
+        let member = self.process.member();
+        let (own, end) = (member.history().id, member.offset());
         let (id, offset) = self.replica.unwrap_or((own, end));
-        self.process.handle(self.now, Event::ClientGone(REPLICA));
+        self.handle(Event::ClientGone(REPLICA));
         let (asked, next) = (id.as_str().as_bytes(), offset as i64 + 1);
         let request = SyncRequest { client: REPLICA, seen_ip: "::1", id: asked, offset: next, newest_feature: None };
-        if let Ok(PsyncAnswer::Continue(_)) = self.process.member().psync(self.now, request) {
+        if let Ok(PsyncAnswer::Continue(_)) = self.change(|member, now| member.psync(now, request)) {
             let data = |id| self.model.history(id).and_then(|history| history.at(offset));
             self.replica = Some((own, offset));
             return if data(id).is_some() && data(id) == data(own) { Ok(()) } else { Err(Violation::JoinedHistories) };
         }
         // A full sync: the replica has the server's data when it comes next.
-        self.process.handle(self.now, Event::ClientGone(REPLICA));
+        self.handle(Event::ClientGone(REPLICA));
         self.replica = Some((own, end));
         Ok(())
     }
 
     fn feed_replica(&mut self) -> Result<(), Violation> {
-        while self.process.member.feeder().next_due(None, false).is_some() {
-            let (mut feeder, mut bytes) = (self.process.member.feeder(), Vec::new());
+        while self.process.node.member_mut().feeder().next_due(None, false).is_some() {
+            let (mut feeder, mut bytes) = (self.process.node.member_mut().feeder(), Vec::new());
             if let Feed::Stored { position, len } = feeder.feed(REPLICA, true, usize::MAX, &mut bytes) {
                 let read = feeder.read_archive(&self.disk, position, len, &mut bytes);
                 feeder.fed(REPLICA, read.unwrap_or(0));
                 self.counts.archive_reads += 1;
             }
             if bytes.is_empty() {
-                self.process.handle(self.now, Event::ClientGone(REPLICA));
+                self.handle(Event::ClientGone(REPLICA));
                 break;
             }
             let (id, offset) =
@@ -499,7 +563,7 @@ impl World<'_> {
             {
                 return Err(Violation::JoinedHistories);
             }
-            if self.process.member.aof().is_healthy() {
+            if self.process.member().aof().is_healthy() {
                 let version = self.version_at(offset);
                 let promise =
                     if self.settings.fsync == Fsync::Always { &mut self.model.synced } else { &mut self.model.written };
@@ -511,30 +575,31 @@ impl World<'_> {
 
     /// The server is promoted, or follows a primary with unrelated data.
     fn change_role(&mut self) -> Result<(), Violation> {
-        self.process.handle(self.now, Event::ClientGone(REPLICA));
+        self.handle(Event::ClientGone(REPLICA));
         self.process.changed = [0; 2];
         if self.primary.take().is_some() && self.rng.below(2) == 0 {
-            self.process.member().promote(self.now, true).expect("it has its data");
+            self.change(|member, now| member.promote(now, true)).expect("it has its data");
             self.process.db = None;
             return Ok(());
         }
         self.writes += 2;
         let id = ReplicationId::from_random(random_bytes(&mut self.rng));
-        let first = if self.rng.below(2) == 0 { self.process.member.node().offset() } else { self.rng.below(500) };
+        let first = if self.rng.below(2) == 0 { self.process.member().offset() } else { self.rng.below(500) };
         self.model.histories.push(History { id, first, initial: vec![(0, self.writes)], stream: Vec::new() });
         self.primary = Some(id);
-        self.process.handle(self.now, Event::Follow(("primary".into(), 1)));
+        self.handle(Event::Follow(("primary".into(), 1)));
         self.resync(id)
     }
 
     /// The model primary answers the handshake and brings the server to the end of its history.
     fn resync(&mut self, id: ReplicationId) -> Result<(), Violation> {
         let history = self.model.history(id).expect("the primary has one").clone();
-        let (process, now) = (&mut self.process, self.now);
-        let (node, (data, db)) = (process.member.node(), history.at(history.end()).expect("its stream is valid"));
-        let (attempt, resumes, offset) = (node.attempt(), node.lineage().is_of(id), node.offset());
-        process.handle(now, Event::Replication(repl::Event::LinkOpened { attempt, identity: Identity::default() }));
-        while let Some(bytes) = process.run_actions(self.counts) {
+        let (member, (data, db)) = (self.process.member(), history.at(history.end()).expect("its stream is valid"));
+        let (attempt, offset) = (member.attempt(), member.offset());
+        let resumes = member.position().is_some_and(|(own, _)| own == id);
+        self.process.to_primary = None;
+        self.input(Event::Replication(repl::Event::LinkOpened { attempt, identity: Identity::default() }));
+        while let Some(bytes) = self.process.to_primary.take() {
             let commands = bytes.iter().filter(|byte| **byte == b'*').count();
             let asks = |word| String::from_utf8_lossy(&bytes).contains(word);
             let answer = match (asks("PSYNC"), resumes) {
@@ -542,28 +607,29 @@ impl World<'_> {
                 (true, false) => format!("+FULLRESYNC {id} {}\r\n", history.end()),
                 (false, _) => if asks("PING") { "+PONG\r\n" } else { "+OK\r\n" }.repeat(commands),
             };
-            process.handle(now, Event::Replication(repl::Event::LinkSent { attempt }));
-            process.handle(now, Event::Replication(repl::Event::LinkData { attempt, bytes: answer.into() }));
+            self.input(Event::Replication(repl::Event::LinkSent { attempt }));
+            self.input(Event::Replication(repl::Event::LinkData { attempt, bytes: answer.into() }));
         }
+        let (process, now) = (&mut self.process, self.now);
         if resumes {
             let (have, selected) = history.at(offset).expect("the position was checked");
             if process.db != Some(selected) {
                 return Err(Violation::WrongPosition);
             }
-            process.member.receive(&history.stream[(offset - history.first) as usize..], false);
+            process.node.member_mut().receive(&history.stream[(offset - history.first) as usize..], false);
             for write in &data[have.len()..] {
                 process.data.push(*write);
                 self.model.versions.push(process.data.clone());
             }
         } else {
-            process.member.begin_reception(now, attempt, false);
-            process.member.data_is_built(now, attempt, None);
+            process.node.member_mut().begin_reception(now, attempt, false);
+            process.node.member_mut().data_is_built(now, attempt, None);
             (process.data, process.offsets) = (data, Vec::new());
             self.model.versions.push(process.data.clone());
         }
-        assert!(process.member.node().is_linked());
+        assert!(process.member().is_linked());
         process.db = Some(db);
-        process.offsets.push((process.member.node().offset(), self.model.versions.len() - 1));
+        process.offsets.push((process.member().offset(), self.model.versions.len() - 1));
         Ok(())
     }
 
@@ -601,7 +667,9 @@ impl World<'_> {
         self.disk.take_images();
         self.counts.positions += u64::from(recovered.opened.position.is_some());
         (self.model.versions, self.model.synced) = (vec![recovered.data.clone()], 0);
-        self.process = Process::start(recovered, self.settings, self.primary.is_some(), self.now, &mut self.rng);
+        let (process, loaded) = Process::new(recovered, self.settings, self.primary.is_some(), &mut self.rng);
+        self.process = process;
+        self.start(loaded);
         self.primary.map_or(Ok(()), |id| self.resync(id))
     }
 
@@ -614,16 +682,10 @@ impl World<'_> {
         for _ in 0..200 {
             self.now.ms += 100;
             self.work();
-            self.process.handle(self.now, Event::FlushAof);
-            // A missing base must still be written.
-            self.process.handle(self.now, Event::AofFlushed);
             self.round(Batch::Empty)?;
-            // A flush is two jobs: it verifies the files, then syncs.
-            for _ in 0..2 {
-                self.work();
-                self.round(Batch::Empty)?;
-            }
-            let Process { member, outputs, .. } = &self.process;
+            round::flush_aof(self);
+            self.check_images()?;
+            let (member, outputs) = (self.process.member(), &self.process.outputs);
             if member.aof().is_healthy() && !member.aof().is_busy() && outputs.iter().all(VecDeque::is_empty) {
                 self.model.synced = self.model.versions.len() - 1;
                 let (_, recovered) = self.crash(self.disk.image(), false)?;

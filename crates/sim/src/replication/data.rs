@@ -11,8 +11,8 @@
 
 use std::io::Write;
 
-/// A data set: where it stands in the tree.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+/// A version of the data: its place in the tree. The default is [`Data::EMPTY`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Data(u32);
 
 impl Data {

@@ -1,4 +1,4 @@
-//! The part of the driver of a server that follows: its connection to the primary, receiving everything, running the stream.
+//! The replica's end of replication: its link to the primary, full syncs, and running the stream.
 
 use super::conn::{Conn, ConnId, Parcel};
 use super::data::{Data, Item, Parsed, parse};
@@ -7,6 +7,7 @@ use super::server::{DataFile, Link, Reader, Reception, Stream, address, server_a
 use super::world::{Inside, World};
 use crate::erasure::Replaced;
 use member::Member;
+use node::DataNode;
 use repl::{DataPolicy, Event, Identity, LinkState, OldData, ReplicationId, Stage};
 
 /// Writes that nobody has made have numbers from here on.
@@ -15,7 +16,7 @@ const DAMAGE: u32 = 1 << 31;
 impl World {
     pub(super) fn connect(&mut self, s: usize, attempt: u64) {
         let (conn, server) = (self.conns.len(), &mut self.servers[s]);
-        let Some((host, _)) = server.node().and_then(|node| node.primary()) else { return };
+        let Some((host, _)) = server.member().and_then(|member| member.primary()) else { return };
         let primary = server_at(host).expect("everybody follows a server of this world");
         server.link = Some(Link { conn, attempt, reader: Reader::Node });
         self.conns.push(Conn::new(s, server.run, primary, server.replaced));
@@ -55,9 +56,9 @@ impl World {
 
     pub(super) fn acknowledge(&mut self, s: usize) {
         let server = &self.servers[s];
-        if let (Some(node), Some(Link { conn, reader: Reader::Stream(_), .. })) = (server.node(), &server.link) {
+        if let (Some(member), Some(Link { conn, reader: Reader::Stream(_), .. })) = (server.member(), &server.link) {
             let (conn, mut bytes) = (*conn, Vec::new());
-            let offset = node.offset().to_string();
+            let offset = member.offset().to_string();
             resp::encode_command(&mut bytes, [&b"REPLCONF"[..], b"ACK", offset.as_bytes()].into_iter());
             self.send(conn, 0, Parcel::Bytes(bytes));
         }
@@ -76,7 +77,7 @@ impl World {
         self.give(s, event);
     }
 
-    /// A thread, or a queue, still had something of an attempt that was given up: the node takes no notice of it.
+    /// A thread or a queue delivers an event of an abandoned attempt. The member must ignore it.
     pub(super) fn tell_late_news(&mut self, s: usize, attempt: u64) {
         let event = match self.rng.below(5) {
             0 => Event::LinkFailed { attempt },
@@ -108,19 +109,18 @@ impl World {
 
     pub(super) fn take_over(&mut self, s: usize, attempt: u64) {
         let (now, server) = (self.clock(), &mut self.servers[s]);
-        let Some(member) = &mut server.member else { return };
-        let (is_empty, had) = (server.data == Data::EMPTY, member.node().lineage().position());
+        let Some(member) = server.node.as_mut().map(DataNode::member_mut) else { return };
+        let (is_empty, had) = (server.data == Data::EMPTY, member.position());
         let Some(member::Reception { sync: begun, .. }) = member.begin_reception(now, attempt, is_empty) else {
             return;
         };
-        let node = member.node();
         let link = server.link.as_mut().expect("an attempt that is wanted has a connection");
         let conn = link.conn;
         let replaced = Replaced::new(server.data, server.unloaded, &begun, server.is_ordered);
         let (input, old_data) = (begun.input, begun.old_data);
         link.reader =
             Reader::Reception(Reception { input, old_data, replaced, whole: None, by_mark: false, heard: self.now });
-        let comes = match node.link().map(repl::Link::state) {
+        let comes = match member.link().map(repl::Link::state) {
             Some(LinkState::Receiving { offer, .. }) => Some(offer.history.id),
             _ => None,
         };
@@ -128,7 +128,7 @@ impl World {
             self.checker.fail(self.now, format!("server {s} serves data of another history as if it were current"));
         }
         if old_data == OldData::Dropped {
-            if !is_empty && node.settings().data_policy != DataPolicy::FlushBeforeLoad {
+            if !is_empty && server.settings.data_policy != DataPolicy::FlushBeforeLoad {
                 self.checker.fail(self.now, format!("server {s} gives up its data before it has other data"));
             }
             self.replace_data(s, conn, Data::EMPTY);
@@ -137,13 +137,13 @@ impl World {
         self.receive_more(s);
     }
 
-    /// What comes over a connection takes the place of the data.
+    /// The full sync on this connection replaces the data.
     fn replace_data(&mut self, s: usize, conn: ConnId, data: Data) {
         self.servers[s].replace_data(data);
         self.conns[conn].replaced = self.servers[s].replaced;
     }
 
-    /// Looks whether everything has come.
+    /// Checks whether the full sync has arrived whole.
     fn receive_more(&mut self, s: usize) {
         let data_bytes = self.plan.data_bytes;
         let Some(Link { attempt, reader: Reader::Reception(reception), .. }) = &mut self.servers[s].link else {
@@ -196,7 +196,7 @@ impl World {
             let id = ReplicationId::parse(&said[..40]).expect("forty digits");
             let offset = u64::from_le_bytes(said[40..48].try_into().expect("eight bytes"));
             server.file = Some(DataFile { data, position: Some((id, offset)) });
-            if server.member.as_mut().is_some_and(|member| member.data_is_whole(attempt)) {
+            if server.member_mut().is_some_and(|member| member.data_is_whole(attempt)) {
                 server.unloaded = Some(data);
                 self.replace_data(s, conn, Data::EMPTY);
                 self.end_round(s);
@@ -208,7 +208,7 @@ impl World {
     pub(super) fn built(&mut self, s: usize, attempt: u64) {
         let (now, data_bytes) = (self.clock(), self.plan.data_bytes);
         let server = &mut self.servers[s];
-        if !server.member.as_mut().is_some_and(|member| member.data_is_built(now, attempt, None)) {
+        if !server.member_mut().is_some_and(|member| member.data_is_built(now, attempt, None)) {
             return;
         }
         let link = server.link.as_mut().expect("an attempt that is wanted has a connection");
@@ -229,7 +229,7 @@ impl World {
         }
     }
 
-    /// The thread that receives everything watches the time.
+    /// Fails a full sync whose primary has been silent for `repl-timeout`.
     pub(super) fn watch_reception(&mut self, s: usize) {
         let server = &self.servers[s];
         if let Some(Link { attempt, reader: Reader::Reception(reception), .. }) = &server.link
@@ -237,7 +237,8 @@ impl World {
             && self.now - reception.heard > server.settings.timeout_ms as u64
         {
             let attempt = *attempt;
-            self.give(s, Event::ReceptionFailed { attempt, error: "it is silent".into(), lasting: false });
+            let event = Event::ReceptionFailed { attempt, error: "it is silent".into(), lasting: false };
+            self.report(s, member::Event::Replication(event));
         }
     }
 
@@ -256,10 +257,11 @@ impl World {
     pub(super) fn run_stream(&mut self, s: usize) {
         let now_ms = self.clock().ms;
         let server = &mut self.servers[s];
-        let (Some(member), Some(Link { reader: Reader::Stream(stream), .. })) = (&mut server.member, &mut server.link)
+        let (Some(node), Some(Link { reader: Reader::Stream(stream), .. })) = (&mut server.node, &mut server.link)
         else {
             return;
         };
+        let member = node.member_mut();
         member.heard_primary(now_ms);
         let (mut at, mut asked) = (0, false);
         while let Parsed::Item(item, len) = parse(&stream.input[at..]) {
@@ -289,7 +291,7 @@ impl World {
         self.end_round(s);
     }
 
-    /// The stream of a replica holds what no primary sends, and what came just before was wrong already.
+    /// A replica finds garbage in its stream, and the command before it has already damaged the data.
     pub(super) fn break_stream(&mut self, s: usize) {
         let server = &mut self.servers[s];
         if let Some(Link { reader: Reader::Stream(_), .. }) = &server.link {
@@ -299,19 +301,20 @@ impl World {
         }
     }
 
-    /// `REPLICAOF`, which is refused while a replica takes over: then this is false.
+    /// `REPLICAOF`, which is refused during a start or a failover. Returns whether it succeeded.
     pub(crate) fn repoint(&mut self, s: usize, follows: Option<usize>, by_sentinel: bool) -> bool {
+        self.wake(s);
         let (now, server) = (self.clock(), &mut self.servers[s]);
-        let is_free = |member: &&mut Member| !member.is_starting() && member.node().failover_stage() == Stage::None;
-        let Some(member) = server.member.as_mut().filter(is_free) else { return false };
+        let is_free = |member: &&mut Member| !member.is_starting() && member.failover_stage() == Stage::None;
+        let Some(member) = server.member_mut().filter(is_free) else { return false };
         match follows.map(|primary| (address(primary), super::server::PORT)) {
-            Some(primary) if member.node().primary() == Some(&primary) => return true,
+            Some(primary) if member.primary() == Some(&primary) => return true,
             Some(primary) => {
                 member.handle(now, member::Event::Follow(primary));
-                server.is_ordered = !by_sentinel;
                 if !by_sentinel {
                     member.handle(now, member::Event::OperatorChosePrimary);
                 }
+                server.is_ordered = !by_sentinel;
             }
             None if member.promote(now, by_sentinel).is_err() => return false,
             None => {}

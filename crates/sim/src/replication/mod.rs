@@ -1,7 +1,7 @@
 //! A world for replication to be tested in: real members over model data, in virtual time and from one seed.
 //!
 //! ```text
-//!   seed ─► Plan ─► World ── server ── server ── …      each: a member::Member, a list of writes as its data,
+//!   seed ─► Plan ─► World ── server ── server ── …      each: a node::DataNode, a list of writes as its data,
 //!                     │         └─ pipes of bytes ─┘    its files, a link, clients
 //!                     ▼
 //!                  Checker    knows what each primary has written; compares whatever a server says that its data is
@@ -17,14 +17,15 @@
 //! - A full sync erases no write without a kept copy or an operator's word (`erasure.rs` of this crate).
 //! - Under `appendfsync always` a server restarts with every write that it has acknowledged.
 //!
-//! Files: `world.rs` time, connections, actions; `follow.rs` and `serve.rs` the two parts of a driver; `files.rs` its disk;
-//! `people.rs` what befalls it.
+//! `world.rs` has the time and the connections, `driver.rs` the rounds of a process, `follow.rs` and `serve.rs` its two ends of
+//! replication, `files.rs` its disk, and `people.rs` the faults and the operator.
 //!
 //! Limits: data is a list of writes, with no keys; a stream that a primary writes twice alike is not noticed.
 
 mod check;
 mod conn;
 mod data;
+mod driver;
 mod faults;
 mod files;
 mod follow;
@@ -38,6 +39,7 @@ mod world;
 
 pub use check::{Checker, Judged};
 pub use data::{Data, Tree};
+pub(crate) use driver::take_sendable;
 pub use faults::{Disk, Fault, FaultKind};
 pub use phases::run;
 pub use plan::{Plan, draw_aof};

@@ -1,4 +1,4 @@
-//! What befalls the world from outside: machines that fail, and people who write, point servers elsewhere, hand over, stop, set options.
+//! What happens to servers from outside: machines fail, clients write, and an operator changes roles and options or stops them.
 
 use super::conn::ConnId;
 use super::data::{Data, EXEC, MULTI, encode_write};
@@ -8,7 +8,8 @@ use super::world::{Happening, Inside, World};
 use crate::Time;
 use crate::aof_files::AofFiles;
 use member::{Event, KnownSentinels, Loaded, Member, Recalled, Start, StopAction, StopEvent, StopMode};
-use repl::{FailoverError, FailoverRequest, Node, Stage};
+use node::DataNode;
+use repl::{FailoverError, FailoverRequest, Stage};
 
 impl World {
     // Starting and ending.
@@ -36,12 +37,12 @@ impl World {
     pub(crate) fn start(&mut self, s: usize) {
         let entropy = std::array::from_fn(|_| self.rng.below(256) as u8);
         let (now_ms, settings, server) = (self.clock().ms, self.settings(s), &mut self.servers[s]);
-        if server.member.is_some() {
+        if server.node.is_some() {
             return;
         }
         server.run += 1;
         server.is_gone = false;
-        server.member = Some(Member::new(entropy, settings));
+        server.node = Some(DataNode::new(Member::new(entropy, settings)));
         let known = server.sentinels_file.as_ref().and_then(|text| KnownSentinels::read(text, &address(s), now_ms));
         let follows = server.follows.map(|primary| (address(primary), PORT));
         let start = Start { follows, recalled: known.map_or(Recalled::Nothing, Recalled::Known), ..Start::default() };
@@ -50,7 +51,7 @@ impl World {
         let first_tick = self.rng.below(100);
         self.plan_inside(s, first_tick, Inside::Tick);
         self.plan_inside(s, load_ms, Inside::Loaded);
-        self.handle(s, Event::Start(Box::new(start)));
+        self.start_member(s, start);
     }
 
     fn read_files(&mut self, s: usize) {
@@ -94,10 +95,10 @@ impl World {
         }
     }
 
-    /// The process ends. With `reset` those who talk to it are told.
+    /// The process ends. With `reset` its peers see their connections close.
     pub(crate) fn end(&mut self, s: usize, reset: bool) {
         let server = &mut self.servers[s];
-        if server.member.take().is_none() {
+        if server.node.take().is_none() {
             return;
         }
         (server.is_gone, server.told, server.stopping, server.replies_seen) = (!reset, None, None, 0);
@@ -150,8 +151,8 @@ impl World {
 
     pub(super) fn save(&mut self, s: usize) {
         let server = &self.servers[s];
-        if let Some(node) = server.node().filter(|_| server.serves()) {
-            let file = DataFile { data: server.data, position: node.lineage().position() };
+        if let Some(member) = server.member().filter(|_| server.serves()) {
+            let file = DataFile { data: server.data, position: member.position() };
             let save_ms = self.plan.save_ms;
             self.plan_inside(s, save_ms, Inside::Saved { file });
         }
@@ -292,7 +293,7 @@ impl World {
             FaultKind::Save { server } => self.save(server),
             FaultKind::Burst { server, bytes } => {
                 let until = until.min(self.now + 30);
-                if self.servers[server].member.is_some() {
+                if self.servers[server].node.is_some() {
                     self.burst(server, bytes, until);
                 }
             }
@@ -309,10 +310,11 @@ impl World {
         }
     }
 
-    /// `FAILOVER`. What keeps the server from it is its error.
+    /// `FAILOVER`.
     pub(crate) fn fail_over(&mut self, s: usize, request: FailoverRequest) -> Result<(), FailoverError> {
+        self.wake(s);
         let (now, server) = (self.clock(), &mut self.servers[s]);
-        let (Some(member), force) = (&mut server.member, request.force) else { return Ok(()) };
+        let (Some(member), force) = (server.member_mut(), request.force) else { return Ok(()) };
         member.failover(now, Some(request))?;
         (server.is_forced, server.gives_since) = (force, self.now);
         self.end_round(s);
@@ -321,8 +323,9 @@ impl World {
 
     /// `FAILOVER ABORT`. Two primaries may come of that.
     pub(crate) fn abort_fail_over(&mut self, s: usize) {
+        self.wake(s);
         let (now, server) = (self.clock(), &mut self.servers[s]);
-        if let Some(member) = &mut server.member {
+        if let Some(member) = server.member_mut() {
             let _ = member.failover(now, None);
             server.gives = false;
             self.end_round(s);
@@ -334,11 +337,12 @@ impl World {
     /// `SHUTDOWN`, with this `shutdown-timeout`. The server starts again after `down_ms`, if that is given.
     pub fn stop(&mut self, s: usize, mode: StopMode, timeout_ms: u64, down_ms: Option<u64>) {
         let (now, server) = (self.now, &mut self.servers[s]);
-        let Some(node) = server.node().filter(|_| server.serves() && server.stopping.is_none()) else { return };
-        if mode.failover && node.failover_stage() == Stage::None {
+        let Some(member) = server.member().filter(|_| server.serves() && server.stopping.is_none()) else { return };
+        if mode.failover && member.failover_stage() == Stage::None {
             (server.is_forced, server.gives_since) = (false, now);
         }
-        server.stopping = Some(Stopping { wait: !mode.now, deadline: now + timeout_ms, has_successor: false, down_ms });
+        let deadline = now + timeout_ms;
+        server.stopping = Some(Stopping { wait: !mode.now, deadline, has_successor: false, exits: false, down_ms });
         let settings = member::Settings { shutdown_timeout_ms: timeout_ms as i64, ..self.settings(s) };
         self.report(s, Event::Configure(Box::new(settings)));
         self.handle(s, Event::Stop(StopEvent::Command(mode)));
@@ -364,29 +368,24 @@ impl World {
                 self.report(s, Event::Stop(StopEvent::AofFlushed));
             }
             StopAction::Save => {
-                let position = server.node().and_then(|node| node.lineage().position());
+                let position = server.member().and_then(Member::position);
                 server.file = Some(DataFile { data: server.data, position });
                 self.report(s, Event::Stop(StopEvent::Saved { is_saved: true }));
             }
             StopAction::Failed => (server.stopping, server.gives) = (None, false),
-            StopAction::Exit { .. } => {
-                self.end(s, true);
-                if let Some(down_ms) = stopping.down_ms {
-                    self.plan_at(self.now + down_ms, Happening::Start { server: s });
-                }
-            }
+            StopAction::Exit { .. } => server.stopping = Some(Stopping { exits: true, ..stopping }),
         }
     }
 
     /// A replica has taken over from a server that stops: it must have everything.
     fn judge_successor(&mut self, s: usize) {
         let server = &self.servers[s];
-        let is_known = server.node().is_some_and(|node| node.lineage().position().is_some());
+        let is_known = server.member().is_some_and(|member| member.position().is_some());
         let is_free = server.is_forced || server.led_at >= server.gives_since;
         let Some(link) = server.link.as_ref().filter(|_| is_known && !is_free) else { return };
         let end = &self.conns[link.conn].ends[1];
         let successor = &self.servers[end.server];
-        if successor.run == end.run && successor.member.is_some() {
+        if successor.run == end.run && successor.node.is_some() {
             let (has, data) = ((end.server, successor.data), server.data);
             self.checker.has_all(self.now, &self.tree, "a stop that hands over", s, has, data);
         }
@@ -425,24 +424,25 @@ impl World {
             let server = &mut self.servers[s];
             (server.slow_until, server.refuses_data) = (0, None);
             self.cancel_stop(s);
-            if self.servers[s].node().is_some_and(|node| node.failover_stage() == Stage::WaitForSync) {
+            if self.servers[s].member().is_some_and(|member| member.failover_stage() == Stage::WaitForSync) {
                 self.abort_fail_over(s);
             }
             self.start(s);
         }
     }
 
-    /// People see to it that there is one primary, and that everybody follows it, maybe through others. Says whether they could: a server
-    /// that is still loading, or gives its role away, lets nobody do that.
+    /// The operator makes all servers follow one primary, directly or in a chain. Returns false, and does nothing, while a server
+    /// loads or fails over.
     pub fn make_one_primary(&mut self) -> bool {
-        let is_busy = |node: &Node| node.failover_stage() != Stage::None;
-        if self.servers.iter().any(|server| !server.serves() || server.node().is_some_and(is_busy)) {
+        let is_busy = |member: &Member| member.failover_stage() != Stage::None;
+        if self.servers.iter().any(|server| !server.serves() || server.member().is_some_and(is_busy)) {
             return false;
         }
         let mut all = 0..self.servers.len();
         let first = all.clone().find(|s| self.follows(*s).is_none());
         // One that has dropped its data refuses to be a primary.
-        let has_data = |s: &usize| self.servers[*s].node().is_some_and(|node| !node.lineage().is_missing());
+        let has_data =
+            |s: &usize| self.servers[*s].member().is_some_and(|member| !member.node().lineage().is_missing());
         let primary = first.or_else(|| all.find(has_data)).unwrap_or(0);
         self.lead(primary, None);
         for s in 0..self.servers.len() {
@@ -455,11 +455,11 @@ impl World {
 
     /// Whom a server follows.
     pub fn follows(&self, s: usize) -> Option<usize> {
-        let (host, _) = self.servers[s].node()?.primary()?;
+        let (host, _) = self.servers[s].member()?.primary()?;
         server_at(host)
     }
 
-    /// The primary at the end of the way; nothing where that goes round in circles.
+    /// The primary at the top of a server's chain, or `None` if the chain is a cycle.
     fn root_of(&self, s: usize) -> Option<usize> {
         let mut at = s;
         for _ in 0..=self.servers.len() {
@@ -474,13 +474,13 @@ impl World {
     /// Whether everybody has the data of the one primary and follows it; else why not.
     ///
     /// # Errors
-    /// Who does not.
+    /// The first server that differs.
     pub fn agreement(&self) -> Result<(), String> {
         let primary = (0..self.servers.len()).find(|s| self.follows(*s).is_none()).ok_or("there is no primary")?;
         for (s, server) in self.servers.iter().enumerate() {
-            let node = server.node().ok_or_else(|| format!("server {s} does not run"))?;
-            if s != primary && !node.is_linked() {
-                let link = node.link().map(|link| (link.state_name(), link.primary().0.clone()));
+            let member = server.member().ok_or_else(|| format!("server {s} does not run"))?;
+            if s != primary && !member.is_linked() {
+                let link = member.link().map(|link| (link.state_name(), link.primary().0.clone()));
                 return Err(format!("server {s} is not linked: {link:?}"));
             }
             if server.data != self.servers[primary].data {
@@ -494,15 +494,15 @@ impl World {
         Ok(())
     }
 
-    /// A server that keeps a replica whose process is gone, or has left.
+    /// A server that still lists a replica which has died or left.
     pub(super) fn remembers_the_gone(&self) -> Option<usize> {
         (0..self.servers.len()).find(|s| {
             let followers = (0..self.servers.len()).filter(|other| self.follows(*other) == Some(*s)).count();
-            self.servers[*s].node().is_some_and(|node| node.replicas().len() != followers)
+            self.servers[*s].member().is_some_and(|member| member.replicas().len() != followers)
         })
     }
 
-    /// No more is written.
+    /// The client stops writing.
     pub fn stop_writing(&mut self) {
         self.writes = false;
     }

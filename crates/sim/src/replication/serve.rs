@@ -1,22 +1,23 @@
-//! The part of the driver of a server that others follow: their commands, full syncs, the stream.
+//! The primary's end of replication: the replicas' commands, full syncs, and the stream.
 
 use super::conn::{ConnId, Parcel};
 use super::data::UNIX_MS;
 use super::server::{Server, Spill, Transfer, Wait, address};
 use super::world::{Inside, World};
-use member::SyncRequest;
+use member::{Member, SyncRequest};
+use node::DataNode;
 use repl::{Event, Feed, PsyncAnswer, ReplicaId, Signal, TransferError};
 use resp::Value;
 use std::collections::VecDeque;
 
 /// How a full sync begins: `$EOF:` or a length.
 pub const HEADER_BYTES: usize = 12;
-/// What tells its end where no length does.
+/// The length of the mark that ends a diskless full sync.
 pub const MARK_BYTES: usize = 40;
 /// The data, and its position as the file says it.
 pub const POSITION_BYTES: usize = 4 + 40 + 8;
 
-/// For how long the kernel keeps something back at most.
+/// The longest time that the kernel holds bytes back.
 const KERNEL_MS: u64 = 200;
 
 fn id_of(conn: ConnId) -> ReplicaId {
@@ -48,7 +49,8 @@ impl World {
     fn command(&mut self, s: usize, conn: ConnId, words: &[&[u8]]) {
         let (id, ip) = (id_of(conn), address(self.conns[conn].ends[0].server));
         let server = &mut self.servers[s];
-        let (Some(member), Some(_)) = (&mut server.member, server.clients.get(&conn)) else { return };
+        let is_connected = server.clients.contains_key(&conn);
+        let Some(member) = server.member_mut().filter(|_| is_connected) else { return };
         match words {
             [b"PING" | b"PSYNC", ..] if member.is_starting() => {
                 self.reply(conn, "-LOADING Redis is loading the dataset in memory");
@@ -84,17 +86,17 @@ impl World {
 
     fn psync(&mut self, s: usize, conn: ConnId, history: &[u8], offset: i64, take_over: bool) {
         let (now, client, replica) = (self.clock(), id_of(conn), self.conns[conn].ends[0].server);
-        let Some(member) = &mut self.servers[s].member else { return };
+        let Some(member) = self.servers[s].member_mut() else { return };
         if take_over {
-            let before = member.node().lineage().position();
+            let before = member.position();
             if let Err(error) = member.take_over(now, history) {
                 return self.reply(conn, &format!("-{error}"));
             }
             self.judge_target(s, conn, before.is_some_and(|(id, _)| id.as_str().as_bytes() == history));
         }
         self.judge(s);
-        let Some(member) = &mut self.servers[s].member else { return };
-        let kept_from = member.node().log().first();
+        let Some(member) = self.servers[s].member_mut() else { return };
+        let kept_from = member.log().first();
         let request = SyncRequest { client, seen_ip: &address(replica), id: history, offset, newest_feature: None };
         match member.psync(now, request) {
             Ok(PsyncAnswer::Continue(line)) => self.reply(conn, &format!("+{line}")),
@@ -109,8 +111,8 @@ impl World {
         }
     }
 
-    /// A replica has taken the role of its primary: it must have everything. People may have led it away to another one of that history,
-    /// which had less; to one of another history it does not matter.
+    /// A replica has taken the role of its primary: it must have all writes. The exception is a replica that was meanwhile pointed at
+    /// another server of the same history, which may have had less.
     fn judge_target(&mut self, s: usize, conn: ConnId, same_history: bool) {
         let giver = self.conns[conn].ends[0].server;
         let target = &self.servers[s];
@@ -126,7 +128,7 @@ impl World {
 
     pub(super) fn client_ended(&mut self, conn: ConnId) {
         let s = self.conns[conn].ends[1].server;
-        // A thread that has the socket tells what it finds.
+        // During a full sync the sending thread has the socket, and reports the end itself.
         if self.servers[s].clients.get(&conn).is_some_and(|client| client.transfer.is_none()) {
             self.forget_client(s, conn);
         }
@@ -148,13 +150,13 @@ impl World {
     pub(super) fn begin_transfers(&mut self, s: usize) {
         let (now, data_bytes, save_ms) = (self.clock(), self.plan.data_bytes, self.plan.save_ms);
         let server = &mut self.servers[s];
-        let Some(member) = &mut server.member else { return };
+        let Some(member) = server.node.as_mut().map(DataNode::member_mut) else { return };
         let waiting: Vec<ReplicaId> =
-            member.node().replicas().iter().filter(|(_, r)| r.is_waiting()).map(|(id, _)| id).collect();
+            member.replicas().iter().filter(|(_, r)| r.is_waiting()).map(|(id, _)| id).collect();
         let mut begun_now = Vec::new();
         for id in waiting {
             let Some(begun) = member.begin_transfer(now, id) else { continue };
-            let (history, offset) = member.node().lineage().position().expect("what is sent has a position");
+            let (history, offset) = member.position().expect("what is sent has a position");
             let header = if begun.by_mark { "$EOF:mark-\r\n".into() } else { format!("${data_bytes:0>9}\r\n") };
             let mut content = header.into_bytes();
             content.extend_from_slice(&server.data.to_bytes());
@@ -177,14 +179,14 @@ impl World {
         }
     }
 
-    /// The thread that sends everything goes on: a piece, or the end.
+    /// The thread that sends a full sync sends its next piece, or reports the end.
     pub(super) fn transfer(&mut self, s: usize, conn: ConnId) {
         let (now, buffer_bytes, piece_ms) = (self.now, self.plan.buffer_bytes, self.plan.piece_ms);
         let server = &mut self.servers[s];
         let Some(client) = server.clients.get_mut(&conn) else { return };
         let Some(transfer) = &mut client.transfer else { return };
         if now < transfer.ready_at {
-            // While the file is being made the replica must see that we live.
+            // While the file is being made the replica must see that its primary is alive.
             let after = (transfer.ready_at - now).min(1000);
             self.send(conn, 1, Parcel::Bytes(b"\n".to_vec()));
             return self.plan_inside(s, after, Inside::Transfer { conn });
@@ -224,35 +226,20 @@ impl World {
     /// Puts changes into the stream, if there is one.
     pub(super) fn record(&mut self, s: usize, bytes: &[u8]) {
         let records = self.status(s).is_some_and(|status| status.records);
-        if let Some(member) = self.servers[s].member.as_mut().filter(|_| records) {
+        if let Some(member) = self.servers[s].member_mut().filter(|_| records) {
             member.record(bytes);
         }
     }
 
-    /// Sends replicas what the log has for them.
-    pub(super) fn feed(&mut self, s: usize) {
-        let now = self.clock();
-        let Some(member) = &mut self.servers[s].member else { return };
-        let may_flush = member.feeder().begin(now);
-        self.run_actions(s);
-        let mut last = None;
-        while let Some(id) =
-            self.servers[s].member.as_mut().and_then(|member| member.feeder().next_due(last, may_flush))
-        {
-            last = Some(id);
-            self.feed_replica(s, id, may_flush);
-        }
-        self.move_log_out(s);
-    }
-
-    fn feed_replica(&mut self, s: usize, id: ReplicaId, may_flush: bool) {
+    /// Sends a replica what the log has for it.
+    pub(super) fn feed_replica(&mut self, s: usize, id: ReplicaId, may_flush: bool) {
         let (conn, feed_bytes) = (id.number as ConnId, self.plan.feed_bytes);
         let mut buf = std::mem::take(&mut self.spare);
         loop {
             let end = &mut self.conns[conn].ends[1];
             end.is_blocked = end.unread >= self.plan.buffer_bytes;
-            let Server { member: Some(member), spill, .. } = &mut self.servers[s] else { break };
-            let mut feeder = member.feeder();
+            let Server { node: Some(node), spill, .. } = &mut self.servers[s] else { break };
+            let mut feeder = node.member_mut().feeder();
             if end.is_blocked {
                 break;
             }
@@ -294,7 +281,7 @@ impl World {
         }
     }
 
-    /// The kernel waits for no longer than this. Nobody should have to rely on it.
+    /// The kernel's time limit flushes held bytes. A server that can run must have flushed them before.
     pub(super) fn kernel_lets_go(&mut self, conn: ConnId) {
         let this = &self.conns[conn];
         let (end, since) = (&this.ends[1], this.kept_since);
@@ -309,9 +296,9 @@ impl World {
     }
 
     /// Drops what nobody needs of the log, and moves what lies far back to the disk.
-    fn move_log_out(&mut self, s: usize) {
-        let Server { member: Some(member), spill, .. } = &mut self.servers[s] else { return };
-        let mut feeder = member.feeder();
+    pub(super) fn move_log_out(&mut self, s: usize) {
+        let Server { node: Some(node), spill, .. } = &mut self.servers[s] else { return };
+        let mut feeder = node.member_mut().feeder();
         let Some(window) = feeder.trim() else { return };
         let log = feeder.log();
         let mut next = spill.base + spill.bytes.len() as u64;
@@ -335,38 +322,39 @@ impl World {
     /// `WAIT` after a write.
     pub(super) fn wait(&mut self, s: usize, replicas: usize) {
         let server = &mut self.servers[s];
-        let Some(offset) = server.node().map(repl::Node::offset) else { return };
+        let Some(offset) = server.member().map(Member::offset) else { return };
         server.waits.push(Wait { offset, data: server.data, replicas });
         self.look_at_waits(s);
         self.report(s, member::Event::AwaitsReplicas);
     }
 
-    /// Who waits for replicas that have everything is answered; whoever counted must have it.
+    /// Answers each `WAIT` that has enough acknowledgements, and checks that the counted replicas have the data.
     fn look_at_waits(&mut self, s: usize) {
-        let Server { member: Some(member), waits, .. } = &mut self.servers[s] else { return };
-        let node = member.node();
+        let Server { node: Some(node), waits, .. } = &mut self.servers[s] else { return };
+        let member = node.member();
         let mut answered = Vec::new();
         waits.retain(|wait| {
-            let done = node.replicas().acknowledged().filter(|offset| *offset >= wait.offset).count() >= wait.replicas;
+            let done =
+                member.replicas().acknowledged().filter(|offset| *offset >= wait.offset).count() >= wait.replicas;
             if done {
                 answered.push(*wait);
             }
             !done
         });
         for wait in answered {
-            let Some(node) = self.servers[s].node() else { return };
-            let counted = node.replicas().iter().filter(|(_, r)| r.has_all(wait.offset));
+            let Some(member) = self.servers[s].member() else { return };
+            let counted = member.replicas().iter().filter(|(_, r)| r.has_all(wait.offset));
             for conn in counted.map(|(id, _)| id.number as ConnId).collect::<Vec<_>>() {
                 self.must_have(s, conn, "WAIT", wait.data);
             }
         }
     }
 
-    /// A replica was taken for one that has all of `data`. It is not to blame for what it lost since: in a crash, or to another primary.
+    /// Checks that a replica has all of `data`, unless it has since crashed or copied another primary.
     pub(super) fn must_have(&mut self, s: usize, conn: ConnId, why: &str, data: super::data::Data) {
         let this = &self.conns[conn];
         let (end, replica) = (&this.ends[0], &self.servers[this.ends[0].server]);
-        if end.run == replica.run && this.replaced == replica.replaced && replica.member.is_some() {
+        if end.run == replica.run && this.replaced == replica.replaced && replica.node.is_some() {
             self.checker.judged.waits += 1;
             let has = (end.server, replica.data);
             self.checker.has_all(self.now, &self.tree, why, s, has, data);

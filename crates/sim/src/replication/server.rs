@@ -6,7 +6,8 @@ use crate::Time;
 use crate::aof_files::AofFiles;
 use crate::erasure::Replaced;
 use member::{Loaded, Member};
-use repl::{Node, OldData, ReplicationId, Settings};
+use node::DataNode;
+use repl::{OldData, ReplicationId, Settings};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The port of every server.
@@ -27,7 +28,7 @@ pub fn server_at(host: &str) -> Option<usize> {
 pub struct DataFile {
     /// The data.
     pub data: Data,
-    /// Where it stands, if that was known.
+    /// The data's history and offset, if they were known.
     pub position: Option<(ReplicationId, u64)>,
 }
 
@@ -45,18 +46,18 @@ pub struct Link {
 /// Who reads what comes from the primary.
 #[derive(Debug)]
 pub enum Reader {
-    /// The node, during the handshake.
+    /// The member, during the handshake.
     Node,
     /// The thread that receives a full sync.
     Reception(Reception),
-    /// Whoever runs the stream's commands.
+    /// The code that runs the stream's commands.
     Stream(Stream),
 }
 
 /// A full sync that is being received.
 #[derive(Debug)]
 pub struct Reception {
-    /// What has come and is not used.
+    /// The bytes received so far.
     pub input: Vec<u8>,
     /// What becomes of the old data.
     pub old_data: OldData,
@@ -66,25 +67,25 @@ pub struct Reception {
     pub whole: Option<Data>,
     /// A mark has told the end.
     pub by_mark: bool,
-    /// When something came last.
+    /// When the last bytes arrived.
     pub heard: Time,
 }
 
-/// The stream as far as it is not run.
+/// The part of the stream that has not run yet.
 #[derive(Debug, Default)]
 pub struct Stream {
-    /// What has come and is not run.
+    /// Received bytes that form no whole command yet.
     pub input: Vec<u8>,
     /// The writes of a transaction that has not ended.
     pub transaction: Option<Vec<u32>>,
 }
 
-/// A connection that somebody has made to us.
+/// An inbound connection.
 #[derive(Debug, Default)]
 pub struct Client {
-    /// What has come and is no whole command yet.
+    /// Received bytes that form no whole command yet.
     pub input: Vec<u8>,
-    /// It is being sent everything.
+    /// The full sync that this client is being sent.
     pub transfer: Option<Transfer>,
 }
 
@@ -93,9 +94,9 @@ pub struct Client {
 pub struct Transfer {
     /// What is still to be sent.
     pub pieces: VecDeque<Vec<u8>>,
-    /// When the file is made from which it is sent, if there is one.
+    /// When its file is complete, if it is sent from one.
     pub ready_at: Time,
-    /// A file was made first, and that is not told yet.
+    /// It is sent from a file, and the member has not heard that the file is complete.
     pub by_file: bool,
     /// Bytes sent.
     pub sent: u64,
@@ -117,7 +118,7 @@ pub struct Spill {
 /// A client that waits for replicas.
 #[derive(Clone, Copy, Debug)]
 pub struct Wait {
-    /// What they are to have.
+    /// The offset that they must acknowledge.
     pub offset: u64,
     /// The data there.
     pub data: Data,
@@ -130,19 +131,21 @@ pub struct Wait {
 pub struct Stopping {
     /// Replicas get time to catch up.
     pub wait: bool,
-    /// Until then.
+    /// The end of that time.
     pub deadline: Time,
     /// A replica has taken over.
     pub has_successor: bool,
+    /// The process exits at the end of this round.
+    pub exits: bool,
     /// How long it stays down, unless a test starts it.
     pub down_ms: Option<u64>,
 }
 
-/// See the module's description.
-#[derive(Debug)]
+/// A machine with its files, and the process that may run on it.
+#[derive(Debug, Default)]
 pub struct Server {
     /// The process, if it runs.
-    pub member: Option<Member>,
+    pub node: Option<DataNode>,
     /// Counts its runs.
     pub run: u32,
     /// What it has read from its files at its start.
@@ -189,7 +192,7 @@ pub struct Server {
     pub spill: Spill,
     /// Clients that wait for replicas.
     pub waits: Vec<Wait>,
-    /// The fail-over may lose something.
+    /// The failover is forced, so it may lose writes.
     pub is_forced: bool,
     /// When it was last asked to give its role away.
     pub gives_since: Time,
@@ -197,66 +200,38 @@ pub struct Server {
     pub gives: bool,
     /// Whose role it has taken, which run of that server gave it, and since when.
     pub took_from: Option<(usize, u32, Time)>,
-    /// When people last pointed it elsewhere.
+    /// When an operator or a sentinel last changed its primary.
     pub led_at: Time,
     /// It is to stop.
     pub stopping: Option<Stopping>,
-    /// The next data cannot be used; whether that will stay so.
+    /// The next full sync fails to load. The flag says whether the failure is reported as lasting.
     pub refuses_data: Option<bool>,
-    /// What is known to be judged already.
+    /// The position, data and role that the checker has last seen.
     pub told: Option<(ReplicationId, u64, Data, bool)>,
 }
 
 impl Server {
     /// One that was never started.
     pub fn new(follows: Option<usize>, settings: Settings) -> Self {
-        Self {
-            member: None,
-            run: 0,
-            start_file: None,
-            loaded: None,
-            data: Data::EMPTY,
-            replaced: 0,
-            unloaded: None,
-            is_ordered: false,
-            full_syncs: 0,
-            follows,
-            settings,
-            file: None,
-            aof: AofFiles::default(),
-            sentinels_file: None,
-            replies: VecDeque::new(),
-            replies_seen: 0,
-            promised: Data::EMPTY,
-            hung_until: 0,
-            slow_until: 0,
-            is_gone: false,
-            link: None,
-            clients: BTreeMap::new(),
-            spill: Spill::default(),
-            waits: Vec::new(),
-            is_forced: false,
-            gives_since: 0,
-            gives: false,
-            took_from: None,
-            led_at: 0,
-            stopping: None,
-            refuses_data: None,
-            told: None,
-        }
+        Self { follows, settings, ..Self::default() }
     }
 
-    /// Its part in replication, if it runs.
-    pub fn node(&self) -> Option<&Node> {
-        self.member.as_ref().map(Member::node)
+    /// Its member, if it runs.
+    pub fn member(&self) -> Option<&Member> {
+        self.node.as_ref().map(DataNode::member)
+    }
+
+    /// The same, for a change.
+    pub fn member_mut(&mut self) -> Option<&mut Member> {
+        self.node.as_mut().map(DataNode::member_mut)
     }
 
     /// Whether it runs and its start is over.
     pub fn serves(&self) -> bool {
-        self.member.as_ref().is_some_and(|member| !member.is_starting())
+        self.member().is_some_and(|member| !member.is_starting())
     }
 
-    /// Puts other data in the place of what there is.
+    /// Replaces the data.
     pub fn replace_data(&mut self, data: Data) {
         self.data = data;
         self.replaced += 1;

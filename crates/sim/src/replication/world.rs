@@ -1,4 +1,4 @@
-//! The world: virtual time, connections, and who is told what happens.
+//! The world: virtual time, the agenda, and the connections between servers.
 
 use super::check::{Checker, Position};
 use super::conn::{Conn, ConnId, Parcel};
@@ -9,7 +9,7 @@ use crate::Time;
 use crate::agenda::Agenda;
 use crate::net::Network;
 use base::rng::Rng;
-use member::{Access, Action, Event, HostPort, Member, Now, Output, Status, Writes};
+use member::{Event, HostPort, Now, Status, Writes};
 use repl::Stage;
 
 /// What a slow reader takes at once, and how often it does.
@@ -17,8 +17,6 @@ const SLOW_BYTES: usize = 300;
 const SLOW_MS: u64 = 10;
 /// The monotonic clock's beginning, nanoseconds.
 const CLOCK_NS: u64 = 1_000_000_000;
-/// The slot of the client that writes. Replicas have the others.
-const WRITER: u32 = 0;
 
 /// A starting server asks a sentinel for the primary.
 #[derive(Clone, Debug)]
@@ -35,14 +33,14 @@ pub struct Question {
     pub until: Time,
 }
 
-/// What will happen. Where a run is named, it is dropped when that is over.
+/// An entry of the agenda. One that names a run of a process is dropped once that run has ended.
 #[derive(Debug)]
 pub(super) enum Happening {
     /// Something arrives at an end of a connection.
     Arrive { conn: ConnId, end: usize, parcel: Parcel },
-    /// An end is read on.
+    /// A process continues to read an end of a connection.
     Read { conn: ConnId, end: usize },
-    /// The kernel has kept something back for as long as it does.
+    /// The kernel sends bytes that it has held back, because its time limit is reached.
     KernelLetsGo { conn: ConnId },
     /// Something happens in a process.
     Inside { server: usize, run: u32, what: Inside },
@@ -50,7 +48,7 @@ pub(super) enum Happening {
     Start { server: usize },
     /// A client writes.
     Write,
-    /// What befalls the world begins, or ends.
+    /// A fault of the plan begins, or ends.
     Fault { index: usize, ends: bool },
 }
 
@@ -69,17 +67,17 @@ pub(super) enum Inside {
     Feed,
     /// The kernel has taken what was sent to the primary.
     Sent { attempt: u64 },
-    /// The thread that receives everything takes the socket over.
+    /// The thread that receives a full sync takes the socket over. The server delays that while a script runs.
     TakeOver { attempt: u64 },
-    /// It has received everything.
+    /// That thread has received all data.
     Received { attempt: u64 },
-    /// It has built the data.
+    /// That thread has loaded the data.
     Built { attempt: u64 },
-    /// Something of an attempt that was given up is told only now.
+    /// An event of an abandoned attempt arrives late.
     LateNews { attempt: u64 },
-    /// The stream goes on with what has come already.
+    /// The replica runs the part of the stream that came with the answer to `PSYNC`.
     Resume { attempt: u64 },
-    /// The thread that sends everything goes on.
+    /// The thread that sends a full sync takes its next step.
     Transfer { conn: ConnId },
     /// It is time to save the data.
     Save,
@@ -87,20 +85,20 @@ pub(super) enum Inside {
     Saved { file: DataFile },
     /// The data of the start is loaded.
     Loaded,
-    /// A client writes much.
+    /// A client sends a burst of writes.
     Burst { bytes: u16, until: Time },
 }
 
-/// Everything.
+/// The servers, their network, the agenda and the checker.
 #[derive(Debug)]
 pub struct World {
     /// The servers' `group-name`.
     pub(crate) group_name: base::group_name::GroupName,
     /// The servers whose address a stranger has, with the connections that it has accepted.
     pub(crate) strangers: std::collections::BTreeMap<usize, Vec<ConnId>>,
-    /// What it was made from.
+    /// The plan that the world was made from.
     pub plan: Plan,
-    /// Now.
+    /// The virtual time.
     pub now: Time,
     pub(super) rng: Rng,
     agenda: Agenda<Happening>,
@@ -109,7 +107,7 @@ pub struct World {
     /// The servers.
     pub servers: Vec<Server>,
     pub(super) conns: Vec<Conn>,
-    /// All data that there was.
+    /// Every version of the data so far.
     pub tree: Tree,
     /// The number of the next write.
     pub(super) next_write: u32,
@@ -119,15 +117,15 @@ pub struct World {
     pub(crate) acknowledged: Vec<u32>,
     /// The questions that were asked since then.
     pub(crate) questions: Vec<Question>,
-    /// Who judges.
+    /// The checker of the invariants.
     pub checker: Checker,
     /// A hash of all that happened; equal for equal runs.
     pub trace: u64,
-    /// Things that happened.
+    /// The number of steps so far.
     pub steps: u64,
     /// Print what happens.
     pub verbose: bool,
-    /// For what replicas are sent.
+    /// A reusable buffer for the stream's bytes.
     pub(super) spare: Vec<u8>,
 }
 
@@ -186,7 +184,7 @@ impl World {
 
     /// The status of a server, if it runs.
     pub fn status(&self, server: usize) -> Option<Status> {
-        self.servers[server].member.as_ref().map(|member| member.status(self.now as i64))
+        self.servers[server].member().map(|member| member.status(self.now as i64))
     }
 
     /// Whether a client's write would run on this server.
@@ -200,7 +198,7 @@ impl World {
         }
     }
 
-    /// Lets time pass until `end`, or until the checker is not content.
+    /// Lets time pass until `end`, or until an invariant is broken.
     pub fn run_until(&mut self, end: Time) {
         while self.checker.violations.is_empty() && self.step(end) {}
         self.now = self.now.max(end);
@@ -226,7 +224,7 @@ impl World {
             Happening::Fault { index, ends } => self.fault(index, ends),
             Happening::Inside { server, run, what } => {
                 let process = &self.servers[server];
-                if process.run != run || process.member.is_none() {
+                if process.run != run || process.node.is_none() {
                     return;
                 }
                 if process.hung_until > self.now {
@@ -243,9 +241,7 @@ impl World {
         match what {
             Inside::Tick => {
                 self.plan_inside(server, 100, Inside::Tick);
-                self.watch_reception(server);
-                self.handle(server, Event::Tick { has_sentinel_subscriber: self.plan.watched });
-                self.handle(server, Event::TickDone);
+                self.tick(server);
             }
             Inside::Job => {
                 self.run_job(server);
@@ -282,186 +278,18 @@ impl World {
         }
     }
 
-    /// A round of a server's event loop begins, unless the server hangs.
-    pub(crate) fn wake(&mut self, server: usize) {
-        let (now, process) = (self.now, &mut self.servers[server]);
-        if process.hung_until <= now && process.member.as_mut().is_some_and(|member| !member.begin_round(now as i64)) {
-            self.report(server, Event::RoundBegins);
-            self.run_actions(server);
-        }
-    }
-
-    /// Gives a member an event, in the middle of a round.
-    pub(super) fn report(&mut self, server: usize, event: Event) {
-        let now = self.clock();
-        if let Some(member) = &mut self.servers[server].member {
-            member.handle(now, event);
-        }
-    }
-
-    /// Gives a member an event, and ends the round.
-    pub(crate) fn handle(&mut self, server: usize, event: Event) {
-        self.report(server, event);
-        self.end_round(server);
-    }
-
-    /// The same for an event of replication.
-    pub(super) fn give(&mut self, server: usize, event: repl::Event) {
-        self.handle(server, Event::Replication(event));
-    }
-
-    /// The steps after a batch, in the order that [`Member`] documents.
-    pub(super) fn end_round(&mut self, server: usize) {
-        self.report(server, Event::BatchDone);
-        self.run_actions(server);
-        self.commit(server);
-        self.feed(server);
-        self.send_replies(server);
-        let now = self.clock();
-        if let Some(wait) = self.servers[server].member.as_ref().and_then(|member| member.next_deadline(now)) {
-            self.plan_inside(server, wait.as_nanos().div_ceil(1_000_000) as u64, Inside::Feed);
-        }
-    }
-
-    fn commit(&mut self, s: usize) {
-        let (now, Server { member, replies, replies_seen, .. }) = (self.clock(), &mut self.servers[s]);
-        let Some(member) = member.as_mut().filter(|member| !member.aof().is_idle()) else { return };
-        let start = std::mem::replace(replies_seen, replies.len());
-        if let Some(mut gate) = member.commit(now, member::BootTime::default(), &mut Vec::new()) {
-            let seq = gate.request(Access::Write(None));
-            gate.hold(WRITER, seq, Output { start, end: replies.len(), shared_bytes: 0, is_one_reply: false });
-        }
-        member.handle(now, Event::Append);
-        self.run_actions(s);
-    }
-
-    fn send_replies(&mut self, s: usize) {
-        let Server { member: Some(member), replies, replies_seen, promised, .. } = &mut self.servers[s] else { return };
-        let count =
-            member.sendable(WRITER).inspect(|count| member.shift_output(WRITER, Some(*count))).unwrap_or(replies.len());
-        for (number, data) in replies.drain(..count) {
-            self.acknowledged.push(number);
-            if self.plan.aof == Some(aof::Fsync::Always) && member.aof().is_healthy() {
-                *promised = data;
-            }
-        }
-        *replies_seen = replies.len();
-    }
-
-    /// Runs the job of the append-only file that is due, if any.
-    fn run_job(&mut self, server: usize) -> bool {
-        let Some((outcome, is_sync)) = self.servers[server].aof.run_job() else { return false };
-        self.report(server, Event::JobDone { outcome, sync_ns: is_sync.then_some(self.plan.sync_ms * 1_000_000) });
-        true
-    }
-
-    /// Writes and syncs everything, while no time passes.
-    pub(super) fn flush_aof(&mut self, server: usize) {
-        self.report(server, Event::FlushAof);
-        self.commit(server);
-        while self.run_job(server) {
-            self.commit(server);
-        }
-        self.report(server, Event::AofFlushed);
-    }
-
-    fn store_sentinels(&mut self, server: usize, known: &member::KnownSentinels, at_once: bool) {
-        self.servers[server].sentinels_file = (!known.is_empty()).then(|| known.write(&super::address(server)));
-        self.report(server, Event::SentinelsStored { at_once, is_stored: true });
-    }
-
-    pub(super) fn run_actions(&mut self, server: usize) {
-        loop {
-            self.judge(server);
-            let Some(action) = self.servers[server].member.as_mut().and_then(Member::poll) else { return };
-            match action {
-                Action::Log(_, text) => self.tell(|| format!("server {server}: {text}")),
-                Action::AskSentinels { name, sentinels, limit_ms } => {
-                    let (run, until) = (self.servers[server].run, self.now + limit_ms as u64);
-                    let ask = |sentinel| Question { server, run, name: name.clone(), sentinel, until };
-                    self.questions.extend(sentinels.into_iter().map(ask));
-                }
-                // Every server has one name here.
-                Action::MatchPrimary { .. } => self.report(server, Event::PrimaryMatched { was_replica: false }),
-                Action::InstallData => self.install_data(server),
-                Action::Ready => self.save_later(server),
-                Action::StoreSentinels { known, at_once: true } => self.store_sentinels(server, &known, true),
-                Action::StoreSentinels { known, at_once: false } => {
-                    self.plan_inside(server, self.plan.sync_ms, Inside::StoreSentinels { known });
-                }
-                Action::Replication(action) => self.replicate(server, action),
-                Action::Aof(action) => self.work_on_aof(server, action),
-                Action::AofSynced | Action::AofFailed | Action::Release(_) => {}
-                Action::Refuse(refused) => {
-                    self.servers[server].replies.truncate(refused.output.start);
-                    self.servers[server].replies_seen = refused.output.start;
-                }
-                Action::Quorum(_) => unreachable!("no server of this world is in a commit quorum"),
-                Action::Stop(action) => self.continue_stop(server, action),
-            }
-        }
-    }
-
-    fn work_on_aof(&mut self, server: usize, action: aof::Action) {
-        let Server { aof, data, .. } = &mut self.servers[server];
-        match action {
-            aof::Action::Run(job) => {
-                aof.job = Some(job);
-                self.plan_inside(server, self.plan.sync_ms, Inside::Job);
-            }
-            aof::Action::Snapshot { .. } => aof.snapshot = Some(super::files::base_of(*data)),
-            aof::Action::WriteBase { rewrite, file } => {
-                aof.base = Some((rewrite, file));
-                self.plan_inside(server, self.plan.save_ms, Inside::Base);
-            }
-            aof::Action::CancelBase => (aof.snapshot, aof.base) = (None, None),
-            aof::Action::Close(_) => {}
-            aof::Action::Log(_, text) => self.tell(|| format!("server {server}: {text}")),
-        }
-    }
-
-    fn replicate(&mut self, server: usize, action: repl::Action) {
-        use repl::Action;
-        match action {
-            Action::Log { text, .. } => self.tell(|| format!("server {server}: {text}")),
-            Action::Connect { attempt } => self.connect(server, attempt),
-            Action::Send { attempt, bytes } => self.send_to_primary(server, attempt, bytes),
-            Action::Receive { attempt } => {
-                let soon = self.rng.below(3);
-                self.plan_inside(server, soon, Inside::TakeOver { attempt });
-            }
-            Action::Stream { attempt, rest } => self.stream(server, attempt, rest),
-            Action::CloseLink => {
-                if let Some(link) = self.servers[server].link.take() {
-                    self.close(link.conn, 0);
-                    if self.rng.below(4) == 0 {
-                        let later = self.rng.below(1500);
-                        self.plan_inside(server, later, Inside::LateNews { attempt: link.attempt });
-                    }
-                }
-            }
-            Action::Acknowledge => self.acknowledge(server),
-            Action::CloseReplica(id) | Action::CutOff(id) => self.close_client(server, id.number as ConnId),
-            Action::Transfer => self.begin_transfers(server),
-            Action::Append(signal) => self.append(server, signal),
-            Action::AskToTakeOver(..) => unreachable!("no server of this world is in a cluster"),
-            Action::SaveRole => self.save_role(server),
-            Action::KeepAlive(id) => self.send(id.number as ConnId, 1, Parcel::Bytes(b"\n".to_vec())),
-        }
-    }
-
     /// Shows the checker where a server stands.
     pub(super) fn judge(&mut self, server: usize) {
         self.judge_role(server);
-        let Server { member: Some(member), data, run, told, .. } = &mut self.servers[server] else { return };
-        let node = member.node();
-        let Some((id, offset)) = node.lineage().position().filter(|_| !member.is_starting()) else {
+        let Server { node: Some(node), data, run, told, .. } = &mut self.servers[server] else { return };
+        let member = node.member();
+        let Some((id, offset)) = member.position().filter(|_| !member.is_starting()) else {
             if told.take().is_some() {
                 self.checker.no_position(server);
             }
             return;
         };
-        let is_primary = !node.is_replica();
+        let is_primary = !member.is_replica();
         let now = Some((id, offset, *data, is_primary));
         if *told != now {
             *told = now;
@@ -470,16 +298,16 @@ impl World {
         }
     }
 
-    /// Where a fail-over has failed, and the primary goes on as one, nobody may have taken its role.
+    /// If a primary takes its role back after a failed failover, no replica may have taken that role.
     fn judge_role(&mut self, server: usize) {
         let process = &mut self.servers[server];
         let giver = Some((server, process.run, process.gives_since));
-        let Server { member: Some(member), waits, gives, took_from, .. } = process else { return };
-        let node = member.node();
-        if node.is_replica() {
+        let Server { node: Some(node), waits, gives, took_from, .. } = process else { return };
+        let member = node.member();
+        if member.is_replica() {
             waits.clear();
             *took_from = None;
-            *gives = node.failover_stage() == Stage::InProgress;
+            *gives = member.failover_stage() == Stage::InProgress;
         } else if std::mem::take(gives)
             && let Some(other) = self.servers.iter().position(|other| other.took_from == giver)
         {
@@ -516,7 +344,7 @@ impl World {
                 }
                 let waiting = std::mem::take(&mut ends[end].stalled);
                 if self.rng.below(4) == 0 {
-                    // Whoever lacks something must hear of it.
+                    // The end that has lost bytes must see the connection close.
                     self.plan_at(self.now, Happening::Arrive { conn, end, parcel: Parcel::End });
                     continue;
                 }
@@ -557,7 +385,7 @@ impl World {
         let this = &mut self.conns[conn].ends[end];
         let server = &mut self.servers[this.server];
         if matches!(parcel, Parcel::Syn) {
-            let answer = if server.member.is_some() {
+            let answer = if server.node.is_some() {
                 (this.open, this.run) = (true, server.run);
                 server.clients.insert(conn, super::server::Client::default());
                 Parcel::SynAck

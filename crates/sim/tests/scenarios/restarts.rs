@@ -35,7 +35,7 @@ fn restart(world: &mut World) {
 
 fn save(world: &mut World) {
     let server = &mut world.group.servers[0];
-    let position = server.node().unwrap().lineage().position();
+    let position = server.member().unwrap().position();
     server.file = Some(sim::replication::DataFile { data: server.data, position });
 }
 
