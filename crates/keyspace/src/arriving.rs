@@ -11,7 +11,7 @@ use bytes::buf::UninitSlice;
 use std::collections::VecDeque;
 use triomphe::Arc;
 
-/// See the module's description for the factor.
+/// The room for a string is at most this many times the bytes that have arrived, once it exceeds a chunk.
 const GROWTH: usize = 4;
 /// The most chunks that wait for bytes. Each read of a socket may cost an acknowledgement, so one read fills several.
 const OPEN_CHUNKS_MAX: usize = 17;
@@ -19,7 +19,7 @@ const OPEN_CHUNKS_MAX: usize = 17;
 /// Fills these buffers one after another, as far as it has bytes, and returns how many that were.
 pub type Source<'a> = dyn FnMut(&mut [&mut dyn BufMut]) -> usize + 'a;
 
-/// See the module's description.
+/// A long string that is being received, in the form that its key will hold.
 pub struct Arriving {
     /// The announced length.
     len: usize,

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use std::ops::Range;
 use triomphe::Arc;
 
-/// See the module's description.
+/// A long string whose pieces are shared with its key.
 pub struct LongString(Option<Form>);
 
 /// What an entry holds of a long string.

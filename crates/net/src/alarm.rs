@@ -24,7 +24,7 @@ use crate::waker::empty;
 /// How much later than wanted the alarm may be due and still do.
 const SLACK: Duration = Duration::from_millis(1);
 
-/// See the module's description.
+/// A timer that ends the event loop's wait, and stays set from one wait to the next.
 pub(crate) struct Alarm {
     fd: OwnedFd,
     /// When it is due, if it is set.

@@ -99,7 +99,7 @@ impl Patient {
     }
 }
 
-/// Writes to a non-blocking socket and waits where needed. It does not buffer. See the module's description.
+/// Writes to a non-blocking socket and waits where needed. It does not buffer.
 pub struct BlockingWriter(Patient);
 
 impl BlockingWriter {
@@ -134,7 +134,7 @@ impl io::Write for BlockingWriter {
     }
 }
 
-/// Reads from a non-blocking socket and waits where needed. It does not buffer. See the module's description.
+/// Reads from a non-blocking socket and waits where needed. It does not buffer.
 pub struct BlockingReader {
     patient: Patient,
     /// Encrypted bytes as they come.

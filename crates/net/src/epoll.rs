@@ -75,7 +75,7 @@ struct Listener {
     watched: bool,
 }
 
-/// See the module's description.
+/// The epoll backend, which reports readiness as completions.
 pub(crate) struct Epoll {
     limits: Limits,
     epoll: OwnedFd,

@@ -23,7 +23,7 @@ struct Place<T> {
     value: Option<T>,
 }
 
-/// See the module's description.
+/// A table whose keys carry a generation, so that a stale key finds nothing.
 pub(crate) struct Slab<T> {
     places: Vec<Place<T>>,
     free: Vec<u32>,

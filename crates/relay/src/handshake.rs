@@ -44,7 +44,7 @@ enum Step {
     Ping,
 }
 
-/// See the module's description.
+/// The relay's progress in opening a link to a server.
 #[derive(Debug)]
 pub struct Handshake {
     step: Step,

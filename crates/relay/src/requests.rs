@@ -13,7 +13,7 @@ pub const KEPT_BYTES_MAX: usize = 16 << 20;
 /// An empty buffer keeps at most this capacity.
 const SPARE_BYTES: usize = 64 << 10;
 
-/// See the module's description.
+/// A client's requests that the primary has not reported as executed.
 #[derive(Debug)]
 pub struct Requests {
     bytes: VecDeque<u8>,

@@ -19,7 +19,7 @@ enum Standing {
     Tried(SessionId),
 }
 
-/// See the module's description.
+/// The way to the primary, which all sessions share.
 #[derive(Debug)]
 pub struct Route {
     /// The server that we follow, then those that it and the next ones have named. The last is the target.

@@ -35,7 +35,7 @@ impl core::fmt::Debug for Login {
     }
 }
 
-/// See the module's description.
+/// The state of a session that is restored on the next primary.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct State {
     /// Its login.

@@ -11,7 +11,7 @@ const PAUSE_MS_MAX: i64 = 10 * 60 * 1000;
 /// A break this long after the end of the last pause counts as the first one, milliseconds.
 const FORGOTTEN_MS: i64 = 60 * 60 * 1000;
 
-/// See the module's description.
+/// The breaks of a primary's stream, which decide the pause before the next full sync.
 #[derive(Debug, Default)]
 pub struct Breakage {
     /// Why the stream broke, until it flows again.

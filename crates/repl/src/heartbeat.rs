@@ -7,7 +7,7 @@
 //! Replicas pass heartbeats on as they came, so the last one of a chain tells how old its data is in all. The clocks of the machines are
 //! compared as they are. A heartbeat that is late tells as much as one that has come late.
 
-/// See the module's description.
+/// What a replica has learned about the age of its data from its primary's heartbeats.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Heartbeats {
     /// When the last one was run, and how long ago it had been written, milliseconds.

@@ -42,7 +42,7 @@ impl Needs {
     }
 }
 
-/// The stream. See the module's description.
+/// The replication stream, as far back as a reader may need it.
 #[derive(Debug, Default)]
 pub struct Log {
     /// The blocks in memory, all full but the last.

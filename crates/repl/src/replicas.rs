@@ -74,7 +74,7 @@ impl core::fmt::Display for Contact {
     }
 }
 
-/// See the module's description.
+/// A primary's replicas, and what clients have announced before they became replicas.
 #[derive(Debug, Default)]
 pub struct Replicas {
     pub(crate) table: BTreeMap<ReplicaId, Progress>,

@@ -24,7 +24,7 @@ pub enum DataPolicy {
     FlushBeforeLoad,
 }
 
-/// See the module's description.
+/// The options of replication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// How long either side may be silent, milliseconds; `repl-timeout`.

@@ -12,7 +12,7 @@ use alloc::collections::VecDeque;
 /// Marks that are kept.
 const MARKS_MAX: usize = 4096;
 
-/// See the module's description.
+/// The times at which the parts of the stream were written.
 #[derive(Debug)]
 pub struct Timeline {
     /// The time, and the stream's end when the next mark was made.

@@ -19,7 +19,7 @@ const READING_MS: u64 = 100;
 /// How long after several of them, each of which has interrupted the reading.
 const READING_MS_MAX: u64 = 3000;
 
-/// See the module's description. The default has never stood still.
+/// This sentinel's recent stalls. The default has had none.
 #[derive(Debug, Default)]
 pub(crate) struct Stall {
     /// When the first one ended that has not been read up after.

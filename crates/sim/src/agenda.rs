@@ -28,7 +28,7 @@ impl<T> Ord for Entry<T> {
     }
 }
 
-/// See the module's description.
+/// A world's future events, ordered by time and then by insertion.
 #[derive(Debug)]
 pub struct Agenda<T> {
     queue: BinaryHeap<Reverse<Entry<T>>>,

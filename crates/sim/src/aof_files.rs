@@ -7,7 +7,7 @@ use persist::SinkError;
 use persist::disk::Handle;
 use std::sync::Arc;
 
-/// See the module's description.
+/// A server's simulated disk, and the pending work on its append-only file.
 #[derive(Debug, Default)]
 pub struct AofFiles {
     /// The disk. It outlives the process.

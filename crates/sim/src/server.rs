@@ -6,7 +6,7 @@ use crate::plan::Plan;
 use crate::replication::{Data, DataFile};
 use base::rng::Rng;
 
-/// See the module's description.
+/// What sentinels and their checkers know of a data server besides its member.
 #[derive(Debug)]
 pub struct Server {
     /// It must stay down.

@@ -75,7 +75,7 @@ impl Voter {
         let aof = Aof::resume(opened, settings, &mut node, &Context::default());
         let versions = vec![(START, 0)];
         let mut voter = Self { disk, directory, node, aof, data: Vec::new(), versions, snapshot: Vec::new() };
-        voter.settle();
+        voter.sync_all();
         voter
     }
 
@@ -106,7 +106,7 @@ impl Voter {
         }
     }
 
-    fn settle(&mut self) {
+    fn sync_all(&mut self) {
         (0..6).for_each(|_| self.round(false));
         assert_eq!(self.aof.synced_offset(), Some(self.node.offset()));
     }
@@ -131,11 +131,11 @@ fn a_file_that_ends_at_any_byte_goes_back_to_its_last_whole_append() {
         let mut voter = Voter::new(timestamps);
         voter.write(1);
         voter.aof.request_rewrite();
-        voter.settle();
+        voter.sync_all();
         let (path, mut appends) = (voter.last_file(), vec![(0, voter.node.offset())]);
         for batch in [&[][..], &[1], &[3], &[1, 2, 1]] {
             batch.iter().for_each(|commands| voter.write(*commands));
-            voter.settle();
+            voter.sync_all();
             appends.push((read(&voter.disk, &path).len(), voter.node.offset()));
         }
         let whole = read(&voter.disk, &path);

@@ -14,7 +14,7 @@ const GROUP: usize = 128;
 /// A position is a hash without its lowest bit.
 const POSITION_SHIFT: u32 = SLOT_SHIFT - 1;
 
-/// See the module's description.
+/// A database's counts of the keys with an expiry, and of the keys in each slot.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Counts {
     expires: usize,

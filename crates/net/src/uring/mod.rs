@@ -62,7 +62,7 @@ const WAKE: u64 = 4 << TAG_SHIFT;
 const CANCEL: u64 = 5 << TAG_SHIFT;
 const ALARM: u64 = 6 << TAG_SHIFT;
 
-/// See the module's description. The order of the fields matters: the ring is dropped before the memory that it uses.
+/// The io_uring backend. The order of the fields matters: the ring is dropped before the memory that it uses.
 pub(crate) struct Uring {
     ring: IoUring,
     buffers: RingBuffers,

@@ -24,7 +24,7 @@ use memmap2::{MmapMut, MmapRaw};
 /// Bytes between two slots: nine cache lines, an odd number, so that beginnings spread over all sets of a cache.
 const GAP: usize = 576;
 
-/// See the module's description.
+/// The receive slots, and the ring that offers the free ones to the kernel.
 pub(super) struct RingBuffers {
     ring: MmapRaw,
     slots: MmapRaw,

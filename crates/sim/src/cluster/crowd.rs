@@ -108,7 +108,9 @@ impl Crowd {
     fn crash(&mut self, at: usize) {
         let mut ends: Vec<_> = self.processes[at].take().into_iter().flat_map(|gone| gone.ends.into_values()).collect();
         ends.sort_unstable();
-        ends.into_iter().for_each(|(peer, link)| self.agenda.add(self.now + LATENCY_MS, (peer, Step::Closed(link))));
+        for (peer, link) in ends {
+            self.agenda.add(self.now + LATENCY_MS, (peer, Step::Closed(link)));
+        }
     }
 
     fn handle(&mut self, at: usize, event: Event<'_>) {

@@ -96,7 +96,9 @@ pub fn obey(world: &mut World, at: usize, order: GroupOrder) {
         }
         GroupOrder::HandOver { .. } => {
             let successor = siblings(world, at).find(|other| reaches(world, at, *other));
-            successor.into_iter().for_each(|other| world.machines[other].voter.campaigns_at = 0);
+            if let Some(other) = successor {
+                world.machines[other].voter.campaigns_at = 0;
+            }
         }
         GroupOrder::Leave { .. } => unreachable!("no node of this world changes its shard"),
     }

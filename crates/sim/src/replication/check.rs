@@ -22,7 +22,7 @@ struct Story {
     before: Option<usize>,
 }
 
-/// See the module's description.
+/// Records each history as its primary writes it, and checks all servers' data against it.
 #[derive(Debug, Default)]
 pub struct Checker {
     /// Their numbers by their names.

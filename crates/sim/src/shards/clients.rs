@@ -20,7 +20,7 @@ struct Pending {
     hops: u8,
 }
 
-/// See the module's description. It has one call under way at most.
+/// A client that follows `MOVED` and `ASK`. It has one call under way at most.
 #[derive(Debug)]
 pub struct Client {
     index: usize,

@@ -85,7 +85,7 @@ pub struct Fault {
     pub kind: Kind,
 }
 
-/// See the module's description. Times are in milliseconds.
+/// A cluster and its faults, drawn before the run. Times are in milliseconds.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The seed, the options of the members, the network, the disks and the end of the faults. It has no clients and faults of its own.

@@ -38,7 +38,7 @@ pub enum Load {
     Probing([bool; KEYS]),
 }
 
-/// See the module's description.
+/// A cluster's servers, with its clients and its operator.
 #[derive(Debug)]
 pub struct World {
     pub plan: Plan,
@@ -105,7 +105,9 @@ impl World {
         while !holds(self) {
             let Some(what) = self.stage.advance(end) else { return self.verdict().map(|()| false) };
             self.happen(what);
-            self.stage.check.nodes.complaint.take().into_iter().for_each(|what| self.stage.check.fail(what));
+            if let Some(what) = self.stage.check.nodes.complaint.take() {
+                self.stage.check.fail(what);
+            }
             if self.operator.is_busy() {
                 self.operate(|operator, world| operator.go_on(world));
             }
@@ -284,7 +286,9 @@ impl World {
             Kind::MigrateKeys if self.operator.is_busy() || resharding::fix(self).is_some() => {}
             Kind::MigrateKeys => {
                 let (steps, pace) = (resharding::reshard(self, key, s), self.rng().below(20));
-                steps.into_iter().for_each(|steps| self.operator.begin(pace, steps));
+                if let Some(steps) = steps {
+                    self.operator.begin(pace, steps);
+                }
             }
             Kind::Move => _ = self.operate(|operator, world| operator.move_slot(world, s, world.slots[key])),
             Kind::CancelMoves => _ = self.request(s, "CANCELSLOTMIGRATIONS"),

@@ -62,10 +62,14 @@ pub fn the_next_source_completes_a_committed_grant() -> Verdict {
 
 pub fn a_move_does_not_wait_for_a_dead_voter() -> Verdict {
     let world = &mut cluster()?;
-    [SOURCE + 3, TARGET + 3].into_iter().for_each(|at| world.crash(at, true));
+    for at in [SOURCE + 3, TARGET + 3] {
+        world.crash(at, true);
+    }
     begin(world)?;
     within(world, TIMEOUT / 2, "the move succeeds", |world| world.machines[SOURCE].has_logged("State: success"))?;
-    [SOURCE + 3, TARGET + 3].into_iter().for_each(|at| world.start(at));
+    for at in [SOURCE + 3, TARGET + 3] {
+        world.start(at);
+    }
     await_rest(world, 3 * TIMEOUT)
 }
 
@@ -75,7 +79,9 @@ fn a_source_takes_granted_slots_back_only_from_a_forgotten_shard() -> Verdict {
     let ids = lost.map(|at| world.id(at));
     begin(world)?;
     within(world, TIMEOUT, "the grant", |world| world.machines[SOURCE].has_logged("in the state failover-granted"))?;
-    lost.into_iter().for_each(|at| world.crash(at, false));
+    for at in lost {
+        world.crash(at, false);
+    }
     for id in ids {
         world.command(SOURCE, "CANCELSLOTMIGRATIONS")?;
         world.run_for(TIMEOUT)?;

@@ -430,7 +430,9 @@ pub fn a_node_that_missed_the_ban_does_not_bring_a_dead_node_back() -> Verdict {
     ok(world, 0, &format!("FORGET {dead}"))?;
     world.run_for(62_000)?;
     world.crash(0, false);
-    [0, 4].into_iter().for_each(|machine| world.start(machine));
+    for machine in [0, 4] {
+        world.start(machine);
+    }
     let is_back = |world: &World| (0..4).any(|at| world.core(at).nodes().any(|node| node.id() == dead));
     let is_back = world.run_until(5 * TIMEOUT, is_back)?;
     require(world, !is_back, "the node stays away, also from a node that has restarted")

@@ -17,10 +17,14 @@ pub fn under_always_a_group_survives_a_kill_of_all_at_any_moment_of_a_full_sync(
         let mut stage = Stage::new(plan)?;
         stage.run_for(1000);
         stage.write(0, 1)?;
-        [1, 2].into_iter().for_each(|s| stage.kill(s, Loss::Process));
+        for s in [1, 2] {
+            stage.kill(s, Loss::Process);
+        }
         (0..1500).for_each(|_| _ = stage.call(0, Command::Set(2)));
         stage.run_for(300);
-        [1, 2].into_iter().for_each(|s| stage.start(s));
+        for s in [1, 2] {
+            stage.start(s);
+        }
         stage.run_for(400 + killed_after_ms);
         stage.send(0, Command::Set(1))?;
         (0..3).for_each(|s| stage.restart(s, Loss::Process));

@@ -205,7 +205,9 @@ fn restart_empty_and_cut_off(stage: &mut Stage) -> Verdict {
     let value = stage.write(0, 1)?;
     stage.run_for(100);
     stage.split(&[0, 3, 4], &[1, 2]);
-    [0, 3, 4].into_iter().for_each(|s| stage.restart(s, Loss::Disk));
+    for s in [0, 3, 4] {
+        stage.restart(s, Loss::Disk);
+    }
     stage.run_for(3000);
     stage.heal_network();
     stage.elect(1)?;

@@ -158,7 +158,9 @@ pub fn a_voter_that_cannot_weaken_its_claim_acknowledges_nothing() -> Verdict {
 #[test]
 pub fn empty_servers_found_no_group_beside_the_members_of_one() -> Verdict {
     let mut stage = Stage::new(with_spares(3, 5))?;
-    [0, 3, 4].into_iter().for_each(|s| stage.restart(s, Loss::Disk));
+    for s in [0, 3, 4] {
+        stage.restart(s, Loss::Disk);
+    }
     // The members ask first.
     stage.split(&[0], &[3, 4]);
     stage.run_for(1500);

@@ -730,7 +730,9 @@ fn after_a_power_cut_the_data_of_replicas_outlives_an_empty_primary() {
             (0..3).for_each(|server| world.crash_server(server, true));
             world.run_for(away);
             world.start_server(0, disk);
-            [1, 2].into_iter().for_each(|server| world.start_server(server, Disk::Whole));
+            for server in [1, 2] {
+                world.start_server(server, Disk::Whole);
+            }
             let primary = agreed(&mut world, 20_000);
             keeps(&mut world, primary, number, &format!("{disk:?}, away for {away} ms"));
         }

@@ -57,7 +57,7 @@ pub fn fix(group: &mut Group) -> Result {
     }
     for slot in unsettled.iter() {
         println!(">>> Fixing open slot {slot}");
-        settle(group, slot, owners[&slot], &keys)?;
+        close_slot(group, slot, owners[&slot], &keys)?;
     }
     group.wait_for_agreement()
 }
@@ -150,7 +150,7 @@ fn assign(group: &mut Group, owners: &BTreeMap<Slot, usize>, keys: &Keys) -> Res
 }
 
 /// Brings all keys of a slot to one node, and closes the slot everywhere.
-fn settle(group: &mut Group, slot: Slot, owner: usize, keys: &Keys) -> Result {
+fn close_slot(group: &mut Group, slot: Slot, owner: usize, keys: &Keys) -> Result {
     let target = group.nodes[owner].own.migrating.get(&slot).and_then(|id| group.find(id));
     if let Some(target) = target.filter(|at| group.nodes[*at].own.is_primary())
         && group.nodes[target].own.importing.contains_key(&slot)

@@ -13,7 +13,7 @@ const POLL: Duration = Duration::from_millis(100);
 const DOTS_BEFORE_HINT: u64 = 3;
 pub const BUS_HINT: &str = "Each must reach the bus ports of all others: see CLUSTER NODES.";
 
-/// See the module's description. Subcommands name nodes by their place in `nodes`.
+/// The nodes of a cluster that answer. Subcommands name nodes by their place in `nodes`.
 pub struct Group<'a> {
     pub options: &'a Options,
     /// The node that the operator has named comes first.

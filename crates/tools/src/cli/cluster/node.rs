@@ -124,7 +124,7 @@ impl Link {
     }
 }
 
-/// See the module's description.
+/// A connection to a node, and that node's view of the cluster.
 pub struct Node {
     pub link: Link,
     pub own: Line,

@@ -9,7 +9,7 @@ pub enum Method {
     KeyByKey,
 }
 
-/// See the module's description. The arguments of the subcommand are the command of [`crate::cli::options::Options`].
+/// The options that begin with `--cluster`. The arguments of the subcommand are the command of [`crate::cli::options::Options`].
 #[derive(Clone, Debug)]
 pub struct ClusterOptions {
     /// The word after `--cluster`.
