@@ -11,8 +11,8 @@
 //!   commit, feeder   │ files, stop  which file wins; what a clean stop is   │
 //!                    └──────────────────────────────────────────────────────┘
 //! ```
-//! It owns no socket, thread or clock and knows no keyspace. The server and the simulators drive the same [`Member`], whose
-//! documentation gives the order of the calls. `api.rs` lists all events and actions.
+//! It owns no socket, thread or clock and knows no keyspace. The server and the simulators drive the same [`Member`] through
+//! the crate `node`. `api.rs` lists all events and actions.
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
@@ -29,6 +29,7 @@ pub mod fuzz;
 pub mod kept;
 mod member;
 pub mod quorum;
+mod report;
 mod restart;
 mod sentinels;
 mod status;
@@ -43,6 +44,7 @@ pub use commit::{Access, Gate, Output, Refused, ReplyBarrier};
 pub use discovery::Answer;
 pub use feeder::Feeder;
 pub use member::Member;
+pub use report::ReplicationReport;
 pub use sentinels::{KnownSentinels, Recalled};
 pub use status::{Loading, Reason, Role, Status, Writes};
 pub use stop::{StopAction, StopEvent, StopMode};

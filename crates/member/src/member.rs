@@ -10,6 +10,7 @@ use crate::discovery::{Discovery, Verdict};
 use crate::feeder::Feeder;
 use crate::files::{self, StartFile};
 use crate::quorum::{self, CommandError, Introduction, PeerAnswer, PeerError, PeerRequest, Quorum, ShardRole, shard};
+use crate::report::ReplicationReport;
 use crate::restart::{LastRun, Restart};
 use crate::sentinels::{Recalled, Sentinels};
 use crate::status::{Loading, Status};
@@ -20,13 +21,7 @@ use repl::{ReplicaId, Replicas, ReplicationId, Transfer};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// One data server's part in its group. A round of its driver is:
-///
-/// 1. [`Event::RoundBegins`], then the events of sockets and threads.
-/// 2. Commands, as far as [`Member::status`] allows them. Their changes go to [`Member::record`] or [`Member::receive`].
-/// 3. [`Event::BatchDone`].
-/// 4. [`Member::commit`] and [`Event::Append`], unless [`Member::is_idle`].
-/// 5. Replicas are fed through [`Member::feeder`]. Replies leave as far as [`Member::sendable`] allows.
+/// One data server's part in its group. `node::round` has the order in which a driver calls it.
 ///
 /// Before any call that takes a [`Now`], all changes must be recorded and [`Member::set_engine_state`] must be current. After it the status
 /// may have changed. The driver does what [`Member::poll`] returns before the next step.
@@ -254,6 +249,11 @@ impl Member {
         self.cx.node.lineage().position()
     }
 
+    /// Whether the data contains the first `offset` bytes of the history `id`.
+    pub fn holds(&self, id: &[u8], offset: u64) -> bool {
+        self.cx.node.lineage().holds(id, offset)
+    }
+
     /// The replication IDs of the data.
     pub fn history(&self) -> &History {
         self.cx.node.history()
@@ -301,6 +301,16 @@ impl Member {
     /// How far a `FAILOVER` has got.
     pub fn failover_stage(&self) -> repl::Stage {
         self.cx.node.failover_stage()
+    }
+
+    /// The rest of the state of replication.
+    pub fn replication_report(&self, now_ms: i64) -> ReplicationReport {
+        ReplicationReport::of(&self.cx.node, now_ms)
+    }
+
+    /// The offset up to which the append-only file is synced, unless the data has had a change since that is in no log.
+    pub fn synced_offset(&self) -> Option<u64> {
+        self.committer.aof.synced_offset_in(&self.cx.node)
     }
 
     /// The state of the append-only file.

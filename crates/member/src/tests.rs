@@ -96,9 +96,9 @@ fn only_a_former_replica_is_followed_unless_the_sentinels_were_named_by_hand() {
     for (primary, was_replica) in [(host(2), true), (("replica.example".into(), 6379), true), (host(9), false)] {
         let answers = [Answer::Other(primary.clone()), Answer::Other(primary.clone())];
         let remembering = started(Start { recalled: recalled(""), ..Start::default() }, Some(500), &answers);
-        assert_eq!(remembering.node().primary(), Some(&primary).filter(|_| was_replica));
+        assert_eq!(remembering.primary(), Some(&primary).filter(|_| was_replica));
         let hint = Some(("m".into(), vec![host(100); 3]));
-        assert_eq!(started(Start { hint, ..Start::default() }, Some(500), &answers).node().primary(), Some(&primary));
+        assert_eq!(started(Start { hint, ..Start::default() }, Some(500), &answers).primary(), Some(&primary));
     }
 }
 
@@ -121,7 +121,7 @@ fn answers_that_came_in_time_count_however_late_the_driver_passes_them_on() {
         for event in late.into_iter().chain(answers).chain([Event::SentinelsTimedOut]) {
             member.handle(at(60_000), event);
         }
-        assert_eq!(member.node().primary(), Some(&host(2)));
+        assert_eq!(member.primary(), Some(&host(2)));
     }
 }
 

@@ -15,7 +15,7 @@ use crate::os::worker::LoopHandle;
 use engine::engine::Engine;
 use member::{Loading, Reason};
 
-/// See the module's description.
+/// The parts of the server that a command can use besides the engine.
 pub struct Services {
     /// What kind of process this is.
     pub mode: Mode,
@@ -173,17 +173,17 @@ impl Services {
 
     /// All reasons why the process is not ready, the most telling first.
     pub fn obstacles(&self, engine: &Engine) -> impl Iterator<Item = NotReady> + use<> {
-        let (member, node) = (&self.membership, self.membership.node());
+        let member = &self.membership;
         let status = member.status(engine.steady_ms());
         let core = self.membership.data_node().cluster();
         let reasons = [
             (member.stop_deadline_ms().is_some(), NotReady::Stopping),
             (member.is_asking_sentinels() || status.has(Reason::Fenced), NotReady::AskingSentinels),
-            (node.link().is_some_and(|link| link.breakage().reason().is_some()), NotReady::BrokenStream),
+            (member.link().is_some_and(|link| link.breakage().reason().is_some()), NotReady::BrokenStream),
             (matches!(status.loading, Loading::FullSync(_)), NotReady::FullSync),
             (status.has(Reason::Loading), NotReady::Loading),
             (status.has(Reason::NoQuorum), NotReady::NoQuorum),
-            (node.is_replica() && !node.is_linked(), NotReady::StaleLink),
+            (member.is_replica() && !member.is_linked(), NotReady::StaleLink),
             (!member.quorum_report(membership::now(engine)).is_settled, NotReady::NotListed),
             (core.is_some_and(|core| core.is_down() && core.summary().size > 0), NotReady::ClusterDown),
             (engine.busy().is_some(), NotReady::Busy),

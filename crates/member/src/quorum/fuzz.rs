@@ -132,7 +132,7 @@ impl Server {
         for _ in 0..100 {
             self.member.promote(self.now(), false).expect("it has its data");
             self.pass(100);
-            if !self.member.node().is_replica() {
+            if !self.member.is_replica() {
                 return true;
             }
             for port in [2, 3] {

@@ -19,14 +19,15 @@ pub struct Probes {
 impl Probes {
     /// Reads the state, on the event loop.
     pub fn of(services: &Services, engine: &Engine) -> Self {
-        let (node, now_ms) = (services.membership.node(), engine.steady_ms());
+        let (member, now_ms) = (&services.membership, engine.steady_ms());
         let status = services.membership.status(now_ms);
         // A voter that is not in the list yet serves like any other. Only restarts have to wait for it.
         let obstacles = || services.obstacles(engine).filter(|obstacle| *obstacle != NotReady::NotListed);
         let (primary, replica_lag_ms) = if services.mode.sentinel().is_some() {
             (Err("this is a sentinel\n"), Err("this is a sentinel\n"))
-        } else if let Some(link) = node.link() {
-            let lag_ms = link.data_age_ms(now_ms, node.settings().heartbeat_s.saturating_mul(1000));
+        } else if let Some(link) = member.link() {
+            let lag_ms =
+                link.data_age_ms(now_ms, member.replication_report(now_ms).settings.heartbeat_s.saturating_mul(1000));
             let fitness = obstacles().next().map_or(Ok(lag_ms.map(i64::unsigned_abs)), |why| Err(why.text()));
             (Err("this is a replica\n"), fitness)
         } else {

@@ -15,10 +15,10 @@ fn driver(mode: &mut Mode) -> Result<&mut Driver> {
 
 /// The subcommands of CLUSTER that the engine does not answer itself.
 pub fn cluster(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
-    let attempt = services.membership.node().attempt();
+    let attempt = services.membership.attempt();
     driver(&mut services.mode)?.command(e, &mut services.membership, a)?;
     // Naming the present primary again begins no attempt, and gives no data up.
-    if is(&a[1], "REPLICATE") && services.membership.node().attempt() != attempt {
+    if is(&a[1], "REPLICATE") && services.membership.attempt() != attempt {
         services.membership.handle(e, member::Event::OperatorChosePrimary);
     }
     Ok(())

@@ -70,7 +70,7 @@ pub fn force(services: &mut Services, e: &mut Engine, word: Option<&[u8]>) -> Re
     if word.is_some_and(|word| word.eq_ignore_ascii_case(b"preview")) {
         let sightings = services.membership.preview_force().map_err(refused)?;
         let report = services.membership.quorum_report(crate::dispatch::membership::now(e));
-        let data = Finding::Data { epoch: report.epoch, offset: services.membership.node().offset() };
+        let data = Finding::Data { epoch: report.epoch, offset: services.membership.offset() };
         e.out().array(1 + sightings.len());
         e.out().bulk(format!("this server {}", if report.can_stand { data } else { Finding::NoData }).as_bytes());
         for Sighting { address: (host, port), finding } in sightings {

@@ -38,7 +38,7 @@ fn admit(services: &Services, e: &mut Engine, introduction: Introduction) -> Ans
     }
     let Some(history) = membership.serving_history() else {
         let later = || Answer::Later("it does not serve as a primary now".into());
-        return membership.node().primary().cloned().map_or_else(later, Answer::Follows);
+        return membership.primary().cloned().map_or_else(later, Answer::Follows);
     };
     if lost.as_ref() == Some(&run_id) {
         return Answer::Gone("The primary has closed the session".into());

@@ -24,7 +24,7 @@ pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if e.client().flags.any(ClientFlags::REPLICA) {
         return Err(Error::fixed("ERR Command is not valid when client is a replica."));
     }
-    if services.membership.node().failover_stage() != Stage::None {
+    if services.membership.failover_stage() != Stage::None {
         return Err(Error::fixed("ERR REPLICAOF not allowed while failing over."));
     }
     if is(&a[1], "NO") && is(&a[2], "ONE") {
@@ -32,7 +32,7 @@ pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             return super::quorum::force(services, e, a.get(4));
         }
         let (was_replica, by_sentinel) =
-            (services.membership.node().is_replica(), e.client().flags.any(ClientFlags::SENTINEL));
+            (services.membership.is_replica(), e.client().flags.any(ClientFlags::SENTINEL));
         services.membership.change(e, |member, now| member.promote(now, by_sentinel)).map_err(|error| match error {
             PromoteError::Loading => error::LOADING,
             PromoteError::Quorum(error) => Error::new(format!("ERR {error}")),
@@ -56,9 +56,7 @@ pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if !options::values::ReplicaOf::can_hold(&host) {
         return Err(Error::fixed("ERR Invalid master host: it is empty, or begins or ends with a space"));
     }
-    if services.membership.node().primary() == Some(&(host.clone(), port))
-        && !is_forced
-        && !services.membership.is_candidate()
+    if services.membership.primary() == Some(&(host.clone(), port)) && !is_forced && !services.membership.is_candidate()
     {
         log!(
             Notice,
@@ -296,7 +294,7 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                 return Ok(());
             }
             () if is(option, "getack") => {
-                if services.membership.node().is_replica() && e.client().flags.any(ClientFlags::PRIMARY) {
+                if services.membership.is_replica() && e.client().flags.any(ClientFlags::PRIMARY) {
                     e.defer(Action::Acknowledge);
                 }
                 return Ok(());
@@ -348,24 +346,24 @@ fn watched(services: &mut Services, e: &mut Engine, hello: &[u8]) -> Result {
 fn acknowledged(services: &mut Services, e: &mut Engine, offset: i64) {
     let id = current(e);
     services.membership.handle(e, Event::ReplicaAcknowledged(id, offset));
-    if let Some(replica) = services.membership.node().replicas().get(id).filter(|replica| replica.is_online()) {
+    if let Some(replica) = services.membership.replicas().get(id).filter(|replica| replica.is_online()) {
         e.note_lag(replica.lag_ms(e.steady_ms()) as u64);
     }
     if e.blocking().awaiting_acknowledgements() > 0 {
-        let offsets: Vec<u64> = services.membership.node().replicas().acknowledged().collect();
+        let offsets: Vec<u64> = services.membership.replicas().acknowledged().collect();
         e.replicas_acknowledged(&offsets);
     }
 }
 
 /// WAIT numreplicas timeout: blocks until that many replicas have this client's writes.
 pub fn wait(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
-    if services.membership.node().is_replica() {
+    if services.membership.is_replica() {
         return Err(Error::fixed(
             "ERR WAIT cannot be used with replica instances. Please also note that since Redis 4.0 if a replica is configured to be writable (which is not the default) writes to replicas are just local and are not propagated.",
         ));
     }
     let replicas = int(&a[1])?.max(0) as usize;
-    let reported: Vec<_> = services.membership.node().replicas().acknowledged().collect();
+    let reported: Vec<_> = services.membership.replicas().acknowledged().collect();
     wait_for(services, e, a, replicas, None, &reported)
 }
 
@@ -378,7 +376,7 @@ pub fn waitaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     }
     let replicas = base::num::parse_i64(&a[2]).and_then(|count| usize::try_from(count).ok());
     let replicas = replicas.ok_or(Error::fixed("ERR value is out of range, must be positive"))?;
-    if services.membership.node().is_replica() {
+    if services.membership.is_replica() {
         return Err(Error::fixed(
             "ERR WAITAOF cannot be used with replica instances. Please also note that writes to replicas are just local and are not propagated.",
         ));
@@ -409,7 +407,7 @@ fn wait_for(
     // The client's last write may belong to a longer history that a full sync has replaced.
     let offset = e.client().write_offset.min(e.propagation().end_offset);
     let mut wanted = Acknowledgements { offset, replicas, have: 0, local };
-    if wanted.count(services.membership.aof().synced_offset_in(services.membership.node()), reported) || e.is_nested() {
+    if wanted.count(services.membership.synced_offset(), reported) || e.is_nested() {
         wanted.reply(e.out());
         return Ok(());
     }
@@ -423,20 +421,20 @@ fn wait_for(
 /// ROLE.
 pub fn role(services: &mut Services, e: &mut Engine) -> Result {
     services.membership.catch_up(e);
-    if let Some(link) = services.membership.node().link() {
+    if let Some(link) = services.membership.link() {
         let (host, port) = link.primary();
         e.out().array(5);
         e.out().bulk(b"slave");
         e.out().bulk(host.as_bytes());
         e.out().int(i64::from(*port));
         e.out().bulk(link.state_name().as_bytes());
-        e.out().int(if link.is_up() { services.membership.node().offset() as i64 } else { -1 });
+        e.out().int(if link.is_up() { services.membership.offset() as i64 } else { -1 });
         return Ok(());
     }
-    let replicas = services.membership.node().replicas();
+    let replicas = services.membership.replicas();
     e.out().array(3);
     e.out().bulk(b"master");
-    e.out().int(services.membership.node().offset() as i64);
+    e.out().int(services.membership.offset() as i64);
     e.out().array(replicas.iter().filter(|(_, replica)| replica.is_online()).count());
     for (id, replica) in replicas.iter().filter(|(_, replica)| replica.is_online()) {
         let (ip, port) = replicas.contact(id).map_or(("", 0), |contact| (contact.ip(), contact.port));

@@ -206,7 +206,7 @@ impl Context<'_> {
     }
 
     fn is_transferring(&self, key: ClientKey) -> bool {
-        let replica = replica_id(self.engine, key).and_then(|id| self.membership.node().replicas().get(id));
+        let replica = replica_id(self.engine, key).and_then(|id| self.membership.replicas().get(id));
         replica.is_some_and(repl::Progress::is_transferring)
     }
 
@@ -221,7 +221,7 @@ impl Context<'_> {
             (Peer::Relayed | Peer::Relay, error) => return self.connections.report(Departure::Relay(id, error)),
             (Peer::Replica, error) => {
                 let replica = key_of(conn).and_then(|key| replica_id(self.engine, key));
-                if let Some(contact) = replica.and_then(|id| self.membership.node().replicas().contact(id)) {
+                if let Some(contact) = replica.and_then(|id| self.membership.replicas().contact(id)) {
                     let end = error.map_or(".".to_owned(), |error| format!(": {error}"));
                     log!(Notice, "Connection with replica {contact} lost{end}");
                 }
@@ -245,7 +245,9 @@ impl Context<'_> {
     pub fn discard(&mut self, id: ConnId) {
         // Before `DEBUG SLEEP` the peer is to see the close.
         let at_once = self.engine.actions().iter().any(|action| matches!(action, Action::Sleep(_)));
-        self.connections.close(id, at_once).into_iter().for_each(|slot| self.forget(ClientKey(slot)));
+        if let Some(slot) = self.connections.close(id, at_once) {
+            self.forget(ClientKey(slot));
+        }
     }
 
     /// Removes a client that no longer has a connection.

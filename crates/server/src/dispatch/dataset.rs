@@ -15,7 +15,7 @@ pub fn data_path(engine: &Engine) -> PathBuf {
 
 /// What a snapshot's file says besides the data. With the replication ID and offset a restarted server can resume.
 pub fn save_options(engine: &Engine, membership: &Membership) -> SaveOptions {
-    engine.save_options(keyspace::memory::used_memory(), membership.position(engine))
+    engine.save_options(keyspace::memory::used_memory(), membership.snapshot_position(engine))
 }
 
 /// The event loop has spent the time since `begun_ns` on handing a snapshot to a thread.

@@ -118,7 +118,7 @@ impl Membership {
         }
         if !engine.propagation().bytes.is_empty() {
             engine.take_effects(|bytes| self.node.member_mut().record(bytes));
-            debug_assert_eq!(self.node().offset(), engine.propagation().end_offset);
+            debug_assert_eq!(self.offset(), engine.propagation().end_offset);
         }
         if let Some(text) = engine.take_config_entry() {
             self.node.member_mut().handle(now, Event::Quorum(quorum::Event::ConfigEntry(text)));
@@ -136,8 +136,8 @@ impl Membership {
     }
 
     fn update_engine(&mut self, engine: &mut Engine, now: Now) {
-        engine.set_log_end(self.node().offset());
-        if self.stream_client.is_some_and(|(_, attempt)| attempt != self.node().attempt()) {
+        engine.set_log_end(self.offset());
+        if self.stream_client.is_some_and(|(_, attempt)| attempt != self.attempt()) {
             self.leave_stream(engine, now);
         }
         let status = self.node.member().status(now.ms);
@@ -171,7 +171,7 @@ impl Membership {
                 status = self.node.member().status(now.ms);
             }
         }
-        let follows_another = engine.config().replicaof.0.as_ref() != self.node().primary();
+        let follows_another = engine.config().replicaof.0.as_ref() != self.primary();
         let role_changes = follows_another || engine.store().is_replica != is_replica;
         self.applied = Some(status);
         engine.apply(self.status_for(engine, status));
@@ -207,8 +207,8 @@ impl Membership {
         }
         engine::engine::status::Status {
             is_replica: matches!(status.role, Role::Replica { .. }),
-            primary: self.node().primary().cloned(),
-            replication_id: self.node().lineage().history().id.to_string(),
+            primary: self.primary().cloned(),
+            replication_id: self.history().id.to_string(),
             records: status.records,
             is_shared: status.is_shared,
             appends: status.appends,
@@ -286,7 +286,7 @@ impl Membership {
         self.node.member_mut().receive(raw, in_transaction);
         engine.add_uncounted(raw.len());
         if !in_transaction {
-            engine.set_log_end(self.node().offset());
+            engine.set_log_end(self.offset());
             engine.set_followed_db(engine.store().db);
         }
     }
@@ -336,21 +336,17 @@ impl Membership {
     /// The replication ID, while the sessions of `primary-port` are to begin here.
     #[inline]
     pub fn serving_history(&self) -> Option<&str> {
-        self.applied.filter(Status::takes_sessions).map(|_| self.node().lineage().history().id.as_str())
+        self.applied.filter(Status::takes_sessions).map(|_| self.history().id.as_str())
     }
 
     /// Where in the replication stream the data stands, if that is known.
-    pub fn position(&self, engine: &Engine) -> Option<Position> {
+    pub fn snapshot_position(&self, engine: &Engine) -> Option<Position> {
         // The member has not heard yet that the data may hold half of a transaction.
         if engine.actions().iter().any(|order| matches!(order, EngineAction::StreamBroken(..))) {
             return None;
         }
-        let (id, offset) = self.node().lineage().position()?;
-        let db = if self.node().is_replica() {
-            self.stream_db(engine)
-        } else {
-            engine.propagation().selected().unwrap_or(0)
-        };
+        let (id, offset) = self.position()?;
+        let db = if self.is_replica() { self.stream_db(engine) } else { engine.propagation().selected().unwrap_or(0) };
         Some(Position { id: id.to_string(), offset, db, quorum: self.config_entry_text() })
     }
 
@@ -364,7 +360,7 @@ impl Membership {
     /// The offsets up to which the replicas have synced their files. A client in `WAITAOF` asks for them, and may block.
     pub fn await_fsyncs(&mut self) -> Vec<u64> {
         self.has_fsync_waiters = true;
-        self.node().replicas().iter().filter_map(|(_, replica)| replica.fsynced()).collect()
+        self.replicas().iter().filter_map(|(_, replica)| replica.fsynced()).collect()
     }
 
     /// Answers the clients in `WAITAOF` whose writes have been synced.
@@ -377,12 +373,12 @@ impl Membership {
 
     /// The bytes that the log takes beyond the backlog's size: what slow replicas have still to read.
     pub fn log_beyond_backlog(&self, engine: &Engine) -> usize {
-        self.node().log().memory_bytes().saturating_sub(engine.config().repl_backlog_size.get() as usize)
+        self.log().memory_bytes().saturating_sub(engine.config().repl_backlog_size.get() as usize)
     }
 
     /// The memory that `maxmemory` does not count: what slow replicas have still to read, here and in their send buffers.
     pub fn uncounted_bytes(&self, engine: &Engine) -> usize {
-        let clients = self.node().replicas().iter().filter_map(|(id, _)| engine.clients().get(ClientKey(id.slot)));
+        let clients = self.replicas().iter().filter_map(|(id, _)| engine.clients().get(ClientKey(id.slot)));
         self.log_beyond_backlog(engine) + clients.map(|client| client.send_buffers()).sum::<usize>()
     }
 
@@ -391,7 +387,7 @@ impl Membership {
     /// # Errors
     /// If the kernel refuses it.
     pub fn set_oom_score(&mut self, config: &Config) -> std::io::Result<()> {
-        self.oom_score.apply(config, self.node.member().node().is_replica())
+        self.oom_score.apply(config, self.node.member().is_replica())
     }
 
     /// The same, where nobody waits for the result.

@@ -62,7 +62,7 @@ pub fn start_io_threads(engine: &Engine, net: &mut net::Net, failed: &LoopHandle
     crate::io::threads::start(net, engine.config().io_thread_count(), resolve, failed)
 }
 
-/// See the module's description.
+/// The batch of the current round, and the connections that wait for a later one.
 #[derive(Default)]
 pub struct Dispatcher {
     batch: Batch<Command>,
@@ -345,7 +345,9 @@ impl Dispatcher {
         let had_script = std::mem::replace(&mut self.had_script, cx.engine.script_suspended());
         gate::hold_replies(cx, batch, &self.unprompted, had_script);
         for id in self.unprompted.drain(..) {
-            cx.connections.get_mut(id).into_iter().for_each(|conn| conn.has_unprompted_output = false);
+            if let Some(conn) = cx.connections.get_mut(id) {
+                conn.has_unprompted_output = false;
+            }
         }
     }
 

@@ -16,11 +16,10 @@ pub fn resume(
     may_vouch: bool,
 ) -> Result<(), Unfit> {
     let state = State::decode(&token.state).ok_or(Unfit::Malformed)?;
-    let lineage = membership.node().lineage();
     // Otherwise the client would miss its own write, and `WAIT` would confirm it.
-    if token.written > 0 && !lineage.holds(&state.history, token.written) {
+    if token.written > 0 && !membership.holds(&state.history, token.written) {
         return Err(Unfit::LostWrite);
     }
-    let state = State { history: lineage.history().id.as_str().into(), ..state };
+    let state = State { history: membership.history().id.as_str().into(), ..state };
     engine.restore_session(state, token.written, may_vouch)
 }

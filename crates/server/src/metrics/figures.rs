@@ -43,7 +43,7 @@ impl Figures {
             peak: used.max(e.stats().peak_memory as u64),
             resident: *process.resident,
             startup: services.facts.startup_memory as u64,
-            backlog: (services.membership.node().log().memory_bytes() - beyond) as u64,
+            backlog: (services.membership.log().memory_bytes() - beyond) as u64,
             replicas: replicas as u64,
             clients: clients as u64,
             tables: (e.store().keyspace.iter().map(|db| db.trie().rough_part_bytes()).sum::<usize>()

@@ -95,7 +95,7 @@ impl History {
         if member.is_starting() {
             return;
         }
-        let (node, primary) = (member.node(), member.node().primary());
+        let primary = member.primary();
         let seen = self.seen.get_or_insert_with(|| {
             push(&mut self.roles, at_ms, Event::Started, primary);
             Seen { primary: primary.cloned(), linked_attempt: None, down_ms: None }
@@ -109,7 +109,7 @@ impl History {
             push(&mut self.roles, at_ms, event, primary.or(seen.primary.as_ref()));
             seen.primary = primary.cloned();
         }
-        let linked_attempt = node.is_linked().then(|| node.attempt());
+        let linked_attempt = member.is_linked().then(|| member.attempt());
         if linked_attempt.is_some() && linked_attempt != seen.linked_attempt {
             let count = link.sync_totals.iter().map(|total| total.count).sum();
             let is_full = std::mem::replace(&mut self.full_syncs, count) != count;
@@ -119,7 +119,7 @@ impl History {
             push(&mut self.syncs, at_ms, event, primary);
         }
         seen.linked_attempt = linked_attempt;
-        let down_since_ms = node.link().filter(|link| !link.is_up()).and_then(repl::Link::down_since_ms);
+        let down_since_ms = member.link().filter(|link| !link.is_up()).and_then(repl::Link::down_since_ms);
         seen.down_ms = down_since_ms.map(|since_ms| steady_ms - since_ms);
     }
 

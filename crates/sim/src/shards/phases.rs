@@ -40,14 +40,14 @@ fn unsettled(world: &World) -> Option<String> {
 
 fn disagreement(world: &World) -> Option<String> {
     let running = world.stage.processes().filter_map(|(at, process)| {
-        let node = process.member().node();
-        let follows = node.primary().map(|(host, _)| world.stage.wire.resolve(host));
+        let member = process.member();
+        let follows = member.primary().map(|(host, _)| world.stage.wire.resolve(host));
         Some(Running {
             at,
             core: world.running(at)?,
             host: Host::Ip(world.ip(at)),
             follows: follows.map(Host::Ip),
-            is_paused: node.is_paused_by_cluster(),
+            is_paused: member.replication_report(0).is_paused_by_cluster,
         })
     });
     unsettled(world)

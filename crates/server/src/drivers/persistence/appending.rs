@@ -82,7 +82,7 @@ pub fn location(config: &Config) -> Location {
 pub fn failed(engine: &mut Engine, membership: &Membership) {
     engine.note_fault("aof-error");
     // A script that has begun to write runs to its end, but its reply must not pass for a promise.
-    let promises = engine.config().appendfsync == AppendFsync::Always && !membership.node().is_replica();
+    let promises = engine.config().appendfsync == AppendFsync::Always && !membership.is_replica();
     if let Some(key) = engine.client_of_script().filter(|_| promises) {
         engine.close(key);
     }
@@ -163,7 +163,7 @@ impl Appending {
             Action::Run(job) => self.send_job(engine.config(), job),
             Action::Snapshot { position, rdb } => {
                 engine.begin_log_reader();
-                let mut base = Base::new(engine, rdb, position.and(membership.position(engine)));
+                let mut base = Base::new(engine, rdb, position.and(membership.snapshot_position(engine)));
                 self.cancel = Arc::default();
                 base.options.cancel = Some(self.cancel.clone());
                 self.base = Some(base);
@@ -179,7 +179,7 @@ impl Appending {
     }
 
     fn syncs_inline(&self, membership: &Membership, connections: usize) -> bool {
-        let clients = connections.saturating_sub(membership.node().replicas().len());
+        let clients = connections.saturating_sub(membership.replicas().len());
         let is_fast = self.last_sync_ns.is_some_and(|took_ns| took_ns < INLINE_SYNC_NS_MAX);
         is_fast && clients > 0 && membership.waiting_clients() >= clients
     }

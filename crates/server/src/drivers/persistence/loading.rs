@@ -253,7 +253,7 @@ impl Loading {
         options.name_expired = true;
         options.threads = builder_threads();
         // A primary's stream may still extend the life of an expired key. A primary removes such keys, and propagates that.
-        options.keep_expired = appends || membership.node().is_replica() || membership.is_asking_sentinels();
+        options.keep_expired = appends || membership.is_replica() || membership.is_asking_sentinels();
         log!(Notice, "Loading DB in memory...");
         let (config, directory, progress) = (engine.config().clone(), directory.clone(), self.progress.clone());
         let (running, ended) = std::sync::mpsc::channel::<()>();

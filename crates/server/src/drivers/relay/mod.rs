@@ -96,12 +96,12 @@ impl Relay {
 
     #[inline(never)]
     fn advance(&mut self, cx: &mut Context) {
-        let (now_ms, node) = (cx.engine.steady_ms(), cx.membership.node());
+        let (now_ms, member) = (cx.engine.steady_ms(), &*cx.membership);
         let serves = cx.membership.serving_history().is_some();
-        let (is_linked, history, group) = (node.is_linked(), node.lineage().history().id, cx.membership.group());
-        let sight = Sight { serves, attempt: node.attempt(), is_linked, history, group };
+        let (is_linked, history, group) = (member.is_linked(), member.history().id, cx.membership.group());
+        let sight = Sight { serves, attempt: member.attempt(), is_linked, history, group };
         if self.sight.replace(sight) != Some(sight) {
-            let place = if serves { Place::Here } else { node.primary().cloned().map_or(Place::Unknown, Place::Via) };
+            let place = if serves { Place::Here } else { member.primary().cloned().map_or(Place::Unknown, Place::Via) };
             let view = View {
                 place,
                 history: history.to_string(),
@@ -203,7 +203,7 @@ impl Relay {
             engine.clients_mut().close_after_reply(key);
         } else if engine.store().is_replica {
             // The relay's view is that of the last round's end.
-            engine.move_sessions(cx.membership.node().lineage().history().id.as_str());
+            engine.move_sessions(cx.membership.history().id.as_str());
         }
     }
 

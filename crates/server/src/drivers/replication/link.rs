@@ -140,7 +140,7 @@ impl PrimaryLink {
 
     /// Finds the primary's address and connects to it.
     pub(super) fn find_primary(&mut self, cx: &mut Context, attempt: u64) {
-        let Some(primary) = cx.membership.node().primary().cloned() else { return };
+        let Some(primary) = cx.membership.primary().cloned() else { return };
         self.attempt = attempt;
         if let Some((name, address)) = &self.unproven {
             dialer::avoid(name, *address);
@@ -154,7 +154,7 @@ impl PrimaryLink {
     }
 
     pub(super) fn resolved(&mut self, cx: &mut Context, attempt: u64, result: io::Result<Vec<SocketAddr>>) {
-        if attempt != cx.membership.node().attempt() {
+        if attempt != cx.membership.attempt() {
             return;
         }
         match result {
@@ -170,7 +170,7 @@ impl PrimaryLink {
     /// the primary's own links still work, so it would win each election and never commit. A voter takes no data from a stranger.
     fn choose_candidates(&mut self, cx: &Context, addresses: Vec<SocketAddr>) -> Candidates {
         let Some((name, failed)) = self.unproven.take() else { return Candidates::new(addresses) };
-        let has_name_failed = cx.membership.node().primary() == Some(&name) && addresses.contains(&failed);
+        let has_name_failed = cx.membership.primary() == Some(&name) && addresses.contains(&failed);
         if has_name_failed && cx.membership.is_voter() {
             return Candidates::with_former(dialer::former(&name), addresses);
         }
@@ -182,7 +182,7 @@ impl PrimaryLink {
         if let Some(id) = self.conn.take() {
             cx.discard(id);
         }
-        let host = cx.membership.node().primary().map_or("", |(host, _)| host);
+        let host = cx.membership.primary().map_or("", |(host, _)| host);
         let connector = cx.encryption.connector(cx.engine.config()).map(|all| all.for_host(host));
         let mut failure = io::Error::other("the name has no address");
         while let Some(addr) = self.candidates.advance(cx.engine.steady_ms()) {
@@ -190,7 +190,7 @@ impl PrimaryLink {
             {
                 Ok(id) => {
                     (self.conn, self.is_encrypted) = (Some(id), connector.is_some());
-                    self.unproven = cx.membership.node().primary().map(|primary| (primary.clone(), addr));
+                    self.unproven = cx.membership.primary().map(|primary| (primary.clone(), addr));
                     return log!(Notice, "MASTER <-> REPLICA sync started");
                 }
                 Err(error) => failure = error,
@@ -200,7 +200,7 @@ impl PrimaryLink {
     }
 
     fn unreachable(&self, cx: &mut Context, error: &io::Error) {
-        let name = cx.membership.node().primary().map_or(String::new(), |(host, port)| format!("{host}:{port}"));
+        let name = cx.membership.primary().map_or(String::new(), |(host, port)| format!("{host}:{port}"));
         log!(Warning, "Unable to connect to MASTER {name}: {error}");
         report(cx, Event::LinkFailed { attempt: self.attempt });
     }
@@ -292,7 +292,7 @@ impl PrimaryLink {
 
     /// Reports our offsets to the primary.
     pub fn acknowledge(&self, cx: &mut Context) {
-        let (Some(id), Some(key), node) = (self.conn, cx.membership.stream_client(), cx.membership.node()) else {
+        let (Some(id), Some(key)) = (self.conn, cx.membership.stream_client()) else {
             return;
         };
         let ((offset, epoch), priority) =
@@ -300,7 +300,7 @@ impl PrimaryLink {
         // Primaries of other products read no further than FACK.
         let options = [
             ("ACK", Some(offset as i64)),
-            ("FACK", cx.membership.aof().synced_offset_in(node).map(|offset| offset as i64)),
+            ("FACK", cx.membership.synced_offset().map(|offset| offset as i64)),
             ("PRIORITY", (priority != repl::PRIORITY).then_some(priority.into())),
             ("EPOCH", epoch.map(|epoch| epoch as i64)),
         ];
@@ -325,7 +325,7 @@ impl PrimaryLink {
         if self.conn != Some(id) {
             return cx.discard(id);
         }
-        let is_unanswered = cx.membership.node().link().is_some_and(
+        let is_unanswered = cx.membership.link().is_some_and(
             |link| matches!(link.state(), LinkState::Handshake { exchange, .. } if exchange.awaits_first_reply()),
         );
         if is_unanswered && !self.is_encrypted {

@@ -131,7 +131,7 @@ impl Replication {
             Action::KeepAlive(replica) => {
                 let (Some(key), Some(id)) = (client_of(cx.engine, replica), conn_of(cx, replica)) else { return };
                 // Its transfer may have begun since. The line would then follow the data, and count as a byte of the stream.
-                let is_waiting = cx.membership.node().replicas().get(replica).is_some_and(repl::Progress::is_waiting);
+                let is_waiting = cx.membership.replicas().get(replica).is_some_and(repl::Progress::is_waiting);
                 if is_waiting && cx.engine.clients()[key].out.buf.is_empty() {
                     cx.engine.clients_mut()[key].out.raw(b"\n");
                 }
@@ -161,7 +161,7 @@ impl Replication {
     pub fn tick(&mut self, cx: &mut Context) {
         self.link.skip_silent_address(cx);
         self.kept.tick(cx.engine, &self.threads);
-        self.spill.close_unused(cx.membership.node().log());
+        self.spill.close_unused(cx.membership.log());
     }
 
     /// Sends each replica what the log holds for it.

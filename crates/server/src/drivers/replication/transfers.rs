@@ -110,7 +110,7 @@ impl Transfers {
         }
         cx.membership.catch_up(cx.engine);
         cx.engine.begin_log_reader();
-        let replicas = cx.membership.node().replicas();
+        let replicas = cx.membership.replicas();
         let waiting: Vec<ReplicaId> = replicas.iter().filter(|(_, r)| r.is_waiting()).map(|(id, _)| id).collect();
         // A replica whose connection is about to come back from an I/O thread is to share the transfer. The next tick asks again.
         for id in waiting.iter().filter_map(|id| super::conn_of(cx, *id)).collect::<Vec<_>>() {
@@ -150,10 +150,10 @@ impl Transfers {
         let repl::Transfer { line, by_mark } =
             cx.membership.change(cx.engine, |member, now| member.begin_transfer(now, id)).ok_or(Delay::NotReady)?;
         let cancel = Arc::new(AtomicBool::new(false));
-        let parts = cx.membership.node().replicas().contact(id).map_or(Parts::All, |contact| contact.parts);
+        let parts = cx.membership.replicas().contact(id).map_or(Parts::All, |contact| contact.parts);
         // A backup becomes a file, so the option for files decides.
         let files_are_valkey = cx.engine.config().rdb_dialect == RdbDialect::Valkey;
-        let contact = cx.membership.node().replicas().contact(id);
+        let contact = cx.membership.replicas().contact(id);
         let for_valkey = contact.is_some_and(|contact| {
             if contact.data_only { files_are_valkey } else { contact.field_format == FieldFormat::Valkey }
         }) && cx.engine.store().keyspace.has_expiring_fields();
@@ -179,7 +179,7 @@ impl Transfers {
 
     fn spawn(&mut self, cx: &mut Context, kind: Kind, Planned { group, targets, lease }: Planned) {
         let Kind { by_mark, parts, for_valkey, backlen } = kind;
-        let replicas = cx.membership.node().replicas();
+        let replicas = cx.membership.replicas();
         let names: Vec<String> =
             targets.iter().filter_map(|t| replicas.contact(t.id)).map(|contact| contact.to_string()).collect();
         log!(

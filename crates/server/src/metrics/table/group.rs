@@ -15,7 +15,7 @@ pub(super) fn group(Source { services, e, reader, .. }: Source, out: &mut Snapsh
     // Any user who may replicate can announce any address. A reader risks nothing by sending its password to a replica that has logged in
     // as the same user.
     if let Some(reader) = reader {
-        let replicas = services.membership.node().replicas();
+        let replicas = services.membership.replicas();
         let is_readers =
             |id: &_| client_of(e, *id).and_then(|key| e.clients().get(key)).is_some_and(|c| c.user == reader);
         let contacts = replicas.iter().map(|(id, _)| id).filter(is_readers).filter_map(|id| replicas.contact(id));

@@ -23,7 +23,7 @@ pub(super) fn persistence(Source { services, e, .. }: Source, out: &mut Snapshot
         "current_save_keys_total" => 0;
         "rdb_changes_since_last_save" => e.stats().dirty,
             Gauge "redis_rdb_changes_since_last_save": "Changes since the last successful save began.";
-        "rdb_bgsave_in_progress" => saving.running_since_ms().is_some() || services.membership.node().replicas().is_writing(),
+        "rdb_bgsave_in_progress" => saving.running_since_ms().is_some() || services.membership.replicas().is_writing(),
             Gauge "redis_rdb_bgsave_in_progress": "1 while a snapshot is being written.";
         "rdb_last_save_time" => saving.last_save_s,
             Gauge "redis_rdb_last_save_timestamp_seconds": "Unix time of the last successful save.";

@@ -17,12 +17,13 @@ const REASON: Labels = &[("reason", RECORD_ID)];
 
 pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut Snapshot) {
     let (now_ms, group) = (e.steady_ms(), quorum::report(source));
-    rows!(out, "role" => if services.membership.node().is_replica() { "slave" } else { "master" };);
-    if let Some(link) = services.membership.node().link() {
+    let report = services.membership.replication_report(now_ms);
+    rows!(out, "role" => if services.membership.is_replica() { "slave" } else { "master" };);
+    if let Some(link) = services.membership.link() {
         let (host, port) = link.primary();
         // Sentinels promote the replica with the highest offset, so an offset is reported only if its data is present.
-        let has_data = services.membership.node().lineage().position().is_some();
-        let end = if has_data { services.membership.node().offset() } else { 0 };
+        let has_data = services.membership.position().is_some();
+        let end = if has_data { services.membership.offset() } else { 0 };
         rows!(out,
             "master_host" => host.to_owned();
             "master_port" => *port;
@@ -32,7 +33,7 @@ pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut
                 Gauge "redis_master_last_io_seconds_ago" by PRIMARY: "Time since the primary last sent something; -1 while the link is down.";
             "master_sync_in_progress" => link.receiving().is_some(),
                 Gauge "redis_master_sync_in_progress" by PRIMARY: "1 while a full sync is being received.";
-            "slave_read_repl_offset" => end + services.membership.node().lineage().transaction_len() as u64 + services.membership.unapplied_bytes(e);
+            "slave_read_repl_offset" => end + report.transaction_bytes + services.membership.unapplied_bytes(e);
             "slave_repl_offset" => end,
                 Gauge "redis_slave_repl_offset" by PRIMARY: "The offset that this replica has applied.";
         );
@@ -48,11 +49,11 @@ pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut
             );
         }
         if !link.is_up() {
-            rows!(out, "master_link_down_since_seconds" => link.down_s(now_ms, services.membership.node().is_watched()););
+            rows!(out, "master_link_down_since_seconds" => link.down_s(now_ms, report.is_watched););
         }
         // Redis's sentinels know of no other way to pass over a replica that would refuse its promotion.
         let is_in_group = group.state != State::Off;
-        let may_lead = if is_in_group { group.can_stand } else { !services.membership.node().has_lost_data_to_sync() };
+        let may_lead = if is_in_group { group.can_stand } else { !report.has_lost_data_to_sync };
         rows!(out,
             "slave_priority" => if may_lead { e.config().replica_priority.get() } else { 0 },
                 Gauge "redis_slave_priority": "The priority for promotion: lowest first, 0 never.";
@@ -62,7 +63,7 @@ pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut
                 Gauge "redis_slave_info" by LINK: "Always 1 on a replica; the labels name its primary.";
         );
     }
-    let replicas = services.membership.node().replicas();
+    let replicas = services.membership.replicas();
     rows!(out,
         "connected_slaves" => replicas.len(),
             Gauge "redis_connected_slaves": "Connected replicas.";
@@ -88,48 +89,48 @@ pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut
                     Gauge "redis_connected_slave_lag_seconds" by REPLICA_STATE: "Whole seconds since a replica's last acknowledgement.";
                 "lag_ms" => if replica.is_online() { replica.lag_ms(now_ms) } else { 0 },
                     Gauge "rekindle_replica_lag_milliseconds" by REPLICA: "Age of a replica's data.";
-                "offset_lag" => services.membership.node().offset().saturating_sub(replica.acknowledged()),
+                "offset_lag" => services.membership.offset().saturating_sub(replica.acknowledged()),
                     Gauge "rekindle_replica_lag_bytes" by REPLICA: "Bytes that a replica has not acknowledged.";
             );
         });
     }
-    let backlog = services.membership.node().lineage().has_backlog();
-    let first = if backlog { services.membership.node().log().first() + 1 } else { 0 };
+    let backlog = report.has_backlog;
+    let first = if backlog { services.membership.log().first() + 1 } else { 0 };
     rows!(out,
-        "master_failover_state" => services.membership.node().failover_stage().name();
-        "master_replid" => services.membership.node().history().id.to_string();
-        "master_replid2" => services.membership.node().history().second_id.to_string();
-        "master_repl_offset" => services.membership.node().offset(),
+        "master_failover_state" => services.membership.failover_stage().name();
+        "master_replid" => services.membership.history().id.to_string();
+        "master_replid2" => services.membership.history().second_id.to_string();
+        "master_repl_offset" => services.membership.offset(),
             Gauge "redis_master_repl_offset": "The end of this server's replication log.";
-        "second_repl_offset" => services.membership.node().history().second_offset,
+        "second_repl_offset" => services.membership.history().second_offset,
             Gauge "redis_second_repl_offset": "The offset up to which the second replication id is valid.";
         "repl_backlog_active" => backlog,
             Gauge "redis_repl_backlog_is_active": "1 if there is a backlog.";
-        "repl_backlog_size" => services.membership.node().settings().backlog_bytes,
+        "repl_backlog_size" => report.settings.backlog_bytes,
             Gauge "redis_replication_backlog_bytes": "The size that the backlog may reach.";
         "repl_backlog_first_byte_offset" => first,
             Gauge "redis_repl_backlog_first_byte_offset": "The offset at which the backlog begins.";
-        "repl_backlog_histlen" => if backlog { services.membership.node().log().len() } else { 0 },
+        "repl_backlog_histlen" => if backlog { services.membership.log().len() } else { 0 },
             Gauge "redis_repl_backlog_history_bytes": "Bytes in the backlog.";
         // Valkey counts replicas between the two connections of a dual-channel sync here. No replica syncs that way
         // with this server.
         "replicas_waiting_psync" => 0;
-        "repl_log_spilled_bytes" => Spill::bytes(services.membership.node().log()),
+        "repl_log_spilled_bytes" => Spill::bytes(services.membership.log()),
             Gauge "rekindle_log_spilled_bytes": "Replication log kept on disk for slow replicas.";
-        "repl_backpressure_ms" => services.membership.node().replicas().backpressure_ms(),
+        "repl_backpressure_ms" => services.membership.replicas().backpressure_ms(),
             Counter "rekindle_backpressure_seconds_total" / 1e3: "Time for which writers waited for a slow replica.";
     );
-    if let Some(ms) = services.membership.node().started_as_primary_ms_ago(now_ms) {
+    if let Some(ms) = report.started_as_primary_ms_ago {
         rows!(out, "started_as_primary_ms_ago" => ms;);
     }
-    if let Some(link) = services.membership.node().link() {
-        let period_ms = services.membership.node().settings().heartbeat_s.saturating_mul(1000);
+    if let Some(link) = services.membership.link() {
+        let period_ms = report.settings.heartbeat_s.saturating_mul(1000);
         rows!(out,
             "master_lag_ms" => link.data_age_ms(now_ms, period_ms),
                 Gauge "rekindle_primary_lag_milliseconds" by PRIMARY: "Age of the primary's last heartbeat on arrival, or its age now if the next one is overdue.";
         );
     }
-    if let Some(breakage) = services.membership.node().link().map(repl::Link::breakage) {
+    if let Some(breakage) = services.membership.link().map(repl::Link::breakage) {
         rows!(out,
             "master_stream_errors" => breakage.count(),
                 Counter "rekindle_broken_streams_total": "Times that this replica could not apply its primary's stream.";
@@ -138,8 +139,7 @@ pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut
             rows!(out, "master_stream_error" => reason.to_owned(););
         }
     }
-    if let Some(sync) = services.replication.link.last_sync.as_ref().filter(|_| services.membership.node().is_replica())
-    {
+    if let Some(sync) = services.replication.link.last_sync.as_ref().filter(|_| services.membership.is_replica()) {
         rows!(out,
             "master_sync_last_reason" => sync.reason.name();
             "master_sync_last_way" => sync.way;

@@ -100,32 +100,32 @@ impl Driver<'_> {
     }
 
     fn info(&self) -> String {
-        let (node, report, now_ms) = (self.p.member().node(), self.p.report(), self.p.now_ms);
+        let (member, report, now_ms) = (self.p.member(), self.p.report(), self.p.now_ms);
         let is_aware = self.plan.sentinels == Sentinels::Ours;
-        let role = if node.is_replica() { "slave" } else { "master" };
+        let role = if member.is_replica() { "slave" } else { "master" };
         let mut text = String::with_capacity(1000);
         let _ =
             write!(text, "redis_version:7.2.4\r\nrun_id:{:020}{:020}\r\nrole:{role}\r\n", self.s, self.machine.runs);
-        if let Some(link) = node.link() {
+        if let Some(link) = member.link() {
             let ((host, port), status) = (link.primary(), if link.is_up() { "up" } else { "down" });
             let priority =
                 if report.state == State::Off || report.can_stand { self.machine.options.priority } else { 0 };
             let _ = write!(text, "master_host:{host}\r\nmaster_port:{port}\r\nmaster_link_status:{status}\r\n");
-            let _ = write!(text, "slave_repl_offset:{}\r\nslave_priority:{priority}\r\n", node.offset());
+            let _ = write!(text, "slave_repl_offset:{}\r\nslave_priority:{priority}\r\n", member.offset());
             if !link.is_up() {
-                let seconds = link.down_s(now_ms, node.is_watched());
+                let seconds = link.down_s(now_ms, member.replication_report(now_ms).is_watched);
                 let _ = write!(text, "master_link_down_since_seconds:{seconds}\r\n");
             }
         }
-        for (n, (id, replica)) in node.replicas().iter().enumerate() {
-            let (ip, port) = node.replicas().contact(id).map_or(("", 0), |contact| (contact.ip(), contact.port));
+        for (n, (id, replica)) in member.replicas().iter().enumerate() {
+            let (ip, port) = member.replicas().contact(id).map_or(("", 0), |contact| (contact.ip(), contact.port));
             let (state, offset) = (replica.state_name(), replica.acknowledged());
             let _ = write!(text, "slave{n}:ip={ip},port={port},state={state},offset={offset},lag=0\r\n");
         }
-        let history = node.history();
+        let history = member.history();
         let _ = write!(text, "master_replid:{}\r\nmaster_replid2:{}\r\n", history.id, history.second_id);
         let _ =
-            write!(text, "master_repl_offset:{}\r\nsecond_repl_offset:{}\r\n", node.offset(), history.second_offset);
+            write!(text, "master_repl_offset:{}\r\nsecond_repl_offset:{}\r\n", member.offset(), history.second_offset);
         let _ = write!(text, "loading:{}\r\n", u8::from(self.p.member().loading().hides_data()));
         if is_aware {
             let _ = write!(text, "rekindle_version:0.1.0\r\nquorum_state:{}\r\n", report.state.name());
