@@ -138,7 +138,7 @@ struct Voter {
     acknowledged: (u64, u64),
 }
 
-/// See the module's description.
+/// The invariants of a commit quorum, judged from what all servers report.
 #[derive(Debug, Default)]
 pub struct Checker {
     pub now: Time,
@@ -415,7 +415,9 @@ impl Checker {
             let Group { inherited, answered: (answered, _), .. } = self.groups[group];
             let mut is_kept = vec![false; self.history.calls.len()];
             for number in self.tree.writes(answered) {
-                is_kept.get_mut(number as usize).into_iter().for_each(|is_kept| *is_kept = true);
+                if let Some(is_kept) = is_kept.get_mut(number as usize) {
+                    *is_kept = true;
+                }
             }
             let calls = || self.history.calls.iter().zip(&is_kept).filter(|(call, _)| call.group == Some(group));
             let is_unknown_write = |command, end| end == End::Unknown && matches!(command, Command::Set(_));

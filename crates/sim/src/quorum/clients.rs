@@ -20,7 +20,7 @@ pub struct Habits {
     pub patience_ms: u64,
 }
 
-/// See the module's description.
+/// A client that looks for the primary and makes calls there.
 #[derive(Debug)]
 pub struct Client {
     index: usize,

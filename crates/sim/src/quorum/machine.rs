@@ -195,7 +195,9 @@ impl Machine {
         let must_reboot = std::mem::take(&mut self.is_claim_stuck) && self.aof.disk.image().has_failed_sync();
         self.boots += u32::from(must_reboot);
         self.aof.kill();
-        self.node.iter_mut().for_each(|node| node.interrupt(rng));
+        if let Some(node) = &mut self.node {
+            node.interrupt(rng);
+        }
         self.mend_disk();
         match loss {
             Loss::Process => return,

@@ -48,7 +48,7 @@ pub struct ServerPlan {
     pub clock_rate: u64,
 }
 
-/// See the module's description. Times are in milliseconds.
+/// Everything that a seed decides about a world. Times are in milliseconds.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The seed.

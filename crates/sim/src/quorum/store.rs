@@ -85,7 +85,7 @@ pub fn value_of(number: u32) -> Value {
     (u64::from(number) + 1) * 100_000
 }
 
-/// See the module's description.
+/// The data of one server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Store {
     pub values: [Value; KEYS],

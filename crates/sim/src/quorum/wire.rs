@@ -122,7 +122,7 @@ struct End {
     stalled: Vec<Parcel>,
 }
 
-/// See the module's description.
+/// The time of a world, and its connections.
 #[derive(Debug)]
 pub struct Wire {
     pub now: Time,

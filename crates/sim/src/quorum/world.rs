@@ -67,7 +67,9 @@ impl World {
         let sentinels = (0..watchers).map(|index| Watcher::start(index, &plan, &mut wire)).collect();
         (0..plan.clients.len()).for_each(|client| wire.after(1, Happening::ClientDue(client)));
         plan.faults.iter().enumerate().for_each(|(index, fault)| wire.after(fault.at, Happening::Fault(index, None)));
-        plan.founds_at.into_iter().for_each(|at| wire.after(at, Happening::Found));
+        if let Some(at) = plan.founds_at {
+            wire.after(at, Happening::Found);
+        }
         let mut world = Self {
             wire,
             check: Checker::default(),
