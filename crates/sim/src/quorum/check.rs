@@ -54,6 +54,10 @@ pub struct Counts {
     pub writes_in_doubt: u64,
     /// Atomic moves in which the target has asked for the slots.
     pub handoffs: u64,
+    /// Long scripts that have run to their end with their client.
+    pub finished_scripts: u64,
+    /// Long scripts whose client was closed, because their server had lost its role or slots.
+    pub abandoned_scripts: u64,
     /// `MOVED` replies that clients followed.
     pub moved_replies: u64,
     /// `ASK` replies that they followed.
@@ -77,6 +81,8 @@ impl std::ops::AddAssign for Counts {
         self.migrated_keys += other.migrated_keys;
         self.writes_in_doubt += other.writes_in_doubt;
         self.handoffs += other.handoffs;
+        self.finished_scripts += other.finished_scripts;
+        self.abandoned_scripts += other.abandoned_scripts;
         self.moved_replies += other.moved_replies;
         self.ask_replies += other.ask_replies;
     }

@@ -21,7 +21,7 @@
 //!
 //! The world of [`crate::shards`] runs on the same stage, with a node of a cluster in each server (`driver/cluster/`).
 //!
-//! Limits: there are no transactions, scripts or evictions, socket buffers never fill, and a round takes no time unless it is frozen.
+//! Limits: there are no transactions or evictions, only the world of shards has scripts, socket buffers never fill, and a round takes no time unless it is frozen.
 
 pub(crate) mod check;
 mod clients;

@@ -66,6 +66,8 @@ pub enum Kind {
     Remove,
     /// `CLUSTER BUMPEPOCH`.
     Bump,
+    /// The next write at the server is a script, which is suspended until the fault ends.
+    Script,
 }
 
 /// One fault or operation.
@@ -168,7 +170,7 @@ impl Plan {
             let waits_for = (may_wait && rng.below(3) == 0).then(|| (pick(rng, &moments), pick(rng, &[0, 0, 2, 20])));
             let target = match kind {
                 Kind::Failover(_) => Target::Sibling(near),
-                Kind::RestartEmpty | Kind::RestartOld | Kind::CancelMoves => Target::Owner,
+                Kind::RestartEmpty | Kind::RestartOld | Kind::CancelMoves | Kind::Script => Target::Owner,
                 Kind::Strike(_) if waits_for.is_some() && rng.below(3) > 0 => Target::Cause,
                 Kind::Strike(_) | Kind::Handover | Kind::Readdress | Kind::Bump => {
                     pick(rng, &[Target::Owner, Target::Owner, Target::Sibling(near), Target::Any(near)])
@@ -230,36 +232,46 @@ impl Plan {
             _ => &[3],
         };
         let count = between(rng, 1, 5);
-        match rng.below(16) {
-            10.. => Self::draw_groups(seed, rng, count, &[&kept[..], &[always]].concat()),
-            0..3 => {
-                let mut plan = Self::draw_cluster(seed, rng, shards, &kept[1..], Promise::Acknowledged);
-                plan.draw_faults(rng, count, draw_planned);
-                plan
-            }
-            3 => {
-                let mut plan = Self::draw_cluster(seed, rng, shards, &kept, Promise::Replicated);
-                plan.draw_faults(rng, count % 2, |_| Kind::Failover(""));
-                plan.draw_faults(
-                    rng,
-                    1,
-                    |_| if seed.is_multiple_of(2) { Kind::RestartEmpty } else { Kind::RestartOld },
-                );
-                if !seed.is_multiple_of(2) {
-                    let save = Kind::Strike(FaultKind::Order(Order::Save));
-                    let (at, target) = (SERVES_AT + 100, Target::Owner);
-                    let restart = plan.faults[plan.faults.len() - 1];
-                    plan.faults.insert(0, Fault { at, target, kind: save, ..restart });
+        let mut plan =
+            match rng.below(16) {
+                10.. => Self::draw_groups(seed, rng, count, &[&kept[..], &[always]].concat()),
+                0..3 => {
+                    let mut plan = Self::draw_cluster(seed, rng, shards, &kept[1..], Promise::Acknowledged);
+                    plan.draw_faults(rng, count, draw_planned);
+                    plan
                 }
-                plan
-            }
-            _ => {
-                let mut plan = Self::draw_cluster(seed, rng, shards, &kept, Promise::Nothing);
-                plan.stage.lost_per_mille = pick(rng, &[0, 0, 0, 3]);
-                plan.draw_faults(rng, count, draw_any);
-                plan
-            }
+                3 => {
+                    let mut plan = Self::draw_cluster(seed, rng, shards, &kept, Promise::Replicated);
+                    plan.draw_faults(rng, count % 2, |_| Kind::Failover(""));
+                    plan.draw_faults(rng, 1, |_| {
+                        if seed.is_multiple_of(2) { Kind::RestartEmpty } else { Kind::RestartOld }
+                    });
+                    if !seed.is_multiple_of(2) {
+                        let save = Kind::Strike(FaultKind::Order(Order::Save));
+                        let (at, target) = (SERVES_AT + 100, Target::Owner);
+                        let restart = plan.faults[plan.faults.len() - 1];
+                        plan.faults.insert(0, Fault { at, target, kind: save, ..restart });
+                    }
+                    plan
+                }
+                _ => {
+                    let mut plan = Self::draw_cluster(seed, rng, shards, &kept, Promise::Nothing);
+                    plan.stage.lost_per_mille = pick(rng, &[0, 0, 0, 3]);
+                    plan.draw_faults(rng, count, draw_any);
+                    plan
+                }
+            };
+        if rng.below(5) == 0 {
+            plan.draw_script(rng);
         }
+        plan
+    }
+
+    /// Adds a long script that begins shortly before one of the faults.
+    fn draw_script(&mut self, rng: &mut Rng) {
+        let fault = pick(rng, &self.faults);
+        let (at, ms) = (fault.at - rng.below(30), pick(rng, &[50, 250, 2 * self.node_timeout]));
+        self.faults.push(Fault { at, waits_for: None, ms, target: Target::Owner, kind: Kind::Script, ..fault });
     }
 }
 

@@ -294,6 +294,12 @@ impl World {
             Kind::CancelMoves => _ = self.request(s, "CANCELSLOTMIGRATIONS"),
             Kind::Add => _ = self.operate(|operator, world| operator.add(world, s)),
             Kind::Remove => _ = self.operate(|operator, world| operator.remove(world, s)),
+            Kind::Script => {
+                let ends_at = self.time() + ms;
+                if let Some(process) = &mut self.stage.servers[s].process {
+                    process.slow_next_write(ends_at);
+                }
+            }
             Kind::Bump => _ = self.request(s, "BUMPEPOCH"),
         }
     }

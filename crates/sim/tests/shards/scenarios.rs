@@ -164,3 +164,26 @@ fn a_replica_that_returns_after_its_empty_primary_has_taken_writes_keeps_a_copy(
     let violation = mutants::with(Mutant::SyncKeepsNothing, scenario).unwrap_err();
     assert!(violation.what.contains("without a copy"), "{violation:?}");
 }
+
+/// A script at the owner of key 0, whose client waits for it. The operation begins when the script is under way.
+fn count_with_script(mut plan: Plan, target: Target, kind: Kind) -> Counts {
+    plan.patience_ms = 1000;
+    count(plan, &[Fault { ms: 600, ..fault(0, Target::Owner, Kind::Script) }, fault(100, target, kind)]).unwrap()
+}
+
+#[test]
+fn a_manual_failover_and_an_atomic_move_wait_for_a_script_and_keep_its_write() {
+    for voters in [0, 3] {
+        let counts = count_with_script(Plan::quiet(&[3, 3], voters), Target::Any(1), Kind::Failover(""));
+        assert!(counts.finished_scripts == 1 && counts.promotions == 1, "{counts:?}");
+        let counts = count_with_script(Plan::quiet(&[3, 3], voters), Target::Any(3), Kind::Move);
+        assert!(counts.finished_scripts == 1 && counts.handoffs == 1, "{counts:?}");
+    }
+}
+
+#[test]
+fn a_primary_that_is_replaced_during_a_script_closes_its_client() {
+    let plan = Plan { promise: Promise::Nothing, ..Plan::quiet(&[2, 1, 1], 0) };
+    let counts = count_with_script(plan, Target::Any(1), Kind::Failover("FORCE"));
+    assert!(counts.abandoned_scripts == 1 && counts.finished_scripts == 0, "{counts:?}");
+}

@@ -196,6 +196,9 @@ impl Driver<'_> {
 
     /// Runs the stream's whole commands, as long as the member wants this attempt.
     pub(super) fn run_stream(&mut self) {
+        if self.p.script.is_some() {
+            return;
+        }
         let attempt = self.p.member().attempt();
         let Some(link) = self.link_of(attempt).filter(|link| link.reader == Reader::Stream) else { return };
         if link.input.is_empty() && !link.has_ended {

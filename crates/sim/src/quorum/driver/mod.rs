@@ -9,6 +9,7 @@ mod cluster;
 mod follow;
 mod orders;
 mod replies;
+mod script;
 mod sentinels;
 mod serve;
 
@@ -156,6 +157,9 @@ pub struct Process {
     outbox: Vec<(Socket, Parcel)>,
     /// A sentinel has paused writes until then, by the steady clock.
     paused_until_ms: i64,
+    script: Option<script::Script>,
+    /// A write that is admitted before this time becomes a script.
+    next_script_ends_at: Time,
     was_replica: bool,
     /// A client has changed the data since the start.
     has_written: bool,
@@ -310,6 +314,8 @@ impl Process {
             changes: Vec::new(),
             outbox: Vec::new(),
             paused_until_ms: 0,
+            script: None,
+            next_script_ends_at: 0,
             was_replica,
             has_written: false,
             parser: Parser::default(),
@@ -354,7 +360,8 @@ impl Driver<'_> {
         let tick = Duration::from_millis((self.p.next_tick_ms - now.ms).max(0) as u64);
         let wait = self.p.member().next_deadline(now).map_or(tick, |wait| wait.min(tick));
         let wait = self.cluster_wakes_in_ms(now.ms).map_or(wait, |ms| wait.min(Duration::from_millis(ms)));
-        if self.p.inbox.is_empty() && !self.can_resume() { self.machine.world_ms(wait).max(1) } else { 0 }
+        let wait_ms = self.machine.world_ms(wait).min(self.script_ends_in_ms().unwrap_or(u64::MAX));
+        if self.p.inbox.is_empty() && !self.can_resume() { wait_ms.max(1) } else { 0 }
     }
 
     fn freezes_at(&mut self, point: Point) -> bool {
@@ -367,6 +374,7 @@ impl Driver<'_> {
         // Events of links and threads are handled as they are read. Commands, also those of the stream, form the batch.
         let mut batch = Vec::new();
         for input in inbox.drain(..) {
+            let Some(input) = self.hold_for_script(input) else { continue };
             match input {
                 Input::Start(start) => round::start(self, *start, Self::announce),
                 Input::Parcel(socket, parcel) if self.is_command(socket, &parcel) => {
@@ -395,10 +403,15 @@ impl Driver<'_> {
             match request {
                 Request::Stream => self.run_stream(),
                 Request::Parcel(socket, parcel) => self.serve(socket, parcel),
-                Request::Order(order) => self.obey(order),
+                Request::Order(order) => {
+                    if self.hold_for_script(Input::Order(order)).is_some() {
+                        self.obey(order);
+                    }
+                }
             }
         }
         self.run_stream();
+        self.resume_script();
     }
 
     fn announce(&mut self) {
@@ -598,6 +611,7 @@ impl Host for Driver<'_> {
         let (now, is_paused) = (self.now(), self.p.now_ms < self.p.paused_until_ms);
         let (member, has_written) = (self.p.node.member_mut(), self.p.has_written);
         member.set_engine_state(EngineState {
+            script_suspended: self.p.script.is_some(),
             is_paused,
             is_paused_by_sentinel: is_paused,
             has_written,
@@ -660,11 +674,11 @@ impl RoundHost for Driver<'_> {
     }
 
     fn begin_reception(&mut self) -> bool {
-        self.take_link_over()
+        self.p.script.is_none() && self.take_link_over()
     }
 
     fn finish_commands(&mut self) {
-        if self.p.cluster.is_some() {
+        if self.p.cluster.is_some() && self.p.script.is_none() {
             self.finish_migrate();
             self.drop_lost_keys();
         }

@@ -26,6 +26,9 @@ impl Driver<'_> {
     }
 
     fn must_wait(&self, parcel: &Parcel) -> bool {
+        if self.p.script.is_some() && matches!(parcel, Parcel::Call(_) | Parcel::Cluster(_)) {
+            return true;
+        }
         if let Parcel::Call(number) = parcel {
             let command = self.check.history.calls[*number as usize].command;
             let is_held = command.key().is_some_and(|key| self.holds_key(key, command.is_write()));
@@ -54,6 +57,7 @@ impl Driver<'_> {
     fn execute(&mut self, slot: usize, parcel: Parcel) {
         match parcel {
             Parcel::AskRole => self.tell_role(slot),
+            Parcel::Call(number) if self.begin_script(slot, number) => {}
             Parcel::Call(number) => self.run_call(slot, number),
             Parcel::Command(args) => self.serve_sentinel(slot, args),
             Parcel::Cluster(note) => self.serve_note(slot, note),

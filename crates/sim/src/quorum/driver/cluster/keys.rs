@@ -49,7 +49,7 @@ enum Stage {
 
 impl Driver<'_> {
     /// Where a call for this key goes, unless it runs here.
-    fn detour(&self, key: usize, is_asking: bool) -> Option<Detour> {
+    pub(in crate::quorum::driver) fn detour(&self, key: usize, is_asking: bool) -> Option<Detour> {
         let is_present = self.p.store.values[key] != 0 || self.status().has(Reason::Loading);
         self.p.cluster.as_ref()?.routes.detour(key, is_present, is_asking)
     }

@@ -300,11 +300,11 @@ impl ClusterHost for Driver<'_> {
     }
 
     fn is_script_suspended(&self) -> bool {
-        false
+        self.p.script.is_some()
     }
 
     fn close_script_client(&mut self) {
-        unreachable!("this world has no scripts")
+        self.abandon_script();
     }
 
     fn are_writes_paused(&self) -> bool {
@@ -356,6 +356,13 @@ impl ClusterHost for Driver<'_> {
         let state = self.p.node.cluster_state().expect("the server is in a cluster");
         if state.core().myself().is_replica() {
             self.check.nodes.bus.see_replica(self.s, state.core());
+        }
+        let is_seen_by_script = matches!(
+            action,
+            Action::Changed | Action::Follow { .. } | Action::Flush | Action::DropSlots(_) | Action::Move(_)
+        );
+        if is_seen_by_script && self.p.script.is_some() {
+            self.check.fail(format!("server {} changes its role, routes or data in the middle of a script", self.s));
         }
         match action {
             Action::Connect { link, ip, .. } => {

@@ -1,0 +1,77 @@
+//! A long script: a client's write that is admitted, and runs only many rounds later.
+//!
+//! Meanwhile the server serves its links and its timers, and all other commands wait. So the cluster can replace the server or move
+//! its slots in the middle of the script, which `node/src/clustered/deferred.rs` has to get right.
+
+use super::{Driver, Input, Process};
+use crate::Time;
+use crate::quorum::wire::Socket;
+use member::Writes;
+
+/// A script that has begun.
+#[derive(Debug)]
+pub struct Script {
+    client: Socket,
+    /// The number of its call.
+    number: u32,
+    ends_at: Time,
+    /// The inputs that wait for its end.
+    held: Vec<Input>,
+}
+
+impl Process {
+    /// The next write that is admitted before `ends_at` becomes a script, which runs until then.
+    pub fn slow_next_write(&mut self, ends_at: Time) {
+        self.next_script_ends_at = ends_at;
+    }
+}
+
+impl Driver<'_> {
+    /// Suspends a call, if it is to be a script. Returns whether it has.
+    pub(super) fn begin_script(&mut self, slot: usize, number: u32) -> bool {
+        let (command, ends_at) = (self.check.history.calls[number as usize].command, self.p.next_script_ends_at);
+        if ends_at <= self.wire.now || !command.is_write() || self.status().writes() != Writes::Accept {
+            return false;
+        }
+        let is_asking = self.session(slot).is_asking;
+        if command.key().is_none_or(|key| self.detour(key, is_asking).is_some()) {
+            return false;
+        }
+        self.tell(|| format!("runs call {number} as a script"));
+        self.p.script = Some(Script { client: self.session(slot).socket, number, ends_at, held: Vec::new() });
+        true
+    }
+
+    /// Keeps an order or new data until the script has ended. Returns any other input.
+    pub(super) fn hold_for_script(&mut self, input: Input) -> Option<Input> {
+        match &mut self.p.script {
+            Some(script) if matches!(input, Input::Order(_) | Input::Built(_)) => script.held.push(input),
+            Some(_) | None => return Some(input),
+        }
+        None
+    }
+
+    /// Milliseconds of the world's time until the script ends.
+    pub(super) fn script_ends_in_ms(&self) -> Option<u64> {
+        self.p.script.as_ref().map(|script| script.ends_at.saturating_sub(self.wire.now))
+    }
+
+    /// Ends the script if its time is up. A pause that has begun meanwhile does not stop its write. One whose client has left writes
+    /// nothing, which that client cannot tell from a lost request.
+    pub(super) fn resume_script(&mut self) {
+        let Some(script) = self.p.script.take_if(|script| script.ends_at <= self.wire.now) else { return };
+        self.p.inbox.extend(script.held);
+        if let Some(slot) = self.slot_of(script.client) {
+            self.check.counts.finished_scripts += 1;
+            self.run_call(slot, script.number);
+        }
+    }
+
+    /// Closes the client of the script, because its write could be lost.
+    pub(super) fn abandon_script(&mut self) {
+        if let Some(slot) = self.p.script.as_ref().and_then(|script| self.slot_of(script.client)) {
+            self.check.counts.abandoned_scripts += 1;
+            self.close_session(slot);
+        }
+    }
+}
