@@ -16,7 +16,7 @@ use crate::sentinels::{Recalled, Sentinels};
 use crate::status::{Loading, Status};
 use crate::stop::{self, Stop, StopAction, StopEvent};
 use aof::Aof;
-use repl::{Contact, FailoverError, FailoverRequest, History, Link, Log, Node, OldData, PsyncAnswer};
+use repl::{Contact, FailoverError, FailoverRequest, History, Link, Log, OldData, PsyncAnswer};
 use repl::{ReplicaId, Replicas, ReplicationId, Transfer};
 use std::sync::Arc;
 use std::time::Duration;
@@ -231,12 +231,6 @@ impl Member {
     }
 
     // Reading, for INFO and the like.
-
-    /// The state of replication.
-    #[inline]
-    pub fn node(&self) -> &Node {
-        &self.cx.node
-    }
 
     /// The replication offset: where the log ends.
     #[inline]

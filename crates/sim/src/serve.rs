@@ -167,10 +167,10 @@ impl World {
                 member.offset()
             );
             if !link.is_up() {
-                let seconds = link.down_s(now_ms, member.node().is_watched());
+                let seconds = link.down_s(now_ms, member.replication_report(now_ms).is_watched);
                 let _ = write!(text, "master_link_down_since_seconds:{seconds}\r\n");
             }
-            let priority = if member.node().has_lost_data_to_sync() { 0 } else { process.priority };
+            let priority = if member.replication_report(now_ms).has_lost_data_to_sync { 0 } else { process.priority };
             let _ = write!(text, "slave_priority:{priority}\r\nreplica_announced:1\r\n");
         }
         let replicas = member.replicas();
@@ -196,7 +196,8 @@ impl World {
                 self.group.tree.len(process.loaded)
             );
         }
-        if let Some(ms) = member.node().started_as_primary_ms_ago(now_ms).filter(|_| !self.plan.old_servers) {
+        if let Some(ms) = member.replication_report(now_ms).started_as_primary_ms_ago.filter(|_| !self.plan.old_servers)
+        {
             let _ = write!(text, "started_as_primary_ms_ago:{ms}\r\n");
         }
         let keys = self.group.tree.len(group.data);

@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 /// How many entries of each kind are kept. The kinds have their own lists, so that a link that flaps displaces no failover.
 const ENTRIES_MAX: usize = 16;
 
-/// See the module's description.
+/// The recent changes of role and the recent syncs.
 #[derive(Debug, Default)]
 pub struct History {
     roles: VecDeque<Entry>,

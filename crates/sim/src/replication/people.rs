@@ -441,8 +441,9 @@ impl World {
         let mut all = 0..self.servers.len();
         let first = all.clone().find(|s| self.follows(*s).is_none());
         // One that has dropped its data refuses to be a primary.
-        let has_data =
-            |s: &usize| self.servers[*s].member().is_some_and(|member| !member.node().lineage().is_missing());
+        let has_data = |s: &usize| {
+            self.servers[*s].member().is_some_and(|member| !member.replication_report(self.now as i64).is_data_missing)
+        };
         let primary = first.or_else(|| all.find(has_data)).unwrap_or(0);
         self.lead(primary, None);
         for s in 0..self.servers.len() {
