@@ -172,12 +172,25 @@ fn count_with_script(mut plan: Plan, target: Target, kind: Kind) -> Counts {
 }
 
 #[test]
-fn a_manual_failover_and_an_atomic_move_wait_for_a_script_and_keep_its_write() {
+fn a_manual_failover_waits_for_a_script_and_keeps_its_write() {
     for voters in [0, 3] {
         let counts = count_with_script(Plan::quiet(&[3, 3], voters), Target::Any(1), Kind::Failover(""));
         assert!(counts.finished_scripts == 1 && counts.promotions == 1, "{counts:?}");
-        let counts = count_with_script(Plan::quiet(&[3, 3], voters), Target::Any(3), Kind::Move);
-        assert!(counts.finished_scripts == 1 && counts.handoffs == 1, "{counts:?}");
+    }
+}
+
+/// The script begins after the move, because it would hold up the operator's command.
+#[test]
+fn an_atomic_move_waits_for_a_script_and_keeps_its_write() {
+    for voters in [0, 3] {
+        let mut all = Counts::default();
+        for seed in 1..=8 {
+            let mut plan = Plan { patience_ms: 1000, ..Plan::quiet(&[3, 3], voters) };
+            plan.stage.seed = seed;
+            let script = Fault { waits_for: Some((Moment::Move, 0)), ms: 300, ..fault(0, Target::Owner, Kind::Script) };
+            all += count(plan, &[script, fault(0, Target::Any(3), Kind::Move)]).unwrap();
+        }
+        assert!(all.finished_scripts >= 4 && all.handoffs == 8, "{all:?}");
     }
 }
 
