@@ -101,7 +101,7 @@ impl Pause {
     }
 }
 
-/// An attempt has failed, and the writers go on, when its replica is gone or its time is over.
+/// An attempt has failed, and the writers continue, when its replica is gone or its time is over.
 fn has_failed(is_gone: bool, is_overdue: bool) -> bool {
     if breaks(Mutant::StaysPaused) {
         return false;

@@ -1,6 +1,6 @@
 //! Everything that goes into a [`Member`](crate::Member) and comes out of it.
 
-use crate::clocks::FreshTime;
+use crate::clocks::{FreshTime, RoundTime};
 use crate::commit::Refused;
 use crate::discovery::Answer;
 use crate::files::Keep;
@@ -30,6 +30,12 @@ impl Now {
     #[inline]
     pub(crate) fn fresh(self) -> FreshTime {
         FreshTime::from_ns(self.ns)
+    }
+
+    /// The reading of the round's clock.
+    #[inline]
+    pub(crate) fn round(self) -> RoundTime {
+        RoundTime::from_ms(self.ms)
     }
 }
 

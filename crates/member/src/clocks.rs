@@ -1,6 +1,6 @@
 //! The readings of a member's clocks. Each clock has a type of its own, so that a reading cannot be compared with another clock's.
 //!
-//! The third clock, [`Now::ms`](crate::Now::ms), is read once a round. It times replication and the append-only file.
+//! All three meet only in the commit quorum. Replication and the append-only file have the round's clock alone, and take it as a number.
 
 use std::ops::{Add, Sub};
 
@@ -49,6 +49,19 @@ clock! {
 clock! {
     /// A clock that continues while the machine is suspended. Leases use it, so that none outlives a suspension.
     BootTime
+}
+
+clock! {
+    /// A steady clock that is read once a round: [`Now::ms`](crate::Now::ms).
+    RoundTime
+}
+
+impl RoundTime {
+    /// The reading as replication takes it.
+    #[inline]
+    pub(crate) const fn ms(self) -> i64 {
+        self.0
+    }
 }
 
 impl FreshTime {

@@ -19,11 +19,11 @@ use memmap2::MmapMut;
 use rustix::event::Timespec;
 use rustix::event::epoll::{self, EventData, EventFlags};
 use rustix::io::Errno;
-use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, SocketFlags};
+use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags as MessageFlags, SocketFlags};
 
 use crate::alarm::Alarm;
 use crate::slab::{Slab, TAG_SHIFT};
-use crate::{ACCEPT_REST, ConnId, DataSlot, Error, Event, How, Limits, ListenerId, Outgoing, Waker, sock};
+use crate::{ACCEPT_REST, ConnId, DataSlot, Error, Event, Limits, ListenerId, Outgoing, SendFlags, Waker, sock};
 
 /// The most connections that one listener brings in per poll.
 const ACCEPTS_PER_POLL: usize = 1000;
@@ -38,7 +38,7 @@ const ALARM: u64 = 4 << TAG_SHIFT;
 /// A buffer that the socket has not yet taken entirely.
 struct Sending {
     buf: Outgoing,
-    flags: SendFlags,
+    flags: MessageFlags,
 }
 
 struct Conn {
@@ -208,15 +208,15 @@ impl Epoll {
         }
     }
 
-    pub(crate) fn send(&mut self, key: u64, buf: Outgoing, how: How) -> Option<Vec<u8>> {
+    pub(crate) fn send(&mut self, key: u64, buf: Outgoing, how: SendFlags) -> Option<Vec<u8>> {
         let conn = self.conns.get_mut(key).expect("looked up before");
         if conn.broken {
             return Some(buf.into_spare());
         }
         assert!(conn.sending.is_none(), "one buffer is sent at a time");
         assert!(!conn.connecting, "a connection sends after it is connected");
-        let more = if how.more { SendFlags::MORE } else { SendFlags::empty() };
-        let mut sending = Sending { buf, flags: SendFlags::NOSIGNAL | SendFlags::DONTWAIT | more };
+        let more = if how.more { MessageFlags::MORE } else { MessageFlags::empty() };
+        let mut sending = Sending { buf, flags: MessageFlags::NOSIGNAL | MessageFlags::DONTWAIT | more };
         match write_on(&conn.fd, &mut sending) {
             Ok(true) => return Some(sending.buf.into_spare()),
             Ok(false) => {

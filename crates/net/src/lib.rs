@@ -212,9 +212,9 @@ impl Event {
     }
 }
 
-/// How [`Net::send_with`] goes about it.
+/// The options of [`Net::send_with`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct How {
+pub struct SendFlags {
     /// Nobody waits for [`Event::Sent`]: it comes with whatever happens next, and a poll need not return for it alone.
     /// With io_uring that saves a round of the caller's loop. [`Net::want_completions`] takes it back.
     pub quiet: bool,
@@ -389,7 +389,7 @@ impl Net {
     /// # Panics
     /// When a buffer of this connection is still being sent, or it is not connected yet.
     pub fn send(&mut self, conn: ConnId, buf: Vec<u8>) -> Option<Vec<u8>> {
-        self.send_with(conn, buf, How::default())
+        self.send_with(conn, buf, SendFlags::default())
     }
 
     /// As [`Net::send`], in the way that `how` tells. In place of pieces, a buffer without capacity comes back.
@@ -397,11 +397,11 @@ impl Net {
     /// # Panics
     /// As [`Net::send`].
     #[inline]
-    pub fn send_with(&mut self, conn: ConnId, bytes: impl Into<Outgoing>, how: How) -> Option<Vec<u8>> {
+    pub fn send_with(&mut self, conn: ConnId, bytes: impl Into<Outgoing>, how: SendFlags) -> Option<Vec<u8>> {
         self.send_outgoing(conn, bytes.into(), how)
     }
 
-    fn send_outgoing(&mut self, conn: ConnId, mut buf: Outgoing, how: How) -> Option<Vec<u8>> {
+    fn send_outgoing(&mut self, conn: ConnId, mut buf: Outgoing, how: SendFlags) -> Option<Vec<u8>> {
         if buf.left() == 0 || !self.is_open(conn) {
             return Some(buf.into_spare());
         }
@@ -445,7 +445,7 @@ impl Net {
         }
     }
 
-    /// Lets the kernel send what it keeps back of a connection on which more was to follow ([`How::more`]). To be called
+    /// Lets the kernel send what it keeps back of a connection on which more was to follow ([`SendFlags::more`]). To be called
     /// when nothing is being sent on it. A stale id is ignored, and so is a socket that keeps nothing back.
     pub fn push(&mut self, conn: ConnId) {
         if let Some(fd) = self.fd(conn) {

@@ -14,7 +14,7 @@
 //! nothing is ever sent of which the caller does not know.
 
 use crate::lent::{Lent, Shared, send_if_room};
-use crate::{Backend, ConnId, DataSlot, Detached, Event, How, ListenerId, Net, Outgoing};
+use crate::{Backend, ConnId, DataSlot, Detached, Event, ListenerId, Net, Outgoing, SendFlags};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
@@ -62,7 +62,7 @@ enum Phase {
 struct Sending {
     /// What has not been encrypted.
     buf: Outgoing,
-    how: How,
+    how: SendFlags,
 }
 
 /// An encrypted connection.
@@ -448,7 +448,7 @@ impl Net {
         }
     }
 
-    pub(crate) fn send_secure(&mut self, conn: ConnId, buf: Outgoing, how: How) -> Option<Vec<u8>> {
+    pub(crate) fn send_secure(&mut self, conn: ConnId, buf: Outgoing, how: SendFlags) -> Option<Vec<u8>> {
         let line = self.secure.get(conn).expect("looked up before");
         assert!(line.sending.is_none(), "one buffer is sent at a time");
         if matches!(line.phase, Phase::Ended) {
@@ -471,7 +471,7 @@ impl Net {
             if line.busy_bytes > 0 || line.lent || matches!(line.phase, Phase::Away(_)) {
                 return None;
             }
-            let mut how = How::default();
+            let mut how = SendFlags::default();
             let session = line.session.clone();
             let mut session = session.lock();
             if !session.has_output()

@@ -3,7 +3,7 @@
 use crate::support::{adopt, drive, each, pattern};
 use crate::threads::add_thread;
 use bytes::{BufMut, Bytes};
-use net::{Event, How, Limits};
+use net::{Event, Limits, SendFlags};
 use std::io::{Read, Write};
 use std::thread;
 
@@ -30,7 +30,7 @@ fn pieces_arrive_whole_and_in_order_and_are_let_go() {
                 let mut received = vec![0; len];
                 peer.read_exact(&mut received).map(|()| (received, peer))
             });
-            if net.send_with(conn, pieces, How { quiet, more: false }).is_none() {
+            if net.send_with(conn, pieces, SendFlags { quiet, more: false }).is_none() {
                 drive(&mut net, |_, event| matches!(event, Event::Sent { .. }));
             }
             assert!(reader.join().unwrap().unwrap().0 == bytes, "{len} bytes in pieces of {piece}");
@@ -79,7 +79,7 @@ fn a_send_to_a_half_closed_peer_that_does_not_read_lets_the_poll_sleep() {
         let (peer, conn) = adopt(&mut net);
         peer.shutdown(std::net::Shutdown::Write).unwrap();
         let piece = Bytes::from(vec![7; 1 << 20]);
-        assert!(net.send_with(conn, vec![piece; 64], How::default()).is_none());
+        assert!(net.send_with(conn, vec![piece; 64], SendFlags::default()).is_none());
         // Once the socket is full, only the timeout ends a poll.
         crate::support::until(|| {
             let (started, timeout) = (std::time::Instant::now(), std::time::Duration::from_millis(300));

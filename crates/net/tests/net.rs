@@ -10,7 +10,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use crate::support::{PATIENCE, adopt, drive, each, has_arrived, is_asleep, pattern, quiet, until};
-use net::{Choice, ConnId, Event, How, Limits, Net};
+use net::{Choice, ConnId, Event, Limits, Net, SendFlags};
 
 /// An echo server's state for any number of connections.
 #[derive(Default)]
@@ -189,12 +189,12 @@ fn unix_sockets() {
 
 #[test]
 fn a_peer_that_does_not_read_gets_all_later() {
-    for how in [How::default(), How { quiet: true, more: true }] {
+    for how in [SendFlags::default(), SendFlags { quiet: true, more: true }] {
         each(|make| gets_all_later(make(Limits::default()), how));
     }
 }
 
-fn gets_all_later(mut net: Net, how: How) {
+fn gets_all_later(mut net: Net, how: SendFlags) {
     let (mut client, conn) = adopt(&mut net);
     let bytes = pattern(30 << 20);
     assert!(net.send_with(conn, bytes.clone(), how).is_none(), "no socket takes that much");
@@ -606,7 +606,7 @@ fn a_quiet_send_is_told_with_what_comes_next() {
         let (mut other, second) = adopt(&mut net);
         net.recv(second);
         assert!(quiet(&mut net, Duration::from_millis(30)).is_empty());
-        let how = How { quiet: true, ..How::default() };
+        let how = SendFlags { quiet: true, ..SendFlags::default() };
         // What epoll has sent at once is never told later.
         let told_later = net.send_with(conn, b"answer".to_vec(), how).is_none();
         let mut events = Vec::new();
@@ -661,7 +661,7 @@ fn what_the_socket_does_not_take_at_once_follows_by_itself() {
         });
         let start = Instant::now();
         for size in SIZES.repeat(3) {
-            let mut sending = net.send_with(conn, pattern(size), How { quiet: true, more: false }).is_none();
+            let mut sending = net.send_with(conn, pattern(size), SendFlags { quiet: true, more: false }).is_none();
             let (mut asked, mut events) = (false, Vec::new());
             while sending || !asked {
                 assert!(start.elapsed() < PATIENCE, "{size} bytes: sending: {sending}, asked: {asked}");
@@ -700,7 +700,7 @@ fn what_is_kept_back_leaves_when_pushed() {
         let (mut client, conn) = adopt(&mut net);
         net::set_nodelay(net.fd(conn).unwrap(), true).unwrap();
         let send = |net: &mut Net, bytes: &[u8], more: bool| {
-            if net.send_with(conn, bytes.to_vec(), How { quiet: false, more }).is_none() {
+            if net.send_with(conn, bytes.to_vec(), SendFlags { quiet: false, more }).is_none() {
                 drive(net, |_, event| matches!(event, Event::Sent { .. }));
             }
         };

@@ -292,7 +292,7 @@ fn the_end_of_a_long_quiet_send_is_told_without_another_event() {
         net.send(server, vec![0]);
         drive(&mut net, |_, event| matches!(event, Event::Sent { conn, .. } if conn == server));
         // It is encrypted in several pieces.
-        assert!(net.send_with(server, vec![7; 600_000], net::How { quiet: true, more: false }).is_none());
+        assert!(net.send_with(server, vec![7; 600_000], net::SendFlags { quiet: true, more: false }).is_none());
         drive(&mut net, |_, event| matches!(event, Event::Sent { conn, .. } if conn == server));
     });
 }

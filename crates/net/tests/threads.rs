@@ -1,7 +1,7 @@
 //! Connections that are delegated to I/O threads behave as all others do, with each backend.
 
 use crate::support::{PATIENCE, adopt, drive, each, is_asleep, pattern, until};
-use net::{ConnId, Event, How, Limits, Net, Notes, Worker};
+use net::{ConnId, Event, Limits, Net, Notes, SendFlags, Worker};
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::path::PathBuf;
@@ -82,7 +82,7 @@ pub fn check_moves(net: &mut Net, from: ConnId, to: ConnId) {
             let (start, len) = (sent % bytes.len(), 1 + (random >> 8) as usize % 20_000);
             let buf = bytes[start..bytes.len().min(start + len)].to_vec();
             sent += buf.len();
-            is_sending = net.send_with(from, buf, How { quiet: random & 16 == 0, more: false }).is_none();
+            is_sending = net.send_with(from, buf, SendFlags { quiet: random & 16 == 0, more: false }).is_none();
         }
         net.poll(Some(Duration::from_millis(1)), &mut events).unwrap();
         for event in events.drain(..) {

@@ -144,7 +144,7 @@ impl Export {
         };
     }
 
-    /// The target may have claimed slots that were granted, so only a fence lets their writers go on.
+    /// The target may have claimed slots that were granted, so only a fence lets their writers continue.
     fn fences_after_grant() -> bool {
         !breaks(Mutant::ResumesWithoutFence)
     }

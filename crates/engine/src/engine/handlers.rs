@@ -7,7 +7,7 @@ use crate::error::Result;
 use crate::table::CommandTable;
 use resp::Args;
 use spec::SPECS;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 /// How a command is carried out.
@@ -51,8 +51,9 @@ impl Handlers {
         if sentinel {
             by_name.extend(admin::SENTINEL.iter().copied());
         }
+        let known: BTreeSet<&str> = SPECS.iter().map(|spec| spec.name).collect();
         for name in by_name.keys() {
-            assert!(SPECS.iter().any(|spec| spec.name == *name), "the handler of {name} has no facts");
+            assert!(known.contains(name), "the handler of {name} has no facts");
         }
         let table = CommandTable::build(|name| by_name.contains_key(name), sentinel);
         let mut runs = vec![Run::Container; table.indices];

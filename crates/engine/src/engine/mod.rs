@@ -250,7 +250,7 @@ impl Engine {
         let request = Request::new(command, args);
         let is_special = client.flags.any(ClientFlags::SPECIAL);
         if (self.conditions != Conditions::default() || is_special)
-            && (self.conditions != Conditions::CLUSTER || is_special || !self.router().is_settled_here(command, args))
+            && (self.conditions != Conditions::CLUSTER || is_special || !self.router().is_stable_here(command, args))
             && let Some(flow) = self.admit(&request)
         {
             return flow;

@@ -1,7 +1,7 @@
 //! Cluster mode: which requests this node serves, and where it sends the others.
 //!
 //! ```text
-//!   request ─► its slot ─► settled here? ─► runs
+//!   request ─► its slot ─► stable here? ─► runs
 //!                 │             └ no ─► decision ─► runs, or MOVED, ASK, TRYAGAIN, CLUSTERDOWN
 //!                 └ several: CROSSSLOT
 //! ```
@@ -35,8 +35,8 @@ const BIG_PAYLOAD_BYTES: usize = 64 << 10;
 #[derive(Clone, Debug)]
 pub(crate) struct Routing {
     routes: Arc<Routes>,
-    /// [`Routes::settled`].
-    settled: SlotSet,
+    /// [`Routes::stable`].
+    stable: SlotSet,
 }
 
 impl Default for Routing {
@@ -47,7 +47,7 @@ impl Default for Routing {
 
 impl Routing {
     pub(crate) fn new(routes: Routes) -> Self {
-        Self { settled: routes.settled(), routes: Arc::new(routes) }
+        Self { stable: routes.stable(), routes: Arc::new(routes) }
     }
 
     pub(crate) fn routes(&self) -> &Routes {
@@ -104,11 +104,11 @@ impl Router<'_> {
 
     /// Whether a request runs here without any further look at the routes.
     #[inline]
-    pub(crate) fn is_settled_here(self, command: &Command, args: &Args) -> bool {
-        let is_settled = |slot| self.routing.settled.contains(slot);
+    pub(crate) fn is_stable_here(self, command: &Command, args: &Args) -> bool {
+        let is_stable = |slot| self.routing.stable.contains(slot);
         match command.routed_by {
             RoutedBy::OneKey => {
-                args.get(usize::from(command.first_key)).is_none_or(|key| is_settled(self.slot_of_name(key)))
+                args.get(usize::from(command.first_key)).is_none_or(|key| is_stable(self.slot_of_name(key)))
             }
             RoutedBy::Nothing => true,
             RoutedBy::Payload if is_big_restore(command, args) => false,
@@ -117,9 +117,7 @@ impl Router<'_> {
             | RoutedBy::HiddenKeys
             | RoutedBy::Channels
             | RoutedBy::Cursor
-            | RoutedBy::Transaction => {
-                self.slot_of_request(command, args).is_ok_and(|slot| slot.is_none_or(is_settled))
-            }
+            | RoutedBy::Transaction => self.slot_of_request(command, args).is_ok_and(|slot| slot.is_none_or(is_stable)),
         }
     }
 
@@ -253,7 +251,7 @@ impl Router<'_> {
         let &Request { command, args, .. } = request;
         let name = command.spec.name;
         let slot = match self.slot_of_request(command, args) {
-            Ok(slot) if slot.is_none_or(|slot| self.routing.settled.contains(slot)) => Ok(slot),
+            Ok(slot) if slot.is_none_or(|slot| self.routing.stable.contains(slot)) => Ok(slot),
             Ok(_) | Err(_) => self.route(&script.routes, command, args, command.flags),
         };
         slot.map_err(|detour| match detour {
@@ -289,7 +287,7 @@ impl Router<'_> {
         flags: impl FnOnce() -> Option<Flags>,
     ) -> Option<Error> {
         let (routes, slot) = (&self.routing.routes, slot_of(key));
-        if self.routing.settled.contains(slot) {
+        if self.routing.stable.contains(slot) {
             return None;
         }
         let wish = Wish {

@@ -171,7 +171,7 @@ impl Routes {
     }
 
     /// The slots in which any request runs here, whatever its keys hold.
-    pub(crate) fn settled(&self) -> SlotSet {
+    pub(crate) fn stable(&self) -> SlotSet {
         if self.is_down || self.is_replica() {
             return SlotSet::default();
         }

@@ -22,7 +22,7 @@ macro_rules! lookups {
     ($($name:ident($($argument:ident: $type:ty),*) -> $found:ty;)*) => {$(
         #[doc = concat!("See [`Store::", stringify!($name), "`].")]
         #[inline(always)]
-        pub fn $name<'s>(&'s mut self, key: &[u8], $($argument: $type),*) -> $found {
+        pub fn $name(&mut self, key: &[u8], $($argument: $type),*) -> $found {
             self.0.$name(key, $($argument),*)
         }
     )*};
@@ -36,16 +36,16 @@ impl<'a> Reader<'a> {
     }
 
     lookups! {
-        get() -> Option<EntryRef<'s>>;
-        lookup(flags: Lookup) -> Option<EntryRef<'s>>;
+        get() -> Option<EntryRef<'_>>;
+        lookup(flags: Lookup) -> Option<EntryRef<'_>>;
         exists() -> bool;
         holds(kind: KeyKind) -> Result<bool>;
-        list() -> Result<Option<&'s List>>;
-        set() -> Result<Option<&'s Set>>;
-        zset() -> Result<Option<&'s ZSet>>;
-        stream() -> Result<Option<&'s Stream>>;
-        hash_value() -> Result<Option<LiveHash<'s>>>;
-        whole_hash() -> Result<Option<LiveHash<'s>>>;
+        list() -> Result<Option<&List>>;
+        set() -> Result<Option<&Set>>;
+        zset() -> Result<Option<&ZSet>>;
+        stream() -> Result<Option<&Stream>>;
+        hash_value() -> Result<Option<LiveHash<'_>>>;
+        whole_hash() -> Result<Option<LiveHash<'_>>>;
     }
 
     /// See [`Store::string`].

@@ -5,7 +5,7 @@ use keyspace::Keyspace;
 /// Beyond this many keys, the removals count as touching any key.
 const KEYS_MAX: usize = 4096;
 
-/// See the module's description.
+/// The hashes of the keys that expired or were evicted.
 #[derive(Debug, Default)]
 pub struct Removals {
     is_recording: bool,

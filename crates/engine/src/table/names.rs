@@ -51,7 +51,11 @@ pub(crate) fn each_name(command: &Command, args: &Args, mut visit: impl FnMut(&[
     match command.routed_by {
         RoutedBy::Nothing | RoutedBy::Transaction => {}
         RoutedBy::Cursor if args[1] == *b"0" => {}
-        RoutedBy::OneKey | RoutedBy::Payload => args.get(usize::from(command.first_key)).into_iter().for_each(visit),
+        RoutedBy::OneKey | RoutedBy::Payload => {
+            if let Some(key) = args.get(usize::from(command.first_key)) {
+                visit(key);
+            }
+        }
         RoutedBy::HiddenKeys => keys_of(command.spec, args).iter().filter_map(|key| args.get(key.at)).for_each(visit),
         RoutedBy::Keys | RoutedBy::Channels | RoutedBy::Cursor => {
             for spec in command.spec.keys {

@@ -5,7 +5,7 @@ use super::local::LocalVoter;
 use super::timers::Timer;
 use super::wire::{PeerState, Reply, Request};
 use crate::api::HostPort;
-use crate::clocks::FreshTime;
+use crate::clocks::{FreshTime, RoundTime};
 use crate::context::Context;
 use repl::Link;
 use repl::mutants::{Mutant, breaks};
@@ -30,9 +30,9 @@ pub struct Fetch {
 }
 
 impl Fetch {
-    pub fn begin(now_ms: FreshTime, steady_ms: i64, source: HostPort, cx: &mut Context) -> Self {
+    pub fn begin(now_ms: FreshTime, round: RoundTime, source: HostPort, cx: &mut Context) -> Self {
         cx.notice(format!("Commit quorum: fetching from {}:{}, whose data is the furthest", source.0, source.1));
-        cx.node.follow(steady_ms, source.0.clone(), source.1);
+        cx.node.follow(round.ms(), source.0.clone(), source.1);
         Self { source, moved: (cx.node.offset(), now_ms) }
     }
 
@@ -125,7 +125,7 @@ impl Ballot {
     pub fn advance(
         &mut self,
         now_ms: FreshTime,
-        steady_ms: i64,
+        round: RoundTime,
         local: &mut LocalVoter,
         cx: &mut Context,
     ) -> Option<Outcome> {
@@ -162,7 +162,7 @@ impl Ballot {
         if let Some(source) = furthest
             && !self.fetches_from(&source)
         {
-            self.fetch = Some(Fetch::begin(now_ms, steady_ms, source, cx));
+            self.fetch = Some(Fetch::begin(now_ms, round, source, cx));
         }
         None
     }

@@ -16,7 +16,7 @@ use super::poll::Poll;
 use super::timers::Timer;
 use super::wire::{PeerRole, PeerState, Reply, Request};
 use crate::api::HostPort;
-use crate::clocks::FreshTime;
+use crate::clocks::{FreshTime, RoundTime};
 use crate::context::Context;
 use repl::mutants::{Mutant, breaks};
 use std::cmp::Reverse;
@@ -97,7 +97,7 @@ pub enum Decision {
 pub struct ElectionInputs {
     pub now_ms: FreshTime,
     /// [`Now::ms`](crate::Now::ms), for the node.
-    pub steady_ms: i64,
+    pub round: RoundTime,
     /// A primary of this epoch or an earlier one is no reason to change the link.
     pub followed_epoch: u64,
     pub is_stopping: bool,
@@ -145,14 +145,14 @@ impl Election {
         self.order.is_some_and(|ordered| ordered.order.is_force())
     }
 
-    pub fn order(&mut self, now_ms: FreshTime, steady_ms: i64, order: Order, local: &LocalVoter, cx: &mut Context) {
+    pub fn order(&mut self, now_ms: FreshTime, round: RoundTime, order: Order, local: &LocalVoter, cx: &mut Context) {
         let is_repeated = self.order.is_some_and(|ordered| ordered.order == order);
         if is_repeated && matches!(self.phase, Phase::Forcing(..)) {
             // Beginning again would discard the fetch, and a script that repeats the command would never let it end.
             return;
         }
         if order.is_force() {
-            self.abort_candidacy(steady_ms, cx);
+            self.abort_candidacy(round, cx);
         } else if self.is_forced() {
             return;
         }
@@ -169,8 +169,8 @@ impl Election {
     }
 
     /// Another candidate has this server's promise, and gets time to use it.
-    pub fn yield_to_candidate(&mut self, now_ms: FreshTime, steady_ms: i64, cx: &mut Context) {
-        self.abort_candidacy(steady_ms, cx);
+    pub fn yield_to_candidate(&mut self, now_ms: FreshTime, round: RoundTime, cx: &mut Context) {
+        self.abort_candidacy(round, cx);
         self.next_ms = now_ms + Timer::PrimarySearch.ms();
         self.deferrals = 0;
     }
@@ -243,7 +243,7 @@ impl Election {
                     ordered.progress_ms = fetch.moved_ms();
                 }
                 let lost_source = ballot.has_lost_source(local).then_some(Outcome::Lost("the furthest voter is gone"));
-                let outcome = ballot.advance(at.now_ms, at.steady_ms, local, cx).or(lost_source)?;
+                let outcome = ballot.advance(at.now_ms, at.round, local, cx).or(lost_source)?;
                 let epoch = ballot.epoch;
                 self.end_candidacy(at, epoch, outcome, local, cx)
             }
@@ -252,7 +252,7 @@ impl Election {
                     return self.finish_force(at, local, cx);
                 }
                 if fetch.is_stalled(at.now_ms, cx) {
-                    self.abort_candidacy(at.steady_ms, cx);
+                    self.abort_candidacy(at.round, cx);
                 }
                 None
             }
@@ -297,7 +297,7 @@ impl Election {
             }
             Outcome::Lost(why) => {
                 cx.notice(format!("Commit quorum: epoch {epoch} is not won, since {why}"));
-                self.abort_candidacy(at.steady_ms, cx);
+                self.abort_candidacy(at.round, cx);
                 self.next_ms = at.now_ms + Timer::PollPause.ms() + local.random_ms(4 * Timer::PollPause.ms());
                 None
             }
@@ -305,14 +305,14 @@ impl Election {
     }
 
     /// Ends a poll or a candidacy, and takes up the link that the server had before.
-    fn abort_candidacy(&mut self, steady_ms: i64, cx: &mut Context) {
+    fn abort_candidacy(&mut self, round: RoundTime, cx: &mut Context) {
         match std::mem::take(&mut self.phase) {
             Phase::Candidate(_, Some((host, port))) | Phase::Forcing(_, _, Some((host, port))) => {
-                cx.node.follow(steady_ms, host, port);
+                cx.node.follow(round.ms(), host, port);
                 // The old primary has most likely stepped down, and the next candidacy would close the link again.
-                cx.node.drop_link(steady_ms, Some(Timer::PrimarySearch.ms()));
+                cx.node.drop_link(round.ms(), Some(Timer::PrimarySearch.ms()));
             }
-            Phase::Candidate(_, None) | Phase::Forcing(_, _, None) => cx.node.resign(steady_ms, None),
+            Phase::Candidate(_, None) | Phase::Forcing(_, _, None) => cx.node.resign(round.ms(), None),
             Phase::Idle | Phase::Polling(_) => {}
         }
     }
@@ -399,7 +399,7 @@ impl Election {
         assert!(has_own_vote, "nobody has an epoch after the last promise");
         local.counts.elections += 1;
         cx.notice(format!("Commit quorum: standing for epoch {epoch}, since {why}"));
-        cx.node.drop_link(at.steady_ms, None);
+        cx.node.drop_link(at.round.ms(), None);
         if !local.identity.is_vote_safe() {
             local.store(cx, local.file(local.identity.durability()));
         }
@@ -427,7 +427,7 @@ impl Election {
         let request = Request::Elect { group: local.affiliation.group()?, epoch: promised + 1, candidate: local.id() };
         local.peers.ask(at.now_ms, cx, source, request);
         let former_primary = cx.node.primary().cloned();
-        self.phase = Phase::Forcing(Fetch::begin(at.now_ms, at.steady_ms, source.clone(), cx), target, former_primary);
+        self.phase = Phase::Forcing(Fetch::begin(at.now_ms, at.round, source.clone(), cx), target, former_primary);
         None
     }
 
@@ -438,7 +438,7 @@ impl Election {
                 "Commit quorum: FORCE waits until the members that the fetched data names have answered. \
                  REPLICAOF NO ONE FORCE PREVIEW shows who answers",
             );
-            self.abort_candidacy(at.steady_ms, cx);
+            self.abort_candidacy(at.round, cx);
             return None;
         }
         Some(Decision::Found { epoch: local.identity.promised() + FORCE_EPOCHS })

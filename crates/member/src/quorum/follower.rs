@@ -5,7 +5,7 @@ use super::local::LocalVoter;
 use super::timers::Timer;
 use super::wire::{PeerRole, PeerState};
 use crate::api::{Action, HostPort};
-use crate::clocks::FreshTime;
+use crate::clocks::{FreshTime, RoundTime};
 use crate::context::Context;
 use repl::LinkState;
 use repl::mutants::{Mutant, breaks};
@@ -84,7 +84,7 @@ impl Follower {
     }
 
     /// The latest epoch whose primary is no reason to change the link. A server that `is_needed` as a voter leaves a chain for it.
-    pub fn followed_epoch(&self, steady_ms: i64, is_needed: bool, local: &LocalVoter, cx: &Context) -> u64 {
+    pub fn followed_epoch(&self, round: RoundTime, is_needed: bool, local: &LocalVoter, cx: &Context) -> u64 {
         let source = self.present(cx).and_then(|handshake| handshake.source.flatten());
         let data_epoch = local.affiliation.config().map_or(0, |config| config.epoch);
         // No operator makes a chain in a cluster. There one is left by a winner that was replaced before the bus heard of it.
@@ -93,7 +93,7 @@ impl Follower {
             // The old data is gone, and the new data needs no link to be built.
             (Some((LinkState::Receiving { .. }, _)), _) if cx.node.lineage().is_missing() => u64::MAX,
             (Some((LinkState::Connecting | LinkState::Handshake { .. }, at_ms)), _)
-                if steady_ms - at_ms < Timer::YoungHandshake.ms() && self.followed_epoch == 0 =>
+                if round - RoundTime::from_ms(at_ms) < Timer::YoungHandshake.ms() && self.followed_epoch == 0 =>
             {
                 u64::MAX
             }

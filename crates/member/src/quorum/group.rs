@@ -538,8 +538,8 @@ impl Quorum {
             return;
         }
         local.observe_aof(now_ms, process.aof);
-        let followed_epoch = follower.followed_epoch(now.ms, election.has_seen_vacancy(now_ms, cx), local, cx);
-        let inputs = ElectionInputs { now_ms, steady_ms: now.ms, followed_epoch, is_stopping: process.is_stopping };
+        let followed_epoch = follower.followed_epoch(now.round(), election.has_seen_vacancy(now_ms, cx), local, cx);
+        let inputs = ElectionInputs { now_ms, round: now.round(), followed_epoch, is_stopping: process.is_stopping };
         if let Some(decision) = election.step(inputs, local, cx) {
             self.role_state.decide(now, decision, cx);
         }

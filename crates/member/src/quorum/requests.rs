@@ -84,7 +84,7 @@ fn accept_handover(now: Now, epoch: u64, role_state: &mut RoleState, cx: &mut Co
         return Err(PeerError::Epoch);
     }
     local.identity.observe_primary(epoch);
-    election.order(now.fresh(), now.ms, Order::Handover(epoch), local, cx);
+    election.order(now.fresh(), now.round(), Order::Handover(epoch), local, cx);
     Ok(())
 }
 

@@ -375,7 +375,7 @@ impl RoleState {
         }
         if is_new {
             cx.notice(format!("Commit quorum: epoch {epoch} is promised to {candidate}"));
-            election.yield_to_candidate(now.fresh(), now.ms, cx);
+            election.yield_to_candidate(now.fresh(), now.round(), cx);
             if !breaks(Mutant::QuorumAcksOldEpoch) {
                 cx.node.drop_link(now.ms, Some(Timer::PrimaryAlive.ms()));
             }
@@ -404,7 +404,7 @@ impl RoleState {
         election.observe_primary(epoch, cx);
         let is_free = cx.node.is_replica() && !election.is_ordered() && is_address(&primary);
         // Probes go to the addresses of voters, so this server is one or is to take the place of one.
-        let followed_epoch = follower.followed_epoch(now.ms, true, &self.local, cx);
+        let followed_epoch = follower.followed_epoch(now.round(), true, &self.local, cx);
         let is_misled = follower.is_misled(now.fresh(), &primary, &self.local, cx);
         if is_free && (epoch > followed_epoch || election.is_candidate() || is_misled) {
             self.follow(now, primary, epoch, cx);
@@ -457,7 +457,7 @@ impl RoleState {
         if cx.node.lineage().is_missing() || !is_forced && !self.local.has_data(cx) || !cx.settings.quorum.is_exact {
             return Err(CommandError::NoData);
         }
-        election.order(now.fresh(), now.ms, force.map_or(Order::Command, Order::Force), &self.local, cx);
+        election.order(now.fresh(), now.round(), force.map_or(Order::Command, Order::Force), &self.local, cx);
         Ok(())
     }
 

@@ -98,7 +98,7 @@ pub(crate) fn carry_out(role_state: &mut RoleState, now: Now, order: ShardOrder,
                 && is_fit
                 && local.identity.promised() == epoch
             {
-                election.order(now.fresh(), now.ms, Order::Verdict, local, cx);
+                election.order(now.fresh(), now.round(), Order::Verdict, local, cx);
             }
         }
         ShardOrder::HandOver { to, timeout_ms } => {

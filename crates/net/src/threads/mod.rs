@@ -16,7 +16,7 @@ mod worker;
 pub use parcel::{Noted, Notes};
 pub use worker::{Plan, Worker};
 
-use crate::{Backend, Choice, ConnId, DataSlot, Event, How, Lent, Net, Outgoing, backend};
+use crate::{Backend, Choice, ConnId, DataSlot, Event, Lent, Net, Outgoing, SendFlags, backend};
 use parcel::{InputBatch, Order, Piece, Report};
 use queues::{Awaited, Parker, Receiver, Sender};
 use std::io;
@@ -86,7 +86,7 @@ impl Place {
 enum Output {
     None,
     /// It waits for the end of a move between threads.
-    Held(Outgoing, How),
+    Held(Outgoing, SendFlags),
     /// An I/O thread has it. So many bytes were left when it last told.
     Sending(usize),
     /// The connection is broken.
@@ -156,7 +156,7 @@ impl Threads {
 
     /// As [`Net::send_with`]. The buffer comes back as the error if the first thread has to send it.
     #[inline]
-    pub(crate) fn send(&mut self, id: ConnId, buf: Outgoing, how: How) -> Result<Option<Vec<u8>>, Outgoing> {
+    pub(crate) fn send(&mut self, id: ConnId, buf: Outgoing, how: SendFlags) -> Result<Option<Vec<u8>>, Outgoing> {
         let Some(conn) = find(&mut self.conns, id) else {
             self.has_sent_here = true;
             return Err(buf);
@@ -215,7 +215,7 @@ impl Threads {
         };
         if let Output::Held(buf, how) = std::mem::replace(&mut conn.output, Output::None) {
             // The caller may have hastened it meanwhile.
-            let outcome = self.send(id, buf, How { quiet: false, ..how });
+            let outcome = self.send(id, buf, SendFlags { quiet: false, ..how });
             assert!(matches!(outcome, Ok(None)), "the thread takes the buffer");
         }
     }
@@ -391,7 +391,7 @@ impl Net {
     /// The first thread serves the connection from now on, and sends what was held.
     fn keep_here(&mut self, id: ConnId) {
         if let Some(Delegated { output: Output::Held(buf, how), .. }) = self.threads().remove(id)
-            && let Some(buf) = self.send_with(id, buf, How { quiet: false, ..how })
+            && let Some(buf) = self.send_with(id, buf, SendFlags { quiet: false, ..how })
         {
             self.threads().ready.push(Event::Sent { conn: id, buf });
         }

@@ -1,6 +1,6 @@
 //! What crosses between the first thread and an I/O thread: orders one way, parcels of reports the other.
 
-use crate::{ConnId, Detached, How, Lent, Outgoing};
+use crate::{ConnId, Detached, Lent, Outgoing, SendFlags};
 use std::any::Any;
 use std::io;
 
@@ -35,7 +35,7 @@ pub(super) enum Order {
     Adopt(ConnId, Box<Detached>),
     Receive(ConnId),
     Pause(ConnId),
-    Send(ConnId, Outgoing, How),
+    Send(ConnId, Outgoing, SendFlags),
     /// Tell how much of the buffer is left.
     Measure(ConnId),
     Close(ConnId),

@@ -2,7 +2,7 @@
 
 use super::Link;
 use super::parcel::{InputBatch, Notes, Order, Piece, Report};
-use crate::{Choice, ConnId, Detached, Error, Event, How, Limits, Net, Outgoing};
+use crate::{Choice, ConnId, Detached, Error, Event, Limits, Net, Outgoing, SendFlags};
 use queues::{Awaited, Parker, Receiver, Sender};
 use std::io;
 use std::sync::{Arc, mpsc};
@@ -225,7 +225,7 @@ impl Worker {
         }
     }
 
-    fn send(&mut self, id: ConnId, buf: Outgoing, how: How, parcel: &mut InputBatch) {
+    fn send(&mut self, id: ConnId, buf: Outgoing, how: SendFlags, parcel: &mut InputBatch) {
         let Some(own) = self.own_id(id) else { return };
         let Some(conn) = &mut self.conns[own.index()] else { return };
         conn.sending = if how.quiet { Sending::Quietly(self.hastened) } else { Sending::Awaited };

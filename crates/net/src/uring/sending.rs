@@ -7,10 +7,10 @@ use std::os::fd::AsRawFd;
 use io_uring::types::Fd;
 use io_uring::{opcode, squeue};
 use rustix::io::Errno;
-use rustix::net::SendFlags;
+use rustix::net::SendFlags as MessageFlags;
 
 use super::{KIND_MASK, SEND, Uring};
-use crate::{ConnId, Event, How, Outgoing};
+use crate::{ConnId, Event, Outgoing, SendFlags};
 
 /// The most bytes in one send operation; a longer buffer takes several.
 pub(super) const SEND_BYTES_MAX: usize = 256 << 10;
@@ -24,7 +24,7 @@ pub(super) struct Sending {
     buf: Outgoing,
     /// What the operation refers to, if `buf` is in pieces.
     message: Option<Box<Message>>,
-    how: How,
+    how: SendFlags,
     /// The operation that is queued has a completion only if it leaves something over.
     pub(super) silent: bool,
     /// The last operation could not wait for room. That happens to a vectored send once the peer has closed its side, and repeating it
@@ -51,7 +51,7 @@ impl Message {
 }
 
 impl Uring {
-    pub(crate) fn send(&mut self, key: u64, buf: Outgoing, how: How) -> Option<Vec<u8>> {
+    pub(crate) fn send(&mut self, key: u64, buf: Outgoing, how: SendFlags) -> Option<Vec<u8>> {
         let allows_silent = self.allows_silent;
         let conn = self.open(key).expect("looked up before");
         if conn.broken {
@@ -89,11 +89,11 @@ impl Uring {
         let (fd, sending) = (Fd(conn.fd.as_raw_fd()), conn.sending.as_mut().expect("called while sending"));
         // With MSG_WAITALL the kernel itself goes on after it could send only a part, or takes a part for a failure where it must not wait.
         let (wait, entry_flags) = match sending.silent {
-            true => (SendFlags::DONTWAIT.bits() | WAITALL, squeue::Flags::SKIP_SUCCESS),
+            true => (MessageFlags::DONTWAIT.bits() | WAITALL, squeue::Flags::SKIP_SUCCESS),
             false => (0, squeue::Flags::empty()),
         };
-        let more = if sending.how.more { SendFlags::MORE } else { SendFlags::empty() };
-        let flags = SendFlags::NOSIGNAL.union(more).bits() | wait;
+        let more = if sending.how.more { MessageFlags::MORE } else { MessageFlags::empty() };
+        let flags = MessageFlags::NOSIGNAL.union(more).bits() | wait;
         let send =
             match if sending.is_refused { sending.buf.slices(SEND_BYTES_MAX).next() } else { sending.buf.as_slice() } {
                 Some(left) => {

@@ -2,7 +2,7 @@
 
 use super::sending::SEND_BYTES_MAX;
 use super::*;
-use crate::How;
+use crate::SendFlags;
 use std::io::Read;
 use std::os::unix::net::UnixStream;
 
@@ -20,7 +20,7 @@ fn a_quiet_send_waits_for_its_count_before_linux_6_1() {
     rustix::net::sockopt::set_socket_send_buffer_size(&ours, 4096).unwrap();
     let bytes: Vec<u8> = (0..SEND_BYTES_MAX).map(|at| (at % 251) as u8).collect();
     let key = uring.adopt(Arc::new(ours.into()));
-    assert!(uring.send(key, bytes.clone().into(), How { quiet: true, more: false }).is_none());
+    assert!(uring.send(key, bytes.clone().into(), SendFlags { quiet: true, more: false }).is_none());
     assert!(uring.silent.is_empty() && !uring.conns.get(key).unwrap().sending.as_ref().unwrap().silent);
     let reader = std::thread::spawn(move || {
         let mut received = Vec::new();

@@ -19,7 +19,7 @@ const NODES_PER_PERIOD: usize = 32;
 /// The thread ends, and closes its connections, when no page has asked for this long.
 const IDLE: Duration = Duration::from_secs(3);
 
-/// See the module's description.
+/// The survey of the group that the live picture shows.
 #[derive(Clone, Default)]
 pub struct Picture(Arc<Mutex<Option<Running>>>);
 

@@ -43,7 +43,7 @@ pub fn read(args: &[String], mut config: Config) -> Result<Config, String> {
     {
         return Err("replicaof needs a host and a port, such as: replicaof 192.0.2.1 6379".into());
     }
-    settle_dir(&mut config)?;
+    resolve_dir(&mut config)?;
     config.reject_unsupported().map_err(|refusal| refusal.to_string())?;
     let of_cluster = config.cluster_conflicts().map(|conflict| (conflict.option, conflict.to_string()));
     let of_quorum = config.quorum_conflicts().map(|conflict| (conflict.option(), conflict.to_string()));
@@ -57,7 +57,7 @@ pub fn read(args: &[String], mut config: Config) -> Result<Config, String> {
 
 /// A relative `dir` is resolved against the previous `dir`, as in Redis. Earlier versions resolved it against the
 /// working directory, and may have left the data there.
-fn settle_dir(config: &mut Config) -> Result<(), String> {
+fn resolve_dir(config: &mut Config) -> Result<(), String> {
     let Some(RelativeDir { before, last }) = config.relative_dir.clone() else { return Ok(()) };
     let Ok(old) = datafiles::disk::canonicalize(&last) else { return Ok(()) };
     let new = match datafiles::disk::canonicalize(config.dir.get()) {

@@ -10,7 +10,7 @@ use engine::clients::pause::Holder;
 use engine::clients::{Client, ClientFlags, ClientKey};
 use engine::engine::{Action, Engine};
 use member::Event;
-use net::{ConnId, How, Outgoing};
+use net::{ConnId, Outgoing, SendFlags};
 use resp::Inserts;
 use std::io;
 
@@ -144,7 +144,7 @@ impl Context<'_> {
         let quiet = conn.peer == Peer::Client && !conn.awaits_send();
         self.engine.stats_mut().net_out += (buf.len() + inserts.len()) as u64;
         self.engine.stats_mut().writes += 1;
-        let is_sent = self.send_shared(id, key, buf, inserts, How { quiet, more: false });
+        let is_sent = self.send_shared(id, key, buf, inserts, SendFlags { quiet, more: false });
         if !is_sent {
             limits::check_output(self, id);
         }
@@ -153,13 +153,13 @@ impl Context<'_> {
 
     /// Sends a buffer to a client, and counts it as the client's memory until the kernel has taken it. Returns whether it has.
     #[inline]
-    pub fn send(&mut self, id: ConnId, key: ClientKey, buf: Vec<u8>, how: How) -> bool {
+    pub fn send(&mut self, id: ConnId, key: ClientKey, buf: Vec<u8>, how: SendFlags) -> bool {
         self.send_shared(id, key, buf, Inserts::default(), how)
     }
 
     /// The same for a buffer with shared strings in it.
     #[inline]
-    fn send_shared(&mut self, id: ConnId, key: ClientKey, buf: Vec<u8>, inserts: Inserts, how: How) -> bool {
+    fn send_shared(&mut self, id: ConnId, key: ClientKey, buf: Vec<u8>, inserts: Inserts, how: SendFlags) -> bool {
         let (traffic, len) = (&mut self.engine.clients_mut()[key].traffic, buf.len() + inserts.len());
         traffic.sent_bytes += len as u64;
         (traffic.sending_bytes, traffic.sending_shared_bytes) = (len, inserts.len());

@@ -22,7 +22,7 @@ pub use values::Value;
 use base::text::as_word;
 use conn::{Backlog, Table};
 use input::KEPT_BYTES_MAX;
-use net::{ConnId, DataSlot, Detached, Event, How, Lent, Net, Outgoing};
+use net::{ConnId, DataSlot, Detached, Event, Lent, Net, Outgoing, SendFlags};
 use resp::{Args, Limits};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -53,7 +53,7 @@ pub enum Departure {
     Relay(ConnId, Option<io::Error>),
 }
 
-/// See the module's description.
+/// All connections, with their buffers.
 pub struct Connections {
     net: Net,
     table: Table,
@@ -437,7 +437,7 @@ impl Connections {
 
     /// Sends a buffer, and returns whether the kernel has taken it at once. Otherwise [`Event::Sent`] follows.
     #[inline]
-    pub fn send(&mut self, id: ConnId, buf: impl Into<Outgoing>, how: How) -> bool {
+    pub fn send(&mut self, id: ConnId, buf: impl Into<Outgoing>, how: SendFlags) -> bool {
         let (Some(conn), buf) = (self.table.get_mut(id), buf.into()) else { return false };
         conn.sending = Some(buf.left());
         self.net.send_with(id, buf, how).map(|buf| recycle(conn, buf)).is_some()

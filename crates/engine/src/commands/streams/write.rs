@@ -161,7 +161,7 @@ pub(super) fn xadd(e: &mut WriteCall, a: &Args) -> Result {
     if producer.is_some() && wanted.is_some_and(|id| id != NewId::Auto) && !e.store.from_primary {
         return Err(Error::fixed("ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs"));
     }
-    let precision = options.precision(&e.store)?;
+    let precision = options.precision(e.store)?;
     let words = a.len().saturating_sub(at + 1);
     let wanted = wanted.filter(|_| words > 0 && words.is_multiple_of(2)).ok_or_else(|| Error::arity("xadd"))?;
     if wanted == NewId::Given(StreamId::MIN) {
@@ -237,7 +237,7 @@ pub(super) fn xtrim(e: &mut WriteCall, a: &Args) -> Result {
     if options.threshold.is_none() && options.limit == Some(0) {
         return Err(Error::fixed("ERR syntax error, XTRIM must be called with a trimming strategy"));
     }
-    let precision = options.precision(&e.store)?;
+    let precision = options.precision(e.store)?;
     let threshold = options.threshold.ok_or(error::SYNTAX)?;
     let Some(stream) = e.store.stream_mut(key)? else {
         e.out.int(0);

@@ -128,7 +128,7 @@ impl Engine {
         }
         // Such a request waits for the script, and its keys must not be looked at in the middle of one.
         let waits = self.script_suspended() && !command.flags.has(Flags::ALLOW_BUSY);
-        if waits || self.router().is_settled_here(command, args) {
+        if waits || self.router().is_stable_here(command, args) {
             return None;
         }
         self.router().redirect(command, args, wanted)

@@ -5,7 +5,7 @@ use crate::dispatch::Context;
 use crate::io::{Conn, Peer};
 use crate::os::log::log;
 use cluster::{Class, DropReason, Event, LinkId, wire};
-use net::{ConnId, How};
+use net::{ConnId, SendFlags};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
 use std::net::SocketAddr;
@@ -194,7 +194,7 @@ impl Link {
             let Some(mut buffer) = idle.map(Conn::take_spare) else { return };
             self.outbox.fill(&mut buffer);
             let len = buffer.len();
-            self.sending = if cx.connections.send(conn, buffer, How::default()) { 0 } else { len };
+            self.sending = if cx.connections.send(conn, buffer, SendFlags::default()) { 0 } else { len };
         }
     }
 }

@@ -16,7 +16,7 @@ use member::{Answer, Event, HostPort, KnownSentinels, Start};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// See the module's description. Its threads report straight to the member.
+/// The I/O of role discovery. Its threads report straight to the member.
 pub struct Discovery {
     threads: LoopHandle<Event>,
 }

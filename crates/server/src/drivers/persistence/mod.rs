@@ -42,7 +42,7 @@ pub fn find_data(engine: &Engine) -> Option<PathBuf> {
     [data_path(engine), aof.manifest(), aof.single_file()].into_iter().find(|path| RealDisk.stat(path).is_ok())
 }
 
-/// See the module's description.
+/// The I/O of the data files.
 pub struct Persistence {
     /// The start.
     pub loading: Loading,

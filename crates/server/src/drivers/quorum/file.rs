@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 /// A longer file was not written by this program.
 const FILE_BYTES_MAX: u64 = 1 << 14;
 
-/// See the module's description.
+/// Reads and writes the voter file.
 pub struct VoterFile {
     path: PathBuf,
     lock: Option<Handle>,

@@ -8,7 +8,7 @@ use crate::os::log::log;
 use crate::os::worker::LoopHandle;
 use member::HostPort;
 use member::quorum::Event;
-use net::{ConnId, DataSlot, How};
+use net::{ConnId, DataSlot, SendFlags};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -34,7 +34,7 @@ struct Link {
     output: Vec<u8>,
 }
 
-/// See the module's description.
+/// The connections to the other members.
 pub struct Links {
     threads: LoopHandle<Resolved>,
     all: BTreeMap<u64, Link>,
@@ -114,7 +114,9 @@ impl Links {
     pub(super) fn send(&mut self, cx: &mut Context, number: u64, words: &[String]) {
         let Some(link) = self.all.get_mut(&number) else { return };
         resp::encode_command(&mut link.output, words.iter().map(String::as_bytes));
-        link.conn.into_iter().for_each(|conn| self.flush(cx, conn));
+        if let Some(conn) = link.conn {
+            self.flush(cx, conn);
+        }
     }
 
     /// Sends what is queued, unless a send is under way.
@@ -122,7 +124,7 @@ impl Links {
         let link = self.all.values_mut().find(|link| link.conn == Some(id) && link.is_open && !link.output.is_empty());
         if let (Some(link), Some(conn)) = (link, cx.connections.get_mut(id).filter(|conn| !conn.is_sending())) {
             let output = std::mem::replace(&mut link.output, conn.take_spare());
-            cx.connections.send(id, output, How::default());
+            cx.connections.send(id, output, SendFlags::default());
         }
     }
 

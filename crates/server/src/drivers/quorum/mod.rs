@@ -12,7 +12,7 @@ pub use links::{Links, Resolved};
 use member::quorum::{Action, Event};
 use options::Config;
 
-/// See the module's description.
+/// The I/O of the commit quorum.
 pub struct Quorum {
     /// The connections that this server has made.
     pub links: Links,

@@ -18,7 +18,7 @@ use crate::os::worker::LoopHandle;
 use engine::clients::sessions::Leaving;
 use engine::clients::{ClientFlags, ClientKey};
 use names::Names;
-use net::{ConnId, DataSlot, How};
+use net::{ConnId, DataSlot, SendFlags};
 use relay::{Action, Arrival, Event, HostPort, Place, SessionId, SessionToken, Settings, View};
 use repl::ReplicationId;
 use std::collections::VecDeque;
@@ -29,7 +29,7 @@ use std::os::fd::AsRawFd;
 /// How long another relay has to read its session's report, milliseconds. Closing first could reset the connection and lose the report.
 const LINGER_MS: i64 = 10_000;
 /// Nobody waits for the end of a send, unless more is to follow.
-const QUIETLY: How = How { quiet: true, more: false };
+const QUIETLY: SendFlags = SendFlags { quiet: true, more: false };
 
 /// A session's way to the primary.
 #[derive(Debug)]
@@ -234,7 +234,9 @@ impl Relay {
 
     /// The kernel has taken a buffer for either side.
     pub fn sent(&mut self, cx: &mut Context, conn: ConnId) {
-        self.session_of(cx, conn).into_iter().for_each(|(id, _)| self.tend(cx, id));
+        if let Some((id, _)) = self.session_of(cx, conn) {
+            self.tend(cx, id);
+        }
     }
 
     /// A link is made, or could not be.
@@ -352,7 +354,9 @@ impl Relay {
 
     fn close(&mut self, cx: &mut Context, id: SessionId) {
         self.disconnect(cx, id);
-        self.sessions[id].take().into_iter().for_each(|sockets| cx.discard(sockets.client));
+        if let Some(sockets) = self.sessions[id].take() {
+            cx.discard(sockets.client);
+        }
         self.core.handle(cx.engine.steady_ms(), id, Event::ClientGone);
         self.run(cx);
     }

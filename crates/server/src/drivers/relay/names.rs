@@ -25,7 +25,7 @@ struct Name {
     is_asked: bool,
 }
 
-/// See the module's description.
+/// The resolved addresses of relay targets.
 pub struct Names {
     threads: LoopHandle<Resolved>,
     all: BTreeMap<HostPort, Name>,

@@ -5,7 +5,7 @@ use crate::dispatch::Context;
 use crate::dispatch::membership::client_of;
 use crate::os::log::log;
 use datafiles::disk::RealDisk;
-use net::How;
+use net::SendFlags;
 use repl::{Feed, ReplicaId};
 
 /// Bytes of the log that one send to a replica takes.
@@ -59,7 +59,7 @@ fn feed_replica(cx: &mut Context, spill: &Spill, replica: ReplicaId, may_flush: 
             return;
         };
         cx.engine.stats_mut().repl_out += buf.len() as u64;
-        if !cx.send(id, key, buf, How { quiet: !more, more: keep_back }) {
+        if !cx.send(id, key, buf, SendFlags { quiet: !more, more: keep_back }) {
             return;
         }
     }

@@ -19,7 +19,7 @@ use crate::os::process;
 use crate::os::worker::{self, LoopHandle};
 use datafiles::disk::RealDisk;
 use engine::clients::ClientFlags;
-use net::{ConnId, DataSlot, How};
+use net::{ConnId, DataSlot, SendFlags};
 use persist::disk::Disk;
 use repl::{Event, Identity, LinkState, OldData};
 use std::io;
@@ -248,7 +248,7 @@ impl PrimaryLink {
 
     pub(super) fn send(&mut self, cx: &mut Context, attempt: u64, bytes: Vec<u8>) {
         if let Some(id) = self.conn.filter(|_| attempt == self.attempt)
-            && cx.connections.send(id, bytes, How::default())
+            && cx.connections.send(id, bytes, SendFlags::default())
         {
             self.sent(cx, id);
         }

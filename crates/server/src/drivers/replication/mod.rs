@@ -107,9 +107,15 @@ impl Replication {
             Action::Stream { attempt, rest } => self.link.stream_follows(cx, attempt, rest),
             Action::CloseLink => self.link.close(cx),
             Action::Acknowledge => self.link.acknowledge(cx),
-            Action::CloseReplica(replica) => conn_of(cx, replica).into_iter().for_each(|id| cx.close(id)),
+            Action::CloseReplica(replica) => {
+                if let Some(id) = conn_of(cx, replica) {
+                    cx.close(id);
+                }
+            }
             Action::CutOff(replica) => {
-                conn_of(cx, replica).into_iter().for_each(|id| dispatch::close_for_output(cx, id))
+                if let Some(id) = conn_of(cx, replica) {
+                    dispatch::close_for_output(cx, id);
+                }
             }
             Action::Transfer => self.transfers.begin(cx),
             // The role may have changed since.

@@ -5,7 +5,7 @@ use crate::io::Peer;
 use crate::listening::encryption::FORGOTTEN;
 use crate::os::log::log;
 use ::sentinel::{Event, LinkId, Reply};
-use net::{ConnId, DataSlot, How};
+use net::{ConnId, DataSlot, SendFlags};
 use resp::Value;
 use std::collections::BTreeMap;
 use std::io;
@@ -122,7 +122,7 @@ impl Links {
         };
         let output = std::mem::replace(&mut link.output, conn.take_spare());
         cx.engine.stats_mut().net_out += output.len() as u64;
-        cx.connections.send(id, output, How::default());
+        cx.connections.send(id, output, SendFlags::default());
     }
 
     /// Closes a connection.

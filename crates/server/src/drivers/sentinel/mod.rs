@@ -145,14 +145,18 @@ impl Driver {
 
     /// Handles the result of connecting a link.
     pub fn connected(&mut self, cx: &mut Context, id: ConnId, result: io::Result<()>) {
-        self.links.connected(cx, id, result).into_iter().for_each(|event| self.handle(event));
+        if let Some(event) = self.links.connected(cx, id, result) {
+            self.handle(event);
+        }
     }
 
     /// Bytes have arrived on a link.
     pub fn received(&mut self, cx: &mut Context, id: ConnId, slot: DataSlot) {
         let failure = self.links.received(cx, id, slot, |reply| self.machine.handle(now(), reply));
         self.collect();
-        failure.into_iter().for_each(|event| self.handle(event));
+        if let Some(event) = failure {
+            self.handle(event);
+        }
     }
 
     /// A send on a link has completed.
@@ -162,7 +166,9 @@ impl Driver {
 
     /// The peer has closed a link, or it broke.
     pub fn lost(&mut self, cx: &mut Context, id: ConnId, error: Option<io::Error>) {
-        self.links.lost(cx, id, error).into_iter().for_each(|event| self.handle(event));
+        if let Some(event) = self.links.lost(cx, id, error) {
+            self.handle(event);
+        }
     }
 
     /// Each round: runs the timers that are due, and does everything that the state machine asks for.

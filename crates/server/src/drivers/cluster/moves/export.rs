@@ -4,7 +4,7 @@ use super::outflow::{Outflow, SnapshotFailed};
 use crate::dispatch::Context;
 use crate::io::Peer;
 use cluster::moves::{JobEvent, Message};
-use net::{ConnId, How};
+use net::{ConnId, SendFlags};
 use resp::Value;
 use std::io;
 use std::net::SocketAddr;
@@ -145,7 +145,7 @@ impl Export {
         let mut sends = 0;
         while sends < SENDS_PER_ROUND && cx.connections.get(conn).is_some_and(|conn| !conn.is_sending()) {
             match self.outflow.pop() {
-                Ok(Some(bytes)) => _ = cx.connections.send(conn, bytes, How::default()),
+                Ok(Some(bytes)) => _ = cx.connections.send(conn, bytes, SendFlags::default()),
                 Ok(None) => break,
                 Err(SnapshotFailed) => {
                     report(JobEvent::Broken("Failed to perform snapshot".into()));
