@@ -343,7 +343,7 @@ pub(crate) fn restore(
         }
         _ => None,
     };
-    if let (Some(access), Some(entry)) = (access, e.store.lookup(key, Lookup::NO_EFFECTS)) {
+    if let (Some(access), Some(entry)) = (access, e.store.lookup(key, Lookup::NoEffects)) {
         entry.set_access(access);
     }
     e.store.changed(Classes::GENERIC, "restore", key, 1);

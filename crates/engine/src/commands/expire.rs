@@ -69,7 +69,7 @@ fn set(e: &mut WriteCall, a: &Args, unit: Unit, command: &str) -> Result {
     let n = int(&a[2])?;
     let at = unit.moment_ms(n, e.store.now_ms).ok_or_else(|| Error::invalid_expire(command))?;
     let key = &a[1];
-    let present = e.store.lookup(key, Lookup::WRITE).map(EntryRef::expire_at);
+    let present = e.store.lookup(key, Lookup::Write).map(EntryRef::expire_at);
     if conditions != Conditions::default() && !present.is_some_and(|present| conditions.allow(present, at)) {
         e.out.int(0);
         return Ok(());
@@ -119,7 +119,7 @@ fn pexpireat(e: &mut WriteCall, a: &Args) -> Result {
 /// Replies with a key's expiry in some unit: −2 without the key, −1 without an expiry.
 fn show(e: &mut ReadCall, key: &[u8], unit: Unit) -> Result {
     let now_ms = e.store.now_ms;
-    let shown = match e.store.lookup(key, Lookup::NO_TOUCH).map(EntryRef::expire_at) {
+    let shown = match e.store.lookup(key, Lookup::NoTouch).map(EntryRef::expire_at) {
         None => -2,
         Some(None) => -1,
         Some(Some(at)) => {
@@ -148,7 +148,7 @@ fn pexpiretime(e: &mut ReadCall, a: &Args) -> Result {
 }
 
 fn persist(e: &mut WriteCall, a: &Args) -> Result {
-    let had_expiry = e.store.lookup(&a[1], Lookup::WRITE).is_some_and(|entry| entry.expire_at().is_some());
+    let had_expiry = e.store.lookup(&a[1], Lookup::Write).is_some_and(|entry| entry.expire_at().is_some());
     if had_expiry {
         e.store.set_expire(&a[1], None);
         e.store.changed(Classes::GENERIC, "persist", &a[1], 1);

@@ -64,7 +64,7 @@ fn count_keys(e: &mut ReadCall, a: &Args, is_there: impl Fn(&mut Reader, &[u8]) 
 }
 
 fn exists(e: &mut ReadCall, a: &Args) -> Result {
-    let n = count_keys(e, a, |store, key| store.lookup(key, Lookup::NO_TOUCH).is_some());
+    let n = count_keys(e, a, |store, key| store.lookup(key, Lookup::NoTouch).is_some());
     e.out.int(n as i64);
     Ok(())
 }
@@ -76,7 +76,7 @@ fn touch(e: &mut ReadCall, a: &Args) -> Result {
 }
 
 fn type_of(e: &mut ReadCall, a: &Args) -> Result {
-    let name = e.store.lookup(&a[1], Lookup::NO_TOUCH).map_or("none", |entry| entry.value().kind().name());
+    let name = e.store.lookup(&a[1], Lookup::NoTouch).map_or("none", |entry| entry.value().kind().name());
     e.out.simple(name);
     Ok(())
 }
@@ -302,7 +302,7 @@ pub(crate) fn empty(e: &mut WriteCall, databases: std::ops::Range<usize>) {
 }
 
 fn object_encoding(e: &mut ReadCall, a: &Args) -> Result {
-    match e.store.lookup(&a[2], Lookup::NO_TOUCH_NO_NOTIFY).map(crate::store::types::encoding_of) {
+    match e.store.lookup(&a[2], Lookup::NoTouchNoNotify).map(crate::store::types::encoding_of) {
         Some(name) => e.out.bulk(name.as_bytes()),
         None => e.out.null(),
     }
@@ -317,7 +317,7 @@ fn object_refcount(e: &mut ReadCall, a: &Args) -> Result {
     let keeps_accesses =
         !matches!(e.config.maxmemory_policy, NoEviction | VolatileRandom | VolatileTtl | AllKeysRandom);
     let shares = !(e.config.maxmemory.get() > 0 && keeps_accesses);
-    match e.store.lookup(&a[2], Lookup::NO_TOUCH_NO_NOTIFY).map(EntryRef::value) {
+    match e.store.lookup(&a[2], Lookup::NoTouchNoNotify).map(EntryRef::value) {
         Some(ValueRef::Int(n)) if shares && (0..SHARED_INTEGERS).contains(&n) => e.out.int(i64::from(i32::MAX)),
         Some(_) => e.out.int(1),
         None => e.out.null(),
@@ -326,7 +326,7 @@ fn object_refcount(e: &mut ReadCall, a: &Args) -> Result {
 }
 
 fn object_idletime(e: &mut ReadCall, a: &Args) -> Result {
-    let Some(access) = e.store.lookup(&a[2], Lookup::NO_TOUCH_NO_NOTIFY).map(EntryRef::access) else {
+    let Some(access) = e.store.lookup(&a[2], Lookup::NoTouchNoNotify).map(EntryRef::access) else {
         e.out.null();
         return Ok(());
     };
@@ -340,7 +340,7 @@ fn object_idletime(e: &mut ReadCall, a: &Args) -> Result {
 }
 
 fn object_freq(e: &mut ReadCall, a: &Args) -> Result {
-    let Some(access) = e.store.lookup(&a[2], Lookup::NO_TOUCH_NO_NOTIFY).map(EntryRef::access) else {
+    let Some(access) = e.store.lookup(&a[2], Lookup::NoTouchNoNotify).map(EntryRef::access) else {
         e.out.null();
         return Ok(());
     };

@@ -88,7 +88,7 @@ fn delex(e: &mut WriteCall, a: &Args) -> Result {
     let key = &a[1];
     let is_wanted = match a.len() {
         2 => true,
-        4 => match e.store.lookup(key, Lookup::NO_EFFECTS).map(|entry| entry.string(&mut [0; 20]).is_some()) {
+        4 => match e.store.lookup(key, Lookup::NoEffects).map(|entry| entry.string(&mut [0; 20]).is_some()) {
             None => false,
             Some(false) => return Err(Error::fixed("ERR Key should be of string type if conditions are specified")),
             Some(true) => Comparison::of_word(&a[2])

@@ -265,7 +265,7 @@ fn getex(e: &mut WriteCall, a: &Args) -> Result {
         }
         i += 1;
     }
-    let Some(entry) = e.store.lookup(&a[1], Lookup::NO_EFFECTS) else {
+    let Some(entry) = e.store.lookup(&a[1], Lookup::NoEffects) else {
         return reply_string(&mut e.reading(), &a[1]);
     };
     let had_expiry = entry.expire_at().is_some();

@@ -255,8 +255,8 @@ impl Engine {
         {
             return flow;
         }
-        self.call(host, &request);
-        self.after_command(host)
+        let is_special = self.call(host, &request);
+        if is_special || self.store.has_ready() { self.after_command(host) } else { Flow::Done }
     }
 
     /// The command that a request names, by the names that `rename-command` gives.
@@ -485,9 +485,10 @@ impl Engine {
         Flow::Dropped
     }
 
-    /// Runs a command that has passed all checks, and sends its effects on their way.
+    /// Runs a command that has passed all checks, and sends its effects on their way. Returns whether its client is now gone, or has any of
+    /// [`ClientFlags::SPECIAL`].
     #[inline]
-    pub fn call(&mut self, host: &mut dyn Host, request: &Request) {
+    pub fn call(&mut self, host: &mut dyn Host, request: &Request) -> bool {
         let &Request { command, args, .. } = request;
         let outer = self.clients.running.replace(command);
         // Of EXEC, too, whose commands move the tick on.
@@ -506,7 +507,7 @@ impl Engine {
         let now_ns = self.clock.now_ns();
         let took_ns = now_ns.saturating_sub(began_ns);
         self.clock.tick_ns = now_ns;
-        let special = self.clients.caller_has(ClientFlags::SPECIAL);
+        let special = self.clients.caller().is_none_or(|client| client.flags.any(ClientFlags::SPECIAL));
         // A command that waits is counted when it has been served.
         if !(special && self.waits()) {
             self.stats.command_ran(command.index, took_ns, failed);
@@ -542,6 +543,7 @@ impl Engine {
             self.out.buf.append(&mut self.clients.deferred.buf);
         }
         self.clients.running = outer;
+        special
     }
 
     #[inline(always)]

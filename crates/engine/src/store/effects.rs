@@ -141,7 +141,7 @@ impl Effects {
     }
 
     /// Forgets everything; the next step begins.
-    #[inline]
+    #[inline(always)]
     pub fn clear(&mut self) {
         self.dirty = 0;
         self.verbatim = Verbatim::IfDirty;
@@ -423,7 +423,7 @@ impl Stream {
         self.append(bytes);
     }
 
-    #[inline]
+    #[inline(always)]
     fn command(&mut self, db: usize, bytes: &[u8]) {
         if self.selected != Some(db) {
             self.select(db);
@@ -474,7 +474,7 @@ impl Stream {
     }
 
     /// Writes a step's effects; `request` is the request as it came. Says whether any byte was written.
-    #[inline]
+    #[inline(always)]
     pub fn record(&mut self, effects: &mut Effects, db: usize, request: &[u8]) -> bool {
         if !self.is_read() || effects.is_nothing() {
             return false;

@@ -48,28 +48,26 @@ const AHEAD: usize = 16;
 /// Up to this many keys, a database is assumed to fit into a core's cache, and [`Store::prefetch_ahead`] does not prefetch.
 const CACHED_KEYS_MAX: usize = 2048;
 
+/// A lookup counts as a hit or a miss.
+const COUNTS: u8 = 1;
+/// A miss causes the event `keymiss`.
+const NOTIFIES: u8 = 2;
+/// A hit is an access, for eviction.
+const TOUCHES: u8 = 4;
+
 /// What a lookup does besides finding its key.
 #[derive(Clone, Copy, Debug)]
-pub struct Lookup {
-    /// It counts as a hit or a miss.
-    counts: bool,
-    /// A miss causes the event `keymiss`.
-    notifies: bool,
-    /// A hit is an access, for eviction.
-    touches: bool,
-}
-
-impl Lookup {
-    /// A read of the value.
-    pub const READ: Self = Self { counts: true, notifies: true, touches: true };
+pub enum Lookup {
+    /// A read of the value: it counts, notifies of a miss, and is an access.
+    Read,
     /// A read about the key, such as `TYPE`, which is no access.
-    pub const NO_TOUCH: Self = Self { touches: false, ..Self::READ };
+    NoTouch,
     /// A read about how the key is stored, such as `OBJECT`, which causes no event either.
-    pub const NO_TOUCH_NO_NOTIFY: Self = Self { notifies: false, ..Self::NO_TOUCH };
-    /// Before a write. It is an access even if the command then writes nothing.
-    pub const WRITE: Self = Self { touches: true, ..Self::NO_EFFECTS };
+    NoTouchNoNotify,
+    /// Before a write. It is only an access, even if the command then writes nothing.
+    Write,
     /// None of these.
-    pub const NO_EFFECTS: Self = Self { counts: false, notifies: false, touches: false };
+    NoEffects,
 }
 
 /// Names by key, in one database.
@@ -317,21 +315,33 @@ impl Store {
     // Looking.
 
     /// The entry of a live key, for a command that reads it.
-    #[inline]
+    #[inline(always)]
     pub fn get(&mut self, key: &[u8]) -> Option<EntryRef<'_>> {
-        self.lookup(key, Lookup::READ)
+        self.lookup(key, Lookup::Read)
     }
 
     /// The entry of a live key. `flags` say what else the lookup does. A key whose time is up is removed, if this server may do that.
     #[inline(always)]
     pub fn lookup(&mut self, key: &[u8], flags: Lookup) -> Option<EntryRef<'_>> {
+        // Callers give constants, so each gets a version without the tests of flags.
+        match flags {
+            Lookup::Read => self.lookup_with::<{ COUNTS | NOTIFIES | TOUCHES }>(key),
+            Lookup::NoTouch => self.lookup_with::<{ COUNTS | NOTIFIES }>(key),
+            Lookup::NoTouchNoNotify => self.lookup_with::<COUNTS>(key),
+            Lookup::Write => self.lookup_with::<TOUCHES>(key),
+            Lookup::NoEffects => self.lookup_with::<0>(key),
+        }
+    }
+
+    #[inline]
+    fn lookup_with<const FLAGS: u8>(&mut self, key: &[u8]) -> Option<EntryRef<'_>> {
         let mut this = self;
         let hash = this.hash(key);
         polonius!(|this| -> Option<EntryRef<'polonius>> {
             match this.keyspace.db(this.db).get_hashed(hash, key) {
                 Some(entry) if !this.is_expired(entry) => {
-                    this.stats.hits += u64::from(flags.counts);
-                    if flags.touches && !this.no_touch {
+                    this.stats.hits += u64::from(FLAGS & COUNTS != 0);
+                    if FLAGS & TOUCHES != 0 && !this.no_touch {
                         let next = this.accesses.next(entry.access(), this.now_ms);
                         if entry.access() != next {
                             entry.set_access(next);
@@ -339,19 +349,19 @@ impl Store {
                     }
                     polonius_return!(Some(entry));
                 }
-                None if !flags.counts => polonius_return!(None),
+                None if FLAGS & COUNTS == 0 => polonius_return!(None),
                 Some(_) | None => {}
             }
         });
-        this.missed(key, flags);
+        this.missed(key, FLAGS);
         None
     }
 
     #[cold]
-    fn missed(&mut self, key: &[u8], flags: Lookup) {
-        self.stats.misses += u64::from(flags.counts);
+    fn missed(&mut self, key: &[u8], flags: u8) {
+        self.stats.misses += u64::from(flags & COUNTS != 0);
         self.expire_seen(key);
-        if flags.notifies {
+        if flags & NOTIFIES != 0 {
             self.notify(Classes::KEY_MISS, "keymiss", key);
         }
     }
@@ -441,7 +451,7 @@ impl Store {
 
     /// Whether a live key is there, without counting the look; an error where it holds another type.
     pub fn holds(&mut self, key: &[u8], kind: KeyKind) -> Result<bool> {
-        match self.lookup(key, Lookup::NO_EFFECTS).map(|entry| entry.value().kind()) {
+        match self.lookup(key, Lookup::NoEffects).map(|entry| entry.value().kind()) {
             None => Ok(false),
             Some(found) if found == kind => Ok(true),
             Some(_) => Err(WRONG_TYPE),
@@ -455,7 +465,7 @@ impl Store {
 
     /// Whether a live key is there.
     pub fn exists(&mut self, key: &[u8]) -> bool {
-        self.lookup(key, Lookup::NO_EFFECTS).is_some()
+        self.lookup(key, Lookup::NoEffects).is_some()
     }
 
     /// The type of what a live key of any database holds. Looking does not remove it if its time has come.
@@ -518,7 +528,7 @@ impl Store {
     /// Whether a live key is there, for a command that may write it.
     #[inline]
     pub fn exists_to_change(&mut self, key: &[u8]) -> bool {
-        self.lookup(key, Lookup::WRITE).is_some()
+        self.lookup(key, Lookup::Write).is_some()
     }
 
     /// The access value of an entry that is made now.
@@ -607,7 +617,7 @@ impl Store {
     }
 
     /// Ends a step: moves its effects into the stream. `request` is the request as it came. Returns whether anything was written.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn record_effects(&mut self, db: usize, request: &[u8]) -> bool {
         #[cfg(debug_assertions)]
         self.audited.note(&self.fx);

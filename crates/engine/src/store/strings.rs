@@ -15,7 +15,7 @@ impl Store {
     /// The string under a key, for a command that is going to change it: neither a hit nor a miss is counted.
     #[inline(always)]
     pub fn string_to_change<'a>(&'a mut self, key: &[u8], digits: &'a mut [u8; 20]) -> Result<Option<StrRef<'a>>> {
-        self.lookup(key, Lookup::NO_EFFECTS).map(|entry| entry.string(digits).ok_or(WRONG_TYPE)).transpose()
+        self.lookup(key, Lookup::NoEffects).map(|entry| entry.string(digits).ok_or(WRONG_TYPE)).transpose()
     }
 
     /// The entry of a key, whatever its type, to be changed. A missing key is created as an empty string.

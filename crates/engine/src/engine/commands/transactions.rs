@@ -109,7 +109,7 @@ impl Engine {
             let request = Request::new(command, &args);
             match self.refuse_queued(&request) {
                 Some(error) => self.fail(&error),
-                None => self.call(host, &request),
+                None => _ = self.call(host, &request),
             }
             if self.script_suspended() {
                 self.runs.keep_rest(queued, exec);
