@@ -84,6 +84,7 @@ pub fn encoding_of(entry: EntryRef<'_>) -> &'static str {
 }
 
 /// Calls `take` with each line of a value's description, which does not depend on its encoding. Returns whether their order counts.
+#[cfg_attr(not(debug_assertions), allow(dead_code, reason = "for the audit of debug builds, and the fuzzers"))]
 pub(crate) fn describe(entry: EntryRef<'_>, take: impl FnMut(&[&[u8]])) -> bool {
     struct Lines<F>(F);
 
