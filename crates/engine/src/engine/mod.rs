@@ -428,7 +428,7 @@ impl Engine {
             memory_fits,
             disk_error: &self.status.disk_error,
             pause: self.pause,
-            follows: self.config.replicaof.0.is_some() && !self.is_cluster(),
+            follows: self.status.primary.is_some() && !self.is_cluster(),
             steady_ms: self.clock.steady_ms,
         };
         match admission::decide(command.spec.name, command.flags, request_flags, &now) {
@@ -446,7 +446,7 @@ impl Engine {
             }
             Verdict::Queue => Some(self.queue(command, request_flags, args)),
             Verdict::Redirect => {
-                let (host, port) = self.config.replicaof.0.clone().unwrap_or_default();
+                let (host, port) = self.status.primary.clone().unwrap_or_default();
                 Some(self.redirect(command, Error::new(format!("REDIRECT {host}:{port}"))))
             }
             Verdict::Drop => Some(Flow::Dropped),

@@ -83,7 +83,7 @@ impl Engine {
         if self.status.leads_quorum != status.leads_quorum {
             self.cluster.turns.end_all();
         }
-        if self.config.replicaof.0 != status.primary || self.store.is_replica != status.is_replica {
+        if self.status.primary != status.primary || self.store.is_replica != status.is_replica {
             self.change_role(&status);
         }
         // `CONFIG GET` and `CONFIG REWRITE` show the present role, and not the one of the start.

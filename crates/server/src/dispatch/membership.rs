@@ -171,7 +171,7 @@ impl Membership {
                 status = self.node.member().status(now.ms);
             }
         }
-        let follows_another = engine.config().replicaof.0.as_ref() != self.primary();
+        let follows_another = engine.status().primary.as_ref() != self.primary();
         let role_changes = follows_another || engine.store().is_replica != is_replica;
         self.applied = Some(status);
         engine.apply(self.status_for(engine, status));
