@@ -15,7 +15,7 @@ use anyhow::{Context, Result};
 use rustix::thread::{CpuSet, Pid, sched_getaffinity, sched_setaffinity};
 use std::fs;
 
-/// While it lives, this thread and what it starts run on the second core, and no core halts. See the module's description.
+/// While it lives, this thread and what it starts run on the second core, and no core halts.
 #[derive(Debug)]
 pub struct Apart {
     /// Where this thread ran before.

@@ -326,7 +326,11 @@ impl Relay {
                     session.open(&self.settings, target.clone(), self.view.group.clone());
                     self.actions.push_back(Action::Connect(id, target));
                 }
-                None => route.next_try_ms().into_iter().for_each(|at_ms| self.wake_by(at_ms)),
+                None => {
+                    if let Some(at_ms) = route.next_try_ms() {
+                        self.wake_by(at_ms);
+                    }
+                }
             },
             _ => {}
         }

@@ -11,7 +11,7 @@ use std::time::Duration;
 /// The pause after a failure. The clients of several clusters may be waiting for a failover at once.
 const RETRY: Duration = Duration::from_millis(2);
 
-/// See the module's description. Dropping it stops it.
+/// A thread that repeats one command in a cluster. Dropping it stops it.
 #[derive(Debug)]
 pub struct Client {
     shared: Arc<Shared>,

@@ -180,7 +180,7 @@ pub fn end_copy(cx: &mut Context, proposal: ProposalId, slot: u16, is_sure: bool
 pub fn observe_ownership(cx: &mut Context, text: Option<&str>) {
     cx.group.ownership = text.and_then(SlotOwnership::parse);
     if text.is_some() && cx.group.ownership.is_none() {
-        cx.warn("The deed in the record of the commit quorum is malformed, and is ignored.");
+        cx.warn("The ownership of slots in the record of the commit quorum is malformed, and is ignored.");
     }
 }
 

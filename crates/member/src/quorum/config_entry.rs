@@ -4,7 +4,7 @@
 //!   quorum <group> <epoch> <size> <id>@<host>:<port> … [deed=<word>]
 //! ```
 //! The size is `quorum-voters`. A size of 0 ends the group. An empty list, which `FORCE` writes, can neither commit nor elect. Only a shard
-//! of a cluster has a deed, which each record inherits until the cluster changes it.
+//! of a cluster has `deed=`, its ownership of slots, which each record inherits until the cluster changes it.
 
 use crate::api::HostPort;
 use std::fmt;
@@ -137,7 +137,7 @@ impl ConfigEntry {
         format!("*2\r\n$4\r\nPING\r\n${}\r\n{text}\r\n", text.len()).into_bytes()
     }
 
-    /// For the log, where a deed would be too long.
+    /// For the log, where the ownership would be too long.
     pub fn without_ownership(&self) -> Self {
         Self { ownership: None, ..self.clone() }
     }

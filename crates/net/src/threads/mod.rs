@@ -448,7 +448,9 @@ impl Net {
         for link in &mut threads.links {
             link.pending.extend((is_hurried && link.sends > 0).then_some(Order::Hasten));
             link.send_orders();
-            link.open.take().into_iter().for_each(|parcel| link.parcels.give_back(parcel));
+            if let Some(parcel) = link.open.take() {
+                link.parcels.give_back(parcel);
+            }
         }
         events.append(&mut threads.ready);
         let has_orders = threads.links.iter().any(|link| !link.pending.is_empty());

@@ -172,8 +172,16 @@ impl Worker {
     fn carry_out(&mut self, order: Order, parcel: &mut InputBatch) -> bool {
         match order {
             Order::Adopt(id, detached) => self.adopt(id, *detached, parcel),
-            Order::Receive(id) => self.own_id(id).into_iter().for_each(|own| self.net.recv(own)),
-            Order::Pause(id) => self.own_id(id).into_iter().for_each(|own| self.net.pause(own)),
+            Order::Receive(id) => {
+                if let Some(own) = self.own_id(id) {
+                    self.net.recv(own);
+                }
+            }
+            Order::Pause(id) => {
+                if let Some(own) = self.own_id(id) {
+                    self.net.pause(own);
+                }
+            }
             Order::Send(id, buf, how) => self.send(id, buf, how, parcel),
             Order::Measure(id) => {
                 if let Some(own) = self.own_id(id) {

@@ -38,7 +38,9 @@ fn ping(e: &mut Engine, a: &Args) -> Result {
     }
     let flags = e.clients.caller().map_or(ClientFlags::default(), |c| c.flags);
     if flags.any(ClientFlags::PRIMARY) {
-        a.get(1).into_iter().for_each(|argument| read_primarys_ping(e, argument));
+        if let Some(argument) = a.get(1) {
+            read_primarys_ping(e, argument);
+        }
     } else if e.status.fails_sentinel_pings && e.clients.caller().is_some_and(|c| c.name.starts_with(b"sentinel-")) {
         return Err(error::CANNOT_COMMIT);
     }
