@@ -97,6 +97,9 @@ impl Entry {
             Role::Sentinel => (Config::of_sentinel(), (option.name == "loglevel").then_some("`SENTINEL CONFIG SET`")),
         };
         let mut notes = Vec::from_iter(option.is(Mark::Own).then(|| "Only in Rekindle.".to_owned()));
+        if role == Role::Server && option.is(Mark::Shared) {
+            notes.push("Shared by the group under `replicate-config`.".to_owned());
+        }
         match option.support {
             Support::Works(_) => {}
             Support::NoEffect(why) => notes.push(format!("No effect in Rekindle: {}.", why.text())),

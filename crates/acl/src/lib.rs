@@ -27,6 +27,7 @@ mod user;
 mod users;
 
 pub use commands::CommandSet;
+pub use passwords::{Hash as PasswordHash, hash_of as hash_password};
 pub use selector::Selector;
 pub use user::User;
 pub use users::{DEFAULT_NAME, UserId, Users};

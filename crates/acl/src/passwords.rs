@@ -6,13 +6,14 @@ use sha2::{Digest, Sha256};
 use subtle::{Choice, ConstantTimeEq};
 
 /// The SHA-256 hash of a password.
-type Hash = [u8; 32];
+pub type Hash = [u8; 32];
 
 /// The valid passwords, in the order in which they were added.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Passwords(IndexSet<Hash>);
 
-fn hash_of(password: &[u8]) -> Hash {
+/// The hash of a password.
+pub fn hash_of(password: &[u8]) -> Hash {
     Sha256::digest(password).into()
 }
 
@@ -68,10 +69,9 @@ impl Passwords {
         self.0.clear();
     }
 
-    /// Whether the password is valid. Every hash is compared in full, so that timing reveals nothing.
-    pub fn fit(&self, password: &[u8]) -> bool {
-        let given = hash_of(password);
-        self.0.iter().fold(Choice::from(0), |found, hash| found | hash.ct_eq(&given)).into()
+    /// Whether the password with this hash is valid. Every hash is compared in full, so that timing reveals nothing.
+    pub fn fit(&self, given: &Hash) -> bool {
+        self.0.iter().fold(Choice::from(0), |found, hash| found | hash.ct_eq(given)).into()
     }
 
     /// The hashes, in hexadecimal.

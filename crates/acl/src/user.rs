@@ -3,7 +3,7 @@
 use super::Denial;
 use super::Request;
 use super::channels::Channels;
-use super::passwords::Passwords;
+use super::passwords::{Hash, Passwords, hash_of};
 use super::rules::{RuleError, RulesError, Terms, merge_selectors};
 use super::selector::Selector;
 use spec::error::up_to_zero;
@@ -120,7 +120,12 @@ impl User {
 
     /// Whether the user may log in with this password. The password is always compared, so that timing reveals nothing.
     pub fn may_log_in(&self, password: &[u8]) -> bool {
-        let fits = self.passwords.fit(password);
+        self.may_log_in_by_hash(&hash_of(password))
+    }
+
+    /// The same for the password with this hash.
+    pub fn may_log_in_by_hash(&self, hash: &Hash) -> bool {
+        let fits = self.passwords.fit(hash);
         self.enabled && (self.open || fits)
     }
 

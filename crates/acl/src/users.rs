@@ -48,10 +48,10 @@ impl Users {
         &self.slots[id.0 as usize].1
     }
 
-    /// The user with this name and password. An unknown name takes as long as a wrong password.
-    pub fn log_in(&self, name: &[u8], password: &[u8]) -> Option<UserId> {
+    /// The user with this name and the password with this hash. An unknown name takes as long as a wrong password.
+    pub fn log_in(&self, name: &[u8], hash: &super::PasswordHash) -> Option<UserId> {
         let id = self.find(name);
-        let may = self.get(id.unwrap_or(UserId::DEFAULT)).may_log_in(password);
+        let may = self.get(id.unwrap_or(UserId::DEFAULT)).may_log_in_by_hash(hash);
         id.filter(|_| may)
     }
 

@@ -480,6 +480,7 @@ pub(crate) fn without_secrets<'a>(command: &Command, args: &Args<'a>) -> Vec<&'a
             let is_secret = |name: &[u8]| options::find(name).is_some_and(|option| option.mutability.is_secret());
             (3..words.len()).step_by(2).filter(|i| is_secret(words[i - 1])).collect()
         }
+        Some(Secrets::SharedRecord) => (1..words.len()).filter(|i| words[*i].starts_with(shared::MAGIC)).collect(),
         None => Vec::new(),
     };
     for i in secret {

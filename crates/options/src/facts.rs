@@ -160,6 +160,9 @@ pub enum Mark {
     NotWhileLoading,
     /// It names a file whose content may have changed, so its hook also runs when it is set to the value that it has.
     NamesFile,
+    /// It describes the service, so under `replicate-config` a change on the primary reaches the whole group. An option without this mark
+    /// belongs to one server. So do addresses, paths, secrets, and the options by which an operator lets a blocked primary write again.
+    Shared,
 }
 
 /// Which values a type of option takes.

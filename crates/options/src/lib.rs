@@ -14,6 +14,7 @@ mod file;
 pub mod file_stem;
 mod flags;
 pub mod missing;
+mod names;
 pub mod nearest;
 pub mod notify;
 mod primary_port;
@@ -216,6 +217,20 @@ impl Config {
     pub fn servers_port(&self) -> u16 {
         let is_secure = self.tls_replication && self.tls_port.get() > 0;
         (if is_secure { self.tls_port.get() } else { self.port.get() }) as u16
+    }
+
+    /// Why `CONFIG SET` must refuse the value that this option has here, if it must.
+    pub fn objection_to(&self, option: &OptionSpec) -> Option<String> {
+        if let Some(missing) = self.lacking(option.name) {
+            return Some(format!("{}. {}.", missing.reason(), missing.advice()));
+        }
+        if let Some(conflict) = self.cluster_conflicts().find(|conflict| conflict.option == option.name) {
+            return Some(conflict.to_string());
+        }
+        if let Some((_, why)) = self.primary_port_conflict().filter(|(other, _)| *other == option.name) {
+            return Some(why);
+        }
+        self.quorum_conflict_of(option.name).map(|conflict| conflict.to_string())
     }
 
     /// Copies an option's value, and the state that belongs to it, from `from`.

@@ -11,6 +11,7 @@ use super::addresses::{AnnouncedHost, SourceAddress};
 use super::facts::{Hook, Mark, NoEffect, Support, Topic};
 use super::file_stem::FileStem;
 use super::missing::Missing;
+use super::names::Names;
 use super::row::options;
 use super::values::*;
 use super::{Mutability, OptionSpec};
@@ -50,13 +51,13 @@ options! {
     dynamic_hz: bool = true, "dynamic-hz", Live, NoEffect(NoTick);
     /// Whether replicas and the append-only file get `UNLINK` (`yes`) or `DEL` for an evicted key. Big values are freed on another thread either
     /// way.
-    lazyfree_lazy_eviction: bool = true, "lazyfree-lazy-eviction", Live, Works(Memory);
+    lazyfree_lazy_eviction: bool = true, "lazyfree-lazy-eviction", Live, Works(Memory), marks [Shared];
     /// Whether replicas and the append-only file get `UNLINK` (`yes`) or `DEL` for an expired key. Big values are freed on another thread either
     /// way.
-    lazyfree_lazy_expire: bool = true, "lazyfree-lazy-expire", Live, Works(Memory);
+    lazyfree_lazy_expire: bool = true, "lazyfree-lazy-expire", Live, Works(Memory), marks [Shared];
     /// Whether replicas and the append-only file get `UNLINK` (`yes`) or `DEL` when a command such as `RESTORE` removes a key as a side effect. Big
     /// values are freed on another thread either way.
-    lazyfree_lazy_server_del: bool = true, "lazyfree-lazy-server-del", Live, Works(Memory);
+    lazyfree_lazy_server_del: bool = true, "lazyfree-lazy-server-del", Live, Works(Memory), marks [Shared];
     /// Whether `DEL` frees values in the background.
     lazyfree_lazy_user_del: bool = true, "lazyfree-lazy-user-del", Live, NoEffect(AlwaysLazy);
     /// Whether `FLUSHDB` and `FLUSHALL` free data in the background.
@@ -70,7 +71,7 @@ options! {
     /// Whether `appendfsync` counts as `no` during rewrites and background saves. A power loss can then take more writes.
     no_appendfsync_on_rewrite: bool = false, "no-appendfsync-on-rewrite", Live, Works(AppendOnly);
     /// Whether a cluster stops serving while a slot has no owner.
-    cluster_require_full_coverage: bool = true, "cluster-require-full-coverage", Live, Works(Cluster), hook Cluster;
+    cluster_require_full_coverage: bool = true, "cluster-require-full-coverage", Live, Works(Cluster), hook Cluster, marks [Shared];
     /// Whether a save syncs the RDB file piece by piece, which avoids one long sync at the end.
     rdb_save_incremental_fsync: bool = true, "rdb-save-incremental-fsync", Live, Works(Snapshots);
     /// Whether the server starts when the last command of the file is incomplete. The torn bytes are moved to a side file.
@@ -86,7 +87,7 @@ options! {
     /// Whether a replica frees its old data in the background at a full sync.
     replica_lazy_flush: bool = false, "replica-lazy-flush" | "slave-lazy-flush", Live, NoEffect(AlwaysLazy);
     /// Whether a replica serves its data while the link to its primary is down. With `no`, data commands get `MASTERDOWN`.
-    replica_serve_stale_data: bool = true, "replica-serve-stale-data" | "slave-serve-stale-data", Live, Works(Replication);
+    replica_serve_stale_data: bool = true, "replica-serve-stale-data" | "slave-serve-stale-data", Live, Works(Replication), marks [Shared];
     /// Whether a replica refuses writes from its own clients. Such writes are not replicated, and a full sync discards them.
     replica_read_only: bool = true, "replica-read-only" | "slave-read-only", Live, Works(Replication);
     /// Whether a replica leaves eviction to its primary. With `no` it evicts by itself, and its data can differ.
@@ -108,9 +109,9 @@ options! {
     /// yes`.
     repl_backlog_disk: bool = false, "repl-backlog-disk", Live, Works(Replication), marks [Own];
     /// Whether a node serves reads while its cluster is down.
-    cluster_allow_reads_when_down: bool = false, "cluster-allow-reads-when-down", Live, Works(Cluster), hook Cluster;
+    cluster_allow_reads_when_down: bool = false, "cluster-allow-reads-when-down", Live, Works(Cluster), hook Cluster, marks [Shared];
     /// Whether a node serves sharded Pub/Sub while its cluster is down.
-    cluster_allow_pubsubshard_when_down: bool = true, "cluster-allow-pubsubshard-when-down", Live, Works(Cluster), hook Cluster;
+    cluster_allow_pubsubshard_when_down: bool = true, "cluster-allow-pubsubshard-when-down", Live, Works(Cluster), hook Cluster, marks [Shared];
     /// Whether a crash writes a report with the stacks of all threads to the log.
     crash_log_enabled: bool = true, "crash-log-enabled", Live, Works(Logging), hook CrashLog, marks [Sentinel];
     /// Whether a crash report includes a test of the memory.
@@ -125,7 +126,7 @@ options! {
     /// Whether sentinels include this replica in the list that they give to clients. It can be promoted either way.
     replica_announced: bool = true, "replica-announced" | "slave-announced", Live, Works(Failover);
     /// Whether each command's latencies are kept in a histogram, for `LATENCY HISTOGRAM` and `INFO latencystats`.
-    latency_tracking: bool = true, "latency-tracking", Live, Works(Monitoring);
+    latency_tracking: bool = true, "latency-tracking", Live, Works(Monitoring), marks [Shared];
     /// Whether files that a rewrite has replaced are kept, so that `rekindle restore --to` can reach further back.
     aof_disable_auto_gc: bool = false, "aof-disable-auto-gc", Hidden, Works(AppendOnly), hook AofHistory;
     /// Whether a replica keeps applying writes that it cannot store on disk.
@@ -224,6 +225,12 @@ options! {
     logfile: Text = "".into(), "logfile", Fixed, Works(Logging), marks [Sentinel];
     /// The password of the default user; empty for none. A `user default` line overrides it.
     requirepass: Text = "".into(), "requirepass", Secret, Works(Access), hook Password, marks [Sentinel];
+    /// Whether the group shares its users: a change on the primary reaches every replica that has this option, and such a replica refuses changes. Data files then hold the hashes of passwords.
+    replicate_acl: bool = false, "replicate-acl", Live, Works(Access), marks [Own];
+    /// The users that belong to this server alone under `replicate-acl`. They are never sent or overwritten.
+    replicate_acl_local: Names = Names(Vec::new()), "replicate-acl-local", Live, Works(Access), marks [Own];
+    /// Whether the group shares the options that describe the service: `CONFIG SET` on the primary reaches every replica that has this option, and wins over its file.
+    replicate_config: bool = false, "replicate-config", Live, Works(Replication), marks [Own];
     /// The locale by which strings are sorted.
     locale_collate: Text = "".into(), "locale-collate", Live, NoEffect(NoLocale);
     /// Which supervisor is notified of the start, and with systemd of the stop. `auto` chooses by the variables `NOTIFY_SOCKET` and `UPSTART_JOB`.
@@ -243,7 +250,7 @@ options! {
     /// Which keys are evicted at `maxmemory`: among all or only those with an expiry (`volatile`), the least recently used (`lru`), least
     /// frequently used (`lfu`), least recently modified (`lrm`), soonest to expire (`ttl`) or random ones. `noeviction` refuses writes that need
     /// memory instead.
-    maxmemory_policy: MaxMemoryPolicy = MaxMemoryPolicy::NoEviction, "maxmemory-policy", Live, Works(Memory), hook MaxMemory;
+    maxmemory_policy: MaxMemoryPolicy = MaxMemoryPolicy::NoEviction, "maxmemory-policy", Live, Works(Memory), hook MaxMemory, marks [Shared];
     /// When the file is synced: before each write is acknowledged (`always`), once a second, or when the kernel chooses (`no`). A power loss takes
     /// at most two seconds of writes under `everysec`.
     appendfsync: AppendFsync = AppendFsync::EverySec, "appendfsync", Live, Works(AppendOnly);
@@ -251,7 +258,7 @@ options! {
     /// it started with, and `absolute` replaces it.
     oom_score_adj: OomScoreAdj = OomScoreAdj::No, "oom-score-adj", Live, Works(Process), hook OomScore;
     /// Whether a new user may use all Pub/Sub channels or none.
-    acl_pubsub_default: AclPubsubDefault = AclPubsubDefault::ResetChannels, "acl-pubsub-default", Live, Works(Access), marks [Sentinel];
+    acl_pubsub_default: AclPubsubDefault = AclPubsubDefault::ResetChannels, "acl-pubsub-default", Live, Works(Access), marks [Sentinel, Shared];
     /// Whether RDB files and `RESTORE` payloads are checked in depth.
     sanitize_dump_payload: Sanitize = Sanitize::No, "sanitize-dump-payload", Live, NoEffect(AlwaysChecked);
     /// Whether redirections name an address or a host.
@@ -299,11 +306,11 @@ options! {
     /// How much the file must grow, relative to its size after the last rewrite, to be rewritten automatically; 0 for never.
     auto_aof_rewrite_percentage: Natural = Int(100), "auto-aof-rewrite-percentage", Live, Works(AppendOnly), unit "percent";
     /// How long a cluster replica may have been without its primary and still take over. 0 is no limit.
-    cluster_replica_validity_factor: Natural = Int(10), "cluster-replica-validity-factor" | "cluster-slave-validity-factor", Live, Works(Cluster), unit "node timeouts", hook Cluster;
+    cluster_replica_validity_factor: Natural = Int(10), "cluster-replica-validity-factor" | "cluster-slave-validity-factor", Live, Works(Cluster), unit "node timeouts", hook Cluster, marks [Shared];
     /// The size of a list's chunks: a positive number counts elements, and -1 to -5 mean 4, 8, 16, 32 and 64 KiB.
-    list_max_listpack_size: Int<{ i32::MIN as i64 }, { i32::MAX as i64 }> = Int(-2), "list-max-listpack-size" | "list-max-ziplist-size", Live, Works(Data);
+    list_max_listpack_size: Int<{ i32::MIN as i64 }, { i32::MAX as i64 }> = Int(-2), "list-max-listpack-size" | "list-max-ziplist-size", Live, Works(Data), marks [Shared];
     /// How long a new client's connection may be silent before TCP probes the peer; 0 for never.
-    tcp_keepalive: Natural = Int(300), "tcp-keepalive", Live, Works(Network), unit "seconds", marks [Sentinel];
+    tcp_keepalive: Natural = Int(300), "tcp-keepalive", Live, Works(Network), unit "seconds", marks [Sentinel, Shared];
     /// How many replicas a primary keeps before one moves to another.
     cluster_migration_barrier: Natural = Int(1), "cluster-migration-barrier", Live, Works(Cluster), unit "replicas", hook Cluster;
     /// The share of the event loop's time that defragmentation takes at `active-defrag-threshold-lower`.
@@ -317,29 +324,29 @@ options! {
     /// The wasted memory, relative to the allocated memory, at which defragmentation works hardest.
     active_defrag_threshold_upper: Int<0, 1000> = Int(100), "active-defrag-threshold-upper", Live, Works(Defragmentation), unit "percent";
     /// How slowly a key's access counter grows under the `lfu` policies. A higher factor tells very hot keys apart better.
-    lfu_log_factor: Natural = Int(10), "lfu-log-factor", Live, Works(Memory);
+    lfu_log_factor: Natural = Int(10), "lfu-log-factor", Live, Works(Memory), marks [Shared];
     /// The idle time that lowers a key's access counter by one under the `lfu` policies; 0 for never.
-    lfu_decay_time: Natural = Int(1), "lfu-decay-time", Live, Works(Memory), unit "minutes";
+    lfu_decay_time: Natural = Int(1), "lfu-decay-time", Live, Works(Memory), unit "minutes", marks [Shared];
     /// This replica's rank when sentinels or `FAILOVER` choose a new primary. Lower numbers come first, and 0 is never chosen.
     replica_priority: Natural = Int(100), "replica-priority" | "slave-priority", Live, Works(Failover);
     /// How long a diskless full sync waits for more replicas to share it. Syncs can run side by side, so no delay is needed.
     repl_diskless_sync_delay: Natural = Int(0), "repl-diskless-sync-delay", Live, Works(Replication), unit "seconds";
     /// How many keys are sampled to find one to evict. More is more exact and slower, and values above 64 count as 64.
-    maxmemory_samples: Int<1, { i32::MAX as i64 }> = Int(5), "maxmemory-samples", Live, Works(Memory), unit "keys";
+    maxmemory_samples: Int<1, { i32::MAX as i64 }> = Int(5), "maxmemory-samples", Live, Works(Memory), unit "keys", marks [Shared];
     /// The nice value of new threads that save, rewrite, or send or receive a full sync. A higher one favours clients on busy processors, and makes
     /// that work take longer.
     background_nice: Int<0, 19> = Int(0), "background-nice", Live, Works(Process), marks [Own];
     /// The memory that the interpreter of scripts may use, and separately that of all function libraries together; `maxmemory` counts neither.
     /// Beyond it a script fails with `not enough memory`.
-    lua_memory_limit: Bytes<{ 4 * MB }, { 1 << 40 }> = Bytes(512 * MB), "lua-memory-limit", Live, Works(Scripts), marks [Own];
+    lua_memory_limit: Bytes<{ 4 * MB }, { 1 << 40 }> = Bytes(512 * MB), "lua-memory-limit", Live, Works(Scripts), marks [Own, Shared];
     /// The share of time that writes may wait for a replica which has used over half of its `client-output-buffer-limit`, so that it is not cut
     /// off; 0 for none. A replica that has read nothing for a second is not waited for.
     repl_backpressure: Int<0, 90> = Int(50), "repl-backpressure", Live, Works(Replication), unit "percent", marks [Own];
     /// How long eviction may run before clients are served again: half a millisecond at 10, 15 % more for each step above, and without limit at
     /// 100.
-    maxmemory_eviction_tenacity: Int<0, 100> = Int(10), "maxmemory-eviction-tenacity", Live, Works(Memory);
+    maxmemory_eviction_tenacity: Int<0, 100> = Int(10), "maxmemory-eviction-tenacity", Live, Works(Memory), marks [Shared];
     /// How long a client may be idle before it is closed; 0 for no limit. Replicas, monitors, subscribers and blocked clients are exempt.
-    timeout: Natural = Int(0), "timeout", Live, Works(Clients), unit "seconds", marks [Sentinel];
+    timeout: Natural = Int(0), "timeout", Live, Works(Clients), unit "seconds", marks [Sentinel, Shared];
     /// The port that a replica reports to its primary, for use behind NAT; 0 for the port it listens on.
     replica_announce_port: Port = Int(0), "replica-announce-port" | "slave-announce-port", Live, Works(Replication);
     /// How many connections may wait to be accepted. The kernel caps it at `net.core.somaxconn`.
@@ -394,9 +401,9 @@ options! {
     min_string_size_avoid_copy_reply_threaded: Count = Int(65536), "min-string-size-avoid-copy-reply-threaded", Hidden, NoEffect(FixedIo), unit "bytes";
     /// How long a primary or a replica may be silent, also during a full sync, before the other drops the link. Keep it above
     /// `repl-ping-replica-period`.
-    repl_timeout: Int<1, { i32::MAX as i64 }> = Int(60), "repl-timeout", Live, Works(Replication), unit "seconds", hook ReplTimeout;
+    repl_timeout: Int<1, { i32::MAX as i64 }> = Int(60), "repl-timeout", Live, Works(Replication), unit "seconds", hook ReplTimeout, marks [Shared];
     /// The interval of the heartbeats that a primary sends to its replicas.
-    repl_ping_replica_period: Int<1, { i32::MAX as i64 }> = Int(10), "repl-ping-replica-period" | "repl-ping-slave-period", Live, Works(Replication), unit "seconds";
+    repl_ping_replica_period: Int<1, { i32::MAX as i64 }> = Int(10), "repl-ping-replica-period" | "repl-ping-slave-period", Live, Works(Replication), unit "seconds", marks [Shared];
     /// How many chunks at each end of a list stay uncompressed.
     list_compress_depth: Natural = Int(0), "list-compress-depth", Live, NoEffect(PlainLists), unit "chunks";
     /// For tests: a pause after each key that is saved. A negative value -N pauses one microsecond every N keys.
@@ -404,7 +411,7 @@ options! {
     /// For tests: a pause after each key or command that is loaded. A negative value -N pauses one microsecond every N keys.
     key_load_delay: Any = Int(0), "key-load-delay", Hidden, Works(Snapshots), unit "microseconds";
     /// How long one round of removing expired keys may take. More frees their memory sooner and keeps clients waiting longer.
-    active_expire_effort: Int<1, 10> = Int(1), "active-expire-effort", Live, Works(Data), unit "milliseconds";
+    active_expire_effort: Int<1, 10> = Int(1), "active-expire-effort", Live, Works(Data), unit "milliseconds", marks [Shared];
     /// How often background work runs. `INFO` repeats the value.
     hz: Hertz = Hertz(10), "hz", Live, NoEffect(NoTick), unit "times a second";
     /// How many replicas must be within `min-replicas-max-lag` for a primary to take writes; otherwise they get `NOREPLICAS`. It bounds what a
@@ -425,22 +432,22 @@ options! {
     /// The mark on sockets, for firewall and routing rules.
     socket_mark_id: Int<0, { u32::MAX as i64 }> = Int(0), "socket-mark-id", Fixed, Lacks(SocketMarks);
     /// The duration from which an event is recorded for `LATENCY LATEST` and `LATENCY HISTORY`; 0 records none.
-    latency_monitor_threshold: Count = Int(0), "latency-monitor-threshold", Live, Works(Monitoring), unit "milliseconds";
+    latency_monitor_threshold: Count = Int(0), "latency-monitor-threshold", Live, Works(Monitoring), unit "milliseconds", marks [Shared];
     /// How long a script may run before other clients get `BUSY` instead of waiting; with 0 they always wait. The script itself runs on until it
     /// ends or is killed.
-    lua_time_limit: Count = Int(5000), "busy-reply-threshold" | "lua-time-limit", Live, Works(Scripts), unit "milliseconds";
+    lua_time_limit: Count = Int(5000), "busy-reply-threshold" | "lua-time-limit", Live, Works(Scripts), unit "milliseconds", marks [Shared];
     /// How long a node may be silent before it counts as failing.
-    cluster_node_timeout: Count = Int(15000), "cluster-node-timeout", Live, Works(Cluster), unit "milliseconds", hook Cluster;
+    cluster_node_timeout: Count = Int(15000), "cluster-node-timeout", Live, Works(Cluster), unit "milliseconds", hook Cluster, marks [Shared];
     /// How often a node pings each other node. With 0 it is half of `cluster-node-timeout`.
     cluster_ping_interval: Count = Int(0), "cluster-ping-interval", Hidden, Works(Cluster), unit "milliseconds", hook Cluster;
     /// The run time from which a command enters `SLOWLOG`. 0 records every command, and -1 none.
-    slowlog_log_slower_than: Int<-1, { i64::MAX }> = Int(10000), "slowlog-log-slower-than" | "commandlog-execution-slower-than", Live, Works(Monitoring), unit "microseconds";
+    slowlog_log_slower_than: Int<-1, { i64::MAX }> = Int(10000), "slowlog-log-slower-than" | "commandlog-execution-slower-than", Live, Works(Monitoring), unit "microseconds", marks [Shared];
     /// How many commands `SLOWLOG` keeps.
-    slowlog_max_len: Count = Int(128), "slowlog-max-len" | "commandlog-slow-execution-max-len", Live, Works(Monitoring), unit "entries";
+    slowlog_max_len: Count = Int(128), "slowlog-max-len" | "commandlog-slow-execution-max-len", Live, Works(Monitoring), unit "entries", marks [Shared];
     /// How many arguments of a command `SLOWLOG` keeps.
-    slowlog_entry_max_argc: Int<2, { i32::MAX as i64 }> = Int(32), "slowlog-entry-max-argc", Live, Works(Monitoring), unit "arguments";
+    slowlog_entry_max_argc: Int<2, { i32::MAX as i64 }> = Int(32), "slowlog-entry-max-argc", Live, Works(Monitoring), unit "arguments", marks [Shared];
     /// How much of each argument `SLOWLOG` keeps.
-    slowlog_entry_max_string_len: Int<1, { i64::MAX }> = Int(128), "slowlog-entry-max-string-len", Live, Works(Monitoring), unit "bytes";
+    slowlog_entry_max_string_len: Int<1, { i64::MAX }> = Int(128), "slowlog-entry-max-string-len", Live, Works(Monitoring), unit "bytes", marks [Shared];
     /// The size from which a request is recorded as large.
     commandlog_request_larger_than: Int<-1, { i64::MAX }> = Int(MB), "commandlog-request-larger-than", Live, NoEffect(NoSuchStatistics), unit "bytes";
     /// The size from which a reply is recorded as large.
@@ -450,46 +457,46 @@ options! {
     /// How many large replies are remembered.
     commandlog_large_reply_max_len: Count = Int(128), "commandlog-large-reply-max-len", Live, NoEffect(NoSuchStatistics), unit "entries";
     /// How many refused commands and logins `ACL LOG` keeps.
-    acllog_max_len: Count = Int(128), "acllog-max-len", Live, Works(Access), unit "entries", marks [Sentinel];
+    acllog_max_len: Count = Int(128), "acllog-max-len", Live, Works(Access), unit "entries", marks [Sentinel, Shared];
     // Off by default, as clients that have the wrong password by mistake would wait, too.
     /// How long the reply to a wrong password, and that client's next requests, are delayed to slow down guessing. While it is above 0, `AUTH` is
     /// refused inside a transaction.
-    auth_failure_delay: Int<0, 60_000> = Int(0), "auth-failure-delay", Live, Works(Access), unit "milliseconds", marks [Own, Sentinel];
+    auth_failure_delay: Int<0, 60_000> = Int(0), "auth-failure-delay", Live, Works(Access), unit "milliseconds", marks [Own, Sentinel, Shared];
     /// The memory use at which `maxmemory-policy` applies; 0 for no limit. It leaves out Lua and most bytes in transit, so keep it below the
     /// machine's limit.
-    maxmemory: Size = Bytes(0), "maxmemory", Live, Works(Memory), hook MaxMemory;
+    maxmemory: Size = Bytes(0), "maxmemory", Live, Works(Memory), hook MaxMemory, marks [Shared];
     /// How much may wait to be sent to another node before the link is closed. 0 is no limit.
     cluster_link_sendbuf_limit: Size = Bytes(0), "cluster-link-sendbuf-limit", Live, Works(Cluster), hook Cluster;
     /// The memory that the buffers of all clients may use together before the largest clients are closed; 0 for no limit. A percentage refers to
     /// `maxmemory`.
-    maxmemory_clients: BytesOrPercent = BytesOrPercent(0), "maxmemory-clients", Live, Works(Clients);
+    maxmemory_clients: BytesOrPercent = BytesOrPercent(0), "maxmemory-clients", Live, Works(Clients), marks [Shared];
     /// How much input of one client may wait to run, a queued transaction included, before it is closed. It also bounds the writes of one script
     /// that wait for replicas or the append-only file.
-    client_query_buffer_limit: Bytes<MB, { i64::MAX }> = Bytes(1024 * MB), "client-query-buffer-limit", Live, Works(Clients), marks [Sentinel];
+    client_query_buffer_limit: Bytes<MB, { i64::MAX }> = Bytes(1024 * MB), "client-query-buffer-limit", Live, Works(Clients), marks [Sentinel, Shared];
     /// The most fields in a packed hash, which saves memory and is searched linearly. A packed hash never exceeds 64 KiB.
-    hash_max_listpack_entries: Count = Int(512), "hash-max-listpack-entries" | "hash-max-ziplist-entries", Live, Works(Data), unit "fields";
+    hash_max_listpack_entries: Count = Int(512), "hash-max-listpack-entries" | "hash-max-ziplist-entries", Live, Works(Data), unit "fields", marks [Shared];
     /// The most members in a set of integers that is stored as a sorted array.
-    set_max_intset_entries: Count = Int(512), "set-max-intset-entries", Live, Works(Data), unit "members";
+    set_max_intset_entries: Count = Int(512), "set-max-intset-entries", Live, Works(Data), unit "members", marks [Shared];
     /// The most members in a packed set.
-    set_max_listpack_entries: Count = Int(128), "set-max-listpack-entries", Live, Works(Data), unit "members";
+    set_max_listpack_entries: Count = Int(128), "set-max-listpack-entries", Live, Works(Data), unit "members", marks [Shared];
     /// The longest member in a packed set.
-    set_max_listpack_value: Count = Int(64), "set-max-listpack-value", Live, Works(Data), unit "bytes";
+    set_max_listpack_value: Count = Int(64), "set-max-listpack-value", Live, Works(Data), unit "bytes", marks [Shared];
     /// The most members in a packed sorted set.
-    zset_max_listpack_entries: Count = Int(128), "zset-max-listpack-entries" | "zset-max-ziplist-entries", Live, Works(Data), unit "members";
+    zset_max_listpack_entries: Count = Int(128), "zset-max-listpack-entries" | "zset-max-ziplist-entries", Live, Works(Data), unit "members", marks [Shared];
     /// The wasted memory below which defragmentation does not start.
     active_defrag_ignore_bytes: Bytes<1, { i64::MAX }> = Bytes(100 * MB), "active-defrag-ignore-bytes", Live, Works(Defragmentation);
     /// The longest field or value in a packed hash.
-    hash_max_listpack_value: Size = Bytes(64), "hash-max-listpack-value" | "hash-max-ziplist-value", Live, Works(Data);
+    hash_max_listpack_value: Size = Bytes(64), "hash-max-listpack-value" | "hash-max-ziplist-value", Live, Works(Data), marks [Shared];
     /// The size at which a stream starts a new node; 0 for no limit. Trimming with `~` removes whole nodes.
-    stream_node_max_bytes: Size = Bytes(4096), "stream-node-max-bytes", Live, Works(Data);
+    stream_node_max_bytes: Size = Bytes(4096), "stream-node-max-bytes", Live, Works(Data), marks [Shared];
     /// The longest member in a packed sorted set.
-    zset_max_listpack_value: Size = Bytes(64), "zset-max-listpack-value" | "zset-max-ziplist-value", Live, Works(Data);
+    zset_max_listpack_value: Size = Bytes(64), "zset-max-listpack-value" | "zset-max-ziplist-value", Live, Works(Data), marks [Shared];
     /// The size at which a HyperLogLog changes from the sparse form to the dense one of 12 KiB.
-    hll_sparse_max_bytes: Size = Bytes(3000), "hll-sparse-max-bytes", Live, Works(Data);
+    hll_sparse_max_bytes: Size = Bytes(3000), "hll-sparse-max-bytes", Live, Works(Data), marks [Shared];
     /// How many keys are tracked for client-side caching; 0 for no limit. Beyond it, keys are invalidated early.
-    tracking_table_max_keys: Count = Int(1_000_000), "tracking-table-max-keys", Live, Works(Clients), unit "keys";
+    tracking_table_max_keys: Count = Int(1_000_000), "tracking-table-max-keys", Live, Works(Clients), unit "keys", marks [Shared];
     /// How long a primary without replicas keeps its backlog; 0 for ever. With `appendonly yes` it is always kept.
-    repl_backlog_ttl: Count = Int(3600), "repl-backlog-ttl", Live, Works(Replication), unit "seconds";
+    repl_backlog_ttl: Count = Int(3600), "repl-backlog-ttl", Live, Works(Replication), unit "seconds", marks [Shared];
     /// The size below which the file is not rewritten automatically.
     auto_aof_rewrite_min_size: Size = Bytes(64 * MB), "auto-aof-rewrite-min-size", Live, Works(AppendOnly);
     /// How much damage at the end of the append-only file a start may cut off.
@@ -497,12 +504,12 @@ options! {
     /// How much is loaded between two looks at the clients.
     loading_process_events_interval_bytes: Bytes<1024, { i32::MAX as i64 }> = Bytes(2 * MB), "loading-process-events-interval-bytes", Hidden, NoEffect(LoadsOnThread);
     /// The number of entries at which a stream starts a new node; 0 for no limit.
-    stream_node_max_entries: Count = Int(100), "stream-node-max-entries", Live, Works(Data), unit "entries";
+    stream_node_max_entries: Count = Int(100), "stream-node-max-entries", Live, Works(Data), unit "entries", marks [Shared];
     /// How long a stream remembers a token of `XADD IDMP`. A stream takes the value with its first token, and `XCFGSET` overrides it.
-    stream_idmp_duration: Int<1, 86400> = Int(100), "stream-idmp-duration", Live, Works(Data), unit "seconds";
+    stream_idmp_duration: Int<1, 86400> = Int(100), "stream-idmp-duration", Live, Works(Data), unit "seconds", marks [Shared];
     /// How many tokens of `XADD IDMP` a stream remembers for each producer. A stream takes the value with its first token, and `XCFGSET` overrides
     /// it.
-    stream_idmp_maxsize: Int<1, 10000> = Int(100), "stream-idmp-maxsize", Live, Works(Data), unit "tokens";
+    stream_idmp_maxsize: Int<1, 10000> = Int(100), "stream-idmp-maxsize", Live, Works(Data), unit "tokens", marks [Shared];
     /// The size of the slices of an array.
     array_slice_size: Int<256, 65536> = Int(4096), "array-slice-size", Live, NoEffect(NoSuchType), unit "elements";
     /// The size above which a slice of an array becomes dense.
@@ -512,11 +519,11 @@ options! {
     /// The size from which a value is defragmented in steps.
     active_defrag_max_scan_fields: Int<1, { i64::MAX }> = Int(1000), "active-defrag-max-scan-fields", Live, NoEffect(AlwaysInSteps), unit "elements";
     /// The longest argument that a client may send, and the longest string that its commands may build. It does not apply to a primary's stream.
-    proto_max_bulk_len: Bytes<MB, { i64::MAX }> = Bytes(512 * MB), "proto-max-bulk-len", Live, Works(Clients);
+    proto_max_bulk_len: Bytes<MB, { i64::MAX }> = Bytes(512 * MB), "proto-max-bulk-len", Live, Works(Clients), marks [Shared];
     /// How much of the replication stream rewrites keep on disk under `repl-backlog-disk yes`.
     repl_backlog_disk_size: Bytes<1, { i64::MAX }> = Bytes(1024 * MB), "repl-backlog-disk-size", Live, Works(Replication), marks [Own];
     /// How much of the replication stream is kept in memory, so that a replica can resume without a full sync. Values below 16kb count as 16kb.
-    repl_backlog_size: Bytes<1, { i64::MAX }> = Bytes(MB), "repl-backlog-size", Live, Works(Replication);
+    repl_backlog_size: Bytes<1, { i64::MAX }> = Bytes(MB), "repl-backlog-size", Live, Works(Replication), marks [Shared];
     /// How much of the stream a replica buffers during a full sync on two connections.
     replica_full_sync_buffer_limit: Size = Bytes(0), "replica-full-sync-buffer-limit", Live, NoEffect(OneChannel);
     /// A slot migration hands over at this lag if it exceeds `cluster-slot-migration-handoff-max-lag-bytes`; -1 means at any lag.
@@ -575,13 +582,13 @@ options! {
         OutputLimit { hard_bytes: 0, soft_bytes: 0, soft_seconds: 0 },
         OutputLimit { hard_bytes: 256 * MB, soft_bytes: 64 * MB, soft_seconds: 60 },
         OutputLimit { hard_bytes: 32 * MB, soft_bytes: 8 * MB, soft_seconds: 60 },
-    ]), "client-output-buffer-limit", Live, Works(Clients), marks [Sentinel];
+    ]), "client-output-buffer-limit", Live, Works(Clients), marks [Sentinel, Shared];
     /// The scores for `oom-score-adj`, as a primary and as a replica. The third has no effect, since nothing is forked.
     oom_score_adj_values: Scores = Scores([0, 200, 800]), "oom-score-adj-values", Live, Works(Process), hook OomScore;
     /// Which events are published: `K` by key or `E` by event, for generic commands (`g`), strings (`$`), lists (`l`), sets (`s`), hashes (`h`),
     /// sorted sets (`z`), streams (`t`), expiry (`x`), eviction (`e`), or all of these (`A`). `m` adds misses and `n` new keys; `d`, `a`, `o`, `c`,
     /// `S`, `T`, `I` and `V` are accepted and publish nothing.
-    notify_keyspace_events: Events = Events::default(), "notify-keyspace-events", Live, Works(Clients);
+    notify_keyspace_events: Events = Events::default(), "notify-keyspace-events", Live, Works(Clients), marks [Shared];
     /// The addresses to listen on: `*` is every IPv4 address and `::*` every IPv6 one. A leading `-` skips an address that this machine lacks.
     bind: Words = Words(vec!["*".into(), "-::*".into()]), "bind", Live, Works(Network), hook Bind, marks [Sentinel];
     /// The HTTP port for `/metrics`, the probes and the live picture; 0 for none. With `tls-port` it speaks HTTPS.
@@ -597,10 +604,10 @@ options! {
     /// The same for TLS connections. It needs `tls-replication yes`.
     tls_primary_port: Port = Int(0), "tls-primary-port", Fixed, Works(Failover), marks [Own];
     /// How long a connection of `primary-port` waits for a primary before it is closed.
-    primary_port_timeout: Int<10, 3_600_000> = Int(10_000), "primary-port-timeout", Live, Works(Failover), unit "milliseconds", marks [Own];
+    primary_port_timeout: Int<10, 3_600_000> = Int(10_000), "primary-port-timeout", Live, Works(Failover), unit "milliseconds", marks [Own, Shared];
     /// Whether a primary that becomes a replica closes its clients, and a replica closes a client that it has told `READONLY`. Behind a
     /// load balancer they then reconnect to the new primary.
-    close_clients_on_demotion: bool = false, "close-clients-on-demotion", Live, Works(Failover), marks [Own];
+    close_clients_on_demotion: bool = false, "close-clients-on-demotion", Live, Works(Failover), marks [Own, Shared];
     /// The name that the servers and sentinels of one group share. Two processes with different names refuse each other, so a reused address
     /// cannot join two groups; a process without a name refuses nobody.
     group_name: GroupName = GroupName::NONE, "group-name", Fixed, Works(Replication), marks [Own, Sentinel];
@@ -633,5 +640,5 @@ options! {
     /// `cluster-node-timeout`. Do not combine it with Redis's sentinels, which would undo the result.
     quorum_failover_after: FailoverAfter = FailoverAfter(0), "quorum-failover-after", Live, Works(Quorum), marks [Own];
     /// The percentiles that `INFO latencystats` shows for each command.
-    latency_tracking_info_percentiles: Percentiles = Percentiles(vec![50.0, 99.0, 99.9]), "latency-tracking-info-percentiles", Live, Works(Monitoring);
+    latency_tracking_info_percentiles: Percentiles = Percentiles(vec![50.0, 99.0, 99.9]), "latency-tracking-info-percentiles", Live, Works(Monitoring), marks [Shared];
 }

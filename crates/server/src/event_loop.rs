@@ -289,6 +289,7 @@ impl EventLoop {
         persistence.saving.tick(&mut self.engine, membership);
         self.timers.defragment(&mut self.engine, defragmenter);
         housekeeping::expire_stream_state(&mut self.engine);
+        self.engine.tend_sharing();
         // A stream that has expired or was evicted wakes its blocked consumers.
         if self.engine.store().has_ready() {
             self.engine.serve_blocked(&mut self.services);
@@ -484,6 +485,11 @@ impl EventLoop {
             }
             EngineAction::ResumePostponed => self.dispatcher.resume_postponed(cx),
             EngineAction::Warn(text) => log!(Warning, "{text}"),
+            EngineAction::Notice(text) => log!(Notice, "{text}"),
+            EngineAction::Reconfigure => {
+                cx.membership.configure(cx.engine);
+                self.in_cluster(|driver, cx| driver.configure(cx.engine, cx.membership));
+            }
             EngineAction::Log(level, text) => log::write(log::Level::from_number(level), &text),
             EngineAction::StreamBroken(key, what) => cx.membership.stream_broken(cx.engine, key, what),
             EngineAction::FeedReplica(key) => replication::replica_attached(cx, key),

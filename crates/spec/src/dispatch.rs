@@ -113,6 +113,23 @@ pub enum Secrets {
     SessionState,
     /// The values of secret options, among pairs of name and value.
     OptionValues,
+    /// A record of shared users, which has the hashes of their passwords.
+    SharedRecord,
+}
+
+/// What a command changes that a group may share.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shares {
+    /// The user after the subcommand.
+    FirstUser,
+    /// All users after the subcommand.
+    Users,
+    /// Any user.
+    AllUsers,
+    /// The options among pairs of name and value.
+    Options,
+    /// Entries of the table itself.
+    Entries,
 }
 
 /// Which arguments are channels that need a permission. Unsubscribing needs none.

@@ -11,7 +11,7 @@ pub mod docs;
 pub mod error;
 pub mod request_keys;
 
-pub use dispatch::{ChannelArgs, KeyParser, NamedBy, Secrets, TargetDb};
+pub use dispatch::{ChannelArgs, KeyParser, NamedBy, Secrets, Shares, TargetDb};
 
 use resp::Args;
 use std::iter::StepBy;
@@ -150,6 +150,8 @@ pub struct Spec {
     pub program: Option<NamedBy>,
     /// Which of its arguments are secret.
     pub secrets: Option<Secrets>,
+    /// Which of the users and options that a group shares it changes.
+    pub shares: Option<Shares>,
     /// Which of its arguments are channels.
     pub channels: Option<ChannelArgs>,
     /// Where it names another database.

@@ -25,6 +25,10 @@ pub enum Action {
     ResumePostponed,
     /// Tell the operator this.
     Warn(String),
+    /// Log this at the level `notice`.
+    Notice(String),
+    /// Shared options have changed: give the member and the cluster their settings again.
+    Reconfigure,
     /// A script wants this logged, at a level from 0 (debug) to 3 (warning).
     Log(u8, String),
     /// This client has become a replica: its connection is fed from the log now.
@@ -72,6 +76,8 @@ impl Action {
             | Self::FeedReplica(key) => Some(*key),
             Self::Flushed | Self::ResumePostponed | Self::Warn(_) | Self::Log(..) | Self::Acknowledge => None,
             Self::Heartbeat(_)
+            | Self::Notice(_)
+            | Self::Reconfigure
             | Self::AskReplicas
             | Self::WarnOfOldReplicas(_)
             | Self::Publish { .. }

@@ -236,6 +236,10 @@ pub struct Client {
     pub authenticated: bool,
     /// Whose rights it has.
     pub user: UserId,
+    /// The hash of the password with which it has logged in.
+    pub(crate) password_hash: Option<acl::PasswordHash>,
+    /// It has sent `SHARED FORCE`, and no change of users since.
+    pub(crate) forces_change: bool,
     /// Replies waiting to be sent.
     pub out: Out,
     /// Whoever takes `out` sends shared strings too, so long values need not be copied into it.
@@ -319,6 +323,8 @@ impl Client {
             logged_in: true,
             authenticated: true,
             user: UserId::DEFAULT,
+            password_hash: None,
+            forces_change: false,
             out: Out::default(),
             takes_shared: false,
             queued: Queue::default(),

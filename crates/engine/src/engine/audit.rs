@@ -39,6 +39,7 @@ impl Audit {
         // data, too, and in no database.
         let is_plain = matches!(e.handlers[usize::from(command.index)], Run::Data(_) | Run::Admin(_))
             && !command.flags.has(Flags::ALWAYS_DIRTY)
+            && command.spec.shares.is_none()
             && command.spec.group != "scripting";
         if !is_plain || !e.store.fx.is_nothing() {
             return Self(None);

@@ -58,6 +58,8 @@ parts! {
     scripts, scripts_mut: Scripts = scripts;
     /// What the clients of `primary-port` share.
     sessions, sessions_mut: Sessions = clients.sessions;
+    /// The users and options that the group shares.
+    sharing, sharing_mut: super::sharing::Sharing = sharing;
     /// The effects that have not reached the replication log yet.
     propagation: Stream = store.propagation;
     /// The memory of the clients.
@@ -130,6 +132,8 @@ impl Engine {
         let mut options = SaveOptions::new(&self.config, &self.store, &self.scripts.functions, used_memory);
         options.is_appended = self.status.aof_is_complete && self.config.appendonly;
         options.replication = replication;
+        let table = self.sharing.table();
+        options.shared = (!table.is_empty()).then(|| table.whole().encode().into());
         options
     }
 

@@ -36,6 +36,7 @@ pub mod permissions;
 pub mod replay;
 mod scripts;
 mod sessions;
+pub mod sharing;
 pub mod status;
 
 pub use crate::clients::action::Action;
@@ -68,6 +69,7 @@ use memory::Memory;
 use options::Config;
 use resp::{Args, Out};
 use scripts::Runs;
+use sharing::Sharing;
 use spec::Flags;
 use std::collections::BTreeMap;
 
@@ -108,6 +110,7 @@ pub struct Engine {
     /// The last configuration entry of a commit quorum that the primary's stream has brought, until the server takes it.
     config_entry: Option<String>,
     acl: Acl,
+    sharing: Sharing,
     routing: Routing,
     cluster: Cluster,
     pubsub: PubSub,
@@ -141,6 +144,7 @@ impl Engine {
             status: Status::at_start(&config),
             config_entry: None,
             acl: Acl::new(&config),
+            sharing: Sharing::default(),
             routing: Routing::default(),
             cluster: Cluster::default(),
             pubsub: PubSub::default(),
@@ -161,6 +165,11 @@ impl Engine {
 
     /// Copies options into the parts that keep them in a faster form. Call it after each change of the options.
     pub fn apply_config(&mut self) {
+        self.apply_options();
+        self.apply_sharing_config();
+    }
+
+    fn apply_options(&mut self) {
         self.conditions.set(Conditions::MEMORY, self.config.maxmemory.get() > 0);
         // Raise a smaller backlog to the minimum, and report the raised value.
         self.config.repl_backlog_size.0 = self.config.repl_backlog_size.get().max(BACKLOG_BYTES_MIN);
@@ -398,6 +407,8 @@ impl Engine {
             RequestFlags::of(command.flags).and(self.clients.client().queued.request_flags())
         } else if command.program.is_some() {
             RequestFlags::of(self.flags_of_program(command, args))
+        } else if self.changes_shared(command, args) {
+            RequestFlags::of(command.flags | Flags::WRITE | Flags::USES_DATA)
         } else {
             RequestFlags::of(command.flags)
         };

@@ -174,8 +174,10 @@ impl Engine {
 
     /// Makes a client this user if the password is right, and returns whether it is. A session keeps both for the next primary.
     pub(crate) fn become_user_with(&mut self, key: ClientKey, name: &[u8], password: &[u8]) -> bool {
-        let Some(user) = self.acl.users.log_in(name, password) else { return false };
+        let hash = acl::hash_password(password);
+        let Some(user) = self.acl.users.log_in(name, &hash) else { return false };
         self.become_user(key, user, true);
+        self.clients[key].password_hash = Some(hash);
         if let Some(session) = &mut self.clients[key].session {
             session.set_login(Login::Password { user: name.into(), password: password.into() });
         }
@@ -184,7 +186,9 @@ impl Engine {
 
     fn become_user(&mut self, key: ClientKey, user: UserId, logged_in: bool) {
         let client = &mut self.clients[key];
-        (client.user, client.logged_in) = (user, logged_in);
+        client.user = user;
+        client.logged_in = logged_in;
+        client.password_hash = None;
         self.update_rights(key);
     }
 
@@ -234,21 +238,47 @@ impl Engine {
     /// # Errors
     /// The first rule that cannot be taken; nothing has changed then.
     pub fn set_user(&mut self, name: &[u8], rules: &[&[u8]]) -> Result<(), RulesError> {
+        let user = self.user_after(name, rules)?;
+        self.put_users(vec![(name.into(), Some(user))]);
+        Ok(())
+    }
+
+    /// What a user, or a new one of this name, would be after these rules.
+    pub(super) fn user_after(&self, name: &[u8], rules: &[&[u8]]) -> Result<User, RulesError> {
         let terms = self.config.terms();
-        let old = self.acl.users.find(name).map(|id| self.acl.users.get(id).clone());
-        let user = old.clone().unwrap_or_else(|| User::new(terms)).with(rules, terms)?;
-        let id = self.acl.users.set(name, user);
-        // A new user has no clients yet.
-        if let Some(old) = old {
-            if !self.acl.users.get(id).keeps_channels_of(&old) {
-                self.cut_subscribers(&BTreeSet::from([id]));
+        match self.acl.users.find(name) {
+            Some(id) => self.acl.users.get(id).with(rules, terms),
+            None => User::new(terms).with(rules, terms),
+        }
+    }
+
+    /// Replaces, creates and deletes users. It looks at the clients a few times, however many users change.
+    pub(super) fn put_users(&mut self, changes: Vec<(Box<[u8]>, Option<User>)>) {
+        let (mut changed, mut narrowed, mut deleted) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+        for (name, user) in changes {
+            let Some(user) = user else {
+                deleted.push(name);
+                continue;
+            };
+            // A new user has no clients yet.
+            if let Some(id) = self.acl.users.find(&name) {
+                changed.insert(id);
+                narrowed.extend((!user.keeps_channels_of(self.acl.users.get(id))).then_some(id));
             }
+            self.acl.users.set(&name, user);
+        }
+        if !narrowed.is_empty() {
+            self.cut_subscribers(&narrowed);
+        }
+        if !changed.is_empty() {
             // Whether the default user needs a password concerns all clients.
-            for key in self.clients_of(|user| user == id || id == UserId::DEFAULT) {
+            for key in self.clients_of(|user| changed.contains(&user) || changed.contains(&UserId::DEFAULT)) {
                 self.update_rights(key);
             }
         }
-        Ok(())
+        if !deleted.is_empty() {
+            self.delete_users(deleted.iter().map(|name| &**name));
+        }
     }
 
     /// Cuts off the clients of these users that listen to what their user may not any more.

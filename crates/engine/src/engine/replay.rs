@@ -59,6 +59,9 @@ impl Replayer {
             config.propagation_error_behavior = PropagationError::Resync;
         }
         (config.replica_read_only, config.replica_ignore_maxmemory) = (true, true);
+        // The table is only collected here. The server follows it when it gets the data.
+        config.replicate_acl = false;
+        config.replicate_config = false;
         config.notify_keyspace_events = Config::default().notify_keyspace_events;
         // With a clock that stands still no script is put aside.
         let mut engine = Engine::new(config, now_ms as u64, || 0);
@@ -89,6 +92,7 @@ impl Replayer {
     pub fn start_from(&mut self, loaded: Loaded) {
         self.engine.config_entry = loaded.replication.and_then(|position| position.quorum);
         self.engine.store.replace_data(loaded.keyspace);
+        self.engine.replace_shared(&loaded.shared);
         self.engine.scripts.replace_functions(loaded.functions);
     }
 
@@ -155,6 +159,7 @@ impl Replayer {
             keys: keyspace.iter().map(|db| db.len() as u64).sum(),
             keyspace,
             functions,
+            shared: self.engine.sharing.table().clone(),
             expired: 0,
             expired_names: Vec::new(),
             empty: 0,

@@ -40,6 +40,8 @@ use std::time::{Duration, Instant};
 
 /// Valkey's aux field for the open slots of a cluster's primary, in a full sync.
 const AUX_OPEN_SLOTS: &str = "cluster-slot-states";
+/// The aux field with the record of the users and options that the group shares.
+const AUX_SHARED: &[u8] = b"rekindle-shared";
 /// The aux field of a base whose incremental files hold no command that failed on a read-only replica.
 const AUX_CHECKED: &str = "rekindle-checked";
 /// The aux field of a snapshot that the append-only file covered when it was taken. Redis and Valkey skip it.
@@ -91,6 +93,8 @@ pub struct SaveOptions {
     pub cancel: Option<Arc<CancelToken>>,
     /// The sources of the libraries of functions.
     pub(crate) functions: Vec<Box<[u8]>>,
+    /// The record of the users and options that the group shares.
+    pub shared: Option<Arc<[u8]>>,
     /// The value of [`AUX_OPEN_SLOTS`].
     open_slots: String,
 }
@@ -133,6 +137,7 @@ impl SaveOptions {
             decay_minutes: config.lfu_decay_time.get(),
             key_delay: config.rdb_key_save_delay.get(),
             cancel: None,
+            shared: None,
             open_slots: String::new(),
         }
     }
@@ -194,6 +199,9 @@ fn write_all(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOptions) -> 
         writer.aux(b"repl-id", id.as_bytes())?;
         writer.aux(b"repl-offset", offset.to_string().as_bytes())?;
         quorum.iter().try_for_each(|record| writer.aux(AUX_RECORD, record.as_bytes()))?;
+    }
+    if let Some(record) = &options.shared {
+        writer.aux(AUX_SHARED, record)?;
     }
     if !options.open_slots.is_empty() {
         writer.aux(AUX_OPEN_SLOTS.as_bytes(), options.open_slots.as_bytes())?;
@@ -357,6 +365,8 @@ pub struct Loaded {
     pub aux: Vec<(String, String)>,
     /// The libraries of functions.
     pub functions: LoadedLibraries,
+    /// The users and options that the group shares.
+    pub shared: shared::Table,
     /// How long it took, milliseconds.
     pub took_ms: u64,
 }
@@ -447,6 +457,7 @@ pub struct Loader {
     empty_names: Vec<Box<[u8]>>,
     replication: (Option<String>, Option<u64>),
     record: Option<String>,
+    shared: shared::Table,
     stream_db: usize,
     aux: Vec<(String, String)>,
     functions: LoadedLibraries,
@@ -470,6 +481,7 @@ impl Loader {
             empty_names: Vec::new(),
             replication: (None, None),
             record: None,
+            shared: shared::Table::default(),
             stream_db: 0,
             aux: Vec::new(),
             functions: LoadedLibraries::default(),
@@ -499,6 +511,7 @@ impl Loader {
             stream_db,
             aux: self.aux,
             functions: self.functions,
+            shared: self.shared,
             took_ms: 0,
         }
     }
@@ -582,6 +595,11 @@ impl Visitor for Loader {
                     .unwrap_or(0);
             }
             b"repl-offset" => self.replication.1 = base::num::parse_i64(value).and_then(|n| u64::try_from(n).ok()),
+            AUX_SHARED => {
+                self.shared.apply(shared::Record::parse(value).map_err(|why| VisitError::new(why.to_string()))?);
+                // Tools print the other fields, and this one has hashes of passwords.
+                return Ok(());
+            }
             AUX_RECORD => {
                 self.record = record_of(value);
                 // A voter's data must be exactly the stream, so only its primary removes keys.

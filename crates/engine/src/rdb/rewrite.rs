@@ -1,7 +1,7 @@
 //! Writes a snapshot as the commands that create it: the base of an AOF without an RDB preamble.
 //!
 //! ```text
-//! FUNCTION LOAD source …   ( SELECT db   ( the value's commands   [PEXPIREAT key ms] ) … ) …   [SELECT db   PING record]
+//! [PING shared]   FUNCTION LOAD source …   ( SELECT db   ( the value's commands   [PEXPIREAT key ms] ) … ) …   [SELECT db   PING record]
 //! ```
 //!
 //! A member of a commit quorum ends with its record, in the database that the replication stream has selected.
@@ -30,6 +30,9 @@ const BUFFER_LEN: usize = 64 << 10;
 /// The sink failed, or the save was cancelled through the ticket in `options`.
 pub fn write_commands(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOptions) -> Result<(), SinkError> {
     let mut out = Encoder { sink, buffer: Out::default(), open: None, open_words: Out::default() };
+    if let Some(record) = &options.shared {
+        out.command(&[b"PING", record])?;
+    }
     options.functions.iter().try_for_each(|source| out.command(&[b"FUNCTION", b"LOAD", source]))?;
     let mut entries = snapshot.into_entries();
     let (mut keys, mut digits) = (0, itoa::Buffer::new());

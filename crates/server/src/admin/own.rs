@@ -51,7 +51,7 @@ impl Knowledge {
         let config = e.config();
         let (user, password) = (config.primaryuser.get(), config.primaryauth.get());
         let name = if user.is_empty() || password.is_empty() { DEFAULT_NAME } else { user.as_bytes() };
-        let reader = e.acl().users.log_in(name, password.as_bytes());
+        let reader = e.acl().users.log_in(name, &acl::hash_password(password.as_bytes()));
         // The picture shows no sum over clients, so they are not counted.
         let source = Source { services, e, process, census: &Census::default().into(), reader };
         let mut snapshot = Snapshot::new(Reader::Info, 256);

@@ -76,7 +76,7 @@ fn check_file(e: &Engine) -> Result {
 pub fn load(e: &mut Engine) -> Result {
     check_file(e)?;
     let users = read(e).map_err(|error| Error::new(format!("ERR {error}")))?;
-    e.replace_users(users);
+    e.load_users(users)?;
     e.out().ok();
     Ok(())
 }

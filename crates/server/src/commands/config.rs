@@ -79,19 +79,12 @@ pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         option.parse(&mut next, &words).map_err(|reason| refused(name, &reason))?;
     }
     for (option, name) in &chosen {
-        if let Some(missing) = next.lacking(option.name) {
-            return Err(refused(name, &format!("{}. {}.", missing.reason(), missing.advice())));
-        }
-        if let Some(conflict) = next.cluster_conflicts().find(|conflict| conflict.option == option.name) {
-            return Err(refused(name, &conflict.to_string()));
-        }
-        if let Some((_, why)) = next.primary_port_conflict().filter(|(other, _)| *other == option.name) {
-            return Err(refused(name, &why));
-        }
-        if let Some(conflict) = next.quorum_conflict_of(option.name) {
-            return Err(refused(name, &conflict.to_string()));
+        if let Some(objection) = next.objection_to(option) {
+            return Err(refused(name, &objection));
         }
     }
+    let options: Vec<&'static OptionSpec> = chosen.iter().map(|(option, _)| *option).collect();
+    let shared = e.prepare_shared_settings(&options, &next)?;
     // Sockets change last, so that they stay untouched if another setting is refused.
     let (sockets, others): (Vec<_>, Vec<_>) = chosen.iter().partition(|(option, _)| option.hook.changes_sockets());
     let mut applied: Vec<&OptionSpec> = Vec::new();
@@ -112,11 +105,7 @@ pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         }
         applied.push(option);
     }
-    for (option, _) in &chosen {
-        e.config_mut().take(option, &next);
-        e.defer(Action::SettingChanged(option.hook));
-    }
-    e.apply_config();
+    e.set_options(&options, &next, shared);
     if chosen.iter().any(|(option, _)| option.hook == Hook::Voters) {
         let voters = next.quorum_voters.get() as u8;
         services.membership.change(e, |member, now| member.set_voters(now, voters));

@@ -11,7 +11,7 @@ use engine::error::{Error, Result};
 use persist::Disk;
 
 /// Writes the current options into the configuration file. With `all`, also those that have their defaults.
-pub fn rewrite_file(engine: &Engine, all: bool) -> Result {
+pub fn rewrite_file(engine: &mut Engine, all: bool) -> Result {
     let Some(path) = engine.config().file.clone() else {
         return Err(Error::fixed("ERR The server is running without a config file"));
     };
@@ -29,6 +29,7 @@ pub fn rewrite_file(engine: &Engine, all: bool) -> Result {
     }
     let new = options::rewrite(&old, &config, &engine.acl().users, all);
     datafiles::files::replace(path.as_ref(), &new).map_err(failed)?;
+    engine.sharing_mut().forget_own_values();
     log!(Notice, "CONFIG REWRITE executed with success.");
     Ok(())
 }

@@ -11,6 +11,7 @@ use acl::log::Entry;
 use acl::rules::is_user_name;
 use resp::{Args, Out};
 use spec::Categories;
+use std::collections::BTreeSet;
 
 /// The handlers of this family. Those that need files or random bytes are in [`super::outside`].
 pub(in crate::engine) const COMMANDS: super::Family = &[
@@ -53,7 +54,8 @@ fn setuser(e: &mut Engine, a: &Args) -> Result {
         return Err(Error::fixed("ERR Usernames can't contain spaces or null characters"));
     }
     let rules: Vec<&[u8]> = a.iter_from(3).collect();
-    e.set_user(&a[2], &rules).map_err(|error| Error::new([b"ERR ", &error.in_command()[..]].concat()))?;
+    let user = e.user_after(&a[2], &rules).map_err(|error| Error::new([b"ERR ", &error.in_command()[..]].concat()))?;
+    e.change_users(vec![(a[2].into(), Some(user))])?;
     e.out.ok();
     Ok(())
 }
@@ -62,7 +64,9 @@ fn deluser(e: &mut Engine, a: &Args) -> Result {
     if a.iter_from(2).any(|name| name == acl::DEFAULT_NAME) {
         return Err(Error::fixed("ERR The 'default' user cannot be removed"));
     }
-    let deleted = e.delete_users(a.iter_from(2));
+    let names: BTreeSet<&[u8]> = a.iter_from(2).collect();
+    let deleted = names.iter().filter(|name| e.acl.users.find(name).is_some()).count();
+    e.change_users(names.into_iter().map(|name| (name.into(), None)).collect())?;
     e.out.int(deleted as i64);
     Ok(())
 }

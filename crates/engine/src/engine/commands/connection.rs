@@ -25,6 +25,8 @@ pub(in crate::engine) const COMMANDS: super::Family = &[
 fn read_primarys_ping(e: &mut Engine, argument: &[u8]) {
     if let Some(sent_ms) = base::num::parse_i64(argument) {
         e.clients.actions.push_back(Action::Heartbeat(sent_ms));
+    } else if argument.starts_with(::shared::MAGIC) {
+        e.receive_shared(argument);
     } else if let Some(record) = crate::rdb::quorum::record_of(argument) {
         e.config_entry = Some(record);
     } else {
@@ -41,6 +43,8 @@ fn ping(e: &mut Engine, a: &Args) -> Result {
         if let Some(argument) = a.get(1) {
             read_primarys_ping(e, argument);
         }
+        // The primary gets no reply, and its argument can be long.
+        return Ok(());
     } else if e.status.fails_sentinel_pings && e.clients.caller().is_some_and(|c| c.name.starts_with(b"sentinel-")) {
         return Err(error::CANNOT_COMMIT);
     }

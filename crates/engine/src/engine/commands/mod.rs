@@ -10,6 +10,7 @@ mod outside;
 mod pubsub;
 mod scripting;
 mod server;
+mod shared;
 mod transactions;
 
 pub(super) use outside::SENTINEL;
@@ -30,6 +31,7 @@ pub(super) static FAMILIES: &[Family] = &[
     pubsub::COMMANDS,
     scripting::COMMANDS,
     server::COMMANDS,
+    shared::COMMANDS,
     transactions::COMMANDS,
     outside::ROLES,
     data::COMMANDS,

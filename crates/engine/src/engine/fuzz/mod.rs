@@ -184,7 +184,13 @@ impl Side {
                         self.replace(client);
                     }
                 }
-                Action::Resume(_) | Action::Flushed | Action::ResumePostponed | Action::Warn(_) | Action::Log(..) => {}
+                Action::Resume(_)
+                | Action::Flushed
+                | Action::ResumePostponed
+                | Action::Warn(_)
+                | Action::Notice(_)
+                | Action::Reconfigure
+                | Action::Log(..) => {}
                 Action::FeedReplica(_) | Action::Acknowledge | Action::Heartbeat(_) => {}
                 Action::ReloadAof(_)
                 | Action::AskReplicas

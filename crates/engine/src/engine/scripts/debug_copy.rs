@@ -150,6 +150,8 @@ impl Engine {
                 | Action::Flushed
                 | Action::ResumePostponed
                 | Action::Warn(_)
+                | Action::Notice(_)
+                | Action::Reconfigure
                 | Action::FeedReplica(_)
                 | Action::Acknowledge
                 | Action::Heartbeat(_)

@@ -1,0 +1,61 @@
+//! `SHARED`: the users and options that a group shares.
+
+use crate::engine::Engine;
+use crate::engine::handlers::Run;
+use crate::engine::sharing::EntryState;
+use crate::error::Result;
+use ::shared::Kind;
+use resp::{Args, Out};
+
+/// The handlers of this family.
+pub(super) const COMMANDS: super::Family = &[
+    ("shared|force", Run::Admin(force)),
+    ("shared|help", Run::Admin(help)),
+    ("shared|list", Run::Admin(list)),
+    ("shared|reset", Run::Admin(reset)),
+];
+
+fn force(e: &mut Engine, _: &Args) -> Result {
+    e.client().forces_change = true;
+    e.out.ok();
+    Ok(())
+}
+
+/// The values are left out, since those of users hold hashes.
+fn list(e: &mut Engine, _: &Args) -> Result {
+    let Engine { sharing, out, .. } = e;
+    out.counted(Out::array, |out| {
+        let mut count = 0;
+        for entry in sharing.table().iter().filter(|entry| entry.value.is_some() && entry.key.kind != Kind::Sharing) {
+            out.array(3);
+            out.bulk(entry.key.kind.word().as_bytes());
+            out.bulk(&entry.key.name);
+            match sharing.state_of(&entry.key) {
+                EntryState::Applied => out.bulk(b"applied"),
+                EntryState::Ignored => out.bulk(b"ignored"),
+                EntryState::Failed(why) => out.bulk(format!("failed: {why}").as_bytes()),
+            }
+            count += 1;
+        }
+        count
+    });
+    Ok(())
+}
+
+fn reset(e: &mut Engine, a: &Args) -> Result {
+    let count = e.reset_shared_options(a.iter_from(2))?;
+    e.out.int(count as i64);
+    Ok(())
+}
+
+fn help(e: &mut Engine, _: &Args) -> Result {
+    crate::commands::help(
+        &mut e.out,
+        "SHARED",
+        &[
+            ("FORCE", "Let this connection's next change of users lock out replicas and sentinels."),
+            ("LIST", "The kind and name of each shared entry, and whether this server has applied it."),
+            ("RESET <option> [<option> ...]", "Stop sharing options: each server uses its own value again."),
+        ],
+    )
+}

@@ -1,0 +1,84 @@
+//! Refuses a change of users after which a connected replica or sentinel could not come back.
+//!
+//! Such a change does no harm at once, because the connection stays logged in. It breaks the group at the next failover.
+
+use super::users::UserChange;
+use crate::clients::{Class, Client, ClientFlags, Clients, Kept};
+use crate::error::{Error, Result};
+use crate::table::CommandTable;
+use crate::table::request::Request;
+use acl::{User, UserId, Users};
+
+const OF_REPLICAS: &[&str] = &["PING", "REPLCONF capa eof", "PSYNC ? -1"];
+const OF_VOTERS: &[&str] = &["QUORUM STATUS"];
+const OF_SENTINELS: &[&str] = &[
+    "PING",
+    "INFO",
+    "MULTI",
+    "EXEC",
+    "SLAVEOF NO ONE",
+    "REPLICAOF NO ONE",
+    "SUBSCRIBE __sentinel__:hello",
+    "PUBLISH __sentinel__:hello message",
+];
+
+/// What a client is to the group, and the requests that it needs.
+fn role_of(client: &Client) -> Option<(&'static str, &'static [&'static str])> {
+    if client.class() == Class::Replica {
+        Some(("replica", OF_REPLICAS))
+    } else if client.flags.any(ClientFlags::VOTER) {
+        Some(("voter", OF_VOTERS))
+    } else if client.is_sentinel() {
+        Some(("sentinel", OF_SENTINELS))
+    } else {
+        None
+    }
+}
+
+/// Whether a client could log in as this user again, in the way in which it has.
+fn could_log_in(client: &Client, user: &User) -> bool {
+    match &client.password_hash {
+        Some(hash) => user.may_log_in_by_hash(hash),
+        None if client.user == UserId::DEFAULT => user.is_open(),
+        // A certificate has named the user.
+        None => user.is_enabled(),
+    }
+}
+
+fn may_run(table: &'static CommandTable, user: &User, line: &str) -> bool {
+    let request = Kept::of_words(line.split(' ').map(str::as_bytes).collect::<Vec<_>>().into_iter());
+    let args = request.args();
+    table.resolve(&args).is_ok_and(|command| user.check(&Request::new(command, &args).for_acl()).is_ok())
+}
+
+/// What a client loses by a change of its user. What it has lost before does not count.
+fn loss(
+    table: &'static CommandTable,
+    client: &Client,
+    needs: &[&str],
+    old: &User,
+    new: Option<&User>,
+) -> Option<String> {
+    if !could_log_in(client, old) {
+        return None;
+    }
+    let Some(new) = new.filter(|new| could_log_in(client, new)) else { return Some("log in as it has".into()) };
+    let lost = needs.iter().find(|line| may_run(table, old, line) && !may_run(table, new, line))?;
+    Some(format!("run {}", lost.split(' ').next()?))
+}
+
+/// Fails with the first replica or sentinel that the changes would lock out.
+pub(super) fn check(clients: &Clients, users: &Users, table: &'static CommandTable, changes: &[UserChange]) -> Result {
+    for (_, client) in clients.iter() {
+        let (Some((role, needs)), name) = (role_of(client), users.name(client.user)) else { continue };
+        let Some((_, new)) = changes.iter().find(|(changed, _)| **changed == *name) else { continue };
+        if let Some(loss) = loss(table, client, needs, users.get(client.user), new.as_ref()) {
+            let after = format!(
+                "' would lock out the {role} at {}, which could no longer {loss}. Give it its new login first, or send SHARED FORCE before the change, on the same connection",
+                client.addr
+            );
+            return Err(Error::quoting("ERR This change of the user '", name, &after));
+        }
+    }
+    Ok(())
+}

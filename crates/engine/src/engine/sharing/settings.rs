@@ -1,0 +1,164 @@
+//! Shared options: `CONFIG SET` for the whole group, and giving an option back to each server's file.
+
+use super::users::UserChanges;
+use super::{Destination, Engine, Sharing};
+use crate::clients::action::Action;
+use crate::error::{Error, Result};
+use acl::DEFAULT_NAME;
+use options::{Config, Hook, Mark, OptionSpec};
+use shared::{Key, Kind, Record, Value};
+
+/// The shared part of a `CONFIG SET`, which has passed all checks.
+#[derive(Debug)]
+pub struct SharedSettings {
+    record: Record,
+    /// The default user, if the command sets `requirepass`.
+    users: UserChanges,
+}
+
+impl Sharing {
+    /// The entry that a change of this option changes, if this server follows that entry.
+    pub(super) fn key_of(&self, option: &OptionSpec) -> Option<Key> {
+        let key = if option.hook == Hook::Password {
+            Key::new(Kind::User, DEFAULT_NAME)
+        } else if option.is(Mark::Shared) {
+            Key::new(Kind::Option, option.name.as_bytes())
+        } else {
+            return None;
+        };
+        self.follows(&key).then_some(key)
+    }
+}
+
+/// Sets an option to a value as `CONFIG GET` shows it, unless `CONFIG SET` would refuse that.
+fn set(config: &mut Config, option: &'static OptionSpec, value: &[u8]) -> std::result::Result<(), String> {
+    let words = if option.takes_many() {
+        resp::split_args(value).map_err(|_| "unbalanced quotes")?
+    } else {
+        vec![value.to_vec()]
+    };
+    let mut next = config.clone();
+    option.parse(&mut next, &words.iter().map(Vec::as_slice).collect::<Vec<_>>())?;
+    if let Some(objection) = next.objection_to(option) {
+        return Err(objection);
+    }
+    config.take(option, &next);
+    Ok(())
+}
+
+impl Engine {
+    /// Checks the shared part of a `CONFIG SET` that gives the options `chosen` their values in `next`.
+    ///
+    /// # Errors
+    /// This server cannot change one of them for the group, or `requirepass` would lock out a replica or sentinel.
+    pub fn prepare_shared_settings(&mut self, chosen: &[&'static OptionSpec], next: &Config) -> Result<SharedSettings> {
+        let (mut changes, mut users) = (Vec::new(), UserChanges::default());
+        for option in chosen {
+            if option.hook == Hook::Password && self.shares_users() {
+                let mut user = self.acl.users.default_user().clone();
+                user.set_password(next.requirepass.get().as_bytes());
+                users = self.check_user_changes(vec![(DEFAULT_NAME.into(), Some(user))])?;
+                changes.append(&mut users.shared);
+            } else if let Some(key) = self.sharing.key_of(option) {
+                let value = Some(option.show(next).as_bytes().into());
+                if self.destination(&key, &value)? == Destination::Group {
+                    changes.push((key, value));
+                }
+            }
+        }
+        let record = if changes.is_empty() { Record::default() } else { self.record_of(changes)? };
+        Ok(SharedSettings { record, users })
+    }
+
+    /// Sets the options `chosen` to their values in `next`, and passes the shared ones on.
+    pub fn set_options(&mut self, chosen: &[&'static OptionSpec], next: &Config, shared: SharedSettings) {
+        self.change_local_users(shared.users);
+        self.publish_change(shared.record);
+        for option in chosen {
+            if let Some(key) = self
+                .sharing
+                .key_of(option)
+                .filter(|key| key.kind == Kind::Option && !self.sharing.table.shares(&key.kind))
+            {
+                // The primary shares nothing, and an entry from before would undo the change at the next start.
+                self.sharing.table.forget(&key);
+            }
+            if self.sharing.key_of(option).is_none_or(|key| self.sharing.table.get(&key).is_none()) {
+                self.sharing.own_values.remove(option.name);
+            }
+            self.config.take(option, next);
+            self.defer(Action::SettingChanged(option.hook));
+        }
+        self.apply_config();
+    }
+
+    /// `SHARED RESET`: each server of the group uses its own values of these options again. Returns how many were shared.
+    pub(in crate::engine) fn reset_shared_options<'a>(
+        &mut self,
+        names: impl Iterator<Item = &'a [u8]>,
+    ) -> Result<usize> {
+        let mut changes: Vec<(Key, Value)> = Vec::new();
+        for name in names {
+            // An option of a later release can be reset too.
+            let key = Key::new(Kind::Option, options::find(name).map_or(name, |option| option.name.as_bytes()));
+            let is_shared = self.sharing.table.get(&key).is_some_and(|entry| entry.value.is_some());
+            if !is_shared && !options::find(name).is_some_and(|option| option.is(Mark::Shared)) {
+                return Err(Error::quoting("ERR '", name, "' is not an option that a group can share"));
+            }
+            if self.destination(&key, &None)? != Destination::Group {
+                return Err(Error::fixed("ERR SHARED RESET needs a primary with replicate-config yes"));
+            }
+            if is_shared && changes.iter().all(|(other, _)| *other != key) {
+                changes.push((key, None));
+            }
+        }
+        let (count, record) = (changes.len(), self.record_of(changes)?);
+        self.publish_change(record);
+        Ok(count)
+    }
+
+    /// Makes these options what the table says.
+    pub(super) fn apply_shared_options(&mut self, keys: &[&Key]) {
+        for &key in keys {
+            let value = self.sharing.table.get(key).and_then(|entry| entry.value.clone());
+            let outcome = match (options::find(&key.name).filter(|option| option.is(Mark::Shared)), value) {
+                (Some(option), Some(value)) => self.override_option(option, &value),
+                (Some(option), None) => self.restore_option(option),
+                (None, Some(_)) => Err("this release shares no option of that name".into()),
+                (None, None) => Ok(()),
+            };
+            if let Err(why) = outcome {
+                self.report_unapplied(key.clone(), why);
+            }
+        }
+        if !keys.is_empty() {
+            self.apply_options();
+            self.defer(Action::Reconfigure);
+        }
+    }
+
+    fn override_option(&mut self, option: &'static OptionSpec, value: &[u8]) -> std::result::Result<(), String> {
+        let before = option.show(&self.config);
+        set(&mut self.config, option, value)?;
+        let (name, after) = (option.name, option.show(&self.config));
+        if after != before && !self.sharing.own_values.contains_key(name) {
+            self.defer(Action::Notice(format!(
+                "{name} is {after:?}, as the group shares it. That wins over this server's own {before:?}; SHARED RESET {name} on the primary gives it back"
+            )));
+        }
+        self.sharing.own_values.entry(name).or_insert(before);
+        self.defer(Action::SettingChanged(option.hook));
+        Ok(())
+    }
+
+    fn restore_option(&mut self, option: &'static OptionSpec) -> std::result::Result<(), String> {
+        let Some(own) = self.sharing.own_values.remove(option.name) else { return Ok(()) };
+        set(&mut self.config, option, own.as_bytes())?;
+        self.defer(Action::Notice(format!(
+            "{} is no longer shared, and is this server's own {own:?} again",
+            option.name
+        )));
+        self.defer(Action::SettingChanged(option.hook));
+        Ok(())
+    }
+}

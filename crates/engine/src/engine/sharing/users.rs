@@ -1,0 +1,178 @@
+//! Shared users: their entries, and changes that go to the group or stay on this server.
+
+use super::{Destination, Engine};
+use crate::clients::action::Action;
+use crate::error::Result;
+use acl::rules::{Terms, is_user_name};
+use acl::{DEFAULT_NAME, User, Users};
+use base::private::Private;
+use shared::{Key, Kind, Reach, Record, Value};
+
+/// A user's name, and what it becomes. `None` deletes it.
+pub(in crate::engine) type UserChange = (Box<[u8]>, Option<User>);
+
+/// A change of users that has passed all checks.
+#[derive(Debug, Default)]
+pub(super) struct UserChanges {
+    local: Vec<UserChange>,
+    /// The entries for the group.
+    pub shared: Vec<(Key, Value)>,
+}
+
+/// The rules of a user, each in quotes. They have only the hashes of its passwords.
+fn encode(user: &User) -> Value {
+    let mut text = Vec::new();
+    for rule in user.rules() {
+        base::text::quote(&rule, &mut text);
+        text.push(b' ');
+    }
+    text.pop();
+    Some(text.into())
+}
+
+/// The error names no rule, because a rule may be a hash.
+fn decode(name: &[u8], value: &[u8]) -> std::result::Result<User, &'static str> {
+    let rules = resp::split_args(value)
+        .ok()
+        .filter(|_| is_user_name(name))
+        .ok_or("its entry is malformed, so the user is off")?;
+    let rules: Vec<&[u8]> = rules.iter().map(Vec::as_slice).collect();
+    User::new(Terms::default())
+        .with(&rules, Terms::default())
+        .map_err(|_| "this release does not know one of its rules, so the user is off")
+}
+
+impl Engine {
+    /// Whether `replicate-acl` is on.
+    pub(super) fn shares_users(&self) -> bool {
+        self.sharing.switches.users
+    }
+
+    /// Changes users: all of them or none.
+    pub(in crate::engine) fn change_users(&mut self, changes: Vec<UserChange>) -> Result {
+        if !self.shares_users() {
+            self.put_users(changes);
+            return Ok(());
+        }
+        let mut checked = self.check_user_changes(changes)?;
+        let shared = std::mem::take(&mut checked.shared);
+        let record = if shared.is_empty() { Record::default() } else { self.record_of(shared)? };
+        self.change_local_users(checked);
+        self.publish_change(record);
+        Ok(())
+    }
+
+    /// `ACL LOAD`: these become all users.
+    ///
+    /// # Errors
+    /// Under `replicate-acl`, if a shared user would change on a replica, or a replica or sentinel would be locked out.
+    pub fn load_users(&mut self, users: Users) -> Result {
+        if !self.shares_users() {
+            self.replace_users(users);
+            return Ok(());
+        }
+        let present = &self.acl.users;
+        // In a cluster, users that this shard has from its start must reach the other shards too.
+        let is_unspread = |name: &[u8]| {
+            let entry = self.sharing.table.get(&Key::new(Kind::User, name));
+            self.reach() == Reach::Cluster && !self.store.is_replica && entry.is_none_or(|entry| entry.version == 0)
+        };
+        let mut changes: Vec<UserChange> = Vec::new();
+        for (name, user) in users.iter() {
+            if present.find(name).is_none_or(|id| present.get(id) != user) || is_unspread(name) {
+                changes.push((name.into(), Some(user.clone())));
+            }
+        }
+        changes
+            .extend(present.iter().filter(|(name, _)| users.find(name).is_none()).map(|(name, _)| (name.into(), None)));
+        self.change_users(changes)
+    }
+
+    pub(super) fn check_user_changes(&mut self, changes: Vec<UserChange>) -> Result<UserChanges> {
+        let is_forced = self.clients.caller_mut().is_some_and(|client| std::mem::take(&mut client.forces_change));
+        let mut checked = UserChanges::default();
+        for (name, user) in &changes {
+            let (key, value) = (Key::new(Kind::User, name), user.as_ref().and_then(encode));
+            match self.destination(&key, &value)? {
+                Destination::Group => checked.shared.push((key, value)),
+                Destination::Server => checked.local.push((name.clone(), user.clone())),
+                Destination::Nowhere => {}
+            }
+        }
+        if !is_forced {
+            super::lockout::check(&self.clients, &self.acl.users, self.table, &changes)?;
+        }
+        Ok(checked)
+    }
+
+    pub(super) fn change_local_users(&mut self, checked: UserChanges) {
+        for (name, _) in &checked.local {
+            // The primary shares nothing, and an entry from before would undo the change at the next start.
+            if !self.sharing.is_local(name) {
+                self.sharing.table.forget(&Key::new(Kind::User, name));
+            }
+        }
+        self.put_users(checked.local);
+    }
+
+    /// The entries for the users that the table lacks: all of them, or only those that have stopped being local.
+    pub(super) fn unshared_users(&self, all: bool) -> Vec<(Key, Value)> {
+        let mut entries = Vec::new();
+        for (name, user) in self.acl.users.iter().filter(|(name, _)| all || self.is_adopted(name)) {
+            let key = Key::new(Kind::User, name);
+            if self.sharing.follows(&key) && self.sharing.table.get(&key).is_none() {
+                entries.push((key, encode(user)));
+            }
+        }
+        entries
+    }
+
+    fn is_adopted(&self, name: &[u8]) -> bool {
+        self.sharing.adopted.iter().any(|adopted| adopted.as_bytes() == name)
+    }
+
+    /// Makes these users what the table says. With `is_whole`, the table has all users that are not local.
+    pub(super) fn apply_shared_users(&mut self, keys: &[&Key], is_whole: bool) {
+        let mut changes: Vec<UserChange> = Vec::new();
+        let has_all = is_whole && self.sharing.table.shares(&Kind::User);
+        for &key in keys {
+            if is_whole && !has_all && self.sharing.table.get(key).is_none() {
+                // The primary shares no users, so its table says nothing about this one.
+                continue;
+            }
+            let value = self.sharing.table.get(key).and_then(|entry| entry.value.clone());
+            let user = value.map(|value| {
+                decode(&key.name, &value).unwrap_or_else(|why| {
+                    // The unknown rule may be one that denies something.
+                    self.report_unapplied(key.clone(), why.into());
+                    User::new(Terms::default())
+                })
+            });
+            if is_user_name(&key.name) {
+                changes.push(((*key.name).into(), user));
+            }
+        }
+        if has_all && self.shares_users() {
+            changes.extend(self.users_outside_table().into_iter().map(|name| (name, None)));
+        }
+        self.put_users(changes);
+    }
+
+    /// The users that this server has only from its own files, and logs that they go.
+    fn users_outside_table(&mut self) -> Vec<Box<[u8]>> {
+        let is_outside = |name: &[u8]| {
+            let is_kept = name == DEFAULT_NAME || self.sharing.is_local(name) || self.is_adopted(name);
+            !is_kept && self.sharing.table.get(&Key::new(Kind::User, name)).is_none()
+        };
+        let names: Vec<Box<[u8]>> =
+            self.acl.users.iter().map(|(name, _)| name).filter(|name| is_outside(name)).map(Into::into).collect();
+        if let Some(first) = names.first() {
+            self.defer(Action::Warn(format!(
+                "The group's shared users win over this server's own: {} that the group lacks are removed, such as {}. To keep a user, create it on the primary, or list it in replicate-acl-local",
+                names.len(),
+                Private(base::text::quoted(first))
+            )));
+        }
+        names
+    }
+}
