@@ -130,6 +130,22 @@ pub fn append_unsynced(path: impl AsRef<Path>, text: &str) -> io::Result<()> {
     OpenOptions::new().create(true).append(true).open(path)?.write_all(text.as_bytes())
 }
 
+/// The first `limit` bytes of a regular file. Anything else is an error, because a pipe or a device could make the caller wait.
+pub fn read_regular(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
+    let check = |metadata: fs::Metadata| match metadata.is_file() {
+        true => Ok(()),
+        false => Err(io::Error::other("it is not a regular file")),
+    };
+    // Merely opening a device may have effects. The path can change between the two checks.
+    check(fs::metadata(path)?)?;
+    let flags = rustix::fs::OFlags::NONBLOCK | rustix::fs::OFlags::NOCTTY;
+    let file = OpenOptions::new().read(true).custom_flags(flags.bits() as i32).open(path)?;
+    check(file.metadata()?)?;
+    let mut bytes = Vec::new();
+    file.take(limit).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
 /// Checks that this process may create files in a folder.
 pub fn check_writable(folder: &Path) -> io::Result<()> {
     // `access` looks at the permissions first, and changing those would not help.

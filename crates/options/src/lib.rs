@@ -17,6 +17,7 @@ pub mod missing;
 mod names;
 pub mod nearest;
 pub mod notify;
+mod password_files;
 mod primary_port;
 mod quorum;
 mod renames;
@@ -228,6 +229,9 @@ impl Config {
             return Some(conflict.to_string());
         }
         if let Some((_, why)) = self.primary_port_conflict().filter(|(other, _)| *other == option.name) {
+            return Some(why);
+        }
+        if let Some((_, why)) = self.password_conflicts().into_iter().find(|(names, _)| names.contains(&option.name)) {
             return Some(why);
         }
         self.quorum_conflict_of(option.name).map(|conflict| conflict.to_string())

@@ -178,6 +178,8 @@ options! {
     primaryuser: Text = "".into(), "masteruser" | "primaryuser", Secret, Works(Replication), hook PrimaryLink;
     /// The password that a replica gives to its primary. Set it on primaries too, since a failover turns them into replicas.
     primaryauth: Text = "".into(), "masterauth" | "primaryauth", Secret, Works(Replication), hook PrimaryLink;
+    /// A file that holds the password in place of `masterauth`. It is read at each login, and open links log in again when it changes.
+    primaryauth_file: Text = "".into(), "masterauth-file" | "primaryauth-file", Live, Works(Replication), hook PrimaryLink, marks [Own, Protected];
     /// The address that a node announces to its cluster: an IP address, or a host name of at most 45 characters.
     cluster_announce_ip: Text = "".into(), "cluster-announce-ip", Live, Works(Cluster), hook Cluster;
     /// The host name that a node announces to its cluster.
@@ -620,6 +622,8 @@ options! {
     sentinel_hint_user: Text = "".into(), "sentinel-hint-user", Secret, Works(Failover), marks [Own];
     /// The password for the sentinels that a starting primary asks, those of `sentinel-hint` and those that it remembers.
     sentinel_hint_pass: Text = "".into(), "sentinel-hint-pass", Secret, Works(Failover), marks [Own];
+    /// A file that holds the password in place of `sentinel-hint-pass`. It is read at each login.
+    sentinel_hint_pass_file: Text = "".into(), "sentinel-hint-pass-file", Live, Works(Failover), marks [Own, Protected];
     /// How many servers vote in a commit quorum, where the primary replies only once a majority of them has the data; 0 replicates
     /// asynchronously. Once a group exists, only `CONFIG SET` on its primary changes the number.
     quorum_voters: Voters = Voters(0), "quorum-voters", Live, Works(Quorum), hook Voters, marks [Own];

@@ -40,17 +40,17 @@ fn address((host, port): HostPort) -> Address {
     Address { host, port }
 }
 
-fn login(user: &str, password: &str) -> Option<Login> {
-    (!password.is_empty())
-        .then(|| Login { user: (!user.is_empty()).then(|| user.to_owned()), password: password.to_owned() })
+fn for_client(crate::config::Login { user, password }: crate::config::Login) -> Login {
+    Login { user: (!user.is_empty()).then_some(user), password }
 }
 
 impl Knowledge {
     /// Copies, on the event loop.
     pub fn of(services: &Services, e: &Engine, process: &Process) -> Self {
         let config = e.config();
-        let (user, password) = (config.primaryuser.get(), config.primaryauth.get());
-        let name = if user.is_empty() || password.is_empty() { DEFAULT_NAME } else { user.as_bytes() };
+        let login = crate::config::login(config);
+        let crate::config::Login { user, password } = login.clone().unwrap_or_default();
+        let name = if user.is_empty() { DEFAULT_NAME } else { user.as_bytes() };
         let reader = e.acl().users.log_in(name, &acl::hash_password(password.as_bytes()));
         // The picture shows no sum over clients, so they are not counted.
         let source = Source { services, e, process, census: &Census::default().into(), reader };
@@ -72,8 +72,8 @@ impl Knowledge {
             watch: None,
             name: None,
             sentinels: Vec::new(),
-            login: login(user, password),
-            sentinel_login: login(config.sentinel_hint_user.get(), config.sentinel_hint_pass.get()),
+            login: login.map(for_client),
+            sentinel_login: crate::config::sentinel_login(config).map(for_client),
             connector: services.encryption.connector(config),
             listening: Listening { hosts: config.bind.0.clone(), ports, announced },
         };

@@ -1,8 +1,11 @@
 //! The options: reading them at the start, writing them back, and translating them for the member and the cluster.
 
 pub mod cluster;
+mod logins;
 pub mod member;
 pub mod read;
+
+pub use logins::{Login, login, sentinel_login};
 
 use crate::os::log::log;
 use datafiles::disk::RealDisk;

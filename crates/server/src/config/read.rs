@@ -47,7 +47,10 @@ pub fn read(args: &[String], mut config: Config) -> Result<Config, String> {
     config.reject_unsupported().map_err(|refusal| refusal.to_string())?;
     let of_cluster = config.cluster_conflicts().map(|conflict| (conflict.option, conflict.to_string()));
     let of_quorum = config.quorum_conflicts().map(|conflict| (conflict.option(), conflict.to_string()));
-    if let Some((option, conflict)) = of_cluster.chain(of_quorum).chain(config.primary_port_conflict()).next() {
+    // The error shows the option's line, so it names the file and not the password.
+    let of_passwords = config.password_conflicts().into_iter().map(|([_, file], why)| (file, why));
+    let others = config.primary_port_conflict().into_iter().chain(of_passwords);
+    if let Some((option, conflict)) = of_cluster.chain(of_quorum).chain(others).next() {
         let place = config.given.get(option).map_or(String::new(), |place| format!("{place}\n"));
         return Err(format!("{place}{conflict}"));
     }

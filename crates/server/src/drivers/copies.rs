@@ -121,10 +121,8 @@ fn requests(config: &Config, identity: &Identity) -> Vec<Vec<u8>> {
         request
     };
     let mut requests = Vec::new();
-    match (config.primaryuser.get().as_bytes(), config.primaryauth.get().as_bytes()) {
-        (_, []) => {}
-        ([], password) => requests.push(encode(&[b"AUTH", password])),
-        (user, password) => requests.push(encode(&[b"AUTH", user, password])),
+    if let Some(login) = crate::config::login(config) {
+        requests.push(encode(&login.words()));
     }
     if let Some(words) = config.group_name.request() {
         requests.push(encode(&words));

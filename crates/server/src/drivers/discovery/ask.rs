@@ -1,5 +1,6 @@
 //! Asks one sentinel for the primary, over a blocking connection, and recognizes this server's own addresses in the answer.
 
+use crate::config::Login;
 use crate::os::dialer::{self, Age};
 use base::group_name::{self, GroupName};
 use client::Connection;
@@ -30,8 +31,7 @@ pub struct Question {
     until: Instant,
     /// How connections are encrypted, if they are.
     connector: Option<tls::Connector>,
-    /// The arguments of `AUTH`; none without `sentinel-hint-pass`.
-    credentials: Vec<String>,
+    login: Option<Login>,
     own: Own,
     group_name: GroupName,
 }
@@ -107,9 +107,6 @@ fn addresses(host: &str) -> Vec<IpAddr> {
 impl Question {
     /// A question that times out after `limit`, counted from now.
     pub fn new(config: &Config, connector: Option<tls::Connector>, name: &str, limit: Duration) -> Self {
-        let (user, pass) = (config.sentinel_hint_user.get(), config.sentinel_hint_pass.get());
-        let credentials =
-            [user, pass].into_iter().filter(|word| !word.is_empty() && !pass.is_empty()).map(str::to_owned).collect();
         let ports = [config.port.get(), config.tls_port.get(), config.replica_announce_port.get()];
         let ports = ports.into_iter().filter(|port| *port > 0).map(|port| port as u16).collect();
         let own = Own { ports, announced: config.replica_announce_ip.get().to_owned(), bound: config.bind.0.clone() };
@@ -118,7 +115,7 @@ impl Question {
             limit,
             until: Instant::now() + limit,
             connector,
-            credentials,
+            login: crate::config::sentinel_login(config),
             own,
             group_name: config.group_name,
         }
@@ -158,10 +155,9 @@ impl Question {
                 .map_err(|why| Failure::Handshake(why.to_string()))?;
         }
         let mut request = Vec::new();
-        let mut logs_in = !self.credentials.is_empty();
-        if logs_in {
-            let words: Vec<_> = ["AUTH"].into_iter().chain(self.credentials.iter().map(String::as_str)).collect();
-            resp::encode_command(&mut request, words.into_iter().map(str::as_bytes));
+        let mut logs_in = self.login.is_some();
+        if let Some(login) = &self.login {
+            login.encode(&mut request);
         }
         let mut asks_name = self.group_name.is_set();
         if asks_name {

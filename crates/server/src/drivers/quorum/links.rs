@@ -50,11 +50,10 @@ impl Links {
     }
 
     pub(super) fn open(&mut self, cx: &mut Context, link: u64, address: HostPort) {
-        let (user, password) = (cx.engine.config().primaryuser.get(), cx.engine.config().primaryauth.get());
-        let (logs_in, mut output) = (!password.is_empty(), Vec::new());
-        if logs_in {
-            let words: Vec<&str> = ["AUTH", user, password].into_iter().filter(|word| !word.is_empty()).collect();
-            resp::encode_command(&mut output, words.into_iter().map(str::as_bytes));
+        let login = crate::config::login(cx.engine.config());
+        let (logs_in, mut output) = (login.is_some(), Vec::new());
+        if let Some(login) = &login {
+            login.encode(&mut output);
         }
         let tells_name = cx.engine.config().group_name.is_set();
         if let Some(words) = cx.engine.config().group_name.request() {

@@ -142,11 +142,12 @@ impl Relay {
 
     fn configure(&mut self, cx: &Context) {
         let config = cx.engine.config();
+        let login = crate::config::login(config).unwrap_or_default();
         self.core.configure(Settings {
             group_name: config.group_name.is_set().then(|| config.group_name.to_string()),
             timeout_ms: config.primary_port_timeout.get(),
-            user: config.primaryuser.get().into(),
-            password: config.primaryauth.get().into(),
+            user: login.user,
+            password: login.password,
             is_protected: config.protected_mode,
         });
     }

@@ -229,11 +229,12 @@ impl PrimaryLink {
         self.candidates = Candidates::default();
         log!(Notice, "Non blocking connect for SYNC fired the event.");
         let config = cx.engine.config();
+        let login = crate::config::login(config).unwrap_or_default();
         let identity = Identity {
             port: crate::config::member::announced_port(config),
             announce_ip: config.replica_announce_ip.get().to_owned(),
-            user: config.primaryuser.get().to_owned(),
-            password: config.primaryauth.get().to_owned(),
+            user: login.user,
+            password: login.password,
             version: repl::FieldFormat::ANNOUNCED.to_owned(),
             group_name: config.group_name,
             ..Identity::default()

@@ -17,11 +17,10 @@ const STEP: Duration = Duration::from_secs(2);
 pub fn ask(cx: &Context, threads: &LoopHandle<WorkerEvent>, host: String, port: u16) {
     let config = cx.engine.config();
     let connector = cx.encryption.connector(config).map(|all| all.for_host(&host));
-    let (user, password, mut request) = (config.primaryuser.get(), config.primaryauth.get(), Vec::new());
-    let logs_in = !password.is_empty();
-    if logs_in {
-        let words: Vec<&str> = ["AUTH", user, password].into_iter().filter(|word| !word.is_empty()).collect();
-        resp::encode_command(&mut request, words.into_iter().map(str::as_bytes));
+    let (login, mut request) = (crate::config::login(config), Vec::new());
+    let logs_in = login.is_some();
+    if let Some(login) = &login {
+        login.encode(&mut request);
     }
     let is_named = config.group_name.is_set();
     if let Some(words) = config.group_name.request() {

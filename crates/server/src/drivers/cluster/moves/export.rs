@@ -58,13 +58,11 @@ impl Export {
         if let Err(error) = result.and_then(|()| cx.connections.connected(conn)) {
             return Some(unreachable(&error));
         }
-        let (user, password) = (cx.engine.config().primaryuser.get(), cx.engine.config().primaryauth.get());
-        if password.is_empty() {
+        let Some(login) = crate::config::login(cx.engine.config()) else {
             self.awaited = Awaited::Acceptance;
             return Some(JobEvent::Opened);
-        }
-        let words: Vec<_> = ["AUTH", user, password].into_iter().filter(|word| !word.is_empty()).collect();
-        self.outflow.push_words(words.into_iter().map(str::as_bytes));
+        };
+        self.outflow.push_words(login.words().into_iter());
         self.awaited = Awaited::Login;
         None
     }

@@ -1,0 +1,104 @@
+//! The logins that this process gives to others. A password comes from its option, or from a file that is read each time.
+
+use crate::os::log::log;
+use options::Config;
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+use std::{fmt, io};
+
+/// Before its login a client may send little, so a much longer password could not work.
+const PASSWORD_BYTES_MAX: usize = 4096;
+
+/// What the earlier reads of each password file have found, by its path.
+static FILES: Mutex<BTreeMap<String, Findings>> = Mutex::new(BTreeMap::new());
+
+#[derive(Default)]
+struct Findings {
+    password: Option<String>,
+    /// The failure that is in the log, until a read succeeds.
+    failure: Option<String>,
+}
+
+/// The arguments of `AUTH`.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Login {
+    /// Empty for the default user.
+    pub user: String,
+    /// The password.
+    pub password: String,
+}
+
+impl fmt::Debug for Login {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Login").finish_non_exhaustive()
+    }
+}
+
+impl Login {
+    /// The words of the request that logs in.
+    pub fn words(&self) -> Vec<&[u8]> {
+        let user = (!self.user.is_empty()).then_some(self.user.as_bytes());
+        [Some(&b"AUTH"[..]), user, Some(self.password.as_bytes())].into_iter().flatten().collect()
+    }
+
+    /// Appends that request.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        resp::encode_command(out, self.words().into_iter());
+    }
+}
+
+/// How this server logs in to the others of its group: `masteruser`, with `masterauth` or `masterauth-file`.
+pub fn login(config: &Config) -> Option<Login> {
+    choose(config.primaryuser.get(), config.primaryauth.get(), config.primaryauth_file.get())
+}
+
+/// How this server logs in to sentinels: `sentinel-hint-user`, with `sentinel-hint-pass` or `sentinel-hint-pass-file`.
+pub fn sentinel_login(config: &Config) -> Option<Login> {
+    choose(config.sentinel_hint_user.get(), config.sentinel_hint_pass.get(), config.sentinel_hint_pass_file.get())
+}
+
+fn choose(user: &str, password: &str, path: &str) -> Option<Login> {
+    let password = if path.is_empty() { password.to_owned() } else { password_in(path)? };
+    (!password.is_empty()).then(|| Login { user: user.to_owned(), password })
+}
+
+/// The password in a file. While the file is unusable, as in the middle of an edit, it is the last one that the file had.
+pub fn password_in(path: &str) -> Option<String> {
+    let outcome = read(path);
+    let mut files = FILES.lock().unwrap_or_else(PoisonError::into_inner);
+    let known = files.entry(path.to_owned()).or_default();
+    match outcome {
+        Ok(password) => {
+            if known.failure.take().is_some() {
+                log!(Notice, "The password file {path} is usable again");
+            }
+            if known.password.as_ref().is_some_and(|old| *old != password) {
+                log!(Notice, "The password file {path} has a new password");
+            }
+            known.password = Some(password);
+        }
+        Err(error) => {
+            let failure = error.to_string();
+            if known.failure.as_ref() != Some(&failure) {
+                let effect =
+                    if known.password.is_some() { "Its last password stays in use" } else { "No password is sent" };
+                log!(Warning, "Can't use the password file {path}: {failure}. {effect}");
+                known.failure = Some(failure);
+            }
+        }
+    }
+    known.password.clone()
+}
+
+fn read(path: &str) -> io::Result<String> {
+    // One byte for the newline, and one that shows an excess.
+    let mut bytes = datafiles::disk::read_regular(path.as_ref(), PASSWORD_BYTES_MAX as u64 + 2)?;
+    bytes.pop_if(|last| *last == b'\n');
+    if bytes.is_empty() {
+        return Err(io::Error::other("it is empty"));
+    }
+    if bytes.len() > PASSWORD_BYTES_MAX {
+        return Err(io::Error::other(format!("it has more than {PASSWORD_BYTES_MAX} bytes")));
+    }
+    String::from_utf8(bytes).map_err(|_| io::Error::other("it is not UTF-8"))
+}
