@@ -50,6 +50,16 @@ const ONLY_OURS: &[&str] = &[
     "started_as_primary_ms_ago",
     "repl_log_spilled_bytes",
     "replicas_waiting_psync",
+    "replicate_acl",
+    "replicate_config",
+    "shared_acl",
+    "shared_config",
+    "shared_entries",
+    "shared_bytes",
+    "shared_digest",
+    "shared_cluster_digest",
+    "shared_unapplied",
+    "shared_local_users",
 ];
 
 #[test]

@@ -42,6 +42,10 @@ impl Row {
         Self { entry, bytes: bytes.len(), hash: xxhash_rust::xxh3::xxh3_64(&bytes) }
     }
 
+    fn is_value(&self) -> bool {
+        self.entry.value.is_some() && self.entry.key.kind != Kind::Sharing
+    }
+
     fn cluster_hash(&self) -> u64 {
         if self.entry.version > 0 { self.hash } else { 0 }
     }
@@ -51,6 +55,7 @@ impl Row {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Table {
     rows: BTreeMap<Key, Row>,
+    values: usize,
     bytes: usize,
     digest: u64,
     cluster_digest: u64,
@@ -84,6 +89,11 @@ impl Table {
     /// Whether the primary shares this kind.
     pub fn shares(&self, kind: &Kind) -> bool {
         self.get(&Key::marker(kind)).is_some_and(|entry| entry.value.is_some())
+    }
+
+    /// How many entries are neither deleted nor markers.
+    pub fn values(&self) -> usize {
+        self.values
     }
 
     /// The length of its entries in a record.
@@ -177,6 +187,7 @@ impl Table {
             self.forget(&entry.key);
             if !is_forgotten(&entry) {
                 let row = Row::new(entry);
+                self.values += usize::from(row.is_value());
                 self.bytes += row.bytes;
                 self.digest ^= row.hash;
                 self.cluster_digest ^= row.cluster_hash();
@@ -192,6 +203,7 @@ impl Table {
     /// Removes an entry without a trace.
     pub fn forget(&mut self, key: &Key) {
         if let Some(row) = self.rows.remove(key) {
+            self.values -= usize::from(row.is_value());
             self.bytes -= row.bytes;
             self.digest ^= row.hash;
             self.cluster_digest ^= row.cluster_hash();

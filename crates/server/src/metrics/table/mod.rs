@@ -11,6 +11,7 @@ mod quorum;
 mod replication;
 mod sentinel;
 mod server;
+mod sharing;
 mod stats;
 
 use super::Source;

@@ -3,7 +3,7 @@
 //! Charts search this section with `grep role` and `grep master_link_status`, so no other field may contain these words. Operators take
 //! the fields of `slaveN` by position.
 
-use super::{Labels, RECORD_ID, Snapshot, Source, Value, quorum, rows};
+use super::{Labels, RECORD_ID, Snapshot, Source, Value, quorum, rows, sharing};
 use crate::drivers::replication::link::SyncReason;
 use crate::drivers::replication::spill::Spill;
 use member::quorum::State;
@@ -166,5 +166,6 @@ pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut
         "_" => e.stats().promotions,
             Counter "rekindle_promotions_total": "Times that this server changed from replica to primary.";
     );
+    sharing::sharing(source, out);
     quorum::quorum(source, group, out);
 }

@@ -1,0 +1,34 @@
+//! Metrics of the users and options that a group shares. They are part of the section Replication, so that one reply has a digest and its offset.
+
+use super::{Snapshot, Source, rows};
+use shared::Kind;
+
+pub(super) fn sharing(Source { e, .. }: Source, out: &mut Snapshot) {
+    let (config, table) = (e.config(), e.sharing().table());
+    // A sample is a double, which cannot hold a whole digest.
+    let as_sample = |digest: u64| digest >> 32;
+    rows!(out,
+        "replicate_acl" => config.replicate_acl,
+            Gauge "rekindle_replicate_acl": "1 if replicate-acl is on.";
+        "replicate_config" => config.replicate_config,
+            Gauge "rekindle_replicate_config": "1 if replicate-config is on.";
+        "shared_acl" => table.shares(&Kind::User),
+            Gauge "rekindle_shared_acl": "1 if the table has the users of this server's primary.";
+        "shared_config" => table.shares(&Kind::Option),
+            Gauge "rekindle_shared_config": "1 if the table has the shared options of this server's primary.";
+        "shared_entries" => table.values(),
+            Gauge "rekindle_shared_entries": "Entries that SHARED LIST shows.";
+        "shared_bytes" => table.bytes(),
+            Gauge "rekindle_shared_bytes": "Size of the table of shared entries.";
+        "shared_digest" => format!("{:016x}", table.digest());
+        "shared_cluster_digest" => format!("{:016x}", table.cluster_digest());
+        "_" => as_sample(table.digest()),
+            Gauge "rekindle_shared_digest": "Checksum of the table. The members of a group have the same one at the same offset.";
+        "_" => as_sample(table.cluster_digest()),
+            Gauge "rekindle_shared_cluster_digest": "Checksum of the entries that all shards of a cluster have in the end.";
+        "shared_unapplied" => e.sharing().unapplied(),
+            Gauge "rekindle_shared_unapplied": "Shared entries that this server should apply and cannot.";
+        "shared_local_users" => config.replicate_acl_local.0.len(),
+            Gauge "rekindle_shared_local_users": "Names in replicate-acl-local.";
+    );
+}
