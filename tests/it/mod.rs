@@ -78,6 +78,7 @@ mod sentinel_replies;
 mod sentinel_upgrades;
 mod sentinels;
 mod settings;
+mod shared;
 mod signals;
 mod stopping;
 mod streams;

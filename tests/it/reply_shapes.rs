@@ -510,8 +510,9 @@ const LINES: &[&str] = &[
 /// Commands that have no reply of their own to compare, or one that another test looks at: they take the connection over
 /// or end it; Redis 7.0 does not have the last ones.
 const APART: &[&str] = &[
-    // No peer has it.
+    // No peer has these.
     "quorum",
+    "shared",
     "quit",
     "monitor",
     "sync",

@@ -1,0 +1,229 @@
+//! `replicate-acl`.
+
+use super::{SHARING, catch_up, logs_in, replica_of, sharing, users, wait_on};
+use crate::it::quorum::Voters;
+use crate::support::client::{Client, text};
+use crate::support::sentinel::{Group, NAME, Sentinel};
+use crate::support::{Folder, Product, Server, ours};
+use std::time::Duration;
+
+/// The SHA-256 of `secret`, by `sha256sum`.
+const HASH: &str = "2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b";
+const APP: [&str; 7] = ["ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all"];
+
+#[test]
+fn every_kind_of_change_reaches_a_chain_and_a_later_replica() {
+    let folder = Folder::new();
+    let file = folder.file("users.acl");
+    std::fs::write(&file, "user first on >one +ping\n").unwrap();
+    let primary = sharing(&["--aclfile", &file]);
+    // The server in the middle follows nothing, and passes everything on.
+    let middle = ours(&["--replicaof", "127.0.0.1", &primary.port.to_string()]);
+    catch_up(&middle, &primary);
+    let last = replica_of(&middle, &[]);
+    wait_on(&last, || logs_in(&last, "first", "one"));
+    std::fs::write(&file, "user loaded on >two (~a* +get) &news\nuser gone on nopass\n").unwrap();
+    for change in [&["ACL", "LOAD"][..], &APP, &["ACL", "SETUSER", "app", "-flushall", "(%R~a\"b +get)"]] {
+        primary.ok(change);
+    }
+    assert_eq!(primary.int(&["ACL", "DELUSER", "gone", "gone", "unknown"]), 1);
+    catch_up(&last, &primary);
+    let later = replica_of(&middle, &[]);
+    for server in [&last, &later] {
+        assert_eq!(users(server), users(&primary));
+        let logins = [("first", "one"), ("loaded", "two"), ("app", "secret"), ("gone", "")];
+        assert_eq!(logins.map(|(user, password)| logs_in(server, user, password)), [false, true, true, false]);
+    }
+    assert_eq!(users(&middle).len(), 1);
+}
+
+#[test]
+fn a_replica_refuses_a_change_and_names_the_primary() {
+    let primary = sharing(&[]);
+    primary.ok(&APP);
+    let replica = replica_of(&primary, &[]);
+    for change in [
+        &["ACL", "SETUSER", "app", "off"][..],
+        &["ACL", "SETUSER", "new"],
+        &["ACL", "DELUSER", "app"],
+        &["CONFIG", "SET", "requirepass", "x"],
+    ] {
+        let answer = replica.text(change);
+        assert!(answer.starts_with("READONLY") && answer.ends_with(&format!("127.0.0.1:{}", primary.port)), "{answer}");
+    }
+    // A tool that sends the primary's command to every server succeeds.
+    replica.ok(&APP);
+    assert_eq!(users(&replica), users(&primary));
+}
+
+#[test]
+fn local_users_are_neither_sent_nor_overwritten_and_other_own_users_go() {
+    let primary = sharing(&["--replicate-acl-local", "mine", "--user", "mine", "on", ">primary"]);
+    primary.ok(&["ACL", "SETUSER", "admin", "on", ">theirs"]);
+    let own = ["--user", "admin", "on", ">ours", "--user", "stray", "on", ">stray"];
+    let replica = replica_of(&primary, &[&["--replicate-acl-local", "admin"][..], &own].concat());
+    primary.ok(&["ACL", "SETUSER", "mine", ">more"]);
+    assert_eq!(primary.int(&["ACL", "DELUSER", "admin"]), 1);
+    catch_up(&replica, &primary);
+    let logins = [("admin", "ours"), ("admin", "theirs"), ("mine", "primary"), ("stray", "stray")];
+    assert_eq!(logins.map(|(user, password)| logs_in(&replica, user, password)), [true, false, false, false]);
+    assert!(replica.log().contains("are removed, such as \"stray\""), "{}", replica.log());
+    replica.ok(&["ACL", "SETUSER", "admin", ">again"]);
+
+    primary.ok(&["CONFIG", "SET", "replicate-acl-local", ""]);
+    wait_on(&replica, || logs_in(&replica, "mine", "more"));
+    assert!(logs_in(&primary, "mine", "more"));
+}
+
+#[test]
+fn users_come_back_from_each_kind_of_file_and_win_over_the_configuration() {
+    let aof = ["--appendonly", "yes"];
+    let commands = ["--appendonly", "yes", "--aof-use-rdb-preamble", "no"];
+    for (options, rewrites) in [(&["--save", "3600 1"][..], false), (&aof, false), (&aof, true), (&commands, true)] {
+        let mut server = sharing(&[options, &["--user", "old", "on", ">old"]].concat());
+        server.ok(&APP);
+        assert_eq!(server.int(&["ACL", "DELUSER", "old"]), 1);
+        if rewrites {
+            server.call(&["BGREWRITEAOF"]);
+            wait_on(&server, || server.number("aof_rewrites") > 0 && server.number("aof_rewrite_in_progress") == 0);
+        }
+        server.shutdown(&[]);
+        server.restart();
+        wait_on(&server, || server.info("loading") == "0");
+        assert!(logs_in(&server, "app", "secret") && !logs_in(&server, "old", "old"), "{options:?}\n{}", server.log());
+    }
+}
+
+#[test]
+fn neither_a_password_nor_its_hash_is_shown() {
+    let primary = sharing(&["--loglevel", "debug", "--save", "3600 1"]);
+    let replica = replica_of(&primary, &["--loglevel", "debug", "--slowlog-log-slower-than", "0"]);
+    let mut monitor = replica.client();
+    monitor.ok(&["MONITOR"]);
+    primary.ok(&APP);
+    primary.ok(&["SET", "end", "1"]);
+    let mut shown = String::new();
+    while !shown.contains("\"end\"") {
+        shown += &text(&monitor.reply());
+    }
+    assert!(shown.contains("\"PING\" \"(redacted)\""), "{shown}");
+    shown += &format!("{:?}", replica.call(&["SLOWLOG", "GET", "-1"]));
+    shown += &(primary.log() + &replica.log() + &format!("{:?}", replica.call(&["SHARED", "LIST"])));
+    assert!(!shown.contains("secret") && !shown.contains(HASH), "{shown}");
+
+    primary.ok(&["CONFIG", "SET", "rdbcompression", "no"]);
+    primary.ok(&["SAVE"]);
+    let file = String::from_utf8_lossy(&std::fs::read(primary.folder.file("dump.rdb")).unwrap()).into_owned();
+    assert!(file.contains(HASH) && !file.contains("secret"));
+}
+
+#[test]
+fn a_change_that_would_lock_a_replica_out_needs_force() {
+    let primary = sharing(&[]);
+    primary.ok(&["ACL", "SETUSER", "copy", "on", ">old", "+psync", "+replconf", "+ping"]);
+    let replica = replica_of(&primary, &["--masteruser", "copy", "--masterauth", "old"]);
+    let before = users(&primary);
+    for rules in [&["off"][..], &["<old", ">new"], &["-psync"]] {
+        let answer = primary.text(&[&["ACL", "SETUSER", "copy"], rules].concat());
+        assert!(answer.contains("would lock out the replica at 127.0.0.1"), "{rules:?}: {answer}");
+    }
+    assert!(primary.text(&["ACL", "DELUSER", "copy"]).contains("would lock out"));
+    assert_eq!(users(&primary), before);
+    primary.ok(&["ACL", "SETUSER", "copy", ">new"]);
+
+    let mut operator = primary.client();
+    operator.ok(&["SHARED", "FORCE"]);
+    operator.ok(&["ACL", "SETUSER", "copy", "<old"]);
+    wait_on(&replica, || !logs_in(&replica, "copy", "old"));
+}
+
+#[test]
+fn requirepass_reaches_replicas_but_does_not_lock_a_sentinel_out() {
+    let primary = sharing(&[]);
+    primary.ok(&["ACL", "SETUSER", "copy", "on", ">copy", "+@all"]);
+    let replica = replica_of(&primary, &["--masteruser", "copy", "--masterauth", "copy"]);
+    let (mut operator, mut sentinel) = (primary.client(), primary.client());
+    sentinel.ok(&["CLIENT", "SETNAME", "sentinel-12345678-cmd"]);
+    assert!(operator.text(&["CONFIG", "SET", "requirepass", "one"]).contains("would lock out the sentinel"));
+    sentinel.ok(&["QUIT"]);
+    wait_on(&primary, || operator.text(&["CONFIG", "SET", "requirepass", "one"]) == "OK");
+    wait_on(&replica, || !logs_in(&replica, "default", "other"));
+    assert!(logs_in(&replica, "default", "one"));
+}
+
+#[test]
+fn a_change_that_the_next_primary_lacks_is_undone() {
+    let old = sharing(&[]);
+    old.ok(&APP);
+    let new = replica_of(&old, &[]);
+    new.ok(&["REPLICAOF", "NO", "ONE"]);
+    old.ok(&["ACL", "SETUSER", "lost", "on", ">lost"]);
+    old.ok(&["CONFIG", "SET", "timeout", "77"]);
+    old.call(&["ACL", "DELUSER", "app"]);
+    old.follow(&new);
+    catch_up(&old, &new);
+    assert_eq!((users(&old), super::option(&old, "timeout")), (users(&new), "0".into()));
+    assert!(logs_in(&old, "app", "secret"));
+}
+
+#[test]
+fn a_user_added_while_a_replica_is_down_works_everywhere_after_each_failover() {
+    let mut group = Group::start(Product::Ours, 2, &SHARING);
+    let sentinel = Sentinel::group(&[Product::Ours], &group.0[0], 2).remove(0);
+    group.0[2].kill();
+    group.0[0].ok(&APP);
+    group.0[2].restart();
+    group.0[2].follow(&group.0[0]);
+    let mut primary = 0;
+    for _ in 0..2 {
+        group.wait_for_replicas(primary);
+        wait_on(&sentinel, || sentinel.text(&["SENTINEL", "FAILOVER", NAME]) == "OK");
+        primary = group.number_of(sentinel.wait_for_switch_from(group.0[primary].port));
+        group.wait_for_replicas(primary);
+        assert!(group.0.iter().all(|server| logs_in(server, "app", "secret")));
+    }
+}
+
+#[test]
+fn in_a_quorum_a_deletion_is_acknowledged_only_when_it_is_committed() {
+    let mut group = Voters::start(&SHARING);
+    group.0[0].ok(&APP);
+    let mut operator: Client = group.0[0].client();
+    group.signal_replicas("STOP");
+    operator.send(&["ACL", "DELUSER", "app"]);
+    group.wait(|| !logs_in(&group.0[0], "app", "secret"));
+    operator.set_limit(Duration::from_millis(300));
+    assert!(operator.try_reply().is_err(), "the reply did not wait");
+    // An option of one server needs no majority.
+    group.0[0].ok(&["CONFIG", "SET", "loglevel", "verbose"]);
+    group.signal_replicas("CONT");
+    operator.set_limit(crate::support::PATIENCE);
+    assert_eq!(text(&operator.reply()), "1");
+    group.0[0].kill();
+    group.wait(|| group.0[1..].iter().any(|voter: &Server| !logs_in(voter, "app", "secret")));
+}
+
+#[test]
+fn a_primary_that_takes_no_writes_changes_nothing_shared() {
+    let primary = sharing(&["--min-replicas-to-write", "1"]);
+    for change in [&APP[..], &["CONFIG", "SET", "maxmemory", "1gb"]] {
+        assert!(primary.text(change).starts_with("NOREPLICAS"), "{change:?}");
+    }
+    primary.ok(&["CONFIG", "SET", "min-replicas-to-write", "0"]);
+    primary.ok(&APP);
+}
+
+#[test]
+fn one_change_among_many_users_sends_only_that_user() {
+    let primary = sharing(&[]);
+    let replica = replica_of(&primary, &[]);
+    let create = |n: usize| {
+        ["ACL", "SETUSER", &format!("u{n}"), "on", ">pass", "+get"].map(|word| word.as_bytes().to_vec()).to_vec()
+    };
+    primary.client().pipeline(&(0..1000).map(create).collect::<Vec<_>>());
+    let before = primary.number("master_repl_offset");
+    primary.ok(&["ACL", "SETUSER", "u7", "off"]);
+    assert!(primary.number("master_repl_offset") - before < 1000);
+    catch_up(&replica, &primary);
+    assert_eq!(users(&replica), users(&primary));
+}
