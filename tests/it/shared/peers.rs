@@ -1,7 +1,7 @@
 //! Sharing beside other products and later releases.
 
 use super::{catch_up, logs_in, option, replica_of, sharing, users, wait_on};
-use crate::support::client::{encoded, texts};
+use crate::support::client::{bulk, encoded, texts};
 use crate::support::impostor::{ID, Impostor};
 use crate::support::{Server, ours, peer_products};
 use std::io::Write;
@@ -32,7 +32,7 @@ fn other_products_follow_such_a_primary_and_load_its_files() {
         for appendonly in ["no", "yes"] {
             let folder = primary.folder.path().display().to_string();
             let reader = Server::start(product, &["--dir", &folder, "--appendonly", appendonly]);
-            wait_on(&reader, || reader.text(&["GET", "k"]) == "v");
+            wait_on(&reader, || reader.call(&["GET", "k"]) == bulk("v"));
         }
     }
 }
@@ -49,7 +49,7 @@ fn a_primary_that_shares_nothing_changes_nothing() {
         other.ok(&["ACL", "SETUSER", "theirs", "on", ">theirs"]);
         other.ok(&["SET", "k", "v"]);
         replica.follow(&other);
-        wait_on(&replica, || replica.text(&["GET", "k"]) == "v");
+        wait_on(&replica, || replica.call(&["GET", "k"]) == bulk("v"));
         assert_eq!((users(&replica), option(&replica, "timeout")), (users(&first), "500".into()));
         // Nobody else can change them now.
         assert_eq!(replica.int(&["ACL", "DELUSER", "app"]), 1);
@@ -101,7 +101,8 @@ fn what_a_replica_cannot_apply_is_kept_reported_and_passed_on_and_denies() {
         let failed: Vec<_> = entries.iter().map(texts).filter(|entry| entry[2].starts_with("failed: ")).collect();
         assert_eq!(failed.len(), later.len(), "{failed:?}");
         for (kind, name, _) in later {
-            wait_on(server, || server.log().contains(&format!("The shared {kind} \"{name}\" is kept and passed on")));
+            let name = if kind == "user" { "*redacted*".into() } else { format!("\"{name}\"") };
+            wait_on(server, || server.log().contains(&format!("The shared {kind} {name} is kept and passed on")));
         }
     }
 }

@@ -101,5 +101,8 @@ fn a_replica_acts_on_a_shared_value() {
     primary.ok(&["CONFIG", "SET", "replica-serve-stale-data", "no"]);
     catch_up(&replica, &primary);
     drop(primary);
-    wait_on(&replica, || replica.text(&["GET", "k"]).starts_with("MASTERDOWN"));
+    wait_on(
+        &replica,
+        || matches!(replica.call(&["GET", "k"]), resp::Value::Error(text) if text.starts_with(b"MASTERDOWN")),
+    );
 }

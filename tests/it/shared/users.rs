@@ -23,7 +23,7 @@ fn every_kind_of_change_reaches_a_chain_and_a_later_replica() {
     let last = replica_of(&middle, &[]);
     wait_on(&last, || logs_in(&last, "first", "one"));
     std::fs::write(&file, "user loaded on >two (~a* +get) &news\nuser gone on nopass\n").unwrap();
-    for change in [&["ACL", "LOAD"][..], &APP, &["ACL", "SETUSER", "app", "-flushall", "(%R~a\"b +get)"]] {
+    for change in [&["ACL", "LOAD"][..], &APP, &["ACL", "SETUSER", "app", "-flushall", "(%R~ab +get)"]] {
         primary.ok(change);
     }
     assert_eq!(primary.int(&["ACL", "DELUSER", "gone", "gone", "unknown"]), 1);
@@ -61,7 +61,10 @@ fn local_users_are_neither_sent_nor_overwritten_and_other_own_users_go() {
     let primary = sharing(&["--replicate-acl-local", "mine", "--user", "mine", "on", ">primary"]);
     primary.ok(&["ACL", "SETUSER", "admin", "on", ">theirs"]);
     let own = ["--user", "admin", "on", ">ours", "--user", "stray", "on", ">stray"];
-    let replica = replica_of(&primary, &[&["--replicate-acl-local", "admin"][..], &own].concat());
+    let replica = replica_of(
+        &primary,
+        &[&["--replicate-acl-local", "admin", "--hide-user-data-from-log", "no"][..], &own].concat(),
+    );
     primary.ok(&["ACL", "SETUSER", "mine", ">more"]);
     assert_eq!(primary.int(&["ACL", "DELUSER", "admin"]), 1);
     catch_up(&replica, &primary);
@@ -198,7 +201,7 @@ fn in_a_quorum_a_deletion_is_acknowledged_only_when_it_is_committed() {
     group.0[0].ok(&["CONFIG", "SET", "loglevel", "verbose"]);
     group.signal_replicas("CONT");
     operator.set_limit(crate::support::PATIENCE);
-    assert_eq!(text(&operator.reply()), "1");
+    assert_eq!(operator.reply(), resp::Value::Int(1));
     group.0[0].kill();
     group.wait(|| group.0[1..].iter().any(|voter: &Server| !logs_in(voter, "app", "secret")));
 }

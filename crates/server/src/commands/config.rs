@@ -3,7 +3,7 @@
 use crate::os::log::{self, log};
 use crate::services::Services;
 use base::glob::glob_matches;
-use engine::engine::{Action, Engine};
+use engine::engine::Engine;
 use engine::error::{self, Error, Result};
 use options::{Hook, Mark, OPTIONS, OptionSpec};
 use resp::Args;

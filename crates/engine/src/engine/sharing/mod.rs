@@ -14,14 +14,13 @@ mod users;
 pub use settings::SharedSettings;
 
 use super::{Action, Conditions, Engine};
-use crate::clients::ClientFlags;
 use crate::error::{self, Error, Result};
 use crate::table::Command;
 use base::private::Private;
 use options::Config;
 use resp::Args;
 use shared::{Key, Kind, Reach, Record, Table, Value};
-use spec::{Flags, Shares};
+use spec::Shares;
 use std::collections::BTreeMap;
 
 /// What a server keeps of the users and options that its group shares.
@@ -306,10 +305,12 @@ impl Engine {
 
     fn report_unapplied(&mut self, key: Key, why: String) {
         let (kind, name) = (key.kind.word(), base::text::quoted(&key.name));
-        self.defer(Action::Warn(format!(
-            "The shared {kind} {} is kept and passed on, but not applied: {why}",
-            Private(name)
-        )));
+        let name = if key.kind == Kind::Option || matches!(key.kind, Kind::Unknown(_)) {
+            name
+        } else {
+            Private(name).to_string()
+        };
+        self.defer(Action::Warn(format!("The shared {kind} {name} is kept and passed on, but not applied: {why}")));
         self.sharing.unapplied.insert(key, why);
     }
 }
