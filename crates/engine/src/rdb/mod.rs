@@ -18,7 +18,6 @@ pub use save::{SaveOptions, write_snapshot, write_value};
 
 use crate::rdb::quorum::{AUX_RECORD, record_of};
 use crate::scripts::LoadedLibraries;
-use crate::store::types::DataType;
 use base::intset::Intset;
 use base::kind::KeyKind;
 use base::listpack::{Listpack, has_disputed};
@@ -29,7 +28,6 @@ use options::Config;
 use options::values::MaxMemoryPolicy;
 use persist::reader::{Options, Reader};
 use persist::visitor::{KeyMeta, Visit, VisitError, Visitor};
-use persist::writer::Sink;
 use persist::{RdbError, Source};
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -14,7 +14,7 @@ use keyspace::{Element, EntryRef, Snapshot, ValueDrain};
 use options::Config;
 use options::values::RdbDialect;
 use persist::SinkError;
-use persist::visitor::{KeyMeta, Visitor};
+use persist::visitor::KeyMeta;
 use persist::writer::{Sink, Writer, WriterOptions};
 use std::sync::Arc;
 
