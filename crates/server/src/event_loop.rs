@@ -307,8 +307,19 @@ impl EventLoop {
             admin.run_thread(self.engine.config());
         }
         self.services.relay.each_second(context!(self));
+        self.renew_logins();
         self.services.migration.targets.close_idle(self.engine.steady_ms());
         process::reap_orphans();
+    }
+
+    /// Gives the open links to other servers the present login.
+    fn renew_logins(&mut self) {
+        // This file is needed only at the next start, but the log should tell now if it is unusable.
+        crate::config::sentinel_login(self.engine.config());
+        if let Some(login) = crate::config::login_to_renew(self.engine.config()) {
+            self.services.replication.link.renew_login(context!(self), &login);
+            self.services.quorum.links.renew_login(context!(self), &login);
+        }
     }
 
     // Routing what comes in.
@@ -537,7 +548,10 @@ impl EventLoop {
                 }
             }
             Hook::Title => process::set_title(config, &self.services.facts.program),
-            Hook::PrimaryLink => self.handle(Event::Replication(repl::Event::LinkSettingsChanged)),
+            Hook::PrimaryLink => {
+                self.handle(Event::Replication(repl::Event::LinkSettingsChanged));
+                self.renew_logins();
+            }
             Hook::AppendOnly if !config.appendonly => {
                 round::flush_aof(self);
                 self.services.membership.answer_fsync_waiters(&mut self.engine);

@@ -260,6 +260,8 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                     format == repl::FieldFormat::Valkey && value != repl::FieldFormat::ANNOUNCED.as_bytes();
             }
             () if is(option, "group-name") => compare_groups(services, e, value)?,
+            // The OK tells a replica that `AUTH` on its link gets no reply, which would break the stream.
+            () if is(option, "auth-on-link") => {}
             () if is(option, "quorum") => return super::quorum::introduce(services, e, value),
             () if is(option, "sentinel-hello") => watched(services, e, value)?,
             () if is(option, "rdb-only") => contact(services, e).data_only = number()? != 0,

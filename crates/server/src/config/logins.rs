@@ -45,11 +45,27 @@ impl Login {
     pub fn encode(&self, out: &mut Vec<u8>) {
         resp::encode_command(out, self.words().into_iter());
     }
+
+    /// The request for an open connection that has logged in with `old`. A default user without a password takes any, but only under its
+    /// name. So a group that has no password yet can give its links one first.
+    pub fn in_place_of(&self, old: &Option<Self>) -> Vec<u8> {
+        let (mut words, mut request) = (self.words(), Vec::new());
+        if old.is_none() && self.user.is_empty() {
+            words.insert(1, acl::DEFAULT_NAME);
+        }
+        resp::encode_command(&mut request, words.into_iter());
+        request
+    }
 }
 
 /// How this server logs in to the others of its group: `masteruser`, with `masterauth` or `masterauth-file`.
 pub fn login(config: &Config) -> Option<Login> {
     choose(config.primaryuser.get(), config.primaryauth.get(), config.primaryauth_file.get())
+}
+
+/// The login that open links are to change to. Without a password file or shared users they keep theirs, as in Redis.
+pub fn login_to_renew(config: &Config) -> Option<Login> {
+    if config.replicate_acl || !config.primaryauth_file.get().is_empty() { login(config) } else { None }
 }
 
 /// How this server logs in to sentinels: `sentinel-hint-user`, with `sentinel-hint-pass` or `sentinel-hint-pass-file`.

@@ -5,7 +5,7 @@ mod logins;
 pub mod member;
 pub mod read;
 
-pub use logins::{Login, login, sentinel_login};
+pub use logins::{Login, login, login_to_renew, password_in, sentinel_login};
 
 use crate::os::log::log;
 use datafiles::disk::RealDisk;

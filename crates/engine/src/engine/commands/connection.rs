@@ -114,6 +114,10 @@ fn auth(e: &mut Engine, a: &Args) -> Result {
         3 => (&a[1], &a[2]),
         _ => return Err(error::SYNTAX),
     };
+    // A replica changes the login of its link. Its output is the stream, so it gets no reply, and an error closes the link at once.
+    if e.client().class() == Class::Replica {
+        return e.log_in(a, user, password);
+    }
     if log_in(e, a, user, password)? {
         e.out.ok();
     }

@@ -1,6 +1,7 @@
 //! The connections that a member makes to other members. They use the credentials, the source address and the encryption of the
 //! replication link. Every reply is one line.
 
+use crate::config::Login;
 use crate::dispatch::Context;
 use crate::io::Peer;
 use crate::os::dialer::{self, Age};
@@ -9,7 +10,7 @@ use crate::os::worker::LoopHandle;
 use member::HostPort;
 use member::quorum::Event;
 use net::{ConnId, DataSlot, SendFlags};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::net::SocketAddr;
 
@@ -19,6 +20,18 @@ const LINE_BYTES_MAX: usize = 4096;
 /// A peer's name has been resolved for this link.
 pub struct Resolved(u64, io::Result<Vec<SocketAddr>>);
 
+/// What a line answers.
+#[derive(Debug)]
+enum Awaited {
+    Login,
+    /// The request with the `group-name`.
+    Name,
+    /// A request of the member.
+    Answer,
+    /// `AUTH` on a working link, which keeps its old login if this one is refused.
+    NewLogin(Login),
+}
+
 #[derive(Debug)]
 struct Link {
     address: HostPort,
@@ -26,10 +39,10 @@ struct Link {
     dialed: Option<SocketAddr>,
     conn: Option<ConnId>,
     is_open: bool,
-    /// The next line answers `AUTH`.
-    logs_in: bool,
-    /// The next line after that answers the request with the `group-name`.
-    tells_name: bool,
+    login: Option<Login>,
+    /// The refusal of a new login is in the log.
+    is_refusal_logged: bool,
+    awaited: VecDeque<Awaited>,
     input: Vec<u8>,
     output: Vec<u8>,
 }
@@ -51,13 +64,14 @@ impl Links {
 
     pub(super) fn open(&mut self, cx: &mut Context, link: u64, address: HostPort) {
         let login = crate::config::login(cx.engine.config());
-        let (logs_in, mut output) = (login.is_some(), Vec::new());
+        let (mut awaited, mut output) = (VecDeque::new(), Vec::new());
         if let Some(login) = &login {
             login.encode(&mut output);
+            awaited.push_back(Awaited::Login);
         }
-        let tells_name = cx.engine.config().group_name.is_set();
         if let Some(words) = cx.engine.config().group_name.request() {
             resp::encode_command(&mut output, words.into_iter());
+            awaited.push_back(Awaited::Name);
         }
         let (input, literal) = (Vec::new(), dialer::literal(&address));
         let new = Link {
@@ -65,8 +79,9 @@ impl Links {
             dialed: None,
             conn: None,
             is_open: false,
-            logs_in,
-            tells_name,
+            login,
+            is_refusal_logged: false,
+            awaited,
             input,
             output,
         };
@@ -113,7 +128,23 @@ impl Links {
     pub(super) fn send(&mut self, cx: &mut Context, number: u64, words: &[String]) {
         let Some(link) = self.all.get_mut(&number) else { return };
         resp::encode_command(&mut link.output, words.iter().map(String::as_bytes));
+        link.awaited.push_back(Awaited::Answer);
         if let Some(conn) = link.conn {
+            self.flush(cx, conn);
+        }
+    }
+
+    /// Logs in again on each open link that has another login.
+    pub fn renew_login(&mut self, cx: &mut Context, login: &Login) {
+        let mut renewed = Vec::new();
+        for link in self.all.values_mut().filter(|link| link.is_open && link.login.as_ref() != Some(login)) {
+            if link.awaited.iter().all(|awaited| matches!(awaited, Awaited::Answer)) {
+                link.output.extend(login.in_place_of(&link.login));
+                link.awaited.push_back(Awaited::NewLogin(login.clone()));
+                renewed.extend(link.conn);
+            }
+        }
+        for conn in renewed {
             self.flush(cx, conn);
         }
     }
@@ -137,17 +168,30 @@ impl Links {
             let line = link.input[at..at + len].trim_ascii_end().to_vec();
             at += len + 1;
             let shown = || base::private::reply_of_peer(&line[..line.len().min(200)]).escape_debug().to_string();
-            if std::mem::take(&mut link.logs_in) {
-                if line.starts_with(b"-") {
+            let error = line.strip_prefix(b"-");
+            match link.awaited.pop_front() {
+                Some(Awaited::Login) if error.is_some() => {
                     return self.fail(cx, number, format!("AUTH gets {} (check masterauth and masteruser)", shown()));
                 }
-            } else if std::mem::take(&mut link.tells_name) {
-                if !line.strip_prefix(b"-").is_none_or(base::group_name::is_unknown_request) {
+                Some(Awaited::Name) if !error.is_none_or(base::group_name::is_unknown_request) => {
                     self.avoid(number);
                     return self.fail(cx, number, format!("REPLCONF group-name gets {}", shown()));
                 }
-            } else {
-                report(cx, Event::Answered { link: number, line });
+                Some(Awaited::Login | Awaited::Name) => {}
+                Some(Awaited::NewLogin(login)) if error.is_none() => {
+                    (link.login, link.is_refusal_logged) = (Some(login), false);
+                }
+                Some(Awaited::NewLogin(_)) => {
+                    if !std::mem::replace(&mut link.is_refusal_logged, true) {
+                        let (host, port) = &link.address;
+                        log!(
+                            Warning,
+                            "Commit quorum: {host}:{port} refuses the new login, so the link keeps the old one: {}",
+                            shown()
+                        );
+                    }
+                }
+                Some(Awaited::Answer) | None => report(cx, Event::Answered { link: number, line }),
             }
         }
         link.input.drain(..at);

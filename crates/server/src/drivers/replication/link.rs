@@ -8,7 +8,9 @@
 use super::candidates::Candidates;
 use super::keeping::Keeping;
 use super::receive::{self, Arrival, Failure, Reception};
+use super::renewal::{Renewal, Trial, Way};
 use super::{Received, WorkerEvent, start_file};
+use crate::config::Login;
 use crate::dispatch::{Context, dataset};
 use crate::io::Peer;
 use crate::listening::encryption::FORGOTTEN;
@@ -43,6 +45,7 @@ pub struct PrimaryLink {
     unproven: Option<(member::HostPort, SocketAddr)>,
     /// Whether the attempt's connection is encrypted.
     is_encrypted: bool,
+    renewal: Renewal,
     /// The primary is about to send its data. Reception begins after this round's events, because some of them may hold its first bytes.
     is_announced: bool,
     /// The thread that receives the data.
@@ -124,6 +127,7 @@ impl PrimaryLink {
             candidates: Candidates::default(),
             unproven: None,
             is_encrypted: false,
+            renewal: Renewal::default(),
             is_announced: false,
             reception: None,
             last_sync: None,
@@ -191,6 +195,7 @@ impl PrimaryLink {
                 Ok(id) => {
                     (self.conn, self.is_encrypted) = (Some(id), connector.is_some());
                     self.unproven = cx.membership.primary().map(|primary| (primary.clone(), addr));
+                    self.renewal.address = Some(addr);
                     return log!(Notice, "MASTER <-> REPLICA sync started");
                 }
                 Err(error) => failure = error,
@@ -229,7 +234,8 @@ impl PrimaryLink {
         self.candidates = Candidates::default();
         log!(Notice, "Non blocking connect for SYNC fired the event.");
         let config = cx.engine.config();
-        let login = crate::config::login(config).unwrap_or_default();
+        self.renewal.login = crate::config::login(config);
+        let login = self.renewal.login.clone().unwrap_or_default();
         let identity = Identity {
             port: crate::config::member::announced_port(config),
             announce_ip: config.replica_announce_ip.get().to_owned(),
@@ -317,6 +323,31 @@ impl PrimaryLink {
             resp::encode_command(&mut client.out.buf, words[..len].iter().copied());
         }
         cx.connections.touch(id);
+    }
+
+    // A new login.
+
+    /// Begins to change the login of a working link, unless it has this one.
+    pub fn renew_login(&mut self, cx: &mut Context, login: &Login) {
+        self.renewal.begin(cx, &self.threads, login);
+    }
+
+    pub(super) fn login_tried(&mut self, cx: &mut Context, trial: Trial) {
+        match self.renewal.end(cx, trial) {
+            Some((Way::OnLink, request)) => {
+                let (Some(id), Some(key)) = (self.conn, cx.membership.stream_client()) else { return };
+                if let Some(client) = cx.engine.clients_mut().get_mut(key) {
+                    client.out.buf.extend_from_slice(&request);
+                }
+                cx.connections.touch(id);
+                log!(Notice, "The link to the MASTER has changed to the new login");
+            }
+            Some((Way::Reconnect, _)) => {
+                let error = Some("it is made anew, with the new login".to_owned());
+                report(cx, Event::LinkClosed { attempt: self.attempt, error });
+            }
+            None => {}
+        }
     }
 
     // Closing.

@@ -3,6 +3,7 @@
 //! | toward | file | has |
 //! |---|---|---|
 //! | our primary | `link.rs`, `receive.rs`, `start_file.rs` | the connection, and the thread that receives a full sync |
+//! | our primary | `renewal.rs` | a new login for a working link |
 //! | our primary | `keeping.rs`, `kept_files.rs` | the copies of data that its full syncs have replaced |
 //! | our replicas | `transfers.rs`, `spool.rs` | the threads that send full syncs |
 //! | our replicas | `feeding.rs`, `spill.rs` | the stream, and the part of the log that is on the disk |
@@ -13,6 +14,7 @@ mod keeping;
 mod kept_files;
 pub mod link;
 mod receive;
+mod renewal;
 pub mod spill;
 mod spool;
 mod start_file;
@@ -50,6 +52,8 @@ pub enum WorkerEvent {
     SyncReceived(u64, PathBuf),
     /// The full sync of this attempt has ended.
     SyncLoaded(u64, Result<Box<receive::Received>, receive::Failure>),
+    /// A new login has been tried on the primary.
+    LoginTried(renewal::Trial),
     /// A replica does not take over, for this reason.
     SuccessorRefused(String),
     /// The file for a replica's full sync is written, and is being sent.
@@ -150,6 +154,7 @@ impl Replication {
     pub fn report(&mut self, cx: &mut Context, event: WorkerEvent) -> Option<Received> {
         match event {
             WorkerEvent::Resolved(attempt, result) => self.link.resolved(cx, attempt, result),
+            WorkerEvent::LoginTried(trial) => self.link.login_tried(cx, trial),
             WorkerEvent::SuccessorRefused(why) => cx.handle(Event::Replication(repl::Event::SuccessorRefused(why))),
             WorkerEvent::CopiesSeen(summary) => self.kept.seen(cx.engine.steady_ms(), summary),
             WorkerEvent::StartFileKept => cx.handle(Event::StartFileKept),
