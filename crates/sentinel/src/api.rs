@@ -6,6 +6,7 @@
 //! A *link* is one connection, made by [`Action::Connect`]. Its id is never used again, so what still arrives for a link
 //! that Sentinel has closed is ignored, and the driver needs no care for such races.
 
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::IpAddr;
@@ -160,6 +161,8 @@ pub enum Event {
         /// Whether this process may execute it.
         executable: bool,
     },
+    /// The passwords in [`crate::Sentinel::password_files`], by path. The driver reports them once a second, and before a link opens.
+    Passwords(BTreeMap<String, String>),
 }
 
 /// What is to be done outside.

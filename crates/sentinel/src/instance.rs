@@ -150,6 +150,7 @@ pub(crate) struct Primary {
     pub reboot_down_after_ms: u64,
     pub auth_user: Option<String>,
     pub auth_pass: Option<String>,
+    pub auth_pass_file: Option<String>,
     pub notification_script: Option<String>,
     pub client_reconfig_script: Option<String>,
     /// Original name in capitals to the new one as given, with the original as given.

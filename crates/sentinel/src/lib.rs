@@ -60,6 +60,7 @@ mod instance;
 mod invariants;
 pub mod limits;
 mod links;
+mod logins;
 mod monitor;
 pub mod mutants;
 mod quorum;

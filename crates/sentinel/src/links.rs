@@ -12,6 +12,7 @@ use crate::api::{Action, LinkId, LogLevel, Reply};
 use crate::complaints::{CONNECTING, Complaints};
 use crate::instance::{InstanceId, Kind};
 use crate::limits::PENDING_MAX;
+use crate::logins::Login;
 use crate::monitor::PING_MS_MIN;
 use crate::state::{NEVER, Sentinel};
 use alloc::collections::VecDeque;
@@ -39,6 +40,8 @@ pub(crate) enum Asked {
     /// Nobody looks at it: its effects are seen otherwise.
     Nothing,
     Auth,
+    /// `AUTH` on a connection that is in use.
+    NewLogin,
     /// The `INFO` that tells the `group-name`.
     Group,
     /// A command of the transaction that changes a server's role.
@@ -62,7 +65,7 @@ impl Asked {
     /// has one shape.
     fn accepts(self, reply: &Reply) -> bool {
         let shape = match self {
-            Asked::Nothing | Asked::Auth | Asked::RoleChange(_) | Asked::Subscribe => true,
+            Asked::Nothing | Asked::Auth | Asked::NewLogin | Asked::RoleChange(_) | Asked::Subscribe => true,
             Asked::Ping | Asked::Pause(_) | Asked::HandOver(_) => matches!(reply, Reply::Status(_)),
             Asked::Info(_) | Asked::Group | Asked::Identity => matches!(reply, Reply::Bulk(_)),
             Asked::Publish(_) => matches!(reply, Reply::Int(_)),
@@ -74,7 +77,7 @@ impl Asked {
     fn command(self) -> &'static str {
         match self {
             Asked::Nothing => "a command",
-            Asked::Auth => "AUTH",
+            Asked::Auth | Asked::NewLogin => "AUTH",
             Asked::RoleChange(command) => command,
             Asked::Ping => "PING",
             Asked::Subscribe => "SUBSCRIBE",
@@ -109,6 +112,8 @@ pub(crate) struct Channel {
     pub since: u64,
     /// Commands sent and not answered, oldest first.
     pub asked: VecDeque<Asked>,
+    /// The last login that was sent on the present connection, unless it was refused.
+    pub login: Option<Login>,
     limit_ms: u64,
     /// The address that it leads to.
     address: Option<IpAddr>,
@@ -125,6 +130,7 @@ impl Channel {
             state: ChannelState::Closed,
             since: 0,
             asked: VecDeque::new(),
+            login: None,
             limit_ms: CONNECT_LIMIT_MS,
             address: None,
             has_reply: false,
@@ -484,29 +490,6 @@ impl Sentinel {
         }
     }
 
-    /// The user and the password. Without an option of its own, all sentinels are taken to have the same `requirepass`.
-    pub(crate) fn login_for_sentinels(&self) -> (Option<String>, Option<String>) {
-        match &self.options.auth_pass {
-            Some(password) => (self.options.auth_user.clone(), Some(password.clone())),
-            None => (None, self.options.requirepass.clone()),
-        }
-    }
-
-    fn send_auth(&mut self, id: InstanceId, pubsub: bool) {
-        let (user, password) = match &self.at(id).kind {
-            Kind::Primary(_) | Kind::Replica(_) => {
-                let primary = self.owner(id);
-                (primary.auth_user.clone(), primary.auth_pass.clone())
-            }
-            Kind::Sentinel(_) => self.login_for_sentinels(),
-        };
-        match (user, password) {
-            (Some(user), Some(password)) => self.send(id, pubsub, Asked::Auth, &["AUTH", &user, &password]),
-            (None, Some(password)) => self.send(id, pubsub, Asked::Auth, &["AUTH", &password]),
-            (_, None) => {}
-        }
-    }
-
     /// Sends a command on an open link; its name as the instance knows it.
     pub(crate) fn send(&mut self, id: InstanceId, pubsub: bool, asked: Asked, command: &[&str]) {
         let renamed = &self.owner(id).renamed;
@@ -603,6 +586,7 @@ impl Sentinel {
             Asked::Nothing | Asked::Group | Asked::Identity | Asked::Pause(_) | Asked::HandOver(_) => {}
             Asked::RoleChange(command) => self.log_errors(user, command, &reply),
             Asked::Auth
+            | Asked::NewLogin
             | Asked::Ping
             | Asked::Subscribe
             | Asked::Info(_)
@@ -612,7 +596,8 @@ impl Sentinel {
             }
         }
         match asked {
-            Asked::Nothing | Asked::Auth | Asked::RoleChange(_) | Asked::Subscribe => {}
+            Asked::Nothing | Asked::RoleChange(_) | Asked::Subscribe => {}
+            Asked::Auth | Asked::NewLogin => self.handle_login(user, asked, &reply),
             Asked::Group => self.handle_group(key, false, user, &reply),
             Asked::Ping => self.handle_pong(key, &reply),
             Asked::Info(id) => self.handle_info(id, reply),

@@ -39,6 +39,7 @@ pub(crate) struct Options {
     pub announce_port: u16,
     pub auth_user: Option<String>,
     pub auth_pass: Option<String>,
+    pub auth_pass_file: Option<String>,
     pub resolve_hostnames: bool,
     pub announce_hostnames: bool,
     pub deny_scripts_reconfig: bool,
@@ -157,6 +158,8 @@ pub struct Sentinel {
     pub(crate) simulated: Simulated,
     /// Paths that have just been looked at.
     pub(crate) executables: BTreeMap<String, bool>,
+    /// What the password files hold, by path. It is never saved.
+    pub(crate) passwords: BTreeMap<String, String>,
     /// When a refused message was last logged.
     pub(crate) refusal_logged_at: Option<u64>,
     /// The events since the invariants were last checked.
@@ -190,6 +193,7 @@ impl Sentinel {
                 announce_port: 0,
                 auth_user: None,
                 auth_pass: None,
+                auth_pass_file: None,
                 resolve_hostnames: false,
                 announce_hostnames: false,
                 deny_scripts_reconfig: true,
@@ -215,6 +219,7 @@ impl Sentinel {
             pending: Vec::new(),
             simulated: Simulated::default(),
             executables: BTreeMap::new(),
+            passwords: BTreeMap::new(),
             refusal_logged_at: None,
             unchecked_events: 0,
             timers: BTreeSet::new(),
@@ -257,6 +262,7 @@ impl Sentinel {
             Event::ScriptEnded { script, end } => self.handle_script_ended(script, end),
             Event::Resolved { name, addresses } => self.handle_resolved(&name, addresses),
             Event::Executable { path, executable } => self.handle_executable(&path, executable),
+            Event::Passwords(passwords) => self.handle_passwords(passwords),
         }
         self.run_due();
         if cfg!(debug_assertions) {
@@ -453,6 +459,7 @@ impl Sentinel {
             reboot_down_after_ms: 0,
             auth_user: None,
             auth_pass: None,
+            auth_pass_file: None,
             notification_script: None,
             client_reconfig_script: None,
             renamed: BTreeMap::new(),

@@ -86,7 +86,6 @@ impl Sentinel {
         let id = self.primaries.values().next()?;
         let primary = self.at(*id).primary();
         let node = |id: &InstanceId| (self.announced(&self.at(*id).addr), self.at(*id).addr.port, self.at(*id).s_down);
-        let (user, password) = self.login_for_sentinels();
         Some(GroupStatus {
             name: self.at(*id).name.clone(),
             primary: node(id),
@@ -95,8 +94,8 @@ impl Sentinel {
             quorum: primary.quorum,
             down_after_ms: primary.down_after_ms,
             failover_timeout_ms: primary.failover_timeout_ms,
-            login: primary.auth_pass.clone().map(|password| (primary.auth_user.clone(), password)),
-            sentinel_login: password.map(|password| (user, password)),
+            login: self.login_for(*id),
+            sentinel_login: self.login_for_sentinels(),
         })
     }
 

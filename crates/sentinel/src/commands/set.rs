@@ -6,6 +6,7 @@ use super::{Need, Outcome, bulk, error, ok, shown, text};
 use crate::api::{Action, LogLevel, Reply};
 use crate::config::{level_name, yes_or_no};
 use crate::instance::InstanceId;
+use crate::logins::conflict;
 use crate::state::{Periods, Sentinel};
 use alloc::borrow::ToOwned;
 use alloc::format;
@@ -27,6 +28,7 @@ enum Change {
     NotificationScript(Option<String>),
     ReconfigScript(Option<String>),
     AuthPass(Option<String>),
+    AuthPassFile(Option<String>),
     AuthUser(Option<String>),
     Rename(String, String),
 }
@@ -51,14 +53,18 @@ const PERIODS: [(&str, Period); 13] = [
     ("SCRIPT-RETRY-DELAY", |p| &mut p.script_retry_delay),
 ];
 
+/// Only its exact name shows it: tools that publish `CONFIG GET *` expect Redis's options.
+const PASS_FILE: &str = "sentinel-pass-file";
+
 /// Options of `CONFIG`, in the order in which a pattern shows them.
-const OPTIONS: [&str; 7] = [
+const OPTIONS: [&str; 8] = [
     "resolve-hostnames",
     "announce-hostnames",
     "announce-ip",
     "announce-port",
     "sentinel-user",
     "sentinel-pass",
+    PASS_FILE,
     "loglevel",
 ];
 
@@ -86,11 +92,34 @@ impl Sentinel {
             }
             rest = after;
         }
+        let primary = self.at(id).primary();
+        let (mut password, mut file) = (&primary.auth_pass, &primary.auth_pass_file);
+        for (change, _) in &changes {
+            if let Change::AuthPass(new) = change {
+                password = new;
+            } else if let Change::AuthPassFile(new) = change {
+                file = new;
+            }
+        }
+        if password.is_some() && file.is_some() {
+            return Err(error(conflict("auth-pass")));
+        }
         for (change, words) in changes {
             self.apply_change(id, change, words);
         }
         self.changed();
         Ok(self.after_save())
+    }
+
+    /// The sentinel sends a password file's content to servers, so whoever may name one can read any file.
+    fn allow_password_file(&self) -> Result<(), Reply> {
+        if self.options.deny_scripts_reconfig {
+            return Err(error(
+                "Reconfiguration of password files is denied for security reasons. Check the \
+                 deny-scripts-reconfig configuration directive in your Sentinel configuration",
+            ));
+        }
+        Ok(())
     }
 
     /// One option with its values.
@@ -111,6 +140,10 @@ impl Sentinel {
             }
             ("quorum", [n]) => Change::Quorum(u32::try_from(number(n, 1)?).map_err(|_| invalid(n))?),
             ("auth-pass", [value]) => Change::AuthPass(not_empty(text(value)?)),
+            ("auth-pass-file", [path]) => {
+                self.allow_password_file()?;
+                Change::AuthPassFile(not_empty(text(path)?))
+            }
             ("auth-user", [value]) => Change::AuthUser(not_empty(text(value)?)),
             ("rename-command", [from, to]) => {
                 if from.is_empty() || to.is_empty() {
@@ -152,7 +185,7 @@ impl Sentinel {
 
     fn apply_change(&mut self, id: InstanceId, change: Change, words: &[&[u8]]) {
         let secret = matches!(change, Change::AuthPass(_));
-        let reconnect = secret || matches!(change, Change::AuthUser(_));
+        let reconnect = secret || matches!(change, Change::AuthUser(_) | Change::AuthPassFile(_));
         let primary = self.at_mut(id).primary_mut();
         match change {
             Change::DownAfter(ms) => primary.down_after_ms = ms,
@@ -163,6 +196,7 @@ impl Sentinel {
             Change::NotificationScript(path) => primary.notification_script = path,
             Change::ReconfigScript(path) => primary.client_reconfig_script = path,
             Change::AuthPass(password) => primary.auth_pass = password,
+            Change::AuthPassFile(path) => primary.auth_pass_file = path,
             Change::AuthUser(user) => primary.auth_user = user,
             Change::Rename(from, to) => {
                 let key = from.to_ascii_uppercase();
@@ -206,7 +240,8 @@ impl Sentinel {
         let mut found: Vec<&str> = Vec::new();
         for pattern in patterns {
             for option in OPTIONS {
-                if glob_matches(pattern, option.as_bytes(), true) && !found.contains(&option) {
+                let is_shown = option != PASS_FILE || pattern.eq_ignore_ascii_case(option.as_bytes());
+                if is_shown && glob_matches(pattern, option.as_bytes(), true) && !found.contains(&option) {
                     found.push(option);
                 }
             }
@@ -220,6 +255,7 @@ impl Sentinel {
             "announce-port" => o.announce_port.to_string(),
             "sentinel-user" => o.auth_user.clone().unwrap_or_default(),
             "sentinel-pass" => o.auth_pass.clone().unwrap_or_default(),
+            PASS_FILE => o.auth_pass_file.clone().unwrap_or_default(),
             _ => level_name(o.log_level).to_owned(),
         };
         Reply::Map(found.into_iter().map(|option| (bulk(option), bulk(&value(option)))).collect())
@@ -249,8 +285,15 @@ impl Sentinel {
                 "announce-port" => options.announce_port = value.parse().map_err(|_| invalid())?,
                 "sentinel-user" => options.auth_user = not_empty(value),
                 "sentinel-pass" => options.auth_pass = not_empty(value),
+                PASS_FILE => {
+                    self.allow_password_file()?;
+                    options.auth_pass_file = not_empty(value);
+                }
                 _ => options.log_level = level(value).ok_or_else(invalid)?,
             }
+        }
+        if options.auth_pass.is_some() && options.auth_pass_file.is_some() {
+            return Err(error(conflict("sentinel-pass")));
         }
         if !options.resolve_hostnames
             && let Some(unresolved) = self.instances.values().find(|instance| instance.addr.ip.is_none())

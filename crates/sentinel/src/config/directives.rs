@@ -98,6 +98,15 @@ pub static DIRECTIVES: &[Directive] = &[
         description: "The password for the primary and its replicas; empty for none.",
     },
     Directive {
+        name: "auth-pass-file",
+        aliases: &[],
+        arguments: "NAME PATH",
+        default: Some(""),
+        values: Some("text"),
+        changed: Changed::SetIfAllowed,
+        description: "A file that holds the password in place of `auth-pass`. Open links log in again when it changes.",
+    },
+    Directive {
         name: "auth-user",
         aliases: &[],
         arguments: "NAME USER",
@@ -204,14 +213,24 @@ pub static DIRECTIVES: &[Directive] = &[
         description: "The password for the other sentinels; empty to use this sentinel's own `requirepass`.",
     },
     Directive {
+        name: "sentinel-pass-file",
+        aliases: &[],
+        arguments: "PATH",
+        default: Some(""),
+        values: Some("text"),
+        changed: Changed::ConfigSet,
+        description: "A file that holds the password in place of `sentinel-pass`. Setting it at run time needs \
+            `deny-scripts-reconfig no`.",
+    },
+    Directive {
         name: "deny-scripts-reconfig",
         aliases: &[],
         arguments: "ANSWER",
         default: Some("yes"),
         values: Some("`yes`, `no`"),
         changed: Changed::AtStart,
-        description: "Whether `SENTINEL SET` is refused for the two scripts. With `no`, a client can make the \
-            sentinel run any program.",
+        description: "Whether clients are refused when they set a script or a password file. With `no`, a client can make \
+            the sentinel run any program, or send any file.",
     },
     Directive {
         name: "myid",

@@ -124,12 +124,13 @@ impl Statement {
 }
 
 /// Options that are needed before the first primary is known.
-const FIRST: [&str; 9] = [
+const FIRST: [&str; 10] = [
     "announce-ip",
     "announce-port",
     "deny-scripts-reconfig",
     "sentinel-user",
     "sentinel-pass",
+    "sentinel-pass-file",
     "current-epoch",
     "myid",
     "resolve-hostnames",
@@ -204,7 +205,25 @@ impl Sentinel {
                 }
             }
         }
+        for statement in &statements {
+            if let Some(option) = self.password_beside(statement) {
+                return Err(statement.error(&crate::logins::conflict(option)));
+            }
+        }
         Ok(())
+    }
+
+    /// The option that also gives the password, if this line names a password file. An error shows its line, so it is about this one.
+    fn password_beside(&self, statement: &Statement) -> Option<&'static str> {
+        let (option, password, file) = match statement.option().as_str() {
+            "sentinel-pass-file" => ("sentinel-pass", &self.options.auth_pass, &self.options.auth_pass_file),
+            "auth-pass-file" => {
+                let primary = self.at(self.named(statement.words.get(1)?).ok()?).primary();
+                ("auth-pass", &primary.auth_pass, &primary.auth_pass_file)
+            }
+            _ => return None,
+        };
+        (password.is_some() && file.is_some()).then_some(option)
     }
 
     /// Whether the replica or sentinel in a line is known already. The main file has all that were known at the last save, and a
@@ -275,6 +294,10 @@ impl Sentinel {
             }
             ("sentinel-pass", [password]) => {
                 self.options.auth_pass = not_empty(password);
+                Ok(())
+            }
+            ("sentinel-pass-file", [path]) => {
+                self.options.auth_pass_file = not_empty(path);
                 Ok(())
             }
             ("deny-scripts-reconfig", [answer]) => {
@@ -358,13 +381,14 @@ impl Sentinel {
             _ => {}
         }
         let [value] = values else { return Err(unknown()) };
-        const KNOWN: [&str; 11] = [
+        const KNOWN: [&str; 12] = [
             "down-after-milliseconds",
             "failover-timeout",
             "parallel-syncs",
             "notification-script",
             "client-reconfig-script",
             "auth-pass",
+            "auth-pass-file",
             "auth-user",
             "config-epoch",
             "leader-epoch",
@@ -385,6 +409,7 @@ impl Sentinel {
             "notification-script" => primary.notification_script = not_empty(value),
             "client-reconfig-script" => primary.client_reconfig_script = not_empty(value),
             "auth-pass" => primary.auth_pass = not_empty(value),
+            "auth-pass-file" => primary.auth_pass_file = not_empty(value),
             "auth-user" => primary.auth_user = not_empty(value),
             "leader-epoch" => primary.vote.epoch = epoch(value)?,
             "config-epoch" => {

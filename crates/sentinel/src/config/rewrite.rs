@@ -199,6 +199,7 @@ impl Sentinel {
             ("announce-ip", &options.announce_ip),
             ("sentinel-user", &options.auth_user),
             ("sentinel-pass", &options.auth_pass),
+            ("sentinel-pass-file", &options.auth_pass_file),
         ];
         for (name, value) in texts {
             if let Some(value) = value {
@@ -243,6 +244,7 @@ impl Sentinel {
             ("notification-script", &primary.notification_script),
             ("client-reconfig-script", &primary.client_reconfig_script),
             ("auth-pass", &primary.auth_pass),
+            ("auth-pass-file", &primary.auth_pass_file),
             ("auth-user", &primary.auth_user),
         ];
         for (option, value) in texts {

@@ -35,6 +35,10 @@ use std::path::{Path, PathBuf};
 
 /// The clock starts here, so that "long ago" is distinct from "never".
 const CLOCK_START_MS: u64 = 1_000_000;
+/// How often password files are read.
+const PASSWORDS_MS: u64 = 1000;
+/// Links that open within this time share one reading.
+const LOGINS_MS: u64 = 50;
 
 /// The state machine and its I/O.
 #[derive(Debug)]
@@ -48,6 +52,8 @@ pub struct Driver {
     scripts: BTreeMap<ScriptId, scripts::Script>,
     /// The configuration file.
     file: PathBuf,
+    /// When the password files were last read.
+    passwords_read_ms: u64,
 }
 
 /// Writes the configuration file, and returns the result as an event.
@@ -71,6 +77,7 @@ impl Driver {
             waiting: BTreeMap::new(),
             scripts: BTreeMap::new(),
             file: file.to_owned(),
+            passwords_read_ms: 0,
         };
         driver.collect();
         driver.save_first(dir);
@@ -98,6 +105,26 @@ impl Driver {
         self.collect();
     }
 
+    /// Reports the password files to the state machine, unless that was done within `age_ms`.
+    fn read_passwords(&mut self, age_ms: u64) {
+        let now_ms = now().monotonic;
+        if now_ms < self.passwords_read_ms + age_ms {
+            return;
+        }
+        self.passwords_read_ms = now_ms;
+        let paths = self.machine.password_files();
+        if paths.is_empty() {
+            return;
+        }
+        let mut passwords = BTreeMap::new();
+        for path in paths {
+            if let Some(password) = crate::config::password_in(path) {
+                passwords.insert(path.to_owned(), password);
+            }
+        }
+        self.handle(Event::Passwords(passwords));
+    }
+
     /// Milliseconds until the state machine's next deadline.
     pub fn wakes_in_ms(&self) -> i64 {
         self.machine.next_deadline().saturating_sub(now().monotonic).min(1000) as i64
@@ -112,6 +139,10 @@ impl Driver {
     pub fn command(&mut self, engine: &mut Engine, args: &Args) -> Result {
         let id = ClientId(engine.client().id);
         self.handle(Event::Command { client: id, args: args.iter().map(<[u8]>::to_vec).collect() });
+        // The command may have named another password file, which the links that it has closed need.
+        if self.todo.iter().any(|action| matches!(action, Action::Save { .. } | Action::Close { .. })) {
+            self.read_passwords(0);
+        }
         let at = self.todo.iter().position(|action| matches!(action, Action::Answer { client, .. } if *client == id));
         match at.and_then(|at| self.todo.remove(at)) {
             Some(Action::Answer { reply, .. }) => {
@@ -145,6 +176,7 @@ impl Driver {
 
     /// Handles the result of connecting a link.
     pub fn connected(&mut self, cx: &mut Context, id: ConnId, result: io::Result<()>) {
+        self.read_passwords(LOGINS_MS);
         if let Some(event) = self.links.connected(cx, id, result) {
             self.handle(event);
         }
@@ -173,6 +205,7 @@ impl Driver {
 
     /// Each round: runs the timers that are due, and does everything that the state machine asks for.
     pub fn run(&mut self, cx: &mut Context, threads: &LoopHandle<Event>) {
+        self.read_passwords(PASSWORDS_MS);
         if self.wakes_in_ms() == 0 {
             self.handle(Event::Tick);
         }
