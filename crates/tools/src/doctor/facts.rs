@@ -43,6 +43,9 @@ const OTHERS: [&str; 11] = [
 /// Of these two only a hash is kept. They are read after their users.
 const REPLICATION_PASSWORD: &str = "masterauth";
 const SENTINEL_PASSWORD: &str = "sentinel-hint-pass";
+/// A password in a file cannot be read from outside, so that login is unknown. These are read after the passwords.
+const REPLICATION_FILE: &str = "masterauth-file";
+const SENTINEL_FILE: &str = "sentinel-hint-pass-file";
 
 /// All that the rules examine.
 #[derive(Debug)]
@@ -83,10 +86,15 @@ pub struct Server<'a> {
 }
 
 fn setting_names() -> impl Iterator<Item = &'static str> {
-    [&SHARED_BY_REPLICAS[..], &SHARED_BY_CLUSTER, &OTHERS, &[REPLICATION_PASSWORD, SENTINEL_PASSWORD]]
-        .into_iter()
-        .flatten()
-        .copied()
+    [
+        &SHARED_BY_REPLICAS[..],
+        &SHARED_BY_CLUSTER,
+        &OTHERS,
+        &[REPLICATION_PASSWORD, SENTINEL_PASSWORD, REPLICATION_FILE, SENTINEL_FILE],
+    ]
+    .into_iter()
+    .flatten()
+    .copied()
 }
 
 pub fn text(value: &Value) -> String {
@@ -120,6 +128,9 @@ impl Details {
             match name {
                 REPLICATION_PASSWORD => details.replication_login = login("masteruser"),
                 SENTINEL_PASSWORD => details.sentinel_login = login("sentinel-hint-user"),
+                REPLICATION_FILE | SENTINEL_FILE if text(value).is_empty() => {}
+                REPLICATION_FILE => details.replication_login = None,
+                SENTINEL_FILE => details.sentinel_login = None,
                 _ => _ = details.settings.insert(name, text(value)),
             }
         }

@@ -127,6 +127,11 @@ fn behaviour(node: &mut Node, product: Product) -> Result<Behaviour, Failure> {
 /// For the source this matters most: it would retry forever in the middle of its `FAILOVER`, with all writes held.
 fn login(replica: &mut Node, own: &Profile, primary: &mut Node, other: &Profile) -> Result<Option<String>, String> {
     let (password, user) = (replica.setting("masterauth")?, own.setting("masteruser"));
+    if !replica.setting("masterauth-file")?.is_empty() {
+        return Ok(Some(format!(
+            "{replica} has its password in masterauth-file, so its login cannot be tried. Use masterauth during the move"
+        )));
+    }
     if password.is_empty()
         && own.setting("tls-replication") == "yes"
         && !["", "off"].contains(&other.setting("tls-auth-clients-user"))
