@@ -29,6 +29,9 @@ failoverAfterMs: 3000
 appendfsync: always
 # More lines of redis.conf. The options that the chart relies on are refused.
 config: ""
+# Whether ACL SETUSER and CONFIG SET on the primary reach all pods and outlast restarts, and the pods follow a new password in the Secret.
+# auto is true for a new release, and false for one whose volumes were made without it.
+sharing: auto
 
 auth:
   # A Secret with the key `password`, for the user `default`. Without one the chart makes a password, and keeps it through upgrades.

@@ -69,6 +69,52 @@ fn expect_waiting(pods: &Pods, ordinal: usize) {
     assert!(!pods.is_ready(ordinal));
 }
 
+/// Puts the password `new` into the Secret, and waits until these containers of all pods use it.
+fn change_password(pods: &Pods, containers: &str) {
+    pods.store("login", "password", "new");
+    for container in containers.split(' ') {
+        for ordinal in 0..pods.count() {
+            pods.engine.expect(&format!("docker logs {container}-{ordinal}"), "...The Secret has a new password...");
+        }
+    }
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_new_release_keeps_shared_users_and_options_through_a_new_password_and_restarts() {
+    let Some(mut pods) = Pods::install("layout=sentinel,failoverAfterMs=2000,auth.aclSecret=users") else { return };
+    pods.wait_until_ready();
+    pods.expect(pods.primary(), "acl setuser shop on \\>shop +ping", "OK");
+    pods.expect(pods.primary(), "config set maxmemory 1000000000", "OK");
+    change_password(&pods, "server sentinel");
+    pods.store("users", "users.acl", "user writer on >writer +ping");
+    pods.roll();
+    for ordinal in 0..3 {
+        pods.expect(ordinal, "acl users", "default\nshop\nwriter");
+        pods.expect(ordinal, "config get maxmemory", "maxmemory\n1000000000");
+        pods.expect(ordinal, "acl list | grep ^user.default | grep -o \\# | wc -l", "1");
+        pods.expect(ordinal, "-p 26379 sentinel ckquorum mymaster", "OK 3 usable...");
+    }
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_release_from_before_sharing_stays_without_it_also_on_a_new_volume() {
+    let Some(mut pods) = Pods::install("failoverAfterMs=1000,sharing=false") else { return };
+    pods.wait_until_ready();
+    // The volumes of an earlier chart lack this file.
+    (0..3).for_each(|ordinal| _ = pods.engine.run(&format!("docker exec server-{ordinal} rm /data/sharing")));
+    pods.upgrade("failoverAfterMs=1000");
+    pods.replace(2);
+    pods.lose_volume(1);
+    pods.start(1);
+    pods.wait_until_ready();
+    for ordinal in 1..3 {
+        pods.expect(ordinal, "config get replicate-acl", "replicate-acl\nno");
+        pods.expect(ordinal, "config set masterauth new", "OK");
+    }
+}
+
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn voters_lose_no_write_in_a_crash_a_rolling_update_or_with_their_volumes() {
@@ -129,9 +175,7 @@ fn a_single_server_becomes_a_quorum_with_its_data_under_tls() {
     pods.wait_until_ready();
 
     // A new password, by the steps of the manual.
-    (0..3).for_each(|ordinal| pods.expect(ordinal, "acl setuser default \\>new", "OK"));
-    (0..3).for_each(|ordinal| pods.expect(ordinal, "config set masterauth new", "OK"));
-    pods.store("login", "password", "new");
+    change_password(&pods, "server");
     pods.replace(0);
     pods.expect(pods.primary(), "info replication", "...quorum_voters_up:3...");
     for ordinal in 0..3 {

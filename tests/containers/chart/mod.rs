@@ -102,6 +102,8 @@ fn values_that_cannot_work_are_refused_with_their_name() {
         ("layout=standalone", "layout"),
         ("config=maxmemory 1gb\n  ReplicaOf elsewhere 6379", "the option ReplicaOf"),
         ("config=appendonly no", "the option appendonly"),
+        ("config=replicate-acl yes", "the option replicate-acl"),
+        ("sharing=sometimes", "sharing"),
         ("tls.authClients=true", "needs tls.existingSecret"),
         ("drainSeconds=50", "terminationGracePeriodSeconds"),
     ] {

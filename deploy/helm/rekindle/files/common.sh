@@ -1,5 +1,5 @@
 # shellcheck shell=sh disable=SC2034,SC2154
-# What the pods' scripts share. The chart's file `settings` gives layout, name, domain, pods, shards, primary_name and tls.
+# What the pods' scripts share. The chart's file `settings` gives layout, name, domain, pods, shards, primary_name, sharing, secret and tls.
 set -eu
 umask 077
 # shellcheck source=/dev/null
@@ -44,6 +44,37 @@ replace() {
   cat >"$1.new"
   sync "$1.new"
   mv "$1.new" "$1"
+}
+
+digest() { sha256sum | cut -d' ' -f1; }
+
+# follow_secret FILE PORT keeps the password for this container's logins in FILE. PORT is that of its own process.
+# The kubelets bring a new password to the pods at different times. So the first pod that sees it adds it everywhere, and only then uses
+# it. A pod keeps the password of its start, which its probes have, until its next start.
+follow_secret() {
+  # The reader drops one newline, and the password may end in one.
+  printf '%s\n' "$REDISCLI_AUTH" | replace "$1"
+  # The file and the variable may differ, if the Secret has just changed.
+  seen=$(digest <"$secret")
+  (
+    accepted=
+    while sleep 1; do
+      { cat "$secret" >"$1.seen" && [ -s "$1.seen" ]; } || continue
+      now=$(digest <"$1.seen")
+      if [ "$now" != "$accepted" ]; then
+        [ "$(ask 127.0.0.1 -p "$2" acl setuser default "#$now")" = OK ] || continue
+        accepted=$now
+      fi
+      [ "$now" != "$seen" ] || continue
+      for host in "$self" $(others); do
+        ask "$host" acl setuser default "#$now" >/dev/null || true
+        [ "$layout" != sentinel ] || ask "$host" -p 26379 acl setuser default "#$now" >/dev/null || true
+      done
+      { cat "$1.seen" && echo; } | replace "$1"
+      seen=$now
+      echo "The Secret has a new password, which is in use now. The old one works until the pods are restarted."
+    done
+  ) &
 }
 
 if [ -z "$REDISCLI_AUTH" ]; then

@@ -20,13 +20,25 @@ if ! echo "$state" | grep -qF "sentinel monitor $primary_name "; then
   exit 1
 fi
 
+if [ "$sharing" = auto ]; then
+  # The pod's server decides.
+  until [ -e sharing ]; do sleep 1; done
+  sharing=$(cat sharing)
+fi
+logins="sentinel auth-pass $primary_name $(quoted "$REDISCLI_AUTH")"
+if [ "$sharing" = yes ]; then
+  follow_secret /run/rekindle/sentinel-password 26379
+  logins="sentinel auth-pass-file $primary_name /run/rekindle/sentinel-password
+sentinel sentinel-pass-file /run/rekindle/sentinel-password"
+fi
+
 options=$(cat /etc/rekindle/sentinel.conf)
 replace sentinel.conf <<END
 $state
 $options
 requirepass $(quoted "$REDISCLI_AUTH")
 admin-token $(quoted "${ADMIN_TOKEN-}")
-sentinel auth-pass $primary_name $(quoted "$REDISCLI_AUTH")
+$logins
 sentinel announce-ip $self
 END
 exec redis-sentinel /data/sentinel.conf

@@ -45,6 +45,26 @@ await_role() {
   kill $!
 }
 
+# Prints yes or no. The volume remembers it, so that an upgrade changes nothing, also through `helm template`.
+choose_sharing() {
+  if [ "$sharing" != auto ]; then
+    echo "$sharing"
+  elif [ -e sharing ]; then
+    cat sharing
+  elif has_data; then
+    echo no
+  else
+    # A new volume does as the group does. An earlier release answers with no such option.
+    for host in ${primary:-$(others)}; do
+      case $(ask "$host" config get appendonly replicate-acl | tr '\n' ' ') in
+        *'replicate-acl yes'*) break ;;
+        *appendonly*) echo no && return ;;
+      esac
+    done
+    echo yes
+  fi
+}
+
 was=$(cat layout 2>/dev/null || echo "$layout")
 if [ "$was" != "$layout" ] && [ "$was $layout" != "single quorum" ]; then
   echo "This volume has the layout $was, and cannot change to $layout. Set layout=$was again." >&2
@@ -63,6 +83,9 @@ elif [ -e redis.conf ]; then
 elif [ "$ordinal" != 0 ]; then
   role="replicaof $(host_of 0) 6379"
 fi
+
+sharing=$(choose_sharing)
+echo "$sharing" | replace sharing
 
 # Sentinels would promote an empty replica if they had no other. Voters know that by themselves.
 priority=100
@@ -85,15 +108,29 @@ else
 fi
 
 {
-  echo "user default on #$(printf %s "$REDISCLI_AUTH" | sha256sum | cut -d' ' -f1) ~* &* +@all"
+  echo "user default on #$(printf %s "$REDISCLI_AUTH" | digest) ~* &* +@all"
   [ ! -e /etc/rekindle-acl ] || cat /etc/rekindle-acl/users.acl
 } >/run/rekindle/users.acl
+
+# The Secrets decide about their users at each start, so the group does not share those.
+local_users=$(awk '$1 == "user" { print $2 }' /run/rekindle/users.acl | while read -r user; do printf ' %s' "$(quoted "$user")"; done)
+
+logins="masterauth $(quoted "$REDISCLI_AUTH")
+sentinel-hint-pass $(quoted "$REDISCLI_AUTH")"
+if [ "$sharing" = yes ]; then
+  follow_secret /run/rekindle/server-password 6379
+  # A single server logs in only during a migration, which sets masterauth.
+  [ "$layout" = single ] || logins="masterauth-file /run/rekindle/server-password
+sentinel-hint-pass-file /run/rekindle/server-password"
+fi
 
 options=$(cat /etc/rekindle/redis.conf)
 replace redis.conf <<END
 $options
-masterauth $(quoted "$REDISCLI_AUTH")
-sentinel-hint-pass $(quoted "$REDISCLI_AUTH")
+$logins
+replicate-acl $sharing
+replicate-acl-local$local_users
+replicate-config $sharing
 admin-token $(quoted "${ADMIN_TOKEN-}")
 quorum-voters $voters
 replica-priority $priority

@@ -92,6 +92,7 @@ volumeMounts:
   - {name: data, mountPath: /data}
   - {name: run, mountPath: /run/rekindle}
   - {name: config, mountPath: /etc/rekindle, readOnly: true}
+  - {name: password, mountPath: /etc/rekindle-auth, readOnly: true}
   {{- if .Values.auth.aclSecret }}
   - {name: acl, mountPath: /etc/rekindle-acl, readOnly: true}
   {{- end }}

@@ -5,7 +5,8 @@
 {{- $own := "include|dir|bind|port|(tls-)?primary-port|tls-(port|replication|cluster)|admin-(port|bind|token)|daemonize" -}}
 {{- $own = print $own "|append(only|fsync|dirname)|dbfilename|replicaof|slaveof|(replica|slave)-(announce-ip|announce-port|priority)|replica-votes" -}}
 {{- $own = print $own "|quorum-(voters|failover-after)|cluster-(enabled|config-file|port|node-timeout|allow-replica-migration|announce-[a-z-]+)" -}}
-{{- $own = print $own "|requirepass|aclfile|user|(master|primary)(auth|user)|sentinel-hint(-user|-pass)?|shutdown-(on-sigterm|timeout)" -}}
+{{- $own = print $own "|requirepass|aclfile|user|(master|primary)(auth|auth-file|user)|sentinel-hint(-user|-pass|-pass-file)?" -}}
+{{- $own = print $own "|shutdown-(on-sigterm|timeout)|replicate-(acl|acl-local|config)" -}}
 {{- with regexFind (printf `(?im)^\s*(%s)\s` $own) .Values.config -}}
   {{- fail (printf "config has the option %s, which the chart sets itself" (trim .)) -}}
 {{- end -}}

@@ -13,6 +13,8 @@ data:
     pods={{ include "rekindle.pods" . }}
     shards={{ .Values.cluster.shards }}
     primary_name={{ .Values.sentinel.primaryName }}
+    sharing={{ if kindIs "bool" .Values.sharing }}{{ ternary "yes" "no" .Values.sharing }}{{ else }}auto{{ end }}
+    secret=/etc/rekindle-auth/{{ include "rekindle.passwordKey" . }}
     tls='{{ if $tls }}--tls --cacert /etc/rekindle-tls/ca.crt --cert /etc/rekindle-tls/tls.crt --key /etc/rekindle-tls/tls.key{{ end }}'
   redis.conf: |
     {{- include "rekindle.listen" (list . 6379) | nindent 4 }}

@@ -88,6 +88,9 @@ spec:
           emptyDir: {medium: Memory, sizeLimit: 8Mi}
         - name: config
           configMap: {name: {{ $name }}}
+        {{- $key := include "rekindle.passwordKey" . | quote }}
+        - name: password
+          secret: {secretName: {{ include "rekindle.secret" . | quote }}, items: [{key: {{ $key }}, path: {{ $key }}}]}
         {{- with .Values.auth.aclSecret }}
         - name: acl
           secret: {secretName: {{ quote . }}}
