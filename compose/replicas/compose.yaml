@@ -3,7 +3,9 @@ services:
   redis-master:
     image: rekindle
     container_name: redis-master
-    command: redis-server --group-name replicas-example --appendonly yes --requirepass root
+    command: >-
+      redis-server --group-name replicas-example --replicate-acl yes --replicate-config yes
+      --appendonly yes --requirepass root
     ports: ["127.0.0.1:6379:6379"]
     volumes: ["redis-master:/data"]
     healthcheck:
@@ -14,7 +16,9 @@ services:
   redis-replica-1:
     image: rekindle
     container_name: redis-replica-1
-    command: redis-server --group-name replicas-example --appendonly yes --requirepass root --replicaof redis-master 6379 --masterauth root
+    command: >-
+      redis-server --group-name replicas-example --replicate-acl yes --replicate-config yes
+      --appendonly yes --requirepass root --replicaof redis-master 6379 --masterauth root
     ports: ["127.0.0.1:6380:6379"]
     volumes: ["redis-replica-1:/data"]
     depends_on:
@@ -23,7 +27,9 @@ services:
   redis-replica-2:
     image: rekindle
     container_name: redis-replica-2
-    command: redis-server --group-name replicas-example --appendonly yes --requirepass root --replicaof redis-master 6379 --masterauth root
+    command: >-
+      redis-server --group-name replicas-example --replicate-acl yes --replicate-config yes
+      --appendonly yes --requirepass root --replicaof redis-master 6379 --masterauth root
     ports: ["127.0.0.1:6381:6379"]
     volumes: ["redis-replica-2:/data"]
     depends_on:

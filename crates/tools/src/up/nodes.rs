@@ -208,6 +208,9 @@ fn configuration(options: &Options, service: Service, port: u16, folder: &Path) 
     let mut text = format!("port {port}\nbind 127.0.0.1\ndir {dir}\nlogfile {log}\n");
     // A later run may be given ports that the files of this one still name.
     text += &format!("group-name up-{}\n", options.port);
+    if matches!(service, Service::Server) {
+        text += "replicate-acl yes\nreplicate-config yes\n";
+    }
     match service {
         Service::Server if options.cluster => {
             text += &format!("repl-diskless-sync-delay 0\n{}\n", cluster::ENABLED);
