@@ -4,6 +4,7 @@ mod access;
 mod groups;
 mod logins;
 mod servers;
+mod sharing;
 
 use crate::support::{PATIENCE, Product, Server, holds_within, program};
 use serde_json::Value as Json;

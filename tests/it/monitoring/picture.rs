@@ -45,6 +45,40 @@ fn events(server: &Server) -> Vec<String> {
 }
 
 #[test]
+fn info_the_metrics_and_the_picture_show_a_replica_that_lags_in_what_is_shared() {
+    let (primary, port) = monitored(&["--replicate-acl", "yes", "--replicate-acl-local", "rescue"]);
+    let replica = crate::support::ours(&[]);
+    replica.follow(&primary);
+    let drifts = |picture: &Value| -> Vec<(String, String)> {
+        let address = |drift: &Value| &nodes(picture)[drift["node"].as_u64().unwrap() as usize]["address"];
+        let words = |drift: &Value| (address(drift).as_str().unwrap().into(), drift["kind"].as_str().unwrap().into());
+        picture["drifts"].as_array().unwrap().iter().map(words).collect()
+    };
+    let of_replica = |kind: &str| vec![(format!("127.0.0.1:{}", replica.port), kind.to_owned())];
+    picture(port, |picture| drifts(picture) == of_replica("off"));
+    replica.ok(&["CONFIG", "SET", "replicate-acl", "yes"]);
+
+    // A paused replica answers, and does not run its primary's stream.
+    replica.ok(&["CLIENT", "PAUSE", "600000", "WRITE"]);
+    primary.ok(&["SET", "k", "v"]);
+    primary.ok(&["ACL", "SETUSER", "app", "on", ">password"]);
+    picture(port, |picture| drifts(picture) == of_replica("lags"));
+    replica.ok(&["CLIENT", "UNPAUSE"]);
+    picture(port, |picture| answering(picture) == 2 && drifts(picture).is_empty());
+
+    let fields =
+        ["replicate_acl", "replicate_config", "shared_acl", "shared_config", "shared_entries", "shared_unapplied"];
+    // The entries are the users `default` and `app`.
+    assert_eq!(fields.map(|field| replica.number(field)), [1, 0, 1, 0, 2, 0]);
+    assert_eq!([&primary, &replica].map(|server| server.number("shared_local_users")), [1, 0]);
+    let digest = u32::from_str_radix(&replica.info("shared_digest")[..8], 16).unwrap();
+    let metrics = get(port, "/metrics").1;
+    for line in [format!("rekindle_shared_digest {digest}"), "rekindle_shared_entries 2".to_owned()] {
+        assert!(metrics.lines().any(|own| own == line), "{line} is not in\n{metrics}");
+    }
+}
+
+#[test]
 fn the_files_are_public_small_and_confined_and_the_data_needs_the_token() {
     let (_server, port) = monitored(&["--admin-token", "s3cret"]);
     let page = get(port, "/").1;

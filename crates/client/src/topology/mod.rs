@@ -16,12 +16,14 @@ mod discovery;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod report;
+mod sharing;
 mod survey;
 mod translation;
 
 pub use crawl::{Crawl, NODES_MAX, Question, Standing};
 pub use discovery::{Discovery, DiscoveryError, SURVEYED_SECTIONS, Sessions};
 pub use report::{Answer, ClusterView, Event, Hello, Peer, Product, Report, Watch};
+pub use sharing::{Drift, SHARING_OPTIONS};
 pub use survey::{Own, SURVEY_CONNECTIONS_MAX, Survey};
 
 use crate::Failure;

@@ -3,7 +3,7 @@
 //! Only the fields that are named here leave the server. Others, such as `master_stream_error`, may quote keys.
 
 use client::Failure;
-use client::topology::{Event, Link, LinkState, Node, Report, Shard, Standing, Topology};
+use client::topology::{Drift, Event, Link, LinkState, Node, Report, Shard, Standing, Topology};
 use std::fmt::Write;
 use std::time::Duration;
 
@@ -22,6 +22,7 @@ pub fn picture(topology: &Topology, at_ms: i64, period: Duration) -> String {
         ("nodes", array(&mut topology.nodes.iter().map(|own| node(topology, own)))),
         ("trees", array(&mut topology.trees().iter().map(tree))),
         ("shards", array(&mut topology.shards.iter().map(shard))),
+        ("drifts", array(&mut topology.drifts().into_iter().map(drift))),
     ])
 }
 
@@ -88,6 +89,7 @@ fn report(report: &Report) -> String {
         ("write_obstacle", or_null(report.write_obstacle().map(text))),
         ("quorum_state", text(report.info.get("quorum_state"))),
         ("quorum_epoch", count("quorum_epoch")),
+        ("shared_entries", count("shared_entries")),
         ("watched_groups", count("sentinel_masters")),
         ("watch", or_null(watch)),
         ("finds_cluster_down", report.cluster.as_ref().is_some_and(|view| view.is_down).to_string()),
@@ -114,6 +116,17 @@ fn shard(shard: &Shard) -> String {
         ("is_failed", shard.is_failed.to_string()),
         ("slots", array(&mut shard.slots.ranges().map(|range| format!("[{},{}]", range.start(), range.end())))),
     ])
+}
+
+fn drift((at, drift): (usize, Drift)) -> String {
+    let (kind, detail) = match drift {
+        Drift::OptionOff(option) => ("off", ("option", text(option))),
+        Drift::Lags(primary) => ("lags", ("other", primary.to_string())),
+        Drift::Differs(primary) => ("differs", ("other", primary.to_string())),
+        Drift::Unapplied(entries) => ("unapplied", ("entries", entries.to_string())),
+        Drift::ShardDiffers(model) => ("shard", ("other", model.to_string())),
+    };
+    object(&[("node", at.to_string()), ("kind", text(kind)), detail])
 }
 
 fn object(fields: &[(&str, String)]) -> String {

@@ -27,7 +27,7 @@ pub const SHARED_BY_REPLICAS: [&str; 13] = [
 /// Settings that all nodes of a cluster should agree on.
 pub const SHARED_BY_CLUSTER: [&str; 2] = ["cluster-node-timeout", "cluster-require-full-coverage"];
 /// Further settings that rules read.
-const OTHERS: [&str; 11] = [
+const OTHERS: [&str; 12] = [
     "bind",
     "masteruser",
     "sentinel-hint-user",
@@ -36,6 +36,7 @@ const OTHERS: [&str; 11] = [
     "quorum-voters",
     "repl-backlog-disk",
     "repl-backlog-disk-size",
+    "replicate-acl-local",
     "save",
     "tls-auth-clients",
     "tls-auth-clients-user",
@@ -72,6 +73,8 @@ pub struct Details {
     pub users: Option<BTreeMap<String, User>>,
     /// How fast the replication stream has grown since the discovery.
     pub written_bytes_per_s: u64,
+    /// Its `INFO` at the end of that time.
+    pub later: Info,
     pub refusals: Vec<Refusal>,
 }
 
@@ -112,7 +115,8 @@ impl Details {
     pub fn parse(before: &Report, replies: &[Value], elapsed: Duration) -> Self {
         let mut details = Self::default();
         let [info, users, settings @ ..] = replies else { return details };
-        details.written_bytes_per_s = write_rate(&before.info, &Info::parse(&text(info)), elapsed);
+        details.later = Info::parse(&text(info));
+        details.written_bytes_per_s = write_rate(&before.info, &details.later, elapsed);
         if details.accepts("acl|list", users) {
             details.users = Some(users.elements().iter().filter_map(|line| User::parse(&text(line))).collect());
         }
@@ -200,6 +204,11 @@ impl<'a> Server<'a> {
     /// A field of `INFO`.
     pub fn field(self, name: &str) -> &'a str {
         self.report.info.get(name)
+    }
+
+    /// The same field at the end of the sample. It is empty if the server has not answered again.
+    pub fn later_field(self, name: &str) -> &'a str {
+        self.details.map_or("", |details| details.later.get(name))
     }
 
     pub fn users(self) -> Option<&'a BTreeMap<String, User>> {

@@ -8,12 +8,18 @@ use resp::Value;
 use std::time::Duration;
 
 /// The facts that `data` describes, in the form of [`fuzz::discover`]. A server's `INFO` also holds its other replies: `NAME:VALUE` is
-/// a setting, `user0:user NAME RULES` a user, and `later_offset:N` its replication offset one second later. See also [`rehearsed`].
+/// a setting, `user0:user NAME RULES` a user, and `later_offset:N` its replication offset one second later. Its digests stay the same, unless
+/// `later_digest:TEXT` gives both. See also [`rehearsed`].
 pub fn facts(data: &[u8]) -> Facts {
     let topology = fuzz::discover(data);
     let bulk = |text: &str| Value::Bulk(text.into());
     let reply = |info: &Info, command: &[&str]| match command {
-        ["INFO"] => bulk(&format!("master_repl_offset:{}", info.get("later_offset"))),
+        ["INFO"] => {
+            let later = |field| info.get(if info.get("later_digest").is_empty() { field } else { "later_digest" });
+            let (offset, own, spread) =
+                (info.get("later_offset"), later("shared_digest"), later("shared_cluster_digest"));
+            bulk(&format!("master_repl_offset:{offset}\nshared_digest:{own}\nshared_cluster_digest:{spread}"))
+        }
         ["ACL", _] => users(info),
         [.., name] if info.names().any(|own| own == *name) => Value::Array(vec![bulk(name), bulk(info.get(name))]),
         [..] => Value::Array(Vec::new()),

@@ -5,16 +5,18 @@
 /**
  * What `json.rs` writes. Nodes refer to each other by their position in `nodes`.
  * @typedef {{at_ms: number, period_ms: number, name: ?string, is_cluster: boolean, is_truncated: boolean, nodes: Member[],
- *   trees: [at: number, depth: number][][], shards: Shard[]}} Picture
+ *   trees: [at: number, depth: number][][], shards: Shard[], drifts: Drift[]}} Picture
  * @typedef {{address: string, role: "primary" | "replica" | "sentinel" | "unknown", is_own: boolean, is_voter: boolean,
  *   down_for_sentinels: number, link: ?Link, failure: ?Failure, report: ?Told}} Member
  * @typedef {{primary: number, state: "up" | "syncing" | "down", lag_ms: ?number, lag_bytes: ?number}} Link
  * @typedef {{kind: "silent" | "refused" | "unasked", text: string}} Failure
  * @typedef {{run_id: string, product: string, version: string, ops_per_s: number, memory_bytes: number, keys: number, quorum_state: string,
- *   quorum_epoch: number, watched_groups: number, watch: ?{primary: string, is_down: boolean, quorum: number},
+ *   quorum_epoch: number, shared_entries: number, watched_groups: number, watch: ?{primary: string, is_down: boolean, quorum: number},
  *   write_obstacle: ?string, finds_cluster_down: boolean, refusals: string[], events: Remembered[]}} Told
  * @typedef {{at_ms: number, name: string, primary: ?string, down_ms: ?number, reason: string, bytes: ?number, took_ms: ?number}} Remembered
  * @typedef {{primary: ?number, is_failed: boolean, slots: [first: number, last: number][]}} Shard
+ * @typedef {{node: number} & ({kind: "off", option: string} | {kind: "lags" | "differs" | "shard", other: number} |
+ *   {kind: "unapplied", entries: number})} Drift
  */
 /** @typedef {"good" | "warn" | "bad" | "lead" | "plain"} Tone */
 /** @typedef {{at_ms: number, tone: Tone, text: string, detail: string}} Entry A line of the timeline or of the syncs. */
@@ -220,8 +222,24 @@ function troubles(node) {
   return lines.map((line) => make("p", node.failure && !isDown(node) ? "quiet" : "trouble", line));
 }
 
+/** How a server departs from the users and settings that its group shares. @param {Member[]} nodes @param {Drift} drift */
+function departure(nodes, drift) {
+  switch (drift.kind) {
+    case "off":
+      return `${drift.option} is off here, and on elsewhere.`;
+    case "lags":
+      return `The shared users and settings lag behind those of ${nodes[drift.other].address}.`;
+    case "differs":
+      return `The shared users and settings differ from those of ${nodes[drift.other].address}.`;
+    case "shard":
+      return `The shared users and settings differ from those of the shard of ${nodes[drift.other].address}.`;
+    case "unapplied":
+      return `${counted(drift.entries, "shared entry", "shared entries")} not applied: see SHARED LIST.`;
+  }
+}
+
 /** The worst that can be said of the group. @param {Picture} picture @returns {[string, Tone]} */
-function verdict({ nodes, shards, is_cluster }) {
+function verdict({ nodes, shards, drifts, is_cluster }) {
   const primaries = nodes.filter((node) => node.role === "primary" && !isDown(node));
   const down = nodes.filter(isDown).length;
   const unlinked = nodes.filter((node) => node.role === "replica" && condition(node)[1] === "warn").length;
@@ -239,6 +257,7 @@ function verdict({ nodes, shards, is_cluster }) {
   if (codes.length > 0) return ["Writes wait", "warn"];
   if (down > 0) return [`${counted(down, "node")} down`, "warn"];
   if (unlinked > 0) return [`${counted(unlinked, "replica")} not in sync`, "warn"];
+  if (drifts.length > 0) return [`Users or settings ${drifts.every(({ kind }) => kind === "lags") ? "lag" : "differ"}`, "warn"];
   if (nodes.some((node) => !node.report)) return ["Partly known", "plain"];
   return ["Healthy", "good"];
 }
@@ -343,6 +362,8 @@ class Row {
     if (link) facts.push(`follows ${nodes[link.primary].address}`);
     if (report) facts.push(counted(report.keys, "key"), `${report.product} ${report.version}`);
     if (report && !["", "off"].includes(report.quorum_state)) facts.push(`${report.quorum_state}, epoch ${report.quorum_epoch}`);
+    if (report?.shared_entries) facts.push(counted(report.shared_entries, "shared entry", "shared entries"));
+    const drifts = picture.drifts.filter((drift) => drift.node === at).map((drift) => make("p", "trouble", departure(nodes, drift)));
     const shard = shards.findIndex(({ primary }) => primary === at);
     const swatch = shard >= 0 && make("span", "swatch");
     if (swatch) {
@@ -351,7 +372,8 @@ class Row {
       swatch.style.background = shardColor(shard);
       facts.unshift(`${slots.reduce((sum, [first, last]) => sum + last - first + 1, 0)} slots: ${ranges.join(", ")}${slots.length > 4 ? ", …" : ""}`);
     }
-    fill(this.#about, [heading(node, node.is_voter && make("span", "tag plain", "voter"), swatch), make("p", "quiet", facts.join(" · ")), ...troubles(node)]);
+    fill(this.#about, [heading(node, node.is_voter && make("span", "tag plain", "voter"), swatch), make("p", "quiet", facts.join(" · ")),
+      ...troubles(node), ...drifts]);
 
     this.#ops.add(picture, report?.ops_per_s ?? null, count);
     this.#memory.add(picture, report?.memory_bytes ?? null, size);

@@ -3,23 +3,29 @@
 use super::Severity::{Note, Warning};
 use super::{Findings, disagreement};
 use crate::doctor::facts::{Facts, SHARED_BY_CLUSTER, SHARED_BY_REPLICAS, Server};
+use client::topology::Drift;
+use options::Mark;
 
 /// How many differences between the users of two servers a reason names.
 const USERS_MAX: usize = 5;
 
 pub(super) fn examine(facts: &Facts, found: &mut Findings) {
     let servers = facts.servers();
+    // A table that lags, differs or is not applied explains a difference in what is shared, and `sharing.rs` reports that.
+    let mut drifts = facts.topology.drifts();
+    drifts.retain(|(_, drift)| !matches!(drift, Drift::OptionOff(_)));
+    let drifting: Vec<usize> = drifts.into_iter().map(|(at, _)| at).collect();
     for tree in facts.trees() {
-        settings(facts, &tree, &SHARED_BY_REPLICAS, found);
+        settings(facts, &tree, &SHARED_BY_REPLICAS, &drifting, found);
     }
     if facts.topology.is_cluster() {
-        settings(facts, &servers, &SHARED_BY_CLUSTER, found);
+        settings(facts, &servers, &SHARED_BY_CLUSTER, &drifting, found);
     }
     users(facts, &facts.trees().concat(), found);
     versions(facts, &servers, found);
 }
 
-fn settings(facts: &Facts, servers: &[Server], names: &[&str], found: &mut Findings) {
+fn settings(facts: &Facts, servers: &[Server], names: &[&str], drifting: &[usize], found: &mut Findings) {
     // A cluster does not use `databases`, and only Redis then reports it as 1.
     let is_cluster = facts.topology.is_cluster();
     for &name in names.iter().filter(|name| !is_cluster || **name != "databases") {
@@ -30,11 +36,40 @@ fn settings(facts: &Facts, servers: &[Server], names: &[&str], found: &mut Findi
             Some((server.at, if name == "notify-keyspace-events" { flags() } else { value.to_owned() }))
         };
         if let Some((nodes, words)) = disagreement(facts, servers.iter().filter_map(value).collect()) {
-            let cure =
-                format!("Give these servers the same {name}, in their files too, so that a failover changes nothing.");
+            let can_share = options::find(name.as_bytes()).is_some_and(|option| option.is(Mark::Shared))
+                && servers.iter().all(|server| !server.field("replicate_config").is_empty());
+            let cure = if !can_share {
+                format!("Give these servers the same {name}, in their files too, so that a failover changes nothing.")
+            } else if servers.iter().any(|server| server.field("replicate_config") != "1") {
+                format!(
+                    "Set replicate-config yes on these servers. Then CONFIG SET {name} on the primary reaches them all."
+                )
+            } else if nodes.iter().any(|at| drifting.contains(at)) {
+                continue;
+            } else {
+                format!(
+                    "Each server still has its own value. CONFIG SET {name} on the primary makes it the same on all."
+                )
+            };
             found.add(Warning, "settings-differ", &nodes, &format!("{name} is {words}."), &cure);
         }
     }
+}
+
+/// Whether the server's users are those of its primary's table, but for the local ones.
+fn follows_users(server: Server) -> bool {
+    server.field("replicate_acl") == "1" && server.field("shared_acl") == "1"
+}
+
+/// Whether the digests say all about the users of these two. They do not between shards, which keep the users that they began with.
+fn is_judged_by_digests(one: Server, other: Server) -> bool {
+    let is_same = |field| one.field(field) == other.field(field);
+    let has_unapplied = [one, other].iter().any(|server| server.report.count("shared_unapplied") > 0);
+    is_same("master_replid") || !is_same("shared_cluster_digest") || has_unapplied
+}
+
+fn is_local(server: Server, name: &str) -> bool {
+    server.setting("replicate-acl-local").is_some_and(|names| names.split(' ').any(|local| local == name))
 }
 
 /// Compares each server with the first one, a primary, and with the first one of its own release.
@@ -43,13 +78,19 @@ fn users(facts: &Facts, servers: &[Server], found: &mut Findings) {
     for (server, own) in &known {
         let same_release = known.iter().find(|(other, _)| other.release() == server.release());
         for (model, theirs) in known.first().into_iter().chain(same_release) {
+            let both_follow = follows_users(*server) && follows_users(*model);
+            if both_follow && is_judged_by_digests(*server, *model) {
+                continue;
+            }
+            let counts =
+                |(name, _): &(&String, &str)| !both_follow || !is_local(*server, name) && !is_local(*model, name);
             let missing = theirs.keys().filter(|name| !own.contains_key(*name)).map(|name| (name, "is missing"));
             let differing = own.iter().filter_map(|(name, user)| match theirs.get(name) {
                 Some(other) => Some((name, user.difference(other, model.release() == server.release())?)),
                 None => Some((name, "is additional")),
             });
             let mut words: Vec<String> =
-                missing.chain(differing).map(|(name, how)| format!("{name:.100} {how}")).collect();
+                missing.chain(differing).filter(counts).map(|(name, how)| format!("{name:.100} {how}")).collect();
             if words.len() > USERS_MAX {
                 let more = words.split_off(USERS_MAX).len();
                 words.push(format!("{more} more differ"));
@@ -57,7 +98,13 @@ fn users(facts: &Facts, servers: &[Server], found: &mut Findings) {
             if !words.is_empty() {
                 let reason =
                     format!("The users differ from those of {}: {}.", facts.address(model.at), words.join("; "));
-                let cure = "Users are not replicated. Give every server the same ACL file, and run ACL LOAD.";
+                let cure = if both_follow {
+                    "A user stays within its shard until it is changed. Repeat its ACL SETUSER or ACL DELUSER, or run ACL LOAD, on one primary."
+                } else if known.iter().all(|(other, _)| !other.field("replicate_acl").is_empty()) {
+                    "Set replicate-acl yes on every server, so that all get the primary's users."
+                } else {
+                    "Users are not replicated. Give every server the same ACL file, and run ACL LOAD."
+                };
                 found.add(Warning, "users-differ", &[server.at], &reason, cure);
                 break;
             }

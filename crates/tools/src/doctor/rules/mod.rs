@@ -9,6 +9,7 @@ mod logins;
 mod nodes;
 mod replication;
 mod server;
+mod sharing;
 
 use super::facts::Facts;
 use std::collections::BTreeMap;
@@ -76,6 +77,7 @@ pub fn examine(facts: &Facts) -> Vec<Finding> {
         failover::examine,
         logins::examine,
         cluster::examine,
+        sharing::examine,
         alike::examine,
     ] {
         rules(facts, &mut found);

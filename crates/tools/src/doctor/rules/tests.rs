@@ -66,6 +66,61 @@ fn a_primary_and_a_replica_have_the_findings_of_the_table() {
     }
 }
 
+/// The fields of a server that shares users and options, at a standstill.
+const SHARING: &str = "replicate_acl:1 replicate_config:1 shared_acl:1 shared_config:1 shared_digest:aa shared_cluster_digest:aa \
+    master_repl_offset:50 later_offset:50";
+
+#[test]
+fn a_replica_of_a_primary_that_shares_has_the_findings_of_the_table() {
+    let (user, behind) = ("user0:user|app|on|#1", "master_repl_offset:40 later_offset:40");
+    let cases: [(&str, &str, &[&str]); 15] = [
+        ("", "", &[]),
+        ("", "replicate_acl:0", &["warning sharing-off"]),
+        ("replicate_config:0", "", &["warning sharing-off"]),
+        ("", "replicate_acl: shared_digest:", &["note sharing-off"]),
+        ("", "shared_unapplied:2", &["warning shared-unapplied"]),
+        ("", "shared_digest:bb", &["warning shared-differs"]),
+        // Under load a replica is always a little behind.
+        ("later_offset:90", "shared_digest:bb master_repl_offset:40 later_offset:80", &["warning shared-differs"]),
+        ("", &format!("shared_digest:bb {behind}"), &["warning shared-lagging"]),
+        // A change was under way, and one of the two has answered before it.
+        ("", "shared_digest:bb master_repl_offset:40 later_digest:aa", &[]),
+        ("later_digest:bb", "shared_digest:bb master_repl_offset:60", &[]),
+        ("shared_acl:0 shared_config:0", "shared_digest:bb", &[]),
+        ("", user, &[]),
+        ("", &format!("{user} replicate_acl:0"), &["warning sharing-off", "warning users-differ"]),
+        ("maxmemory:1", &format!("maxmemory:2 shared_digest:bb {behind}"), &["warning shared-lagging"]),
+        ("maxmemory:1", "maxmemory:2", &["warning settings-differ"]),
+    ];
+    for (primary, replica, want) in cases {
+        let nodes = [format!("{PRIMARY} {SHARING} {primary}"), format!("{REPLICA} {SHARING} {replica}")];
+        assert_eq!(found(&[&nodes[0], &nodes[1]]), want, "{primary} / {replica}");
+    }
+}
+
+#[test]
+fn shards_are_compared_by_their_digests_and_by_the_users_that_they_began_with() {
+    let user = "user0:user|app|on|#1";
+    for (second, want) in [
+        ("shared_digest:bb", &[][..]),
+        (&format!("shared_cluster_digest:bb {user}"), &["warning shared-shards-differ"]),
+        ("shared_cluster_digest:bb later_digest:aa", &[]),
+        (user, &["warning users-differ"]),
+        (&format!("{user} replicate-acl-local:admin|app"), &[]),
+    ] {
+        let node = |fields: &str, a: &str, b: &str| {
+            format!(
+                "role:master cluster_enabled:1 {SHARING} {fields} -- \
+                 a|a:1@2|{a}|-|0|0|1|connected|0-99 b|b:1@2|{b}|-|0|0|2|connected|100-16383"
+            )
+        };
+        let first = node("master_replid:1", "myself,master", "master");
+        let mut all = found(&[&first, &node(&format!("master_replid:2 {second}"), "master", "myself,master")]);
+        all.retain(|finding| !["warning no-failover", "warning primaries-too-few"].contains(&finding.as_str()));
+        assert_eq!(all, want, "{second}");
+    }
+}
+
 #[test]
 fn a_single_server_has_the_findings_of_the_table() {
     let open = "user0:user|default|on|nopass|~*|+@all";
