@@ -5,6 +5,7 @@ mod faults;
 mod files;
 mod removals;
 mod resuming;
+mod shared_entries;
 mod tools;
 
 use crate::support::{Folder, PATIENCE, Product, Server, ours, wait_until};

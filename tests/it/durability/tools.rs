@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use std::os::unix::process::ExitStatusExt;
 
 /// Runs a tool in the server's directory, answering yes. Returns whether it succeeded, and what it printed.
-fn tool(server: &Server, args: &[&str]) -> (bool, String) {
+pub(super) fn tool(server: &Server, args: &[&str]) -> (bool, String) {
     let mut command = Command::new("sh");
     command
         .args(["-c", "echo y | \"$@\" 2>&1", "sh", program()])
@@ -22,7 +22,7 @@ fn tool(server: &Server, args: &[&str]) -> (bool, String) {
 }
 
 #[track_caller]
-fn says(server: &Server, args: &[&str], succeeds: bool, expected: &str) {
+pub(super) fn says(server: &Server, args: &[&str], succeeds: bool, expected: &str) {
     let (succeeded, said) = tool(server, args);
     assert!(succeeded == succeeds && said.contains(expected), "{args:?}: {said}");
 }

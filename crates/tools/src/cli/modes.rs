@@ -156,7 +156,16 @@ pub fn replica(session: &mut Session) -> Result<(), String> {
     }
     session.options.style = Style::Csv;
     loop {
-        session.print_next(false)?;
+        let mut command = session.read_next()?;
+        // The record of shared users has hashes of passwords.
+        if let Value::Array(words) = &mut command
+            && let [name, record] = &mut words[..]
+            && name.as_bytes() == Some(&b"PING"[..])
+            && record.as_bytes().is_some_and(|bytes| bytes.starts_with(shared::MAGIC))
+        {
+            *record = Value::Bulk("rekindle-shared (redacted)".into());
+        }
+        session.print(&command, false);
     }
 }
 

@@ -50,7 +50,14 @@ fn check(options: Options) -> Result<bool, ToolError> {
     };
     bar.finish_and_clear();
     for (name, value) in &report.aux {
-        println!("[info] AUX FIELD {} = '{}'", String::from_utf8_lossy(name), String::from_utf8_lossy(value));
+        // The record has hashes of passwords. In a damaged file, either its name or its start may be all that shows what it is.
+        if name != shared::MAGIC.trim_ascii_end() && !value.starts_with(shared::MAGIC) {
+            println!("[info] AUX FIELD {} = '{}'", String::from_utf8_lossy(name), String::from_utf8_lossy(value));
+        } else if let Ok(record) = shared::Record::parse(value) {
+            let mut table = shared::Table::default();
+            table.apply(record);
+            println!("[info] {} shared entries read", table.values());
+        }
     }
     for db in &report.databases {
         println!("[info] Selecting DB ID {db}");

@@ -40,6 +40,8 @@ pub enum ToolError {
     NoTimestamps,
     /// The files start after the requested time.
     TooEarly,
+    /// The data has shared users or options, as these words say, and nobody has said whether to restore them.
+    Undecided(String),
 }
 
 impl From<AofError> for ToolError {
@@ -59,6 +61,7 @@ impl fmt::Display for ToolError {
             Self::Received(error) => write!(f, "the received data is damaged {error}"),
             Self::Server(text) => f.write_str(text),
             Self::Ambiguous(dir) => write!(f, "{} holds several manifests: name one of them", dir.display()),
+            Self::Undecided(what) => write!(f, "the data has {what}: --with-shared brings them back, and --without-shared leaves them out"),
             Self::NoTimestamps => f.write_str("the commands have no timestamps: the server must run with `aof-timestamp-enabled yes`"),
             Self::TooEarly => f.write_str("the files have nothing before that time, aborting. `aof-disable-auto-gc yes` keeps the files that a rewrite replaces"),
         }

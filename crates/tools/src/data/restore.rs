@@ -1,7 +1,7 @@
 //! `rekindle restore`: builds a new data directory from a backup, or from an append-only file up to a point in time.
 //!
 //! The source is only read. The result is a `dump.rdb` without a replication position, so no replica resumes on data that went back in time.
-//! It has no record of a commit quorum either.
+//! It has no record of a commit quorum either. Shared users and options go back in time too, so they are kept only if the operator says so.
 
 use super::{ServerOptions, ToolError, file_error, find_manifest, location_of, open, progress_of, write_whole};
 use aof::{AofError, Archive, Damage, End, Manifest};
@@ -9,6 +9,8 @@ use datafiles::disk::RealDisk;
 use datafiles::replay::{Base, Rebuild};
 use engine::engine::replay::Replayer;
 use persist::disk::{Disk, Handle};
+use shared::{Kind, Table};
+use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -24,6 +26,12 @@ pub struct Options {
     /// The directory to write dump.rdb into.
     #[arg(long, value_name = "DIR", default_value = "restored")]
     into: PathBuf,
+    /// Bring back the users and options that the group shared at that time, with their old passwords.
+    #[arg(long)]
+    with_shared: bool,
+    /// Leave those users and options out: the primary then has those of its own files.
+    #[arg(long, conflicts_with = "with_shared")]
+    without_shared: bool,
     #[command(flatten)]
     server: ServerOptions,
 }
@@ -45,9 +53,12 @@ pub fn main(args: &[String]) -> ExitCode {
         let data = load(&options)?;
         let mut base = Base::new(data.engine(), true, None);
         base.options.is_aof_base = false;
+        if !keeps_shared(data.engine().sharing().table(), &options)? {
+            base.options.shared = None;
+        }
         RealDisk.create_dir(&options.into).map_err(file_error(&options.into))?;
         super::remove_voter_files(&options.into)?;
-        write_whole(&path, |file| base.write(file).map_err(std::io::Error::other).map_err(file_error(&path)))?;
+        write_whole(&path, |file| base.write(file).map_err(io::Error::other).map_err(file_error(&path)))?;
         println!(
             "Restored {} keys to {}. To serve them: rekindle server --dir {}",
             data.finish().keys,
@@ -74,6 +85,40 @@ In a cluster a running replica undoes the restore too. Follow \"Restore a cluste
         );
         Ok(true)
     })
+}
+
+/// Neither answer is a safe default: one revives deleted users and old passwords, and the other may lock the applications out.
+fn keeps_shared(table: &Table, options: &Options) -> Result<bool, ToolError> {
+    let count = |kind: Kind| table.iter().filter(|entry| entry.key.kind == kind && entry.value.is_some()).count();
+    let (users, settings) = (count(Kind::User), count(Kind::Option));
+    if users + settings == 0 {
+        return Ok(!options.without_shared);
+    }
+    let plural = |count| if count == 1 { "" } else { "s" };
+    let what = format!("{users} shared user{} and {settings} shared option{}", plural(users), plural(settings));
+    let answer = if options.with_shared || options.without_shared { Some(options.with_shared) } else { ask(&what) };
+    let Some(keeps) = answer else { return Err(ToolError::Undecided(what)) };
+    println!("{} {what}", if keeps { "Bringing back" } else { "Leaving out" });
+    Ok(keeps)
+}
+
+/// The operator's answer, if there is a terminal and its input does not end.
+fn ask(what: &str) -> Option<bool> {
+    if !io::stdin().is_terminal() {
+        return None;
+    }
+    eprintln!(
+        "The data has {what}. With them, users that were deleted since return, and so do old passwords.
+Without them, the primary has the users and options of its own files."
+    );
+    loop {
+        eprint!("Bring them back? [y/n]: ");
+        match io::stdin().lines().next()?.ok()?.trim().to_lowercase().as_str() {
+            "y" | "yes" => return Some(true),
+            "n" | "no" => return Some(false),
+            _ => {}
+        }
+    }
 }
 
 fn load(options: &Options) -> Result<Replayer, ToolError> {
