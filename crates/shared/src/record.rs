@@ -228,6 +228,12 @@ mod tests {
     }
 
     #[test]
+    fn the_corpus_runs() {
+        let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../fuzz/corpus/shared_record")).unwrap();
+        assert!(files.map(|file| fuzz_record(&std::fs::read(file.unwrap().path()).unwrap())).count() > 0);
+    }
+
+    #[test]
     fn no_cut_or_changed_byte_breaks_the_parser() {
         for at in 0..SAMPLE.len() {
             fuzz_record(&SAMPLE[..at]);
