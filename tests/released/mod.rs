@@ -134,6 +134,31 @@ fn append_only_files_with_a_skipped_write_open_with_a_warning() {
 }
 
 #[test]
+fn files_with_shared_users_and_options_bring_them_back() {
+    for (name, appendonly) in [("shared.rdb", "no"), ("aof-shared", "yes"), ("aof-shared-commands", "yes")] {
+        for fixture in fixtures(name) {
+            let options = ["--appendonly", appendonly, "--replicate-acl", "yes", "--replicate-config", "yes"];
+            let mut server = Server::prepare(Product::Ours, &options);
+            match fixture.is_dir() {
+                true => copy_folder(&fixture, &server.folder.path().join("appendonlydir")),
+                false => _ = fs::copy(&fixture, server.folder.file("dump.rdb")).unwrap(),
+            }
+            server.restart();
+            wait_until(PATIENCE, || server.info("loading") == "0");
+            assert_eq!(texts(&server.call(&["ACL", "USERS"])), ["app", "default", "late"], "{name}");
+            for (option, value) in [("maxmemory", "104857600"), ("maxmemory-policy", "allkeys-lfu")] {
+                assert_eq!(texts(&server.call(&["CONFIG", "GET", option])), [option, value], "{name}");
+            }
+            let mut client = server.client();
+            client.ok(&["AUTH", "late", "second"]);
+            client.ok(&["AUTH", "app", "password"]);
+            assert_eq!(client.text(&["GET", "app:1"]), "v");
+            assert!(client.text(&["GET", "other"]).starts_with("NOPERM"), "{name}");
+        }
+    }
+}
+
+#[test]
 fn the_files_of_a_voter_open_whole_and_in_their_group() {
     for (name, appendonly) in [("quorum.rdb", "no"), ("aof-quorum", "yes"), ("aof-quorum-commands", "yes")] {
         for fixture in fixtures(name) {

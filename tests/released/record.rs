@@ -17,6 +17,7 @@ fn a_release() {
     data(&into);
     skipped_write(&into);
     settings(&into);
+    shared_entries(&into);
     sentinels(&into);
     let names: String = Offered::start().names().iter().map(|name| format!("{name}\n")).collect();
     fs::write(into.join("names.txt"), names).unwrap();
@@ -94,6 +95,25 @@ fn settings(into: &Path) {
     server.ok(&["CONFIG", "REWRITE"]);
     keep_text(&server, "redis.conf", into, &[("own", server.port)]);
     keep_text(&server, "users.acl", into, &[]);
+}
+
+fn shared_entries(into: &Path) {
+    for (name, preamble) in [("aof-shared", "yes"), ("aof-shared-commands", "no")] {
+        let sharing = ["--replicate-acl", "yes", "--replicate-config", "yes"];
+        let mut server = ours(&[&sharing[..], &["--appendonly", "yes", "--aof-use-rdb-preamble", preamble]].concat());
+        server.ok(&["ACL", "SETUSER", "app", "on", ">password", "~app:*", "+get"]);
+        server.ok(&["ACL", "SETUSER", "gone", "on", "nopass"]);
+        server.ok(&["CONFIG", "SET", "maxmemory", "100mb"]);
+        server.ok(&["SET", "app:1", "v"]);
+        server.call(&["BGREWRITEAOF"]);
+        wait_until(PATIENCE, || server.number("aof_rewrite_in_progress") == 0);
+        server.ok(&["ACL", "SETUSER", "late", "on", ">second"]);
+        server.int(&["ACL", "DELUSER", "gone"]);
+        server.ok(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lfu"]);
+        server.ok(&["SAVE"]);
+        fs::copy(server.folder.file("dump.rdb"), into.join("shared.rdb")).unwrap();
+        keep_aof(&mut server, &into.join(name));
+    }
 }
 
 fn sentinels(into: &Path) {
