@@ -41,6 +41,7 @@ pub mod replication;
 mod serve;
 pub mod server;
 pub mod shards;
+pub mod sharing;
 pub mod strangers;
 pub mod world;
 

@@ -350,7 +350,8 @@ impl World {
         if group.serves() {
             // Old servers forget whose history their own began with.
             let forgets = self.plan.old_servers && !member.is_replica();
-            process.had = DataFile { data: group.data, position: member.position().filter(|_| !forgets) };
+            process.had =
+                DataFile { data: group.data, table: group.table, position: member.position().filter(|_| !forgets) };
             // What it had when it had run for long enough is its data, however much was lost before.
             process.has_lost &= self.now < process.started_at + LOSS_MS;
         }

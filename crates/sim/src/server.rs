@@ -4,6 +4,7 @@
 use crate::Time;
 use crate::plan::Plan;
 use crate::replication::{Data, DataFile};
+use crate::sharing::TableId;
 use base::rng::Rng;
 
 /// What sentinels and their checkers know of a data server besides its member.
@@ -54,7 +55,7 @@ impl Server {
             paused_until: 0,
             held: false,
             was_replica: plan.follows[server].is_some(),
-            had: DataFile { data: Data::EMPTY, position: None },
+            had: DataFile { data: Data::EMPTY, table: TableId::EMPTY, position: None },
             loaded: Data::EMPTY,
             has_lost: false,
             regained_at: None,

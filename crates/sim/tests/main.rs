@@ -9,5 +9,6 @@ mod relays;
 mod replication;
 mod scenarios;
 mod shards;
+mod sharing;
 mod simulation;
 mod strangers;

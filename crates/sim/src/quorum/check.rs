@@ -11,13 +11,16 @@
 //! | an id gives an epoch to one candidate, and is silent for earlier epochs afterwards | `PROMISE`, `ACK`, `ALIVE` |
 //! | an id never reports less than it has acknowledged, nor more than it has | `ACK`, `PROMISE`, and each start |
 //! | a full sync erases no write without a kept copy or an operator's word, unless its group never answered it | every full sync |
+//! | an acknowledged deletion of a user is never undone (`revocations.rs`) | every answer |
 //! | a command that got an error changed nothing; histories are linearizable | the end of the run |
 
 use super::history::{End, History};
+use super::revocations::Revocations;
 use super::store::{Command, KEYS, Store, Value, Version};
 use crate::erasure::Replaced;
 use crate::replication::Tree;
 use crate::shards::check::NodeChecker;
+use crate::sharing::Tables;
 use crate::{Time, Violation};
 use std::collections::BTreeMap;
 
@@ -44,6 +47,10 @@ pub struct Counts {
     pub unknown_writes: u64,
     /// Runs in which the group had to serve again.
     pub recoveries: u64,
+    /// Deletions of shared users that were acknowledged under the promise.
+    pub deletions: u64,
+    /// Runs that ended with the same shared entries on all servers, and with at least one.
+    pub equal_tables: u64,
     /// Replicas that took over the slots of their primaries.
     pub promotions: u64,
     /// Nodes that went to another shard.
@@ -76,6 +83,8 @@ impl std::ops::AddAssign for Counts {
         self.reads += other.reads;
         self.unknown_writes += other.unknown_writes;
         self.recoveries += other.recoveries;
+        self.deletions += other.deletions;
+        self.equal_tables += other.equal_tables;
         self.promotions += other.promotions;
         self.shard_changes += other.shard_changes;
         self.migrated_keys += other.migrated_keys;
@@ -149,6 +158,8 @@ struct Voter {
 pub struct Checker {
     pub now: Time,
     pub tree: Tree,
+    pub tables: Tables,
+    pub revocations: Revocations,
     pub history: History,
     pub records: Vec<Record>,
     pub groups: Vec<Group>,
@@ -341,13 +352,22 @@ impl Checker {
         }
         self.history.end(number, answer);
         let call = self.history.calls[number as usize];
+        if let Some(user) = answer.and_then(|_| self.revocations.answered(number, call)) {
+            self.fail(format!(
+                "the deletion of user {user} is undone: call {number} is answered by a server that has it"
+            ));
+        }
         match call.command {
             _ if answer.is_none() || call.group.is_none() => {}
             Command::Get(key) => (self.counts.reads, self.last_reads[key]) = (self.counts.reads + 1, Some(number)),
             Command::Set(_) | Command::Increment(_) => {
                 (self.counts.writes, self.last_write) = (self.counts.writes + 1, Some(number));
             }
-            Command::SetIfAbsent(_) | Command::Expire(_) | Command::Restore(..) | Command::Publish => {}
+            Command::SetIfAbsent(_)
+            | Command::Expire(_)
+            | Command::Restore(..)
+            | Command::Publish
+            | Command::Share(_) => {}
         }
     }
 
@@ -417,6 +437,7 @@ impl Checker {
 
     /// Judges the calls of each group.
     pub fn judge_histories(&mut self) {
+        self.counts.deletions = self.revocations.deleted.len() as u64;
         for group in 0..self.groups.len() {
             let Group { inherited, answered: (answered, _), .. } = self.groups[group];
             let mut is_kept = vec![false; self.history.calls.len()];

@@ -6,6 +6,7 @@ use super::check::Checker;
 use super::store::{Command, KEYS};
 use super::wire::{FIRST_CLIENT, Happening, Parcel, Socket, Wire};
 use crate::Time;
+use crate::sharing::Edit;
 
 /// How a client behaves.
 #[derive(Clone, Copy, Debug)]
@@ -30,11 +31,13 @@ pub struct Client {
     under_way: usize,
     /// Since when it has been waiting for a word.
     waits_since: Time,
+    /// A change of the shared users or options precedes one in four of its writes.
+    pub shares: bool,
 }
 
 impl Client {
     pub fn new(index: usize) -> Self {
-        Self { index, socket: None, is_ready: false, under_way: 0, waits_since: 0 }
+        Self { index, socket: None, is_ready: false, under_way: 0, waits_since: 0, shares: false }
     }
 
     /// Makes the next calls, or looks for a primary. It reads the `wanted` key, if there is one.
@@ -63,6 +66,11 @@ impl Client {
                 (None, true, 7..9) => Command::SetIfAbsent(key),
                 (None, true, _) => Command::Publish,
             };
+            // It goes first, or its reply would always wait behind that of the write.
+            if self.shares && command.is_write() && wire.rng.below(4) == 0 {
+                let edit = Edit::draw(&mut wire.rng, &check.revocations.users);
+                self.call(wire, check, Command::Share(edit));
+            }
             self.call(wire, check, command);
         }
     }

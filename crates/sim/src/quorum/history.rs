@@ -69,7 +69,7 @@ impl Model for Register {
             Command::SetIfAbsent(_) => (is(value), if value == 0 { value_of(number) } else { value }),
             Command::Increment(_) => (is(value + 1), value + 1),
             Command::Expire(_) => (true, 0),
-            Command::Restore(..) | Command::Publish => (true, value),
+            Command::Restore(..) | Command::Publish | Command::Share(_) => (true, value),
         }
     }
 }

@@ -6,7 +6,7 @@ use super::faults::{Clocks, Loss};
 use super::plan::{Persistence, Plan, ServerPlan};
 use super::store::{Command, Store, record_in};
 use crate::aof_files::AofFiles;
-use crate::{Time, disk};
+use crate::{Time, disk, sharing};
 use aof::{AofError, Preamble, RecoverOptions, Refusal, Replay};
 use base::rng::Rng;
 use member::Loaded;
@@ -62,10 +62,13 @@ impl Replay for Rebuild<'_> {
     fn commands(&mut self, _: usize, commands: &[resp::Args]) -> Result<(), (usize, Refusal)> {
         let Self(check, store) = self;
         for args in commands {
+            store.table = check.tables.replay(store.table, args);
             if &args[0] == b"BASE" {
                 *store = Store::from_base(args);
             } else if &args[0] == b"RECORD" {
                 store.record = Some(check.record_named(&String::from_utf8_lossy(&args[1])));
+            } else if let Some(number) = sharing::number_in(args) {
+                store.version = check.tree.after(store.version, number);
             } else if let Some(text) = record_in(args) {
                 let record = check.record_named(text);
                 store.take_record(&mut check.tree, record);

@@ -8,7 +8,7 @@
 //! ```
 //! In the *safety* phase anything may fail, even a majority's memory, and nothing wrong may happen. Then the faults end. If a majority of
 //! the voters has kept its identity and data, the group must serve again ([`SELF_FAILOVER_BOUND_MS`], [`SENTINEL_BOUND_MS`]), and its
-//! list must fill up.
+//! list must fill up. In the end all servers must have the same shared users and options.
 //!
 //! | file | job |
 //! |---|---|
@@ -16,6 +16,7 @@
 //! | `world.rs`, `wire.rs` | who is told what happens; time and connections |
 //! | `machine.rs`, `store.rs` | what outlives a process; the keys and their commands |
 //! | `driver/` | the host of a server's `node::DataNode`: its clients, links and files |
+//! | `revocations.rs` | that an acknowledged deletion of a shared user is never undone |
 //! | `clients.rs`, `sentinels.rs` | the other processes |
 //! | `history.rs`, `check.rs` | linearizability, by `porcupine-rs`; the invariants that fail earlier |
 //!
@@ -31,6 +32,7 @@ pub(crate) mod history;
 pub(crate) mod machine;
 mod phases;
 pub(crate) mod plan;
+mod revocations;
 mod sentinels;
 pub(crate) mod store;
 pub(crate) mod wire;

@@ -7,6 +7,7 @@ use super::plan::{Plan, Sentinels};
 use super::sentinels::FAILOVER_TIMEOUT_MS;
 use super::world::{RETRANSMIT_MS, World};
 use crate::explore::{Explored, Outcome};
+use crate::sharing::TableId;
 use crate::{Time, Violation};
 use member::quorum::State;
 
@@ -166,8 +167,42 @@ impl World {
                 Some(key) => format!("{NO_RECOVERY}: the last read of key {key} gets no answer"),
                 None => format!("{NO_RECOVERY}: its list does not fill up"),
             });
+        } else if self.plan.shares {
+            self.compare_tables(bound_ms + REFILL_BOUND_MS);
         }
         Some(took_ms)
+    }
+
+    /// A running server whose shared users and options are not those of the last primary.
+    fn server_with_other_table(&self) -> Option<usize> {
+        let table = self.servers[self.check.last_winner].process.as_ref().map(|process| process.store.table);
+        self.processes().find(|(_, process)| Some(process.store.table) != table).map(|(s, _)| s)
+    }
+
+    /// The clients stop changing the shared users and options, and all servers must get the same.
+    fn compare_tables(&mut self, bound_ms: u64) {
+        self.clients.iter_mut().for_each(|client| client.shares = false);
+        let mut next_order_at = self.now();
+        self.run_until(bound_ms, LOOK_MS, |world| {
+            if world.server_with_other_table().is_none() || !world.can_recover() {
+                return true;
+            }
+            if world.now() >= next_order_at {
+                next_order_at = world.now() + 1000;
+                world.point_at_leader();
+            }
+            false
+        });
+        if !self.can_recover() {
+            return;
+        }
+        match self.server_with_other_table() {
+            Some(s) => self.check.fail(format!("{NO_RECOVERY}: server {s} ends with other users or settings")),
+            None => {
+                let has_entries = self.processes().any(|(_, process)| process.store.table != TableId::EMPTY);
+                self.check.counts.equal_tables += u64::from(has_entries);
+            }
+        }
     }
 }
 
@@ -196,6 +231,7 @@ impl Explored for Plan {
     const SIMPLER: &'static [fn(&mut Self)] = &[
         |plan| plan.lost_per_mille = 0,
         |plan| plan.expires_one_in = 0,
+        |plan| plan.shares = false,
         |plan| plan.delay_ms = (1, 1),
         |plan| plan.servers.iter_mut().for_each(|server| server.clock_rate = 1000),
     ];

@@ -4,6 +4,7 @@ use super::clients::Habits;
 use super::driver::Order;
 use super::faults::{Fault, FaultKind, draw_faults};
 use crate::Time;
+use crate::sharing::Planted;
 use base::rng::Rng;
 use member::quorum::Reads;
 use repl::DataPolicy;
@@ -93,6 +94,10 @@ pub struct Plan {
     pub expires_one_in: u64,
     /// The clients that act by themselves.
     pub clients: Vec<Habits>,
+    /// Clients also change the shared users and options.
+    pub shares: bool,
+    /// What is wrong on purpose about those.
+    pub planted: Option<Planted>,
     /// What befalls the world.
     pub faults: Vec<Fault>,
     /// When the faults end.
@@ -124,6 +129,8 @@ impl Plan {
             snapshot_ms: 10,
             expires_one_in: 0,
             clients: Vec::new(),
+            shares: false,
+            planted: None,
             faults: Vec::new(),
             heal_at: Time::MAX,
         }
@@ -136,6 +143,7 @@ impl Plan {
         let spares = pick(rng, if voters == 3 { &[0, 0, 0, 1, 1, 2] } else { &[0, 0, 1] });
         let mut plan = Self::quiet(voters, usize::from(voters) + spares, draw_persistence(rng));
         plan.seed = seed;
+        plan.shares = true;
         let is_mixed = rng.below(6) == 0;
         for (index, server) in plan.servers.iter_mut().enumerate() {
             // 1045 is less than 10 % above 955.

@@ -5,6 +5,7 @@
 
 pub use crate::replication::Data as Version;
 use crate::replication::Tree;
+use crate::sharing::{Edit, TableId};
 
 /// How many keys there are.
 pub const KEYS: usize = 3;
@@ -29,6 +30,8 @@ pub enum Command {
     Restore(usize, Value),
     /// A message to all clients.
     Publish,
+    /// A change of the shared users or options.
+    Share(Edit),
 }
 
 impl Command {
@@ -39,7 +42,7 @@ impl Command {
                 Some(key)
             }
             Self::Restore(key, _) => Some(key),
-            Self::Publish => None,
+            Self::Publish | Self::Share(_) => None,
         }
     }
 
@@ -59,6 +62,7 @@ impl Command {
                 let words = [&b"RESTORE"[..], &[key as u8], &number.to_le_bytes(), &value.to_le_bytes()];
                 return resp::encode_command(out, words.into_iter());
             }
+            Self::Share(_) => unreachable!("its record depends on the table"),
             Self::Get(_) => unreachable!("a read changes nothing"),
         };
         let key = [self.key().unwrap_or(0) as u8];
@@ -94,11 +98,18 @@ pub struct Store {
     pub version: Version,
     /// The last record of the group, as the checker numbers them.
     pub record: Option<usize>,
+    /// The shared users and options.
+    pub table: TableId,
 }
 
 impl Store {
-    pub const EMPTY: Self =
-        Self { values: [0; KEYS], changed: [Version::EMPTY; KEYS], version: Version::EMPTY, record: None };
+    pub const EMPTY: Self = Self {
+        values: [0; KEYS],
+        changed: [Version::EMPTY; KEYS],
+        version: Version::EMPTY,
+        record: None,
+        table: TableId::EMPTY,
+    };
 
     /// Whether a command would have an effect.
     pub fn is_changed_by(&self, command: Command) -> bool {
@@ -114,7 +125,7 @@ impl Store {
             Command::Set(_) | Command::SetIfAbsent(_) => (value_of(number), 0),
             Command::Increment(_) => (old + 1, old + 1),
             Command::Restore(_, value) => (value, 0),
-            Command::Expire(_) | Command::Publish => (0, 0),
+            Command::Expire(_) | Command::Publish | Command::Share(_) => (0, 0),
         };
         self.version = tree.after(self.version, number);
         if let Some(key) = command.key() {
@@ -156,6 +167,7 @@ impl Store {
             changed: std::array::from_fn(|key| version(&args[2][4 * key..])),
             version: version(&args[3]),
             record: None,
+            table: TableId::EMPTY,
         }
     }
 }

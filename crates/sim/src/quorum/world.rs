@@ -33,7 +33,7 @@ pub struct World {
     pub(crate) check: Checker,
     pub(crate) servers: Vec<Server>,
     pub(crate) sentinels: Vec<Watcher>,
-    clients: Vec<Client>,
+    pub(super) clients: Vec<Client>,
     /// The faults that wait for their moments.
     pub(crate) lurking: Vec<usize>,
     /// Clients read each key that no call from this number on has read.
@@ -82,6 +82,8 @@ impl World {
             steps: 0,
             plan,
         };
+        world.check.tables.planted = world.plan.planted;
+        world.clients.iter_mut().for_each(|client| client.shares = world.plan.shares);
         (0..world.servers.len()).for_each(|s| world.start(s));
         world
     }

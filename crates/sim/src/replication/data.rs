@@ -5,6 +5,7 @@
 //!                      └──► 4 ─► 6     Equal data is the same node, a copy costs nothing, "a has all of b" is a question of ancestors.
 //!
 //!   w number:4 length:2 filler          a write; the filler depends on the number
+//!   PING number record                  a write that changes the shared users or options
 //!   m … x                               a transaction
 //!   *1 PING, *3 REPLCONF GETACK *       what a node appends
 //! ```
@@ -112,6 +113,8 @@ impl Tree {
 pub enum Item {
     /// A write with this number.
     Write(u32),
+    /// A write with this number, which ends with a record of so many bytes and a line break.
+    Shared(u32, usize),
     /// A transaction begins.
     Begin,
     /// It ends, and is executed.
@@ -144,6 +147,8 @@ pub const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
 pub const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
 /// How `W number filler` begins.
 const WRITE: &[u8] = b"*3\r\n$1\r\nW\r\n$4\r\n";
+/// How `PING number record` begins.
+const SHARED: &[u8] = b"*3\r\n$4\r\nPING\r\n$4\r\n";
 
 /// A write as the stream has it.
 pub fn encode_write(out: &mut Vec<u8>, number: u32, filler: u16) {
@@ -156,19 +161,22 @@ pub fn encode_write(out: &mut Vec<u8>, number: u32, filler: u16) {
 
 /// Reads the first item.
 pub fn parse(bytes: &[u8]) -> Parsed {
-    if let Some(rest) = bytes.strip_prefix(WRITE) {
-        return parse_write(rest);
+    for start in [WRITE, SHARED] {
+        if let Some(rest) = bytes.strip_prefix(start) {
+            return parse_write(start, rest);
+        }
     }
     let fixed =
         [(MULTI, Item::Begin), (EXEC, Item::End), (HEARTBEAT, Item::Heartbeat), (ASK, Item::AskAcknowledgement)];
     match fixed.iter().find(|(words, _)| bytes.starts_with(words)) {
         Some((words, item)) => Parsed::Item(*item, words.len()),
-        None if WRITE.starts_with(bytes) || fixed.iter().any(|(words, _)| words.starts_with(bytes)) => Parsed::Partial,
+        None if WRITE.starts_with(bytes) || SHARED.starts_with(bytes) => Parsed::Partial,
+        None if fixed.iter().any(|(words, _)| words.starts_with(bytes)) => Parsed::Partial,
         None => Parsed::Alien,
     }
 }
 
-fn parse_write(bytes: &[u8]) -> Parsed {
+fn parse_write(start: &[u8], bytes: &[u8]) -> Parsed {
     let [a, b, c, d, _, _, _, rest @ ..] = bytes else { return Parsed::Partial };
     let number = u32::from_le_bytes([*a, *b, *c, *d]);
     let Some(digits) = rest.iter().position(|byte| *byte == b'\r') else { return Parsed::Partial };
@@ -178,6 +186,10 @@ fn parse_write(bytes: &[u8]) -> Parsed {
     let end = digits + 2 + usize::from(len) + 2;
     match rest.get(digits + 2..end) {
         None => Parsed::Partial,
+        Some([record @ .., b'\r', b'\n']) if start == SHARED => match shared::Record::parse(record) {
+            Ok(_) => Parsed::Item(Item::Shared(number, record.len()), SHARED.len() + 7 + end),
+            Err(_) => Parsed::Alien,
+        },
         Some([filler @ .., b'\r', b'\n']) if filler.iter().all(|byte| *byte == number as u8) => {
             Parsed::Item(Item::Write(number), WRITE.len() + 7 + end)
         }

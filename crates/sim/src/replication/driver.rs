@@ -209,8 +209,8 @@ impl World {
             aof::Action::Log(_, text) => self.tell(|| format!("server {server}: {text}")),
             aof::Action::Snapshot { .. } | aof::Action::CancelBase | aof::Action::Close(_) => {}
         }
-        let Server { aof, data, .. } = &mut self.servers[server];
-        aof.accept(action, || super::files::base_of(*data));
+        let Server { aof, data, table, .. } = &mut self.servers[server];
+        aof.accept(action, || super::files::base_of(*data, *table, &self.tables));
     }
 
     fn replicate(&mut self, server: usize, action: repl::Action) {

@@ -6,6 +6,7 @@ use super::serve::{HEADER_BYTES, MARK_BYTES, POSITION_BYTES};
 use super::server::{DataFile, Link, Reader, Reception, Stream, address, server_at};
 use super::world::{Inside, World};
 use crate::erasure::Replaced;
+use crate::sharing::TableId;
 use member::Member;
 use node::DataNode;
 use repl::{DataPolicy, Event, Identity, LinkState, OldData, ReplicationId, Stage};
@@ -131,15 +132,15 @@ impl World {
             if !is_empty && server.settings.data_policy != DataPolicy::FlushBeforeLoad {
                 self.checker.fail(self.now, format!("server {s} gives up its data before it has other data"));
             }
-            self.replace_data(s, conn, Data::EMPTY);
+            self.replace_data(s, conn, Data::EMPTY, TableId::EMPTY);
         }
         self.end_round(s);
         self.receive_more(s);
     }
 
     /// The full sync on this connection replaces the data.
-    fn replace_data(&mut self, s: usize, conn: ConnId, data: Data) {
-        self.servers[s].replace_data(data);
+    fn replace_data(&mut self, s: usize, conn: ConnId, data: Data, table: TableId) {
+        self.servers[s].replace_data(data, table);
         self.conns[conn].replaced = self.servers[s].replaced;
     }
 
@@ -172,7 +173,8 @@ impl World {
             return;
         }
         let data = Data::from_bytes(input[HEADER_BYTES..HEADER_BYTES + 4].try_into().expect("four bytes"));
-        reception.whole = Some(data);
+        let table = input[HEADER_BYTES + POSITION_BYTES..][..4].try_into().expect("four bytes");
+        reception.whole = Some((data, TableId(u32::from_le_bytes(table))));
         match self.servers[s].refuses_data.take() {
             Some(lasting) => self.give(s, Event::ReceptionFailed { attempt, error: "unknown content".into(), lasting }),
             None => self.plan_inside(s, 0, Inside::Received { attempt }),
@@ -186,7 +188,7 @@ impl World {
         if *ours != attempt {
             return;
         }
-        let (conn, data) = (*conn, reception.whole.expect("it was received"));
+        let (conn, (data, table)) = (*conn, reception.whole.expect("it was received"));
         if let Some(what) = reception.replaced.judge(&self.tree, s, data, None) {
             self.checker.fail(self.now, what);
         }
@@ -195,10 +197,10 @@ impl World {
             let said = &reception.input[HEADER_BYTES + 4..];
             let id = ReplicationId::parse(&said[..40]).expect("forty digits");
             let offset = u64::from_le_bytes(said[40..48].try_into().expect("eight bytes"));
-            server.file = Some(DataFile { data, position: Some((id, offset)) });
+            server.file = Some(DataFile { data, table, position: Some((id, offset)) });
             if server.member_mut().is_some_and(|member| member.data_is_whole(attempt)) {
                 server.unloaded = Some(data);
-                self.replace_data(s, conn, Data::EMPTY);
+                self.replace_data(s, conn, Data::EMPTY, TableId::EMPTY);
                 self.end_round(s);
             }
         }
@@ -213,13 +215,13 @@ impl World {
         }
         let link = server.link.as_mut().expect("an attempt that is wanted has a connection");
         let Reader::Reception(reception) = &mut link.reader else { unreachable!("it was received") };
-        let (conn, data) = (link.conn, reception.whole.expect("it was received"));
+        let (conn, (data, table)) = (link.conn, reception.whole.expect("it was received"));
         let mark = if reception.by_mark { MARK_BYTES } else { 0 };
         let input = reception.input.split_off(HEADER_BYTES + POSITION_BYTES + data_bytes + mark);
         link.reader = Reader::Stream(Stream { input, transaction: None });
         server.unloaded = None;
         server.is_ordered = false;
-        self.replace_data(s, conn, data);
+        self.replace_data(s, conn, data, table);
         self.checker.judged.full_syncs += 1;
         self.servers[s].full_syncs += 1;
         self.end_round(s);
@@ -270,6 +272,10 @@ impl World {
             match (item, &mut stream.transaction) {
                 (Item::Write(number), Some(waiting)) => waiting.push(number),
                 (Item::Write(number), None) => server.data = self.tree.after(server.data, number),
+                (Item::Shared(number, record_bytes), _) => {
+                    server.data = self.tree.after(server.data, number);
+                    server.table = self.tables.follow(server.table, number, &bytes[len - 2 - record_bytes..len - 2]);
+                }
                 (Item::Begin, waiting) => *waiting = Some(Vec::new()),
                 (Item::End, waiting) => {
                     for number in waiting.take().unwrap_or_default() {
@@ -296,7 +302,7 @@ impl World {
         let server = &mut self.servers[s];
         if let Some(Link { reader: Reader::Stream(_), .. }) = &server.link {
             let damaged = self.tree.after(server.data, DAMAGE + self.next_write);
-            server.replace_data(damaged);
+            server.replace_data(damaged, server.table);
             self.give(s, Event::StreamBroken { what: "something else".into() });
         }
     }

@@ -17,6 +17,8 @@
 //! - A full sync erases no write without a kept copy or an operator's word (`erasure.rs` of this crate).
 //! - Under `appendfsync always` a server restarts with every write that it has acknowledged.
 //!
+//! In the end all servers must have the same shared users and options too ([`crate::sharing`]).
+//!
 //! `world.rs` has the time and the connections, `driver.rs` the rounds of a process, `follow.rs` and `serve.rs` its two ends of
 //! replication, `files.rs` its disk, and `people.rs` the faults and the operator.
 //!

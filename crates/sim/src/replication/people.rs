@@ -7,6 +7,7 @@ use super::server::{DataFile, Link, PORT, Reader, Spill, Stopping, address, serv
 use super::world::{Happening, Inside, World};
 use crate::Time;
 use crate::aof_files::AofFiles;
+use crate::sharing::{Edit, TableId};
 use member::{Event, KnownSentinels, Loaded, Member, Recalled, Start, StopAction, StopEvent, StopMode};
 use node::DataNode;
 use repl::{FailoverError, FailoverRequest, Stage};
@@ -58,7 +59,7 @@ impl World {
         let (server, mut aof) = (&mut self.servers[s], None);
         server.start_file = server.file;
         if self.plan.aof.is_some() {
-            match server.aof.open(&mut self.tree, server.file, server.settings.backlog_bytes) {
+            match server.aof.open(&mut self.tree, &mut self.tables, server.file, server.settings.backlog_bytes) {
                 Ok((file, opened)) => (server.start_file, aof) = (Some(file), Some(opened)),
                 Err(error) => self.checker.fail(self.now, format!("the files of server {s} do not load: {error}")),
             }
@@ -73,6 +74,7 @@ impl World {
         let server = &mut self.servers[s];
         if let Some(file) = server.start_file {
             server.data = file.data;
+            server.table = file.table;
             if let Some((id, offset)) = file.position {
                 self.checker.restored(s, id.as_str(), offset, file.data);
             }
@@ -111,7 +113,7 @@ impl World {
         server.replies.clear();
         server.aof.kill();
         let promised = server.promised;
-        server.replace_data(Data::EMPTY);
+        server.replace_data(Data::EMPTY, TableId::EMPTY);
         server.promised = promised;
         self.checker.no_position(s);
         for conn in 0..self.conns.len() {
@@ -152,7 +154,8 @@ impl World {
     pub(super) fn save(&mut self, s: usize) {
         let server = &self.servers[s];
         if let Some(member) = server.member().filter(|_| server.serves()) {
-            let file = DataFile { data: server.data, position: member.position() };
+            let table = self.tables.through_snapshot(server.table);
+            let file = DataFile { data: server.data, table, position: member.position() };
             let save_ms = self.plan.save_ms;
             self.plan_inside(s, save_ms, Inside::Saved { file });
         }
@@ -177,7 +180,11 @@ impl World {
             1..=15 if writes > 1 => self.rng.below(1500),
             _ => self.rng.below(40),
         };
-        self.write(s, writes, filler as u16);
+        if self.plan.shares && self.rng.below(8) == 0 {
+            self.edit_shared(s);
+        } else {
+            self.write(s, writes, filler as u16);
+        }
         if self.rng.below(4) == 0 {
             let replicas = 1 + self.rng.below(3) as usize;
             self.wait(s, replicas);
@@ -212,6 +219,18 @@ impl World {
         self.record(s, &bytes);
         bytes.clear();
         self.spare = bytes;
+        self.judge(s);
+    }
+
+    /// A write that changes the shared users or options.
+    fn edit_shared(&mut self, s: usize) {
+        let (server, number, mut bytes) = (&mut self.servers[s], self.next_write, Vec::new());
+        let edit = Edit::draw(&mut self.rng, &self.tables.users(server.table));
+        server.table = self.tables.edit(server.table, edit, number, &mut bytes);
+        server.data = self.tree.after(server.data, number);
+        server.replies.push_back((number, server.data));
+        self.next_write += 1;
+        self.record(s, &bytes);
         self.judge(s);
     }
 
@@ -369,7 +388,8 @@ impl World {
             }
             StopAction::Save => {
                 let position = server.member().and_then(Member::position);
-                server.file = Some(DataFile { data: server.data, position });
+                let table = self.tables.through_snapshot(server.table);
+                server.file = Some(DataFile { data: server.data, table, position });
                 self.report(s, Event::Stop(StopEvent::Saved { is_saved: true }));
             }
             StopAction::Failed => (server.stopping, server.gives) = (None, false),
@@ -487,6 +507,9 @@ impl World {
             if server.data != self.servers[primary].data {
                 let (has, all) = (self.tree.len(server.data), self.tree.len(self.servers[primary].data));
                 return Err(format!("server {s} has {has} writes of its own, the primary {primary} has {all}"));
+            }
+            if server.table != self.servers[primary].table {
+                return Err(format!("server {s} ends with other users or settings"));
             }
         }
         if !self.accepts_writes(primary) {

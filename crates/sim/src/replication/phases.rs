@@ -120,6 +120,7 @@ impl Explored for Plan {
         |p| p.save_every_ms = 0,
         |p| p.watched = false,
         |p| p.aof = None,
+        |p| p.shares = false,
         Self::heal_early,
         Self::set_plainly,
     ];

@@ -2,6 +2,7 @@
 
 use super::faults::{Fault, FaultKind, draw_faults};
 use crate::Time;
+use crate::sharing::Planted;
 use aof::Fsync;
 use base::rng::Rng;
 use repl::{DataPolicy, LagLimit, Settings};
@@ -38,7 +39,11 @@ pub struct Plan {
     pub min_replicas: (usize, i64),
     /// How often a client writes; 0: never.
     pub write_ms: u64,
-    /// How long the data of a full sync is, and how long each of its pieces takes.
+    /// Clients also change the shared users and options.
+    pub shares: bool,
+    /// What is wrong on purpose about those.
+    pub planted: Option<Planted>,
+    /// How long the data of a full sync is (at least 4 bytes), and how long each of its pieces takes.
     pub data_bytes: usize,
     /// See `data_bytes`.
     pub piece_ms: u64,
@@ -93,6 +98,8 @@ impl Plan {
             sync_ms: 3,
             min_replicas: (0, 0),
             write_ms: 10,
+            shares: false,
+            planted: None,
             data_bytes: 100,
             piece_ms: 1,
             save_every_ms: 0,
@@ -118,6 +125,7 @@ impl Plan {
         });
         let mut plan = Self::quiet(follows.collect());
         plan.seed = seed;
+        plan.shares = true;
         let shared = draw_settings(&mut rng);
         for settings in &mut plan.settings {
             *settings = if rng.below(3) == 0 { draw_settings(&mut rng) } else { shared };

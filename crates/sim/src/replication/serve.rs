@@ -162,7 +162,8 @@ impl World {
             content.extend_from_slice(&server.data.to_bytes());
             content.extend_from_slice(history.as_str().as_bytes());
             content.extend_from_slice(&offset.to_le_bytes());
-            content.resize(content.len() + data_bytes, b'd');
+            content.extend_from_slice(&self.tables.through_snapshot(server.table).0.to_le_bytes());
+            content.resize(content.len() + data_bytes - 4, b'd');
             if begun.by_mark {
                 content.resize(content.len() + MARK_BYTES, b'm');
             }

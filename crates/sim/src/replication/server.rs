@@ -5,6 +5,7 @@ use super::data::Data;
 use crate::Time;
 use crate::aof_files::AofFiles;
 use crate::erasure::Replaced;
+use crate::sharing::TableId;
 use member::{Loaded, Member};
 use node::DataNode;
 use repl::{OldData, ReplicationId, Settings};
@@ -28,6 +29,8 @@ pub fn server_at(host: &str) -> Option<usize> {
 pub struct DataFile {
     /// The data.
     pub data: Data,
+    /// Its shared users and options.
+    pub table: TableId,
     /// The data's history and offset, if they were known.
     pub position: Option<(ReplicationId, u64)>,
 }
@@ -64,7 +67,7 @@ pub struct Reception {
     /// What it replaces.
     pub replaced: Replaced,
     /// The data, once it is whole.
-    pub whole: Option<Data>,
+    pub whole: Option<(Data, TableId)>,
     /// A mark has told the end.
     pub by_mark: bool,
     /// When the last bytes arrived.
@@ -154,6 +157,8 @@ pub struct Server {
     pub loaded: Option<Box<Loaded>>,
     /// The data.
     pub data: Data,
+    /// Its shared users and options.
+    pub table: TableId,
     /// How often the data was replaced and not only written to.
     pub replaced: u32,
     /// What a full sync has put into the data file and not yet into memory.
@@ -232,8 +237,9 @@ impl Server {
     }
 
     /// Replaces the data.
-    pub fn replace_data(&mut self, data: Data) {
+    pub fn replace_data(&mut self, data: Data, table: TableId) {
         self.data = data;
+        self.table = table;
         self.replaced += 1;
         self.promised = Data::EMPTY;
     }

@@ -8,6 +8,7 @@ use super::server::{DataFile, Server};
 use crate::Time;
 use crate::agenda::Agenda;
 use crate::net::Network;
+use crate::sharing::Tables;
 use base::rng::Rng;
 use member::{Event, HostPort, Now, Status, Writes};
 use repl::Stage;
@@ -109,6 +110,8 @@ pub struct World {
     pub(super) conns: Vec<Conn>,
     /// Every version of the data so far.
     pub tree: Tree,
+    /// Every table of shared users and options so far.
+    pub(super) tables: Tables,
     /// The number of the next write.
     pub(super) next_write: u32,
     /// Clients write.
@@ -144,6 +147,7 @@ impl World {
             servers: servers.collect(),
             conns: Vec::new(),
             tree: Tree::default(),
+            tables: Tables::new(plan.planted),
             next_write: 1,
             writes: plan.write_ms > 0,
             acknowledged: Vec::new(),

@@ -98,7 +98,8 @@ const BY_SCENARIO: &[Directed] = &[
 fn random_worlds_find_broken_rules() {
     for &(rule, first) in BY_SEED {
         let find = |seed| {
-            let plan = Plan::from_seed(seed);
+            // These rules are about the log, and the seeds above are those of clients that only use keys.
+            let plan = Plan { shares: false, ..Plan::from_seed(seed) };
             // A group that only fails to recover shows nothing about a rule of safety.
             let violation =
                 mutants::with(rule, || run(&plan, false).err()).filter(|found| !found.what.starts_with(NO_RECOVERY))?;

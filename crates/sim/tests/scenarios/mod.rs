@@ -597,7 +597,7 @@ fn a_primary_with_a_file_older_than_its_history_is_replaced_by_one_with_the_data
         let file = |world: &World, server: usize| {
             let server = &world.group.servers[server];
             let position = server.member().and_then(|member| member.position());
-            DataFile { data: server.data, position }
+            DataFile { data: server.data, table: server.table, position }
         };
         let files = [0, 1, 2].map(|server| file(&world, server));
         for _ in 0..renamings {

@@ -36,7 +36,7 @@ fn restart(world: &mut World) {
 fn save(world: &mut World) {
     let server = &mut world.group.servers[0];
     let position = server.member().unwrap().position();
-    server.file = Some(sim::replication::DataFile { data: server.data, position });
+    server.file = Some(sim::replication::DataFile { data: server.data, table: server.table, position });
 }
 
 fn stop(world: &mut World, mode: StopMode) {

@@ -217,6 +217,9 @@ impl Driver<'_> {
                 self.p.store.take_record(&mut self.check.tree, record);
                 self.record_applies();
                 self.handle(Event::Quorum(quorum::Event::ConfigEntry(text.to_owned())));
+            } else if let Some(number) = crate::sharing::number_in(&args) {
+                self.p.store.table = self.check.tables.follow(self.p.store.table, number, &args[2]);
+                self.p.store.version = self.check.tree.after(self.p.store.version, number);
             } else if &args[0] == b"CLUSTER" {
                 self.obey_stream(&args);
             } else if let Some((command, number)) = Command::decode(&args) {

@@ -48,7 +48,10 @@ impl Snapshot {
 
     /// As the base of an append-only file.
     pub fn base(&self, check: &Checker) -> Vec<u8> {
-        self.store.to_base(self.position.and(self.store.record).map(|record| check.records[record].text.as_str()))
+        let record = self.position.and(self.store.record).map(|record| check.records[record].text.as_str());
+        let mut base = self.store.to_base(record);
+        check.tables.write_base(self.store.table, &mut base);
+        base
     }
 }
 
@@ -495,9 +498,10 @@ impl Driver<'_> {
         self.record_applies();
     }
 
-    fn snapshot(&self) -> Snapshot {
+    fn snapshot(&mut self) -> Snapshot {
         let record = self.p.member().config_entry_text().map(|text| self.check.record_named(&text));
-        Snapshot { store: Store { record, ..self.p.store }, position: self.p.member().position() }
+        let table = self.check.tables.through_snapshot(self.p.store.table);
+        Snapshot { store: Store { record, table, ..self.p.store }, position: self.p.member().position() }
     }
 
     /// The server's id in its group.

@@ -114,7 +114,8 @@ impl Driver<'_> {
 
     fn save(&mut self) -> bool {
         let may_save = !self.p.member().loading().awaits_data() && !self.has_crashed();
-        may_save && self.machine.save(self.snapshot(), self.p.member().aof().is_healthy())
+        let snapshot = self.snapshot();
+        may_save && self.machine.save(snapshot, self.p.member().aof().is_healthy())
     }
 
     /// `CONFIG REWRITE`.

@@ -3,6 +3,7 @@
 use super::{Driver, Note};
 use crate::quorum::store::{Command, KEYS, Version};
 use crate::quorum::wire::{Parcel, Socket};
+use crate::sharing::Planted;
 use member::{Access, Event, Output, Reason, Refused, Writes};
 use node::Host;
 use node::round::RoundHost;
@@ -158,12 +159,17 @@ impl Driver<'_> {
             let (before, has_effect) = (self.check.trail_of(&self.p.store, key), self.p.store.is_changed_by(command));
             self.check.nodes.trails.extend(before, number, has_effect);
         }
+        if let Some(group) = self.group().filter(|_| is_covered && self.plan.shares) {
+            self.check.revocations.runs(number, group, &self.check.tables.users(self.p.store.table));
+        }
         let answer = self.run(command, number, is_covered);
         if let Some(key) = command.key().filter(|_| command.is_write()) {
             self.export_write(key);
         }
         let shown = command.key().filter(|_| !command.is_write()).map(|key| self.p.store.changed[key]);
-        let shows = if is_covered { self.shows(shown) } else { Shows::Nothing };
+        // Such a reply is also hidden from the invariants of the log, so that the one about deletions has to find it.
+        let is_early = matches!(command, Command::Share(_)) && self.plan.planted == Some(Planted::ReplyBeforeCommit);
+        let shows = if is_covered && !is_early { self.shows(shown) } else { Shows::Nothing };
         self.session(slot).output.push_back((Parcel::Answer(number, Some(answer)), shows));
         let access = match command {
             Command::Get(_) => Access::Read(key),
@@ -177,6 +183,11 @@ impl Driver<'_> {
                     session.output.push_back((Parcel::Message, shows));
                 }
                 self.p.changes.push(Change::Message);
+                Access::Nothing
+            }
+            // The server's gate knows writes by their commands, so the engine reports this reply as output that answers no request.
+            Command::Share(_) => {
+                self.p.changes.extend((!is_early).then_some(Change::Message));
                 Access::Nothing
             }
         };
@@ -205,7 +216,11 @@ impl Driver<'_> {
         if self.p.store.version != before {
             self.p.has_written = true;
             let mut bytes = std::mem::take(&mut self.p.buffer);
-            command.encode(number, &mut bytes);
+            if let Command::Share(edit) = command {
+                self.p.store.table = self.check.tables.edit(self.p.store.table, edit, number, &mut bytes);
+            } else {
+                command.encode(number, &mut bytes);
+            }
             self.record(&bytes);
             bytes.clear();
             self.p.buffer = bytes;

@@ -214,7 +214,8 @@ impl Driver<'_> {
                 if let Some(list) = self.p.node.cluster().map(cluster::Cluster::open_slots) {
                     self.send(socket, Parcel::Cluster(Note::OpenSlots(list)));
                 }
-                self.later(self.plan.snapshot_ms, Input::Sent(socket, Box::new(self.snapshot())));
+                let snapshot = Box::new(self.snapshot());
+                self.later(self.plan.snapshot_ms, Input::Sent(socket, snapshot));
             }
         }
     }
