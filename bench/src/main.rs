@@ -131,6 +131,8 @@ enum Run {
     },
     /// What 10 000 idle connections cost
     Connections(Common),
+    /// How long a primary and its replica stall when one of 10 000 users changes
+    Users(Common),
     /// What a scrape of /metrics costs, with 1000 clients and 100 replicas
     Scrapes(Common),
     /// What one open live picture costs at 100 000 requests/s
@@ -290,6 +292,7 @@ fn measure(name: &str, run: Run, limit: Option<Duration>) -> Result<Vec<Figure>>
         Run::Durability { common, only } => runs::durability::run(&plan(common)?, &only),
         Run::Scrapes(common) => runs::scrapes::run(&plan(common)?),
         Run::Page(common) => runs::page::run(&plan(common)?).map(no_figures),
+        Run::Users(common) => runs::users::run(&plan(common)?).map(no_figures),
         Run::Connections(common) => runs::connections::run(&plan(common)?).map(no_figures),
         Run::Failover { common, only } => runs::failover::run(&plan(common)?, &only),
         Run::Quorum { common, only } => runs::quorum::run(&plan(common)?, &only),

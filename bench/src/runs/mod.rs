@@ -23,6 +23,7 @@ pub mod sync;
 pub mod threads;
 pub mod throughput;
 pub mod tls;
+pub mod users;
 
 use crate::load::{Load, Outcome};
 use crate::server::{Product, Server, cpu};
