@@ -98,6 +98,22 @@ fn users_come_back_from_each_kind_of_file_and_win_over_the_configuration() {
 }
 
 #[test]
+fn a_login_that_only_the_file_allows_ends_when_the_data_arrives() {
+    let file = ["--user", "app", "on", ">old", "+@all", "--user", "kept", "on", ">kept", "+@all"];
+    let (primary, replica) = (sharing(&file), sharing(&[&file[..], &["--masterauth", "secret"]].concat()));
+    let mut operator = primary.client();
+    operator.ok(&["ACL", "SETUSER", "app", "resetpass", ">new"]);
+    operator.ok(&["CONFIG", "SET", "requirepass", "secret"]);
+
+    let [mut anonymous, mut app, mut kept] = [(); 3].map(|()| replica.client());
+    app.ok(&["AUTH", "app", "old"]);
+    kept.ok(&["AUTH", "kept", "kept"]);
+    anonymous.ok(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()]);
+    wait_on(&replica, || kept.text(&["INFO", "replication"]).contains("master_link_status:up"));
+    assert!(anonymous.is_closed() && app.is_closed());
+}
+
+#[test]
 fn neither_a_password_nor_its_hash_is_shown() {
     let primary = sharing(&["--loglevel", "debug", "--save", "3600 1"]);
     let replica = replica_of(&primary, &["--loglevel", "debug", "--slowlog-log-slower-than", "0"]);

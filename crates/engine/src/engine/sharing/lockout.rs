@@ -36,7 +36,7 @@ fn role_of(client: &Client) -> Option<(&'static str, &'static [&'static str])> {
 }
 
 /// Whether a client could log in as this user again, in the way in which it has.
-fn could_log_in(client: &Client, user: &User) -> bool {
+pub(super) fn could_log_in(client: &Client, user: &User) -> bool {
     match &client.password_hash {
         Some(hash) => user.may_log_in_by_hash(hash),
         None if client.user == UserId::DEFAULT => user.is_open(),

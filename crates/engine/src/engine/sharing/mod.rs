@@ -255,8 +255,12 @@ impl Engine {
     pub fn replace_shared(&mut self, table: &Table) {
         if table.is_empty() {
             self.sharing.table.detach();
-        } else {
-            self.follow(table.whole());
+            return;
+        }
+        let had_own_users = !self.sharing.table.shares(&Kind::User);
+        self.follow(table.whole());
+        if had_own_users && self.sharing.table.shares(&Kind::User) && self.shares_users() {
+            self.close_outdated_logins();
         }
     }
 

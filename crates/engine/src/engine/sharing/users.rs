@@ -1,6 +1,8 @@
 //! Shared users: their entries, and changes that go to the group or stay on this server.
 
+use super::lockout::could_log_in;
 use super::{Destination, Engine};
+use crate::clients::ClientFlags;
 use crate::clients::action::Action;
 use crate::error::Result;
 use acl::rules::{Terms, is_user_name};
@@ -156,6 +158,22 @@ impl Engine {
             changes.extend(self.users_outside_table().into_iter().map(|name| (name, None)));
         }
         self.put_users(changes);
+    }
+
+    /// The group's users have replaced those of the files. A login that only the files allowed ends, because the group may have taken that
+    /// password away long ago.
+    pub(super) fn close_outdated_logins(&mut self) {
+        let mut outdated = Vec::new();
+        for (key, client) in self.clients.iter() {
+            let is_user = client.logged_in && !client.flags.any(ClientFlags::PRIMARY);
+            let is_shared = !self.sharing.is_local(self.acl.users.name(client.user));
+            if is_user && is_shared && !could_log_in(client, self.acl.users.get(client.user)) {
+                outdated.push(key);
+            }
+        }
+        for key in outdated {
+            self.close(key);
+        }
     }
 
     /// The users that this server has only from its own files, and logs that they go.
