@@ -512,7 +512,11 @@ const LINES: &[&str] = &[
 const APART: &[&str] = &[
     // No peer has these.
     "quorum",
-    "shared",
+    "shared|force",
+    "shared|help",
+    "shared|list",
+    "shared|merge",
+    "shared|reset",
     "quit",
     "monitor",
     "sync",

@@ -195,7 +195,8 @@ impl Node {
         matches!(self.health, Health::Failed(_))
     }
 
-    pub(crate) fn is_reachable(&self) -> bool {
+    /// Whether the node is neither suspected nor failed.
+    pub fn is_reachable(&self) -> bool {
         self.health == Health::Reachable
     }
 

@@ -233,6 +233,8 @@ options! {
     replicate_acl_local: Names = Names(Vec::new()), "replicate-acl-local", Live, Works(Access), marks [Own];
     /// Whether the group shares the options that describe the service: `CONFIG SET` on the primary reaches every replica that has this option, and wins over its file.
     replicate_config: bool = false, "replicate-config", Live, Works(Replication), marks [Own];
+    /// Whether the shards of a cluster share their libraries of functions: a change on one primary reaches every primary that has this option.
+    replicate_functions: bool = false, "replicate-functions", Live, Works(Cluster), marks [Own];
     /// The locale by which strings are sorted.
     locale_collate: Text = "".into(), "locale-collate", Live, NoEffect(NoLocale);
     /// Which supervisor is notified of the start, and with systemd of the stop. `auto` chooses by the variables `NOTIFY_SOCKET` and `UPSTART_JOB`.

@@ -12,6 +12,9 @@
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
 mod record;
+pub mod spread;
+#[cfg(test)]
+mod spread_tests;
 mod table;
 
 #[cfg(any(test, feature = "fuzz"))]

@@ -54,6 +54,7 @@ mod quorum;
 mod quorum_moves;
 mod restarts;
 mod serving;
+mod shared;
 mod successors;
 mod tools;
 mod traffic;

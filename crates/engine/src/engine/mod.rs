@@ -508,7 +508,7 @@ impl Engine {
         let audit = crate::engine::audit::Audit::begin(self, command);
         let reply_start = self.out.buf.len();
         let db = self.store.db;
-        let result = self.run_handler(host, command, args);
+        let result = self.run_handler(host, command, args, reply_start);
         let mut failed = false;
         if let Err(error) = result {
             failed = true;
@@ -558,14 +558,26 @@ impl Engine {
     }
 
     #[inline(always)]
-    fn run_handler(&mut self, host: &mut dyn Host, command: &Command, args: &Args) -> error::Result {
+    fn run_handler(
+        &mut self,
+        host: &mut dyn Host,
+        command: &Command,
+        args: &Args,
+        reply_start: usize,
+    ) -> error::Result {
         let wait = match self.handlers[usize::from(command.index)] {
             Run::Data(Handler::Read(handler)) => return handler(&mut self.read_call(), args),
             Run::Data(Handler::Write(handler)) => return handler(&mut self.write_call(), args),
             Run::Data(Handler::ReadOrWait(handler)) => handler(&mut self.read_call(), args)?,
             Run::Data(Handler::WriteOrWait(handler)) => handler(&mut self.write_call(), args)?,
-            Run::Admin(handler) => return handler(self, args),
-            Run::Host(handler) => return handler(self, host, args),
+            Run::Admin(handler) => {
+                let result = handler(self, args);
+                return self.await_shards(result, args, reply_start);
+            }
+            Run::Host(handler) => {
+                let result = handler(self, host, args);
+                return self.await_shards(result, args, reply_start);
+            }
             Run::Container => return Err(Error::arity(command.spec.name)),
         };
         if let Some(wait) = wait {

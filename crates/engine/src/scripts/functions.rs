@@ -72,6 +72,11 @@ impl Functions {
         self.libraries.values()
     }
 
+    /// The library with this name.
+    pub fn library(&self, name: &[u8]) -> Option<&Library> {
+        self.libraries.get(name)
+    }
+
     /// How many functions there are.
     pub fn functions(&self) -> usize {
         self.library_of.len()
@@ -168,6 +173,11 @@ fn header(text: &[u8]) -> Result<(Box<[u8]>, &[u8])> {
         return Err(Error::quoting("ERR Engine '", &engine[2..], "' not found"));
     }
     Ok((name.into(), &text[end..]))
+}
+
+/// The name that a library's source gives it.
+pub fn library_name(text: &[u8]) -> Result<Box<[u8]>> {
+    Ok(header(text)?.0)
 }
 
 /// Makes an error name `register_function` as the library does: those written for Valkey call it through `server`.

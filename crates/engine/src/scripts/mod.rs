@@ -15,7 +15,7 @@ pub(crate) mod debug;
 pub mod declared;
 mod functions;
 
-pub use functions::{Functions, Library, LoadedLibraries, RestorePolicy};
+pub use functions::{Functions, Library, LoadedLibraries, RestorePolicy, library_name};
 pub use script::Kind;
 
 use crate::error::{Error, Result};

@@ -7,9 +7,10 @@ use crate::engine::Engine;
 use crate::engine::handlers::Run;
 use crate::engine::host::Host;
 use crate::engine::scripts::Program;
+use crate::engine::sharing::Deleted;
 use crate::error::{self, Error, Result, up_to_zero};
 use crate::rdb::VERSION_PLAIN;
-use crate::scripts::{RestorePolicy, Sha, parse_sha, sha_text};
+use crate::scripts::{RestorePolicy, Sha, library_name, parse_sha, sha_text};
 use base::glob::glob_matches;
 use resp::Args;
 use script::Kind;
@@ -40,6 +41,8 @@ pub(in crate::engine) const COMMANDS: super::Family = &[
     ("script|load", Run::Admin(script_load)),
     ("script|show", Run::Admin(script_show)),
 ];
+
+const NO_LIBRARIES: &[&[u8]] = &[];
 
 fn sha_of(body: &[u8]) -> Sha {
     Sha1::digest(body).into()
@@ -177,17 +180,28 @@ fn function_load(e: &mut Engine, a: &Args) -> Result {
         }
         replace = true;
     }
-    let name = e.scripts.load_library(e.script_terms(), &a[last], replace)?;
+    let code = &a[last];
+    let is_repeated = !replace && e.is_shared_library(code);
+    let load = |e: &mut Engine| e.scripts.load_library(e.script_terms(), code, replace || is_repeated);
+    let name = e.change_libraries(&[code], Deleted::Nothing, load)?;
     e.store.fx.changed(1);
+    if is_repeated {
+        e.store.fx.rewrite(e.store.db, &[b"FUNCTION", b"LOAD", b"REPLACE", code]);
+    }
     e.out.bulk(&name);
     Ok(())
 }
 
 fn function_delete(e: &mut Engine, a: &Args) -> Result {
-    if !e.scripts.delete_library(e.script_terms(), &a[2]) {
+    let name = &a[2];
+    // Clients send this to each primary, and another one's deletion may arrive first.
+    if e.scripts.functions.library(name).is_none() && !e.knows_shared_library(name) {
         return Err(Error::fixed("ERR Library not found"));
     }
-    e.store.fx.changed(1);
+    let delete = |e: &mut Engine| Ok(e.scripts.delete_library(e.script_terms(), name));
+    if e.change_libraries(NO_LIBRARIES, Deleted::One(name), delete)? {
+        e.store.fx.changed(1);
+    }
     e.out.ok();
     Ok(())
 }
@@ -199,7 +213,10 @@ fn function_flush(e: &mut Engine, a: &Args) -> Result {
     if a.get(2).is_some_and(|word| !is(word, "ASYNC") && !is(word, "SYNC")) {
         return Err(Error::fixed("ERR FUNCTION FLUSH only supports SYNC|ASYNC option"));
     }
-    e.scripts.flush_functions();
+    e.change_libraries(NO_LIBRARIES, Deleted::All, |e| {
+        e.scripts.flush_functions();
+        Ok(())
+    })?;
     e.store.fx.changed(1);
     e.out.ok();
     Ok(())
@@ -235,11 +252,20 @@ fn function_restore(e: &mut Engine, a: &Args) -> Result {
     let payload = crate::commands::dump::open_payload(&mut e.write_call(), &a[2], false)?;
     let texts = persist::payload::decode_functions(payload)
         .map_err(|_| Error::fixed("ERR failed loading the given functions payload"))?;
-    e.scripts.restore_libraries(e.script_terms(), &texts, policy)?;
+    let is_new = |code: &[u8]| library_name(code).is_ok_and(|name| e.scripts.functions.library(&name).is_none());
+    let is_repeated = policy == RestorePolicy::Append
+        && texts.iter().any(|code| e.is_shared_library(code))
+        && texts.iter().all(|code| e.is_shared_library(code) || is_new(code));
+    let policy = if is_repeated { RestorePolicy::Replace } else { policy };
+    let deleted = if policy == RestorePolicy::Flush { Deleted::All } else { Deleted::Nothing };
+    e.change_libraries(&texts, deleted, |e| e.scripts.restore_libraries(e.script_terms(), &texts, policy))?;
     e.store.fx.changed(1);
-    if payload.version > VERSION_PLAIN {
-        // Libraries are encoded alike in all versions, and an older replica refuses a newer label.
-        let older = persist::payload::dump_payload(payload.body.to_vec(), VERSION_PLAIN);
+    // Libraries are encoded alike in all versions, and an older replica refuses a newer label.
+    let older = || persist::payload::dump_payload(payload.body.to_vec(), VERSION_PLAIN);
+    if is_repeated {
+        e.store.fx.rewrite(e.store.db, &[b"FUNCTION", b"RESTORE", &older(), b"REPLACE"]);
+    } else if payload.version > VERSION_PLAIN {
+        let older = older();
         e.store.fx.rewrite_words(e.store.db, (0..a.len()).map(|i| if i == 2 { &older } else { &a[i] }));
     }
     e.out.ok();

@@ -12,6 +12,7 @@ pub(super) const COMMANDS: super::Family = &[
     ("shared|force", Run::Admin(force)),
     ("shared|help", Run::Admin(help)),
     ("shared|list", Run::Admin(list)),
+    ("shared|merge", Run::Admin(merge)),
     ("shared|reset", Run::Admin(reset)),
 ];
 
@@ -42,6 +43,12 @@ fn list(e: &mut Engine, _: &Args) -> Result {
     Ok(())
 }
 
+fn merge(e: &mut Engine, a: &Args) -> Result {
+    let digest = e.merge_entries(&a[2], &a[3])?;
+    e.out.bulk(format!("{digest:016x}").as_bytes());
+    Ok(())
+}
+
 fn reset(e: &mut Engine, a: &Args) -> Result {
     let count = e.reset_shared_options(a.iter_from(2))?;
     e.out.int(count as i64);
@@ -55,6 +62,10 @@ fn help(e: &mut Engine, _: &Args) -> Result {
         &[
             ("FORCE", "Let this connection's next change of users lock out replicas and sentinels."),
             ("LIST", "The kind and name of each shared entry, and whether this server has applied it."),
+            (
+                "MERGE <node-id> <record>",
+                "Take the newer entries of another shard. The primaries of a cluster send this.",
+            ),
             ("RESET <option> [<option> ...]", "Stop sharing options: each server uses its own value again."),
         ],
     )

@@ -7,11 +7,15 @@
 //! Every server keeps the table, as a part of its data, so that it can pass it on. Only a server with the option follows it. The primary
 //! follows its own records as a replica does, so both end the same.
 
+mod libraries;
 mod lockout;
 mod settings;
+mod shards;
 mod users;
 
+pub(super) use libraries::Deleted;
 pub use settings::SharedSettings;
+pub use shards::{ClusterChange, HeldReply, NOT_SHARING, Place};
 
 use super::{Action, Conditions, Engine};
 use crate::error::{self, Error, Result};
@@ -35,6 +39,9 @@ pub struct Sharing {
     own_values: BTreeMap<&'static str, String>,
     /// Users that have stopped being local on this primary, and that it has not shared yet.
     adopted: Vec<String>,
+    /// The libraries of functions have to be compared with their entries, when this server is a primary.
+    libraries_may_differ: bool,
+    shards: shards::Shards,
 }
 
 /// The options that say which entries a server follows.
@@ -42,6 +49,7 @@ pub struct Sharing {
 struct Switches {
     users: bool,
     options: bool,
+    libraries: bool,
     local_users: Vec<String>,
 }
 
@@ -50,6 +58,7 @@ impl Switches {
         Self {
             users: config.replicate_acl && !config.sentinel,
             options: config.replicate_config && !config.sentinel,
+            libraries: config.replicate_functions && config.is_cluster(),
             local_users: config.replicate_acl_local.0.clone(),
         }
     }
@@ -106,8 +115,8 @@ impl Sharing {
         match kind {
             Kind::User => self.switches.users,
             Kind::Option => self.switches.options,
-            Kind::Library => false,
-            Kind::Sharing | Kind::Unknown(_) => self.switches.users || self.switches.options,
+            Kind::Library => self.switches.libraries,
+            Kind::Sharing | Kind::Unknown(_) => self.switches.users || self.switches.options || self.switches.libraries,
         }
     }
 
@@ -184,12 +193,14 @@ impl Engine {
         self.sharing.table.change(self.store.now_ms, self.reach(), changes).map_err(too_large)
     }
 
-    fn reach(&self) -> Reach {
-        if self.is_cluster() { Reach::Cluster } else { Reach::Group }
+    /// Puts a client's change into force, here, on the replicas and in the other shards.
+    fn publish_change(&mut self, record: Record) {
+        self.note_for_shards(&record);
+        self.publish_in_shard(record);
     }
 
-    /// Puts a change into force, here and on the replicas.
-    fn publish_change(&mut self, record: Record) {
+    /// Puts a record into force, here and on the replicas.
+    fn publish_in_shard(&mut self, record: Record) {
         if !record.entries.is_empty() {
             // It counts towards the `save` points.
             self.stats.note_changes(1);
@@ -210,6 +221,7 @@ impl Engine {
     /// A primary that begins to share says so, and sends the whole table. Its users become the group's, and stay within its shard until they
     /// are changed: those of a new node must not replace a cluster's.
     fn announce(&mut self) -> Result {
+        self.demote_foreign_entries();
         let kinds: Vec<Kind> = self.sharing.unannounced().collect();
         if kinds.is_empty() && self.sharing.adopted.is_empty() {
             return Ok(());
@@ -236,6 +248,7 @@ impl Engine {
             {
                 self.report_unapplied(marker, error.logged());
             }
+            self.follow_libraries();
         }
     }
 
@@ -243,6 +256,8 @@ impl Engine {
     pub(super) fn receive_shared(&mut self, bytes: &[u8]) {
         match Record::parse(bytes) {
             Ok(record) => {
+                // A failover may come between an entry and the `FUNCTION` command that follows it.
+                self.sharing.libraries_may_differ = true;
                 self.stats.note_changes(1);
                 self.follow(record);
             }
@@ -253,6 +268,7 @@ impl Engine {
 
     /// The data has been replaced by a file's or a primary's, which has this table.
     pub fn replace_shared(&mut self, table: &Table) {
+        self.sharing.libraries_may_differ = true;
         if table.is_empty() {
             self.sharing.table.detach();
             return;
@@ -271,7 +287,7 @@ impl Engine {
         self.apply_entries(&keys, is_whole);
     }
 
-    /// Follows a change of `replicate-acl`, `replicate-acl-local` or `replicate-config`.
+    /// Follows a change of `replicate-acl`, `replicate-acl-local`, `replicate-config` or `replicate-functions`.
     pub(super) fn apply_sharing_config(&mut self) {
         let switches = Switches::of(&self.config);
         if switches == self.sharing.switches {
@@ -284,6 +300,7 @@ impl Engine {
             self.sharing.adopted.extend(adopted);
         }
         self.sharing.unapplied.clear();
+        self.sharing.libraries_may_differ = true;
         let keys: Vec<Key> = self.sharing.table.iter().map(|entry| entry.key.clone()).collect();
         self.apply_entries(&keys, true);
     }

@@ -1,7 +1,7 @@
 //! What the steps of `node::clustered` see of the server: the engine's data, and the queues of the cluster's driver.
 
 use super::links::Links;
-use super::{Driver, moves, names, replies, routes, write_log};
+use super::{Driver, moves, names, replies, routes, sharing, write_log};
 use crate::dispatch::Membership;
 use base::slots::SlotSet;
 use cluster::moves::MoveEvent;
@@ -26,7 +26,9 @@ impl Host<'_> {
 
     /// Gives the engine the core's view of who serves which slot.
     pub fn update_routes(&mut self) {
-        self.engine.set_routes(routes::routes(super::core(self.membership)));
+        let core = super::core(self.membership);
+        self.engine.set_routes(routes::routes(core));
+        self.engine.set_place(core.myself().id().to_string(), sharing::place(core));
     }
 }
 

@@ -11,6 +11,7 @@ mod names;
 mod outbox;
 mod replies;
 mod routes;
+mod sharing;
 
 use crate::config;
 use crate::dispatch::Context;
@@ -48,6 +49,8 @@ pub enum Report {
     Saved(file::Saved),
     /// A lookup of a host name has ended.
     Resolved(names::Resolved),
+    /// Another primary has answered `SHARED MERGE`, or has failed to.
+    Merged(sharing::Answered),
 }
 
 /// The sockets and the file that the cluster's core uses.
@@ -57,6 +60,7 @@ pub struct Driver {
     file: file::File,
     resolver: LoopHandle<names::Resolved>,
     cache: replies::Cache,
+    sharing: sharing::Sharing,
     /// The port that the bus listens on.
     bus_port: u16,
     /// Clients whose command waits for the replicas or a save.
@@ -116,6 +120,7 @@ impl Driver {
             file,
             resolver: threads.map(Report::Resolved),
             cache: replies::Cache::default(),
+            sharing: sharing::Sharing::new(threads.map(Report::Merged)),
             bus_port,
             waiting: BTreeMap::new(),
             has_refused: false,
@@ -140,6 +145,11 @@ impl Driver {
     /// The links of the bus.
     pub fn links(&self) -> &links::Links {
         &self.links
+    }
+
+    /// How many other primaries are not known to have this one's shared entries.
+    pub fn shared_standing(&self) -> shared::spread::Standing {
+        self.sharing.standing()
     }
 
     /// The memory of the writes that wait for the targets of slot migrations, in bytes.
@@ -167,6 +177,7 @@ impl Driver {
         match report {
             Report::Saved(file::Saved(id, result)) => self.handle(engine, membership, Event::Saved(id, result)),
             Report::Resolved(names::Resolved(id, ips)) => self.handle(engine, membership, Event::Resolved(id, &ips)),
+            Report::Merged(answered) => self.sharing.answered(answered),
         }
     }
 
@@ -342,6 +353,7 @@ impl Driver {
         for event in self.links.flush(cx) {
             self.handle(cx.engine, cx.membership, event);
         }
+        self.sharing.end_round(cx.engine, core(cx.membership), cx.encryption);
     }
 }
 

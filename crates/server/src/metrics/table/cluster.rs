@@ -10,6 +10,7 @@ pub(super) fn cluster(Source { services, .. }: Source, out: &mut Snapshot) {
     );
     let (Some(driver), Some(core)) = (driver, services.membership.data_node().cluster()) else { return };
     let (summary, counters) = (core.summary(), core.counters());
+    let standing = driver.shared_standing();
     rows!(out,
         "_" => !core.is_down(),
             Gauge "redis_cluster_state": "1 while this node holds the cluster to be up.";
@@ -39,5 +40,11 @@ pub(super) fn cluster(Source { services, .. }: Source, out: &mut Snapshot) {
             Counter "rekindle_cluster_bus_dropped_messages_total": "Pub/Sub messages that a node did not get because its link was full.";
         "cluster_config_failed_saves" => counters.failed_saves,
             Counter "rekindle_cluster_config_failed_saves_total": "Failed saves of nodes.conf. A node that cannot save does not vote.";
+        "cluster_shared_primaries_behind" => standing.behind,
+            Gauge "rekindle_cluster_shared_primaries_behind": "Other primaries that are unreachable, or whose shared entries differed at the last check.";
+        "cluster_shared_primaries_refusing" => standing.refusing,
+            Gauge "rekindle_cluster_shared_primaries_refusing": "Other primaries that refuse this one's shared entries, such as for its login.";
+        "cluster_shared_primaries_skipped" => standing.skipped,
+            Gauge "rekindle_cluster_shared_primaries_skipped": "Other primaries that share nothing: other products, earlier releases, or with the options off.";
     );
 }

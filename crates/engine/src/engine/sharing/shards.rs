@@ -1,0 +1,200 @@
+//! Sharing between the shards of a cluster: the changes that the server has to spread, the replies that wait for that, and `SHARED MERGE`.
+//!
+//! [`shared::spread`] has the rules for whom to send what.
+
+use super::{Conditions, Engine, too_large};
+use crate::clients::{ClientFlags, ClientKey};
+use crate::error::{Error, Result};
+use resp::Args;
+use shared::{Entry, Key, Kind, Reach, Record};
+
+/// The error code of `SHARED MERGE` on a server that shares nothing.
+pub const NOT_SHARING: &str = "NOTSHARING";
+
+/// What a node is to its cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Place {
+    /// It knows no other node and has no slots: it is new, or has been reset.
+    Alone,
+    /// Any other primary.
+    Primary,
+    /// A replica.
+    Replica,
+}
+
+/// The reply to a change, while the other shards get that change.
+#[derive(Debug)]
+pub struct HeldReply {
+    client: ClientKey,
+    /// The client's number, because its key may go to another client meanwhile.
+    number: u64,
+    bytes: Vec<u8>,
+}
+
+/// A change that the other shards have to get.
+#[derive(Debug)]
+pub struct ClusterChange {
+    /// The keys of its entries.
+    pub keys: Vec<Key>,
+    /// The reply for [`Engine::release_reply`], unless the client could not wait.
+    pub reply: Option<HeldReply>,
+}
+
+/// A node's part in sharing between shards.
+#[derive(Debug, Default)]
+pub(super) struct Shards {
+    /// The node's id and place, once the server has told them.
+    node: Option<(String, Place)>,
+    /// The node has been alone, so the versions in its table are another cluster's.
+    has_foreign_versions: bool,
+    /// The keys that the running command has changed.
+    changed: Vec<Key>,
+    /// The changes that the server has not taken yet.
+    changes: Vec<ClusterChange>,
+}
+
+/// The commands that a user must be allowed to run in order to merge an entry of a kind.
+fn rights_for(kind: &Kind) -> &'static [&'static [&'static str]] {
+    const USER: &[&str] = &["ACL", "SETUSER", "name"];
+    const OPTION: &[&str] = &["CONFIG", "SET", "name", "value"];
+    const LIBRARY: &[&str] = &["FUNCTION", "LOAD", "code"];
+    match kind {
+        Kind::User => &[USER],
+        Kind::Option => &[OPTION],
+        Kind::Library => &[LIBRARY],
+        Kind::Sharing | Kind::Unknown(_) => &[USER, OPTION, LIBRARY],
+    }
+}
+
+impl Engine {
+    /// The cluster's view has changed.
+    pub fn set_place(&mut self, id: String, place: Place) {
+        let shards = &mut self.sharing.shards;
+        shards.node = Some((id, place));
+        match place {
+            Place::Alone => shards.has_foreign_versions = true,
+            Place::Primary => {}
+            Place::Replica => shards.has_foreign_versions = false,
+        }
+    }
+
+    /// What a node does before it joins must not override the cluster's entries.
+    pub(super) fn reach(&self) -> Reach {
+        match self.sharing.shards.node {
+            Some((_, Place::Primary | Place::Replica)) => Reach::Cluster,
+            Some((_, Place::Alone)) | None => Reach::Group,
+        }
+    }
+
+    /// Whether this node is a primary whose entries the other primaries are to get.
+    #[inline]
+    pub fn spreads_entries(&self) -> bool {
+        self.sharing.is_on(&Kind::Sharing)
+            && !self.store.is_replica
+            && !self.sharing.shards.has_foreign_versions
+            && !self.conditions.any(Conditions::LOADING | Conditions::RECEIVING)
+    }
+
+    /// Gives the entries of a node that has been alone version 0, so that they stay within its shard and lose against any of the cluster's.
+    pub(super) fn demote_foreign_entries(&mut self) {
+        if !std::mem::take(&mut self.sharing.shards.has_foreign_versions) {
+            return;
+        }
+        let mut record = self.sharing.table.for_cluster();
+        for Entry { key, version, value } in &mut record.entries {
+            *version = 0;
+            // The library itself stays. Within a shard it needs no entry.
+            value.take_if(|_| key.kind == Kind::Library);
+        }
+        self.publish_in_shard(record);
+    }
+
+    /// The running command makes this change.
+    pub(super) fn note_for_shards(&mut self, record: &Record) {
+        let versioned = record.entries.iter().filter(|entry| entry.version > 0);
+        self.sharing.shards.changed.extend(versioned.map(|entry| entry.key.clone()));
+    }
+
+    /// A handler has ended with `result`. If it has made a change for the cluster, its reply is taken back and the client waits.
+    #[inline(always)]
+    pub(in crate::engine) fn await_shards(&mut self, result: Result, args: &Args, reply_start: usize) -> Result {
+        if !self.sharing.shards.changed.is_empty() {
+            self.queue_change(result.is_ok(), args, reply_start);
+        }
+        result
+    }
+
+    #[cold]
+    fn queue_change(&mut self, has_reply: bool, args: &Args, reply_start: usize) {
+        let cannot_wait = ClientFlags::CLOSING
+            | ClientFlags::CLOSE_AFTER_REPLY
+            | ClientFlags::PRIMARY
+            | ClientFlags::REPLICA
+            | ClientFlags::IMPORT;
+        let caller = self.clients.caller().filter(|client| !client.flags.any(cannot_wait));
+        let mut reply = None;
+        if let Some(number) = caller.map(|client| client.id).filter(|_| has_reply && !self.is_nested()) {
+            let bytes = self.out.buf[reply_start..].to_vec();
+            self.out.truncate(reply_start);
+            self.block_for_answer(args);
+            reply = Some(HeldReply { client: self.clients.current, number, bytes });
+        }
+        let shards = &mut self.sharing.shards;
+        shards.changes.push(ClusterChange { keys: std::mem::take(&mut shards.changed), reply });
+    }
+
+    /// The changes since the last call, oldest first.
+    #[inline]
+    pub fn take_cluster_changes(&mut self) -> Vec<ClusterChange> {
+        std::mem::take(&mut self.sharing.shards.changes)
+    }
+
+    /// Sends a reply that has waited, or an error in its place.
+    pub fn release_reply(&mut self, reply: &HeldReply, outcome: Result) {
+        if self.clients.get(reply.client).is_none_or(|client| client.id != reply.number) {
+            return;
+        }
+        match outcome {
+            Ok(()) => self.answer(reply.client, |out| out.raw(&reply.bytes)),
+            Err(error) => _ = self.unblock_with(reply.client, Some(&error)),
+        }
+    }
+
+    /// `SHARED MERGE`: takes the entries of another shard that win against this one's. Returns the cluster digest.
+    pub(in crate::engine) fn merge_entries(&mut self, node: &[u8], record: &[u8]) -> Result<u64> {
+        let Some((id, place)) = self.sharing.shards.node.as_ref() else {
+            return Err(Error::fixed("ERR This instance has cluster support disabled"));
+        };
+        // The address that the sender knows may lead to a node of another cluster by now.
+        if id.as_bytes() != node || *place == Place::Alone {
+            return Err(Error::fixed("TRYAGAIN This is another node, or it has not joined a cluster"));
+        }
+        if !self.sharing.is_on(&Kind::Sharing) {
+            return Err(Error::new(format!(
+                "{NOT_SHARING} replicate-acl, replicate-config and replicate-functions are off"
+            )));
+        }
+        if self.store.is_replica {
+            return Err(Error::fixed("TRYAGAIN This node is a replica, and gets shared entries from its primary"));
+        }
+        let theirs = Record::parse(record).map_err(|malformed| Error::new(format!("ERR {malformed}")))?;
+        self.announce()?;
+        let newer = self.sharing.table.newer(theirs).map_err(too_large)?;
+        // The entries are sorted by kind.
+        for same_kind in newer.entries.chunk_by(|a, b| a.key.kind == b.key.kind) {
+            let kind = &same_kind[0].key.kind;
+            if let Some(words) = rights_for(kind).iter().find(|words| !self.may_run(words)) {
+                return Err(Error::new(format!(
+                    "NOPERM Only a user who may run {} {} can merge a shared {}",
+                    words[0],
+                    words[1],
+                    kind.word()
+                )));
+            }
+        }
+        self.sharing.libraries_may_differ |= newer.entries.iter().any(|entry| entry.key.kind == Kind::Library);
+        self.publish_in_shard(newer);
+        self.follow_libraries();
+        Ok(self.sharing.table.cluster_digest())
+    }
+}

@@ -1,0 +1,148 @@
+//! One `SHARED MERGE` on another primary, over a blocking connection on a thread of its own.
+
+use crate::config::Login;
+use crate::os::dialer::{self, Age};
+use crate::os::worker::{self, LoopHandle};
+use client::Connection;
+use cluster::wire::NodeId;
+use engine::engine::sharing::NOT_SHARING;
+use resp::Value;
+use shared::Record;
+use shared::spread::Trouble;
+use std::io;
+use std::time::{Duration, Instant};
+
+/// How long one attempt to connect may take.
+const CONNECT_MAX: Duration = Duration::from_secs(2);
+/// How long a primary may take to accept more bytes, or to reply.
+const REPLY_MAX: Duration = Duration::from_secs(10);
+/// A longer reply is rejected.
+const REPLY_BYTES_MAX: usize = 16 << 10;
+/// So much of an error is quoted.
+const QUOTED_CHARS_MAX: usize = 300;
+/// The codes of errors that end without an operator.
+const PASSING: &[&str] = &["BUSY", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "READONLY", "TRYAGAIN"];
+
+/// The end of an exchange.
+pub struct Answered {
+    pub(super) from: NodeId,
+    pub(super) exchange: u64,
+    pub(super) answer: Result<u64, Trouble>,
+}
+
+/// What to send, to whom and how.
+pub(super) struct Exchange {
+    pub to: NodeId,
+    pub address: Option<(String, u16)>,
+    pub connector: Option<tls::Connector>,
+    pub login: Option<Login>,
+    pub record: Record,
+}
+
+fn silent(error: io::Error) -> Trouble {
+    let is_timeout = error.kind() == io::ErrorKind::WouldBlock;
+    Trouble::Silent(client::reason(&if is_timeout { io::ErrorKind::TimedOut.into() } else { error }))
+}
+
+/// An error of another server, without the arguments that it may echo.
+fn quoted(error: &[u8]) -> String {
+    base::private::reply_of_peer(error).chars().filter(|c| !c.is_control()).take(QUOTED_CHARS_MAX).collect()
+}
+
+/// The digest in a reply to `SHARED MERGE`.
+fn read_answer(reply: &Value) -> Result<u64, Trouble> {
+    let Value::Error(error) = reply else {
+        let digest = reply.as_bytes().and_then(|bytes| u64::from_str_radix(str::from_utf8(bytes).ok()?, 16).ok());
+        return digest.ok_or_else(|| Trouble::Refused("its reply to SHARED MERGE is no digest".into()));
+    };
+    let text = quoted(error);
+    let code = text.split(' ').next().unwrap_or_default();
+    Err(if code == NOT_SHARING || text.starts_with("ERR unknown command") {
+        Trouble::Unsupported(text)
+    } else if PASSING.contains(&code) {
+        Trouble::Unready(text)
+    } else if code == "NOAUTH" || code == "NOPERM" {
+        Trouble::Refused(format!("{text} (check masteruser and masterauth)"))
+    } else {
+        Trouble::Refused(text)
+    })
+}
+
+fn call(connection: &mut Connection, words: &[&[u8]]) -> Result<Value, Trouble> {
+    let mut request = Vec::new();
+    resp::encode_command(&mut request, words.iter().copied());
+    connection.write_while_it_moves(&request, REPLY_MAX).map_err(silent)?;
+    connection.reply_by(Instant::now() + REPLY_MAX, REPLY_BYTES_MAX).map_err(silent)
+}
+
+impl Exchange {
+    /// Runs it on a thread, which reports [`Answered`] with this number.
+    pub fn start(self, threads: LoopHandle<Answered>, exchange: u64) {
+        let from = self.to;
+        let work = move |handle: &LoopHandle<_>| handle.send(Answered { from, exchange, answer: self.run() });
+        let failed = move |why: &str| vec![Answered { from, exchange, answer: Err(Trouble::Silent(why.into())) }];
+        worker::start("rk-share", threads, work, failed);
+    }
+
+    fn run(&self) -> Result<u64, Trouble> {
+        let mut connection = self.connect().map_err(silent)?;
+        let mut login_error = None;
+        if let Some(login) = &self.login {
+            // A node without a password refuses `AUTH`, and takes the record all the same.
+            if let Value::Error(error) = call(&mut connection, &login.words())? {
+                login_error = Some(format!("AUTH gets {} (check masteruser and masterauth)", quoted(&error)));
+            }
+        }
+        let id = self.to.to_string();
+        let mut merge = |record: &Record| match read_answer(&call(
+            &mut connection,
+            &[b"SHARED", b"MERGE", id.as_bytes(), &record.encode()],
+        )?) {
+            Err(Trouble::Refused(why)) => Err(Trouble::Refused(login_error.take().unwrap_or(why))),
+            answer => answer,
+        };
+        // The empty record goes first, so that hashes reach only the right node. Also, a server closes a connection that sends a long
+        // request without a login, and would not say why.
+        let digest = merge(&Record::default())?;
+        if self.record.entries.is_empty() { Ok(digest) } else { merge(&self.record) }
+    }
+
+    fn connect(&self) -> io::Result<Connection> {
+        let target = self.address.as_ref().ok_or_else(|| io::Error::other("its address is unknown"))?;
+        if target.1 == 0 {
+            return Err(io::Error::other("it has no port of the kind that tls-replication asks for"));
+        }
+        let address = dialer::look_up(target, Age::Fresh)?[0];
+        let connection =
+            Connection::to_address(address, Some(CONNECT_MAX)).inspect_err(|_| dialer::avoid(target, address))?;
+        connection.set_timeout(REPLY_MAX)?;
+        match &self.connector {
+            Some(connector) => connection.secure(&connector.clone().for_host(&target.0)),
+            None => Ok(connection),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_is_sorted_by_its_cause_and_echoes_no_record() {
+        let read = |text: &str| read_answer(&Value::Error(text.into()));
+        let unknown = "ERR unknown command 'SHARED'";
+        let echo = format!("{unknown}, with args beginning with: 'MERGE' 'rekindle-shared some'");
+        assert_eq!(read(&echo), Err(Trouble::Unsupported(unknown.into())));
+        assert_eq!(read("LOADING now"), Err(Trouble::Unready("LOADING now".into())));
+        assert_eq!(read("MISCONF a\rdisk"), Err(Trouble::Refused("MISCONF adisk".into())));
+        assert!(matches!(read_answer(&Value::Error(engine::error::NO_QUORUM.text().into())), Err(Trouble::Unready(_))));
+    }
+
+    #[test]
+    fn only_a_digest_confirms_a_record() {
+        assert_eq!(read_answer(&Value::Bulk("00000000000000ff".into())), Ok(255));
+        for reply in [Value::Simple("OK".into()), Value::Null, Value::Int(1), Value::Bulk(vec![b'f'; 17])] {
+            assert!(matches!(read_answer(&reply), Err(Trouble::Refused(_))), "{reply:?}");
+        }
+    }
+}

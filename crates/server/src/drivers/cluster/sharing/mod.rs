@@ -1,0 +1,174 @@
+//! Brings shared users, options and functions to the other primaries. [`shared::spread`] has the rules, and `exchange.rs` the connections.
+//!
+//! They go to the client port, because the bus has no login.
+
+mod exchange;
+
+pub use exchange::Answered;
+
+use crate::listening::encryption::Encryption;
+use crate::os::log::log;
+use crate::os::worker::LoopHandle;
+use cluster::wire::NodeId;
+use cluster::{Cluster, Node};
+use engine::engine::Engine;
+use engine::engine::sharing::{ClusterChange, HeldReply, Place};
+use engine::error::Error;
+use exchange::Exchange;
+use options::Config;
+use shared::spread::{Action, Event, Primary, Shortfall, Spreader, Standing, Trouble};
+
+/// The spreader's timers run at most this often.
+const TICK_MS: i64 = 50;
+
+/// The driver of a [`Spreader`].
+pub struct Sharing {
+    spreader: Spreader<NodeId, Option<HeldReply>>,
+    threads: LoopHandle<Answered>,
+    /// The version of the cluster's view that the spreader has. `None` while this node spreads nothing.
+    view: Option<u64>,
+    next_tick_ms: i64,
+    /// The answers since the last round.
+    answers: Vec<Answered>,
+}
+
+/// What this node is to its cluster.
+pub fn place(core: &Cluster) -> Place {
+    if core.myself().is_replica() {
+        Place::Replica
+    } else if core.nodes().nth(1).is_none() && core.myself().slots().is_empty() {
+        Place::Alone
+    } else {
+        Place::Primary
+    }
+}
+
+/// The address that a replica of this node would use.
+fn address(node: &Node, config: &Config) -> Option<(String, u16)> {
+    let endpoint = node.endpoint();
+    Some((endpoint.host?.to_string(), if config.tls_replication { endpoint.tls_port } else { endpoint.tcp_port }))
+}
+
+fn address_of(core: &Cluster, config: &Config, id: NodeId) -> Option<(String, u16)> {
+    address(core.nodes().find(|node| node.id() == id)?, config)
+}
+
+/// A primary's name for the operator.
+fn name_of(core: &Cluster, config: &Config, id: NodeId) -> String {
+    address_of(core, config, id).map_or(id.to_string(), |(host, port)| format!("{host}:{port} ({id})"))
+}
+
+/// Long enough for a primary that has just died to be flagged, so that the reply is then a success.
+fn patience_ms(config: &Config) -> i64 {
+    let timeout_ms = config.cluster_node_timeout.get();
+    timeout_ms.saturating_add(timeout_ms / 2).saturating_add(2000)
+}
+
+fn error_for(core: &Cluster, config: &Config, shortfall: Shortfall<NodeId>) -> Error {
+    let (id, what) = match shortfall {
+        Shortfall::Refused(id, why) => (id, format!("has refused it: {why}")),
+        Shortfall::Late(id, Some(why)) => (id, format!("has not confirmed it in time: {why}")),
+        Shortfall::Late(id, None) => (id, "has not confirmed it in time".into()),
+        Shortfall::Stopped => {
+            return Error::fixed(
+                "PARTIAL The change was made here, but this node has stopped being a primary that shares, so the change may be lost. Repeat it on a primary",
+            );
+        }
+    };
+    let name = name_of(core, config, id);
+    Error::new(format!("PARTIAL The change holds on this shard and is sent again, but the primary {name} {what}"))
+}
+
+fn report(name: &str, trouble: Option<Trouble>) {
+    match trouble {
+        Some(Trouble::Unsupported(why)) => {
+            log!(Notice, "The primary {name} is skipped when users, options and functions are shared: {why}");
+        }
+        Some(Trouble::Refused(why)) => log!(Warning, "The primary {name} refuses shared entries: {why}"),
+        Some(Trouble::Silent(why) | Trouble::Unready(why)) => {
+            log!(Warning, "Can't send shared entries to the primary {name}: {why}");
+        }
+        None => log!(Notice, "The primary {name} takes shared entries now"),
+    }
+}
+
+impl Sharing {
+    /// A driver whose threads report to `threads`.
+    pub fn new(threads: LoopHandle<Answered>) -> Self {
+        Self { spreader: Spreader::default(), threads, view: None, next_tick_ms: 0, answers: Vec::new() }
+    }
+
+    /// The other primaries in figures.
+    pub fn standing(&self) -> Standing {
+        self.spreader.standing()
+    }
+
+    /// An exchange has ended. It counts at the end of the round, when the spreader has the present view.
+    pub fn answered(&mut self, answered: Answered) {
+        self.answers.push(answered);
+    }
+
+    /// Gives the spreader what has happened in this round.
+    #[inline]
+    pub fn end_round(&mut self, engine: &mut Engine, core: &Cluster, encryption: &Encryption) {
+        let changes = engine.take_cluster_changes();
+        if engine.spreads_entries() || self.view.is_some() || !changes.is_empty() || !self.answers.is_empty() {
+            self.run(engine, core, encryption, changes);
+        }
+    }
+
+    fn run(&mut self, engine: &mut Engine, core: &Cluster, encryption: &Encryption, changes: Vec<ClusterChange>) {
+        let (now_ms, mut events) = (engine.steady_ms(), Vec::new());
+        let view = engine.spreads_entries().then(|| core.slots_version());
+        if std::mem::replace(&mut self.view, view) != view {
+            events.push(if view.is_some() { primaries(core) } else { Event::Stopped });
+        }
+        for Answered { from, exchange, answer } in self.answers.drain(..) {
+            events.push(Event::Answered { from, exchange, answer });
+        }
+        for ClusterChange { keys, reply } in changes {
+            events.push(Event::Changed { keys, waiter: reply, patience_ms: patience_ms(engine.config()) });
+        }
+        if now_ms >= self.next_tick_ms {
+            self.next_tick_ms = now_ms + TICK_MS;
+            events.push(Event::Tick);
+        }
+        for event in events {
+            for action in self.spreader.handle(now_ms, engine.sharing().table(), event) {
+                self.carry_out(engine, core, encryption, action);
+            }
+        }
+    }
+
+    fn carry_out(
+        &self,
+        engine: &mut Engine,
+        core: &Cluster,
+        encryption: &Encryption,
+        action: Action<NodeId, Option<HeldReply>>,
+    ) {
+        let config = engine.config();
+        match action {
+            Action::Send { to, exchange, record } => {
+                let (address, connector) = (address_of(core, config, to), encryption.connector(config));
+                let login = crate::config::login(config);
+                Exchange { to, address, connector, login, record }.start(self.threads.clone(), exchange);
+            }
+            Action::Release(Some(reply), outcome) => {
+                let outcome = outcome.map_err(|shortfall| error_for(core, config, shortfall));
+                engine.release_reply(&reply, outcome);
+            }
+            Action::Release(None, _) => {}
+            Action::Report(id, trouble) => report(&name_of(core, config, id), trouble),
+        }
+    }
+}
+
+fn primaries(core: &Cluster) -> Event<NodeId, Option<HeldReply>> {
+    let (own, mut others) = (core.myself().id(), Vec::new());
+    for node in core.nodes().filter(|node| node.id() != own && !node.is_replica()) {
+        let is_failing = !node.is_reachable() || node.endpoint().host.is_none();
+        others.push(Primary { id: node.id(), is_failing, has_slots: !node.slots().is_empty() });
+    }
+    Event::Primaries { own, others }
+}

@@ -1,0 +1,411 @@
+//! How a primary brings its entries to the other primaries of a cluster, and when the reply to a change is released.
+//!
+//! ```text
+//!   a change ─► its entries ─► the digests differ ─► a pause ─┐
+//!   a primary appears, returns, or has its turn ──────────────┴─► an empty record ─► the digests differ ─► all entries
+//! ```
+//! Entries are only pushed, so a primary that lacks some gets them when another one checks it. Each primary has at most one exchange at a
+//! time, and the changes that are made meanwhile travel together in the next.
+
+use crate::record::{Key, Record};
+use crate::table::Table;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::mem::{Discriminant, discriminant};
+use std::ops::Bound;
+
+/// One primary is checked in each such period, in turn.
+const CHECK_PERIOD_MS: i64 = 2000;
+/// Concurrent changes make digests differ for a moment. They get this long to arrive before all entries are sent.
+const SETTLE_MS: i64 = 200;
+/// The pause after a failed exchange doubles from the first to the last of these.
+const RETRY_MS: std::ops::RangeInclusive<i64> = 100..=5000;
+/// The most exchanges at a time. The server has a thread for each.
+const EXCHANGES_MAX: usize = 16;
+/// Passing trouble is reported after this many failures in a row.
+const QUIET_FAILURES: u32 = 6;
+
+/// Another primary, as the cluster's bus shows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Primary<Id> {
+    /// Its node id.
+    pub id: Id,
+    /// It is flagged as failing, so no reply waits for it.
+    pub is_failing: bool,
+    /// It serves slots.
+    pub has_slots: bool,
+}
+
+/// Why a primary has not merged a record, with the words for the operator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Trouble {
+    /// No answer has come.
+    Silent(String),
+    /// It takes no writes now: it loads, has no commit quorum, or has become a replica.
+    Unready(String),
+    /// It refuses until an operator acts, such as for the login or the rights.
+    Refused(String),
+    /// It shares nothing: another product, an earlier release, or its options are off.
+    Unsupported(String),
+}
+
+/// Why a reply is released although a reachable primary may lack the change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Shortfall<Id> {
+    /// This primary has refused it.
+    Refused(Id, String),
+    /// This primary has not confirmed it in time. The text is its last trouble, if it had any.
+    Late(Id, Option<String>),
+    /// This node has stopped spreading entries.
+    Stopped,
+}
+
+/// What a [`Spreader`] is told. A `Waiter` is whatever its driver needs to send a reply.
+#[derive(Debug)]
+pub enum Event<Id, Waiter> {
+    /// This node is a primary that shares, and these are the others.
+    Primaries {
+        /// This node's id.
+        own: Id,
+        /// All other primaries.
+        others: Vec<Primary<Id>>,
+    },
+    /// This node is no longer a primary that shares.
+    Stopped,
+    /// A client has changed entries, and the table has them.
+    Changed {
+        /// Their keys.
+        keys: Vec<Key>,
+        /// It comes back in exactly one [`Action::Release`].
+        waiter: Waiter,
+        /// The longest wait.
+        patience_ms: i64,
+    },
+    /// An exchange has ended. Each [`Action::Send`] must lead to one of these.
+    Answered {
+        /// The primary.
+        from: Id,
+        /// The number of the exchange.
+        exchange: u64,
+        /// Its cluster digest after the merge.
+        answer: Result<u64, Trouble>,
+    },
+    /// Time has passed.
+    Tick,
+}
+
+/// What the driver of a [`Spreader`] has to do.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Action<Id, Waiter> {
+    /// Have a primary merge a record.
+    Send {
+        /// The primary.
+        to: Id,
+        /// The number for [`Event::Answered`].
+        exchange: u64,
+        /// The entries. With none, only the digest is asked for.
+        record: Record,
+    },
+    /// Answer the client of a change.
+    Release(Waiter, Result<(), Shortfall<Id>>),
+    /// Log that a primary has new trouble, or none any more.
+    Report(Id, Option<Trouble>),
+}
+
+/// How many of the other primaries are not known to have this one's entries, by the reason.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Standing {
+    /// They are failing or silent, or their last digest differed.
+    pub behind: usize,
+    /// See [`Trouble::Refused`].
+    pub refusing: usize,
+    /// See [`Trouble::Unsupported`].
+    pub skipped: usize,
+}
+
+/// What a record holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Content {
+    Changes,
+    Nothing,
+    Everything,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Exchange {
+    number: u64,
+    content: Content,
+    /// The record covers the waiting changes up to this one.
+    through: u64,
+}
+
+#[derive(Debug)]
+struct Peer {
+    is_failing: bool,
+    has_slots: bool,
+    /// It has the waiting changes up to this one.
+    confirmed: u64,
+    /// `trouble` is its answer to the waiting changes up to this one.
+    answered: u64,
+    trouble: Option<Trouble>,
+    differs: bool,
+    /// What it gets when no change waits for it, and from when.
+    repair: Option<(Content, i64)>,
+    exchange: Option<Exchange>,
+    failures: u32,
+    retry_ms: i64,
+    /// The kind of trouble that the log has last named.
+    reported: Option<Discriminant<Trouble>>,
+}
+
+impl Peer {
+    /// Nothing is known of its entries: it may have restarted without them.
+    fn new<Id>(now_ms: i64, primary: &Primary<Id>, reported: Option<Discriminant<Trouble>>) -> Self {
+        Self {
+            is_failing: primary.is_failing,
+            has_slots: primary.has_slots,
+            confirmed: 0,
+            answered: 0,
+            trouble: None,
+            differs: false,
+            repair: Some((Content::Nothing, now_ms)),
+            exchange: None,
+            failures: 0,
+            retry_ms: now_ms,
+            reported,
+        }
+    }
+
+    /// Whether the reply to a change waits for it.
+    fn holds_back(&self, change: u64) -> bool {
+        let is_final = match self.trouble {
+            Some(Trouble::Refused(_) | Trouble::Unsupported(_)) => true,
+            // A new node stays unready until it has its replicas, and it serves nobody meanwhile.
+            Some(Trouble::Unready(_)) => !self.has_slots,
+            Some(Trouble::Silent(_)) | None => false,
+        };
+        !self.is_failing && self.confirmed < change && !(is_final && self.answered >= change)
+    }
+
+    /// A primary that has restarted serves its slots for a while before its flag is cleared, and must not keep a deleted user so long.
+    fn is_worth_trying(&self) -> bool {
+        !self.is_failing || self.has_slots
+    }
+
+    fn merged(&mut self, now_ms: i64, exchange: Exchange, differs: bool) {
+        self.confirmed = self.confirmed.max(exchange.through);
+        (self.trouble, self.failures, self.differs) = (None, 0, differs);
+        self.repair = match exchange.content {
+            _ if !differs => None,
+            // A repair that is due is not put off by further changes.
+            Content::Changes => self.repair.or(Some((Content::Nothing, now_ms + SETTLE_MS))),
+            Content::Nothing => Some((Content::Everything, now_ms)),
+            // It has entries that this node lacks, and sends them in its own turn.
+            Content::Everything => None,
+        };
+    }
+
+    /// Returns whether the trouble is news for the log.
+    fn failed(&mut self, now_ms: i64, exchange: Exchange, trouble: &Trouble) -> bool {
+        self.answered = self.answered.max(exchange.through);
+        self.retry_ms = now_ms + (RETRY_MS.start() << self.failures.min(10)).min(*RETRY_MS.end());
+        self.failures = self.failures.saturating_add(1);
+        self.trouble = Some(trouble.clone());
+        let (is_retried, is_lasting) = match trouble {
+            Trouble::Silent(_) | Trouble::Unready(_) => (true, self.failures >= QUIET_FAILURES && !self.is_failing),
+            Trouble::Refused(_) => (true, true),
+            Trouble::Unsupported(_) => (false, true),
+        };
+        self.repair = is_retried.then_some((Content::Nothing, now_ms));
+        is_lasting && self.reported.replace(discriminant(trouble)) != Some(discriminant(trouble))
+    }
+}
+
+/// A change that some primary may still lack.
+#[derive(Debug)]
+struct Change<Waiter> {
+    number: u64,
+    keys: Vec<Key>,
+    waiter: Waiter,
+    deadline_ms: i64,
+}
+
+/// One node's part in bringing all shards to the same entries.
+#[derive(Debug)]
+pub struct Spreader<Id, Waiter> {
+    peers: BTreeMap<Id, Peer>,
+    /// The oldest comes first.
+    changes: VecDeque<Change<Waiter>>,
+    last_change: u64,
+    last_exchange: u64,
+    /// The primary that had the last turn. `None` while this node spreads nothing.
+    turn: Option<Id>,
+    next_turn_ms: i64,
+}
+
+impl<Id, Waiter> Default for Spreader<Id, Waiter> {
+    fn default() -> Self {
+        let (peers, changes) = (BTreeMap::new(), VecDeque::new());
+        Self { peers, changes, last_change: 0, last_exchange: 0, turn: None, next_turn_ms: 0 }
+    }
+}
+
+impl<Id: Copy + Ord, Waiter> Spreader<Id, Waiter> {
+    /// Takes an event at this time of a steady clock. `table` is this node's.
+    pub fn handle(&mut self, now_ms: i64, table: &Table, event: Event<Id, Waiter>) -> Vec<Action<Id, Waiter>> {
+        let mut actions = Vec::new();
+        match event {
+            Event::Primaries { own, others } => self.set_primaries(now_ms, own, &others),
+            Event::Stopped => (self.peers, self.turn) = (BTreeMap::new(), None),
+            Event::Changed { keys, waiter, patience_ms } => {
+                self.last_change += 1;
+                let deadline_ms = now_ms.saturating_add(patience_ms);
+                self.changes.push_back(Change { number: self.last_change, keys, waiter, deadline_ms });
+                for peer in self.peers.values_mut() {
+                    if peer.is_failing {
+                        peer.repair.get_or_insert((Content::Nothing, now_ms));
+                    } else {
+                        peer.retry_ms = now_ms;
+                    }
+                }
+            }
+            Event::Answered { from, exchange, answer } => {
+                actions.extend(self.take_answer(now_ms, table, from, exchange, answer));
+            }
+            Event::Tick => self.take_turn(now_ms),
+        }
+        self.release(now_ms, &mut actions);
+        self.send(now_ms, table, &mut actions);
+        actions
+    }
+
+    /// The other primaries in figures.
+    pub fn standing(&self) -> Standing {
+        let mut standing = Standing::default();
+        for peer in self.peers.values() {
+            match peer.trouble {
+                Some(Trouble::Refused(_)) => standing.refusing += 1,
+                Some(Trouble::Unsupported(_)) => standing.skipped += 1,
+                Some(Trouble::Silent(_) | Trouble::Unready(_)) => standing.behind += 1,
+                None => standing.behind += usize::from(peer.differs || peer.is_failing),
+            }
+        }
+        standing
+    }
+
+    fn set_primaries(&mut self, now_ms: i64, own: Id, others: &[Primary<Id>]) {
+        // Each node begins with its own successor, so that they do not all check the same primary at once.
+        self.turn.get_or_insert(own);
+        let mut old = std::mem::take(&mut self.peers);
+        for primary in others {
+            let peer = match old.remove(&primary.id) {
+                Some(peer) if (peer.is_failing, peer.has_slots) == (primary.is_failing, primary.has_slots) => peer,
+                other => Peer::new(now_ms, primary, other.and_then(|peer| peer.reported)),
+            };
+            self.peers.insert(primary.id, peer);
+        }
+    }
+
+    fn take_answer(
+        &mut self,
+        now_ms: i64,
+        table: &Table,
+        from: Id,
+        number: u64,
+        answer: Result<u64, Trouble>,
+    ) -> Option<Action<Id, Waiter>> {
+        let peer = self.peers.get_mut(&from)?;
+        let exchange = peer.exchange.take_if(|exchange| exchange.number == number)?;
+        match answer {
+            Ok(digest) => {
+                peer.merged(now_ms, exchange, digest != table.cluster_digest());
+                peer.reported.take().map(|_| Action::Report(from, None))
+            }
+            Err(trouble) => peer.failed(now_ms, exchange, &trouble).then_some(Action::Report(from, Some(trouble))),
+        }
+    }
+
+    /// A primary can lose entries without a sign on the bus, by a quick restart from an old file.
+    fn take_turn(&mut self, now_ms: i64) {
+        let Some(last) = self.turn.filter(|_| now_ms >= self.next_turn_ms) else { return };
+        self.next_turn_ms = now_ms + CHECK_PERIOD_MS;
+        let mut ring = self.peers.range((Bound::Excluded(last), Bound::Unbounded)).chain(self.peers.range(..=last));
+        let Some((&id, _)) = ring.find(|(_, peer)| peer.is_worth_trying()) else { return };
+        self.turn = Some(id);
+        if let Some(peer) = self.peers.get_mut(&id) {
+            peer.repair.get_or_insert((Content::Nothing, now_ms));
+        }
+    }
+
+    fn release(&mut self, now_ms: i64, actions: &mut Vec<Action<Id, Waiter>>) {
+        while let Some(outcome) = self.changes.front().and_then(|change| self.outcome_of(now_ms, change)) {
+            actions.extend(self.changes.pop_front().map(|change| Action::Release(change.waiter, outcome)));
+        }
+    }
+
+    /// `None` while the reply has to wait.
+    fn outcome_of(&self, now_ms: i64, change: &Change<Waiter>) -> Option<Result<(), Shortfall<Id>>> {
+        if self.turn.is_none() {
+            return Some(Err(Shortfall::Stopped));
+        }
+        if let Some((id, peer)) = self.peers.iter().find(|(_, peer)| peer.holds_back(change.number)) {
+            let late = || Err(Shortfall::Late(*id, peer.trouble.as_ref().map(|trouble| trouble.text().into())));
+            return (now_ms >= change.deadline_ms).then(late);
+        }
+        for (id, peer) in self.peers.iter().filter(|(_, peer)| !peer.is_failing && peer.confirmed < change.number) {
+            if let Some(Trouble::Refused(why)) = &peer.trouble {
+                return Some(Err(Shortfall::Refused(*id, why.clone())));
+            }
+        }
+        Some(Ok(()))
+    }
+
+    /// Begins the exchanges that are due: first those for which a reply waits.
+    fn send(&mut self, now_ms: i64, table: &Table, actions: &mut Vec<Action<Id, Waiter>>) {
+        let (newest, mut running) = (self.changes.back().map(|change| change.number), 0);
+        let (mut awaited, mut repairs) = (Vec::new(), Vec::new());
+        for (id, peer) in &self.peers {
+            let repair = peer.repair.filter(|(_, from_ms)| now_ms >= *from_ms && table.cluster_digest() != 0);
+            if peer.exchange.is_some() {
+                running += 1;
+            } else if !peer.is_worth_trying() || now_ms < peer.retry_ms {
+                continue;
+            } else if newest.is_some_and(|newest| peer.holds_back(newest)) {
+                awaited.push((peer.failures, *id, Content::Changes));
+            } else if let Some((content, _)) = repair {
+                repairs.push((peer.failures, *id, content));
+            }
+        }
+        // Primaries that keep failing must not take all exchanges.
+        awaited.sort_by_key(|(failures, ..)| *failures);
+        repairs.sort_by_key(|(failures, ..)| *failures);
+        for (_, to, content) in awaited.into_iter().chain(repairs).take(EXCHANGES_MAX - running) {
+            let Some(peer) = self.peers.get_mut(&to) else { continue };
+            let (record, through) = match content {
+                Content::Changes => (entries_after(&self.changes, peer.confirmed, table), self.last_change),
+                Content::Nothing => (Record::default(), 0),
+                Content::Everything => (table.for_cluster(), self.last_change),
+            };
+            self.last_exchange += 1;
+            peer.exchange = Some(Exchange { number: self.last_exchange, content, through });
+            actions.push(Action::Send { to, exchange: self.last_exchange, record });
+        }
+    }
+}
+
+/// The present entries for the changes after this one. An entry that has changed again since wins against its older value.
+fn entries_after<Waiter>(changes: &VecDeque<Change<Waiter>>, confirmed: u64, table: &Table) -> Record {
+    let mut keys = BTreeSet::new();
+    for change in changes.iter().rev().take_while(|change| change.number > confirmed) {
+        keys.extend(&change.keys);
+    }
+    Record { is_whole: false, entries: keys.into_iter().filter_map(|key| table.get(key).cloned()).collect() }
+}
+
+impl Trouble {
+    /// Its words for the operator.
+    pub fn text(&self) -> &str {
+        match self {
+            Self::Silent(text) | Self::Unready(text) | Self::Refused(text) | Self::Unsupported(text) => text,
+        }
+    }
+}
