@@ -89,8 +89,8 @@ fn a_replica_of_a_primary_that_shares_has_the_findings_of_the_table() {
         ("shared_acl:0 shared_config:0", "shared_digest:bb", &[]),
         ("", user, &[]),
         ("", &format!("{user} replicate_acl:0"), &["warning sharing-off", "warning users-differ"]),
-        ("maxmemory:1", &format!("maxmemory:2 shared_digest:bb {behind}"), &["warning shared-lagging"]),
-        ("maxmemory:1", "maxmemory:2", &["warning settings-differ"]),
+        ("repl-timeout:1", &format!("repl-timeout:2 shared_digest:bb {behind}"), &["warning shared-lagging"]),
+        ("repl-timeout:1", "repl-timeout:2", &["warning settings-differ"]),
     ];
     for (primary, replica, want) in cases {
         let nodes = [format!("{PRIMARY} {SHARING} {primary}"), format!("{REPLICA} {SHARING} {replica}")];
