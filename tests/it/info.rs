@@ -52,6 +52,7 @@ const ONLY_OURS: &[&str] = &[
     "replicas_waiting_psync",
     "replicate_acl",
     "replicate_config",
+    "replicate_functions",
     "shared_acl",
     "shared_config",
     "shared_entries",

@@ -3,8 +3,11 @@
 use super::{LinkState, Node, Role, Topology};
 
 /// The options that make a server follow shared entries, each with its field of `INFO`.
-pub const SHARING_OPTIONS: [(&str, &str); 2] =
-    [("replicate-acl", "replicate_acl"), ("replicate-config", "replicate_config")];
+pub const SHARING_OPTIONS: [(&str, &str); 3] = [
+    ("replicate-acl", "replicate_acl"),
+    ("replicate-config", "replicate_config"),
+    ("replicate-functions", "replicate_functions"),
+];
 
 /// How a server departs from what its group shares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

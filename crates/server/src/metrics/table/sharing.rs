@@ -12,6 +12,8 @@ pub(super) fn sharing(Source { e, .. }: Source, out: &mut Snapshot) {
             Gauge "rekindle_replicate_acl": "1 if replicate-acl is on.";
         "replicate_config" => config.replicate_config,
             Gauge "rekindle_replicate_config": "1 if replicate-config is on.";
+        "replicate_functions" => config.replicate_functions,
+            Gauge "rekindle_replicate_functions": "1 if replicate-functions is on.";
         "shared_acl" => table.shares(&Kind::User),
             Gauge "rekindle_shared_acl": "1 if the table has the users of this server's primary.";
         "shared_config" => table.shares(&Kind::Option),

@@ -77,6 +77,7 @@ fn a_replica_of_a_primary_that_shares_has_the_findings_of_the_table() {
         ("", "", &[]),
         ("", "replicate_acl:0", &["warning sharing-off"]),
         ("replicate_config:0", "", &["warning sharing-off"]),
+        ("replicate_functions:0", "replicate_functions:1", &["warning sharing-off"]),
         ("", "replicate_acl: shared_digest:", &["note sharing-off"]),
         ("", "shared_unapplied:2", &["warning shared-unapplied"]),
         ("", "shared_digest:bb", &["warning shared-differs"]),
