@@ -116,10 +116,14 @@ impl CommandSet {
     /// Records a rule, and drops the earlier rules that it overrides.
     fn note(&mut self, sign: Sign, rule: &str) {
         let rule = rule.to_ascii_lowercase();
-        // The range covers all names that begin with the rule and '|'; '}' is the next character.
-        let narrower: Range<Box<str>> = format!("{rule}|").into()..format!("{rule}}}").into();
-        let pointless: Vec<Box<str>> = self.rules.range(narrower).map(|(old, _)| old.clone()).collect();
-        pointless.iter().for_each(|old| _ = self.rules.remove(old));
+        if !rule.starts_with('@') {
+            // The range covers all names that begin with the rule and '|'; '}' is the next character.
+            let narrower: Range<Box<str>> = format!("{rule}|").into()..format!("{rule}}}").into();
+            let pointless: Vec<Box<str>> = self.rules.range(narrower).map(|(old, _)| old.clone()).collect();
+            for old in &pointless {
+                self.rules.remove(old);
+            }
+        }
         self.rules.insert(rule.into(), (self.next_place, sign));
         self.next_place += 1;
     }
@@ -132,13 +136,16 @@ impl CommandSet {
             Some(("-", name)) => (Sign::Minus, name),
             Some(_) | None => return Err(RuleError::Syntax),
         };
-        if sign == Sign::Minus && find(name, terms).is_none() && is_foreign(name) {
+        if let Some(category) = name.strip_prefix('@') {
+            match Categories::NAMES.iter().position(|(_, known)| known.eq_ignore_ascii_case(category)) {
+                Some(known) => self.set(&INDEX.categories[known][usize::from(terms.sentinel)], sign),
+                None if sign == Sign::Minus && is_foreign(name) => {}
+                None => return Err(RuleError::Unknown),
+            }
             self.note(sign, name);
             return Ok(());
         }
-        if let Some(category) = name.strip_prefix('@') {
-            let known = Categories::NAMES.iter().position(|(_, known)| known.eq_ignore_ascii_case(category));
-            self.set(&INDEX.categories[known.ok_or(RuleError::Unknown)?][usize::from(terms.sentinel)], sign);
+        if sign == Sign::Minus && find(name, terms).is_none() && is_foreign(name) {
             self.note(sign, name);
             return Ok(());
         }
