@@ -73,7 +73,7 @@ const SHARING: &str = "replicate_acl:1 replicate_config:1 shared_acl:1 shared_co
 #[test]
 fn a_replica_of_a_primary_that_shares_has_the_findings_of_the_table() {
     let (user, behind) = ("user0:user|app|on|#1", "master_repl_offset:40 later_offset:40");
-    let cases: [(&str, &str, &[&str]); 15] = [
+    let cases: [(&str, &str, &[&str]); 16] = [
         ("", "", &[]),
         ("", "replicate_acl:0", &["warning sharing-off"]),
         ("replicate_config:0", "", &["warning sharing-off"]),
