@@ -37,7 +37,7 @@ impl Audit {
         // What the server does for a command (loading a file, taking a role) and what EXEC runs is looked at elsewhere.
         // Names without a change to data: SWAPDB of a database with itself counts as one, as in Redis. Libraries of functions are
         // data, too, and in no database.
-        let is_plain = matches!(e.handlers[usize::from(command.index)], Run::Data(_) | Run::Admin(_))
+        let is_plain = matches!(e.handlers[usize::from(command.index)], Run::Data(_) | Run::Admin(_) | Run::Sharing(_))
             && !command.flags.has(Flags::ALWAYS_DIRTY)
             && command.spec.shares.is_none()
             && command.spec.group != "scripting";

@@ -17,6 +17,8 @@ pub(super) enum Run {
     Data(Handler),
     /// By a handler that sees the whole engine.
     Admin(fn(&mut Engine, &Args) -> Result),
+    /// The same for a command that may change a shared entry. In a cluster its reply then waits for the other shards.
+    Sharing(fn(&mut Engine, &Args) -> Result),
     /// By a handler that also needs the server: its files, sockets or replication log.
     Host(fn(&mut Engine, &mut dyn Host, &Args) -> Result),
     /// By one of its subcommands.

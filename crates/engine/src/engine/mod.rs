@@ -572,6 +572,11 @@ impl Engine {
             Run::Data(Handler::WriteOrWait(handler)) => handler(&mut self.write_call(), args)?,
             Run::Admin(handler) => {
                 let result = handler(self, args);
+                debug_assert!(!self.sharing.has_untold_change(), "{} must be a `Run::Sharing`", command.spec.name);
+                return result;
+            }
+            Run::Sharing(handler) => {
+                let result = handler(self, args);
                 return self.await_shards(result, args, reply_start);
             }
             Run::Host(handler) => {

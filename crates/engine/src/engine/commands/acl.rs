@@ -16,13 +16,13 @@ use std::collections::BTreeSet;
 /// The handlers of this family. Those that need files or random bytes are in [`super::outside`].
 pub(in crate::engine) const COMMANDS: super::Family = &[
     ("acl|cat", Run::Admin(cat)),
-    ("acl|deluser", Run::Admin(deluser)),
+    ("acl|deluser", Run::Sharing(deluser)),
     ("acl|dryrun", Run::Admin(dryrun)),
     ("acl|getuser", Run::Admin(getuser)),
     ("acl|help", Run::Admin(help)),
     ("acl|list", Run::Admin(list)),
     ("acl|log", Run::Admin(log)),
-    ("acl|setuser", Run::Admin(setuser)),
+    ("acl|setuser", Run::Sharing(setuser)),
     ("acl|users", Run::Admin(users)),
     ("acl|whoami", Run::Admin(whoami)),
 ];

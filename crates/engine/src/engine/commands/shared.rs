@@ -13,7 +13,7 @@ pub(super) const COMMANDS: super::Family = &[
     ("shared|help", Run::Admin(help)),
     ("shared|list", Run::Admin(list)),
     ("shared|merge", Run::Admin(merge)),
-    ("shared|reset", Run::Admin(reset)),
+    ("shared|reset", Run::Sharing(reset)),
 ];
 
 fn force(e: &mut Engine, _: &Args) -> Result {

@@ -111,6 +111,11 @@ impl Sharing {
         self.own_values.clear();
     }
 
+    /// Whether the running command has made a change that the other shards must get.
+    pub(super) fn has_untold_change(&self) -> bool {
+        !self.shards.changed.is_empty()
+    }
+
     fn is_on(&self, kind: &Kind) -> bool {
         match kind {
             Kind::User => self.switches.users,

@@ -48,7 +48,7 @@ pub(super) struct Shards {
     /// The node has been alone, so the versions in its table are another cluster's.
     has_foreign_versions: bool,
     /// The keys that the running command has changed.
-    changed: Vec<Key>,
+    pub changed: Vec<Key>,
     /// The changes that the server has not taken yet.
     changes: Vec<ClusterChange>,
 }
@@ -118,7 +118,7 @@ impl Engine {
     /// A handler has ended with `result`. If it has made a change for the cluster, its reply is taken back and the client waits.
     #[inline(always)]
     pub(in crate::engine) fn await_shards(&mut self, result: Result, args: &Args, reply_start: usize) -> Result {
-        if !self.sharing.shards.changed.is_empty() {
+        if self.sharing.has_untold_change() {
             self.queue_change(result.is_ok(), args, reply_start);
         }
         result
