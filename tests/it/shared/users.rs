@@ -1,6 +1,6 @@
 //! `replicate-acl`.
 
-use super::{SHARING, catch_up, logs_in, replica_of, sharing, users, wait_on};
+use super::{SHARING, catch_up, logs_in, option, replica_of, sharing, users, wait_on};
 use crate::it::quorum::Voters;
 use crate::support::client::{Client, text};
 use crate::support::sentinel::{Group, NAME, Sentinel};
@@ -111,6 +111,56 @@ fn a_login_that_only_the_file_allows_ends_when_the_data_arrives() {
     anonymous.ok(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()]);
     wait_on(&replica, || kept.text(&["INFO", "replication"]).contains("master_link_status:up"));
     assert!(anonymous.is_closed() && app.is_closed());
+}
+
+#[test]
+fn what_a_primary_changes_while_its_option_is_off_holds_when_it_is_on_again() {
+    let mut primary = sharing(&["--appendonly", "yes"]);
+    let replica = replica_of(&primary, &[]);
+    primary.ok(&APP);
+    primary.ok(&["ACL", "SETUSER", "kept", "on", ">kept"]);
+    primary.ok(&["CONFIG", "SET", "timeout", "500"]);
+
+    primary.ok(&["CONFIG", "SET", "replicate-acl", "no", "replicate-config", "no"]);
+    catch_up(&replica, &primary);
+    assert_eq!([primary.number("shared_bytes"), replica.number("shared_bytes")], [0, 0]);
+    assert!(logs_in(&replica, "app", "secret") && option(&replica, "timeout") == "500");
+    replica.ok(&["ACL", "SETUSER", "own"]);
+
+    assert_eq!(primary.int(&["ACL", "DELUSER", "app"]), 1);
+    primary.ok(&["ACL", "SETUSER", "new", "on", ">new"]);
+    primary.ok(&["CONFIG", "SET", "timeout", "600"]);
+    primary.ok(&["CONFIG", "SET", "replicate-acl", "yes", "replicate-config", "yes"]);
+    assert_eq!(option(&primary, "timeout"), "600");
+    wait_on(&replica, || users(&replica) == users(&primary));
+    primary.shutdown(&[]);
+    primary.restart();
+    wait_on(&primary, || primary.info("loading") == "0");
+    for server in [&primary, &replica] {
+        assert!(!logs_in(server, "app", "secret") && logs_in(server, "new", "new") && logs_in(server, "kept", "kept"));
+    }
+}
+
+#[test]
+fn a_successor_without_the_option_frees_its_replicas_and_revives_no_user_later() {
+    let first = sharing(&[]);
+    let second = replica_of(&first, &[]);
+    let third = replica_of(&second, &[]);
+    first.ok(&APP);
+    first.ok(&["ACL", "SETUSER", "kept", "on", ">kept"]);
+    catch_up(&third, &first);
+    second.ok(&["CONFIG", "SET", "replicate-acl", "no"]);
+    second.ok(&["REPLICAOF", "NO", "ONE"]);
+    wait_on(&third, || third.info("shared_acl") == "0");
+    assert!(logs_in(&third, "app", "secret"));
+    third.ok(&["ACL", "SETUSER", "own"]);
+
+    assert_eq!(second.int(&["ACL", "DELUSER", "app"]), 1);
+    second.ok(&["CONFIG", "SET", "replicate-acl", "yes"]);
+    wait_on(&third, || third.info("shared_acl") == "1");
+    for server in [&second, &third] {
+        assert!(!logs_in(server, "app", "secret") && logs_in(server, "kept", "kept"));
+    }
 }
 
 #[test]

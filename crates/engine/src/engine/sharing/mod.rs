@@ -12,6 +12,7 @@ mod lockout;
 mod settings;
 mod shards;
 mod users;
+mod withdrawal;
 
 pub(super) use libraries::Deleted;
 pub use settings::SharedSettings;
@@ -25,7 +26,7 @@ use options::Config;
 use resp::Args;
 use shared::{Key, Kind, Reach, Record, Table, Value};
 use spec::Shares;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What a server keeps of the users and options that its group shares.
 #[derive(Debug, Default)]
@@ -39,6 +40,8 @@ pub struct Sharing {
     own_values: BTreeMap<&'static str, String>,
     /// Users that have stopped being local on this primary, and that it has not shared yet.
     adopted: Vec<String>,
+    /// Entries of kinds that this primary does not share, which it has yet to withdraw.
+    overruled: BTreeSet<Key>,
     /// The libraries of functions have to be compared with their entries, when this server is a primary.
     libraries_may_differ: bool,
     shards: shards::Shards,
@@ -241,12 +244,18 @@ impl Engine {
         Ok(())
     }
 
-    /// Lets a primary begin to share, as soon as it takes writes. The server calls this at each tick.
+    /// Whether this server may change the table without a client's write that has been admitted.
+    fn may_write_by_itself(&self) -> bool {
+        !self.store.is_replica && !self.conditions.any(Conditions::OF_STATUS | Conditions::PAUSED | Conditions::SCRIPT)
+    }
+
+    /// Lets a primary begin or cease to share, as soon as it takes writes. The server calls this at each tick.
     pub fn tend_sharing(&mut self) {
-        let obstacles = Conditions::OF_STATUS | Conditions::PAUSED | Conditions::SCRIPT;
+        self.withdraw_entries();
         if self.store.is_replica {
             self.sharing.adopted.clear();
-        } else if self.sharing.is_on(&Kind::Sharing) && !self.conditions.any(obstacles) {
+            self.sharing.overruled.clear();
+        } else if self.sharing.is_on(&Kind::Sharing) && self.may_write_by_itself() {
             let marker = Key::marker(&Kind::User);
             if !self.sharing.unapplied.contains_key(&marker)
                 && let Err(error) = self.announce()
@@ -298,7 +307,19 @@ impl Engine {
         if switches == self.sharing.switches {
             return;
         }
+        const KINDS: [Kind; 3] = [Kind::User, Kind::Option, Kind::Library];
+        self.withdraw_entries();
+        let were_on = KINDS.map(|kind| self.sharing.is_on(&kind));
         let old = std::mem::replace(&mut self.sharing.switches, switches);
+        for (kind, was_on) in KINDS.iter().zip(were_on) {
+            if self.sharing.is_on(kind) {
+                // What could not be withdrawn until now is the group's again.
+                self.sharing.overruled.retain(|key| key.kind != *kind);
+            } else if was_on {
+                self.overrule_all(kind);
+            }
+        }
+        self.withdraw_entries();
         if !self.store.is_replica && self.sharing.switches.users {
             let adopted: Vec<String> =
                 old.local_users.into_iter().filter(|name| !self.sharing.is_local(name.as_bytes())).collect();
@@ -317,6 +338,8 @@ impl Engine {
             self.sharing.unapplied.remove(key);
             match key.kind {
                 _ if !self.sharing.follows(key) => {}
+                // The primary does not share this kind, so the lack of an entry says nothing.
+                _ if !self.sharing.table.shares(&key.kind) && self.sharing.table.get(key).is_none() => {}
                 Kind::User => users.push(key),
                 Kind::Option => options.push(key),
                 Kind::Unknown(_) if self.sharing.table.get(key).is_some_and(|entry| entry.value.is_some()) => {

@@ -16,17 +16,19 @@ pub struct SharedSettings {
     users: UserChanges,
 }
 
+/// The entry that a change of this option changes.
+fn entry_of(option: &OptionSpec) -> Option<Key> {
+    if option.hook == Hook::Password {
+        Some(Key::new(Kind::User, DEFAULT_NAME))
+    } else {
+        option.is(Mark::Shared).then(|| Key::new(Kind::Option, option.name.as_bytes()))
+    }
+}
+
 impl Sharing {
     /// The entry that a change of this option changes, if this server follows that entry.
     pub(super) fn key_of(&self, option: &OptionSpec) -> Option<Key> {
-        let key = if option.hook == Hook::Password {
-            Key::new(Kind::User, DEFAULT_NAME)
-        } else if option.is(Mark::Shared) {
-            Key::new(Kind::Option, option.name.as_bytes())
-        } else {
-            return None;
-        };
-        self.follows(&key).then_some(key)
+        entry_of(option).filter(|key| self.follows(key))
     }
 }
 
@@ -75,6 +77,9 @@ impl Engine {
         self.change_local_users(shared.users);
         self.publish_change(shared.record);
         for option in chosen {
+            if let Some(key) = entry_of(option) {
+                self.overrule(key);
+            }
             if let Some(key) = self
                 .sharing
                 .key_of(option)

@@ -53,6 +53,9 @@ impl Engine {
     /// Changes users: all of them or none.
     pub(in crate::engine) fn change_users(&mut self, changes: Vec<UserChange>) -> Result {
         if !self.shares_users() {
+            for (name, _) in &changes {
+                self.overrule(Key::new(Kind::User, name));
+            }
             self.put_users(changes);
             return Ok(());
         }
@@ -70,6 +73,7 @@ impl Engine {
     /// Under `replicate-acl`, if a shared user would change on a replica, or a replica or sentinel would be locked out.
     pub fn load_users(&mut self, users: Users) -> Result {
         if !self.shares_users() {
+            self.overrule_all(&Kind::User);
             self.replace_users(users);
             return Ok(());
         }
@@ -138,10 +142,6 @@ impl Engine {
         let mut changes: Vec<UserChange> = Vec::new();
         let has_all = is_whole && self.sharing.table.shares(&Kind::User);
         for &key in keys {
-            if is_whole && !has_all && self.sharing.table.get(key).is_none() {
-                // The primary shares no users, so its table says nothing about this one.
-                continue;
-            }
             let value = self.sharing.table.get(key).and_then(|entry| entry.value.clone());
             let user = value.map(|value| {
                 decode(&key.name, &value).unwrap_or_else(|why| {
@@ -186,7 +186,7 @@ impl Engine {
             self.acl.users.iter().map(|(name, _)| name).filter(|name| is_outside(name)).map(Into::into).collect();
         if let Some(first) = names.first() {
             self.defer(Action::Warn(format!(
-                "The group's shared users win over this server's own: {} that the group lacks are removed, such as {}. To keep a user, create it on the primary, or list it in replicate-acl-local",
+                "The group's shared users win over this server's own, so the users that the group lacks are removed: {} in all, such as {}. To keep a user, create it on the primary, or list it in replicate-acl-local",
                 names.len(),
                 Private(base::text::quoted(first))
             )));
