@@ -95,6 +95,23 @@ fn a_shared_value_wins_over_the_file_until_it_is_reset() {
 }
 
 #[test]
+fn only_an_operators_rewrite_makes_a_shared_value_the_files() {
+    let folder = Folder::new();
+    let file = folder.file("redis.conf");
+    for (client_name, kept) in [("sentinel-0123abcd-cmd", "100"), ("operator", "300")] {
+        std::fs::write(&file, "replicate-config yes\ntimeout 100\n").unwrap();
+        let server = ours(&[&file]);
+        let mut client = server.client();
+        client.ok(&["CONFIG", "SET", "timeout", "300"]);
+        client.ok(&["CLIENT", "SETNAME", client_name]);
+        client.ok(&["CONFIG", "REWRITE"]);
+        assert!(std::fs::read_to_string(&file).unwrap().contains(&format!("timeout {kept}\n")), "{client_name}");
+        assert_eq!(server.int(&["SHARED", "RESET", "timeout"]), 1);
+        assert_eq!(option(&server, "timeout"), kept);
+    }
+}
+
+#[test]
 fn a_replica_acts_on_a_shared_value() {
     let primary = sharing(&[]);
     let replica = replica_of(&primary, &[]);

@@ -183,7 +183,15 @@ fn apply_outside(services: &mut Services, hook: Hook, next: &mut options::Config
 
 /// CONFIG REWRITE. With `all`, options at their default values are written too.
 pub fn rewrite(e: &mut Engine, all: bool) -> Result {
-    crate::config::rewrite_file(e, all)?;
+    use crate::config::Rewrite;
+    let purpose = if all {
+        Rewrite::AllOptions
+    } else if e.client().is_sentinel() {
+        Rewrite::Role
+    } else {
+        Rewrite::Options
+    };
+    crate::config::rewrite_file(e, purpose)?;
     e.out().ok();
     Ok(())
 }

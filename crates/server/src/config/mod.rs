@@ -13,8 +13,19 @@ use engine::engine::Engine;
 use engine::error::{Error, Result};
 use persist::Disk;
 
-/// Writes the current options into the configuration file. With `all`, also those that have their defaults.
-pub fn rewrite_file(engine: &mut Engine, all: bool) -> Result {
+/// What a rewrite of the configuration file is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rewrite {
+    /// A failover saves the role. The file keeps its own values of shared options, so that `SHARED RESET` can return to them.
+    Role,
+    /// An operator saves the options in force.
+    Options,
+    /// The same, with those that have their defaults.
+    AllOptions,
+}
+
+/// Writes the current options into the configuration file.
+pub fn rewrite_file(engine: &mut Engine, purpose: Rewrite) -> Result {
     let Some(path) = engine.config().file.clone() else {
         return Err(Error::fixed("ERR The server is running without a config file"));
     };
@@ -25,14 +36,16 @@ pub fn rewrite_file(engine: &mut Engine, all: bool) -> Result {
     }
     let failed = |error: std::io::Error| Error::new(format!("ERR Rewriting config file: {error}"));
     let old = persist::disk::found(RealDisk.read(path.as_ref())).map_err(failed)?.unwrap_or_default();
-    let mut config = engine.config().clone();
+    let mut config = if purpose == Rewrite::Role { engine.own_config() } else { engine.config().clone() };
     if config.is_cluster() {
         // A node's primary is in nodes.conf, and the line would stop its next start.
         config.replicaof.0 = None;
     }
-    let new = options::rewrite(&old, &config, &engine.acl().users, all);
+    let new = options::rewrite(&old, &config, &engine.acl().users, purpose == Rewrite::AllOptions);
     datafiles::files::replace(path.as_ref(), &new).map_err(failed)?;
-    engine.sharing_mut().forget_own_values();
+    if purpose != Rewrite::Role {
+        engine.sharing_mut().forget_own_values();
+    }
     log!(Notice, "CONFIG REWRITE executed with success.");
     Ok(())
 }

@@ -97,6 +97,18 @@ impl Engine {
         self.apply_config();
     }
 
+    /// The options that this server has by itself, without what the group shares.
+    pub fn own_config(&self) -> Config {
+        let mut config = self.config.clone();
+        for (name, own) in &self.sharing.own_values {
+            if let Some(option) = options::find(name.as_bytes()) {
+                // A value that conflicts with a later change of another option stays as it is in force.
+                _ = set(&mut config, option, own.as_bytes());
+            }
+        }
+        config
+    }
+
     /// `SHARED RESET`: each server of the group uses its own values of these options again. Returns how many were shared.
     pub(in crate::engine) fn reset_shared_options<'a>(
         &mut self,
