@@ -80,7 +80,7 @@ fn shard(facts: &Facts, own: Server, model: Server, found: &mut Findings) {
             "The shared users, settings or functions of this shard are not those of {}.",
             facts.address(model.at)
         );
-        let cure = "Changes spread once the primaries reach each other. Check CLUSTER NODES and the logs of both, and compare SHARED LIST.";
+        let cure = "Changes spread once the primaries reach and can log in to each other. Check CLUSTER NODES, masterauth and the logs of both, and compare SHARED LIST.";
         found.add(Warning, "shared-shards-differ", &[own.at], &reason, cure);
     }
 }
