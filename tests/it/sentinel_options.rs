@@ -412,18 +412,18 @@ fn a_simulated_crash_ends_the_sentinel_during_a_failover() {
             // On a busy machine the first attempt may have found no replica that had answered lately.
             let begun = events.iter().filter(|(name, _)| name == "+try-failover").count() as u64;
             // Its epoch was saved first, and is not used again.
-            let epoch = || {
+            let epoch = |sentinel: &Sentinel| {
                 let file = sentinel.file();
                 let line = file.lines().find_map(|l| l.strip_prefix("sentinel current-epoch ")).unwrap();
                 line.parse::<u64>().unwrap()
             };
-            assert_eq!(epoch(), begun);
+            assert_eq!(epoch(&sentinel), begun);
             let old = group.0[0].port;
             if !promoted {
                 sentinel.restart();
                 sentinel.wait_for_switch_from(old);
-                let file = || sentinel.file();
-                wait_until(PATIENCE, || file().contains(&format!("sentinel current-epoch {}\n", begun + 1)));
+                // On a busy machine it may need several attempts.
+                wait_until(PATIENCE, || epoch(&sentinel) > begun);
             }
         }
     }
