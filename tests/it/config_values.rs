@@ -88,7 +88,7 @@ pub fn is_disruptive(name: &str) -> bool {
     const NAMES: &str = "aclfile appendonly bind cluster-enabled daemonize databases dir io-threads logfile maxclients \
         maxmemory-clients client-output-buffer-limit oom-score-adj pidfile port replicaof requirepass sentinel-hint socket-mark-id \
         supervised syslog-enabled unixsocket activedefrag proc-title-template repl-backlog-size tls-port tls-cluster tls-replication \
-        timeout";
+        timeout replicate-acl replicate-config";
     NAMES.split_whitespace().any(|known| known == name) || name.ends_with("cpulist")
 }
 

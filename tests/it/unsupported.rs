@@ -182,7 +182,12 @@ fn another_value(option: &OptionSpec) -> Option<String> {
 }
 
 /// Options whose values must fit this machine or the test.
-const NOT_TRIED: [&str; 25] = [
+const NOT_TRIED: [&str; 28] = [
+    // With it, `min-replicas-to-write` would refuse the options that follow.
+    "replicate-config",
+    // Each excludes the option with the password itself.
+    "masterauth-file",
+    "sentinel-hint-pass-file",
     "quorum-voters",
     "quorum-group",
     "cluster-enabled",

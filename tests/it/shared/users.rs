@@ -70,7 +70,7 @@ fn local_users_are_neither_sent_nor_overwritten_and_other_own_users_go() {
     catch_up(&replica, &primary);
     let logins = [("admin", "ours"), ("admin", "theirs"), ("mine", "primary"), ("stray", "stray")];
     assert_eq!(logins.map(|(user, password)| logs_in(&replica, user, password)), [true, false, false, false]);
-    assert!(replica.log().contains("are removed, such as \"stray\""), "{}", replica.log());
+    assert!(replica.log().contains("are removed: 1 in all, such as \"stray\""), "{}", replica.log());
     replica.ok(&["ACL", "SETUSER", "admin", ">again"]);
 
     primary.ok(&["CONFIG", "SET", "replicate-acl-local", ""]);
@@ -100,15 +100,17 @@ fn users_come_back_from_each_kind_of_file_and_win_over_the_configuration() {
 #[test]
 fn a_login_that_only_the_file_allows_ends_when_the_data_arrives() {
     let file = ["--user", "app", "on", ">old", "+@all", "--user", "kept", "on", ">kept", "+@all"];
-    let (primary, replica) = (sharing(&file), sharing(&[&file[..], &["--masterauth", "secret"]].concat()));
+    let primary = sharing(&file);
     let mut operator = primary.client();
     operator.ok(&["ACL", "SETUSER", "app", "resetpass", ">new"]);
     operator.ok(&["CONFIG", "SET", "requirepass", "secret"]);
 
+    // The data arrives once the replica has the password.
+    let replica = sharing(&[&file[..], &["--replicaof", "127.0.0.1", &primary.port.to_string()]].concat());
     let [mut anonymous, mut app, mut kept] = [(); 3].map(|()| replica.client());
     app.ok(&["AUTH", "app", "old"]);
     kept.ok(&["AUTH", "kept", "kept"]);
-    anonymous.ok(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()]);
+    anonymous.ok(&["CONFIG", "SET", "masterauth", "secret"]);
     wait_on(&replica, || kept.text(&["INFO", "replication"]).contains("master_link_status:up"));
     assert!(anonymous.is_closed() && app.is_closed());
 }
