@@ -2,6 +2,7 @@
 //! errors.
 
 use spec::error::up_to_zero;
+use std::borrow::Cow;
 use std::fmt;
 
 /// The settings that affect how rules are parsed.
@@ -110,9 +111,17 @@ pub fn is_user_name(name: &[u8]) -> bool {
     !name.is_empty() && !has_spaces(name)
 }
 
+/// A rule in lower case, unless it is too long to be a keyword. A file of many users has too many rules to allocate for each.
+pub(crate) fn keyword<'a>(rule: &[u8], buffer: &'a mut [u8; 24]) -> &'a [u8] {
+    let Some(word) = buffer.get_mut(..rule.len()) else { return b"" };
+    word.copy_from_slice(rule);
+    word.make_ascii_lowercase();
+    word
+}
+
 /// Joins selectors that were given as several words: `(+get`, `~a)`.
-pub fn merge_selectors(words: &[&[u8]]) -> Result<Vec<Vec<u8>>, RulesError> {
-    let mut merged: Vec<Vec<u8>> = Vec::with_capacity(words.len());
+pub fn merge_selectors<'a>(words: &[&'a [u8]]) -> Result<Vec<Cow<'a, [u8]>>, RulesError> {
+    let mut merged: Vec<Cow<[u8]>> = Vec::with_capacity(words.len());
     let mut open: Option<(&[u8], Vec<u8>)> = None;
     for word in words {
         open = match open {
@@ -120,7 +129,7 @@ pub fn merge_selectors(words: &[&[u8]]) -> Result<Vec<Vec<u8>>, RulesError> {
                 selector.push(b' ');
                 selector.extend_from_slice(word);
                 if word.ends_with(b")") {
-                    merged.push(selector);
+                    merged.push(Cow::Owned(selector));
                     None
                 } else {
                     Some((first, selector))
@@ -128,7 +137,7 @@ pub fn merge_selectors(words: &[&[u8]]) -> Result<Vec<Vec<u8>>, RulesError> {
             }
             None if word.starts_with(b"(") && !word.ends_with(b")") => Some((word, word.to_vec())),
             None => {
-                merged.push(word.to_vec());
+                merged.push(Cow::Borrowed(word));
                 None
             }
         };

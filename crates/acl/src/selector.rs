@@ -5,7 +5,7 @@ use super::Request;
 use super::channels::Channels;
 use super::commands::CommandSet;
 use super::keys::Keys;
-use super::rules::{RuleError, Terms};
+use super::rules::{RuleError, Terms, keyword};
 use spec::error::up_to_zero;
 use spec::{ChannelArgs, Flags};
 
@@ -39,7 +39,7 @@ impl Selector {
     /// Applies a rule.
     pub fn apply(&mut self, rule: &[u8], terms: Terms) -> Result<(), RuleError> {
         let word = up_to_zero(rule);
-        match word.to_ascii_lowercase().as_slice() {
+        match keyword(word, &mut Default::default()) {
             b"allkeys" | b"~*" => self.keys = Keys::All,
             b"resetkeys" => self.keys = Keys::none(),
             b"allchannels" | b"&*" => self.channels = Channels::All,

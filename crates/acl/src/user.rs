@@ -4,7 +4,7 @@ use super::Denial;
 use super::Request;
 use super::channels::Channels;
 use super::passwords::{Hash, Passwords, hash_of};
-use super::rules::{RuleError, RulesError, Terms, merge_selectors};
+use super::rules::{RuleError, RulesError, Terms, keyword, merge_selectors};
 use super::selector::Selector;
 use spec::error::up_to_zero;
 
@@ -50,7 +50,7 @@ impl User {
     pub fn with(&self, rules: &[&[u8]], terms: Terms) -> Result<Self, RulesError> {
         let mut user = self.clone();
         for rule in merge_selectors(rules)? {
-            user.apply(&rule, terms).map_err(|error| RulesError::Rule(rule, error))?;
+            user.apply(&rule, terms).map_err(|error| RulesError::Rule(rule.into_owned(), error))?;
         }
         Ok(user)
     }
@@ -60,7 +60,7 @@ impl User {
         if rule.is_empty() {
             return Ok(());
         }
-        match up_to_zero(rule).to_ascii_lowercase().as_slice() {
+        match keyword(up_to_zero(rule), &mut Default::default()) {
             b"on" => self.enabled = true,
             b"off" => self.enabled = false,
             b"skip-sanitize-payload" => self.unchecked_payloads = true,

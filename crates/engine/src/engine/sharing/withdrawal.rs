@@ -1,6 +1,6 @@
 //! A primary that does not share a kind takes back what the table says about it.
 //!
-//! Otherwise its replicas would go on refusing changes, and an old entry would bring a deleted user back when the option is turned on again.
+//! Otherwise its replicas would keep refusing changes, and an old entry would bring a deleted user back when the option is turned on again.
 //! The record removes entries together with their kind's marker, so it changes no user or option that is in force.
 
 use super::Engine;
