@@ -106,7 +106,10 @@ pub(crate) enum Record {
 }
 
 pub(crate) fn unexpected(expected: &'static str, bytes: &[u8]) -> Damage {
-    Damage::Unexpected { expected, got: bytes[..bytes.len().min(24)].to_vec() }
+    let got = &bytes[..bytes.len().min(24)];
+    // The record of a shared user has the hashes of its passwords, and these bytes may reach a log.
+    let hash_at = got.windows(8).position(|window| window.iter().all(u8::is_ascii_hexdigit));
+    Damage::Unexpected { expected, got: got[..hash_at.map_or(got.len(), |at| at + 1)].to_vec() }
 }
 
 /// Parses the record at the start of `bytes` and returns it with its length, or `None` if it is incomplete. A command's arguments are
@@ -213,5 +216,15 @@ mod tests {
             // The check value of CRC-32/ISCSI.
             assert_eq!(checksum.0, 0xe306_9283);
         }
+    }
+
+    #[test]
+    fn damage_in_the_middle_of_a_hash_does_not_quote_it() {
+        let got = |bytes: &[u8]| match unexpected("a command", bytes) {
+            Damage::Unexpected { got, .. } => got,
+            other => panic!("{other:?}"),
+        };
+        assert_eq!(got(b"\"on\" \"#5e884898da28047151d0e56f8dc62927"), b"\"on\" \"#5");
+        assert_eq!(got(b"some other text of the file"), b"some other text of the f");
     }
 }
