@@ -24,3 +24,12 @@ fn the_cures_lead_from_servers_that_differ_to_a_group_that_shares() {
     send(&primary, "CONFIG SET maxmemory 65mb");
     expect(&[&address], &[]);
 }
+
+#[test]
+fn a_password_in_a_file_is_neither_missing_nor_wrong() {
+    let folder = crate::support::Folder::new();
+    let file = folder.file("password");
+    std::fs::write(&file, super::PASSWORD).unwrap();
+    let servers = pair(Product::Ours, &["--masterauth", "", "--masterauth-file", &file]);
+    expect(&[&at(1, &servers[0])], &[]);
+}

@@ -105,6 +105,14 @@ fn what_a_replica_cannot_apply_is_kept_reported_and_passed_on_and_denies() {
             wait_on(server, || server.log().contains(&format!("The shared {kind} {name} is kept and passed on")));
         }
     }
+    let mut doctor = std::process::Command::new(crate::support::program());
+    let findings = doctor
+        .args(["doctor", &format!("127.0.0.1:{}", replica.port), "--json", "--sample", "1"])
+        .output()
+        .unwrap()
+        .stdout;
+    let findings = String::from_utf8_lossy(&findings);
+    assert!(findings.contains("shared-unapplied") && findings.contains("cannot apply 5 of"), "{findings}");
 }
 
 #[test]
