@@ -342,3 +342,14 @@ impl fmt::Display for SyncError {
 }
 
 impl std::error::Error for SyncError {}
+
+/// How far a replica's data must be for a read that may not be stale.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReadOffset {
+    /// The history in which the offset counts.
+    pub history: repl::ReplicationId,
+    /// No client has been shown a later change.
+    pub offset: u64,
+    /// A commit quorum has committed exactly that much.
+    pub is_committed: bool,
+}

@@ -5,6 +5,7 @@
 //! | may write, even if it changed nothing | all changes so far |
 //! | reads one key | the last write, expiry or eviction that may have touched that key |
 //! | reads other data | the last write, expiry or eviction |
+//! | asks for the commit offset | no change |
 //! | uses no data | nothing |
 //!
 //! So no client sees data that a power loss can take back. A client's replies keep their order:
@@ -14,7 +15,7 @@
 //!                        ▲ everything from the first segment on stays
 //! ```
 //! The gate knows output only by its boundaries, and never reads it. The append-only file says what is synced, and the commit
-//! quorum what a majority has. In a quorum each reply in the first three rows also waits for a probe, and is never replaced by an error.
+//! quorum what a majority has. In a quorum each reply in the first four rows also waits for a probe, and is never replaced by an error.
 
 use crate::api::Action;
 use crate::clocks::FreshTime;
@@ -32,6 +33,8 @@ pub enum Access {
     Write(Option<u64>),
     /// It only reads.
     Read(Option<u64>),
+    /// It asks for the commit offset, which only the present primary knows.
+    Offset,
     /// It uses no data.
     Nothing,
 }
@@ -339,6 +342,8 @@ impl Gate<'_> {
             Access::Read(_) if breaks(Mutant::GateLetsReadsPass) => Change::default(),
             Access::Read(Some(key)) => state.keys.get(&key).map_or(state.any_key, |change| state.any_key.max(*change)),
             Access::Read(None) => state.last_change,
+            Access::Offset if breaks(Mutant::QuorumOffsetWithoutProbe) => return ReplyBarrier::default(),
+            Access::Offset => Change::default(),
             Access::Nothing => return ReplyBarrier::default(),
         };
         ReplyBarrier { change, probe: self.latest.probe }

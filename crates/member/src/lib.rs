@@ -38,7 +38,7 @@ mod stop;
 mod tests;
 
 pub use api::{Action, EngineState, Event, HostPort, Loaded, Now, PromoteError, Reception, SaveState, Settings, Start};
-pub use api::{SyncError, SyncRequest};
+pub use api::{ReadOffset, SyncError, SyncRequest};
 pub use clocks::{BootTime, FreshTime};
 pub use commit::{Access, Gate, Output, Refused, ReplyBarrier};
 pub use discovery::Answer;

@@ -1,9 +1,9 @@
 //! The state machine itself: it routes each event to the part that decides it.
 
 use crate::api::{Action, EngineState, Event, HostPort, Loaded, Now, PromoteError, Reception, Settings, Start};
-use crate::api::{SyncError, SyncRequest};
+use crate::api::{ReadOffset, SyncError, SyncRequest};
 use crate::clocks::BootTime;
-use crate::commit::Gate;
+use crate::commit::{CommitPoint, Gate};
 use crate::committer::{Committer, aof_context};
 use crate::context::Context;
 use crate::discovery::{Discovery, Verdict};
@@ -542,6 +542,22 @@ impl Member {
         let answer = self.quorum.introduce(now, client, from, &mut self.cx);
         self.check_after_event();
         answer
+    }
+
+    /// `REPLCONF read-offset`: how far a replica's data must be for a local read, unless this server cannot tell now. The reply is an
+    /// [`Access::Offset`](crate::Access::Offset).
+    pub fn read_offset(&mut self, now: Now) -> Option<ReadOffset> {
+        let status = self.status(now.ms);
+        if !status.takes_sessions() || !status.records {
+            return None;
+        }
+        let (offset, is_committed) = match self.quorum.role_state.commit_point() {
+            CommitPoint::NOTHING => return None,
+            CommitPoint::ALL => (self.offset(), false),
+            CommitPoint { offset, .. } => (offset, true),
+        };
+        self.cx.node.flush_next_batch();
+        Some(ReadOffset { history: self.history().id, offset, is_committed })
     }
 
     /// `QUORUM`.

@@ -9,6 +9,9 @@ pub type HostPort = (String, u16);
 /// The driver's name for a session: a small number, which may be used again when the session is gone.
 pub type SessionId = usize;
 
+/// In place of a session, for the link over which local reads ask the primary. That link has no client.
+pub const QUESTIONS: SessionId = SessionId::MAX;
+
 /// Where the server believes the primary to be.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Place {
@@ -47,6 +50,8 @@ pub struct Settings {
     pub password: String,
     /// `protected-mode`.
     pub is_protected: bool,
+    /// `primary-port-reads` is `local`.
+    pub reads_locally: bool,
 }
 
 /// What a primary needs to continue a session.

@@ -1,6 +1,7 @@
-//! The fuzz target: any bytes as what a primary answers to a relay, and as what a relay tells a primary.
+//! The fuzz target: any bytes as what a primary answers to a relay, as what a relay tells a primary, and as requests with local reads.
 
 use crate::{Action, Arrival, Event, Introduction, Origin, Place, Relay, SessionToken, Settings, State, View};
+use crate::{Applied, Data, History, Kind, Position, QUESTIONS, Read, Reason, UsedKey};
 use alloc::vec::Vec;
 
 /// The first byte gives the size of the pieces in which the others arrive. If it is even, the relay has a `group-name`.
@@ -46,6 +47,66 @@ pub fn fuzz_relay(data: &[u8]) {
         replies_len += relay.take_replies(0, Vec::new()).len();
     }
     assert!(replies_len <= 3 * data.len() + 200);
+    fuzz_local_reads(usize::from(*piece) + 1, data);
+}
+
+/// A replica on which each request whose name begins with `G` is a read, whose reply is one byte.
+struct Mirror;
+
+const HISTORY: &str = "0000000000000000000000000000000000000000";
+
+impl Data for Mirror {
+    fn kind_of(&self, args: &resp::Args) -> Kind {
+        if args[0].starts_with(b"G") { Kind::LocalRead } else { Kind::Other }
+    }
+
+    fn applied(&self) -> Result<Applied, Reason> {
+        let history = History::parse(HISTORY.as_bytes()).expect("it is an ID");
+        Ok(Applied { position: Position { history, offset: 5 }, is_in_group: false })
+    }
+
+    fn user_removals(&self) -> u64 {
+        0
+    }
+
+    fn read(&mut self, read: Read, replies: &mut Vec<u8>, used: &mut dyn FnMut(UsedKey)) -> Result<(), Reason> {
+        let name = read.args.get(1).ok_or(Reason::Command)?;
+        used(UsedKey { name, hash: name.len() as u64, is_access: true });
+        replies.push(b'r');
+        Ok(())
+    }
+}
+
+/// The bytes before the first `|` are a client's requests, and the others come over the link of the questions. What is relayed must be the
+/// end of those requests, since the session's own link stays silent.
+fn fuzz_local_reads(piece: usize, data: &[u8]) {
+    let (requests, answers) = data.split_at(data.iter().position(|byte| *byte == b'|').unwrap_or(data.len()));
+    let (mut pieces, mut answers) = (requests.chunks(piece), answers.get(1..).unwrap_or_default().chunks(piece));
+    let mut relay = Relay::default();
+    relay.configure(Settings { timeout_ms: 1000, reads_locally: true, ..Settings::default() });
+    relay.see(0, View { place: Place::Via(("primary".into(), 1)), history: HISTORY.into(), ..View::default() });
+    let token = SessionToken { state: State::default().encode(), written: 0 };
+    let (address, origin) = ("192.0.2.1:1".into(), Origin::Moved);
+    relay.add(0, 0, Arrival { address, is_local: false, origin, token, requests: Vec::new(), replies: Vec::new() });
+    relay.handle(0, 0, Event::FromPrimary(alloc::format!("+PONG\r\n*0\r\n+RELAYING run {HISTORY}\r\n").as_bytes()));
+    let (mut forwarded, mut now_ms) = (Vec::new(), 0);
+    loop {
+        let (request, answer) = (pieces.next(), answers.next());
+        relay.handle(now_ms, 0, Event::FromClient(request.unwrap_or_default()));
+        relay.sort_requests(now_ms, 0, &Mirror);
+        relay.advance_reads(now_ms, &mut Mirror);
+        relay.handle(now_ms, QUESTIONS, Event::FromPrimary(answer.unwrap_or_default()));
+        relay.take_requests(0, &mut forwarded);
+        while relay.poll().is_some() {}
+        if request.is_none() && answer.is_none() {
+            let Some(wake_ms) = relay.reads_wake_ms() else { break };
+            now_ms = now_ms.max(wake_ms);
+        }
+        now_ms += 1;
+    }
+    let replies = relay.take_replies(0, Vec::new());
+    assert!(requests.ends_with(&forwarded) && replies.is_empty() == (forwarded.len() == requests.len()));
+    assert_eq!(relay.read_counts().local, replies.len() as u64);
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use resp::Value;
 /// Every link begins with these bytes, and no `primary-port` relays a connection that does. That rules loops out.
 pub const GREETING: &[u8] = b"*2\r\n$4\r\nPING\r\n$14\r\nrekindle-relay\r\n";
 /// No server answers a handshake with more.
-const ANSWER_BYTES_MAX: usize = 16 << 10;
+pub const ANSWER_BYTES_MAX: usize = 16 << 10;
 
 /// How a handshake ends.
 #[derive(Debug, PartialEq, Eq)]
@@ -58,12 +58,8 @@ pub struct Handshake {
 
 impl Handshake {
     pub fn new(settings: &Settings, introduction: &Introduction) -> Self {
-        let (logs_in, mut output) = (!settings.password.is_empty(), GREETING.to_vec());
-        if logs_in {
-            let words = ["AUTH", &settings.user, &settings.password];
-            let words: Vec<&[u8]> = words.iter().filter(|word| !word.is_empty()).map(|word| word.as_bytes()).collect();
-            resp::encode_command(&mut output, words.into_iter());
-        }
+        let mut output = Vec::new();
+        let logs_in = greet(settings, &mut output);
         resp::encode_command(&mut output, [&b"HELLO"[..], b"2"].into_iter());
         introduction.encode(&mut output);
         Self { step: Step::Greeting, logs_in, is_replica: false, input: Vec::new(), output }
@@ -120,6 +116,17 @@ impl Handshake {
         };
         None
     }
+}
+
+/// Writes the requests with which each link begins. Returns whether `AUTH` is among them.
+pub fn greet(settings: &Settings, output: &mut Vec<u8>) -> bool {
+    output.extend_from_slice(GREETING);
+    if !settings.password.is_empty() {
+        let words = ["AUTH", &settings.user, &settings.password];
+        let words: Vec<&[u8]> = words.iter().filter(|word| !word.is_empty()).map(|word| word.as_bytes()).collect();
+        resp::encode_command(output, words.into_iter());
+    }
+    !settings.password.is_empty()
 }
 
 fn later(why: String) -> Outcome {

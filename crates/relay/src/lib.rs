@@ -4,8 +4,10 @@
 //!   client ── requests ──► Relay ── handshake, then the same bytes ──► primary
 //!          ◄── replies ───       ◄── frames: replies, progress, state ─ Framer
 //! ```
-//! The relay parses no request and no reply. The primary says how many bytes of requests it has executed, and what the session's state is.
+//! Relaying needs to parse no request and no reply. The primary says how many bytes of requests it has executed, and what the session's state is.
 //! So when it gives its role away, the relay takes that state and the remaining bytes to the next primary, and no request runs twice.
+//!
+//! `reads/` lets the replica answer some reads itself.
 //!
 //! Begin with [`Relay`]; `api.rs` has all that goes in and out. `docs/relay-protocol.md` describes the wire format.
 #![no_std]
@@ -21,6 +23,7 @@ pub mod fuzz;
 mod handshake;
 mod introduction;
 pub mod mutants;
+mod reads;
 mod relay;
 mod requests;
 mod route;
@@ -29,9 +32,14 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-pub use api::{Action, Arrival, Counts, Event, HostPort, Origin, Place, SessionId, SessionToken, Settings, View};
+pub use api::{
+    Action, Arrival, Counts, Event, HostPort, Origin, Place, QUESTIONS, SessionId, SessionToken, Settings, View,
+};
 pub use frames::{Framer, Progress, REPLAY_BYTES_MAX};
 pub use introduction::{Answer, Introduction};
+pub use reads::{ACCESSES_MAX, QUESTION, Reply, Terms, Trust, encode_reply};
+pub use reads::{Applied, Data, History, Kind, Position, Read, ReadCounts, Reason, UsedKey};
+pub use reads::{Permit, ReadGate, ReadOffset, Step};
 pub use relay::{OTHER_NAME, Relay, STRANGER};
 pub use requests::KEPT_BYTES_MAX;
 pub use session::BUFFER_BYTES;

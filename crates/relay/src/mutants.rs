@@ -5,6 +5,12 @@
 pub enum Mutant {
     /// A session goes to whichever primary answers at the address.
     TrustsAddress,
+    /// A local read runs before the replica has applied what the primary has answered.
+    ReadsWithoutWait,
+    /// A local read takes the answer to a question that has left before it arrived.
+    ReadsReuseAnswer,
+    /// A local read shows a change that is not known to be committed.
+    ReadsShowUncommitted,
 }
 
 base::mutant_switch!(Mutant);

@@ -1,9 +1,10 @@
 //! All relayed sessions of a server, and when each of them connects, moves or ends.
 
-use crate::api::{Action, Arrival, Counts, Event, HostPort, Origin, Place, SessionId, Settings, View};
+use crate::api::{Action, Arrival, Counts, Event, HostPort, Origin, Place, QUESTIONS, SessionId, Settings, View};
 use crate::handshake::Outcome;
 use crate::introduction::Answer;
 use crate::mutants::{Mutant, breaks};
+use crate::reads::{Data, LocalReads, Position, ReadCounts};
 use crate::route::Route;
 use crate::session::{BUFFER_BYTES, News, Phase, Session};
 use alloc::boxed::Box;
@@ -44,6 +45,7 @@ pub struct Relay {
     /// Why the last link failed, and when the operator was last told.
     failure: String,
     warned_ms: Option<i64>,
+    reads: LocalReads,
     counts: Counts,
     actions: VecDeque<Action>,
 }
@@ -66,16 +68,72 @@ impl Relay {
         self.wake_ms
     }
 
-    /// Whether it holds no session.
+    /// Whether it holds no session and no link.
     #[inline]
     pub fn is_empty(&self) -> bool {
-        self.counts.sessions == 0
+        self.counts.sessions == 0 && self.reads.is_idle()
     }
 
     /// See [`Counts`].
     pub fn counts(&self) -> Counts {
         let waits = |id: &&SessionId| !matches!(self.get(**id).phase, Phase::Framed(_));
         Counts { waiting: self.pending.iter().filter(waits).count(), ..self.counts }
+    }
+
+    // Local reads.
+
+    /// See [`ReadCounts`].
+    pub fn read_counts(&self) -> ReadCounts {
+        self.reads.counts()
+    }
+
+    /// [`Data::user_removals`], for the links that are opened from now on.
+    pub fn note_user_removals(&mut self, user_removals: u64) {
+        self.reads.note_user_removals(user_removals);
+    }
+
+    /// Keeps those of a session's new requests back that this server may answer. The driver calls it before [`Relay::has_requests`].
+    #[inline]
+    pub fn sort_requests(&mut self, now_ms: i64, id: SessionId, data: &impl Data) {
+        if self.settings.reads_locally {
+            self.reads.sort(now_ms, id, self.sessions[id].as_mut().expect("the session is there"), data);
+        }
+    }
+
+    /// Answers the reads that may run, and asks the primary for the others. The driver calls it after each round's commands.
+    #[inline]
+    pub fn advance_reads(&mut self, now_ms: i64, data: &mut impl Data) {
+        if !self.reads.is_idle() {
+            self.reads.advance(now_ms, &mut self.sessions, &self.settings, data, &mut self.actions);
+        }
+    }
+
+    /// When [`Relay::advance_reads`] is due, if nothing happens before.
+    #[inline]
+    pub fn reads_wake_ms(&self) -> Option<i64> {
+        if self.reads.is_idle() { None } else { self.reads.deadline_ms() }
+    }
+
+    /// See [`ReadGate::tracks_changes`](crate::ReadGate::tracks_changes).
+    #[inline]
+    pub fn tracks_changes(&self) -> bool {
+        self.reads.tracks_changes()
+    }
+
+    /// See [`ReadGate::note_stream`](crate::ReadGate::note_stream).
+    pub fn note_stream(&mut self, start: u64, end: Position, keys: impl Iterator<Item = Option<u64>>) {
+        self.reads.gate_mut().note_stream(start, end, keys);
+    }
+
+    /// Whether there is something to send over the link [`QUESTIONS`].
+    #[inline]
+    pub fn has_questions(&self) -> bool {
+        self.reads.has_questions()
+    }
+
+    /// Appends it.
+    pub fn take_questions(&mut self, out: &mut Vec<u8>) {
+        self.reads.take_questions(out);
     }
 
     // What the driver asks of a session.
@@ -149,8 +207,11 @@ impl Relay {
         self.begin(now_ms, id);
     }
 
-    /// Something has happened to a session.
+    /// Something has happened to a session, or to the link [`QUESTIONS`].
     pub fn handle(&mut self, now_ms: i64, id: SessionId, event: Event) {
+        if id == QUESTIONS {
+            return self.reads.handle(now_ms, event, &mut self.actions);
+        }
         let session = self.get_mut(id);
         match (event, &mut session.phase) {
             (Event::ClientGone, _) => _ = self.remove(now_ms, id),
@@ -204,6 +265,7 @@ impl Relay {
         let has_lost_link = old.is_linked && !self.view.is_linked;
         if has_turned || has_new_history {
             self.route = followed.clone().map(Route::new);
+            self.reads.forget_primary(now_ms, &mut self.sessions, &mut self.actions);
         }
         for id in 0..self.sessions.len() {
             let Some(session) = &mut self.sessions[id] else { continue };
@@ -266,7 +328,9 @@ impl Relay {
         if self.get(id).has_link() {
             self.actions.push_back(Action::Disconnect(id));
         }
-        self.get_mut(id).phase = phase;
+        let reader = self.reads.new_reader(now_ms);
+        let session = self.get_mut(id);
+        (session.phase, session.reader) = (phase, reader);
         match self.get(id).deadline_ms() {
             Some(deadline_ms) => {
                 self.pending.insert(id);

@@ -42,6 +42,31 @@ impl Requests {
         self.bytes.len() - (self.forwarded - self.first) as usize
     }
 
+    /// The position after the last byte.
+    #[inline]
+    pub fn end(&self) -> u64 {
+        self.first + self.bytes.len() as u64
+    }
+
+    /// The bytes from a position on, which is kept.
+    pub fn after(&self, position: u64) -> [&[u8]; 2] {
+        let (start, (front, back)) = ((position - self.first) as usize, self.bytes.as_slices());
+        [&front[start.min(front.len())..], &back[start.saturating_sub(front.len())..]]
+    }
+
+    /// All bytes, when the primary has executed the forwarded ones.
+    pub fn front(&mut self) -> &[u8] {
+        assert_eq!(self.first, self.forwarded, "nothing is in flight");
+        self.bytes.make_contiguous()
+    }
+
+    /// Takes the first bytes of [`Requests::front`] out, as if the client had never sent them.
+    pub fn remove_front(&mut self, len: usize) {
+        assert_eq!(self.first, self.forwarded, "nothing is in flight");
+        self.bytes.drain(..len);
+        self.forget(self.first);
+    }
+
     /// Whether the bytes and `prefix` are the same as far as both go, and then whether all of `prefix` is there.
     pub fn begins_like(&self, prefix: &[u8]) -> Option<bool> {
         self.bytes.iter().zip(prefix).all(|(ours, its)| ours == its).then_some(self.bytes.len() >= prefix.len())
@@ -49,10 +74,10 @@ impl Requests {
 
     /// Appends the bytes that were not forwarded to `out`, and keeps at most `kept_max` of the forwarded ones.
     pub fn forward(&mut self, out: &mut Vec<u8>, kept_max: usize) {
-        let (start, (front, back)) = ((self.forwarded - self.first) as usize, self.bytes.as_slices());
-        out.extend_from_slice(&front[start.min(front.len())..]);
-        out.extend_from_slice(&back[start.saturating_sub(front.len())..]);
-        self.forwarded = self.first + self.bytes.len() as u64;
+        for bytes in self.after(self.forwarded) {
+            out.extend_from_slice(bytes);
+        }
+        self.forwarded = self.end();
         self.forget(self.forwarded.saturating_sub(kept_max as u64));
     }
 

@@ -10,6 +10,7 @@ use crate::api::{Arrival, HostPort, Origin, SessionToken, Settings};
 use crate::frames::{Frame, NoFrame, Progress, Reader};
 use crate::handshake::{GREETING, Handshake};
 use crate::introduction::Introduction;
+use crate::reads;
 use crate::requests::{KEPT_BYTES_MAX, Requests};
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -71,14 +72,27 @@ pub struct Session {
     pub requests: Requests,
     pub replies: Vec<u8>,
     pub token: SessionToken,
+    /// Its part in local reads.
+    pub reader: reads::Reader,
     /// See [`Introduction::lost`].
     lost: Option<String>,
 }
 
 impl Session {
     pub fn new(Arrival { address, is_local, origin, token, requests, replies }: Arrival) -> Self {
-        let requests = Requests::new(requests);
-        Self { phase: Phase::Fresh, address, is_local, origin, has_ended: false, requests, replies, token, lost: None }
+        let (requests, reader) = (Requests::new(requests), reads::Reader::default());
+        Self {
+            phase: Phase::Fresh,
+            address,
+            is_local,
+            origin,
+            has_ended: false,
+            requests,
+            replies,
+            token,
+            reader,
+            lost: None,
+        }
     }
 
     /// Whether the client is a relay, if its bytes tell already.
@@ -129,16 +143,41 @@ impl Session {
     pub fn has_requests(&self) -> bool {
         match &self.phase {
             Phase::Opening { handshake, is_connected, .. } => *is_connected && !handshake.output.is_empty(),
-            Phase::Framed(Link { leave_ms: None, .. }) | Phase::Plain => self.requests.unforwarded_len() > 0,
+            Phase::Framed(Link { leave_ms: None, .. }) | Phase::Plain => {
+                self.requests.unforwarded_len() > 0 && self.reader.is_relaying()
+            }
             Phase::Fresh | Phase::Waiting(_) | Phase::Framed(_) | Phase::Closing => false,
         }
+    }
+
+    /// Whether it has requests of which nobody has decided yet that they are relayed.
+    #[inline]
+    pub fn has_unsorted_requests(&self) -> bool {
+        matches!(self.phase, Phase::Framed(_) | Phase::Plain)
+            && self.reader.is_relaying()
+            && self.requests.end() > self.reader.relayed.max(self.requests.forwarded())
+    }
+
+    /// Whether the primary has run all that was forwarded.
+    #[inline]
+    pub fn is_answered(&self) -> bool {
+        matches!(&self.phase, Phase::Framed(link) if link.progress.executed == self.requests.forwarded())
+    }
+
+    /// Whether all their replies have arrived too, and the session has no state that binds it to the primary.
+    #[inline]
+    pub fn is_at_rest(&self) -> bool {
+        self.is_answered()
+            && matches!(&self.phase, Phase::Framed(link) if link.progress.is_at_rest && link.reader.is_between_frames())
     }
 
     /// Appends what is to be sent over the link.
     pub fn forward(&mut self, out: &mut Vec<u8>) {
         match &mut self.phase {
             Phase::Opening { handshake, is_connected: true, .. } => out.append(&mut handshake.output),
-            Phase::Framed(Link { leave_ms: None, .. }) => self.requests.forward(out, KEPT_BYTES_MAX),
+            Phase::Framed(Link { leave_ms: None, .. }) if self.reader.is_relaying() => {
+                self.requests.forward(out, KEPT_BYTES_MAX);
+            }
             Phase::Plain => self.requests.forward(out, 0),
             Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } | Phase::Framed(_) | Phase::Closing => {}
         }
@@ -156,7 +195,7 @@ impl Session {
             let (progress, replay) = match link.reader.read(&mut bytes, &mut self.replies) {
                 Ok(None) => break,
                 Ok(Some(Frame::State(state))) => {
-                    self.token.state = state;
+                    (self.token.state, self.reader.state) = (state, None);
                     continue;
                 }
                 Ok(Some(Frame::Replies(progress))) => (progress, None),
@@ -178,9 +217,8 @@ impl Session {
 
     /// Leaves the primary without a report, which is possible only if every forwarded request has its reply. Returns whether it was.
     pub fn leave_at_rest(&mut self, is_lost: bool) -> bool {
-        let Phase::Framed(Link { reader, progress, run_id, .. }) = &self.phase else { return false };
-        let is_at_rest =
-            progress.is_at_rest && reader.is_between_frames() && progress.executed == self.requests.forwarded();
+        let Phase::Framed(Link { progress, run_id, .. }) = &self.phase else { return false };
+        let is_at_rest = self.is_at_rest();
         self.lost = (is_at_rest && is_lost).then(|| run_id.clone());
         is_at_rest && self.requests.rewind(progress.executed, Vec::new())
     }

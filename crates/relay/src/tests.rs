@@ -30,6 +30,7 @@ fn settings() -> Settings {
         password: "secret".into(),
         is_protected: true,
         group_name: None,
+        reads_locally: false,
     }
 }
 

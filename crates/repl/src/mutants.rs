@@ -166,6 +166,8 @@ pub enum Mutant {
     QuorumChangesBeforeOwnRecord,
     /// A reply waits for no probe.
     QuorumReadsWithoutProbe,
+    /// A primary tells a replica its commit offset without a probe.
+    QuorumOffsetWithoutProbe,
     /// A voter acknowledges more than its voter file's claim covers.
     QuorumClaimWeakenedLate,
     /// The claim `boot` is believed after the kernel has restarted.

@@ -236,6 +236,11 @@ impl Node {
         self.lineage.record(bytes);
     }
 
+    /// A replica waits for what has been written, so the kernel must not keep that back.
+    pub fn flush_next_batch(&mut self) {
+        self.replicas.pace.flush_next_batch();
+    }
+
     /// Somebody waits for replicas to have what has been written: they are asked to acknowledge at once.
     pub fn ask_replicas(&mut self) {
         if self.lineage.is_recording() && !self.replicas.is_empty() {

@@ -43,6 +43,10 @@ pub struct Counts {
     pub writes: u64,
     /// Reads that were.
     pub reads: u64,
+    /// Those of them that a replica has answered from its own data.
+    pub local_reads: u64,
+    /// Local reads whose replies have waited for a commit.
+    pub held_reads: u64,
     /// Writes that ran, and whose clients never learned the outcome.
     pub unknown_writes: u64,
     /// Runs in which the group had to serve again.
@@ -81,6 +85,8 @@ impl std::ops::AddAssign for Counts {
         self.resumed_ids += other.resumed_ids;
         self.writes += other.writes;
         self.reads += other.reads;
+        self.local_reads += other.local_reads;
+        self.held_reads += other.held_reads;
         self.unknown_writes += other.unknown_writes;
         self.recoveries += other.recoveries;
         self.deletions += other.deletions;

@@ -3,6 +3,7 @@
 //! They know where servers call themselves primaries, stale ones included, and pick any. That is the worst that a sentinel could tell them.
 
 use super::check::Checker;
+use super::driver::LocalNote;
 use super::store::{Command, KEYS};
 use super::wire::{FIRST_CLIENT, Happening, Parcel, Socket, Wire};
 use crate::Time;
@@ -33,23 +34,25 @@ pub struct Client {
     waits_since: Time,
     /// A change of the shared users or options precedes one in four of its writes.
     pub shares: bool,
+    /// It only reads, and has replicas answer.
+    pub reads_locally: bool,
 }
 
 impl Client {
     pub fn new(index: usize) -> Self {
-        Self { index, socket: None, is_ready: false, under_way: 0, waits_since: 0, shares: false }
+        Self { index, socket: None, is_ready: false, under_way: 0, waits_since: 0, shares: false, reads_locally: false }
     }
 
-    /// Makes the next calls, or looks for a primary. It reads the `wanted` key, if there is one.
-    pub fn act(&mut self, habits: Habits, wire: &mut Wire, check: &mut Checker, primaries: u32, wanted: Option<usize>) {
+    /// Makes the next calls, or looks for a server among the bits of `servers`. It reads the `wanted` key, if there is one.
+    pub fn act(&mut self, habits: Habits, wire: &mut Wire, check: &mut Checker, servers: u32, wanted: Option<usize>) {
         let pause_ms = 1 + wire.rng.below(2 * habits.pause_ms);
         wire.after(pause_ms, Happening::ClientDue(self.index));
         if (self.under_way > 0 || !self.is_ready) && wire.now > self.waits_since + habits.patience_ms {
             self.leave(wire);
         }
-        if self.socket.is_none() && primaries != 0 {
-            let nth = wire.rng.below(primaries.count_ones().into()) as usize;
-            let server = (0..32).filter(|server| primaries >> server & 1 == 1).nth(nth).expect("it was counted");
+        if self.socket.is_none() && servers != 0 {
+            let nth = wire.rng.below(servers.count_ones().into()) as usize;
+            let server = (0..32).filter(|server| servers >> server & 1 == 1).nth(nth).expect("it was counted");
             self.connect(wire, server);
         }
         let burst = if wire.rng.below(4) == 0 { 3 } else { 1 };
@@ -90,7 +93,10 @@ impl Client {
         wire.tell(|| {
             format!("client {}: call {number} to server {}: {command:?}", self.index, wire.node(socket.peer()))
         });
-        wire.send(socket, Parcel::Call(number));
+        wire.send(
+            socket,
+            if self.reads_locally { Parcel::Local(LocalNote::Read(number)) } else { Parcel::Call(number) },
+        );
         if self.under_way == 0 {
             self.waits_since = wire.now;
         }
@@ -100,8 +106,8 @@ impl Client {
 
     pub fn receive(&mut self, wire: &mut Wire, check: &mut Checker, parcel: Parcel) {
         match parcel {
-            Parcel::Role { is_primary: true } => self.is_ready = true,
-            Parcel::Role { is_primary: false } | Parcel::End => self.leave(wire),
+            Parcel::Role { is_primary } if is_primary != self.reads_locally => self.is_ready = true,
+            Parcel::Role { .. } | Parcel::End => self.leave(wire),
             Parcel::Answer(number, answer) => {
                 wire.tell(|| format!("client {}: call {number} ends: {answer:?}", self.index));
                 check.answered(number, answer);
@@ -121,6 +127,7 @@ impl Client {
             | Parcel::Reply(_)
             | Parcel::AskRole
             | Parcel::Cluster(_)
+            | Parcel::Local(_)
             | Parcel::Call(_) => unreachable!("nobody sends a client {parcel:?}"),
         }
     }

@@ -15,7 +15,7 @@
 //! | `plan.rs`, `faults.rs` | what a seed means; what each fault does |
 //! | `world.rs`, `wire.rs` | who is told what happens; time and connections |
 //! | `machine.rs`, `store.rs` | what outlives a process; the keys and their commands |
-//! | `driver/` | the host of a server's `node::DataNode`: its clients, links and files |
+//! | `driver/` | the host of a server's `node::DataNode`: its clients, links, files and local reads |
 //! | `revocations.rs` | that an acknowledged deletion of a shared user is never undone |
 //! | `clients.rs`, `sentinels.rs` | the other processes |
 //! | `history.rs`, `check.rs` | linearizability, by `porcupine-rs`; the invariants that fail earlier |

@@ -94,6 +94,8 @@ pub struct Plan {
     pub expires_one_in: u64,
     /// The clients that act by themselves.
     pub clients: Vec<Habits>,
+    /// Those of them whose reads replicas answer.
+    pub local_readers: Vec<usize>,
     /// Clients also change the shared users and options.
     pub shares: bool,
     /// What is wrong on purpose about those.
@@ -129,6 +131,7 @@ impl Plan {
             snapshot_ms: 10,
             expires_one_in: 0,
             clients: Vec::new(),
+            local_readers: Vec::new(),
             shares: false,
             planted: None,
             faults: Vec::new(),
@@ -181,6 +184,15 @@ impl Plan {
         plan.heal_at = between(rng, 2500, 5500);
         plan.faults = draw_faults(rng, &plan);
         plan
+    }
+
+    /// The same plan with two more clients, which read from replicas.
+    pub fn with_local_reads(mut self) -> Self {
+        for pause_ms in [4, 15] {
+            self.local_readers.push(self.clients.len());
+            self.clients.push(Habits { pause_ms, window: 3, write_percent: 0, patience_ms: 1000 });
+        }
+        self
     }
 
     /// Whether the operator points a server somewhere.

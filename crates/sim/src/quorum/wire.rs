@@ -3,7 +3,7 @@
 //! A connection is like TCP. What is sent into a cut waits there; when the cut heals it comes through, or the connection turns out to be
 //! dead. An end whose process is gone answers with a reset, unless its machine is off: then nobody hears anything.
 
-use super::driver::{Input, Note, Snapshot};
+use super::driver::{Input, LocalNote, Note, Snapshot};
 use super::faults::{Mend, Moment};
 use super::store::Value;
 use crate::Time;
@@ -81,6 +81,8 @@ pub enum Parcel {
     Message,
     /// It belongs to cluster mode.
     Cluster(Note),
+    /// It belongs to local reads.
+    Local(LocalNote),
 }
 
 /// What will happen.

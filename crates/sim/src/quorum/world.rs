@@ -83,7 +83,9 @@ impl World {
             plan,
         };
         world.check.tables.planted = world.plan.planted;
-        world.clients.iter_mut().for_each(|client| client.shares = world.plan.shares);
+        for (index, client) in world.clients.iter_mut().enumerate() {
+            (client.shares, client.reads_locally) = (world.plan.shares, world.plan.local_readers.contains(&index));
+        }
         (0..world.servers.len()).for_each(|s| world.start(s));
         world
     }
@@ -143,9 +145,11 @@ impl World {
                 self.sentinels[index].give(&mut self.wire, sentinel::Event::Saved { save, error: None });
             }
             Happening::ClientDue(index) => {
-                let primaries = self.processes().filter(|(_, process)| process.is_primary()).map(|(s, _)| 1 << s).sum();
+                let wants_primary = !self.clients[index].reads_locally;
+                let suitable = self.processes().filter(|(_, process)| process.is_primary() == wants_primary);
+                let servers = suitable.map(|(s, _)| 1 << s).sum();
                 let (habits, unread) = (self.plan.clients[index], self.unread_key());
-                self.clients[index].act(habits, &mut self.wire, &mut self.check, primaries, unread);
+                self.clients[index].act(habits, &mut self.wire, &mut self.check, servers, unread);
             }
             Happening::Found => {
                 self.servers.iter_mut().for_each(|server| server.machine.voters = self.plan.voters);

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod disks;
+mod local_reads;
 mod mutants;
 mod operations;
 mod procedures;

@@ -57,6 +57,7 @@ const BY_SCENARIO: &[Directed] = &[
         scenarios::a_candidate_counts_the_list_that_it_has_fetched,
         "without what was answered",
     ),
+    (Mutant::QuorumOffsetWithoutProbe, scenarios::a_deposed_primary_tells_its_replica_no_offset, "not linearizable"),
     (Mutant::QuorumReadsWithoutProbe, scenarios::a_deposed_primary_confirms_no_read, "not linearizable"),
     (Mutant::QuorumLeaseNotWaitedOut, scenarios::a_winner_waits_for_the_old_lease, "not linearizable"),
     (Mutant::QuorumClockBeforeBatch, scenarios::a_lease_ends_during_a_freeze_before_the_batch, "not linearizable"),

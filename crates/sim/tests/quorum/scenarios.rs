@@ -43,6 +43,20 @@ pub fn a_deposed_primary_confirms_no_read() -> Verdict {
 }
 
 #[test]
+pub fn a_deposed_primary_tells_its_replica_no_offset() -> Verdict {
+    let mut stage = Stage::new(Plan { local_readers: vec![1], ..Plan::quiet(5, 5, Persistence::None) })?;
+    assert_eq!(stage.ask(1, Command::Get(0))?, stage.value(0, 0));
+    stage.split(&[0, 1], &[2, 3, 4]);
+    stage.elect(2)?;
+    stage.write(2, 0)?;
+    let read = stage.send(1, Command::Get(0))?;
+    stage.run_for(2000);
+    stage.finish()?;
+    assert_eq!(stage.answer(read), None);
+    Ok(())
+}
+
+#[test]
 pub fn a_winner_waits_for_the_old_lease() -> Verdict {
     read_on_the_old_primary(Reads::Lease, None)
 }

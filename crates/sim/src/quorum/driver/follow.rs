@@ -207,6 +207,7 @@ impl Driver<'_> {
         let (mut input, has_ended) = (std::mem::take(&mut link.input), link.has_ended);
         let (mut parser, mut at, mut is_asked) = (std::mem::take(&mut self.p.parser), 0, false);
         self.p.node.member_mut().heard_primary(self.p.now_ms);
+        let (start, mut changed_keys) = (self.p.member().offset(), Vec::new());
         while self.p.member().attempt() == attempt
             && let Some(args) = parser.first(&input[at..])
         {
@@ -226,7 +227,11 @@ impl Driver<'_> {
                 self.p.store.run(&mut self.check.tree, command, number);
             }
             is_asked |= &args[0] == b"REPLCONF";
+            if !self.plan.local_readers.is_empty() {
+                changed_keys.push(Command::decode(&args).and_then(|(command, _)| Some(command.key()? as u64)));
+            }
         }
+        self.note_stream(start, changed_keys);
         self.check.holds(self.s, self.p.store.version, false);
         input.drain(..at);
         self.p.parser = parser;

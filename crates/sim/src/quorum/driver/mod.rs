@@ -7,6 +7,7 @@
 
 mod cluster;
 mod follow;
+mod local_reads;
 mod orders;
 mod replies;
 mod script;
@@ -24,6 +25,8 @@ use crate::disk::Image;
 use crate::replication::{PORT, address};
 pub use cluster::{ClusterIo, Detour, NodeDisk, Note, reply_in};
 use follow::Link;
+pub use local_reads::LocalNote;
+use local_reads::LocalReads;
 use member::{Action, EngineState, Event, Loaded, Member, Now, Status, quorum};
 use node::clustered::ClusterState;
 use node::round::{self, RoundHost};
@@ -152,6 +155,7 @@ pub struct Process {
     pub exit: Option<Exit>,
     link: Option<Link>,
     peers: Vec<(u64, Socket)>,
+    local_reads: LocalReads,
     /// Those who have connected, by their slots.
     sessions: Vec<Option<Session>>,
     /// What the gate has not seen yet.
@@ -313,6 +317,7 @@ impl Process {
             exit: None,
             link: None,
             peers: Vec::new(),
+            local_reads: LocalReads::default(),
             sessions: Vec::new(),
             changes: Vec::new(),
             outbox: Vec::new(),
@@ -363,6 +368,8 @@ impl Driver<'_> {
         let tick = Duration::from_millis((self.p.next_tick_ms - now.ms).max(0) as u64);
         let wait = self.p.member().next_deadline(now).map_or(tick, |wait| wait.min(tick));
         let wait = self.cluster_wakes_in_ms(now.ms).map_or(wait, |ms| wait.min(Duration::from_millis(ms)));
+        let reads_ms = self.p.local_reads.gate.deadline_ms().map(|at_ms| at_ms.saturating_sub(now.ms).max(0) as u64);
+        let wait = reads_ms.map_or(wait, |ms| wait.min(Duration::from_millis(ms)));
         let wait_ms = self.machine.world_ms(wait).min(self.script_ends_in_ms().unwrap_or(u64::MAX));
         if self.p.inbox.is_empty() && !self.can_resume() { wait_ms.max(1) } else { 0 }
     }
@@ -430,6 +437,10 @@ impl Driver<'_> {
         let parcel = self.read_for_node(socket, parcel)?;
         if self.p.link_socket() == Some(socket) {
             return self.read_link(parcel).then_some(Request::Stream);
+        }
+        if self.p.local_reads.link == Some(socket) {
+            self.read_offsets(parcel);
+            return None;
         }
         if let Some(at) = self.p.peers.iter().position(|(_, own)| *own == socket) {
             let link = self.p.peers[at].0;
@@ -712,6 +723,9 @@ impl RoundHost for Driver<'_> {
     fn send_replies(&mut self) {
         self.p.changes.clear();
         self.send_all_output();
+        if !self.plan.local_readers.is_empty() {
+            self.advance_local_reads();
+        }
         self.p.node.member_mut().feeder().trim();
     }
 

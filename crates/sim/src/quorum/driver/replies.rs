@@ -124,7 +124,7 @@ impl Driver<'_> {
         self.p.outbox.push((socket, Parcel::Role { is_primary }));
     }
 
-    fn group(&self) -> Option<usize> {
+    pub(super) fn group(&self) -> Option<usize> {
         self.check.group_of(&self.p.store).filter(|_| !self.p.has_left)
     }
 
@@ -196,7 +196,12 @@ impl Driver<'_> {
 
     /// Answers a request of a cluster's client that shows no data.
     pub(super) fn answer_through_gate(&mut self, slot: usize, note: Note, access: Access) {
-        self.session(slot).output.push_back((Parcel::Cluster(note), Shows::Nothing));
+        self.reply_through_gate(slot, Parcel::Cluster(note), access);
+    }
+
+    /// Answers any request that shows no data.
+    pub(super) fn reply_through_gate(&mut self, slot: usize, reply: Parcel, access: Access) {
+        self.session(slot).output.push_back((reply, Shows::Nothing));
         self.p.changes.push(Change::Request(slot, access));
     }
 

@@ -61,6 +61,7 @@ impl Driver<'_> {
             Parcel::Call(number) => self.run_call(slot, number),
             Parcel::Command(args) => self.serve_sentinel(slot, args),
             Parcel::Cluster(note) => self.serve_note(slot, note),
+            Parcel::Local(note) => self.serve_local(slot, note),
             Parcel::Peer(words) => self.answer_peer(slot, &words),
             Parcel::Ack { offset, epoch, priority } => {
                 let replica = self.session(slot).id(slot);

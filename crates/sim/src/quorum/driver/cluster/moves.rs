@@ -163,6 +163,7 @@ impl Driver<'_> {
             | Parcel::Role { .. }
             | Parcel::Call(_)
             | Parcel::Answer(..)
+            | Parcel::Local(_)
             | Parcel::Message => unreachable!("no target sends {parcel:?}"),
         };
         self.streams().report_on(socket, event);

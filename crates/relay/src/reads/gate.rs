@@ -1,0 +1,350 @@
+//! The read gate: when a replica may run a read, and when the reply may leave. These are rules 28 to 30 of `docs/quorum-protocol.md`.
+//!
+//! ```text
+//!   wait ─► a question leaves ─► its answer: an offset ─► the replica has applied that ─► Run ─┬─► the reply leaves
+//!                                                                                              └─► held ─► committed ─► Release
+//!   at any step before the reply leaves: doubt, or too long a wait ─► Relay
+//! ```
+//! A read changes nothing, so relaying it instead is always right. Time decides only when that happens.
+
+use super::api::{Applied, Position, Reason};
+use super::changes::Changes;
+use crate::mutants::{Mutant, breaks};
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+/// The most questions without an answer. With one, a read that has just missed it would wait for two round trips.
+const QUESTIONS_MAX: usize = 4;
+/// How long a read waits for its answer.
+const ANSWER_MS: i64 = 250;
+/// How long it then waits for the stream. That left before the answer, so a replica that keeps up has it already.
+const STREAM_MS: i64 = 20;
+/// How long a reply waits for its commit.
+const COMMIT_MS: i64 = 100;
+/// After a failure, reads are relayed at once for this long, unless a question shows earlier that all is well.
+const DOUBT_MS: i64 = 1000;
+/// The least time between two questions for which no read waits.
+const CHECK_MS: i64 = 100;
+
+/// What the primary has answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReadOffset {
+    /// No client has been shown a change after this.
+    pub position: Position,
+    /// The primary leads a commit quorum, which has committed exactly that much.
+    pub is_committed: bool,
+    /// The primary's clock, Unix milliseconds.
+    pub unix_ms: i64,
+}
+
+/// The permission to run a reader's reads. It ends when the data changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Permit {
+    applied: Position,
+    needs_commit: bool,
+    primary_ms: i64,
+}
+
+impl Permit {
+    /// The primary's clock shows at most this, Unix milliseconds.
+    pub fn primary_ms(&self) -> i64 {
+        self.primary_ms
+    }
+
+    /// Whether a commit quorum has confirmed the answer.
+    pub fn needs_commit(&self) -> bool {
+        self.needs_commit
+    }
+}
+
+/// What happens next with a reader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step<T> {
+    /// Run its reads now, and then call [`ReadGate::may_reply`].
+    Run(T, Permit),
+    /// Send the replies that were held.
+    Release(T),
+    /// Drop its held replies, if any, and relay its reads.
+    Relay(T, Reason),
+}
+
+#[derive(Debug)]
+struct Question<T> {
+    asked_ms: i64,
+    readers: Vec<T>,
+}
+
+/// A question whose answer has come before the stream.
+#[derive(Debug)]
+struct Answered<T> {
+    question: Question<T>,
+    answer: ReadOffset,
+    answered_ms: i64,
+}
+
+#[derive(Debug)]
+struct Held<T> {
+    reader: T,
+    /// The replies show no change after this.
+    shown: Position,
+    since_ms: i64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Doubt {
+    reason: Reason,
+    until_ms: i64,
+}
+
+/// The reads that wait on one replica. `T` names a reader: a session with one or more reads. Each reader that [`ReadGate::wait`] accepts
+/// gets a last [`Step`].
+#[derive(Debug)]
+pub struct ReadGate<T> {
+    /// The readers that have come since the last question left, and when the first of them did.
+    unasked: Vec<T>,
+    unasked_ms: i64,
+    /// The questions without an answer, oldest first.
+    asked: VecDeque<Question<T>>,
+    answered: VecDeque<Answered<T>>,
+    held: Vec<Held<T>>,
+    /// What the last answer has called committed.
+    committed: Option<Position>,
+    changes: Changes,
+    doubt: Option<Doubt>,
+    /// A question is wanted although no read waits for it, and the earliest time for it.
+    wants_check: bool,
+    check_ms: i64,
+    steps: VecDeque<Step<T>>,
+    /// Empty lists of readers, which keep their memory.
+    spare: Vec<Vec<T>>,
+}
+
+impl<T> Default for ReadGate<T> {
+    fn default() -> Self {
+        Self {
+            unasked: Vec::new(),
+            unasked_ms: 0,
+            asked: VecDeque::new(),
+            answered: VecDeque::new(),
+            held: Vec::new(),
+            committed: None,
+            changes: Changes::default(),
+            doubt: None,
+            wants_check: false,
+            check_ms: i64::MIN,
+            steps: VecDeque::new(),
+            spare: Vec::new(),
+        }
+    }
+}
+
+impl<T: Copy> ReadGate<T> {
+    /// A reader's reads have arrived, and all its earlier requests are answered.
+    ///
+    /// # Errors
+    /// If they are to be relayed at once.
+    pub fn wait(&mut self, now_ms: i64, reader: T) -> Result<(), Reason> {
+        if let Some(doubt) = self.doubt.filter(|doubt| now_ms < doubt.until_ms) {
+            self.want_check();
+            return Err(doubt.reason);
+        }
+        if breaks(Mutant::ReadsReuseAnswer)
+            && let Some(question) = self.asked.front_mut()
+        {
+            question.readers.push(reader);
+            return Ok(());
+        }
+        if self.unasked.is_empty() {
+            self.unasked_ms = now_ms;
+        }
+        self.unasked.push(reader);
+        Ok(())
+    }
+
+    /// A question is to leave soon, even if no read comes.
+    pub fn want_check(&mut self) {
+        self.wants_check = true;
+    }
+
+    /// Whether a question leaves now. It serves all readers so far, and no later one (rule 28).
+    pub fn ask(&mut self, now_ms: i64) -> bool {
+        let is_check_due = self.wants_check && now_ms >= self.check_ms;
+        let is_due = !self.unasked.is_empty() || self.asked.is_empty() && (is_check_due || !self.held.is_empty());
+        if !is_due || self.asked.len() == QUESTIONS_MAX {
+            return false;
+        }
+        (self.wants_check, self.check_ms) = (false, now_ms + CHECK_MS);
+        let readers = core::mem::replace(&mut self.unasked, self.spare.pop().unwrap_or_default());
+        self.asked.push_back(Question { asked_ms: now_ms, readers });
+        true
+    }
+
+    /// When the oldest question without an answer has left.
+    pub fn unanswered_since_ms(&self) -> Option<i64> {
+        self.asked.front().map(|question| question.asked_ms)
+    }
+
+    /// The primary has answered that question, or has refused to.
+    ///
+    /// # Panics
+    /// If there is none.
+    pub fn answered(&mut self, now_ms: i64, answer: Result<ReadOffset, Reason>) {
+        let question = self.asked.pop_front().expect("an answer has a question");
+        match answer {
+            Ok(answer) => {
+                self.committed = answer.is_committed.then_some(answer.position);
+                self.answered.push_back(Answered { question, answer, answered_ms: now_ms });
+            }
+            Err(reason) => {
+                self.give_up(now_ms, question.readers, reason);
+                self.steps.extend(self.held.drain(..).map(|held| Step::Relay(held.reader, reason)));
+            }
+        }
+    }
+
+    /// No question that has left will be answered.
+    pub fn link_lost(&mut self, now_ms: i64) {
+        while !self.asked.is_empty() {
+            self.answered(now_ms, Err(Reason::Primary));
+        }
+    }
+
+    /// Whether [`ReadGate::note_stream`] is worth its cost. Without it replies only wait longer.
+    #[inline]
+    pub fn tracks_changes(&self) -> bool {
+        self.committed.is_some()
+    }
+
+    /// The replica has applied the stream from the offset `start` to `end`, which has changed the keys with these hashes. `None` stands for
+    /// any key.
+    pub fn note_stream(&mut self, start: u64, end: Position, keys: impl Iterator<Item = Option<u64>>) {
+        self.changes.note(start, end, keys);
+    }
+
+    /// Decides what can be decided now. The driver takes all steps before the data changes again.
+    pub fn advance(&mut self, now_ms: i64, applied: Result<Applied, Reason>) {
+        self.release(now_ms);
+        if let Ok(applied) = applied {
+            self.changes.catch_up(applied.position);
+        }
+        while let Some(first) = self.answered.front() {
+            let verdict = applied.and_then(|applied| judge(now_ms, first, applied));
+            if verdict == Ok(None) {
+                break;
+            }
+            let Answered { mut question, answered_ms, .. } = self.answered.pop_front().expect("it was just seen");
+            match verdict {
+                Ok(permit) => {
+                    if answered_ms - question.asked_ms < ANSWER_MS {
+                        self.doubt = None;
+                    }
+                    let permit = permit.expect("the question does not wait");
+                    self.steps.extend(question.readers.drain(..).map(|reader| Step::Run(reader, permit)));
+                    self.keep(question.readers);
+                }
+                Err(reason) => self.give_up(now_ms, question.readers, reason),
+            }
+        }
+        self.end_late_waits(now_ms);
+    }
+
+    /// The next step.
+    #[inline]
+    pub fn poll(&mut self) -> Option<Step<T>> {
+        self.steps.pop_front()
+    }
+
+    /// The offset of the last change that a read of the key with this hash may show.
+    #[inline]
+    pub fn last_change(&self, hash: u64) -> u64 {
+        self.changes.offset_of(hash)
+    }
+
+    /// A reader's reads have run, and show no change after this offset. Returns whether the replies may leave; otherwise they are held
+    /// (rule 30).
+    pub fn may_reply(&mut self, now_ms: i64, reader: T, permit: Permit, last_change: u64) -> bool {
+        assert!(last_change <= permit.applied.offset, "only what is applied can be shown");
+        let shown = Position { offset: last_change, ..permit.applied };
+        if !permit.needs_commit || covers(self.committed, shown) || breaks(Mutant::ReadsShowUncommitted) {
+            return true;
+        }
+        self.held.push(Held { reader, shown, since_ms: now_ms });
+        false
+    }
+
+    /// When [`ReadGate::advance`] or [`ReadGate::ask`] is due, if nothing happens before.
+    pub fn deadline_ms(&self) -> Option<i64> {
+        let waiting = self.asked.iter().find(|question| !question.readers.is_empty());
+        let deadlines = [
+            (!self.unasked.is_empty())
+                .then_some(self.unasked_ms + if self.asked.len() < QUESTIONS_MAX { 0 } else { ANSWER_MS }),
+            waiting.map(|question| question.asked_ms + ANSWER_MS),
+            self.answered.front().map(|first| first.answered_ms + STREAM_MS),
+            self.held.first().map(|held| held.since_ms + COMMIT_MS),
+            (self.wants_check && self.asked.is_empty()).then_some(self.check_ms),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    fn release(&mut self, now_ms: i64) {
+        let (committed, steps) = (self.committed, &mut self.steps);
+        self.held.retain(|held| {
+            if covers(committed, held.shown) {
+                steps.push_back(Step::Release(held.reader));
+            } else if now_ms - held.since_ms >= COMMIT_MS {
+                steps.push_back(Step::Relay(held.reader, Reason::Lag));
+            } else {
+                return true;
+            }
+            false
+        });
+    }
+
+    /// Relays the readers that have waited too long for an answer. Their questions stay, since the answers come in order.
+    fn end_late_waits(&mut self, now_ms: i64) {
+        let mut late = Vec::new();
+        for question in self.asked.iter_mut().take_while(|question| now_ms - question.asked_ms >= ANSWER_MS) {
+            late.append(&mut question.readers);
+        }
+        if now_ms - self.unasked_ms >= ANSWER_MS {
+            late.append(&mut self.unasked);
+        }
+        if !late.is_empty() {
+            self.give_up(now_ms, late, Reason::Primary);
+        }
+    }
+
+    fn give_up(&mut self, now_ms: i64, mut readers: Vec<T>, reason: Reason) {
+        self.doubt = Some(Doubt { reason, until_ms: now_ms + DOUBT_MS });
+        self.steps.extend(readers.drain(..).map(|reader| Step::Relay(reader, reason)));
+        self.keep(readers);
+    }
+
+    fn keep(&mut self, empty: Vec<T>) {
+        if self.spare.len() < QUESTIONS_MAX {
+            self.spare.push(empty);
+        }
+    }
+}
+
+/// Rule 29: whether the readers of an answered question may run, have to wait for the stream, or are relayed.
+fn judge<T>(now_ms: i64, answered: &Answered<T>, applied: Applied) -> Result<Option<Permit>, Reason> {
+    let Answered { question, answer, answered_ms } = answered;
+    if answer.position.history != applied.position.history {
+        return Err(Reason::Replica);
+    }
+    // The group was founded after the answer, or has ended in a part of the stream that has not arrived.
+    if applied.is_in_group && !answer.is_committed {
+        return Err(Reason::Lag);
+    }
+    if applied.position.offset < answer.position.offset && !breaks(Mutant::ReadsWithoutWait) {
+        return if now_ms - answered_ms < STREAM_MS { Ok(None) } else { Err(Reason::Lag) };
+    }
+    // The primary has read its clock after the question left.
+    let primary_ms = answer.unix_ms.saturating_add(now_ms - question.asked_ms);
+    Ok(Some(Permit { applied: applied.position, needs_commit: answer.is_committed, primary_ms }))
+}
+
+fn covers(committed: Option<Position>, shown: Position) -> bool {
+    committed.is_some_and(|committed| committed.history == shown.history && committed.offset >= shown.offset)
+}

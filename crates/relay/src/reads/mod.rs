@@ -1,0 +1,390 @@
+//! `primary-port-reads local`: a replica answers its sessions' reads from its own data, and no client can tell.
+//!
+//! | file | job |
+//! |---|---|
+//! | `gate.rs`, `changes.rs` | the rules: when a read may run, and when its reply may leave |
+//! | `reader.rs` | which requests of one session are local reads |
+//! | `wire.rs` | the question, its answer, and their link |
+//! | this file | takes sessions through the gate, and owns that link |
+
+mod api;
+mod changes;
+mod gate;
+mod reader;
+#[cfg(test)]
+mod tests;
+mod wire;
+
+pub use api::{Applied, Data, History, Kind, Position, Read, ReadCounts, Reason, UsedKey};
+pub use gate::{Permit, ReadGate, ReadOffset, Step};
+pub(crate) use reader::Reader;
+pub use wire::{ACCESSES_MAX, QUESTION, Reply, Terms, Trust, encode_reply};
+
+use crate::api::{Action, Event, HostPort, QUESTIONS, SessionId, Settings};
+use crate::session::{BUFFER_BYTES, Phase, Session};
+use crate::state::{Login, State};
+use alloc::boxed::Box;
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+use reader::{Front, Parser, Removals, Run, Stage};
+use wire::{Accesses, Broken, QuestionLink};
+
+/// Reads that other requests follow are local only if they are so many. They delay those requests by a round trip.
+const LEADING_READS_MIN: u64 = 16;
+/// The link is closed when a question has had no answer for this long, or none has left.
+const LINK_MS: i64 = 10_000;
+/// A session shows the primary a request so many times within its `timeout`. An idle one is closed that fraction too early at most.
+const SIGNS_OF_LIFE: i64 = 10;
+
+/// A session, and the number under which its reads wait. A step for an earlier number is out of date.
+type Ticket = (SessionId, u64);
+
+/// The local reads of all sessions.
+#[derive(Debug, Default)]
+pub(crate) struct LocalReads {
+    gate: ReadGate<Ticket>,
+    tickets: u64,
+    /// The primary of the sessions that wait.
+    target: Option<HostPort>,
+    /// The link, and when its last question left.
+    link: Option<(QuestionLink, i64)>,
+    /// As of the last answer.
+    terms: Terms,
+    accesses: Accesses,
+    /// As last seen.
+    removals: Removals,
+    parser: Parser,
+    counts: ReadCounts,
+}
+
+impl LocalReads {
+    pub fn counts(&self) -> ReadCounts {
+        self.counts
+    }
+
+    pub fn gate_mut(&mut self) -> &mut ReadGate<Ticket> {
+        &mut self.gate
+    }
+
+    #[inline]
+    pub fn tracks_changes(&self) -> bool {
+        self.link.is_some() && self.gate.tracks_changes()
+    }
+
+    /// Whether there is neither a link nor a reason to open one.
+    #[inline]
+    pub fn is_idle(&self) -> bool {
+        self.target.is_none()
+    }
+
+    /// When [`LocalReads::advance`] is due.
+    pub fn deadline_ms(&self) -> Option<i64> {
+        self.gate.deadline_ms().into_iter().chain(self.link_ends_ms()).min()
+    }
+
+    fn link_ends_ms(&self) -> Option<i64> {
+        let (_, asked_ms) = self.link.as_ref()?;
+        Some(self.gate.unanswered_since_ms().unwrap_or(*asked_ms) + LINK_MS)
+    }
+
+    /// The state of a session that is about to get a new link.
+    pub fn new_reader(&self, now_ms: i64) -> Reader {
+        Reader::new(now_ms, self.removals)
+    }
+
+    pub fn note_user_removals(&mut self, user_removals: u64) {
+        self.removals.here = user_removals;
+    }
+
+    // A session's requests.
+
+    /// Decides whether a session's new requests wait at the gate, or are left to the primary.
+    pub fn sort(&mut self, now_ms: i64, id: SessionId, session: &mut Session, data: &impl Data) {
+        if !session.has_unsorted_requests() {
+            return;
+        }
+        if let Err(reason) = self.enter_gate(now_ms, id, session, data) {
+            self.relay(now_ms, session, reason, data);
+        }
+    }
+
+    fn enter_gate(
+        &mut self,
+        now_ms: i64,
+        id: SessionId,
+        session: &mut Session,
+        data: &impl Data,
+    ) -> Result<(), Reason> {
+        let applied = may_read(session, data)?;
+        let idle_ms = self.terms.idle_ms;
+        if idle_ms > 0 && now_ms - session.reader.relayed_ms >= idle_ms / SIGNS_OF_LIFE {
+            return Err(Reason::Session);
+        }
+        let (run, is_all) = self.parser.leading_reads(session.requests.front(), data);
+        if run.reads == 0 || !is_all && run.reads < LEADING_READS_MIN {
+            return Err(Reason::Pipeline);
+        }
+        let Phase::Framed(link) = &session.phase else { unreachable!("a session at rest has a link") };
+        debug_assert_eq!(link.history.as_bytes(), applied.position.history.as_bytes());
+        if self.target.is_none() {
+            self.target = Some(link.target.clone());
+        }
+        self.tickets += 1;
+        self.gate.wait(now_ms, (id, self.tickets))?;
+        session.reader.stage = Stage::Waiting(self.tickets, run.bytes);
+        Ok(())
+    }
+
+    /// Leaves all that a session has sent to the primary.
+    fn relay(&mut self, now_ms: i64, session: &mut Session, reason: Reason, data: &impl Data) {
+        let is_at_rest = session.is_at_rest();
+        let Session { reader, requests, .. } = session;
+        if is_at_rest && reader.relayed <= requests.forwarded() {
+            reader.counter.restart();
+        } else if reader.relayed < requests.forwarded() {
+            reader.counter.lose_track();
+        }
+        for bytes in requests.after(reader.relayed.max(requests.forwarded())) {
+            reader.counter.count(bytes, &mut self.parser, data, |kind| match kind {
+                Kind::LocalRead => self.counts.relayed[reason as usize] += 1,
+                Kind::RelayedRead => self.counts.relayed[Reason::Command as usize] += 1,
+                Kind::Other => {}
+            });
+        }
+        reader.stage = Stage::Relaying;
+        self.removals.here = data.user_removals();
+        (reader.relayed, reader.relayed_ms, reader.removals) = (requests.end(), now_ms, self.removals);
+    }
+
+    // The gate.
+
+    /// Runs the reads that may run, and asks for the others. The data must be as far as it gets in this round.
+    pub fn advance(
+        &mut self,
+        now_ms: i64,
+        sessions: &mut [Option<Box<Session>>],
+        settings: &Settings,
+        data: &mut impl Data,
+        actions: &mut VecDeque<Action>,
+    ) {
+        if self.link_ends_ms().is_some_and(|at_ms| now_ms >= at_ms) {
+            self.close_link(now_ms, actions);
+        }
+        self.gate.advance(now_ms, data.applied());
+        while let Some(step) = self.gate.poll() {
+            let (Step::Run((id, ticket), _) | Step::Release((id, ticket)) | Step::Relay((id, ticket), _)) = step;
+            let Some(session) = sessions[id].as_deref_mut() else { continue };
+            let outcome = match (step, core::mem::take(&mut session.reader.stage)) {
+                (Step::Run(_, permit), Stage::Waiting(own, bytes)) if own == ticket => {
+                    self.run(now_ms, (id, ticket), session, bytes, permit, data)
+                }
+                (Step::Release(_), Stage::Held(own, run, replies)) if own == ticket => {
+                    self.release(session, run, replies)
+                }
+                (Step::Relay(_, reason), Stage::Waiting(own, _) | Stage::Held(own, ..)) if own == ticket => Err(reason),
+                (_, stage) => {
+                    session.reader.stage = stage;
+                    continue;
+                }
+            };
+            match outcome {
+                Ok(()) if settings.reads_locally => self.sort(now_ms, id, session, data),
+                Ok(()) => {}
+                Err(reason) => self.relay(now_ms, session, reason, data),
+            }
+            actions.push_back(Action::Tend(id));
+        }
+        self.ask(now_ms, settings, actions);
+    }
+
+    /// Runs the reads in the first `bytes` of a session's requests, as far as it can.
+    ///
+    /// # Errors
+    /// If the requests that remain are to be relayed.
+    fn run(
+        &mut self,
+        now_ms: i64,
+        ticket: Ticket,
+        session: &mut Session,
+        bytes: usize,
+        permit: Permit,
+        data: &mut impl Data,
+    ) -> Result<(), Reason> {
+        may_read(session, data)?;
+        let Session { reader, requests, replies, token, .. } = session;
+        if reader.state.is_none() {
+            reader.state = State::decode(&token.state);
+        }
+        let state = reader.state.as_ref().ok_or(Reason::Session)?;
+        let is_vouched_for = is_vouched_for(&self.terms, &state.login, reader.removals)?;
+        let (requests, start) = (&requests.front()[..bytes], replies.len());
+        let (mut run, mut last_change, mut has_accesses) = (Run::default(), 0, false);
+        // A client that takes no replies may be busy sending. Only the primary reads on meanwhile.
+        let mut outcome = if start < BUFFER_BYTES { Ok(()) } else { Err(Reason::Session) };
+        while outcome.is_ok() && run.bytes < bytes && replies.len() < BUFFER_BYTES {
+            let Front::Request(args, len) = self.parser.front(&requests[run.bytes..]) else {
+                unreachable!("these requests have been parsed before");
+            };
+            outcome = data.read(
+                Read { args: &args, state, is_vouched_for, primary_ms: permit.primary_ms() },
+                replies,
+                &mut |key| {
+                    last_change = last_change.max(self.gate.last_change(key.hash));
+                    if key.is_access && self.terms.wants_accesses {
+                        has_accesses = true;
+                        self.counts.untold_accesses += u64::from(!self.accesses.add(state.db, key.name));
+                    }
+                },
+            );
+            if outcome.is_ok() {
+                run = Run { bytes: run.bytes + len, reads: run.reads + 1 };
+            }
+        }
+        if has_accesses {
+            self.gate.want_check();
+        }
+        if run.reads > 0 && !self.gate.may_reply(now_ms, ticket, permit, last_change) {
+            reader.stage = Stage::Held(ticket.1, run, replies.split_off(start));
+            return Ok(());
+        }
+        self.finish(session, run);
+        outcome
+    }
+
+    fn release(&mut self, session: &mut Session, run: Run, mut replies: Vec<u8>) -> Result<(), Reason> {
+        if !session.is_at_rest() {
+            return Err(Reason::Session);
+        }
+        session.replies.append(&mut replies);
+        self.finish(session, run);
+        Ok(())
+    }
+
+    /// The replies of these reads are on their way, so the primary must never get the reads.
+    fn finish(&mut self, session: &mut Session, run: Run) {
+        session.requests.remove_front(run.bytes);
+        self.counts.local += run.reads;
+    }
+
+    // The link.
+
+    fn ask(&mut self, now_ms: i64, settings: &Settings, actions: &mut VecDeque<Action>) {
+        let Some(target) = &self.target else { return };
+        if self.gate.ask(now_ms) {
+            let (link, asked_ms) = self.link.get_or_insert_with(|| {
+                actions.push_back(Action::Connect(QUESTIONS, target.clone()));
+                (QuestionLink::new(settings), now_ms)
+            });
+            link.ask(&mut self.accesses);
+            *asked_ms = now_ms;
+            self.counts.questions += 1;
+            actions.push_back(Action::Tend(QUESTIONS));
+        } else if self.link.is_none() && self.gate.deadline_ms().is_none() {
+            self.target = None;
+        }
+    }
+
+    /// Whether there are questions to take.
+    #[inline]
+    pub fn has_questions(&self) -> bool {
+        self.link.as_ref().is_some_and(|(link, _)| link.is_connected && !link.output.is_empty())
+    }
+
+    pub fn take_questions(&mut self, out: &mut Vec<u8>) {
+        if let Some((link, _)) = &mut self.link {
+            out.append(&mut link.output);
+        }
+    }
+
+    /// Something has happened on the link.
+    pub fn handle(&mut self, now_ms: i64, event: Event, actions: &mut VecDeque<Action>) {
+        let Some((link, _)) = &mut self.link else { return };
+        match event {
+            Event::Connected => link.is_connected = true,
+            Event::FromPrimary(bytes) => {
+                link.receive(bytes);
+                if self.take_replies(now_ms) == Err(Broken) {
+                    self.close_link(now_ms, actions);
+                }
+            }
+            Event::NoRoom | Event::LinkLost(_) => self.close_link(now_ms, actions),
+            Event::FromClient(_) | Event::ClientEnded | Event::ClientGone => unreachable!("this link has no client"),
+        }
+    }
+
+    fn take_replies(&mut self, now_ms: i64) -> Result<(), Broken> {
+        let (link, _) = self.link.as_mut().expect("the bytes have come over the link");
+        while let Some(reply) = link.next_reply()? {
+            self.gate.unanswered_since_ms().ok_or(Broken)?;
+            let answer = reply.map(|(answer, terms)| {
+                self.removals.on_primary = Some(terms.user_removals);
+                self.terms = terms;
+                answer
+            });
+            self.gate.answered(now_ms, answer);
+        }
+        Ok(())
+    }
+
+    fn close_link(&mut self, now_ms: i64, actions: &mut VecDeque<Action>) {
+        if self.link.take().is_some() {
+            actions.push_back(Action::Disconnect(QUESTIONS));
+        }
+        self.gate.link_lost(now_ms);
+    }
+
+    /// The server has another primary, or another history. What the former one has said, and was to be told, no longer counts.
+    pub fn forget_primary(
+        &mut self,
+        now_ms: i64,
+        sessions: &mut [Option<Box<Session>>],
+        actions: &mut VecDeque<Action>,
+    ) {
+        self.close_link(now_ms, actions);
+        let Self { tickets, removals, counts, .. } = *self;
+        *self = Self { tickets, removals: Removals { on_primary: None, ..removals }, counts, ..Self::default() };
+        for (id, session) in sessions.iter_mut().enumerate() {
+            let Some(session) = session else { continue };
+            session.reader.removals.on_primary = None;
+            if !session.reader.is_relaying() {
+                session.reader.stage = Stage::Relaying;
+                actions.push_back(Action::Tend(id));
+            }
+        }
+    }
+}
+
+/// Whether this replica could answer a read at the front of a session's requests.
+fn may_read(session: &Session, data: &impl Data) -> Result<Applied, Reason> {
+    let Phase::Framed(link) = &session.phase else { return Err(Reason::Primary) };
+    if !session.is_answered() || session.reader.relayed > session.requests.forwarded() {
+        return Err(Reason::Pipeline);
+    }
+    if !session.is_at_rest() {
+        return Err(Reason::Session);
+    }
+    let applied = data.applied()?;
+    if link.leave_ms.is_some() || link.history.as_bytes() != applied.position.history.as_bytes() {
+        return Err(Reason::Replica);
+    }
+    // A user of the same name may have taken the place of this one. The primary has closed the session then, and a request shows that.
+    if session.reader.removals.here != data.user_removals() {
+        return Err(Reason::Users);
+    }
+    Ok(applied)
+}
+
+/// Whether the primary vouches for a session's user. Otherwise the user is a shared one.
+fn is_vouched_for(terms: &Terms, login: &Login, checked: Removals) -> Result<bool, Reason> {
+    let (user, is_logged_in): (&[u8], _) = match login {
+        Login::Anonymous => (b"default", false),
+        Login::Password { user, .. } | Login::Certificate(user) => (user, true),
+    };
+    let Some((trust, _)) = terms.local_users.iter().find(|(_, name)| name == user) else { return Ok(false) };
+    let is_trusted = match trust {
+        Trust::Nobody => false,
+        Trust::LoggedIn => is_logged_in,
+        Trust::Anybody => true,
+    };
+    if is_trusted && checked.on_primary == Some(terms.user_removals) { Ok(true) } else { Err(Reason::Users) }
+}

@@ -1,0 +1,178 @@
+//! One session's part in local reads: which of its unforwarded requests wait at the replica, and which are left to the primary.
+//!
+//! ```text
+//!   Relaying ── at rest, and reads come first ─► Waiting ─► they run ─┬─► Relaying
+//!                                                                     └─► Held ─► Relaying
+//! ```
+//! While reads wait or are held, nothing of the session is forwarded, so none of them can see a later write of its pipeline. Their bytes
+//! stay among the session's requests until the replies leave, so they can be relayed, or move to another primary, at any time before.
+
+use super::api::{Data, Kind};
+use crate::state::State;
+use alloc::vec::Vec;
+use resp::{Args, Limits, RequestParser, Span, Status};
+
+/// A longer request is never a local read, and the reads behind it are not counted until the session is at rest.
+const REQUEST_BYTES_MAX: usize = 64 << 10;
+/// The primary's own limit is never lower.
+const LIMITS: Limits = Limits { bulk_bytes_max: 1 << 20, authenticated: true };
+
+/// Some whole reads at the front of a session's requests.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Run {
+    pub bytes: usize,
+    pub reads: u64,
+}
+
+#[derive(Debug, Default)]
+pub enum Stage {
+    #[default]
+    Relaying,
+    /// So many bytes of reads wait at the gate, under this number.
+    Waiting(u64, usize),
+    /// These reads have run, and their replies wait at the gate.
+    Held(u64, Run, Vec<u8>),
+}
+
+/// How often users have been removed.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Removals {
+    /// [`Data::user_removals`].
+    pub here: u64,
+    /// The same on the primary, if that has answered a question.
+    pub on_primary: Option<u64>,
+}
+
+/// What a session has because its reads may be local. It lasts as long as one link.
+#[derive(Debug, Default)]
+pub struct Reader {
+    pub stage: Stage,
+    /// The requests up to this position are left to the primary.
+    pub relayed: u64,
+    /// When the primary was last left a request.
+    pub relayed_ms: i64,
+    /// What was known before that. If the primary has answered since, none of those removals was of this session's user.
+    pub removals: Removals,
+    /// The session's state, decoded.
+    pub state: Option<State>,
+    pub counter: Counter,
+}
+
+impl Reader {
+    /// A session that is about to get a new link.
+    pub fn new(now_ms: i64, removals: Removals) -> Self {
+        Self { relayed_ms: now_ms, removals, ..Self::default() }
+    }
+
+    /// Whether requests may be forwarded.
+    #[inline]
+    pub fn is_relaying(&self) -> bool {
+        matches!(self.stage, Stage::Relaying)
+    }
+}
+
+/// What stands at the front of some bytes.
+pub enum Front<'a> {
+    /// A request, and how many of the bytes it takes.
+    Request(Args<'a>, usize),
+    /// So many bytes that ask for nothing.
+    Empty(usize),
+    Incomplete,
+    Malformed,
+}
+
+/// The memory in which requests are parsed.
+#[derive(Debug, Default)]
+pub struct Parser {
+    spans: Vec<Span>,
+    inline: Vec<u8>,
+}
+
+impl Parser {
+    /// The first request of `bytes`. `progress` knows how far an incomplete one was read before.
+    #[inline]
+    fn continue_with<'a>(&'a mut self, progress: &mut RequestParser, bytes: &'a [u8]) -> Front<'a> {
+        self.spans.clear();
+        match progress.parse(bytes, LIMITS, &mut self.spans) {
+            Ok(Status::Complete { len }) => Front::Request(Args::new(&bytes[..len], &self.spans), len),
+            Ok(Status::Inline { len, request }) => {
+                self.inline = request;
+                Front::Request(Args::new(&self.inline, &self.spans), len)
+            }
+            Ok(Status::Empty { len }) => Front::Empty(len),
+            Ok(Status::Incomplete) => Front::Incomplete,
+            Err(_) => Front::Malformed,
+        }
+    }
+
+    /// The first request of `bytes`.
+    #[inline]
+    pub fn front<'a>(&'a mut self, bytes: &'a [u8]) -> Front<'a> {
+        self.continue_with(&mut RequestParser::default(), &bytes[..bytes.len().min(REQUEST_BYTES_MAX)])
+    }
+
+    /// The local reads with which these requests begin, and whether only a part of a request, or nothing, follows them.
+    pub fn leading_reads(&mut self, bytes: &[u8], data: &impl Data) -> (Run, bool) {
+        let mut run = Run::default();
+        loop {
+            match self.front(&bytes[run.bytes..]) {
+                Front::Request(args, len) if data.kind_of(&args) == Kind::LocalRead => {
+                    run = Run { bytes: run.bytes + len, reads: run.reads + 1 };
+                }
+                Front::Request(..) | Front::Empty(_) | Front::Malformed => return (run, false),
+                Front::Incomplete => return (run, true),
+            }
+        }
+    }
+}
+
+/// Finds the reads among the bytes that are relayed, for the statistics alone.
+#[derive(Debug, Default)]
+pub struct Counter {
+    /// The beginning of a request whose end has not come.
+    partial: Vec<u8>,
+    progress: RequestParser,
+    /// It does not know where the next request begins.
+    is_lost: bool,
+}
+
+impl Counter {
+    /// The next byte begins a request.
+    #[inline]
+    pub fn restart(&mut self) {
+        if self.is_lost || !self.partial.is_empty() {
+            *self = Self::default();
+        }
+    }
+
+    /// Bytes have been relayed unseen.
+    pub fn lose_track(&mut self) {
+        *self = Self { is_lost: true, ..Self::default() };
+    }
+
+    /// Reports the kind of each request that ends in these bytes.
+    pub fn count(&mut self, bytes: &[u8], parser: &mut Parser, data: &impl Data, mut found: impl FnMut(Kind)) {
+        if self.is_lost || bytes.is_empty() {
+            return;
+        }
+        let mut joined = core::mem::take(&mut self.partial);
+        let is_joined = !joined.is_empty();
+        if is_joined {
+            joined.extend_from_slice(bytes);
+        }
+        let mut rest = if is_joined { &joined[..] } else { bytes };
+        loop {
+            let len = match parser.continue_with(&mut self.progress, rest) {
+                Front::Request(args, len) => {
+                    found(data.kind_of(&args));
+                    len
+                }
+                Front::Empty(len) => len,
+                Front::Incomplete if rest.len() <= REQUEST_BYTES_MAX => break,
+                Front::Incomplete | Front::Malformed => return self.lose_track(),
+            };
+            rest = &rest[len..];
+        }
+        self.partial = if is_joined && rest.len() == joined.len() { joined } else { rest.to_vec() };
+    }
+}
