@@ -787,6 +787,8 @@ choices! {
     TlsAuthClientsUser { Cn = "CN", Uri = "URI", Off = "off" }
     /// How the primary of a commit quorum knows that it is still the primary when it answers a read.
     QuorumReads { Lease = "lease", Confirm = "confirm" }
+    /// Which server answers the reads that come to a replica's `primary-port`.
+    PrimaryPortReads { Primary = "primary", Local = "local" }
     /// Whether a full sync keeps a copy of data that the primary may lack.
     KeepReplaced { Auto = "auto", Yes = "yes", No = "no" }
     /// The I/O backend.

@@ -157,7 +157,7 @@ impl EventLoop {
         }
         let now = Now { ms: clock::steady_ms(), ns: clock::monotonic_ns(), unix_s: 0 };
         let mode_ms = match &self.services.mode {
-            Mode::Standalone => self.services.relay.core().wake_ms(),
+            Mode::Standalone => self.services.relay.wake_ms(),
             Mode::Sentinel(driver, _) => Some(now.ms + driver.wakes_in_ms()),
             Mode::Cluster(driver) => {
                 let wait_ms = driver.wakes_in_ms(&self.services.membership, now.ms, !self.services.cron_paused);
@@ -221,7 +221,12 @@ impl EventLoop {
         // Input is counted before it runs: afterwards it would be gone.
         dispatch::evict_clients(context!(self));
         let commands_before = self.engine.stats().commands_total;
+        let stream_start = self.services.relay.core().tracks_changes().then(|| self.services.membership.offset());
         self.dispatcher.run_batch(&mut self.engine, &self.connections, &mut self.services);
+        if let Some(start) = stream_start {
+            let Services { relay, membership, .. } = &mut self.services;
+            relay.note_stream(membership, start, self.dispatcher.changes_by_stream(&self.connections));
+        }
         self.dispatcher.end_batch(context!(self));
         self.engine.resume_script(&mut self.services);
         if !self.held.is_empty() && !self.engine.script_suspended() {

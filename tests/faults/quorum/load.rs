@@ -30,6 +30,8 @@ struct Habit {
 }
 
 const WRITER: Habit = Habit { writes: 5, timeout: TIMEOUT };
+/// Only a client whose reads do not wait behind writes can get stale values from a primary that is cut off.
+const READER: Habit = Habit { writes: 0, ..WRITER };
 /// The clients of each host.
 const CLIENTS: [Habit; 5] = [
     WRITER,
@@ -37,13 +39,14 @@ const CLIENTS: [Habit; 5] = [
     WRITER,
     // Only a client that keeps waiting sees what a deposed primary does with its held replies.
     Habit { timeout: Duration::from_secs(10), ..WRITER },
-    // Only a client whose reads do not wait behind writes can get stale values from a primary that is cut off.
-    Habit { writes: 0, ..WRITER },
+    READER,
 ];
 
 #[derive(Debug, Default)]
 struct Shared {
     uses_sentinels: bool,
+    /// The `primary-port` that the clients use on any server, in place of looking for the primary.
+    one_address: Option<u16>,
     stop: AtomicBool,
     next_number: AtomicU32,
     /// Acknowledged writes and answered reads, by the server's host.
@@ -59,17 +62,20 @@ pub struct Load {
 }
 
 impl Load {
-    pub fn start(world: &World) -> Self {
-        let shared = Arc::new(Shared { uses_sentinels: !world.sentinels.is_empty(), ..Shared::default() });
-        let spawn = |habit: Habit| {
-            let shared = shared.clone();
-            std::thread::spawn(move || run(habit, &shared))
+    pub fn start(world: &World, one_address: Option<u16>) -> Self {
+        let uses_sentinels = !world.sentinels.is_empty() && one_address.is_none();
+        let shared = Arc::new(Shared { uses_sentinels, one_address, ..Shared::default() });
+        // Reads beside writes are relayed, so each server gets a client that only reads.
+        let readers = one_address.iter().flat_map(|_| [READER; 2]);
+        let spawn = |(number, habit): (usize, Habit)| {
+            let (shared, first_host) = (shared.clone(), if one_address.is_some() { number } else { 0 });
+            std::thread::spawn(move || run(habit, first_host, &shared))
         };
         // A thread inherits its namespace, and the test's own thread must not move.
         let on_host = |host: usize| {
             let enter = || {
                 world.net.enter(host);
-                CLIENTS.map(spawn)
+                CLIENTS.into_iter().chain(readers.clone()).enumerate().map(spawn).collect::<Vec<_>>()
             };
             std::thread::scope(|scope| scope.spawn(enter).join().unwrap())
         };
@@ -128,14 +134,14 @@ pub fn read_all(world: &World, host: usize) -> Option<Vec<Call>> {
     )
 }
 
-fn run(habit: Habit, shared: &Shared) -> Vec<Call> {
+fn run(habit: Habit, first_host: usize, shared: &Shared) -> Vec<Call> {
     let mut calls = Vec::new();
-    let mut attempt = 0;
+    let mut attempt = first_host;
     while !shared.stop.load(Relaxed) {
         let host = if shared.uses_sentinels { find_primary(attempt) } else { Some(attempt % 3) };
         attempt += 1;
         if let Some(host) = host
-            && let Ok(mut client) = reach(host, SERVER)
+            && let Ok(mut client) = reach(host, shared.one_address.unwrap_or(SERVER))
             && is_primary(&mut client)
         {
             Connection { client, host, habit, shared }.work(&mut calls);

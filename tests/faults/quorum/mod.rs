@@ -5,5 +5,6 @@
 
 mod history;
 mod load;
+mod local_reads;
 mod round;
 mod tests;

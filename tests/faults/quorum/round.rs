@@ -109,6 +109,11 @@ impl Round {
         if !have("ip") || (failover == Failover::RedisSentinels && !have("redis-sentinel")) {
             return None;
         }
+        let one_address = options.iter().find_map(|line| line.strip_prefix("primary-port ")?.parse().ok());
+        if one_address.is_some() && failover == Failover::Cluster {
+            println!("{name}: left out, since a cluster has no primary-port");
+            return None;
+        }
         let mut options = options.to_vec();
         if has_quorum {
             options.extend(["quorum-voters 3", "quorum-timeout 2000"]);
@@ -134,7 +139,7 @@ impl Round {
         let is_complete = || if has_quorum { leader_of_all(&world).is_some() } else { others(0).iter().all(is_linked) };
         wait_for(&world, "a complete group", || is_complete().then_some(()));
         world.start_sentinels();
-        let load = Load::start(&world);
+        let load = Load::start(&world, one_address);
         let mut round = Self { name: name.to_owned(), has_quorum, load, world, primary: 0, rate_before: 0.0 };
         round.rate_before = round.measure_rate();
         round.primary = round.settle();
@@ -175,7 +180,7 @@ impl Round {
 
     /// Waits until the group is whole and its sentinels name its primary, and returns that primary's host.
     #[track_caller]
-    fn settle(&self) -> usize {
+    pub fn settle(&self) -> usize {
         let world = &self.world;
         if !self.has_quorum {
             return world.wait_until_settled();

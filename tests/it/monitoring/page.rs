@@ -198,3 +198,24 @@ fn the_page_is_healthy_only_while_writes_succeed() {
     server.ok(&["CLIENT", "PAUSE", "600000", "WRITE"]);
     page.wait_for("#verdict", &["Writes wait"]);
 }
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn the_page_shows_shared_entries_and_what_a_replica_does_with_reads() {
+    let one_address = free_port();
+    let (primary, port) = monitored(&["--replicate-acl", "yes"]);
+    let (replica, _) = monitored(&["--primary-port", &one_address.to_string(), "--primary-port-reads", "local"]);
+    replica.follow(&primary);
+    let Some(mut page) = Browser::open(port) else { return };
+    let mut session = Client::tcp(one_address).unwrap();
+    session.call(&["GET", "k"]);
+    page.wait_for("#servers li", &[&address(&replica), "replicate-acl", "reads: 0 local, 1 relayed (users 1)"]);
+    page.photograph("sharing", 1);
+    replica.ok(&["CONFIG", "SET", "replicate-acl", "yes"]);
+    wait_until(PATIENCE, || {
+        session.call(&["GET", "k"]);
+        replica.number("local_reads") == 1
+    });
+    page.wait_for("#servers li", &[&address(&replica), "1 shared entry", "reads: 1 local"]);
+    assert_eq!(page.complaints(), [""; 0]);
+}

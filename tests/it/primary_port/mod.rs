@@ -2,6 +2,7 @@
 
 mod backups;
 mod failovers;
+mod local_reads;
 mod relaying;
 mod rights;
 

@@ -25,8 +25,8 @@ const HELLOS_MAX: usize = 256;
 const PLACES_MAX: usize = 3;
 
 /// The sections of `INFO` that a survey reads. Only Rekindle has `group`, and other servers pass over it.
-pub const SURVEYED_SECTIONS: [&str; 8] =
-    ["server", "memory", "stats", "replication", "cluster", "keyspace", "sentinel", "group"];
+pub const SURVEYED_SECTIONS: [&str; 9] =
+    ["server", "clients", "memory", "stats", "replication", "cluster", "keyspace", "sentinel", "group"];
 
 /// How to reach the nodes of a group.
 #[derive(Clone, Debug)]

@@ -11,10 +11,12 @@ use relay::{Framer, Login, Origin, STATE_BYTES_MAX, SessionToken, State};
 use resp::Protocol;
 use std::fmt;
 
+/// The letter of `CLIENT NO-TOUCH` in a session's state.
+pub(crate) const NO_TOUCH_SWITCH: u8 = b'T';
 /// The switches that move with a session, by their letters in its state.
 const SWITCHES: [(u8, ClientFlags); 4] = [
     (b'e', ClientFlags::NO_EVICT),
-    (b'T', ClientFlags::NO_TOUCH),
+    (NO_TOUCH_SWITCH, ClientFlags::NO_TOUCH),
     (b'r', ClientFlags::READONLY),
     (b'R', ClientFlags::REDIRECTED),
 ];

@@ -28,6 +28,7 @@ pub mod fuzz;
 mod handlers;
 pub mod host;
 mod interface;
+mod local_reads;
 mod long_values;
 pub mod memory;
 mod monitor;

@@ -26,6 +26,8 @@ pub struct Acl {
     pub users: Users,
     /// What was refused.
     pub log: Log,
+    /// How often users may have been removed.
+    pub(super) removals: u64,
     /// `requirepass` as the default user has last been given it.
     requirepass: String,
 }
@@ -34,7 +36,7 @@ impl Acl {
     /// The users that the settings name.
     pub fn new(config: &Config) -> Self {
         let users = config.users().expect("the lines have been tried when the settings were read");
-        Self { users, log: Log::default(), requirepass: config.requirepass.get().to_owned() }
+        Self { users, log: Log::default(), removals: 0, requirepass: config.requirepass.get().to_owned() }
     }
 
     /// Takes over a `requirepass` that has changed: it becomes the one password of the default user. False where it has not.
@@ -308,6 +310,7 @@ impl Engine {
     /// Deletes users and cuts off their clients. Returns how many of them existed.
     pub fn delete_users<'a>(&mut self, names: impl Iterator<Item = &'a [u8]>) -> usize {
         let deleted: BTreeSet<UserId> = names.filter_map(|name| self.acl.users.remove(name)).collect();
+        self.acl.removals += u64::from(!deleted.is_empty());
         let theirs = self.clients_of(|user| deleted.contains(&user));
         // No client may keep the number of a deleted user while another one is closed.
         theirs.iter().for_each(|key| self.become_user(*key, UserId::DEFAULT, false));
@@ -318,6 +321,7 @@ impl Engine {
     /// Puts other users in the place of all. Clients whose user is gone, or may not listen any more to what they listen to, are cut off.
     pub fn replace_users(&mut self, users: Users) {
         let old = std::mem::replace(&mut self.acl.users, users);
+        self.acl.removals += 1;
         let moved: Vec<_> = self.clients.iter().map(|(key, c)| (key, self.acl.users.find(old.name(c.user)))).collect();
         for (key, user) in moved {
             self.clients[key].user = user.unwrap_or(UserId::DEFAULT);

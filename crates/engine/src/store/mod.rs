@@ -112,6 +112,8 @@ pub struct Store {
     pub frozen: bool,
     /// On a replica that takes writes: the names of keys that its own clients gave a time, with that time, by database.
     pub own_expiring: BTreeMap<usize, Db>,
+    /// As a replica this server has changed its data by itself, since that was last replaced.
+    pub(crate) has_own_changes: bool,
     /// DEBUG SET-ACTIVE-EXPIRE.
     pub active_expire: bool,
     /// DEBUG SET-SKIP-CHECKSUM-VALIDATION: checksums of payloads and files are not looked at.
@@ -199,6 +201,7 @@ impl Store {
             no_touch: false,
             frozen: false,
             own_expiring: BTreeMap::new(),
+            has_own_changes: false,
             active_expire: true,
             skip_checksums: false,
             fx: Effects::default(),

@@ -90,12 +90,21 @@ fn report(report: &Report) -> String {
         ("quorum_state", text(report.info.get("quorum_state"))),
         ("quorum_epoch", count("quorum_epoch")),
         ("shared_entries", count("shared_entries")),
+        ("local_reads", count("local_reads")),
+        ("relayed_reads", array(&mut relay::Reason::ALL.iter().filter_map(|reason| relayed_reads(report, *reason)))),
         ("watched_groups", count("sentinel_masters")),
         ("watch", or_null(watch)),
         ("finds_cluster_down", report.cluster.as_ref().is_some_and(|view| view.is_down).to_string()),
         ("refusals", array(&mut report.refusals.iter().map(|refusal| text(&refusal.to_string())))),
         ("events", array(&mut report.events().iter().map(event))),
     ])
+}
+
+/// How many reads a replica has relayed for one reason, if any.
+fn relayed_reads(report: &Report, reason: relay::Reason) -> Option<String> {
+    let record = report.info.get(&format!("relayed_reads_{}", reason.word()));
+    let reads = record.strip_prefix("reads=")?.parse::<u64>().ok().filter(|reads| *reads > 0)?;
+    Some(object(&[("reason", text(reason.word())), ("reads", reads.to_string())]))
 }
 
 fn event(event: &Event) -> String {

@@ -1,21 +1,17 @@
-//! `REPLCONF relay`: a replica introduces a client of its `primary-port`.
+//! `REPLCONF relay`, by which a replica introduces a client of its `primary-port`, and `REPLCONF read-offset`, by which it asks before it
+//! answers that client's reads.
 
 use crate::dispatch::{accept, sessions};
 use crate::services::Services;
 use engine::clients::sessions::Unfit;
 use engine::engine::Engine;
 use engine::error::{self, Error, Result};
-use relay::{Answer, Introduction};
+use relay::{Answer, History, Introduction, Position, ReadOffset, Reason};
 use resp::Args;
 
 /// The connection becomes that client's, unless this server is not the primary or refuses it.
 pub fn introduce(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
-    if e.is_nested() || e.config().is_cluster() {
-        return Err(Error::fixed("ERR REPLCONF relay is not allowed in a transaction, a script or a cluster"));
-    }
-    if !e.may_run(&["psync", "?", "-1"]) {
-        return Err(Error::fixed("NOPERM this user may not run 'psync', as a relay has to"));
-    }
+    admit_relay(e, "relay")?;
     let introduction = Introduction::parse(&a.iter_from(1).collect::<Vec<_>>()).ok_or(error::SYNTAX)?;
     services.membership.catch_up(e);
     let answer = admit(services, e, introduction);
@@ -24,6 +20,38 @@ pub fn introduce(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         let answer_end = e.out().buf.len();
         e.clients_mut().begin_frames(answer_end);
     }
+    Ok(())
+}
+
+fn admit_relay(e: &Engine, option: &str) -> Result {
+    if e.is_nested() || e.config().is_cluster() {
+        return Err(Error::new(format!(
+            "ERR REPLCONF {option} is not allowed in a transaction, a script or a cluster"
+        )));
+    }
+    if !e.may_run(&["psync", "?", "-1"]) {
+        return Err(Error::fixed("NOPERM this user may not run 'psync', as a relay has to"));
+    }
+    Ok(())
+}
+
+/// Tells a replica how far its data must be, and takes note of the keys that it has read.
+pub fn tell_offset(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
+    admit_relay(e, relay::QUESTION)?;
+    if &a[2] != b"1" || a.len() > 3 + 2 * relay::ACCESSES_MAX {
+        return Err(error::SYNTAX);
+    }
+    for at in (3..a.len()).step_by(2) {
+        let db = base::num::parse_i64(&a[at]).and_then(|db| usize::try_from(db).ok()).ok_or(error::NOT_INTEGER)?;
+        e.note_local_read(db, &a[at + 1]);
+    }
+    let reply = e.terms_of_local_reads().and_then(|terms| {
+        let member::ReadOffset { history, offset, is_committed } =
+            services.membership.read_offset(e).ok_or(Reason::Primary)?;
+        let history = History::parse(history.as_str().as_bytes()).expect("it is a replication ID");
+        Ok((ReadOffset { position: Position { history, offset }, is_committed, unix_ms: e.store().now_ms }, terms))
+    });
+    relay::encode_reply(&reply, e.out());
     Ok(())
 }
 

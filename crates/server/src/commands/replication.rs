@@ -217,6 +217,9 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if a.get(1).is_some_and(|option| is(option, "relay")) {
         return super::relay::introduce(services, e, a);
     }
+    if a.get(1).is_some_and(|option| is(option, relay::QUESTION)) {
+        return super::relay::tell_offset(services, e, a);
+    }
     // Redis announces no version, but sends this option only from 8.8 on, if it loads without a disk. It ignores the refusal below.
     if a.iter_from(1).step_by(2).any(|option| is(option, "rdb-no-checksum")) {
         contact(services, e).backlen.get_or_insert(Backlen::Short);

@@ -47,6 +47,19 @@ fn access(command: Command, hash: u64) -> Access {
     }
 }
 
+/// The hashes of the keys that the primary's stream may have changed in a batch. `None` stands for any key, or a user.
+pub fn changes_by_stream<'a>(
+    batch: &'a Batch<Command>,
+    connections: &'a Connections,
+) -> impl Iterator<Item = Option<u64>> + 'a {
+    let is_stream = |part: &&Part| connections.get(part.conn).is_none_or(|conn| conn.peer == Peer::Primary);
+    let requests = batch.parts.iter().filter(is_stream).flat_map(|part| part.requests.clone());
+    requests.map(|at| match access(batch.requests[at].command, batch.hashes[at]) {
+        Access::Write(key) => key,
+        Access::Read(_) | Access::Offset | Access::Nothing => None,
+    })
+}
+
 /// Whether a client can get nothing unasked but the hellos of sentinels. They must flow while nothing commits.
 pub fn hears_only_hellos(engine: &Engine, key: ClientKey) -> bool {
     engine.clients().get(key).is_some_and(|client| {
@@ -68,6 +81,7 @@ fn replies(batch: &Batch<Command>, part: &Part) -> usize {
 /// The connections in `unprompted` have output that answers no request of the batch: a served `BLMOVE`, a slow script, a message.
 pub fn hold_replies(cx: &mut Context, batch: Option<&Batch<Command>>, unprompted: &[ConnId], had_script: bool) {
     let Context { engine, membership, connections, .. } = cx;
+    let told_offset = membership.take_told_offset();
     let Some(mut gate) = membership.commit(engine) else { return engine.store_mut().removals.clear() };
     let mut has_removals = false;
     engine.store_mut().removals.drain(|key| {
@@ -96,6 +110,11 @@ pub fn hold_replies(cx: &mut Context, batch: Option<&Batch<Command>>, unprompted
         // Any request can evict, and its own client is told of that among its replies.
         if has_removals && is_told_of_removals(engine, connections, part.conn) {
             barrier = barrier.max(gate.request(Access::Read(None)));
+        }
+        if !told_offset.is_empty()
+            && connections.get(part.conn).and_then(key_of).is_some_and(|key| told_offset.contains(&key))
+        {
+            barrier = barrier.max(gate.request(Access::Offset));
         }
         if !is_unprompted {
             hold(&mut gate, engine, connections, part.conn, barrier);

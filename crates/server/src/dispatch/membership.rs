@@ -33,6 +33,8 @@ pub struct Membership {
     stream_db: usize,
     /// A client may be blocked in `WAITAOF`.
     has_fsync_waiters: bool,
+    /// The clients that were told the commit offset since the commit gate last looked.
+    told_offset: Vec<ClientKey>,
     /// The process's rank for the kernel's OOM killer, which depends on the role.
     oom_score: OomScore,
 }
@@ -72,6 +74,7 @@ impl Membership {
             stream_client: None,
             stream_db: 0,
             has_fsync_waiters: false,
+            told_offset: Vec::new(),
             oom_score: OomScore::default(),
         }
     }
@@ -93,6 +96,15 @@ impl Membership {
     /// Moves the engine's changes into the log, for a caller that is about to read offsets or take a snapshot.
     pub fn catch_up(&mut self, engine: &mut Engine) {
         self.change(engine, |_, _| ());
+    }
+
+    /// See [`Member::read_offset`]. The running client gets the answer.
+    pub fn read_offset(&mut self, engine: &mut Engine) -> Option<member::ReadOffset> {
+        let answer = self.change(engine, |member, now| member.read_offset(now))?;
+        if answer.is_committed && !self.told_offset.contains(&engine.current()) {
+            self.told_offset.push(engine.current());
+        }
+        Some(answer)
     }
 
     /// The options have changed.
@@ -249,6 +261,12 @@ impl Membership {
         let now = self.update_member(engine);
         let boot_ms = if self.node.member().needs_boot_clock() { clock::boot_ms() } else { 0 };
         self.node.member_mut().commit(now, member::BootTime::from_ms(boot_ms), engine.local_effects())
+    }
+
+    /// The clients whose new replies tell the commit offset.
+    #[inline]
+    pub fn take_told_offset(&mut self) -> Vec<ClientKey> {
+        std::mem::take(&mut self.told_offset)
     }
 
     /// See [`Member::take_commit_wait_ns`].

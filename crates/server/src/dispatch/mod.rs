@@ -295,6 +295,11 @@ impl Dispatcher {
         }
     }
 
+    /// See [`gate::changes_by_stream`].
+    pub fn changes_by_stream<'a>(&'a self, connections: &'a Connections) -> impl Iterator<Item = Option<u64>> + 'a {
+        gate::changes_by_stream(&self.batch, connections)
+    }
+
     /// Keeps the bytes that did not run, answers protocol errors, and marks the connections that have replies.
     pub fn end_batch(&mut self, cx: &mut Context) {
         for part in &self.batch.parts {

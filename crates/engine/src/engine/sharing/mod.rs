@@ -27,6 +27,7 @@ use resp::Args;
 use shared::{Key, Kind, Reach, Record, Table, Value};
 use spec::Shares;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 
 /// What a server keeps of the users and options that its group shares.
 #[derive(Debug, Default)]
@@ -114,6 +115,15 @@ impl Sharing {
         self.own_values.clear();
     }
 
+    /// Whether all users but the local ones are as the table has them.
+    pub(super) fn has_group_users(&self) -> bool {
+        static MARKER: LazyLock<Key> = LazyLock::new(|| Key::marker(&Kind::User));
+        self.switches.users
+            && self.table.get(&MARKER).is_some_and(|marker| marker.value.is_some())
+            && self.adopted.is_empty()
+            && self.unapplied.keys().all(|key| matches!(key.kind, Kind::Option | Kind::Library))
+    }
+
     /// Whether the running command has made a change that the other shards must get.
     pub(super) fn has_untold_change(&self) -> bool {
         !self.shards.changed.is_empty()
@@ -128,7 +138,7 @@ impl Sharing {
         }
     }
 
-    fn is_local(&self, name: &[u8]) -> bool {
+    pub(super) fn is_local(&self, name: &[u8]) -> bool {
         self.switches.local_users.iter().any(|local| local.as_bytes() == name)
     }
 
@@ -283,6 +293,8 @@ impl Engine {
     /// The data has been replaced by a file's or a primary's, which has this table.
     pub fn replace_shared(&mut self, table: &Table) {
         self.sharing.libraries_may_differ = true;
+        // The table does not show that a user was removed and made again.
+        self.acl.removals += 1;
         if table.is_empty() {
             self.sharing.table.detach();
             return;

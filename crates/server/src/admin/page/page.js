@@ -12,6 +12,7 @@
  * @typedef {{kind: "silent" | "refused" | "unasked", text: string}} Failure
  * @typedef {{run_id: string, product: string, version: string, ops_per_s: number, memory_bytes: number, keys: number, quorum_state: string,
  *   quorum_epoch: number, shared_entries: number, watched_groups: number, watch: ?{primary: string, is_down: boolean, quorum: number},
+ *   local_reads: number, relayed_reads: {reason: string, reads: number}[],
  *   write_obstacle: ?string, finds_cluster_down: boolean, refusals: string[], events: Remembered[]}} Told
  * @typedef {{at_ms: number, name: string, primary: ?string, down_ms: ?number, reason: string, bytes: ?number, took_ms: ?number}} Remembered
  * @typedef {{primary: ?number, is_failed: boolean, slots: [first: number, last: number][]}} Shard
@@ -336,6 +337,13 @@ function heading(node, ...more) {
     node.is_own && make("span", "tag plain", "this one"));
 }
 
+/** What a replica has done with the reads of its primary-port. @param {Told} report */
+function reads({ local_reads, relayed_reads }) {
+  const relayed = relayed_reads.reduce((sum, { reads }) => sum + reads, 0);
+  const reasons = relayed_reads.map(({ reason, reads }) => `${reason} ${count(reads)}`);
+  return `reads: ${count(local_reads)} local, ${count(relayed)} relayed${relayed > 0 ? ` (${reasons.join(", ")})` : ""}`;
+}
+
 /** A server in the tree. */
 class Row {
   #ops = new Chart("commands/s", "--ops", 10);
@@ -363,6 +371,7 @@ class Row {
     if (report) facts.push(counted(report.keys, "key"), `${report.product} ${report.version}`);
     if (report && !["", "off"].includes(report.quorum_state)) facts.push(`${report.quorum_state}, epoch ${report.quorum_epoch}`);
     if (report?.shared_entries) facts.push(counted(report.shared_entries, "shared entry", "shared entries"));
+    if (link && report && (report.local_reads > 0 || report.relayed_reads.length > 0)) facts.push(reads(report));
     const drifts = picture.drifts.filter((drift) => drift.node === at).map((drift) => make("p", "trouble", departure(nodes, drift)));
     const shard = shards.findIndex(({ primary }) => primary === at);
     const swatch = shard >= 0 && make("span", "swatch");

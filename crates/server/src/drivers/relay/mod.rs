@@ -6,20 +6,23 @@
 //!   another relay's session ── this server does not serve ──► a report to that relay
 //! ```
 
+mod data;
 mod names;
 
 pub use names::Resolved;
 
-use crate::dispatch::{Context, sessions};
+use crate::dispatch::{Context, Membership, sessions};
 use crate::io::{Conn, Peer};
 use crate::listening::is_local;
 use crate::os::log::log;
 use crate::os::worker::LoopHandle;
+use data::ReplicaData;
 use engine::clients::sessions::Leaving;
 use engine::clients::{ClientFlags, ClientKey};
 use names::Names;
 use net::{ConnId, DataSlot, SendFlags};
-use relay::{Action, Arrival, Event, HostPort, Place, SessionId, SessionToken, Settings, View};
+use options::values::PrimaryPortReads;
+use relay::{Action, Arrival, Event, HostPort, Place, QUESTIONS, SessionId, SessionToken, Settings, View};
 use repl::ReplicationId;
 use std::collections::VecDeque;
 use std::io;
@@ -49,7 +52,7 @@ struct Sockets {
 }
 
 /// What the relay's view is made of, in a form that is cheap to compare: whether the server serves, its attempt to follow a primary,
-/// whether that has succeeded, its replication ID, and its commit quorum.
+/// whether that has succeeded, its replication ID, and its commit quorum. `reads` is here because it applies at once.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Sight {
     serves: bool,
@@ -57,6 +60,7 @@ struct Sight {
     is_linked: bool,
     history: ReplicationId,
     group: Option<u64>,
+    reads: PrimaryPortReads,
 }
 
 /// The state machine of `primary-port`, with the sockets of its sessions.
@@ -64,6 +68,8 @@ pub struct Relay {
     core: relay::Relay,
     names: Names,
     sessions: Vec<Option<Sockets>>,
+    /// The link over which local reads ask the primary.
+    questions: Link,
     /// The session of each link, by the link's index.
     owners: Vec<SessionId>,
     sight: Option<Sight>,
@@ -75,7 +81,15 @@ impl Relay {
     /// No session yet.
     pub fn new(threads: LoopHandle<Resolved>) -> Self {
         let (core, names) = (relay::Relay::default(), Names::new(threads));
-        Self { core, names, sessions: Vec::new(), owners: Vec::new(), sight: None, reported: VecDeque::new() }
+        Self {
+            core,
+            names,
+            sessions: Vec::new(),
+            questions: Link::None,
+            owners: Vec::new(),
+            sight: None,
+            reported: VecDeque::new(),
+        }
     }
 
     /// The state machine.
@@ -84,7 +98,20 @@ impl Relay {
         &self.core
     }
 
+    /// When the next round is due.
+    #[inline]
+    pub fn wake_ms(&self) -> Option<i64> {
+        if self.core.is_empty() { None } else { self.core.wake_ms().into_iter().chain(self.core.reads_wake_ms()).min() }
+    }
+
     // The steps of a round.
+
+    /// The batch has applied the stream from the offset `start` on, and has changed these keys.
+    pub fn note_stream(&mut self, membership: &Membership, start: u64, keys: impl Iterator<Item = Option<u64>>) {
+        if let Some(end) = data::position(membership) {
+            self.core.note_stream(start, end, keys);
+        }
+    }
 
     /// Moves sessions and follows the member. The commit gate must have seen all output, because what it does not hold leaves with them.
     #[inline]
@@ -99,7 +126,8 @@ impl Relay {
         let (now_ms, member) = (cx.engine.steady_ms(), &*cx.membership);
         let serves = cx.membership.serving_history().is_some();
         let (is_linked, history, group) = (member.is_linked(), member.history().id, cx.membership.group());
-        let sight = Sight { serves, attempt: member.attempt(), is_linked, history, group };
+        let reads = cx.engine.config().primary_port_reads;
+        let sight = Sight { serves, attempt: member.attempt(), is_linked, history, group, reads };
         if self.sight.replace(sight) != Some(sight) {
             let place = if serves { Place::Here } else { member.primary().cloned().map_or(Place::Unknown, Place::Via) };
             let view = View {
@@ -113,6 +141,8 @@ impl Relay {
         } else if self.core.wake_ms().is_some_and(|at_ms| now_ms >= at_ms) {
             self.core.tick(now_ms);
         }
+        self.run(cx);
+        self.core.advance_reads(now_ms, &mut ReplicaData { engine: cx.engine, membership: cx.membership });
         self.run(cx);
         for key in std::mem::take(&mut cx.engine.sessions_mut().moving) {
             let flags = cx.engine.clients().get(key).map(|client| client.flags).unwrap_or_default();
@@ -149,7 +179,9 @@ impl Relay {
             user: login.user,
             password: login.password,
             is_protected: config.protected_mode,
+            reads_locally: config.primary_port_reads == PrimaryPortReads::Local,
         });
+        self.core.note_user_removals(cx.engine.user_removals());
     }
 
     // Between the engine and the relay.
@@ -219,8 +251,13 @@ impl Relay {
         }
     }
 
-    fn sockets(&mut self, id: SessionId) -> &mut Sockets {
-        self.sessions[id].as_mut().expect("a session has its sockets")
+    /// The link of a session that is still there, or that of the questions.
+    fn link(&mut self, id: SessionId) -> Option<&mut Link> {
+        if id == QUESTIONS { Some(&mut self.questions) } else { Some(&mut self.sessions[id].as_mut()?.link) }
+    }
+
+    fn set_link(&mut self, id: SessionId, link: Link) {
+        *self.link(id).expect("a session has its sockets") = link;
     }
 
     /// Bytes have come from either side.
@@ -254,8 +291,8 @@ impl Relay {
         if let Err(error) = set {
             log!(Verbose, "Can't set options of a relay's socket: {error}");
         }
-        let Link::Connecting(_, address) = self.sockets(id).link else { return };
-        self.sockets(id).link = Link::Open { conn, address, is_shut: false };
+        let Some(&mut Link::Connecting(_, address)) = self.link(id) else { return };
+        self.set_link(id, Link::Open { conn, address, is_shut: false });
         self.report(cx, id, Event::Connected);
     }
 
@@ -276,8 +313,8 @@ impl Relay {
     /// A name has been resolved.
     pub fn resolved(&mut self, cx: &mut Context, resolved: Resolved) {
         let target = self.names.resolved(cx.engine.steady_ms(), resolved);
-        for id in 0..self.sessions.len() {
-            if matches!(&self.sessions[id], Some(Sockets { link: Link::Resolving(name), .. }) if *name == target) {
+        for id in (0..self.sessions.len()).chain([QUESTIONS]) {
+            if matches!(self.link(id), Some(Link::Resolving(name)) if *name == target) {
                 self.connect(cx, id, target.clone());
                 self.run(cx);
             }
@@ -316,11 +353,11 @@ impl Relay {
     fn connect(&mut self, cx: &mut Context, id: SessionId, target: HostPort) {
         let config = cx.engine.config();
         if cx.connections.len() as i64 >= config.maxclients.get() {
-            self.sockets(id).link = Link::None;
+            self.set_link(id, Link::None);
             return self.core.handle(cx.engine.steady_ms(), id, Event::NoRoom);
         }
         let Some(address) = self.names.find(cx.engine.steady_ms(), &target, cx.membership.group().is_some()) else {
-            self.sockets(id).link = Link::Resolving(target);
+            self.set_link(id, Link::Resolving(target));
             return;
         };
         let connector = cx.encryption.connector(config).map(|all| all.for_host(&target.0));
@@ -332,18 +369,18 @@ impl Relay {
             Ok((conn, address)) => {
                 self.owners.resize(self.owners.len().max(conn.index() + 1), 0);
                 self.owners[conn.index()] = id;
-                self.sockets(id).link = Link::Connecting(conn, address);
+                self.set_link(id, Link::Connecting(conn, address));
             }
             Err(why) => {
-                self.sockets(id).link = Link::None;
+                self.set_link(id, Link::None);
                 self.core.handle(cx.engine.steady_ms(), id, Event::LinkLost(&why));
             }
         }
     }
 
     fn disconnect(&mut self, cx: &mut Context, id: SessionId) {
-        let Some(sockets) = &mut self.sessions[id] else { return };
-        match std::mem::replace(&mut sockets.link, Link::None) {
+        let Some(link) = self.link(id) else { return };
+        match std::mem::replace(link, Link::None) {
             Link::Connecting(conn, address) => {
                 self.names.failed(address);
                 cx.discard(conn);
@@ -362,10 +399,26 @@ impl Relay {
         self.run(cx);
     }
 
+    fn send_questions(&mut self, cx: &mut Context) {
+        let (Link::Open { conn: link, .. }, true) = (&self.questions, self.core.has_questions()) else { return };
+        match cx.connections.get_mut(*link).filter(|conn| !conn.is_sending()) {
+            Some(conn) => {
+                let mut questions = conn.take_spare();
+                self.core.take_questions(&mut questions);
+                cx.connections.send(*link, questions, QUIETLY);
+            }
+            None => cx.connections.net_mut().want_completions(),
+        }
+    }
+
     /// Sends what waits on either side, and reads a side only while the other one keeps up.
     fn tend(&mut self, cx: &mut Context, id: SessionId) {
+        if id == QUESTIONS {
+            return self.send_questions(cx);
+        }
         let (core, connections) = (&mut self.core, &mut *cx.connections);
         let Some(sockets) = self.sessions[id].as_mut().filter(|_| core.has(id)) else { return };
+        core.sort_requests(cx.engine.steady_ms(), id, &ReplicaData { engine: cx.engine, membership: cx.membership });
         let client = sockets.client;
         if core.has_replies(id)
             && let Some(conn) = connections.get_mut(client).filter(|conn| !conn.is_sending())

@@ -136,6 +136,28 @@ pub(super) fn clients(source: Source, out: &mut Snapshot) {
             "relay_timed_out_clients" => counts.timed_out,
                 Counter "rekindle_relay_timed_out_clients_total": "Clients that were closed after primary-port-timeout.";
         );
+        local_reads(source.services.relay.core().read_counts(), out);
+    }
+}
+
+fn local_reads(counts: relay::ReadCounts, out: &mut Snapshot) {
+    const REASON: Labels = &[("reason", RECORD_ID)];
+    rows!(out,
+        "local_reads" => counts.local,
+            Counter "rekindle_local_reads_total": "Reads of primary-port that this replica has answered from its own data.";
+        "relayed_reads" => counts.relayed.iter().sum::<u64>();
+        "local_read_questions" => counts.questions,
+            Counter "rekindle_local_read_questions_total": "How often this replica has asked the primary for its offset.";
+        "local_read_untold_accesses" => counts.untold_accesses,
+            Counter "rekindle_local_read_untold_accesses_total": "Accesses to keys that the primary was not told of, because a batch was full.";
+    );
+    for (reason, count) in relay::Reason::ALL.into_iter().zip(counts.relayed) {
+        out.record("relayed_reads_", reason.word(), |out| {
+            rows!(out,
+                "reads" => count,
+                    Counter "rekindle_relayed_reads_total" by REASON: "Reads that were relayed although primary-port-reads is local.";
+            );
+        });
     }
 }
 

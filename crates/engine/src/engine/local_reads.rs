@@ -1,0 +1,249 @@
+//! The engine's part in `primary-port-reads local`. A replica runs a read for a session that is no client of its own, and the primary
+//! states its terms. The rules for when that may happen are in the crate `relay`.
+
+use super::handlers::{Handlers, Run};
+use super::{Conditions, Engine};
+use crate::clients::pause::Holder;
+use crate::clients::sessions::NO_TOUCH_SWITCH;
+use crate::commands::{Call, Handler};
+use crate::store::{Lookup, Reader};
+use crate::table::Command;
+use crate::table::request::Request;
+use acl::rules::is_user_name;
+use acl::{User, UserId};
+use keyspace::ValueRef;
+use options::values::MaxMemoryPolicy;
+use relay::{Kind, Login, Read, Reason, Terms, Trust, UsedKey};
+use resp::{Args, Out, Protocol};
+use spec::Flags;
+use std::sync::LazyLock;
+
+/// A key that expires within this time by either clock is left to the primary, milliseconds. The time covers a slow round and small steps
+/// of a clock.
+const EXPIRY_MARGIN_MS: i64 = 100;
+
+/// The reads whose replies follow from the values of the keys that they name. Any other is relayed, so a new command is safe by default.
+const READS_OF_VALUES: &str = "bitcount bitfield_ro bitpos digest geodist geohash geopos georadius_ro georadiusbymember_ro geosearch get \
+    getbit getrange hexists hexpiretime hget hgetall hlen hmget hpexpiretime hstrlen lcs lindex llen lpos lrange mget scard sdiff sinter \
+    sintercard sismember smembers smismember strlen substr sunion xlen xrange xrevrange zcard zcount zdiff zinter zintercard zlexcount \
+    zmscore zrange zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscore zunion";
+/// The same for the reads that do not count as an access to their keys.
+const READS_ABOUT_KEYS: &str = "exists expiretime pexpiretime type";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Local {
+    Never,
+    Value,
+    AboutKey,
+}
+
+fn local(command: &Command) -> Local {
+    static BY_INDEX: LazyLock<Vec<Local>> = LazyLock::new(|| {
+        let table = &Handlers::of_server().table;
+        let mut all = vec![Local::Never; table.indices];
+        for (names, local) in [(READS_OF_VALUES, Local::Value), (READS_ABOUT_KEYS, Local::AboutKey)] {
+            for name in names.split(' ') {
+                let command = table.find_full(name.as_bytes()).expect("a local read is in the table");
+                all[usize::from(command.index)] = local;
+            }
+        }
+        all
+    });
+    BY_INDEX[usize::from(command.index)]
+}
+
+impl Engine {
+    // On a replica.
+
+    /// Whether a session's request is a read, and whether a replica can answer it.
+    pub fn kind_of_request(&self, args: &Args) -> Kind {
+        match self.table.resolve_plain(args).or_else(|| self.table.resolve(args).ok()) {
+            Some(command) if local(command) != Local::Never => Kind::LocalRead,
+            Some(command) if command.flags.has(Flags::READONLY) => Kind::RelayedRead,
+            Some(_) | None => Kind::Other,
+        }
+    }
+
+    /// Whether the data and the users are those of the primary, as of the stream's offset.
+    ///
+    /// # Errors
+    /// Why they may not be.
+    pub fn may_read_locally(&self) -> Result<(), Reason> {
+        let is_changing = Conditions::LOADING | Conditions::ASYNC_LOADING | Conditions::RECEIVING | Conditions::SCRIPT;
+        if self.conditions.any(is_changing | Conditions::NO_QUORUM) || self.store.has_own_changes {
+            return Err(Reason::Replica);
+        }
+        self.has_group_rights()
+    }
+
+    fn has_group_rights(&self) -> Result<(), Reason> {
+        if self.sharing.has_group_users() && self.renamed.is_empty() { Ok(()) } else { Err(Reason::Users) }
+    }
+
+    /// A number that changes whenever a user may have been removed.
+    pub fn user_removals(&self) -> u64 {
+        self.acl.removals
+    }
+
+    /// Runs a [`Kind::LocalRead`] while no client runs, appends its reply, and reports its keys.
+    ///
+    /// # Errors
+    /// If the primary has to answer. Nothing has run then.
+    pub fn read_locally(
+        &mut self,
+        Read { args, state, is_vouched_for, primary_ms }: Read,
+        replies: &mut Vec<u8>,
+        used: &mut dyn FnMut(UsedKey),
+    ) -> Result<(), Reason> {
+        let command = self.table.resolve(args).map_err(|_| Reason::Command)?;
+        let request = Request::new(command, args);
+        let is_allowed = |user: &User| user.is_unlimited() || user.check(&request.for_acl()).is_ok();
+        // The primary words the refusal, and notes it in its `ACL LOG`.
+        if !is_vouched_for && !self.shared_user(&state.login).is_some_and(is_allowed) {
+            return Err(Reason::Users);
+        }
+        if state.db >= self.store.keyspace.databases() {
+            return Err(Reason::Replica);
+        }
+        let no_touch = state.switches.contains(&NO_TOUCH_SWITCH);
+        let counts_access = local(command) == Local::Value && !no_touch;
+        let horizon_ms = primary_ms.max(self.store.now_ms).saturating_add(EXPIRY_MARGIN_MS);
+        let mut look_at = |name: &[u8]| {
+            let hash = self.store.keyspace.hash(name);
+            let entry = self.store.keyspace.db(state.db).get_hashed(hash, name);
+            if entry.and_then(first_expiry_ms).is_some_and(|at_ms| at_ms <= horizon_ms) {
+                return Err(Reason::Expiry);
+            }
+            used(UsedKey { name, hash, is_access: counts_access && entry.is_some() });
+            Ok(())
+        };
+        if command.spec.has_single_key() {
+            look_at(&args[usize::from(command.first_key)])?;
+        } else if request.keys().is_empty() {
+            return Err(Reason::Command);
+        } else {
+            for key in request.keys() {
+                look_at(&args[key.at])?;
+            }
+        }
+        let mut out = Out::new(if state.is_resp3 { Protocol::V3 } else { Protocol::V2 });
+        out.buf = std::mem::take(replies);
+        (self.store.db, self.store.no_touch) = (state.db, no_touch);
+        self.run_without_client(command, args, &mut out);
+        self.store.no_touch = false;
+        *replies = out.buf;
+        Ok(())
+    }
+
+    /// The user of a session, if it is the group's on this server.
+    fn shared_user(&self, login: &Login) -> Option<&User> {
+        let users = &self.acl.users;
+        let id = match login {
+            // Only the primary knows whether it still admits a session from the time when no password was needed.
+            Login::Anonymous => users.default_user().is_open().then_some(UserId::DEFAULT)?,
+            Login::Password { user, .. } | Login::Certificate(user) => users.find(user)?,
+        };
+        (!self.sharing.is_local(users.name(id))).then(|| users.get(id))
+    }
+
+    fn run_without_client(&mut self, command: &'static Command, args: &Args, out: &mut Out) {
+        assert!(self.clients.caller().is_none(), "no client runs beside a local read");
+        let Run::Data(Handler::Read(handler)) = self.handlers[usize::from(command.index)] else {
+            unreachable!("a local read cannot change the data");
+        };
+        let began_ns = self.clock.now_ns();
+        self.clients.running = Some(command);
+        let reader = Reader::new(&mut self.store);
+        let result = handler(&mut Call::new(reader, out, &self.config, &mut self.rng, &mut self.clients), args);
+        self.clients.running = None;
+        if let Err(error) = &result {
+            self.stats.count_error(error.code());
+            out.error(error.text());
+        }
+        self.stats.command_ran(command.index, self.clock.now_ns().saturating_sub(began_ns), result.is_err());
+        self.propagate_apart();
+    }
+
+    // On the primary.
+
+    /// What replicas have to observe in their local reads.
+    ///
+    /// # Errors
+    /// If they may answer no read now.
+    pub fn terms_of_local_reads(&self) -> Result<Terms, Reason> {
+        // A session's own read would wait here, for the script or for the next primary.
+        let is_paused_by = |holder| self.pause.is_held_by(holder, self.clock.steady_ms);
+        if self.script_suspended() || is_paused_by(Holder::Failover) || is_paused_by(Holder::Sentinel) {
+            return Err(Reason::Primary);
+        }
+        self.has_group_rights()?;
+        let local_users =
+            self.config.replicate_acl_local.0.iter().map(String::as_bytes).filter(|name| is_user_name(name));
+        Ok(Terms {
+            idle_ms: self.config.timeout.get().saturating_mul(1000),
+            wants_accesses: evicts_by_reads(self.config.maxmemory_policy),
+            user_removals: self.acl.removals,
+            local_users: local_users.map(|name| (self.trust_in(name), name.to_vec())).collect(),
+        })
+    }
+
+    fn trust_in(&self, name: &[u8]) -> Trust {
+        match self.acl.users.find(name).map(|id| self.acl.users.get(id)).filter(|user| user.is_unlimited()) {
+            None => Trust::Nobody,
+            Some(user) if user.is_open() => Trust::Anybody,
+            Some(_) => Trust::LoggedIn,
+        }
+    }
+
+    /// A replica has read this key for a session.
+    pub fn note_local_read(&mut self, db: usize, key: &[u8]) {
+        if db >= self.store.keyspace.databases() {
+            return;
+        }
+        let own_db = std::mem::replace(&mut self.store.db, db);
+        // A lookup would remove a key that has expired, and this request's reply does not wait for that change.
+        if self.store.kept(key).is_some_and(|entry| !self.store.is_expired(entry)) {
+            self.store.lookup(key, Lookup::Write);
+        }
+        self.store.db = own_db;
+    }
+}
+
+/// When a key or the first of its fields expires, or an earlier time.
+fn first_expiry_ms(entry: keyspace::EntryRef) -> Option<i64> {
+    let of_fields = if let ValueRef::Hash(hash) = entry.value() { hash.expiry_bound() } else { None };
+    entry.expire_at().into_iter().chain(of_fields).min()
+}
+
+fn evicts_by_reads(policy: MaxMemoryPolicy) -> bool {
+    use MaxMemoryPolicy::*;
+    match policy {
+        AllKeysLru | VolatileLru | AllKeysLfu | VolatileLfu => true,
+        AllKeysLrm | VolatileLrm | AllKeysRandom | VolatileRandom | VolatileTtl | NoEviction => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_local_read_has_keys_and_a_handler_that_cannot_write_or_wait() {
+        let Handlers { table, runs } = Handlers::of_server();
+        let all: Vec<&Command> = table.iter_all().filter(|command| local(command) != Local::Never).collect();
+        assert!(all.len() > 50);
+        for command in all {
+            assert!(matches!(runs[usize::from(command.index)], Run::Data(Handler::Read(_))), "{command:?}");
+            assert!(!command.spec.keys.is_empty() && !command.flags.has(Flags::MAY_REPLICATE), "{command:?}");
+        }
+    }
+
+    #[test]
+    fn the_manual_names_every_read_that_is_relayed() {
+        let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/local-reads.md")).unwrap();
+        let is_relayed = |command: &&Command| command.flags.has(Flags::READONLY) && local(command) == Local::Never;
+        let names = Handlers::of_server().table.iter_all().filter(is_relayed).map(|command| command.spec.name);
+        let is_named = |name: &&str| page.contains(&format!("`{}", name.split('|').next().unwrap().to_uppercase()));
+        assert_eq!(names.filter(|name| !is_named(name)).collect::<Vec<_>>(), [""; 0]);
+    }
+}
