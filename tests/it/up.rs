@@ -395,6 +395,26 @@ fn with_a_quorum_a_primary_that_is_cut_off_under_load_loses_no_acknowledged_writ
 }
 
 #[test]
+fn its_replicas_answer_reads_on_request_and_the_picture_counts_them() {
+    let (port, page, reads) = (free_range(6), free_range(3), free_range(3));
+    let (page_text, reads_text) = (page.to_string(), reads.to_string());
+    let mut command = up(port, &["--plain", "--seconds", "60", "--page", &page_text, "--local-reads", &reads_text]);
+    let mut running = Running(command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap());
+    let mut lines = BufReader::new(running.0.stdout.take().unwrap()).lines();
+    assert!(lines.nth(2).unwrap().unwrap().contains(&format!("127.0.0.1:{reads} ")));
+    let mut session = Client::tcp(reads + 2).unwrap();
+    session.call(&["SCAN", "0"]);
+    wait_until(PATIENCE, || {
+        session.call(&["GET", "k"]);
+        let picture = crate::it::monitoring::get(page, "/topology").1;
+        let mut counts = picture.split(r#""local_reads":"#).skip(1);
+        counts.any(|rest| !rest.starts_with('0')) && picture.contains(r#"{"reason":"command","reads":1}"#)
+    });
+    let metrics = crate::it::monitoring::get(page + 2, "/metrics").1;
+    assert!(metrics.contains("rekindle_relayed_reads_total{reason=\"command\"} 1\n"), "{metrics}");
+}
+
+#[test]
 fn it_serves_the_live_picture_on_request_and_names_its_address() {
     let (port, page) = (free_range(6), free_range(3));
     let mut command = up(port, &["--plain", "--seconds", "60", "--page", &page.to_string()]);

@@ -32,6 +32,8 @@ config: ""
 # Whether ACL SETUSER and CONFIG SET on the primary reach all pods and outlast restarts, and the pods follow a new password in the Secret.
 # auto is true for a new release, and false for one whose volumes were made without it.
 sharing: auto
+# Whether replicas answer the reads that come to them through the Service, without being stale. It needs sharing.
+localReads: false
 
 auth:
   # A Secret with the key `password`, for the user `default`. Without one the chart makes a password, and keeps it through upgrades.

@@ -104,6 +104,8 @@ fn values_that_cannot_work_are_refused_with_their_name() {
         ("config=appendonly no", "the option appendonly"),
         ("config=replicate-acl yes", "the option replicate-acl"),
         ("sharing=sometimes", "sharing"),
+        ("localReads=true,sharing=false", "localReads needs sharing"),
+        ("localReads=true,layout=cluster", "localReads needs sharing"),
         ("tls.authClients=true", "needs tls.existingSecret"),
         ("drainSeconds=50", "terminationGracePeriodSeconds"),
     ] {

@@ -101,6 +101,10 @@ pub struct Options {
     #[arg(long, value_name = "PORT", num_args = 0..=1, default_missing_value = "9121")]
     #[arg(value_parser = clap::value_parser!(u16).range(1..))]
     page: Option<u16>,
+    /// Give each server a primary-port on which it answers reads itself: the first server this port, and the others the ports after it.
+    #[arg(long, value_name = "PORT", num_args = 0..=1, default_missing_value = "7379", conflicts_with = "cluster")]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..))]
+    local_reads: Option<u16>,
     /// Print plain lines even on a terminal.
     #[arg(long)]
     plain: bool,
@@ -145,6 +149,11 @@ impl Options {
     /// The admin port of the server at `port`, if there is one.
     fn page_port(&self, port: u16) -> Option<u16> {
         self.page?.checked_add(port - self.port)
+    }
+
+    /// The `primary-port` of the server at `port`, if there is one.
+    fn reads_port(&self, port: u16) -> Option<u16> {
+        self.local_reads?.checked_add(port - self.port)
     }
 
     /// Where the live picture is. The second server shows it, because the first is the one that people make fail.
@@ -197,10 +206,17 @@ fn run(options: &Options) -> Result<(), Error> {
         })
     });
     let mut listeners = listeners.collect::<Result<Vec<_>, Error>>()?;
-    for (_, port) in planned.iter().filter(|(service, _)| *service == Service::Server && options.page.is_some()) {
-        let (option, port) = ("--page", options.page_port(*port));
-        let port = port.ok_or(Error::PortsTooHigh { option })?;
-        listeners.push(TcpListener::bind(("127.0.0.1", port)).map_err(|error| Error::Port { port, option, error })?);
+    for (_, port) in planned.iter().filter(|(service, _)| *service == Service::Server) {
+        let page = options.page.map(|_| ("--page", options.page_port(*port)));
+        let reads = options.local_reads.map(|_| ("--local-reads", options.reads_port(*port)));
+        for (option, port) in page.into_iter().chain(reads) {
+            let port = port.ok_or(Error::PortsTooHigh { option })?;
+            listeners.push(TcpListener::bind(("127.0.0.1", port)).map_err(|error| Error::Port {
+                port,
+                option,
+                error,
+            })?);
+        }
     }
     drop(listeners);
     // Socket paths must be short, so the sockets are not in the requested folder.
@@ -318,6 +334,11 @@ impl Display {
         };
         plain::print(&format!("primary 127.0.0.1:{}, {others}; Ctrl-C stops them", options.port))?;
         print_page_address(options)?;
+        if let Some(port) = options.local_reads {
+            plain::print(&format!(
+                "each port from 127.0.0.1:{port} on leads to the primary, and its server answers the reads"
+            ))?;
+        }
         Ok(Self::Plain { next: PERIOD })
     }
 

@@ -122,6 +122,7 @@ pub fn prepare(options: &Options, planned: &[(Service, u16)], base: &Path) -> Re
             };
             match service {
                 Service::Server => {
+                    let text = with_local_reads(text, options, *port);
                     fs::write(&file, with_setting(&text, "admin-port ", options.page_port(*port).unwrap_or(0)))
                 }
                 Service::Sentinel => fs::write(&file, text),
@@ -164,6 +165,18 @@ fn with_cluster_settings(file: String, options: &Options, port: u16) -> String {
     cluster::settings(options, port)
         .iter()
         .fold(file, |file, (name, value)| with_setting(&file, &format!("{name} "), value))
+}
+
+/// A server's file with the ports of `--local-reads`, or without those of an earlier run.
+fn with_local_reads(file: String, options: &Options, port: u16) -> String {
+    const LOCAL: &str = "primary-port-reads local";
+    let own = options.reads_port(port);
+    if own.is_none() && !file.lines().any(|line| line == LOCAL) {
+        return file;
+    }
+    let file = with_setting(&file, "primary-port ", own.filter(|_| !options.tls).unwrap_or(0));
+    let file = with_setting(&file, "tls-primary-port ", own.filter(|_| options.tls).unwrap_or(0));
+    with_setting(&file, "primary-port-reads ", if own.is_some() { "local" } else { "primary" })
 }
 
 /// A file in which the line that begins with `setting` has this value.

@@ -14,6 +14,9 @@
 {{- if not (regexMatch "^[a-z][a-z0-9-]*$" $name) -}}
   {{- fail "The release's name must begin with a letter and have no dot, as the name of a Service must" -}}
 {{- end -}}
+{{- if and .Values.localReads (or (eq .Values.layout "cluster") (eq (toString .Values.sharing) "false")) -}}
+  {{- fail "localReads needs sharing, and another layout than cluster" -}}
+{{- end -}}
 {{- if and .Values.tls.authClients (not .Values.tls.existingSecret) -}}
   {{- fail "tls.authClients needs tls.existingSecret" -}}
 {{- end -}}

@@ -35,6 +35,9 @@ data:
     {{- else }}
     {{ if $tls }}tls-{{ end }}primary-port 6380
     primary-port-timeout {{ add .Values.failoverAfterMs 10000 }}
+    {{- if .Values.localReads }}
+    primary-port-reads local
+    {{- end }}
     {{- if eq .Values.layout "sentinel" }}
     sentinel-hint {{ .Values.sentinel.primaryName }}{{ range until (int .Values.replicas) }} {{ $name }}-{{ . }}.{{ include "rekindle.domain" $ }}:26379{{ end }}
     {{- else }}
