@@ -169,6 +169,14 @@ enum Run {
         #[arg(long, value_delimiter = ',')]
         only: Vec<runs::relay::Row>,
     },
+    /// What the primary saves when replicas answer the reads of primary-port
+    Reads {
+        #[command(flatten)]
+        common: Common,
+        /// Only these rows
+        #[arg(long, value_delimiter = ',')]
+        only: Vec<runs::reads::Row>,
+    },
     /// CPU per request over encrypted connections
     Tls(Common),
     /// What it costs a sentinel to watch 100 primaries
@@ -297,6 +305,7 @@ fn measure(name: &str, run: Run, limit: Option<Duration>) -> Result<Vec<Figure>>
         Run::Failover { common, only } => runs::failover::run(&plan(common)?, &only),
         Run::Quorum { common, only } => runs::quorum::run(&plan(common)?, &only),
         Run::Cluster { common, only } => runs::cluster::run(&plan(common)?, &only),
+        Run::Reads { common, only } => runs::reads::run(&plan(common)?, &only).map(no_figures),
         Run::Relay { common, only } => runs::relay::run(&plan(common)?, &only).map(no_figures),
         Run::Growth { common, only } => runs::growth::run(&plan(common)?, &only).map(no_figures),
         Run::Instructions { common, only, copies } => {

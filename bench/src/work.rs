@@ -53,6 +53,8 @@ pub struct Work {
     holes: Vec<(usize, Number)>,
     rng: Rng,
     count: u64,
+    /// One request in so many, at random, is of this other work.
+    mixed: Option<(Box<Work>, u64)>,
 }
 
 /// The mark of a hole in the words of a command.
@@ -92,12 +94,20 @@ impl Work {
             holes: holes.into_iter().zip(numbers.iter().copied()).collect(),
             rng: Rng::new(1),
             count: 0,
+            mixed: None,
         }
     }
 
     /// The same work with other random numbers.
     pub fn seeded(mut self, seed: u64) -> Work {
         self.rng = Rng::new(seed);
+        self
+    }
+
+    /// The same work, in which `other` takes the place of one request in `one_in`.
+    pub fn mixed_with(mut self, other: Work, one_in: u64) -> Work {
+        assert_eq!(self.answers, other.answers, "a batch has a known number of answers");
+        self.mixed = Some((Box::new(other), one_in));
         self
     }
 
@@ -109,6 +119,11 @@ impl Work {
     /// Appends the next request.
     #[inline]
     pub fn write(&mut self, out: &mut Vec<u8>) {
+        if let Some((other, one_in)) = &mut self.mixed
+            && self.rng.below(*one_in) == 0
+        {
+            return other.write(out);
+        }
         let base = out.len();
         out.extend_from_slice(&self.form);
         for &(at, number) in &self.holes {

@@ -14,14 +14,14 @@ use crate::zipf::Zipf;
 use anyhow::{Context, Result, ensure};
 use std::time::{Duration, Instant};
 
-const MAXMEMORY_MB: u64 = 32;
-const KEYS: u64 = 10_000_000;
+pub(super) const MAXMEMORY_MB: u64 = 32;
+pub(super) const KEYS: u64 = 10_000_000;
 /// That of YCSB's workloads.
-const EXPONENT: f64 = 0.99;
+pub(super) const EXPONENT: f64 = 0.99;
 const VALUE: [u8; 64] = [b'x'; 64];
 /// The `GET`s that fill the cache, and those that count.
-const WARM_UP: u64 = 2_000_000;
-const COUNTED: u64 = 1_000_000;
+pub(super) const WARM_UP: u64 = 2_000_000;
+pub(super) const COUNTED: u64 = 1_000_000;
 const BATCH: usize = 100;
 /// The time for a batch, which gives 100,000 `GET`s a second.
 const STEP: Duration = Duration::from_millis(1);
@@ -32,11 +32,12 @@ struct Outcome {
     resident_mb: f64,
 }
 
-/// Asks for these keys, stores those that are missing, and returns the number of hits.
-fn use_cache(control: &mut Control, ranks: &[u64]) -> Result<usize> {
+/// Asks for these keys, stores those that are missing, and returns the number of hits. The connections take turns.
+pub(super) fn use_cache(controls: &mut [Control], ranks: &[u64]) -> Result<usize> {
     let (began, mut hits, mut requests) = (Instant::now(), 0, Vec::new());
     let mut due = began;
-    for batch in ranks.chunks(BATCH) {
+    for (turn, batch) in ranks.chunks(BATCH).enumerate() {
+        let control = &mut controls[turn % controls.len()];
         std::thread::sleep(due.saturating_duration_since(Instant::now()));
         due += STEP;
         let keys: Vec<String> = batch.iter().map(|rank| format!("key:{rank:012}")).collect();
@@ -62,9 +63,9 @@ fn use_cache(control: &mut Control, ranks: &[u64]) -> Result<usize> {
 fn measure(product: &Product, maxmemory: &str, warm_up: &[u64], counted: &[u64]) -> Result<Outcome> {
     let server = product.start(&["--maxmemory", maxmemory, "--maxmemory-policy", "allkeys-lru"])?;
     let mut control = server.control()?;
-    use_cache(&mut control, warm_up)?;
+    use_cache(std::slice::from_mut(&mut control), warm_up)?;
     ensure!(control.info("stats", "evicted_keys")?.parse::<u64>()? > 0, "the warm-up did not fill the cache");
-    let hits = use_cache(&mut control, counted)?;
+    let hits = use_cache(std::slice::from_mut(&mut control), counted)?;
     Ok(Outcome {
         hit_percent: 100.0 * hits as f64 / counted.len() as f64,
         keys: control.ask("DBSIZE")?.parse()?,

@@ -14,6 +14,7 @@ pub mod memory;
 pub mod messaging;
 pub mod page;
 pub mod quorum;
+pub mod reads;
 pub mod relay;
 pub mod replicas;
 mod results;

@@ -1,6 +1,6 @@
 //! The cluster tests that redis-py and redis-rs publish with their packages. What passes with Redis has to pass with Rekindle.
 //!
-//! `compare.py` fetches and runs them. Each suite takes minutes.
+//! `compare.py` fetches and runs them, and `local_reads.py` runs others of redis-py's through `primary-port`. Each suite takes minutes.
 
 use super::JOBS;
 use crate::support::{have, program};
@@ -8,12 +8,16 @@ use std::path::Path;
 use std::process::Command;
 
 fn passes_as_with_redis(suite: &str) {
+    run("compare.py", &[suite], suite);
+}
+
+fn run(script: &str, arguments: &[&str], suite: &str) {
     if !["python3", "redis-server", "redis-cli", "unshare", "ip"].into_iter().all(have) {
         return;
     }
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("suite-{suite}"));
     let mut command = Command::new("timeout");
-    command.args(["3600", "python3", &format!("{JOBS}/suites/compare.py"), suite]).arg(folder).arg(program());
+    command.args(["3600", "python3", &format!("{JOBS}/suites/{script}")]).args(arguments).arg(folder).arg(program());
     assert!(command.status().unwrap().success());
 }
 
@@ -27,4 +31,10 @@ fn the_cluster_tests_of_redis_py_pass() {
 #[ignore = "runs in .ci/nightly"]
 fn the_cluster_tests_of_redis_rs_pass() {
     passes_as_with_redis("redis-rs");
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn the_tests_of_redis_py_end_the_same_with_local_reads() {
+    run("local_reads.py", &[], "local-reads");
 }

@@ -38,12 +38,12 @@ fn free_port() -> Result<u16> {
 }
 
 /// Starts a server, and returns it with its `primary-port`.
-fn start(product: &Product, options: &[&str]) -> Result<(Server, u16)> {
+pub(super) fn start(product: &Product, options: &[&str]) -> Result<(Server, u16)> {
     let port = free_port()?;
     Ok((product.start(&[options, &["--primary-port", &port.to_string()]].concat())?, port))
 }
 
 /// The last cell of a row.
-fn verdict(value: f64, target: f64) -> String {
+pub(super) fn verdict(value: f64, target: f64) -> String {
     format!("{target}: {}", if value <= target { "met" } else { "MISSED" })
 }
