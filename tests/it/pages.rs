@@ -37,6 +37,11 @@ fn one_address_reaches_the_primary_as_documented() {
 }
 
 #[test]
+fn replicas_answer_reads_as_documented() {
+    follow(&Shell::start(), "docs/local-reads.md");
+}
+
+#[test]
 fn a_group_gets_tls_users_the_aof_and_three_sentinels_as_documented() {
     if have("openssl") {
         follow(&Shell::start(), "docs/tls.md");

@@ -139,7 +139,8 @@ fn run(habit: Habit, first_host: usize, shared: &Shared) -> Vec<Call> {
     let mut attempt = first_host;
     while !shared.stop.load(Relaxed) {
         let host = if shared.uses_sentinels { find_primary(attempt) } else { Some(attempt % 3) };
-        attempt += 1;
+        // With one address any server will do, and each must keep its readers.
+        attempt += usize::from(shared.one_address.is_none());
         if let Some(host) = host
             && let Ok(mut client) = reach(host, shared.one_address.unwrap_or(SERVER))
             && is_primary(&mut client)

@@ -4,7 +4,7 @@ use super::history::History;
 use super::load::HOSTS;
 use super::round::{ALL, Round, others, rounds};
 use crate::faults::world::SERVER;
-use crate::support::{PATIENCE, client, wait_until};
+use crate::support::{PATIENCE, client, holds_within, wait_until};
 
 const LOCAL: &[&str] = &["primary-port 7000", "primary-port-reads local", "replicate-acl yes"];
 
@@ -22,7 +22,12 @@ fn count(round: &Round, hosts: &[usize], field: &str) -> u64 {
 #[track_caller]
 fn wait_for_local_reads(round: &Round, hosts: &[usize]) {
     let before = count(round, hosts, "local_reads");
-    wait_until(PATIENCE, || count(round, hosts, "local_reads") >= before + 100);
+    let has_read = holds_within(PATIENCE, || count(round, hosts, "local_reads") >= before + 100);
+    assert!(
+        has_read,
+        "{:#?}",
+        ALL.map(|host| round.world.call(host, SERVER, &["INFO", "clients"]).map(|reply| client::text(&reply)))
+    );
 }
 
 fn with_local_reads(name: &str, fault: impl Fn(&mut Round)) {
