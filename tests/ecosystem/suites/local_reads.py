@@ -16,8 +16,8 @@ HERE = Path(__file__).resolve().parent
 NAMES = ["commands", "encoding", "hash", "lock", "monitor", "pipeline", "pubsub", "scripting", "function"]
 FILES = [f"tests/test_{name}.py" for name in NAMES] + ["tests/test_asyncio/test_commands.py"]
 PRIMARY, REPLICA, ONE_ADDRESS = "7001", "7002", "6379"
-# The tests that need the primary to see each read.
-DIFFERENT = re.compile(r"test_monitor\.py|test_slowlog_get")
+# The tests that look for a read in MONITOR or in the slow log.
+DIFFERENT = re.compile(r"test_monitor\.py|test_watch_(exec_no|reset)_unwatch|test_slowlog_get")
 
 
 def ask(port, *command):
