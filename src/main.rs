@@ -6,7 +6,7 @@ mod manuals;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
-use tools::{benchmark, cli, data, diff, doctor, migrate, top, up};
+use tools::{archive, benchmark, cli, data, diff, doctor, migrate, top, up};
 
 #[global_allocator]
 static ALLOCATOR: sys::allocator::Reporting<tikv_jemallocator::Jemalloc> =
@@ -22,6 +22,7 @@ Commands:
   check-rdb     read an RDB file and say whether it is good
   check-aof     read an append-only file, say whether it is good, and repair its end
   backup        copy a running server's data into an RDB file
+  archive       back up a server, a group or a cluster continuously, and examine that backup
   restore       build a data directory from a backup, or from an append-only file up to a point in time
   doctor        examine a whole group or cluster, and say what is wrong and how to cure it
   diff          list the keys that differ between two servers
@@ -36,7 +37,7 @@ so do links for the other commands.
 Try: rekindle help COMMAND; rekindle --version
 ";
 
-const COMMANDS: [&str; 17] = [
+const COMMANDS: [&str; 18] = [
     "server",
     "sentinel",
     "cli",
@@ -44,6 +45,7 @@ const COMMANDS: [&str; 17] = [
     "check-rdb",
     "check-aof",
     "backup",
+    "archive",
     "restore",
     "doctor",
     "diff",
@@ -111,6 +113,7 @@ fn run(command: &str, args: &[OsString]) -> ExitCode {
         "check-rdb" => data::check_rdb::main(args),
         "check-aof" => data::check_aof::main(args),
         "backup" => data::backup::main(args),
+        "archive" => archive::main(args),
         "restore" => data::restore::main(args),
         "doctor" => doctor::main(args),
         "diff" => diff::main(args),

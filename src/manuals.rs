@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::{fs, io};
-use tools::{benchmark, cli, data, diff, doctor, migrate, top, up};
+use tools::{archive, benchmark, cli, data, diff, doctor, migrate, top, up};
 
 /// Writes man pages, and completions for bash, zsh and fish.
 #[derive(Parser, Debug)]
@@ -61,6 +61,7 @@ fn write_all(folder: &Path) -> io::Result<()> {
         (data::check_rdb::Options::command().name("check-rdb"), None),
         (data::check_aof::Options::command().name("check-aof"), None),
         (data::backup::Options::command().name("backup"), None),
+        (archive::Options::command().name("archive"), None),
         (data::restore::Options::command().name("restore"), None),
         (doctor::Options::command().name("doctor"), None),
         (diff::Options::command().name("diff"), None),

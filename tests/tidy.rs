@@ -10,7 +10,8 @@ const LINES_MAX: usize = 800;
 const UNSAFE_ALLOWED: &[&str] = &["crates/keyspace/", "crates/net/", "crates/script/", "crates/sys/", "crates/tls/"];
 
 /// The crates whose imports are checked.
-const CRATES: [&str; 26] = [
+const CRATES: [&str; 27] = [
+    "archive",
     "shared",
     "acl",
     "options",

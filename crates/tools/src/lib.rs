@@ -3,6 +3,7 @@
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
 mod access;
+pub mod archive;
 pub mod benchmark;
 pub mod cli;
 pub mod data;

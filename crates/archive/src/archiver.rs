@@ -1,0 +1,437 @@
+//! The archiver's decisions: what to ask a server for, when an object ends, when it is uploaded, and when a new base is due.
+//!
+//! The driver owns the links, the spool's files and the store. After each call it carries out [`Archiver::take_actions`], in order.
+//! Bases do not pass through here: the driver streams them to the store, and reports the outcome.
+
+use crate::catalog::{Catalog, Route};
+use crate::cutter::{Cutter, Sample};
+use crate::mutants::{Mutant, breaks};
+use crate::name::{Base, Name, Position, Scope, TIME_MAX_MS};
+use crate::object::BLOCK_BYTES;
+use crate::recorder::Recorder;
+use crate::spool::{FileId, Lane, Spool};
+use crate::store::Entry;
+use repl::ReplicationId;
+use std::collections::{BTreeMap, VecDeque};
+
+/// The least time between two cuts of a cluster.
+const CUT_MS: i64 = 200;
+/// How many samples wait for the stream to reach them.
+const SAMPLES_MAX: usize = 32;
+/// The pause after a full sync that came to nothing. It doubles, because each one makes a Redis server fork.
+const SYNC_PAUSE_MIN_MS: i64 = 1000;
+const SYNC_PAUSE_MAX_MS: i64 = 60_000;
+/// A stream has outgrown its base no sooner than this, so that a small data set is not copied all the time.
+const OUTGROWN_BYTES_MIN: u64 = 16 << 20;
+const OUTGROWN_MS_MIN: i64 = 300_000;
+
+/// A shard, or the one server or group. The driver numbers them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ShardId(pub u32);
+
+/// What the operator has chosen.
+#[derive(Clone, Copy, Debug)]
+pub struct Settings {
+    /// Whether the source is a cluster.
+    pub scope: Scope,
+    /// Links are dropped when the spool has this many bytes.
+    pub spool_bytes: u64,
+    /// How often writes are sealed into objects.
+    pub segment_ms: i64,
+    /// The age at which a base is renewed, if there was a write since.
+    pub base_ms: i64,
+}
+
+/// What the driver does to the spool's files.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Append to a draft, which is created if it is new.
+    Append {
+        /// The draft.
+        draft: FileId,
+        /// The bytes.
+        bytes: Vec<u8>,
+    },
+    /// Shorten a draft.
+    Truncate {
+        /// The draft.
+        draft: FileId,
+        /// Its new length.
+        len: u64,
+    },
+    /// The draft is a whole object. Rename it, so that a restart finds it.
+    Seal {
+        /// The draft.
+        draft: FileId,
+        /// Its number from now on.
+        file: FileId,
+        /// The object's name.
+        name: Name,
+    },
+    /// Delete a file whose object is in the store.
+    Remove {
+        /// The file.
+        file: FileId,
+        /// The object's name.
+        name: Name,
+    },
+}
+
+/// What a shard without a link asks its server for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ask {
+    /// Nothing for now.
+    Wait,
+    /// The stream after this position. The server may answer with a full sync.
+    Resume(Position),
+    /// A full sync, once the store has shown that it takes writes.
+    Everything,
+}
+
+/// Why the driver must close a link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Break {
+    /// The spool is full. The link returns when there is room.
+    SpoolFull,
+    /// One command or transaction fills the spool. A new base takes its place.
+    TooLarge,
+    /// The bytes are no commands. A new base follows.
+    Malformed,
+}
+
+/// How old a shard's newest base is.
+#[derive(Debug, Default)]
+struct BaseAge {
+    at_ms: i64,
+    bytes: u64,
+    /// The stream that an earlier run has stored since.
+    earlier_bytes: u64,
+    /// The recorder's volume at the time.
+    volume: (u64, u64),
+    /// The store can no longer restore the stream.
+    is_lost: bool,
+}
+
+#[derive(Debug, Default)]
+struct Shard {
+    recorder: Option<Recorder>,
+    /// Samples that the stream has not reached, oldest first.
+    samples: VecDeque<Sample>,
+    /// The end of what the store has confirmed.
+    stored: Option<Position>,
+    base: BaseAge,
+    sync_pause_ms: i64,
+    sync_at_ms: i64,
+}
+
+/// The archiver of one source.
+#[derive(Debug)]
+pub struct Archiver {
+    settings: Settings,
+    /// The latest time so far. Names stay in order when the clock is set back.
+    now_ms: i64,
+    shards: BTreeMap<ShardId, Shard>,
+    cutter: Cutter,
+    spool: Spool,
+    seal_at_ms: i64,
+    cut_at_ms: i64,
+    /// The cuts are to be sealed, and wait for a segment that is in the middle of a long command.
+    is_sealing_cuts: bool,
+}
+
+impl Archiver {
+    /// An archiver without shards. `left` are the whole files that an earlier run has left in the spool, in order.
+    pub fn new(settings: Settings, now_ms: i64, left: &[(FileId, Entry)]) -> Self {
+        let mut spool = Spool::new(settings.spool_bytes);
+        for (file, entry) in left {
+            spool.push(*file, entry.name, entry.bytes, Lane::Recovered);
+        }
+        Self {
+            settings,
+            now_ms,
+            shards: BTreeMap::new(),
+            cutter: Cutter::new(now_ms),
+            spool,
+            seal_at_ms: now_ms + settings.segment_ms,
+            cut_at_ms: now_ms,
+            is_sealing_cuts: false,
+        }
+    }
+
+    /// What is to be done to the spool's files.
+    pub fn take_actions(&mut self) -> Vec<Action> {
+        self.spool.take_actions()
+    }
+
+    fn set_time(&mut self, now_ms: i64) -> i64 {
+        self.now_ms = self.now_ms.max(now_ms.min(TIME_MAX_MS));
+        self.now_ms
+    }
+
+    fn shard(&mut self, shard: ShardId) -> &mut Shard {
+        self.shards.get_mut(&shard).expect("the shard was added")
+    }
+
+    fn recorder(&mut self, shard: ShardId) -> (&mut Recorder, &mut Spool) {
+        let recorder = self.shards.get_mut(&shard).and_then(|shard| shard.recorder.as_mut());
+        (recorder.expect("a link begins with a base or a known position"), &mut self.spool)
+    }
+
+    /// Adds a shard. It goes on at the end of `route` if the archive has its history.
+    pub fn add_shard(&mut self, now_ms: i64, shard: ShardId, route: Option<&Route>) {
+        let (now_ms, mut state) = (self.set_time(now_ms), Shard::default());
+        if let Some(route) = route {
+            state.recorder = Some(Recorder::new(shard, self.settings.scope, route.end(), now_ms));
+            state.stored = Some(route.end());
+            let earlier_bytes = route.bytes() - route.base_bytes;
+            state.base =
+                BaseAge { at_ms: route.base.at_ms, bytes: route.base_bytes, earlier_bytes, ..BaseAge::default() };
+        }
+        assert!(self.shards.insert(shard, state).is_none(), "a shard is added once");
+    }
+
+    /// The shard has left the cluster, and its link is closed.
+    pub fn remove_shard(&mut self, now_ms: i64, shard: ShardId) {
+        self.end_chain(now_ms, shard);
+        self.shards.remove(&shard);
+        self.cutter.remove(shard);
+    }
+
+    fn end_chain(&mut self, now_ms: i64, shard: ShardId) {
+        let now_ms = self.set_time(now_ms);
+        if let Some(mut recorder) = self.shard(shard).recorder.take() {
+            recorder.rewind(now_ms, &mut self.spool);
+            recorder.seal(now_ms, &mut self.spool);
+        }
+        self.shard(shard).stored = None;
+    }
+
+    /// What a shard without a link asks for now.
+    pub fn ask(&self, now_ms: i64, shard: ShardId) -> Ask {
+        let state = &self.shards[&shard];
+        match &state.recorder {
+            Some(recorder) if self.spool.has_room() => Ask::Resume(recorder.position()),
+            None if self.spool.has_room() && now_ms >= state.sync_at_ms => Ask::Everything,
+            Some(_) | None => Ask::Wait,
+        }
+    }
+
+    /// The server goes on with the stream, under this ID if it names one.
+    pub fn handle_continue(&mut self, now_ms: i64, shard: ShardId, id: Option<ReplicationId>) {
+        let now_ms = self.set_time(now_ms);
+        if let Some(id) = id {
+            let (recorder, spool) = self.recorder(shard);
+            recorder.fork(now_ms, id, spool);
+        }
+        self.match_samples(shard);
+    }
+
+    /// The server begins a full sync on the shard's link. The old chain ends, and stays restorable.
+    pub fn handle_full_sync(&mut self, now_ms: i64, shard: ShardId) {
+        self.end_chain(now_ms, shard);
+    }
+
+    /// A base of this size is in the store. After a full sync on the shard's link, the stream goes on from it.
+    pub fn handle_base(&mut self, now_ms: i64, shard: ShardId, base: &Base, bytes: u64, starts_chain: bool) {
+        let (now_ms, scope) = (self.set_time(now_ms), self.settings.scope);
+        let state = self.shard(shard);
+        if starts_chain {
+            assert!(state.recorder.is_none(), "the old chain has ended");
+            state.recorder = Some(Recorder::new(shard, scope, base.position, now_ms));
+            state.stored = Some(base.position);
+        }
+        let volume = state.recorder.as_ref().map_or((0, 0), Recorder::volume);
+        state.base = BaseAge { at_ms: base.at_ms, bytes, volume, ..BaseAge::default() };
+        (state.sync_pause_ms, state.sync_at_ms) = (0, now_ms + SYNC_PAUSE_MIN_MS);
+        self.match_samples(shard);
+    }
+
+    /// A base has not reached the store.
+    pub fn handle_base_failure(&mut self, now_ms: i64, shard: ShardId) {
+        let state = self.shard(shard);
+        state.sync_pause_ms = (state.sync_pause_ms * 2).clamp(SYNC_PAUSE_MIN_MS, SYNC_PAUSE_MAX_MS);
+        state.sync_at_ms = now_ms + state.sync_pause_ms;
+    }
+
+    /// Whether the driver should fetch a new base now, beside the link.
+    pub fn wants_base(&self, now_ms: i64, shard: ShardId) -> bool {
+        let Shard { recorder: Some(recorder), base, sync_at_ms, .. } = &self.shards[&shard] else { return false };
+        let ((bytes, writes), age_ms) = (recorder.volume(), now_ms - base.at_ms);
+        let stream_bytes = base.earlier_bytes + bytes.saturating_sub(base.volume.0);
+        let is_outgrown = stream_bytes > base.bytes.max(OUTGROWN_BYTES_MIN) && age_ms >= OUTGROWN_MS_MIN;
+        let is_old = age_ms >= self.settings.base_ms && (writes > base.volume.1 || base.earlier_bytes > 0);
+        (base.is_lost || is_outgrown || is_old) && now_ms >= *sync_at_ms && !self.spool.is_failing()
+    }
+
+    /// Takes bytes of a shard's stream, and returns whether the primary asks for an acknowledgement.
+    ///
+    /// # Errors
+    /// The driver closes the link, and calls [`Self::handle_link_lost`].
+    pub fn handle_bytes(&mut self, now_ms: i64, shard: ShardId, bytes: &[u8]) -> Result<bool, Break> {
+        let (now_ms, mut wants_ack) = (self.set_time(now_ms), false);
+        for chunk in bytes.chunks(BLOCK_BYTES) {
+            let (recorder, spool) = self.recorder(shard);
+            let outcome = if !spool.is_full() {
+                recorder.feed(now_ms, chunk, spool).map_err(|_| Break::Malformed)
+            } else if spool.has_room() && recorder.has_long_half() {
+                Err(Break::TooLarge)
+            } else {
+                Err(Break::SpoolFull)
+            };
+            if matches!(outcome, Err(Break::Malformed | Break::TooLarge)) {
+                self.end_chain(now_ms, shard);
+                self.handle_base_failure(now_ms, shard);
+            }
+            wants_ack |= outcome?;
+        }
+        self.match_samples(shard);
+        Ok(wants_ack)
+    }
+
+    /// The shard's link is closed.
+    pub fn handle_link_lost(&mut self, now_ms: i64, shard: ShardId) {
+        let now_ms = self.set_time(now_ms);
+        if let Some(recorder) = self.shards.get_mut(&shard).and_then(|state| state.recorder.as_mut()) {
+            recorder.rewind(now_ms, &mut self.spool);
+        }
+    }
+
+    /// The shard's primary has told its position.
+    pub fn handle_sample(&mut self, now_ms: i64, shard: ShardId, sample: Sample) {
+        self.set_time(now_ms);
+        let samples = &mut self.shard(shard).samples;
+        if samples.len() == SAMPLES_MAX {
+            // The oldest stay, so that a stream that is far behind still reaches some.
+            samples.remove(SAMPLES_MAX / 2);
+        }
+        samples.retain(|older| older.position.id == sample.position.id);
+        samples.push_back(sample);
+        self.match_samples(shard);
+    }
+
+    /// Passes on the samples that the stream has reached.
+    fn match_samples(&mut self, shard: ShardId) {
+        let Some(Shard { recorder: Some(recorder), samples, .. }) = self.shards.get_mut(&shard) else { return };
+        while samples.front().is_some_and(|sample| recorder.has_reached(sample.position))
+            && let Some(sample) = samples.pop_front()
+        {
+            recorder.prove(self.now_ms, sample.asked_ms, &mut self.spool);
+            if let (Scope::Shard, Some(position)) = (self.settings.scope, recorder.equivalent(sample.position)) {
+                self.cutter.add(shard, Sample { position, ..sample });
+            }
+        }
+    }
+
+    /// Call this many times a second.
+    pub fn handle_tick(&mut self, now_ms: i64) {
+        let now_ms = self.set_time(now_ms);
+        let is_due = now_ms >= self.seal_at_ms;
+        if is_due {
+            self.seal_at_ms = (self.seal_at_ms + self.settings.segment_ms).max(now_ms + self.settings.segment_ms / 2);
+        }
+        if !self.is_sealing_cuts && !self.cutter.has_turned(now_ms) && (is_due || now_ms >= self.cut_at_ms) {
+            self.cut_at_ms = now_ms + CUT_MS;
+            self.cutter.cut(now_ms, &mut self.spool);
+        }
+        let seals = is_due || (!self.is_sealing_cuts && self.cutter.has_turned(now_ms));
+        let mut is_overdue = false;
+        for recorder in self.shards.values_mut().filter_map(|state| state.recorder.as_mut()) {
+            recorder.advance(now_ms, &mut self.spool);
+            if seals {
+                recorder.seal_writes(now_ms, &mut self.spool);
+            }
+            is_overdue |= recorder.is_overdue();
+        }
+        self.is_sealing_cuts |= seals;
+        if self.is_sealing_cuts && !is_overdue {
+            self.is_sealing_cuts = false;
+            self.cutter.seal(now_ms, false, &mut self.spool);
+        }
+    }
+
+    /// Seals all that has arrived. The driver has closed the links, and only uploads from now on.
+    pub fn handle_stop(&mut self, now_ms: i64) {
+        let now_ms = self.set_time(now_ms);
+        if !self.cutter.has_turned(now_ms) {
+            self.cutter.cut(now_ms, &mut self.spool);
+        }
+        for shard in self.shards.keys().copied().collect::<Vec<_>>() {
+            self.end_chain(now_ms, shard);
+        }
+        self.cutter.seal(now_ms, true, &mut self.spool);
+    }
+
+    /// A file to upload now. Several uploads may run at once.
+    pub fn next_upload(&mut self, now_ms: i64) -> Option<(FileId, Name)> {
+        let now_ms = self.set_time(now_ms);
+        self.spool.next_upload(now_ms)
+    }
+
+    /// An upload has ended. One that failed is repeated after a pause.
+    pub fn handle_upload(&mut self, now_ms: i64, file: FileId, is_stored: bool) {
+        let now_ms = self.set_time(now_ms);
+        if let Some((Lane::Shard(shard), Name::Segment(segment))) = self.spool.end_upload(now_ms, file, is_stored)
+            && let Some(Shard { stored: Some(stored), .. }) = self.shards.get_mut(&shard)
+            && (segment.first() == *stored || (segment.parent, segment.start) == (Some(stored.id), stored.offset))
+        {
+            *stored = segment.last();
+        }
+    }
+
+    /// The offset that the shard's stream has reached, and the one up to which all writes are in the store.
+    pub fn offsets(&self, shard: ShardId) -> Option<(u64, Option<u64>)> {
+        let state = self.shards.get(&shard)?;
+        let (recorder, stored) = (state.recorder.as_ref()?, state.stored?);
+        let is_complete = stored == recorder.sealed() || breaks(Mutant::SpooledIsStored);
+        let is_known = !state.base.is_lost && !self.has_recovered_files();
+        let offset = if is_complete { recorder.settled_offset() } else { stored.offset };
+        Some((recorder.position().offset, is_known.then_some(offset)))
+    }
+
+    fn has_recovered_files(&self) -> bool {
+        self.spool.names().next().is_some_and(|(lane, _)| lane == Lane::Recovered)
+    }
+
+    /// The positions that the store has confirmed. Take them before a listing, for [`Self::handle_listing`].
+    pub fn stored(&self) -> Vec<(ShardId, Position)> {
+        let shards = self.shards.iter().filter(|_| !self.has_recovered_files());
+        shards.filter_map(|(shard, state)| Some((*shard, state.stored?))).collect()
+    }
+
+    /// Renews the base of each shard that the store can no longer restore, because objects are damaged or gone. Returns those shards.
+    pub fn handle_listing(&mut self, stored: &[(ShardId, Position)], catalog: &Catalog) -> Vec<ShardId> {
+        let mut lost = Vec::new();
+        for (shard, position) in stored.iter().filter(|(_, position)| !catalog.reaches(*position, i64::MAX)) {
+            // A base beyond the confirmed position mends the chain as soon as the stream gets there.
+            let is_mended =
+                catalog.bases().any(|base| base.position.id == position.id && base.position.offset > position.offset);
+            if let Some(state) = self.shards.get_mut(shard).filter(|_| !is_mended) {
+                state.base.is_lost = true;
+                lost.push(*shard);
+            }
+        }
+        lost
+    }
+
+    /// The positions that future objects depend on, which retention must keep restorable.
+    pub fn anchors(&self) -> Vec<Position> {
+        let spooled = self.spool.names().filter_map(|(_, name)| match name {
+            Name::Segment(segment) => {
+                Some(Position { id: segment.parent.unwrap_or(segment.id), offset: segment.start })
+            }
+            Name::Base(_) | Name::Cuts(_) => None,
+        });
+        let stored = self.shards.values().filter_map(|state| state.stored);
+        stored.chain(spooled).chain(self.cutter.positions()).collect()
+    }
+
+    /// How many objects wait in the spool, and the size of the spool.
+    pub fn backlog(&self) -> (usize, u64) {
+        (self.spool.names().count(), self.spool.bytes())
+    }
+
+    /// Whether a cluster's present moment is being recorded for all slots.
+    pub fn has_timely_cuts(&self) -> bool {
+        self.cutter.is_timely()
+    }
+}

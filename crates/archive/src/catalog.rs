@@ -1,0 +1,308 @@
+//! What a listing of the store says: which positions can be rebuilt, and from which objects.
+//!
+//! ```text
+//!   A   base ──── segments ────┬──── lost in a failover
+//!   B                          └──────── base ────────►
+//! ```
+//!
+//! A route to a position leads back through the segments of its history, and through their links to parents, to the nearest base.
+
+use crate::mutants::{Mutant, breaks};
+use crate::name::{Base, Name, Position, Segment};
+use crate::store::{Entry, Store, StoreError};
+use repl::ReplicationId;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+/// The objects of one replication ID, each with its size.
+#[derive(Debug, Default)]
+struct History {
+    /// In the order of their offsets.
+    bases: Vec<(Base, u64)>,
+    /// In the order of their starts.
+    segments: Vec<(Segment, u64)>,
+    /// The ranges of offsets that segments cover without a hole.
+    runs: Vec<RangeInclusive<u64>>,
+    /// The positions in other histories that this one continues, in the order of their offsets.
+    parents: Vec<Position>,
+}
+
+impl History {
+    /// The lowest offset from which segments lead to `offset`.
+    fn run_start(&self, offset: u64) -> u64 {
+        if breaks(Mutant::HolesAreBridged) {
+            return 0;
+        }
+        let run = self.runs.get(self.runs.partition_point(|run| *run.end() < offset));
+        run.filter(|run| run.contains(&offset)).map_or(offset, |run| *run.start())
+    }
+
+    /// Few segments that cover these offsets.
+    fn cover(&self, mut from: u64, to: u64, steps: &mut Vec<Step>) {
+        let mut segments = self.segments.iter().peekable();
+        while from < to {
+            let candidates = std::iter::from_fn(|| segments.next_if(|(segment, _)| segment.start <= from));
+            let best = candidates.max_by_key(|(segment, _)| (segment.end, u64::MAX - segment.start));
+            let Some(&(segment, bytes)) = best.filter(|(segment, _)| segment.end > from) else {
+                assert!(breaks(Mutant::HolesAreBridged), "a run has no hole");
+                return;
+            };
+            steps.push(Step { segment, bytes, from, to: segment.end.min(to) });
+            from = segment.end;
+        }
+    }
+}
+
+/// The part of a segment that a route uses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Step {
+    /// The segment.
+    pub segment: Segment,
+    /// Its size in the store.
+    pub bytes: u64,
+    /// The offset before the first byte that is used.
+    pub from: u64,
+    /// The offset after the last one.
+    pub to: u64,
+}
+
+/// The objects that rebuild the data at a position.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Route {
+    /// The base to begin with.
+    pub base: Base,
+    /// Its size in the store.
+    pub base_bytes: u64,
+    /// The segments to apply, in order.
+    pub steps: Vec<Step>,
+    end: Position,
+}
+
+impl Route {
+    /// The position that it leads to.
+    pub fn end(&self) -> Position {
+        self.end
+    }
+
+    /// The size of its objects in the store.
+    pub fn bytes(&self) -> u64 {
+        self.base_bytes + self.steps.iter().map(|step| step.bytes).sum::<u64>()
+    }
+}
+
+/// Bytes of a stream that later segments need, and that no object has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Hole {
+    /// The first segment after it.
+    pub before: Segment,
+    /// The last segment before it in the same history, if there is one.
+    pub after: Option<Segment>,
+}
+
+/// One stretch of a search for a base.
+struct Leg {
+    end: Position,
+    /// The leg that continues this one.
+    next: Option<usize>,
+}
+
+/// The objects of an archive.
+#[derive(Debug, Default)]
+pub struct Catalog {
+    /// In the order of their times.
+    entries: Vec<Entry>,
+    histories: BTreeMap<String, History>,
+}
+
+impl Catalog {
+    /// The catalog of these objects.
+    pub fn new(entries: impl IntoIterator<Item = Entry>) -> Self {
+        let mut entries: Vec<Entry> = entries.into_iter().collect();
+        entries.sort();
+        entries.dedup_by_key(|entry| entry.name);
+        let mut histories: BTreeMap<String, History> = BTreeMap::new();
+        for Entry { name, bytes } in &entries {
+            match name {
+                Name::Base(base) => {
+                    histories.entry(base.position.id.to_string()).or_default().bases.push((*base, *bytes))
+                }
+                Name::Segment(segment) => {
+                    histories.entry(segment.id.to_string()).or_default().segments.push((*segment, *bytes))
+                }
+                Name::Cuts(_) => {}
+            }
+        }
+        for history in histories.values_mut() {
+            history.bases.sort_by_key(|(base, _)| base.position.offset);
+            history.segments.sort_by_key(|(segment, _)| segment.start);
+            for (segment, _) in &history.segments {
+                history.parents.extend(segment.parent.map(|id| Position { id, offset: segment.start }));
+                match history.runs.last_mut().filter(|run| segment.start <= *run.end()) {
+                    Some(run) => *run = *run.start()..=segment.end.max(*run.end()),
+                    None => history.runs.push(segment.start..=segment.end),
+                }
+            }
+        }
+        Self { entries, histories }
+    }
+
+    /// Lists the store while an archiver may be changing it.
+    ///
+    /// A listing is not atomic. It can miss both the output of a merge and its inputs, or show an object without an earlier one. A
+    /// second listing has all that the first has missed, and its own newest objects are left out unless they replace something.
+    pub fn load(store: &dyn Store) -> Result<Self, StoreError> {
+        let first = store.list()?;
+        let Some(newest_ms) = first.iter().map(|entry| entry.name.period().last_ms).max() else {
+            return Ok(Self::new(store.list()?));
+        };
+        let mut second = store.list()?;
+        second.retain(|entry| entry.name.period().first_ms <= newest_ms);
+        Ok(Self::new(first.into_iter().chain(second)))
+    }
+
+    /// The same without the objects that cannot be read.
+    pub fn without(&self, names: &[Name]) -> Self {
+        let names: BTreeSet<&Name> = names.iter().collect();
+        Self::new(self.entries.iter().copied().filter(|entry| !names.contains(&entry.name)))
+    }
+
+    /// All objects, in the order of their times.
+    pub fn entries(&self) -> &[Entry] {
+        &self.entries
+    }
+
+    /// All bases, in the order of their times.
+    pub fn bases(&self) -> impl DoubleEndedIterator<Item = &Base> {
+        self.entries.iter().filter_map(|entry| if let Name::Base(base) = &entry.name { Some(base) } else { None })
+    }
+
+    /// All segments, in the order of their times.
+    pub fn segments(&self) -> impl DoubleEndedIterator<Item = &Segment> {
+        self.entries
+            .iter()
+            .filter_map(|entry| if let Name::Segment(segment) = &entry.name { Some(segment) } else { None })
+    }
+
+    /// All replication IDs that have an object.
+    pub fn ids(&self) -> impl Iterator<Item = ReplicationId> {
+        self.histories.keys().filter_map(|id| ReplicationId::parse(id.as_bytes()))
+    }
+
+    /// Walks back from `end`, the nearest histories first, until `visit` finds something in the offsets that lead to `end`.
+    fn search<T>(
+        &self,
+        end: Position,
+        mut visit: impl FnMut(&History, Position, u64) -> Option<T>,
+    ) -> Option<(T, Vec<Position>)> {
+        let mut legs = vec![Leg { end, next: None }];
+        let mut seen = BTreeSet::new();
+        let mut index = 0;
+        while let Some(&Leg { end, .. }) = legs.get(index) {
+            if let Some(history) = self.histories.get(end.id.as_str()) {
+                let start = history.run_start(end.offset);
+                if let Some(found) = visit(history, end, start) {
+                    let indices = std::iter::successors(Some(index), |index| legs[*index].next);
+                    return Some((found, indices.map(|index| legs[index].end).collect()));
+                }
+                for parent in
+                    history.parents.iter().rev().filter(|parent| (start..=end.offset).contains(&parent.offset))
+                {
+                    // A primary and its replica can hand the same position back and forth.
+                    if seen.insert((parent.id.as_str(), parent.offset)) {
+                        legs.push(Leg { end: *parent, next: Some(index) });
+                    }
+                }
+            }
+            index += 1;
+        }
+        None
+    }
+
+    fn nearest_base(&self, end: Position, by_ms: i64) -> Option<((Base, u64), Vec<Position>)> {
+        self.search(end, |history, end, start| {
+            let fits = |base: &Base| {
+                (start..=end.offset).contains(&base.position.offset)
+                    && (base.at_ms <= by_ms || breaks(Mutant::BaseFromFuture))
+            };
+            history.bases.iter().rfind(|(base, _)| fits(base)).copied()
+        })
+    }
+
+    /// The base that [`Self::route`] begins with.
+    pub fn base_of(&self, end: Position, by_ms: i64) -> Option<Base> {
+        self.nearest_base(end, by_ms).map(|((base, _), _)| base)
+    }
+
+    /// Whether there is a [`Self::route`].
+    pub fn reaches(&self, end: Position, by_ms: i64) -> bool {
+        self.nearest_base(end, by_ms).is_some()
+    }
+
+    /// The route to a position from the nearest base that is no newer than `by_ms`.
+    pub fn route(&self, end: Position, by_ms: i64) -> Option<Route> {
+        let ((base, base_bytes), legs) = self.nearest_base(end, by_ms)?;
+        let (mut steps, mut from) = (Vec::new(), base.position.offset);
+        for leg in legs {
+            self.histories[leg.id.as_str()].cover(from, leg.offset, &mut steps);
+            from = leg.offset;
+        }
+        Some(Route { base, base_bytes, steps, end })
+    }
+
+    /// The time of the oldest base that leads to a position.
+    pub(crate) fn reachable_from_ms(&self, end: Position) -> Option<i64> {
+        let mut times = Vec::new();
+        self.search(end, |history, end, start| {
+            let bases = history.bases.iter().filter(|(base, _)| (start..=end.offset).contains(&base.position.offset));
+            times.extend(bases.map(|(base, _)| base.at_ms));
+            None::<()>
+        });
+        times.into_iter().min()
+    }
+
+    /// Whether segments lead from `earlier` to `later`.
+    pub fn leads(&self, earlier: Position, later: Position) -> bool {
+        let is_on_leg = |end: Position, start| end.id == earlier.id && (start..=end.offset).contains(&earlier.offset);
+        let found = self.search(later, |history, end, start| {
+            let mut parents = history.parents.iter().filter(|parent| (start..=end.offset).contains(&parent.offset));
+            (is_on_leg(end, start) || parents.any(|parent| *parent == earlier)).then_some(())
+        });
+        earlier == later || found.is_some()
+    }
+
+    /// The route to the end of what can be rebuilt of a history. An archiver goes on from there.
+    pub fn tip(&self, id: ReplicationId) -> Option<Route> {
+        let history = self.histories.get(id.as_str())?;
+        let ends =
+            history.runs.iter().map(|run| *run.end()).chain(history.bases.iter().map(|(base, _)| base.position.offset));
+        let offset = ends.filter(|offset| self.reaches(Position { id, offset: *offset }, i64::MAX)).max()?;
+        self.route(Position { id, offset }, i64::MAX)
+    }
+
+    /// The places where objects are missing: each run of segments that no base leads to has one before it.
+    pub fn holes(&self) -> Vec<Hole> {
+        let mut holes = Vec::new();
+        for history in self.histories.values() {
+            for run in &history.runs {
+                let segments = || history.segments.iter().map(|(segment, _)| *segment);
+                let Some(before) = segments().find(|segment| segment.start == *run.start()) else { continue };
+                let after = segments().filter(|segment| segment.end < before.start).max_by_key(|segment| segment.end);
+                let is_cut_off = !self.reaches(Position { id: before.id, offset: *run.end() }, i64::MAX);
+                // The hole is in the parent's history, and is reported there.
+                let is_inherited = before
+                    .parent
+                    .and_then(|id| self.histories.get(id.as_str()))
+                    .is_some_and(|parent| parent.runs.iter().any(|run| run.contains(&before.start)));
+                // Retention leaves a run that begins before its base, but only where that base lies in the run's first segment.
+                let has_base =
+                    history.bases.iter().any(|(base, _)| (before.start..=before.end).contains(&base.position.offset));
+                let is_torn = !has_base && !self.reaches(before.last(), i64::MAX);
+                if (is_cut_off || is_torn) && !is_inherited {
+                    holes.push(Hole { before, after });
+                }
+            }
+        }
+        holes.sort_by_key(|hole| hole.before.period);
+        holes
+    }
+}

@@ -1,0 +1,80 @@
+//! A cut: the positions in the shards' streams that together make a cluster's data at one moment.
+
+use crate::name::Position;
+use crate::object::Fields;
+use base::slots::{SLOTS, SlotSet};
+use repl::ReplicationId;
+
+/// The most parts of a cut. With more shards the archiver makes none.
+pub const PARTS_MAX: usize = 4096;
+
+/// A shard's share of a cut.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Share {
+    /// The shard's data.
+    pub position: Position,
+    /// When the shard was at that position, Unix milliseconds.
+    pub seen_ms: i64,
+    /// The slots whose keys count.
+    pub slots: SlotSet,
+}
+
+/// A cluster's data. Where a key is in two shares, the later share wins.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cut {
+    /// When it was made, Unix milliseconds. It holds no later write.
+    pub at_ms: i64,
+    /// The shares.
+    pub shares: Vec<Share>,
+}
+
+impl Cut {
+    /// The cut holds every write before this time.
+    pub fn seen_ms(&self) -> i64 {
+        self.shares.iter().map(|share| share.seen_ms).min().unwrap_or(self.at_ms)
+    }
+
+    /// Whether both restore the same data.
+    pub(crate) fn has_data_of(&self, other: &Self) -> bool {
+        let is_in =
+            |share: &Share| other.shares.iter().any(|own| (own.position, &own.slots) == (share.position, &share.slots));
+        self.shares.len() == other.shares.len() && self.shares.iter().all(is_in)
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut out = self.at_ms.to_le_bytes().to_vec();
+        for share in &self.shares {
+            out.extend(share.position.id.as_str().as_bytes());
+            out.extend(share.position.offset.to_le_bytes());
+            out.extend(share.seen_ms.to_le_bytes());
+            out.extend((share.slots.ranges().count() as u16).to_le_bytes());
+            for range in share.slots.ranges() {
+                out.extend(range.start().to_le_bytes());
+                out.extend(range.end().to_le_bytes());
+            }
+        }
+        out
+    }
+
+    pub(crate) fn decode(payload: &[u8]) -> Option<Self> {
+        let mut fields = Fields(payload);
+        let mut cut = Self { at_ms: i64::from_le_bytes(fields.take()?), shares: Vec::new() };
+        // A slot is in at most two shares. Ranges that repeat would let a short record cost much time.
+        let mut slots_left = 2 * SLOTS;
+        while !fields.0.is_empty() && cut.shares.len() < PARTS_MAX {
+            let id = ReplicationId::parse(&fields.take::<40>()?)?;
+            let position = Position { id, offset: u64::from_le_bytes(fields.take()?) };
+            let mut share = Share { position, seen_ms: i64::from_le_bytes(fields.take()?), slots: SlotSet::EMPTY };
+            for _ in 0..u16::from_le_bytes(fields.take()?) {
+                let range = u16::from_le_bytes(fields.take()?)..=u16::from_le_bytes(fields.take()?);
+                if usize::from(*range.end()) >= SLOTS {
+                    return None;
+                }
+                slots_left = slots_left.checked_sub(range.len())?;
+                share.slots.extend(range);
+            }
+            cut.shares.push(share);
+        }
+        (fields.0.is_empty() && !cut.shares.is_empty()).then_some(cut)
+    }
+}

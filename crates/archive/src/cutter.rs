@@ -1,0 +1,195 @@
+//! Makes the cuts of a cluster from samples of its primaries.
+//!
+//! A sample pairs an offset with the slots that the primary had at that offset. A primary that owns a slot and is not migrating it has
+//! all of its keys, so one sample is enough for that slot. That covers atomic moves, whose target hides its keys until it owns them. A
+//! slot that moves key by key needs a sample of its source and a later one of its target: a key reaches the target before it leaves.
+
+use crate::archiver::ShardId;
+use crate::cut::{Cut, PARTS_MAX, Share};
+use crate::mutants::{Mutant, breaks};
+use crate::name::{Name, Position};
+use crate::spool::{Draft, Lane, Spool};
+use crate::timeline::Timeline;
+use base::slots::{Slot, SlotSet};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, VecDeque};
+
+/// How many samples of a shard are kept.
+const SAMPLES_MAX: usize = 8;
+
+/// What a primary has said about itself.
+#[derive(Clone, Debug)]
+pub struct Sample {
+    /// When the question was sent, Unix milliseconds.
+    pub asked_ms: i64,
+    /// When the answer had come.
+    pub answered_ms: i64,
+    /// The end of its stream.
+    pub position: Position,
+    /// Its slots at that position. They are empty outside a cluster.
+    pub slots: Slots,
+}
+
+/// The slots of a primary.
+#[derive(Clone, Debug, Default)]
+pub struct Slots {
+    /// Those that it owns.
+    pub owned: SlotSet,
+    /// Those that it is moving away key by key, with the target if the archiver knows that shard.
+    pub migrating: BTreeMap<Slot, Option<ShardId>>,
+    /// Those that it is receiving key by key.
+    pub importing: SlotSet,
+    /// Those that have any owner, as far as it knows.
+    pub assigned: SlotSet,
+}
+
+/// The samples whose positions the archive has, and the object that the cuts go into.
+#[derive(Debug)]
+pub(crate) struct Cutter {
+    /// The newest is first.
+    samples: BTreeMap<ShardId, VecDeque<Sample>>,
+    has_new_sample: bool,
+    /// The cut in force. Each object begins with it.
+    current: Option<Cut>,
+    /// The open object, if it has a further cut.
+    draft: Option<Draft>,
+    /// The cut that the open object begins with, until it is in the draft.
+    opening: Option<Cut>,
+    timeline: Timeline,
+}
+
+fn combine(a: &SlotSet, b: &SlotSet, op: fn(u8, u8) -> u8) -> SlotSet {
+    let (a, b) = (a.as_bytes(), b.as_bytes());
+    SlotSet::from_bytes(&std::array::from_fn(|at| op(a[at], b[at])))
+}
+
+impl Cutter {
+    pub(crate) fn new(now_ms: i64) -> Self {
+        let timeline = Timeline::new(now_ms);
+        Self { samples: BTreeMap::new(), has_new_sample: false, current: None, draft: None, opening: None, timeline }
+    }
+
+    pub(crate) fn add(&mut self, shard: ShardId, sample: Sample) {
+        let samples = self.samples.entry(shard).or_default();
+        samples.push_front(sample);
+        samples.truncate(SAMPLES_MAX);
+        self.has_new_sample = true;
+    }
+
+    pub(crate) fn remove(&mut self, shard: ShardId) {
+        self.samples.remove(&shard);
+    }
+
+    pub(crate) fn is_timely(&self) -> bool {
+        self.timeline.is_timely()
+    }
+
+    /// The positions that later cuts may refer to.
+    pub(crate) fn positions(&self) -> impl Iterator<Item = Position> {
+        let sampled = self.samples.values().flatten().map(|sample| sample.position);
+        sampled.chain(self.current.iter().flat_map(|cut| &cut.shares).map(|share| share.position))
+    }
+
+    /// Whether the open object must end before it takes another cut.
+    pub(crate) fn has_turned(&self, now_ms: i64) -> bool {
+        self.timeline.has_turned(now_ms)
+    }
+
+    /// Makes a cut, if the samples allow one.
+    pub(crate) fn cut(&mut self, now_ms: i64, spool: &mut Spool) {
+        assert!(!self.has_turned(now_ms), "the object has ended first");
+        if !std::mem::take(&mut self.has_new_sample) {
+            return;
+        }
+        let Some(shares) = self.shares() else { return };
+        let cut = Cut { at_ms: now_ms, shares };
+        self.timeline.prove(cut.seen_ms());
+        if self.current.as_ref().is_none_or(|current| !current.has_data_of(&cut)) {
+            let draft = self.draft.get_or_insert_with(|| spool.draft());
+            for cut in self.opening.take().iter().chain([&cut]) {
+                spool.append(draft, |writer| writer.cut(cut));
+            }
+        }
+        self.current = Some(cut);
+    }
+
+    /// Ends the object if it has news. The caller has sealed the segments that its cuts refer to.
+    pub(crate) fn seal(&mut self, now_ms: i64, is_last: bool, spool: &mut Spool) {
+        if self.draft.is_none() && !self.has_turned(now_ms) && !is_last {
+            return;
+        }
+        let period = self.timeline.close(now_ms);
+        if self.draft.is_some() || period.is_timely {
+            let mut draft = self.draft.take().unwrap_or_else(|| spool.draft());
+            if let Some(cut) = &self.opening {
+                spool.append(&mut draft, |writer| writer.cut(cut));
+            }
+            spool.seal(draft, Name::Cuts(period), Lane::Cuts);
+        }
+        self.opening = self.current.clone();
+    }
+
+    /// Takes each slot from the newest sample that can vouch for it. `None` if some slot has no such sample.
+    fn shares(&self) -> Option<Vec<Share>> {
+        let mut order: Vec<(ShardId, usize)> =
+            self.samples.iter().flat_map(|(shard, samples)| (0..samples.len()).map(|age| (*shard, age))).collect();
+        order.sort_by_key(|(shard, age)| (Reverse(self.samples[shard][*age].asked_ms), *age));
+        let newest = self.samples.values().filter_map(VecDeque::front);
+        let mut left = newest.fold(SlotSet::EMPTY, |all, sample| combine(&all, &sample.slots.assigned, |a, b| a | b));
+        let mut taken: BTreeMap<(ShardId, usize), SlotSet> = BTreeMap::new();
+        let mut moving = Vec::new();
+        for (shard, age) in order {
+            if left.is_empty() {
+                break;
+            }
+            let sample = &self.samples[&shard][age];
+            let mut slots = combine(&sample.slots.owned, &left, |a, b| a & b);
+            for (&slot, target) in &sample.slots.migrating {
+                match target.filter(|target| self.has_moved_keys(*target, slot, shard, sample)) {
+                    Some(target) if slots.contains(slot) => moving.push((target, slot)),
+                    Some(_) | None => _ = slots.remove(slot),
+                }
+            }
+            if !slots.is_empty() {
+                left = combine(&left, &slots, |a, b| a & !b);
+                taken.insert((shard, age), slots);
+            }
+        }
+        self.fold(&mut taken);
+        for (target, slot) in moving.into_iter().filter(|_| !breaks(Mutant::TargetLeftOut)) {
+            taken.entry((target, 0)).or_default().insert(slot);
+        }
+        let share = |((shard, age), slots): ((ShardId, usize), SlotSet)| {
+            let sample = &self.samples[&shard][age];
+            Share { position: sample.position, seen_ms: sample.asked_ms, slots }
+        };
+        let mut shares: Vec<Share> = taken.into_iter().map(share).collect();
+        // The target of a moving slot was asked after its source, so it wins.
+        shares.sort_by_key(|share| share.seen_ms);
+        (left.is_empty() && (1..=PARTS_MAX).contains(&shares.len())).then_some(shares)
+    }
+
+    /// Whether the newest sample of `target` has all keys of the slot that had left the source by the time of `sample`.
+    fn has_moved_keys(&self, target: ShardId, slot: Slot, source: ShardId, sample: &Sample) -> bool {
+        let Some(later) = self.samples.get(&target).and_then(VecDeque::front) else { return false };
+        let is_later = later.asked_ms > sample.answered_ms || breaks(Mutant::TargetCutFirst);
+        let is_open =
+            later.slots.importing.contains(slot) || self.samples[&source][0].slots.migrating.contains_key(&slot);
+        is_later && is_open && !later.slots.migrating.contains_key(&slot)
+    }
+
+    /// A shard with two shares is replayed twice. So its newest sample gives way where an older one in use can vouch for the same slots.
+    fn fold(&self, taken: &mut BTreeMap<(ShardId, usize), SlotSet>) {
+        let older: Vec<(ShardId, usize)> = taken.keys().copied().filter(|(_, age)| *age > 0).collect();
+        for (shard, age) in older {
+            let slots = &self.samples[&shard][age].slots;
+            let Some(newest) = taken.get(&(shard, 0)) else { continue };
+            let is_owned = combine(newest, &slots.owned, |a, b| a & !b).is_empty();
+            if is_owned && !slots.migrating.keys().any(|slot| newest.contains(*slot)) {
+                let both = combine(newest, &taken[&(shard, age)], |a, b| a | b);
+                taken.remove(&(shard, 0));
+                taken.insert((shard, age), both);
+            }
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! The archive of a server, a group or a cluster: what is stored, and which moments it restores. See docs/archive-format.md.
+//!
+//! ```text
+//!   stream ─► framer ─► recorder ─┐                          ┌─► catalog ─► moments ─► restore
+//!                                 ├─► spool ─► store ─ names ┤
+//!   slots ──► cutter ─────────────┘                          └─► upkeep: merges and retention
+//! ```
+//!
+//! [`Archiver`] joins the left side. It takes the time and an event, and returns actions. The right side reaches the objects through
+//! the trait [`Store`]. Nothing here owns a socket, a file or a clock.
+#![forbid(unsafe_code)]
+#![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
+
+mod archiver;
+pub mod catalog;
+pub mod cut;
+mod cutter;
+mod framer;
+#[cfg(feature = "fuzz")]
+pub mod fuzz;
+pub mod moments;
+pub mod mutants;
+pub mod name;
+pub mod object;
+mod recorder;
+pub mod restore;
+mod spool;
+pub mod store;
+mod timeline;
+pub mod upkeep;
+
+pub use archiver::{Action, Archiver, Ask, Break, Settings, ShardId};
+pub use cutter::{Sample, Slots};
+pub use name::{Name, Position, Scope};
+pub use repl::ReplicationId;
+pub use spool::FileId;
+pub use store::Store;
+
+/// A restore to a moment holds every write that is older than that moment by this much.
+pub const SLACK_MS: i64 = 2000;

@@ -1,0 +1,92 @@
+//! The moments that an archive offers, and the gaps between them.
+
+use crate::catalog::Catalog;
+use crate::name::{Name, Period, Position, Scope};
+
+/// A stretch of time in which each moment can be restored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Span {
+    /// Its first moment, Unix milliseconds.
+    pub first_ms: i64,
+    /// Its last moment.
+    pub last_ms: i64,
+    /// Where the stream stands at its end. A cluster's span has no single position.
+    pub end: Option<Position>,
+    /// The size of its objects in the store, without those of a cluster's shards.
+    pub bytes: u64,
+}
+
+/// What lies between two spans.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Gap {
+    /// The archiver was away or behind. The writes are in the archive, with the times at which they arrived.
+    Untimed,
+    /// The stream does not go on: a new base begins the later span.
+    Broken,
+    /// Some shard of a cluster was not followed.
+    Incomplete,
+}
+
+impl Catalog {
+    /// The moments of one object that can be restored, with the position at its end.
+    pub(crate) fn offered(&self, name: &Name) -> Option<(Period, Option<Position>)> {
+        let period = Some(name.period()).filter(|period| period.is_timely)?;
+        match name {
+            Name::Base(base) => (base.scope == Scope::Server).then_some((period, Some(base.position))),
+            Name::Segment(segment) if segment.scope == Scope::Server => {
+                let first_ms = period.first_ms.max(self.reachable_from_ms(segment.last())?);
+                (first_ms <= period.last_ms).then_some((Period { first_ms, ..period }, Some(segment.last())))
+            }
+            Name::Segment(_) => None,
+            Name::Cuts(_) => Some((period, None)),
+        }
+    }
+
+    /// Whether one of two positions leads to the other.
+    pub(crate) fn is_one_chain(&self, a: Position, b: Position) -> bool {
+        self.leads(a, b) || self.leads(b, a)
+    }
+
+    /// The spans, in the order of their beginnings. Those of different chains may overlap.
+    ///
+    /// The spans of a cluster come from the names of its cuts. They are true while the catalog has no [hole](Self::holes).
+    pub fn spans(&self) -> Vec<Span> {
+        let mut offers: Vec<_> =
+            self.entries().iter().filter_map(|entry| Some((self.offered(&entry.name)?, entry.bytes))).collect();
+        offers.sort_by_key(|((period, _), _)| *period);
+        let mut spans: Vec<Span> = Vec::new();
+        for ((Period { first_ms, last_ms, .. }, end), bytes) in offers {
+            let continues = |span: &&mut Span| {
+                first_ms <= span.last_ms
+                    && match (span.end, end) {
+                        (Some(old), Some(new)) => self.is_one_chain(old, new),
+                        (old, new) => old == new,
+                    }
+            };
+            match spans.iter_mut().rev().find(continues) {
+                Some(span) if last_ms >= span.last_ms => {
+                    *span = Span { last_ms, end, bytes: span.bytes + bytes, ..*span }
+                }
+                Some(span) => span.bytes += bytes,
+                None => spans.push(Span { first_ms, last_ms, end, bytes }),
+            }
+        }
+        spans
+    }
+
+    /// What lies between two spans that do not touch.
+    pub fn gap(&self, earlier: &Span, later: &Span) -> Gap {
+        match (earlier.end, later.end) {
+            (Some(old), Some(new)) if self.leads(old, new) => Gap::Untimed,
+            (None, None) => Gap::Incomplete,
+            _ => Gap::Broken,
+        }
+    }
+
+    /// The nearest moments that can be restored, before and after this one.
+    pub fn neighbours(&self, at_ms: i64) -> (Option<i64>, Option<i64>) {
+        let spans = self.spans();
+        let before = spans.iter().filter(|span| span.first_ms <= at_ms).map(|span| span.last_ms.min(at_ms)).max();
+        (before, spans.iter().map(|span| span.first_ms).filter(|first_ms| *first_ms > at_ms).min())
+    }
+}

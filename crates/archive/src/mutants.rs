@@ -1,0 +1,77 @@
+//! Faults that are put into the rules on purpose, one at a time, to show that the simulator would find them.
+//!
+//! Each rule that can be broken asks [`breaks`]. That is the constant `false` unless the feature `mutants` is on, which only the crate's
+//! own tests ask for.
+
+/// A rule that is broken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mutant {
+    /// A mark may be inside a transaction.
+    MarkInTransaction,
+    /// The half of a long command stays in a segment when the link breaks.
+    HalfCommandStays,
+    /// A stream that goes on under a new replication ID keeps the old one.
+    ForkKeepsId,
+    /// A moment is offered although the archiver was behind.
+    LateIsTimely,
+    /// An offset of another history shows that the archiver has caught up.
+    AnyHistoryIsProof,
+    /// The segments of a shard are uploaded in any order.
+    UploadsOvertake,
+    /// Cuts are uploaded before the segments that they refer to.
+    CutsOvertake,
+    /// An upload that failed counts as done.
+    FailedUploadIsDone,
+    /// The spool grows without bound.
+    SpoolUnbounded,
+    /// The server is told that bytes are stored while they wait in the spool.
+    SpooledIsStored,
+    /// A restore starts from a base that is newer than its moment.
+    BaseFromFuture,
+    /// A restore passes over missing bytes.
+    HolesAreBridged,
+    /// A merge joins segments across a time in which the archiver was behind.
+    MergeAcrossTime,
+    /// The inputs of a merge are deleted without reading its output back.
+    MergeUnverified,
+    /// Retention trusts a base without reading it back.
+    BaseUnverified,
+    /// Retention deletes the oldest objects first.
+    DeleteOldestFirst,
+    /// Retention deletes the last moment when that is old.
+    LastMomentExpires,
+    /// Retention ignores the positions that cuts refer to.
+    CutsAnchorNothing,
+    /// The target of a moving slot may be cut before its source.
+    TargetCutFirst,
+    /// The source of a moving slot is taken for all of it.
+    TargetLeftOut,
+}
+
+impl Mutant {
+    /// All of them.
+    pub const ALL: [Self; 20] = [
+        Self::MarkInTransaction,
+        Self::HalfCommandStays,
+        Self::ForkKeepsId,
+        Self::LateIsTimely,
+        Self::AnyHistoryIsProof,
+        Self::UploadsOvertake,
+        Self::CutsOvertake,
+        Self::FailedUploadIsDone,
+        Self::SpoolUnbounded,
+        Self::SpooledIsStored,
+        Self::BaseFromFuture,
+        Self::HolesAreBridged,
+        Self::MergeAcrossTime,
+        Self::MergeUnverified,
+        Self::BaseUnverified,
+        Self::DeleteOldestFirst,
+        Self::LastMomentExpires,
+        Self::CutsAnchorNothing,
+        Self::TargetCutFirst,
+        Self::TargetLeftOut,
+    ];
+}
+
+base::mutant_switch!(Mutant);

@@ -1,0 +1,248 @@
+//! Turns one shard's stream into segments.
+//!
+//! ```text
+//!   ───── sealed segments ─────┼── blocks in the draft ──┼── buffer ──┬─ half a command ─►
+//!                            start                               boundary            received
+//! ```
+//!
+//! Memory holds about one block. A longer command passes into the draft in pieces, and is cut off again if the link breaks.
+
+use crate::archiver::ShardId;
+use crate::framer::{Framer, Malformed};
+use crate::mutants::{Mutant, breaks};
+use crate::name::{Name, Position, Scope, Segment};
+use crate::object::{BLOCK_BYTES, Mark, Writer};
+use crate::spool::{Draft, Lane, Spool};
+use crate::timeline::Timeline;
+use repl::ReplicationId;
+
+/// Arrivals within the same so many milliseconds share a mark.
+const MARK_MS: i64 = 10;
+/// A block has no more marks.
+const MARKS_MAX: usize = 4096;
+/// A segment with this many stored bytes ends before its time, so that a fast stream does not need a large spool.
+const SEGMENT_BYTES: u64 = 8 << 20;
+/// Pings and messages are stored when there are this many. A restarted archiver must find the rest in the server's backlog.
+const IDLE_BYTES_MAX: u64 = 128 << 10;
+
+/// The stream of one history, and of those that continue it.
+#[derive(Debug)]
+pub(crate) struct Recorder {
+    shard: ShardId,
+    scope: Scope,
+    id: ReplicationId,
+    /// The first offset that it has under this ID.
+    origin: u64,
+    parent: Option<ReplicationId>,
+    start: u64,
+    boundary: u64,
+    received: u64,
+    /// Only pings lie between `start` and this offset. `None` if the open segment has no write.
+    first_write: Option<u64>,
+    /// The open segment ends at the next boundary.
+    is_overdue: bool,
+    framer: Framer,
+    timeline: Timeline,
+    draft: Option<Draft>,
+    /// The draft before half a command went into it.
+    before_half: Option<Writer>,
+    buffer: Vec<u8>,
+    marks: Vec<Mark>,
+    db: Option<u32>,
+    /// The size of all blocks so far.
+    stored_bytes: u64,
+    writes: u64,
+}
+
+impl Recorder {
+    /// Goes on from a position that the archive has.
+    pub(crate) fn new(shard: ShardId, scope: Scope, at: Position, now_ms: i64) -> Self {
+        Self {
+            shard,
+            scope,
+            id: at.id,
+            origin: at.offset,
+            parent: None,
+            start: at.offset,
+            boundary: at.offset,
+            received: at.offset,
+            first_write: None,
+            is_overdue: false,
+            framer: Framer::default(),
+            timeline: Timeline::new(now_ms),
+            draft: None,
+            before_half: None,
+            buffer: Vec::new(),
+            marks: Vec::new(),
+            db: None,
+            stored_bytes: 0,
+            writes: 0,
+        }
+    }
+
+    /// The end of the last whole command or transaction.
+    pub(crate) fn position(&self) -> Position {
+        Position { id: self.id, offset: self.boundary }
+    }
+
+    /// The end of the sealed segments.
+    pub(crate) fn sealed(&self) -> Position {
+        Position { id: self.id, offset: self.start }
+    }
+
+    /// All bytes up to here are in sealed segments, or are pings.
+    pub(crate) fn settled_offset(&self) -> u64 {
+        self.first_write.unwrap_or(self.boundary)
+    }
+
+    /// The size of all blocks so far, and a number that grows with each write.
+    pub(crate) fn volume(&self) -> (u64, u64) {
+        (self.stored_bytes, self.writes)
+    }
+
+    pub(crate) fn is_overdue(&self) -> bool {
+        self.is_overdue
+    }
+
+    /// Whether the draft holds a part of a command that has not ended.
+    pub(crate) fn has_long_half(&self) -> bool {
+        self.before_half.is_some()
+    }
+
+    /// A position with the same data as `wanted` that the archive has, or will have at the next seal. Pings are not waited for.
+    pub(crate) fn equivalent(&self, wanted: Position) -> Option<Position> {
+        if wanted.id != self.id || !(self.origin..=self.boundary).contains(&wanted.offset) {
+            return None;
+        }
+        let has_write = self.first_write.is_some_and(|first| first < wanted.offset);
+        Some(Position { id: self.id, offset: if has_write { wanted.offset } else { wanted.offset.min(self.start) } })
+    }
+
+    /// Whether the stream has come as far as a primary's position.
+    pub(crate) fn has_reached(&self, position: Position) -> bool {
+        (position.id == self.id || breaks(Mutant::AnyHistoryIsProof)) && position.offset <= self.boundary
+    }
+
+    /// It has every write before `asked_ms`.
+    pub(crate) fn prove(&mut self, now_ms: i64, asked_ms: i64, spool: &mut Spool) {
+        self.advance(now_ms, spool);
+        // A period that has lapsed in the middle of a long command must end before a proof could cover the lapse.
+        if !self.timeline.has_turned(now_ms) {
+            self.timeline.prove(asked_ms);
+            self.advance(now_ms, spool);
+        }
+    }
+
+    /// Ends the segment if the archiver has fallen behind or has caught up.
+    pub(crate) fn advance(&mut self, now_ms: i64, spool: &mut Spool) {
+        if self.timeline.has_turned(now_ms) {
+            self.seal(now_ms, spool);
+        }
+    }
+
+    /// Ends the segment if it has a write.
+    pub(crate) fn seal_writes(&mut self, now_ms: i64, spool: &mut Spool) {
+        if self.first_write.is_some() || self.boundary - self.start >= IDLE_BYTES_MAX {
+            self.seal(now_ms, spool);
+        }
+    }
+
+    /// Takes bytes of the stream, and returns whether the primary asks for an acknowledgement.
+    pub(crate) fn feed(&mut self, now_ms: i64, bytes: &[u8], spool: &mut Spool) -> Result<bool, Malformed> {
+        assert!(bytes.len() <= BLOCK_BYTES, "a block must stay within its bound");
+        self.advance(now_ms, spool);
+        let progress = self.framer.feed(bytes)?;
+        let (whole, half) = bytes.split_at(progress.boundary.unwrap_or(0));
+        if !whole.is_empty() {
+            self.buffer.extend_from_slice(whole);
+            self.received += whole.len() as u64;
+            if progress.has_write {
+                self.first_write.get_or_insert(self.boundary);
+                self.writes += 1;
+            }
+            self.boundary = self.received;
+            self.marks.pop_if(|mark| mark.at_ms / MARK_MS == now_ms / MARK_MS);
+            self.marks.push(Mark { end: self.buffer.len(), at_ms: now_ms });
+            if self.before_half.take().is_some() || self.buffer.len() >= BLOCK_BYTES || self.marks.len() >= MARKS_MAX {
+                self.flush_whole(spool);
+            }
+            if self.is_overdue || self.draft.as_ref().is_some_and(|draft| draft.checkpoint().written() >= SEGMENT_BYTES)
+            {
+                self.seal(now_ms, spool);
+            }
+        }
+        self.buffer.extend_from_slice(half);
+        self.received += half.len() as u64;
+        if self.buffer.len() - self.marked_len() >= BLOCK_BYTES {
+            self.flush_whole(spool);
+            let draft = self.draft.get_or_insert_with(|| spool.draft());
+            self.before_half.get_or_insert(draft.checkpoint());
+            self.flush(self.buffer.len(), spool);
+        }
+        Ok(progress.wants_ack)
+    }
+
+    /// The link has broken: half a command is forgotten, and will be sent again.
+    pub(crate) fn rewind(&mut self, now_ms: i64, spool: &mut Spool) {
+        if let (Some(checkpoint), Some(draft)) = (self.before_half.take(), &mut self.draft)
+            && !breaks(Mutant::HalfCommandStays)
+        {
+            spool.truncate(draft, checkpoint);
+        }
+        self.buffer.truncate(self.marked_len());
+        self.received = self.boundary;
+        self.framer.rewind();
+        if self.is_overdue {
+            self.seal(now_ms, spool);
+        }
+    }
+
+    /// The stream goes on under another ID. The link between the two is stored at once, so that a restart knows the new ID.
+    pub(crate) fn fork(&mut self, now_ms: i64, id: ReplicationId, spool: &mut Spool) {
+        assert_eq!(self.received, self.boundary, "a link begins at a boundary");
+        if id != self.id && !breaks(Mutant::ForkKeepsId) {
+            self.seal(now_ms, spool);
+            (self.parent, self.id, self.origin) = (Some(self.id), id, self.boundary);
+            self.seal(now_ms, spool);
+        }
+    }
+
+    /// Ends the segment, or does so at the next boundary if the draft has half a command.
+    pub(crate) fn seal(&mut self, now_ms: i64, spool: &mut Spool) {
+        self.is_overdue = self.before_half.is_some();
+        if self.is_overdue {
+            return;
+        }
+        self.flush_whole(spool);
+        let period = self.timeline.close(now_ms);
+        if !period.is_timely && self.draft.is_none() && self.parent.is_none() {
+            return;
+        }
+        let (scope, id, parent) = (self.scope, self.id, self.parent.take());
+        let name = Name::Segment(Segment { period, scope, id, start: self.start, end: self.boundary, parent });
+        let draft = self.draft.take().unwrap_or_else(|| spool.draft());
+        spool.seal(draft, name, Lane::Shard(self.shard));
+        (self.start, self.first_write) = (self.boundary, None);
+    }
+
+    fn marked_len(&self) -> usize {
+        self.marks.last().map_or(0, |mark| mark.end)
+    }
+
+    fn flush_whole(&mut self, spool: &mut Spool) {
+        if !self.marks.is_empty() {
+            self.flush(self.marked_len(), spool);
+            self.db = self.framer.db();
+        }
+    }
+
+    fn flush(&mut self, len: usize, spool: &mut Spool) {
+        let draft = self.draft.get_or_insert_with(|| spool.draft());
+        let before = draft.checkpoint().written();
+        spool.append(draft, |writer| writer.stream(self.db, &self.marks, &self.buffer[..len]));
+        self.stored_bytes += draft.checkpoint().written() - before;
+        // A new vector gives the memory back, which matters with many shards.
+        self.buffer = self.buffer[len..].to_vec();
+        self.marks.clear();
+    }
+}

@@ -1,0 +1,465 @@
+//! The plan of a restore, and the reading of its objects.
+
+use crate::catalog::{Catalog, Hole, Route, Step};
+use crate::cut::Cut;
+use crate::name::{Name, Period, Position, Scope, Segment};
+use crate::object::{Block, Damage, Reader, Record};
+use crate::store::{self, Body, Entry, Fault, Store};
+use base::slots::SlotSet;
+use repl::ReplicationId;
+use std::io::{self, Read};
+use std::ops::ControlFlow;
+
+/// How often the store is listed again because a merge has replaced objects.
+const LISTINGS_MAX: usize = 8;
+
+/// What to restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Goal {
+    /// All that the archive has.
+    Latest,
+    /// The data at this time, Unix milliseconds.
+    Time(i64),
+    /// The data before the write that begins at this position.
+    Before(Position),
+}
+
+/// One stream to rebuild.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Part {
+    /// Its objects.
+    pub route: Route,
+    /// The slots whose keys count. `None` outside a cluster.
+    pub slots: Option<SlotSet>,
+    /// The moment of its data, Unix milliseconds.
+    pub at_ms: i64,
+}
+
+/// The streams that make the data at a moment. Where a key is in two parts, the later part wins.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Plan {
+    /// The moment, Unix milliseconds.
+    pub at_ms: i64,
+    /// The parts.
+    pub parts: Vec<Part>,
+}
+
+/// Why there is no plan.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// The archive has nothing to restore, or nothing of the chosen chain.
+    Empty,
+    /// The archive does not offer this time.
+    NotOffered(i64),
+    /// The moment fits the chains that end at these positions.
+    Ambiguous(Vec<Position>),
+    /// Objects are missing here.
+    Hole(Box<Hole>),
+    /// Objects on the way to this position are missing.
+    Unreachable(Position),
+    /// No write begins at this position.
+    NoWrite(Position),
+    /// An object cannot be read.
+    Fault(Fault),
+}
+
+impl From<Fault> for Refusal {
+    fn from(fault: Fault) -> Self {
+        Self::Fault(fault)
+    }
+}
+
+/// Whole commands and transactions that arrived at one time.
+#[derive(Clone, Copy, Debug)]
+pub struct Piece<'a> {
+    /// The position before them.
+    pub start: Position,
+    /// When they had arrived, Unix milliseconds.
+    pub at_ms: i64,
+    /// The database that is selected before them, if the object says so.
+    pub db: Option<u32>,
+    /// Their bytes.
+    pub bytes: &'a [u8],
+}
+
+/// Divides the blocks of a segment at their marks.
+#[derive(Debug)]
+pub struct Splitter {
+    start: Position,
+    /// The bytes after the last mark.
+    half: Vec<u8>,
+}
+
+impl Splitter {
+    /// A splitter at the beginning of a segment.
+    pub fn new(segment: &Segment) -> Self {
+        Self { start: segment.first(), half: Vec::new() }
+    }
+
+    /// Passes on the pieces that the next block completes.
+    pub fn split<B>(&mut self, block: &Block, take: &mut dyn FnMut(Piece) -> ControlFlow<B>) -> ControlFlow<B> {
+        let (mut from, mut db) = (0, block.db);
+        for mark in &block.marks {
+            let mut bytes = &block.bytes[from..mark.end];
+            if !self.half.is_empty() {
+                self.half.extend_from_slice(bytes);
+                bytes = &self.half;
+            }
+            take(Piece { start: self.start, at_ms: mark.at_ms, db: db.take(), bytes })?;
+            self.start.offset += bytes.len() as u64;
+            (from, self.half) = (mark.end, Vec::new());
+        }
+        self.half.extend_from_slice(&block.bytes[from..]);
+        ControlFlow::Continue(())
+    }
+}
+
+/// Passes a segment's pieces on, and verifies all of it even if `take` has had enough.
+pub(crate) fn read_pieces<B>(
+    reader: &mut Reader<Body>,
+    segment: &Segment,
+    take: &mut dyn FnMut(Piece) -> ControlFlow<B>,
+) -> Result<ControlFlow<B>, Fault> {
+    let (mut splitter, mut flow) = (Splitter::new(segment), ControlFlow::Continue(()));
+    while flow.is_continue()
+        && let Some(Record::Stream(block)) = reader.next_record()?
+    {
+        flow = splitter.split(&block, take);
+    }
+    reader.finish().map(|()| flow)
+}
+
+/// Passes on the stream of a route. `progress` gets the size of each segment that has been read.
+pub fn read_steps<B>(
+    store: &dyn Store,
+    steps: &[Step],
+    progress: &dyn Fn(u64),
+    take: &mut dyn FnMut(Piece) -> ControlFlow<B>,
+) -> Result<ControlFlow<B>, Fault> {
+    let entries: Vec<Entry> =
+        steps.iter().map(|step| Entry { name: Name::Segment(step.segment), bytes: step.bytes }).collect();
+    for (step, reader) in steps.iter().zip(store::open_all(store, &entries)) {
+        let flow = read_pieces(&mut reader?, &step.segment, &mut |piece| {
+            let inside = |offset: u64| offset.saturating_sub(piece.start.offset).min(piece.bytes.len() as u64) as usize;
+            let (from, to) = (inside(step.from), inside(step.to));
+            if from >= to {
+                return ControlFlow::Continue(());
+            }
+            let start = Position { offset: piece.start.offset + from as u64, ..piece.start };
+            take(Piece { start, db: piece.db.filter(|_| from == 0), bytes: &piece.bytes[from..to], ..piece })
+        })?;
+        progress(step.bytes);
+        if flow.is_break() {
+            return Ok(flow);
+        }
+    }
+    Ok(ControlFlow::Continue(()))
+}
+
+/// The RDB file in a base.
+pub struct Snapshot<'a> {
+    reader: Reader<Body<'a>>,
+    block: io::Cursor<Vec<u8>>,
+    fault: Option<Fault>,
+    progress: &'a dyn Fn(u64),
+}
+
+impl<'a> Snapshot<'a> {
+    /// Opens the base of a route. `progress` gets the number of stored bytes of each read.
+    pub fn open(store: &'a dyn Store, route: &Route, progress: &'a dyn Fn(u64)) -> Result<Self, Fault> {
+        Ok(Self {
+            reader: store::open(store, &Name::Base(route.base))?,
+            block: io::Cursor::default(),
+            fault: None,
+            progress,
+        })
+    }
+
+    /// Verifies the rest. If a read has failed, this tells why.
+    pub fn finish(mut self) -> Result<(), Fault> {
+        let before = self.reader.bytes_read();
+        self.fault.take().map_or_else(|| self.reader.finish(), Err)?;
+        (self.progress)(self.reader.bytes_read() - before);
+        Ok(())
+    }
+}
+
+impl Read for Snapshot<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.fault.is_none() && self.block.position() == self.block.get_ref().len() as u64 {
+            let before = self.reader.bytes_read();
+            match self.reader.next_record() {
+                Ok(Some(Record::Snapshot(bytes))) => self.block = io::Cursor::new(bytes),
+                Ok(Some(Record::Stream(_) | Record::Cut(_)) | None) => return Ok(0),
+                Err(fault) => self.fault = Some(fault),
+            }
+            (self.progress)(self.reader.bytes_read() - before);
+        }
+        match &self.fault {
+            Some(fault) => Err(io::Error::other(fault.to_string())),
+            None => self.block.read(buffer),
+        }
+    }
+}
+
+/// Passes on the cuts of an object, in order.
+pub fn read_cuts(store: &dyn Store, period: Period, take: &mut dyn FnMut(Cut)) -> Result<(), Fault> {
+    let mut reader = store::open(store, &Name::Cuts(period))?;
+    while let Some(Record::Cut(cut)) = reader.next_record()? {
+        take(cut);
+    }
+    reader.finish()
+}
+
+/// An archive as a reader knows it. It learns of objects that cannot be read, and finds ways around them.
+pub struct View<'a> {
+    store: &'a dyn Store,
+    catalog: Catalog,
+    faults: Vec<Fault>,
+    listings: usize,
+}
+
+impl<'a> View<'a> {
+    /// A view of a store that has been listed.
+    pub fn new(store: &'a dyn Store, catalog: Catalog) -> Self {
+        Self { store, catalog, faults: Vec::new(), listings: 0 }
+    }
+
+    /// The objects that are not known to be at fault.
+    pub fn catalog(&self) -> &Catalog {
+        &self.catalog
+    }
+
+    /// The objects that are damaged, or are missing without a replacement.
+    pub fn faults(&self) -> &[Fault] {
+        &self.faults
+    }
+
+    /// Leaves an object out from now on. If it is missing, a merge may have replaced it, so the store is listed again.
+    ///
+    /// # Errors
+    /// The store has failed.
+    pub fn exclude(&mut self, fault: Fault) -> Result<(), Fault> {
+        let Some(name) = fault.name() else { return Err(fault) };
+        let is_missing = matches!(fault, Fault::Missing(_));
+        if is_missing && self.listings < LISTINGS_MAX {
+            self.listings += 1;
+            self.catalog = Catalog::load(self.store)?;
+        }
+        if !is_missing || !self.catalog.entries().iter().any(|entry| entry.name.replaces(&name)) {
+            self.faults.push(fault);
+        }
+        let names: Vec<Name> = self.faults.iter().filter_map(Fault::name).chain([name]).collect();
+        self.catalog = self.catalog.without(&names);
+        Ok(())
+    }
+
+    /// Plans a restore. `chain` chooses the history with this replication ID.
+    pub fn plan(&mut self, goal: Goal, chain: Option<ReplicationId>) -> Result<Plan, Refusal> {
+        loop {
+            let outcome = match goal {
+                Goal::Latest => self.plan_latest(chain),
+                Goal::Time(at_ms) => self.plan_time(at_ms, chain),
+                Goal::Before(position) => self.plan_before(position),
+            };
+            let Err(Refusal::Fault(fault)) = &outcome else { return outcome };
+            let known = self.faults.len();
+            self.exclude(fault.clone())?;
+            // Without that object the latest moment would be an earlier one, which nobody has asked for.
+            if goal == Goal::Latest && self.faults.len() > known {
+                return outcome;
+            }
+        }
+    }
+
+    /// The last moment up to `by_ms` that can be planned, for the operator of a damaged archive.
+    pub fn last_reachable_ms(&mut self, by_ms: i64) -> Option<i64> {
+        let offers = self.catalog.entries().iter().filter_map(|entry| self.catalog.offered(&entry.name));
+        let offers = offers.filter(|(period, _)| period.first_ms <= by_ms);
+        let mut moments: Vec<i64> =
+            offers.flat_map(|(period, _)| [period.first_ms, period.last_ms.min(by_ms)]).collect();
+        moments.sort_unstable();
+        moments.dedup();
+        let mut works = |at_ms: &i64| matches!(self.plan(Goal::Time(*at_ms), None), Ok(_) | Err(Refusal::Ambiguous(_)));
+        if moments.last().is_some_and(&mut works) {
+            return moments.pop();
+        }
+        // After a hole all moments of a cluster fail until the next base, and each attempt reads an object.
+        let count = moments.partition_point(&mut works);
+        moments[..count].last().copied()
+    }
+
+    fn route(&self, end: Position, by_ms: i64) -> Result<Route, Refusal> {
+        self.catalog.route(end, by_ms).ok_or_else(|| {
+            let leads_here = |hole: &Hole| self.catalog.leads(hole.before.first(), end);
+            self.catalog
+                .holes()
+                .into_iter()
+                .rfind(leads_here)
+                .map_or(Refusal::Unreachable(end), |hole| Refusal::Hole(hole.into()))
+        })
+    }
+
+    fn single(&self, end: Position, at_ms: i64, by_ms: i64) -> Result<Plan, Refusal> {
+        Ok(Plan { at_ms, parts: vec![Part { route: self.route(end, by_ms)?, slots: None, at_ms }] })
+    }
+
+    fn of_cut(&self, cut: Cut, at_ms: i64) -> Result<Plan, Refusal> {
+        let mut parts = Vec::new();
+        for share in cut.shares {
+            parts.push(Part {
+                route: self.route(share.position, i64::MAX)?,
+                slots: Some(share.slots),
+                at_ms: share.seen_ms,
+            });
+        }
+        Ok(Plan { at_ms, parts })
+    }
+
+    /// The objects that can end a plan, each with the position at its end.
+    fn ends(&self, chain: Option<ReplicationId>) -> impl Iterator<Item = (Name, Option<Position>)> {
+        let ends = self.catalog.entries().iter().filter_map(|Entry { name, .. }| match name {
+            Name::Base(base) => (base.scope == Scope::Server).then_some((*name, Some(base.position))),
+            Name::Segment(segment) => (segment.scope == Scope::Server).then_some((*name, Some(segment.last()))),
+            Name::Cuts(_) => Some((*name, None)),
+        });
+        ends.filter(move |(_, end)| chain.is_none_or(|id| end.is_some_and(|end| end.id == id)))
+    }
+
+    /// The one of several objects at a moment that has come farthest, unless they are of different chains.
+    fn farthest(&self, mut candidates: Vec<(Name, Option<Position>)>) -> Result<Option<Name>, Refusal> {
+        // A stream can have a hole and still be one history.
+        let is_on_way = |a: Position, b: Position| a.id == b.id || self.catalog.is_one_chain(a, b);
+        candidates.sort_by_key(|(name, end)| (end.map(|end| end.offset), name.period().last_ms));
+        let mut chains: Vec<Position> = Vec::new();
+        for end in candidates.iter().rev().filter_map(|(_, end)| *end) {
+            if !chains.iter().any(|chain| is_on_way(end, *chain)) {
+                chains.push(end);
+            }
+        }
+        if chains.len() > 1 { Err(Refusal::Ambiguous(chains)) } else { Ok(candidates.pop().map(|(name, _)| name)) }
+    }
+
+    fn plan_latest(&self, chain: Option<ReplicationId>) -> Result<Plan, Refusal> {
+        let at_ms = self.ends(chain).map(|(name, _)| name.period().last_ms).max().ok_or(Refusal::Empty)?;
+        let newest: Vec<_> = self.ends(chain).filter(|(name, _)| name.period().last_ms == at_ms).collect();
+        let end = match self.farthest(newest)?.ok_or(Refusal::Empty)? {
+            Name::Base(base) => base.position,
+            Name::Segment(segment) => segment.last(),
+            Name::Cuts(period) => return self.of_cut(self.cut_at(period, i64::MAX)?, at_ms),
+        };
+        // Of two archivers, the one that wrote last may be behind.
+        let offsets = self.ends(Some(end.id)).filter_map(|(_, end)| Some(end?.offset));
+        self.single(Position { offset: offsets.max().unwrap_or(end.offset), ..end }, at_ms, i64::MAX)
+    }
+
+    fn plan_time(&self, at_ms: i64, chain: Option<ReplicationId>) -> Result<Plan, Refusal> {
+        let is_timely = |name: &Name| name.period().is_timely && name.period().contains(at_ms);
+        let timely: Vec<_> = self.ends(chain).filter(|(name, _)| is_timely(name)).collect();
+        let is_offered = |name: &Name| self.catalog.offered(name).is_some_and(|(period, _)| period.contains(at_ms));
+        let offered = timely.iter().copied().filter(|(name, _)| is_offered(name)).collect();
+        match self.farthest(offered)? {
+            Some(Name::Base(base)) => self.single(base.position, at_ms, at_ms),
+            Some(Name::Cuts(period)) => self.of_cut(self.cut_at(period, at_ms)?, at_ms),
+            Some(Name::Segment(segment)) => {
+                let mut end = segment.first();
+                let _ = read_pieces(&mut store::open(self.store, &Name::Segment(segment))?, &segment, &mut |piece| {
+                    if piece.at_ms > at_ms {
+                        return ControlFlow::Break(());
+                    }
+                    end.offset += piece.bytes.len() as u64;
+                    ControlFlow::Continue(())
+                })?;
+                // A base from before the moment can be ahead of a stream that lags, and holds no later write either.
+                let base = self.catalog.base_of(segment.last(), at_ms).map(|base| base.position);
+                self.single(base.filter(|base| base.offset > end.offset).unwrap_or(end), at_ms, at_ms)
+            }
+            None => {
+                let holes = self.catalog.holes();
+                let is_behind = |hole: &&Hole| {
+                    let is_inside = hole
+                        .after
+                        .is_some_and(|after| (after.period.last_ms..=hole.before.period.first_ms).contains(&at_ms));
+                    is_inside
+                        || timely
+                            .iter()
+                            .any(|(_, end)| end.is_some_and(|end| self.catalog.leads(hole.before.first(), end)))
+                };
+                Err(holes
+                    .iter()
+                    .rfind(is_behind)
+                    .map_or(Refusal::NotOffered(at_ms), |hole| Refusal::Hole(Box::new(*hole))))
+            }
+        }
+    }
+
+    /// The last cut of an object that is no later than `at_ms`.
+    fn cut_at(&self, period: Period, at_ms: i64) -> Result<Cut, Fault> {
+        let mut found = None;
+        read_cuts(self.store, period, &mut |cut| {
+            if cut.at_ms <= at_ms {
+                found = Some(cut);
+            }
+        })?;
+        found.ok_or_else(|| Fault::Damaged(Box::new(Name::Cuts(period)), Damage::Malformed(0)))
+    }
+
+    fn plan_before(&self, write: Position) -> Result<Plan, Refusal> {
+        let has_write =
+            |segment: &&Segment| segment.id == write.id && (segment.start..segment.end).contains(&write.offset);
+        let segment = self.catalog.segments().find(has_write).ok_or(Refusal::NoWrite(write))?;
+        let flow =
+            read_pieces(&mut store::open(self.store, &Name::Segment(*segment))?, segment, &mut |piece| match piece
+                .bytes
+                .get(..(write.offset - piece.start.offset) as usize)
+                .filter(|before| before.len() < piece.bytes.len())
+            {
+                Some(before) => ControlFlow::Break(crate::framer::is_whole(before).then_some(piece.at_ms)),
+                None => ControlFlow::Continue(()),
+            })?;
+        let at_ms = flow.break_value().flatten().ok_or(Refusal::NoWrite(write))?;
+        match segment.scope {
+            Scope::Server => self.single(write, at_ms, i64::MAX),
+            Scope::Shard => self.plan_cluster_before(write, at_ms),
+        }
+    }
+
+    /// Takes the last cut before the write. The write's own shard goes on up to the write if its slots stayed as they were.
+    fn plan_cluster_before(&self, write: Position, at_ms: i64) -> Result<Plan, Refusal> {
+        let precedes = |position: Position| self.catalog.leads(position, write);
+        let has_write = |cut: &Cut| {
+            cut.shares.iter().any(|share| share.position != write && self.catalog.leads(write, share.position))
+        };
+        let cuts = self.ends(None).filter(|(_, end)| end.is_none()).map(|(name, _)| name.period());
+        let mut periods: Vec<Period> = cuts.filter(|period| period.first_ms <= at_ms + crate::SLACK_MS).collect();
+        periods.sort_by_key(|period| period.last_ms);
+        let (mut before, mut after): (Option<Cut>, Option<Cut>) = (None, None);
+        for period in periods.into_iter().rev() {
+            if before.as_ref().is_some_and(|cut| cut.at_ms > period.last_ms) {
+                break;
+            }
+            read_cuts(self.store, period, &mut |cut| {
+                if has_write(&cut) {
+                    after = Some(after.take().filter(|first| first.at_ms <= cut.at_ms).unwrap_or(cut));
+                } else if cut.at_ms < at_ms && before.as_ref().is_none_or(|last| last.at_ms < cut.at_ms) {
+                    before = Some(cut);
+                }
+            })?;
+        }
+        let mut cut = before.ok_or(Refusal::NotOffered(at_ms))?;
+        let is_one_share =
+            |cut: &Cut| cut.shares.iter().map(|share| share.slots.len()).sum::<usize>() <= base::slots::SLOTS;
+        if let Some(after) = after.filter(|after| is_one_share(after) && is_one_share(&cut)) {
+            for share in cut.shares.iter_mut().filter(|share| precedes(share.position)) {
+                if after
+                    .shares
+                    .iter()
+                    .any(|later| later.slots == share.slots && self.catalog.leads(write, later.position))
+                {
+                    (share.position, share.seen_ms) = (write, at_ms);
+                }
+            }
+        }
+        self.of_cut(cut, at_ms)
+    }
+}

@@ -1,0 +1,185 @@
+//! The local files in which objects wait for the store: their bound, and the order in which they are uploaded.
+//!
+//! An object is uploaded only after all that a restore of it needs. So a crash leaves no object in the store that leads nowhere.
+
+use crate::archiver::{Action, ShardId};
+use crate::mutants::{Mutant, breaks};
+use crate::name::Name;
+use crate::object::Writer;
+use std::collections::{BTreeSet, VecDeque};
+
+/// A file counts as at least one block of a disk.
+const FILE_BYTES_MIN: u64 = 4096;
+const PAUSE_MIN_MS: i64 = 100;
+const PAUSE_MAX_MS: i64 = 2000;
+/// How many of the oldest files are considered for the next upload.
+const LOOKAHEAD: usize = 256;
+
+/// Names a file of the spool. Finished files are numbered anew, in the order of their uploads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct FileId(pub u64);
+
+/// What an object must wait for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lane {
+    /// A segment waits for the earlier ones of its shard.
+    Shard(ShardId),
+    /// Cuts wait for all earlier objects.
+    Cuts,
+    /// All later objects wait for one that an earlier run has left.
+    Recovered,
+}
+
+#[derive(Debug)]
+struct Waiting {
+    file: FileId,
+    name: Name,
+    bytes: u64,
+    lane: Lane,
+    is_uploading: bool,
+}
+
+/// A file that is being written.
+#[derive(Debug)]
+pub(crate) struct Draft {
+    file: FileId,
+    writer: Writer,
+}
+
+impl Draft {
+    /// The state to which [`Spool::truncate`] can return.
+    pub(crate) fn checkpoint(&self) -> Writer {
+        self.writer
+    }
+}
+
+/// The files, and the actions that are due on them.
+#[derive(Debug)]
+pub(crate) struct Spool {
+    bytes_max: u64,
+    draft_bytes: u64,
+    waiting_bytes: u64,
+    waiting: VecDeque<Waiting>,
+    next_file: u64,
+    /// The pause after the last failure; 0 while uploads succeed.
+    pause_ms: i64,
+    retry_at_ms: i64,
+    actions: Vec<Action>,
+}
+
+impl Spool {
+    pub(crate) fn new(bytes_max: u64) -> Self {
+        Self {
+            bytes_max,
+            draft_bytes: 0,
+            waiting_bytes: 0,
+            waiting: VecDeque::new(),
+            next_file: 0,
+            pause_ms: 0,
+            retry_at_ms: 0,
+            actions: Vec::new(),
+        }
+    }
+
+    pub(crate) fn take_actions(&mut self) -> Vec<Action> {
+        std::mem::take(&mut self.actions)
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.draft_bytes + self.waiting_bytes
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.bytes() >= self.bytes_max && !breaks(Mutant::SpoolUnbounded)
+    }
+
+    /// Links that were dropped for lack of room return only now, so that they do not flap.
+    pub(crate) fn has_room(&self) -> bool {
+        self.waiting_bytes <= self.bytes_max / 2
+    }
+
+    pub(crate) fn is_failing(&self) -> bool {
+        self.pause_ms > 0
+    }
+
+    pub(crate) fn names(&self) -> impl Iterator<Item = (Lane, &Name)> {
+        self.waiting.iter().map(|waiting| (waiting.lane, &waiting.name))
+    }
+
+    fn new_file(&mut self) -> FileId {
+        self.next_file += 1;
+        FileId(self.next_file)
+    }
+
+    pub(crate) fn draft(&mut self) -> Draft {
+        Draft { file: self.new_file(), writer: Writer::default() }
+    }
+
+    pub(crate) fn append(&mut self, draft: &mut Draft, record: impl FnOnce(&mut Writer) -> Vec<u8>) {
+        let bytes = record(&mut draft.writer);
+        self.draft_bytes += bytes.len() as u64;
+        self.actions.push(Action::Append { draft: draft.file, bytes });
+    }
+
+    pub(crate) fn truncate(&mut self, draft: &mut Draft, checkpoint: Writer) {
+        self.draft_bytes -= draft.writer.written() - checkpoint.written();
+        draft.writer = checkpoint;
+        self.actions.push(Action::Truncate { draft: draft.file, len: checkpoint.written() });
+    }
+
+    pub(crate) fn seal(&mut self, draft: Draft, name: Name, lane: Lane) {
+        let end = draft.writer.finish(&name);
+        let (file, bytes) = (self.new_file(), draft.writer.written() + end.len() as u64);
+        self.draft_bytes -= draft.writer.written();
+        self.actions.push(Action::Append { draft: draft.file, bytes: end });
+        self.actions.push(Action::Seal { draft: draft.file, file, name });
+        self.push(file, name, bytes, lane);
+    }
+
+    pub(crate) fn push(&mut self, file: FileId, name: Name, bytes: u64, lane: Lane) {
+        assert!(self.waiting.back().is_none_or(|last| last.file < file), "files wait in the order of their numbers");
+        let bytes = bytes.max(FILE_BYTES_MIN);
+        self.next_file = self.next_file.max(file.0);
+        self.waiting_bytes += bytes;
+        self.waiting.push_back(Waiting { file, name, bytes, lane, is_uploading: false });
+    }
+
+    /// The next file that may be uploaded. While the store fails, one file at a time tries it.
+    pub(crate) fn next_upload(&mut self, now_ms: i64) -> Option<(FileId, Name)> {
+        let (is_failing, mut busy) = (self.is_failing(), BTreeSet::new());
+        if now_ms < self.retry_at_ms {
+            return None;
+        }
+        for (index, waiting) in self.waiting.iter_mut().take(if is_failing { 1 } else { LOOKAHEAD }).enumerate() {
+            let is_next = match waiting.lane {
+                Lane::Shard(shard) => busy.insert(shard) || breaks(Mutant::UploadsOvertake),
+                Lane::Cuts => index == 0 || breaks(Mutant::CutsOvertake),
+                Lane::Recovered => index == 0,
+            };
+            if is_next && !waiting.is_uploading {
+                waiting.is_uploading = true;
+                return Some((waiting.file, waiting.name));
+            } else if waiting.lane == Lane::Recovered {
+                break;
+            }
+        }
+        None
+    }
+
+    /// An upload has ended. Returns the object if it is in the store now.
+    pub(crate) fn end_upload(&mut self, now_ms: i64, file: FileId, is_stored: bool) -> Option<(Lane, Name)> {
+        let index = self.waiting.iter().position(|waiting| waiting.file == file).expect("the file is waiting");
+        assert!(self.waiting[index].is_uploading, "only a running upload ends");
+        if !is_stored && !breaks(Mutant::FailedUploadIsDone) {
+            self.waiting[index].is_uploading = false;
+            self.pause_ms = (self.pause_ms * 2).clamp(PAUSE_MIN_MS, PAUSE_MAX_MS);
+            self.retry_at_ms = now_ms + self.pause_ms;
+            return None;
+        }
+        let done = self.waiting.remove(index)?;
+        (self.pause_ms, self.retry_at_ms) = (0, 0);
+        self.waiting_bytes -= done.bytes;
+        self.actions.push(Action::Remove { file, name: done.name });
+        Some((done.lane, done.name))
+    }
+}

@@ -1,0 +1,312 @@
+//! Merges and retention. A round works from one listing, in steps that each leave every kept moment restorable.
+//!
+//! Nothing is deleted before what takes its place has been read back. So a round may stop anywhere, and two may run at once.
+
+use crate::catalog::Catalog;
+use crate::mutants::{Mutant, breaks};
+use crate::name::{Name, Period, Position, Scope, Segment};
+use crate::object::Writer;
+use crate::restore::read_cuts;
+use crate::store::{self, Entry, Fault, Store};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// A merge writes no more, because a restore reads whole objects.
+const MERGED_BYTES_MAX: u64 = 64 << 20;
+
+/// What the operator has chosen.
+#[derive(Clone, Copy, Debug)]
+pub struct Policy {
+    /// Objects are merged within windows of this length, once a window is over.
+    pub merge_ms: i64,
+    /// Moments stay restorable for this long.
+    pub keep_ms: i64,
+}
+
+#[derive(Debug)]
+enum Task {
+    Merge {
+        inputs: Vec<Entry>,
+        output: Name,
+    },
+    /// Deletes objects that another one replaces, after reading that one back.
+    Replace {
+        by: Name,
+        replaced: Vec<Name>,
+    },
+    PlanRetention,
+    Delete(Name),
+}
+
+/// What a round has done.
+#[derive(Debug, Default)]
+pub struct Report {
+    /// How many objects merges have replaced.
+    pub merged: usize,
+    /// How many objects retention has deleted.
+    pub expired: usize,
+    /// The objects that it could not read.
+    pub faults: Vec<Fault>,
+}
+
+/// One round.
+#[derive(Debug)]
+pub struct Upkeep {
+    entries: BTreeMap<Name, u64>,
+    horizon_ms: i64,
+    anchors: Vec<Position>,
+    tasks: VecDeque<Task>,
+    verified: BTreeSet<Name>,
+    report: Report,
+}
+
+/// The name for two objects in one, if the second goes on exactly where the first ends.
+fn joined(first: &Name, second: &Name) -> Option<Name> {
+    let (early, late) = (first.period(), second.period());
+    let touches = early.last_ms == late.first_ms || (breaks(Mutant::MergeAcrossTime) && early.last_ms < late.first_ms);
+    let period = (touches && early.is_timely == late.is_timely).then_some(Period { last_ms: late.last_ms, ..early })?;
+    match (first, second) {
+        (Name::Segment(first), Name::Segment(second)) => (first.last() == second.first() && second.parent.is_none())
+            .then_some(Name::Segment(Segment { period, end: second.end, ..*first })),
+        (Name::Cuts(_), Name::Cuts(_)) => Some(Name::Cuts(period)),
+        (Name::Base(_) | Name::Segment(_) | Name::Cuts(_), _) => None,
+    }
+}
+
+/// The tasks for the objects of one history, or the cuts, that begin in one window.
+fn plan_merges(mut entries: Vec<Entry>, tasks: &mut VecDeque<Task>) {
+    // An earlier round may have stopped before it deleted its inputs. An object comes before those that it replaces.
+    entries.sort_by_key(|entry| (entry.name.period().first_ms, -entry.name.period().last_ms));
+    let mut runs: Vec<(Name, Vec<Entry>, u64)> = Vec::new();
+    let mut replaced: BTreeMap<Name, Vec<Name>> = BTreeMap::new();
+    let mut kept: Vec<Entry> = Vec::new();
+    let mut open: Vec<Name> = Vec::new();
+    for entry in entries {
+        open.retain(|name| name.period().last_ms >= entry.name.period().first_ms);
+        if let Some(by) = open.iter().find(|name| name.replaces(&entry.name)) {
+            replaced.entry(*by).or_default().push(entry.name);
+        } else {
+            open.push(entry.name);
+            kept.push(entry);
+        }
+    }
+    tasks.extend(replaced.into_iter().map(|(by, replaced)| Task::Replace { by, replaced }));
+    kept.sort();
+    for entry in kept {
+        let mut fitting = runs.iter_mut().rev().filter(|(_, _, bytes)| bytes + entry.bytes <= MERGED_BYTES_MAX);
+        match fitting.find_map(|run| Some((joined(&run.0, &entry.name)?, run))) {
+            Some((name, (output, inputs, bytes))) => {
+                (*output, *bytes) = (name, *bytes + entry.bytes);
+                inputs.push(entry);
+            }
+            None => runs.push((entry.name, vec![entry], entry.bytes)),
+        }
+    }
+    // An output under the name of an input would overwrite it.
+    runs.retain(|(output, inputs, _)| inputs.iter().all(|input| input.name != *output));
+    tasks.extend(runs.into_iter().map(|(output, inputs, _)| Task::Merge { inputs, output }));
+}
+
+impl Upkeep {
+    /// Plans a round. `anchors` are the positions that the archiver still depends on.
+    pub fn new(catalog: &Catalog, now_ms: i64, policy: Policy, anchors: Vec<Position>) -> Self {
+        let mut groups: BTreeMap<(i64, &str), Vec<Entry>> = BTreeMap::new();
+        for entry in catalog.entries() {
+            let history = match &entry.name {
+                Name::Base(_) => continue,
+                Name::Segment(segment) => segment.id.as_str(),
+                Name::Cuts(_) => "",
+            };
+            let window = entry.name.period().first_ms / policy.merge_ms;
+            if window < now_ms / policy.merge_ms {
+                groups.entry((window, history)).or_default().push(*entry);
+            }
+        }
+        let mut tasks = VecDeque::new();
+        groups.into_values().for_each(|entries| plan_merges(entries, &mut tasks));
+        tasks.push_back(Task::PlanRetention);
+        Self {
+            entries: catalog.entries().iter().map(|entry| (entry.name, entry.bytes)).collect(),
+            horizon_ms: now_ms.saturating_sub(policy.keep_ms),
+            anchors,
+            tasks,
+            verified: BTreeSet::new(),
+            report: Report::default(),
+        }
+    }
+
+    /// The objects that are left, without those that could not be read.
+    pub fn catalog(&self) -> Catalog {
+        Catalog::new(self.entries.iter().map(|(name, bytes)| Entry { name: *name, bytes: *bytes }))
+    }
+
+    /// What it has done so far.
+    pub fn report(&self) -> &Report {
+        &self.report
+    }
+
+    /// Takes one step, and returns whether there was one. An object that cannot be read is reported and left alone.
+    ///
+    /// # Errors
+    /// The store has failed, or another round has deleted an object. This round is over.
+    pub fn step(&mut self, store: &dyn Store) -> Result<bool, Fault> {
+        let Some(task) = self.tasks.pop_front() else { return Ok(false) };
+        let outcome = match &task {
+            Task::Merge { inputs, output } => self.merge(store, inputs, *output),
+            Task::Replace { by, replaced } => self.replace(store, by, replaced),
+            Task::PlanRetention => self.plan_retention(store),
+            Task::Delete(name) => self.delete(store, &[*name]).map(|()| self.report.expired += 1),
+        };
+        match outcome {
+            Ok(()) => {}
+            Err(Fault::Damaged(name, damage)) => {
+                self.entries.remove(&name);
+                self.report.faults.push(Fault::Damaged(name, damage));
+                if matches!(task, Task::PlanRetention) {
+                    self.tasks.push_back(task);
+                }
+            }
+            Err(fault @ (Fault::Store(_) | Fault::Missing(_))) => {
+                self.tasks.clear();
+                return Err(fault);
+            }
+        }
+        Ok(true)
+    }
+
+    fn merge(&mut self, store: &dyn Store, inputs: &[Entry], output: Name) -> Result<(), Fault> {
+        let (mut upload, mut writer) = (store.create(&output)?, Writer::default());
+        for reader in store::open_all(store, inputs) {
+            let mut reader = reader?;
+            while let Some((kind, payload)) = reader.next_stored()? {
+                upload.write(&writer.record(kind, &payload))?;
+            }
+        }
+        upload.write(&writer.finish(&output))?;
+        upload.finish()?;
+        self.entries.insert(output, writer.written());
+        self.tasks.push_front(Task::Replace { by: output, replaced: inputs.iter().map(|input| input.name).collect() });
+        Ok(())
+    }
+
+    fn replace(&mut self, store: &dyn Store, by: &Name, replaced: &[Name]) -> Result<(), Fault> {
+        if !breaks(Mutant::MergeUnverified)
+            && let Err(fault) = self.verify(store, by)
+        {
+            // A damaged copy of objects that are still there only stands in a reader's way.
+            if matches!(fault, Fault::Damaged(..)) && is_merge_of(by, replaced) {
+                replaced.iter().try_for_each(|name| self.verify(store, name))?;
+                store.delete(&[*by])?;
+            }
+            return Err(fault);
+        }
+        self.delete(store, replaced)?;
+        self.report.merged += replaced.len();
+        Ok(())
+    }
+
+    fn verify(&mut self, store: &dyn Store, name: &Name) -> Result<(), Fault> {
+        if !self.verified.contains(name) {
+            store::open(store, name)?.finish()?;
+            self.verified.insert(*name);
+        }
+        Ok(())
+    }
+
+    fn delete(&mut self, store: &dyn Store, names: &[Name]) -> Result<(), Fault> {
+        store.delete(names)?;
+        names.iter().for_each(|name| _ = self.entries.remove(name));
+        Ok(())
+    }
+
+    /// Keeps the bases that the kept moments begin with, and all segments that those lead to.
+    fn plan_retention(&mut self, store: &dyn Store) -> Result<(), Fault> {
+        let catalog = self.catalog();
+        // The last moment that can be restored stays, however old it is.
+        let offered = self.entries.keys().filter_map(|name| catalog.offered(name));
+        let last_ms = offered.map(|(period, _)| period.last_ms).max().unwrap_or(i64::MIN);
+        let horizon_ms = if breaks(Mutant::LastMomentExpires) { self.horizon_ms } else { self.horizon_ms.min(last_ms) };
+        let is_old = |name: &Name| name.period().last_ms < horizon_ms;
+        if !self.entries.keys().any(is_old) {
+            return Ok(());
+        }
+        let mut needed: BTreeSet<Name> = BTreeSet::new();
+        let mut need = |position, by_ms| {
+            let base = catalog.base_of(position, by_ms).or_else(|| catalog.base_of(position, i64::MAX));
+            needed.extend(base.map(Name::Base));
+        };
+        for segment in catalog.segments().filter(|segment| segment.period.last_ms >= horizon_ms) {
+            // A segment that began long ago needs no base from before the horizon, if it has one inside.
+            let by_ms = segment.period.first_ms.max(horizon_ms);
+            let has_base = segment.scope == Scope::Server
+                && catalog.base_of(segment.last(), by_ms).is_some_and(|base| base.position.offset > segment.start);
+            need(if has_base { segment.last() } else { segment.first() }, by_ms);
+            need(segment.last(), i64::MAX);
+        }
+        self.anchors.iter().for_each(|anchor| need(*anchor, i64::MAX));
+        for period in self.anchoring_cuts(horizon_ms) {
+            let (mut first, mut last) = (None, None);
+            read_cuts(store, period, &mut |cut| {
+                first.get_or_insert_with(|| cut.clone());
+                last = Some(cut);
+            })?;
+            first.iter().chain(&last).flat_map(|cut| &cut.shares).for_each(|share| need(share.position, i64::MAX));
+        }
+        let is_kept_base = |name: &Name| matches!(name, Name::Base(_)) && (!is_old(name) || needed.contains(name));
+        let is_kept = |entry: &&Entry| matches!(entry.name, Name::Segment(_)) || is_kept_base(&entry.name);
+        let kept = Catalog::new(catalog.entries().iter().filter(is_kept).copied());
+        let is_expired = |name: &&Name| match name {
+            Name::Base(_) => !is_kept_base(name),
+            Name::Segment(segment) => is_old(name) && !kept.reaches(segment.last(), i64::MAX),
+            Name::Cuts(_) => is_old(name),
+        };
+        let expired: Vec<Name> = self.entries.keys().filter(is_expired).copied().collect();
+        if expired.iter().any(|name| !matches!(name, Name::Cuts(_))) && !breaks(Mutant::BaseUnverified) {
+            // These take the place of what is deleted. Newer bases have them to fall back on.
+            let (old, new): (Vec<Name>, Vec<Name>) =
+                needed.iter().partition(|name| name.period().last_ms <= horizon_ms);
+            old.iter()
+                .chain(new.iter().filter(|name| !has_older_base(&kept, name)))
+                .try_for_each(|name| self.verify(store, name))?;
+        }
+        self.plan_deletions(expired);
+        Ok(())
+    }
+
+    /// The kept cuts that refer to the oldest positions, and the newest. The cuts of a restarted archiver may begin further back.
+    fn anchoring_cuts(&self, horizon_ms: i64) -> Vec<Period> {
+        let is_kept = |name: &&Name| matches!(name, Name::Cuts(period) if period.last_ms >= horizon_ms);
+        let periods: Vec<Period> = self.entries.keys().filter(is_kept).map(Name::period).collect();
+        let ends: BTreeSet<i64> =
+            periods.iter().filter(|period| period.first_ms < period.last_ms).map(|period| period.last_ms).collect();
+        let is_anchor = |period: &&Period| {
+            !ends.contains(&period.first_ms) || period.first_ms <= horizon_ms || Some(*period) == periods.last()
+        };
+        periods.iter().filter(is_anchor).filter(|_| !breaks(Mutant::CutsAnchorNothing)).copied().collect()
+    }
+
+    /// Cuts go first, then segments from the last to the first, then bases. So no object outlives one that it needs.
+    fn plan_deletions(&mut self, mut expired: Vec<Name>) {
+        expired.sort_by_key(|name| match name {
+            Name::Base(_) => (0, 0, 0, false, name.period()),
+            Name::Segment(segment) => (1, segment.end, segment.start, segment.parent.is_none(), segment.period),
+            Name::Cuts(period) => (2, 0, 0, false, *period),
+        });
+        if !breaks(Mutant::DeleteOldestFirst) {
+            expired.reverse();
+        }
+        self.tasks.extend(expired.into_iter().map(Task::Delete));
+    }
+}
+
+/// Whether another kept base leads to the position of this one.
+fn has_older_base(kept: &Catalog, name: &Name) -> bool {
+    matches!(name, Name::Base(base) if kept.reaches(base.position, base.at_ms - 1))
+}
+
+/// Whether merging `inputs` gives `output`.
+fn is_merge_of(output: &Name, inputs: &[Name]) -> bool {
+    let mut inputs = inputs.to_vec();
+    inputs.sort();
+    let Some((first, rest)) = inputs.split_first() else { return false };
+    rest.iter().try_fold(*first, |name, next| joined(&name, next)) == Some(*output)
+}

@@ -1,0 +1,153 @@
+//! Why a command on an archive has failed.
+
+use super::words::{self, time};
+use archive::Position;
+use archive::catalog::Hole;
+use archive::name::short;
+use archive::store::{Fault, StoreError};
+use base::text::as_line;
+use std::path::PathBuf;
+use std::{fmt, io};
+
+/// What keeps a position from being rebuilt.
+#[derive(Debug)]
+pub enum Loss {
+    /// An object is damaged or has vanished.
+    Object(Fault),
+    /// Objects are missing between others.
+    Hole(Box<Hole>),
+    /// Objects are missing on the way to this position.
+    Before(Position),
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Object(fault) => fault.fmt(f),
+            Self::Hole(hole) => f.write_str(&words::hole(hole)),
+            Self::Before(position) => write!(f, "the segment or base that leads to offset {position} is missing"),
+        }
+    }
+}
+
+/// Why a command on an archive has failed.
+#[derive(Debug)]
+pub enum ArchiveError {
+    /// An argument or the environment is wrong, as the text says.
+    Usage(String),
+    /// The store has failed.
+    Store(StoreError),
+    /// The archive at this place has nothing to restore.
+    Empty(String),
+    /// The archive does not offer the moment.
+    NotOffered {
+        /// The moment, Unix milliseconds.
+        at_ms: i64,
+        /// The nearest one before it.
+        before_ms: Option<i64>,
+        /// The nearest one after it.
+        after_ms: Option<i64>,
+    },
+    /// The moment fits the chains that end at these positions.
+    Ambiguous(Vec<Position>),
+    /// No write begins at this position.
+    NoWrite(Position),
+    /// The archive is damaged on the way to the moment.
+    Damaged {
+        /// The damage.
+        losses: Vec<Loss>,
+        /// The last moment before it that can still be restored.
+        reachable_ms: Option<i64>,
+    },
+    /// The bytes at this position are intact, and cannot be loaded or run, for this reason.
+    Replay(Position, String),
+    /// A check has found so many problems, and has printed them.
+    Problems(usize),
+    /// The source cannot be archived, for this reason.
+    Source(String),
+    /// The archive at this place has only histories that the source does not know.
+    Unrelated(String),
+    /// The spool cannot be used.
+    Spool(PathBuf, io::Error),
+    /// The archiver has stopped while so many objects wait in this spool.
+    Unsent(usize, PathBuf),
+    /// The system has refused a thread, a signal handler or the output.
+    System(io::Error),
+}
+
+impl From<StoreError> for ArchiveError {
+    fn from(error: StoreError) -> Self {
+        Self::Store(error)
+    }
+}
+
+impl fmt::Display for ArchiveError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Usage(text) | Self::Source(text) => f.write_str(&as_line(text)),
+            Self::Store(error) => error.fmt(f),
+            Self::Empty(place) => write!(f, "{} has no moment that can be restored", as_line(place)),
+            Self::NotOffered { at_ms, before_ms, after_ms } => {
+                write!(f, "the archive does not have the moment {}", time(*at_ms))?;
+                match (before_ms, after_ms) {
+                    (Some(before), Some(after)) => write!(
+                        f,
+                        ", which is in a gap: the nearest moments are {} and {}. `rekindle archive list` explains the gap",
+                        time(*before),
+                        time(*after)
+                    ),
+                    (Some(before), None) => write!(
+                        f,
+                        ": its last moment is {}. Either nothing was written since, or the archiver was not running. Leave out --to for the latest data",
+                        time(*before)
+                    ),
+                    (None, Some(after)) => write!(f, ": its first moment is {}", time(*after)),
+                    (None, None) => Ok(()),
+                }
+            }
+            Self::Ambiguous(ends) => {
+                let choices: Vec<String> =
+                    ends.iter().map(|end| format!("--chain {} (at offset {})", short(&end.id), end.offset)).collect();
+                write!(
+                    f,
+                    "the moment fits {} chains with different data. Choose one: {}",
+                    ends.len(),
+                    choices.join(", ")
+                )
+            }
+            Self::NoWrite(position) => {
+                write!(f, "no write begins at {position}: take an offset from `rekindle archive log`")
+            }
+            Self::Damaged { losses, reachable_ms } => {
+                losses.iter().try_for_each(|loss| write!(f, "{loss}. "))?;
+                match reachable_ms {
+                    Some(at_ms) => {
+                        write!(f, "The last moment before the damage is still reachable: --to {}", time(*at_ms))
+                    }
+                    None => f.write_str("No earlier moment is reachable"),
+                }
+            }
+            Self::Replay(position, why) => {
+                write!(f, "the data at offset {position} cannot be replayed: {}", as_line(why))
+            }
+            Self::Problems(count) => write!(f, "the archive is damaged: {}", words::count(*count, "problem")),
+            Self::Unrelated(place) => write!(
+                f,
+                "{} holds a history that the source does not know: it is another server's, or this one has lost its data or has changed its replication ID twice. Choose another destination, or add --accept-new-history",
+                as_line(place)
+            ),
+            Self::Spool(path, error) => {
+                write!(f, "the spool {}: {error}. --spool names another folder", path.display())
+            }
+            Self::Unsent(count, path) => write!(
+                f,
+                "stopped with {} not in the store. The next start uploads the rest from {}",
+                words::count(*count, "object"),
+                path.display()
+            ),
+            Self::System(error) => error.fmt(f),
+        }
+    }
+}
+
+impl std::error::Error for ArchiveError {}

@@ -1,0 +1,71 @@
+//! `rekindle archive`: continuous backup. The rules are in the crate `archive`; this is their I/O and the command line.
+
+mod error;
+mod list;
+mod log;
+mod rebuild;
+pub mod recover;
+mod run;
+mod store;
+mod verify;
+mod words;
+
+use clap::Parser;
+use std::process::ExitCode;
+use store::StoreOptions;
+
+/// Backs up a server, a group or a cluster continuously, and examines that backup. `rekindle restore` brings it back.
+#[derive(clap::Parser, Debug)]
+#[command(name = "rekindle archive", version)]
+pub struct Options {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(clap::Subcommand, Debug)]
+enum Command {
+    /// Store every write of a server, a sentinel group, a commit quorum or a cluster, until stopped.
+    Run(Box<run::Options>),
+    /// Show the moments that can be restored, with gaps and sizes.
+    List(Place),
+    /// Read everything back and replay it. The exit status is 1 on any damage.
+    Verify(verify::Options),
+    /// Print the writes with their times and offsets.
+    Log(log::Options),
+}
+
+/// Where the archive is.
+#[derive(clap::Args, Debug)]
+struct Place {
+    /// The archive: a folder, or s3://BUCKET/PREFIX.
+    dest: String,
+    #[command(flatten)]
+    store: StoreOptions,
+}
+
+/// Runs the command with these arguments.
+pub fn main(args: &[String]) -> ExitCode {
+    let options = match Options::try_parse_from(["rekindle archive"].into_iter().chain(args.iter().map(String::as_str)))
+    {
+        Ok(options) => options,
+        Err(error) if error.print().is_ok() && !error.use_stderr() => return ExitCode::SUCCESS,
+        Err(_) => return ExitCode::FAILURE,
+    };
+    let outcome = match &options.command {
+        Command::Run(options) => run::run(options, args),
+        Command::List(place) => list::list(place),
+        Command::Verify(options) => verify::verify(options),
+        Command::Log(options) => log::log(options),
+    };
+    match outcome {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("rekindle archive: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn now_ms() -> i64 {
+    jiff::Timestamp::now().as_millisecond()
+}

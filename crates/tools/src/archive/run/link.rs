@@ -1,0 +1,257 @@
+//! A shard's replication link: the handshake, the stream and the acknowledgements.
+
+use super::base;
+use super::hub::{Complaint, Hub, lock, say};
+use super::source::{Post, Server, replication_info};
+use crate::archive::now_ms;
+use archive::name::Base;
+use archive::store::StoreError;
+use archive::{Ask, Break, Position, ReplicationId};
+use client::{Connection, Failure, Info, Refusal};
+use std::fmt;
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+/// A blocked read looks this often for other things to do.
+const POLL: Duration = Duration::from_millis(100);
+const ACK_PERIOD: Duration = Duration::from_millis(900);
+/// The default `repl-timeout` of servers.
+const SILENCE: Duration = Duration::from_secs(60);
+/// The longest line of a handshake.
+const LINE_BYTES_MAX: usize = 1024;
+const RETRY: Duration = Duration::from_millis(100);
+/// The pause after a refusal, which is likely to last.
+const RETRY_AFTER_REFUSAL: Duration = Duration::from_secs(1);
+
+/// Why a link or a base has ended.
+pub enum End {
+    /// The archiver stops, or the shard has another server.
+    Dismissed,
+    /// The connection has failed, or the server has refused.
+    Server(Failure),
+    /// The server cannot be used now, or has sent something else than it must.
+    Unusable(String),
+    /// A base cannot be stored.
+    Store(StoreError),
+    /// The core cannot take the stream.
+    Break(Break),
+}
+
+impl<T: Into<Failure>> From<T> for End {
+    fn from(failure: T) -> Self {
+        Self::Server(failure.into())
+    }
+}
+
+impl fmt::Display for End {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Dismissed => f.write_str("the server is no longer needed"),
+            Self::Server(failure) => failure.fmt(f),
+            Self::Unusable(why) => f.write_str(why),
+            Self::Store(error) => error.fmt(f),
+            Self::Break(Break::SpoolFull) => f.write_str(
+                "the spool is full (--spool-size). If the server's backlog does not last until the store takes writes, the archive gets a gap",
+            ),
+            Self::Break(Break::TooLarge) => f.write_str("one transaction fills the spool (--spool-size). A new base takes its place"),
+            Self::Break(Break::Malformed) => f.write_str("its stream has bytes that are no command. A new base follows"),
+        }
+    }
+}
+
+/// A connection on which `PSYNC` has been sent.
+pub struct Link<'a> {
+    pub hub: &'a Hub,
+    pub post: &'a Post,
+    pub server: Server,
+    /// The server's `INFO replication` from before.
+    pub info: Info,
+    connection: Connection,
+    heard_at: Instant,
+}
+
+/// The answer to `PSYNC`.
+pub enum Answer {
+    Continue(Option<ReplicationId>),
+    FullSync(Base),
+}
+
+impl<'a> Link<'a> {
+    /// Asks the shard's feeder for the stream after a position, or for everything.
+    pub fn open(hub: &'a Hub, post: &'a Post, server: Server, after: Option<Position>) -> Result<(Self, Answer), End> {
+        let mut session = server.open()?;
+        let info = replication_info(&mut session)?;
+        let is_behind = |after: Position| {
+            info.get("master_replid") == after.id.as_str() && (info.number("master_repl_offset") as u64) < after.offset
+        };
+        // Asking now would cost a full sync, or would store data that is not the primary's.
+        if info.get("role") != "master" && (info.get("master_link_status") != "up" || after.is_some_and(is_behind)) {
+            return Err(End::Unusable("it is a replica that is not in step with its primary".into()));
+        }
+        Refusal::check("replconf", session.call(&["REPLCONF", "capa", "eof", "capa", "psync2", "capa", "archiver"])?)?;
+        // Valkey sends its newer types only to a version that reads them. Redis refuses the option.
+        session.call(&["REPLCONF", "version", repl::FieldFormat::ANNOUNCED])?;
+        let (id, next) =
+            after.map_or(("?".into(), "-1".into()), |after| (after.id.to_string(), (after.offset + 1).to_string()));
+        session.send(&["PSYNC", &id, &next])?;
+        let connection = session.into_connection();
+        connection.set_read_timeout(Some(POLL))?;
+        let mut link = Self { hub, post, server, info, connection, heard_at: Instant::now() };
+        let line = link.line()?;
+        let words: Vec<&str> = line.split(' ').collect();
+        let parse_id = |text: &str| ReplicationId::parse(text.as_bytes());
+        let answer = match words[..] {
+            ["+CONTINUE"] if after.is_some() => Some(Answer::Continue(None)),
+            ["+CONTINUE", id] if after.is_some() => parse_id(id).map(|id| Answer::Continue(Some(id))),
+            ["+FULLRESYNC", id, offset, ..] => {
+                let position = parse_id(id).zip(offset.parse().ok().filter(|offset| *offset <= repl::OFFSET_MAX));
+                position.map(|(id, offset)| {
+                    Answer::FullSync(Base { at_ms: now_ms(), scope: hub.scope, position: Position { id, offset } })
+                })
+            }
+            _ => None,
+        };
+        Ok((link, answer.ok_or_else(|| Refusal::new("psync", line.trim_start_matches('-').as_bytes()))?))
+    }
+
+    /// Reads some bytes, or none if the server is silent for a moment.
+    pub fn read(&mut self, buffer: &mut [u8]) -> Result<usize, End> {
+        if !self.hub.has_shard(self.post.shard) {
+            return Err(End::Dismissed);
+        }
+        match self.connection.read(buffer) {
+            Ok(0) => Err(Failure::Unreachable("the server has closed the connection".into()).into()),
+            Ok(len) => {
+                self.heard_at = Instant::now();
+                Ok(len)
+            }
+            Err(error) if !matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => Err(error.into()),
+            Err(_) if !self.post.is_fed_by(&self.server) => Err(End::Dismissed),
+            Err(_) if self.heard_at.elapsed() > SILENCE => Err(io::Error::from(ErrorKind::TimedOut).into()),
+            Err(_) => Ok(0),
+        }
+    }
+
+    /// Bytes that were read too early are read again.
+    pub fn put_back(&mut self, bytes: &[u8]) {
+        self.connection.put_back(bytes);
+    }
+
+    /// The next line that is not empty. A server sends empty ones while it prepares a snapshot.
+    pub fn line(&mut self) -> Result<String, End> {
+        let (mut line, mut byte) = (Vec::new(), [0]);
+        while line.len() < LINE_BYTES_MAX {
+            match (self.read(&mut byte)?, byte) {
+                (0, _) | (_, [b'\r']) => {}
+                (_, [b'\n']) if line.is_empty() => {}
+                (_, [b'\n']) => return Ok(String::from_utf8_lossy(&line).into_owned()),
+                (_, [byte]) => line.push(byte),
+            }
+        }
+        Err(End::Unusable("its answer to PSYNC is too long".into()))
+    }
+
+    fn acknowledge(&mut self, received: u64, stored: Option<u64>) -> Result<(), End> {
+        let mut words = vec!["REPLCONF".to_owned(), "ACK".into(), received.to_string()];
+        if let Some(stored) = stored.filter(|_| !self.info.get("connected_archivers").is_empty()) {
+            words.extend(["STORED".into(), stored.to_string()]);
+        }
+        let mut request = Vec::new();
+        resp::encode_command(&mut request, words.iter().map(String::as_bytes));
+        Ok(self.connection.write_all(&request)?)
+    }
+}
+
+/// Passes the stream to the core until the link ends.
+fn stream(hub: &Arc<Hub>, post: &Arc<Post>, link: &mut Link, has_base_thread: &Arc<AtomicBool>) -> Result<(), End> {
+    let (shard, mut buffer) = (post.shard, vec![0; 64 << 10]);
+    let (mut acked, mut checked_at, mut wants_ack): (Option<(Instant, Option<u64>)>, _, _) =
+        (None, Instant::now(), true);
+    loop {
+        if wants_ack || checked_at.elapsed() >= POLL / 2 {
+            checked_at = Instant::now();
+            let state =
+                hub.with_shard(shard, |core, now_ms| Some((core.offsets(shard)?, core.wants_base(now_ms, shard))));
+            let ((received, stored), wants_base) =
+                state.flatten().filter(|_| post.is_fed_by(&link.server)).ok_or(End::Dismissed)?;
+            if wants_ack || acked.is_none_or(|(at, told)| told != stored || at.elapsed() >= ACK_PERIOD) {
+                link.acknowledge(received, stored)?;
+                acked = Some((Instant::now(), stored));
+            }
+            if wants_base && !has_base_thread.swap(true, Ordering::Relaxed) {
+                let (post, has_base_thread) = (post.clone(), has_base_thread.clone());
+                hub.spawn("rk-base", move |hub| {
+                    base::renew(hub, &post);
+                    has_base_thread.store(false, Ordering::Relaxed);
+                });
+            }
+        }
+        let len = link.read(&mut buffer)?;
+        let taken = hub.with_shard(shard, |core, now_ms| core.handle_bytes(now_ms, shard, &buffer[..len]));
+        wants_ack = taken.ok_or(End::Dismissed)?.map_err(End::Break)?;
+    }
+}
+
+/// Opens a link, and stores a base if the server sends one.
+fn connect<'a>(hub: &'a Hub, post: &'a Post, server: Server, after: Option<Position>) -> Result<Link<'a>, End> {
+    let (shard, address) = (post.shard, server.address.bracketed());
+    if after.is_none() {
+        // A full sync is costly for the server, and in vain while the store is away.
+        hub.store.probe().map_err(End::Store)?;
+        lock(&hub.store_complaint).clear("The store takes writes again");
+    }
+    let (mut link, answer) = Link::open(hub, post, server, after)?;
+    match answer {
+        Answer::Continue(id) => {
+            hub.with_shard(shard, |core, now_ms| core.handle_continue(now_ms, shard, id)).ok_or(End::Dismissed)?;
+            let position = after.map(|after| Position { id: id.unwrap_or(after.id), ..after });
+            say(format_args!(
+                "Following {address} from offset {}",
+                position.expect("only a known position is continued")
+            ));
+        }
+        Answer::FullSync(base) => {
+            if let Some(after) = after {
+                say(format_args!("{address} cannot go on from offset {after}. That chain ends, and a new one begins"));
+            }
+            hub.with_shard(shard, |core, now_ms| core.handle_full_sync(now_ms, shard)).ok_or(End::Dismissed)?;
+            base::store(&mut link, &base, true)?;
+            say(format_args!("Following {address} from offset {}", base.position));
+        }
+    }
+    if link.info.get("role") == "master" && link.info.get("connected_archivers").is_empty() {
+        say(format_args!("{address} counts the archiver as a replica, also for WAIT and min-replicas-to-write"));
+    }
+    Ok(link)
+}
+
+pub fn follow(hub: &Arc<Hub>, post: &Arc<Post>) {
+    let (shard, mut complaint, has_base_thread) = (post.shard, Complaint::default(), Arc::default());
+    while let Some(ask) = hub.with_shard(shard, |core, now_ms| core.ask(now_ms, shard)) {
+        let after = match ask {
+            Ask::Wait => {
+                std::thread::sleep(RETRY);
+                continue;
+            }
+            Ask::Resume(position) => Some(position),
+            Ask::Everything => None,
+        };
+        let server = post.servers().feeder;
+        let address = server.address.bracketed();
+        let outcome = connect(hub, post, server, after).and_then(|mut link| {
+            complaint = Complaint::default();
+            stream(hub, post, &mut link, &has_base_thread)
+        });
+        hub.with_shard(shard, |core, now_ms| core.handle_link_lost(now_ms, shard));
+        match outcome {
+            Ok(()) | Err(End::Dismissed) => {}
+            Err(end) => {
+                complaint.raise(format!("Not following {address}: {end}"));
+                let is_brief = matches!(end, End::Server(Failure::Unreachable(_)) | End::Unusable(_));
+                std::thread::sleep(if is_brief { RETRY } else { RETRY_AFTER_REFUSAL });
+            }
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! `rekindle archive run`: the threads around the archiver's core.
+//!
+//! ```text
+//!   source.rs ── which servers ──► link.rs ── stream ──┐                ┌─► spool.rs ─► storing.rs ─► the store
+//!                                  sampler.rs ─ offsets ┴─► hub.rs: core ┘                  ▲
+//!                                  base.rs ── snapshots ────────────────────────────────────┘
+//! ```
+//!
+//! Each shard has a link and a sampler. No thread holds the core while it waits for a server or the store.
+
+mod base;
+mod hub;
+mod link;
+mod sampler;
+mod source;
+mod spool;
+mod storing;
+
+use super::error::ArchiveError;
+use super::store::Destination;
+use super::words::{count, parse_duration};
+use super::{Place, now_ms};
+use crate::access::GroupAccess;
+use archive::catalog::Catalog;
+use archive::store::StoreError;
+use archive::upkeep::Policy;
+use archive::{Archiver, Settings};
+use hub::{Complaint, Hub, say};
+use signal_hook::consts::{SIGINT, SIGTERM};
+use source::Source;
+use spool::Spool;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+const TICK: Duration = Duration::from_millis(50);
+const SEGMENT_MS: i64 = 1000;
+const UPLOADERS: usize = 8;
+/// After a signal the links stay for one more sample, so that the archive has all writes from before the signal.
+const LAST_SAMPLE: Duration = Duration::from_millis(600);
+/// Then the store gets this long. Docker kills a process after ten seconds.
+const LAST_UPLOADS: Duration = Duration::from_secs(8);
+const SPOOL_BYTES_MIN: u64 = 1 << 20;
+
+#[derive(clap::Args, Debug)]
+#[command(mut_arg("node", |arg| arg.value_name("SOURCE")))]
+pub struct Options {
+    #[command(flatten)]
+    source: GroupAccess,
+    #[command(flatten)]
+    place: Place,
+    /// How long moments stay restorable. The last one always does.
+    #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = parse_duration)]
+    keep: i64,
+    /// Take a new base at least this often, if there were writes.
+    #[arg(long, value_name = "DURATION", default_value = "1d", value_parser = parse_duration)]
+    base_every: i64,
+    /// How often small objects are merged, and old ones are deleted.
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_duration)]
+    merge_every: i64,
+    /// The folder in which objects wait for the store. The default is a private folder in TMPDIR.
+    #[arg(long, value_name = "DIR")]
+    spool: Option<PathBuf>,
+    /// The most that waits there. Beyond it the archive may get a gap.
+    #[arg(long, value_name = "SIZE", default_value = "1gb", value_parser = parse_size)]
+    spool_size: u64,
+    /// Start although the archive holds only data that is unrelated to the source. Retention deletes that data in time.
+    #[arg(long)]
+    accept_new_history: bool,
+}
+
+fn parse_size(text: &str) -> Result<u64, &'static str> {
+    let bytes = options::values::parse_bytes(text.as_bytes()).and_then(|bytes| u64::try_from(bytes).ok());
+    bytes.filter(|bytes| *bytes >= SPOOL_BYTES_MIN).ok_or("expected a size of at least 1mb")
+}
+
+/// Takes passwords out of the list of processes. This works only before the first thread starts.
+fn hide_passwords(args: &[String]) {
+    let has_password = |arg: &String| {
+        arg.contains('@') || ["-a", "--pass", "--sentinel-pass"].iter().any(|flag| arg.starts_with(flag))
+    };
+    if args.iter().any(has_password) {
+        if sys::title::prepare() {
+            sys::title::set("rekindle archive run");
+        } else {
+            say(format_args!("The list of processes shows the password. Give it in REDISCLI_AUTH instead"));
+        }
+    }
+}
+
+/// Lists the store, and waits while it is away or full. A refusal is most likely a mistake in the command, so that ends the start.
+fn first_listing(store: &dyn Destination, is_stopped: &dyn Fn() -> bool) -> Result<Option<Catalog>, StoreError> {
+    let mut complaint = Complaint::default();
+    while !is_stopped() {
+        match store.list().and_then(|entries| store.probe().map(|()| entries)) {
+            Ok(entries) => return Ok(Some(Catalog::new(entries))),
+            Err(error @ (StoreError::Denied(_) | StoreError::Absent(_))) => return Err(error),
+            // Retention may make room.
+            Err(StoreError::Full(_)) => return store.list().map(|entries| Some(Catalog::new(entries))),
+            Err(error @ StoreError::Failed(_)) => complaint.raise(format!("Waiting to start: {error}")),
+        }
+        std::thread::sleep(Duration::from_millis(500));
+    }
+    Ok(None)
+}
+
+pub fn run(options: &Options, args: &[String]) -> Result<(), ArchiveError> {
+    hide_passwords(args);
+    // An archiver that has lost a thread must not look healthy.
+    let report = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        report(panic);
+        std::process::exit(101);
+    }));
+    let signalled = Arc::new(AtomicBool::new(false));
+    for signal in [SIGINT, SIGTERM] {
+        signal_hook::flag::register_conditional_default(signal, signalled.clone()).map_err(ArchiveError::System)?;
+        signal_hook::flag::register(signal, signalled.clone()).map_err(ArchiveError::System)?;
+    }
+    let is_stopped = || signalled.load(Ordering::Relaxed);
+    let discovery = options.source.discovery().map_err(ArchiveError::Usage)?;
+    let mut store = options.place.store.open(&options.place.dest, true)?;
+    let mut spool = Spool::open(options.spool.as_deref(), &store.identity())?;
+    store.stage_in(spool.path());
+    let Some(listed) = first_listing(&*store, &is_stopped)? else { return Ok(()) };
+    let (left, catalog) = spool.recover(&listed)?;
+    let Some(source) = Source::discover(discovery, &is_stopped)? else { return Ok(()) };
+    if !options.accept_new_history && !catalog.entries().is_empty() && !source.knows_any(&catalog) {
+        return Err(ArchiveError::Unrelated(options.place.dest.clone()));
+    }
+    say(format_args!(
+        "Archiving {} to {}, with the spool in {}",
+        source.description(),
+        store.identity(),
+        spool.path().display()
+    ));
+    if !left.is_empty() {
+        say(format_args!("Uploading {} that an earlier run has left in the spool", count(left.len(), "object")));
+    }
+    let spool_bytes = spool.bound(options.spool_size, left.iter().map(|(_, entry)| entry.bytes).sum());
+    let settings = Settings { scope: source.scope(), spool_bytes, segment_ms: SEGMENT_MS, base_ms: options.base_every };
+    let hub = Arc::new(Hub::new(Archiver::new(settings, now_ms(), &left), settings.scope, spool, store));
+    for _ in 0..UPLOADERS {
+        hub.spawn("rk-upload", storing::upload);
+    }
+    let policy = Policy { merge_ms: options.merge_every, keep_ms: options.keep };
+    hub.spawn("rk-upkeep", move |hub| storing::keep_up(hub, policy));
+    hub.spawn("rk-source", move |hub| source.watch(hub, catalog));
+    tick(&hub, &is_stopped)?;
+    stop(&hub)
+}
+
+fn tick(hub: &Hub, is_stopped: &dyn Fn() -> bool) -> Result<(), ArchiveError> {
+    let (mut stop_at, mut cuts_at, mut complaint) = (None, Instant::now(), Complaint::default());
+    while stop_at.is_none_or(|stop_at| Instant::now() < stop_at) {
+        std::thread::sleep(TICK);
+        let has_cuts = hub.with(|core, now_ms| {
+            core.handle_tick(now_ms);
+            core.has_timely_cuts()
+        });
+        hub.check()?;
+        if has_cuts == Some(true) || hub.scope == archive::Scope::Server {
+            cuts_at = Instant::now();
+            complaint.clear("All slots are being archived");
+        } else if cuts_at.elapsed() > Duration::from_secs(10) {
+            complaint.raise("Some slots are not being archived, so the present cannot be restored".into());
+        }
+        if is_stopped() {
+            stop_at.get_or_insert(Instant::now() + LAST_SAMPLE);
+        }
+    }
+    Ok(())
+}
+
+fn stop(hub: &Hub) -> Result<(), ArchiveError> {
+    hub.stop();
+    let deadline = Instant::now() + LAST_UPLOADS;
+    loop {
+        hub.check()?;
+        let waiting = hub.with(|core, _| core.backlog().0).unwrap_or_default();
+        // A base that is cut short aborts its upload.
+        if waiting == 0 && (!hub.has_bases() || Instant::now() >= deadline) {
+            say(format_args!("Stopped. All that was received is in the store"));
+            hub.close_spool();
+            return Ok(());
+        } else if Instant::now() >= deadline {
+            return Err(ArchiveError::Unsent(waiting, hub.spool_path.clone()));
+        }
+        std::thread::sleep(TICK / 5);
+    }
+}

@@ -1,0 +1,363 @@
+//! Finds the shards of the source, and keeps telling their threads which servers to use.
+
+use super::hub::{Complaint, Hub, lock, say};
+use super::{link, sampler};
+use crate::archive::error::ArchiveError;
+use archive::catalog::Catalog;
+use archive::{ReplicationId, Scope, ShardId};
+use client::listing::{Address, Line};
+use client::topology::{Discovery, DiscoveryError, Node, Role, Standing, Topology};
+use client::uri::Target;
+use client::{Failure, Info, Login, Refusal, Session};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+/// The pause between two looks at the source. It grows with the number of nodes, because each lists all others.
+const PAUSE_MIN: Duration = Duration::from_millis(400);
+const PAUSE_PER_NODE: Duration = Duration::from_millis(20);
+
+/// A server, and how to log in there.
+#[derive(Clone)]
+pub struct Server {
+    pub address: Address,
+    /// Its ID in a cluster.
+    pub node_id: Option<String>,
+    tls: Option<tls::ClientSettings>,
+    login: Option<Login>,
+    pub timeout: Duration,
+}
+
+impl Server {
+    pub fn open(&self) -> Result<Session, Failure> {
+        let Address { host, port } = self.address.clone();
+        let target = Target {
+            host,
+            port,
+            is_secure: self.tls.is_some(),
+            tls: self.tls.clone().unwrap_or_default(),
+            ..Target::default()
+        };
+        Session::open(&target, self.login.as_slice(), Instant::now() + self.timeout)
+    }
+
+    pub fn is(&self, other: &Self) -> bool {
+        (&self.address, &self.node_id) == (&other.address, &other.node_id)
+    }
+}
+
+/// Reads the reply to `INFO`.
+pub fn read_info(session: &mut Session) -> Result<Info, Failure> {
+    Ok(Info::parse(&String::from_utf8_lossy(Refusal::check("info", session.reply()?)?.as_bytes().unwrap_or_default())))
+}
+
+pub fn replication_info(session: &mut Session) -> Result<Info, Failure> {
+    session.send(&["INFO", "replication"])?;
+    read_info(session)
+}
+
+/// The servers of a shard at present.
+#[derive(Clone)]
+pub struct Servers {
+    pub primary: Server,
+    /// The one that sends the stream: the primary, or a replica if the primary would count the archiver as one.
+    pub feeder: Server,
+}
+
+/// What a shard's threads are told.
+pub struct Post {
+    pub shard: ShardId,
+    servers: Mutex<Servers>,
+    /// The shard of each node of the cluster.
+    pub shards_by_node: Arc<Mutex<BTreeMap<String, ShardId>>>,
+}
+
+impl Post {
+    pub fn servers(&self) -> Servers {
+        lock(&self.servers).clone()
+    }
+
+    pub fn is_fed_by(&self, server: &Server) -> bool {
+        lock(&self.servers).feeder.is(server)
+    }
+}
+
+struct Followed {
+    post: Arc<Post>,
+    /// In a cluster, the IDs of the nodes that may become its primary.
+    members: BTreeSet<String>,
+    /// The replication ID that its primary last had.
+    history: String,
+}
+
+pub struct Source {
+    discovery: Discovery,
+    /// The address that the operator gave.
+    given: Address,
+    topology: Topology,
+    followed: Vec<Followed>,
+    shards_by_node: Arc<Mutex<BTreeMap<String, ShardId>>>,
+    shards_so_far: u32,
+}
+
+fn own_line(node: &Node) -> Option<&Line> {
+    Some(&node.report.as_ref().ok()?.cluster.as_ref()?.myself)
+}
+
+fn is_primary(node: &Node) -> bool {
+    node.field("role") == "master"
+}
+
+fn histories(node: &Node) -> impl Iterator<Item = ReplicationId> {
+    ["master_replid", "master_replid2"]
+        .into_iter()
+        .filter_map(|field| ReplicationId::parse(node.field(field).as_bytes()))
+}
+
+impl Source {
+    /// Waits until a primary answers. A refusal is most likely a mistake in the command, so that ends the start.
+    pub fn discover(discovery: Discovery, is_stopped: &dyn Fn() -> bool) -> Result<Option<Self>, ArchiveError> {
+        let mut complaint = Complaint::default();
+        while !is_stopped() {
+            match discovery.discover() {
+                Ok(topology) => {
+                    let reports = || {
+                        topology
+                            .nodes
+                            .iter()
+                            .filter(|node| node.is_server())
+                            .filter_map(|node| node.report.as_ref().ok())
+                    };
+                    if let Some(refusal) =
+                        reports().flat_map(|report| &report.refusals).find(|refusal| refusal.command == "cluster|nodes")
+                    {
+                        return Err(ArchiveError::Source(refusal.to_string()));
+                    }
+                    if topology.nodes.iter().any(is_primary) {
+                        let (given, shards_by_node) = (discovery.first.clone(), Arc::default());
+                        return Ok(Some(Self {
+                            discovery,
+                            given,
+                            topology,
+                            followed: Vec::new(),
+                            shards_by_node,
+                            shards_so_far: 0,
+                        }));
+                    }
+                    complaint.raise(format!("Waiting to start: no primary answers{}", failures(&topology)));
+                }
+                Err(error @ DiscoveryError::First(_, Failure::Unreachable(_))) => {
+                    complaint.raise(format!("Waiting to start: {error}"))
+                }
+                Err(error) => return Err(ArchiveError::Source(error.to_string())),
+            }
+            std::thread::sleep(PAUSE_MIN);
+        }
+        Ok(None)
+    }
+
+    pub fn scope(&self) -> Scope {
+        if self.topology.is_cluster() { Scope::Shard } else { Scope::Server }
+    }
+
+    pub fn description(&self) -> String {
+        let kind = match (self.scope(), self.topology.nodes.len()) {
+            (Scope::Shard, _) => "the cluster of ",
+            (Scope::Server, 1) => "",
+            (Scope::Server, _) => "the group of ",
+        };
+        format!("{kind}{}", self.given.bracketed())
+    }
+
+    /// Whether any server has, or continues, a history of the archive.
+    pub fn knows_any(&self, catalog: &Catalog) -> bool {
+        self.topology.nodes.iter().flat_map(histories).any(|id| catalog.ids().any(|known| known == id))
+    }
+
+    /// Follows the source until the archiver stops. Shards go on from what `catalog` has.
+    pub fn watch(mut self, hub: &Arc<Hub>, catalog: Catalog) {
+        let (mut catalog, mut complaint) = (Some(catalog), Complaint::default());
+        while !hub.is_stopping() {
+            match hub.scope {
+                Scope::Server => self.follow_group(hub, catalog.as_ref()),
+                Scope::Shard => self.follow_cluster(hub, catalog.as_ref()),
+            }
+            if self.followed.is_empty() {
+                complaint.raise(format!("The primary does not answer{}", failures(&self.topology)));
+            } else if self.topology.nodes.iter().all(|node| node.report.is_ok() || !node.is_server()) {
+                // Every shard of the start is known. A later one is new, or takes a full sync.
+                catalog = None;
+            }
+            std::thread::sleep(PAUSE_MIN.max(PAUSE_PER_NODE * self.topology.nodes.len() as u32));
+            self.refresh(hub.scope);
+        }
+    }
+
+    fn refresh(&mut self, scope: Scope) {
+        let mut last = self.topology.clone();
+        if scope == Scope::Shard {
+            // A node without slots may have left for another cluster, so only the owners of slots say who belongs.
+            last.nodes.retain(|node| own_line(node).is_some_and(|line| !line.is_primary() || !line.slots.is_empty()));
+            let owner = last.nodes.iter().find(|node| is_primary(node) && node.standing != Standing::Hearsay);
+            self.discovery.first = owner.map_or(&self.given, |node| &node.asked_at).clone();
+        }
+        let answers = |topology: &Topology| topology.nodes.iter().any(|node| node.report.is_ok());
+        let mut topology = self.discovery.refresh(&last);
+        if !answers(&topology) && self.discovery.first != self.given {
+            self.discovery.first = self.given.clone();
+            topology = self.discovery.refresh(&last);
+        }
+        // When nobody answers, the old addresses are all that there is to go by.
+        if answers(&topology) {
+            self.topology = topology;
+        }
+    }
+
+    fn server(&self, node: &Node) -> Server {
+        let is_trusted = matches!(node.standing, Standing::First | Standing::Member);
+        Server {
+            address: node.asked_at.clone(),
+            node_id: own_line(node).map(|line| line.id.clone()),
+            tls: self.discovery.tls.clone(),
+            login: self.discovery.login.clone().filter(|_| is_trusted),
+            timeout: self.discovery.timeout,
+        }
+    }
+
+    /// Redis, Valkey and earlier releases count an archiver as a replica, so there it follows a replica if one is in step.
+    fn servers(&self, primary: &Node, present: Option<&Servers>) -> Servers {
+        let is_in_step = |node: &&Node| {
+            node.field("master_link_status") == "up" && node.field("master_replid") == primary.field("master_replid")
+        };
+        let replicas =
+            self.topology.nodes.iter().filter(is_in_step).filter(|_| primary.field("connected_archivers").is_empty());
+        let feeder = replicas.max_by_key(|node| present.is_some_and(|present| present.feeder.address == node.asked_at));
+        Servers { primary: self.server(primary), feeder: self.server(feeder.unwrap_or(primary)) }
+    }
+
+    /// Tells the shard at `index`, or a new one, that this node is its primary.
+    fn assign(&mut self, hub: &Arc<Hub>, index: Option<usize>, primary: usize, catalog: Option<&Catalog>) {
+        let node = &self.topology.nodes[primary];
+        let present = index.map(|index| self.followed[index].post.servers());
+        let (servers, history) = (self.servers(node, present.as_ref()), node.field("master_replid").to_owned());
+        if let Some(followed) = index.map(|index| &mut self.followed[index]) {
+            if present.is_some_and(|present| !present.primary.is(&servers.primary)) {
+                say(format_args!("{} is the primary now", servers.primary.address.bracketed()));
+            }
+            (*lock(&followed.post.servers), followed.history) = (servers, history);
+            return;
+        }
+        let shard = ShardId(self.shards_so_far);
+        self.shards_so_far += 1;
+        let route = catalog.and_then(|catalog| histories(node).find_map(|id| catalog.tip(id)));
+        hub.add_shard(shard, route.as_ref().filter(|route| route.base.scope == hub.scope));
+        let members = servers.primary.node_id.iter().cloned().collect();
+        let post = Arc::new(Post { shard, servers: Mutex::new(servers), shards_by_node: self.shards_by_node.clone() });
+        let (for_link, for_sampler) = (post.clone(), post.clone());
+        hub.spawn("rk-link", move |hub| link::follow(hub, &for_link));
+        hub.spawn("rk-sampler", move |hub| sampler::sample(hub, &for_sampler));
+        self.followed.push(Followed { post, members, history });
+    }
+
+    fn follow_group(&mut self, hub: &Arc<Hub>, catalog: Option<&Catalog>) {
+        if let Some(primary) = self.primary_of_group() {
+            self.assign(hub, (!self.followed.is_empty()).then_some(0), primary, catalog);
+        }
+    }
+
+    /// The leader of a commit quorum; else the choice of most sentinels; else the last primary, or the server that has taken its place.
+    fn primary_of_group(&self) -> Option<usize> {
+        let (topology, nodes) = (&self.topology, &self.topology.nodes);
+        let root = |start: usize| {
+            let upwards = std::iter::successors(Some(start), |at| nodes[*at].link.map(|link| link.primary));
+            upwards.take(nodes.len()).find(|at| is_primary(&nodes[*at]))
+        };
+        let leaders = (0..nodes.len()).filter(|at| nodes[*at].field("quorum_state") == "leading");
+        if let Some(leader) = leaders.max_by_key(|at| nodes[*at].field("quorum_epoch").parse::<u64>().ok()) {
+            return Some(leader);
+        }
+        let watches = nodes.iter().filter_map(|node| node.report.as_ref().ok()?.watch.as_ref());
+        let votes: Vec<usize> = watches.filter_map(|watch| topology.find(&watch.primary.address)).collect();
+        if let Some(chosen) = votes.iter().max_by_key(|at| votes.iter().filter(|other| other == at).count()) {
+            return root(*chosen);
+        }
+        let last = self.followed.first();
+        let address = last.map_or(self.given.clone(), |last| last.post.servers().primary.address);
+        let successor = || {
+            let continues =
+                |node: &Node| last.is_some_and(|last| histories(node).any(|id| id.as_str() == last.history));
+            let successors = topology.with_role(Role::Primary).into_iter().filter(|at| continues(&nodes[*at]));
+            successors.max_by_key(|at| topology.replicas_of(*at).len())
+        };
+        nodes
+            .iter()
+            .position(|node| node.asked_at == address)
+            .or(topology.find(&address))
+            .and_then(root)
+            .or_else(successor)
+    }
+
+    /// Every primary is a shard, also one without slots: it may be about to receive keys.
+    fn follow_cluster(&mut self, hub: &Arc<Hub>, catalog: Option<&Catalog>) {
+        let lines: Vec<(usize, Line)> = self
+            .topology
+            .nodes
+            .iter()
+            .enumerate()
+            .filter_map(|(at, node)| Some((at, own_line(node)?.clone())))
+            .collect();
+        let mut primaries: Vec<&(usize, Line)> = lines.iter().filter(|(_, line)| line.is_primary()).collect();
+        primaries.sort_by_key(|(_, line)| std::cmp::Reverse((!line.slots.is_empty(), line.epoch)));
+        let mut assigned: BTreeMap<ShardId, &Line> = BTreeMap::new();
+        for (at, line) in primaries {
+            let mut index = self.followed.iter().position(|followed| followed.members.contains(&line.id));
+            if let Some(followed) = index.map(|index| &mut self.followed[index])
+                && let Some(winner) = assigned.get(&followed.post.shard)
+            {
+                // A primary that was replaced claims its slots until it hears of that.
+                if line.slots.iter().any(|slot| winner.slots.contains(slot)) {
+                    continue;
+                }
+                followed.members.remove(&line.id);
+                index = None;
+            }
+            self.assign(hub, index, *at, catalog);
+            assigned.insert(self.followed[index.unwrap_or(self.followed.len() - 1)].post.shard, line);
+        }
+        for line in lines.iter().map(|(_, line)| line) {
+            let Some(primary) = &line.primary else { continue };
+            let home = self.followed.iter().position(|followed| followed.members.contains(primary));
+            for (index, followed) in self.followed.iter_mut().enumerate().filter(|_| home.is_some()) {
+                if Some(index) == home {
+                    followed.members.insert(line.id.clone())
+                } else {
+                    followed.members.remove(&line.id)
+                };
+            }
+        }
+        let topology = &self.topology;
+        self.followed.retain(|followed| {
+            let primary = followed.post.servers().primary;
+            // A shard whose primary is down stays, as long as the cluster lists that node.
+            let is_listed =
+                topology.nodes.iter().any(|node| node.asked_at == primary.address && own_line(node).is_none());
+            let has_member = lines.iter().any(|(_, line)| followed.members.contains(&line.id));
+            if !is_listed && !has_member {
+                say(format_args!("The shard of {} has left the cluster", primary.address.bracketed()));
+                hub.remove_shard(followed.post.shard);
+            }
+            is_listed || has_member
+        });
+        let members = self
+            .followed
+            .iter()
+            .flat_map(|followed| followed.members.iter().map(|id| (id.clone(), followed.post.shard)));
+        *lock(&self.shards_by_node) = members.collect();
+    }
+}
+
+/// Why the first few servers that do not answer fail to.
+fn failures(topology: &Topology) -> String {
+    let failed = topology.nodes.iter().filter_map(|node| Some((&node.address, node.report.as_ref().err()?)));
+    failed.take(3).map(|(address, failure)| format!(". {}: {failure}", address.bracketed())).collect()
+}

@@ -1,0 +1,116 @@
+//! The threads that work on the store: uploads from the spool, and the rounds of merges and retention.
+
+use super::hub::{Hub, lock, say};
+use super::spool::object_path;
+use crate::archive::error::ArchiveError;
+use crate::archive::now_ms;
+use crate::archive::words::{count, duration};
+use archive::Name;
+use archive::catalog::Catalog;
+use archive::object::BLOCK_BYTES;
+use archive::store::{Fault, StoreError};
+use archive::upkeep::{Policy, Upkeep};
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// An object that reaches the store this long after it was sealed is worth a line in the log.
+const SLOW_MS: i64 = 10_000;
+/// A round begins this long after its window is over, when the window's last objects have arrived.
+const SETTLE_MS: i64 = 5000;
+/// A round that has failed is repeated after this long.
+const RETRY_MS: i64 = 60_000;
+
+/// Sends a file. The outer error is the spool's.
+fn send(hub: &Hub, path: &Path, name: &Name) -> io::Result<Result<(), StoreError>> {
+    let (mut file, mut chunk) = (File::open(path)?, Vec::new());
+    let mut upload = match hub.store.create(name) {
+        Ok(upload) => upload,
+        Err(error) => return Ok(Err(error)),
+    };
+    while Read::by_ref(&mut file).take(BLOCK_BYTES as u64).read_to_end(&mut chunk)? > 0 {
+        if let Err(error) = upload.write(&chunk) {
+            return Ok(Err(error));
+        }
+        chunk.clear();
+    }
+    Ok(upload.finish())
+}
+
+pub fn upload(hub: &Arc<Hub>) {
+    loop {
+        let (file, name) = hub.next_upload();
+        let began_ms = now_ms();
+        let outcome = match send(hub, &object_path(&hub.spool_path, file, &name), &name) {
+            Ok(outcome) => outcome,
+            Err(error) => return hub.fail(ArchiveError::Spool(hub.spool_path.clone(), error)),
+        };
+        hub.with(|core, now_ms| core.handle_upload(now_ms, file, outcome.is_ok()));
+        let mut complaint = lock(&hub.store_complaint);
+        match outcome {
+            Err(error) => complaint.raise(format!("Writes wait in the spool, because {error}")),
+            Ok(()) if now_ms() - name.period().last_ms < SLOW_MS => complaint.clear("The store is up to date again"),
+            Ok(()) if now_ms() - began_ms >= 1000 => {
+                complaint.raise(format!(
+                    "Writes wait in the spool, because the store is slow: an upload takes {} or more",
+                    duration(1000)
+                ));
+            }
+            Ok(()) => {}
+        }
+    }
+}
+
+/// One round. `damaged` are the objects that earlier rounds could not read.
+fn round(hub: &Hub, policy: Policy, damaged: &mut Vec<Name>) -> Result<(), Fault> {
+    let Some((stored, anchors)) = hub.with(|core, _| (core.stored(), core.anchors())) else { return Ok(()) };
+    let catalog = Catalog::new(hub.store.list()?).without(damaged);
+    let mut upkeep = Upkeep::new(&catalog, now_ms(), policy, anchors);
+    drop(catalog);
+    let mut outcome = Ok(true);
+    while outcome == Ok(true) && !hub.is_stopping() {
+        outcome = upkeep.step(&*hub.store);
+    }
+    let report = upkeep.report();
+    for fault in &report.faults {
+        say(format_args!("The archive is damaged: {fault}"));
+        damaged.extend(fault.name());
+    }
+    if report.merged + report.expired > 0 {
+        say(format_args!(
+            "Merged {}, and deleted {} past the retention",
+            count(report.merged, "object"),
+            report.expired
+        ));
+    }
+    outcome?;
+    // One listing can miss what another archiver is merging, so a second one confirms a loss.
+    let mut catalog = upkeep.catalog();
+    if stored.iter().any(|(_, position)| !catalog.reaches(*position, i64::MAX)) {
+        catalog = Catalog::load(&*hub.store)?.without(damaged);
+    }
+    if hub.with(|core, _| core.handle_listing(&stored, &catalog)).is_some_and(|lost| !lost.is_empty()) {
+        say(format_args!("The store has lost objects that the newest writes depend on. A new base follows"));
+    }
+    Ok(())
+}
+
+pub fn keep_up(hub: &Arc<Hub>, policy: Policy) {
+    // The first round comes soon, or an archiver that is often restarted would never have one.
+    let (mut damaged, mut pause_ms) = (Vec::new(), RETRY_MS.min(policy.merge_ms));
+    loop {
+        std::thread::sleep(Duration::from_millis(pause_ms as u64));
+        let outcome = round(hub, policy, &mut damaged);
+        pause_ms = policy.merge_ms - now_ms() % policy.merge_ms + SETTLE_MS.min(policy.merge_ms / 10);
+        match outcome {
+            // Another archiver is doing the same work.
+            Ok(()) | Err(Fault::Missing(_)) => {}
+            Err(fault @ (Fault::Store(_) | Fault::Damaged(..))) => {
+                say(format_args!("Merges and retention have to wait, because {fault}"));
+                pause_ms = pause_ms.min(RETRY_MS);
+            }
+        }
+    }
+}

@@ -1,0 +1,425 @@
+//! An archive in a bucket, through `object_store`, for callers that block.
+//!
+//! A long upload is staged in a file, one part at a time, and passes through one of two shared buffers. So the memory does not
+//! depend on the size of the data or on the number of shards.
+
+use super::transport::{Hashes, Transport};
+use super::{Destination, StoreOptions};
+use crate::archive::error::ArchiveError;
+use archive::name::{MARKER, MARKER_TEXT};
+use archive::store::{Body, Entry, StoreError, Upload};
+use archive::{Name, Store};
+use bytes::{Buf, Bytes, BytesMut};
+use futures_util::stream::{self, BoxStream, StreamExt};
+use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::multipart::{MultipartStore, PartId};
+use object_store::path::Path as Key;
+use object_store::{BackoffConfig, MultipartId, ObjectStore, ObjectStoreExt, RetryConfig};
+use std::collections::VecDeque;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::runtime::Runtime;
+
+/// The size of each part but the last. S3 takes 10,000 parts.
+const PART_BYTES: usize = 16 << 20;
+const PARTS_MAX: usize = 10_000;
+/// An object up to this size stays in memory, and is fetched ahead.
+const SMALL_BYTES: usize = 1 << 20;
+/// How many objects are fetched ahead.
+const AHEAD: usize = 12;
+/// A store may be silent for this long in the middle of an answer.
+const SILENCE: Duration = Duration::from_secs(60);
+/// The bound of a whole request with its retries, in case its answer stalls.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
+/// How often a part is sent before its whole object is given up.
+const PART_ATTEMPTS: u32 = 5;
+const SECRETS: [&str; 2] = ["AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"];
+
+/// The bucket.
+pub struct Bucket {
+    runtime: Runtime,
+    client: AmazonS3,
+    prefix: Key,
+    identity: String,
+    staging: PathBuf,
+    /// One for bases and one for the rest, so that a segment never waits for a base.
+    buffers: [Mutex<BytesMut>; 2],
+}
+
+fn variable(names: &[&str]) -> Option<String> {
+    names.iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
+}
+
+fn usage<T>(text: &str) -> Result<T, ArchiveError> {
+    Err(ArchiveError::Usage(text.to_owned()))
+}
+
+fn credentials(options: &StoreOptions) -> Result<AmazonS3Builder, ArchiveError> {
+    let [secret, token] = SECRETS.map(|name| variable(&[name]));
+    match (variable(&["AWS_ACCESS_KEY_ID"]), secret) {
+        (Some(id), Some(secret)) => {
+            // The library panics on a header that has other characters.
+            if ![Some(&id), token.as_ref()]
+                .into_iter()
+                .flatten()
+                .all(|text| text.bytes().all(|byte| byte.is_ascii_graphic()))
+            {
+                return usage(
+                    "AWS_ACCESS_KEY_ID or AWS_SESSION_TOKEN has a space, a line break or another unusual character",
+                );
+            }
+            let builder = AmazonS3Builder::new().with_access_key_id(id).with_secret_access_key(secret);
+            Ok(token.into_iter().fold(builder, AmazonS3Builder::with_token))
+        }
+        (None, None) if options.cloud_credentials => Ok(AmazonS3Builder::from_env()),
+        _ => usage(
+            "S3 needs keys: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or add --cloud-credentials for the role of this machine",
+        ),
+    }
+}
+
+fn is_plain(text: &str, others: &[u8]) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || others.contains(&byte))
+}
+
+/// The URL of the service. A text that is refused is not shown, because it may have a password.
+fn endpoint(options: &StoreOptions, bucket: &str) -> Result<Option<String>, ArchiveError> {
+    let given =
+        options.endpoint.clone().or_else(|| variable(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"]));
+    let Some(url) = given else { return Ok(None) };
+    match url.trim_end_matches('/').split_once("://") {
+        Some((scheme @ ("http" | "https"), rest)) if is_plain(rest, b".-_:/[]") && super::transport::is_url(&url) => {
+            Ok(Some(if options.virtual_hosted {
+                format!("{scheme}://{bucket}.{rest}")
+            } else {
+                format!("{scheme}://{rest}")
+            }))
+        }
+        _ => usage("the endpoint must be http://HOST:PORT or https://HOST, without a user or a password"),
+    }
+}
+
+impl Bucket {
+    /// `path` is the bucket's name, and then perhaps a prefix.
+    pub fn new(path: &str, options: &StoreOptions) -> Result<Self, ArchiveError> {
+        let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
+        let Some(prefix) = Key::parse(prefix).ok().filter(|_| is_plain(bucket, b".-_") && !prefix.contains('@')) else {
+            return usage(
+                "expected s3://BUCKET/PREFIX. The keys belong into AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+            );
+        };
+        let region = options
+            .region
+            .clone()
+            .or_else(|| variable(&["AWS_REGION", "AWS_DEFAULT_REGION"]))
+            .unwrap_or("us-east-1".into());
+        if !is_plain(&region, b"-_") {
+            return usage("a region has only letters, digits and dashes");
+        }
+        let endpoint = endpoint(options, bucket)?;
+        let identity = format!("s3://{bucket}/{prefix} at {}", endpoint.as_ref().unwrap_or(&region));
+        let transport = Transport::new(options.store_cacert.as_deref())
+            .map_err(|error| ArchiveError::Usage(format!("--store-cacert cannot be read: {error}")))?;
+        let backoff = BackoffConfig { max_backoff: Duration::from_secs(1), ..BackoffConfig::default() };
+        let builder = credentials(options)?
+            .with_bucket_name(bucket)
+            .with_region(region)
+            .with_virtual_hosted_style_request(options.virtual_hosted)
+            .with_retry(RetryConfig { backoff, max_retries: 3, retry_timeout: Duration::from_secs(10) })
+            .with_http_connector(transport)
+            .with_crypto_provider(Arc::new(Hashes));
+        let client = endpoint.into_iter().fold(builder, AmazonS3Builder::with_endpoint).build().map_err(explain)?;
+        let mut runtime = tokio::runtime::Builder::new_multi_thread();
+        let runtime = runtime
+            .worker_threads(2)
+            .thread_name("rk-store")
+            .enable_io()
+            .enable_time()
+            .build()
+            .map_err(ArchiveError::System)?;
+        Ok(Self { runtime, client, prefix, identity, staging: std::env::temp_dir(), buffers: Default::default() })
+    }
+
+    fn key(&self, name: &str) -> Key {
+        self.prefix.parts().chain(Key::from(name).parts()).collect()
+    }
+
+    fn wait<T>(&self, limit: Duration, work: impl Future<Output = T>) -> Result<T, StoreError> {
+        let outcome = self.runtime.block_on(async { tokio::time::timeout(limit, work).await });
+        outcome.map_err(|_| StoreError::Failed(format!("no answer within {} seconds", limit.as_secs())))
+    }
+
+    fn request<T>(&self, work: impl Future<Output = object_store::Result<T>>) -> Result<T, StoreError> {
+        self.wait(REQUEST_TIMEOUT, work)?.map_err(explain)
+    }
+}
+
+/// The text between `<tag>` and its end.
+fn element<'a>(text: &'a str, tag: &str) -> Option<&'a str> {
+    Some(text.split_once(&format!("<{tag}>"))?.1.split_once('<')?.0)
+}
+
+/// The cause in a few words. The rest of an answer is dropped, because some stores quote the signed request with its token.
+fn explain(error: object_store::Error) -> StoreError {
+    let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |error| error.source());
+    let deepest = causes.last().map(ToString::to_string).unwrap_or_default();
+    classify(&error.to_string(), &deepest, &SECRETS.map(|name| variable(&[name])))
+}
+
+fn classify(whole: &str, deepest: &str, secrets: &[Option<String>]) -> StoreError {
+    let code = element(whole, "Code");
+    let mut text = match code {
+        Some(code) => format!("{code}: {}", element(whole, "Message").unwrap_or_default()),
+        None => deepest.split('<').next().unwrap_or_default().trim_end_matches([':', ' ']).to_owned(),
+    };
+    for secret in secrets.iter().flatten() {
+        text = text.replace(secret, "(secret)");
+    }
+    let text: String = text.chars().take(300).collect();
+    let has_status = |status: &str| whole.contains(&format!("status code: {status}"));
+    if has_status("507") || code.is_some_and(|code| code.contains("Quota") || code.contains("StorageFull")) {
+        StoreError::Full(text)
+    } else if code == Some("NoSuchBucket") || (code.is_none() && whole.contains("redirect")) {
+        StoreError::Absent(text)
+    } else if has_status("401")
+        || has_status("403")
+        || code.is_some_and(|code| code.contains("Token") || code.contains("Authorization"))
+    {
+        StoreError::Denied(text)
+    } else {
+        StoreError::Failed(text)
+    }
+}
+
+/// `None` for an object that does not exist in a bucket that does.
+fn found<T>(result: object_store::Result<T>) -> Result<Option<T>, StoreError> {
+    let is_not_found = matches!(result, Err(object_store::Error::NotFound { .. }));
+    match result.map_err(explain) {
+        Err(StoreError::Failed(_)) if is_not_found => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+impl Store for Bucket {
+    fn list(&self) -> Result<Vec<Entry>, StoreError> {
+        let (mut listing, mut entries) = (self.client.list(Some(&self.prefix)), Vec::new());
+        while let Some(object) = self.wait(SILENCE, listing.next())?.transpose().map_err(explain)? {
+            let name =
+                object.location.as_ref().strip_prefix(self.prefix.as_ref()).map(|name| name.trim_start_matches('/'));
+            entries.extend(name.and_then(Name::parse).map(|name| Entry { name, bytes: object.size }));
+        }
+        Ok(entries)
+    }
+
+    fn get(&self, name: &Name) -> Result<Option<Body<'_>>, StoreError> {
+        let answer = found(self.wait(SILENCE, self.client.get(&self.key(&name.to_string())))?)?;
+        Ok(answer.map(|answer| {
+            Box::new(Download { bucket: self, chunks: answer.into_stream(), chunk: Bytes::new() }) as Body
+        }))
+    }
+
+    fn get_all<'a>(
+        &'a self,
+        entries: &'a [Entry],
+    ) -> Box<dyn Iterator<Item = Result<Option<Body<'a>>, StoreError>> + 'a> {
+        let mut coming = entries.iter().map(|entry| {
+            let (client, key) = (self.client.clone(), self.key(&entry.name.to_string()));
+            let fetch = async move { client.get(&key).await?.bytes().await };
+            (entry, (entry.bytes <= SMALL_BYTES as u64).then(|| self.runtime.spawn(fetch)))
+        });
+        let mut ahead = VecDeque::new();
+        Box::new(std::iter::from_fn(move || {
+            ahead.extend(coming.by_ref().take(AHEAD - ahead.len()));
+            let (entry, fetch) = ahead.pop_front()?;
+            let Some(fetch) = fetch else { return Some(self.get(&entry.name)) };
+            let bytes = self.wait(SILENCE, fetch).and_then(|joined| found(joined.expect("a fetch is never cancelled")));
+            Some(bytes.map(|bytes| bytes.map(|bytes| Box::new(io::Cursor::new(bytes)) as Body)))
+        }))
+    }
+
+    fn create(&self, name: &Name) -> Result<Box<dyn Upload + '_>, StoreError> {
+        let (key, buffer) = (self.key(&name.to_string()), &self.buffers[usize::from(matches!(name, Name::Base(_)))]);
+        Ok(Box::new(Sending { bucket: self, key, buffer, staged: Staged::Memory(Vec::new()), multipart: None }))
+    }
+
+    fn delete(&self, names: &[Name]) -> Result<(), StoreError> {
+        let keys: Vec<_> = names.iter().map(|name| Ok(self.key(&name.to_string()))).collect();
+        let mut outcomes = self.client.delete_stream(stream::iter(keys).boxed());
+        while let Some(outcome) = self.wait(SILENCE, outcomes.next())? {
+            found(outcome)?;
+        }
+        Ok(())
+    }
+}
+
+impl Destination for Bucket {
+    fn probe(&self) -> Result<(), StoreError> {
+        self.request(self.client.put(&self.key(MARKER), MARKER_TEXT.into())).map(drop)
+    }
+
+    fn identity(&self) -> String {
+        self.identity.clone()
+    }
+
+    fn stage_in(&mut self, folder: &Path) {
+        self.staging = folder.to_owned();
+    }
+}
+
+struct Download<'a> {
+    bucket: &'a Bucket,
+    chunks: BoxStream<'static, object_store::Result<Bytes>>,
+    chunk: Bytes,
+}
+
+impl Read for Download<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.chunk.is_empty() {
+            let next =
+                self.bucket.wait(SILENCE, self.chunks.next()).and_then(|chunk| chunk.transpose().map_err(explain));
+            let Some(chunk) = next.map_err(|error| io::Error::other(error.into_text()))? else { return Ok(0) };
+            self.chunk = chunk;
+        }
+        let len = buffer.len().min(self.chunk.len());
+        self.chunk.copy_to_slice(&mut buffer[..len]);
+        Ok(len)
+    }
+}
+
+/// The bytes that wait for the next request.
+enum Staged {
+    Memory(Vec<u8>),
+    /// The first so many bytes of a file without a name.
+    File(File, usize),
+}
+
+struct Sending<'a> {
+    bucket: &'a Bucket,
+    key: Key,
+    buffer: &'a Mutex<BytesMut>,
+    staged: Staged,
+    multipart: Option<(MultipartId, Vec<PartId>)>,
+}
+
+impl Sending<'_> {
+    fn staging_failed(&self, error: &io::Error) -> StoreError {
+        StoreError::Failed(format!("an upload cannot be staged in {}: {error}", self.bucket.staging.display()))
+    }
+
+    /// Stages some of the bytes, and returns how many. That is none if a whole part is waiting.
+    fn stage(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match &mut self.staged {
+            Staged::Memory(held) if held.len() + bytes.len() <= SMALL_BYTES => {
+                held.extend_from_slice(bytes);
+                Ok(bytes.len())
+            }
+            Staged::Memory(held) => {
+                let path = self.bucket.staging.join(format!(
+                    "{:016x}.draft",
+                    getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?
+                ));
+                let file = File::create_new(&path)?;
+                fs::remove_file(&path)?;
+                file.write_all_at(held, 0)?;
+                self.staged = Staged::File(file, held.len());
+                self.stage(bytes)
+            }
+            Staged::File(file, len) => {
+                let taken = bytes.len().min(PART_BYTES - *len);
+                file.write_all_at(&bytes[..taken], *len as u64)?;
+                *len += taken;
+                Ok(taken)
+            }
+        }
+    }
+
+    /// Sends what is staged: as the whole object, or as its next part.
+    fn send(&mut self, is_last: bool) -> Result<(), StoreError> {
+        let (bucket, mut buffer) = (self.bucket, None);
+        let bytes = match &mut self.staged {
+            Staged::Memory(held) => Bytes::from(std::mem::take(held)),
+            Staged::File(file, len) => {
+                let buffer = buffer.insert(self.buffer.lock().unwrap_or_else(PoisonError::into_inner));
+                buffer.reserve(PART_BYTES);
+                buffer.resize(std::mem::take(len), 0);
+                let read = file.read_exact_at(buffer, 0);
+                let bytes = buffer.split().freeze();
+                read.map_err(|error| self.staging_failed(&error))?;
+                bytes
+            }
+        };
+        if is_last && self.multipart.is_none() {
+            return bucket.request(bucket.client.put(&self.key, bytes.into())).map(drop);
+        }
+        let (id, parts) = match &mut self.multipart {
+            Some(multipart) => multipart,
+            None => self.multipart.insert((bucket.request(bucket.client.create_multipart(&self.key))?, Vec::new())),
+        };
+        if parts.len() == PARTS_MAX {
+            return Err(StoreError::Full(format!(
+                "an object cannot have more than {} GiB",
+                (PARTS_MAX * PART_BYTES) >> 30
+            )));
+        }
+        for attempt in 1.. {
+            match bucket.request(bucket.client.put_part(&self.key, id, parts.len(), bytes.clone().into())) {
+                Err(StoreError::Failed(_)) if attempt < PART_ATTEMPTS => std::thread::sleep(Duration::from_secs(1)),
+                outcome => {
+                    parts.push(outcome?);
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Upload for Sending<'_> {
+    fn write(&mut self, mut bytes: &[u8]) -> Result<(), StoreError> {
+        while !bytes.is_empty() {
+            match self.stage(bytes).map_err(|error| self.staging_failed(&error))? {
+                0 => self.send(false)?,
+                taken => bytes = &bytes[taken..],
+            }
+        }
+        Ok(())
+    }
+
+    fn finish(mut self: Box<Self>) -> Result<(), StoreError> {
+        self.send(true)?;
+        if let Some((id, parts)) = &self.multipart {
+            self.bucket.request(self.bucket.client.complete_multipart(&self.key, id, parts.clone()))?;
+        }
+        self.multipart = None;
+        Ok(())
+    }
+}
+
+impl Drop for Sending<'_> {
+    fn drop(&mut self) {
+        if let Some((id, _)) = &self.multipart {
+            // If this fails too, only a lifecycle rule of the bucket removes the parts.
+            let _ = self.bucket.wait(SILENCE, self.bucket.client.abort_multipart(&self.key, id));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_keeps_its_cause_and_loses_the_quoted_request() {
+        let answer = "Server returned non-2xx status code: 403 Forbidden: <Error><Code>SignatureDoesNotMatch</Code>\
+            <Message>No match for t0ken</Message><CanonicalRequest>x-amz-security-token:t0ken</CanonicalRequest></Error>";
+        let wanted = StoreError::Denied("SignatureDoesNotMatch: No match for (secret)".into());
+        assert_eq!(classify(answer, answer, &[None, Some("t0ken".into())]), wanted);
+        let full = "status code: 507 Insufficient Storage: <Code>XMinioStorageFull</Code><Message>Full</Message>";
+        assert_eq!(classify(full, full, &[]), StoreError::Full("XMinioStorageFull: Full".into()));
+        assert_eq!(classify("PUT failed", "Connection refused", &[]), StoreError::Failed("Connection refused".into()));
+    }
+}

@@ -1,0 +1,89 @@
+//! Times, durations and holes, as operators type and read them.
+
+use archive::Name;
+use archive::catalog::Hole;
+use archive::name::short;
+
+/// A time as `restore --to` takes it.
+pub fn time(unix_ms: i64) -> String {
+    jiff::Timestamp::from_millisecond(unix_ms).map_or_else(|_| format!("{unix_ms} ms"), |time| format!("{time:.3}"))
+}
+
+/// A duration in its two largest units.
+pub fn duration(ms: i64) -> String {
+    match ms / 1000 {
+        ..60 => format!("{:.1} s", ms as f64 / 1000.0),
+        s @ ..3600 => format!("{} min {} s", s / 60, s % 60),
+        s @ ..86_400 => format!("{} h {} min", s / 3600, s / 60 % 60),
+        s => format!("{} d {} h", s / 86_400, s / 3600 % 24),
+    }
+}
+
+/// A count with its noun.
+pub fn count(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// Names a missing object by its neighbours, because nothing else records its name.
+pub fn hole(hole: &Hole) -> String {
+    let (before, id) = (Name::Segment(hole.before), short(&hole.before.id));
+    match hole.after {
+        Some(after) => format!(
+            "the segment with bytes {} to {} of chain {id} is missing, between {} and {before}",
+            after.end,
+            hole.before.start,
+            Name::Segment(after)
+        ),
+        None => format!(
+            "the base or segment of chain {id} that leads to offset {} is missing, before {before}",
+            hole.before.start
+        ),
+    }
+}
+
+/// Unix milliseconds of a time with a zone, a local time, or Unix seconds.
+pub fn parse_time(text: &str) -> Result<i64, jiff::Error> {
+    let time = match (text.parse::<i64>(), text.parse::<jiff::Timestamp>()) {
+        (Ok(unix_s), _) => jiff::Timestamp::from_second(unix_s)?,
+        (_, Ok(time)) => time,
+        (Err(_), Err(_)) => text.parse::<jiff::civil::DateTime>()?.to_zoned(jiff::tz::TimeZone::system())?.timestamp(),
+    };
+    Ok(time.as_millisecond())
+}
+
+/// As [`parse_time`], but a time without a fraction means the end of its second.
+pub fn parse_end_time(text: &str) -> Result<i64, jiff::Error> {
+    Ok(parse_time(text)? + if text.contains(['.', ',']) { 0 } else { 999 })
+}
+
+/// Milliseconds of a duration of at least a second, such as `7d`.
+pub fn parse_duration(text: &str) -> Result<i64, &'static str> {
+    let span = text.parse::<jiff::Span>().ok();
+    let duration = span.and_then(|span| span.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok());
+    let ms = duration.and_then(|duration| i64::try_from(duration.as_millis()).ok());
+    ms.filter(|ms| *ms >= 1000).ok_or("expected a second or more, with a unit: 30s, 15m, 12h, 7d or 4w")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_need_a_unit_and_a_day_has_24_hours() {
+        for (text, ms) in
+            [("30s", 30_000), ("15m", 900_000), ("1h 30m", 5_400_000), ("7d", 604_800_000), ("1w", 604_800_000)]
+        {
+            assert_eq!(parse_duration(text), Ok(ms), "{text}");
+        }
+        for text in ["", "7", "0s", "-1d", "1 month", "10ms"] {
+            assert!(parse_duration(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_printed_time_is_read_back_and_a_whole_second_ends_with_its_last_millisecond() {
+        assert_eq!(time(1_000_000_000_050), "2001-09-09T01:46:40.050Z");
+        assert_eq!(parse_end_time("2001-09-09T01:46:40.050Z").unwrap(), 1_000_000_000_050);
+        assert_eq!(parse_end_time("1000000000").unwrap(), 1_000_000_000_999);
+    }
+}
