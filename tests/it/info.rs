@@ -27,6 +27,7 @@ const ONLY_OURS: &[&str] = &[
     "pubsub_clients",
     "group_name",
     "kept_copies",
+    "connected_archivers",
     "quorum_state",
     "total_blocking_keys",
     "total_blocking_keys_on_nokey",

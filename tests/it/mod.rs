@@ -5,6 +5,7 @@
 //! and pass, or fail where the environment has `REQUIRE_PEERS=1`.
 
 mod admin;
+mod archivers;
 mod causes;
 mod cli_cluster;
 mod cli_terminal;

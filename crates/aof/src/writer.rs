@@ -369,7 +369,7 @@ impl Aof {
         let Some(tail) = &self.tail else { return };
         let position = Self::position(node);
         // A restarted primary keeps its old id on disk until it uses the new one, so a second restart does not strand its replicas.
-        let uses_id = is_last || tail.len() == 0 || node.is_replica() || !node.replicas().is_empty();
+        let uses_id = is_last || tail.len() == 0 || node.is_replica() || node.replicas().has_readers();
         if self.written == self.seen && uses_id && tail.marked() != position {
             self.note_change(context);
         }

@@ -168,6 +168,8 @@ pub enum Event {
     ReplicaAcknowledged(ReplicaId, i64),
     /// A replica has synced its append-only file up to this offset.
     ReplicaSynced(ReplicaId, u64),
+    /// An archiver's store has everything up to this offset.
+    ArchiverStored(ReplicaId, u64),
     /// A replica that is loading has sent a sign of life.
     ReplicaAlive(ReplicaId),
     /// A client's connection has closed.

@@ -144,6 +144,7 @@ impl Member {
             Event::Heartbeat { age_ms } => cx.node.heartbeat(now.ms, age_ms),
             Event::ReplicaAcknowledged(replica, offset) => cx.node.acknowledge(now.ms, replica, offset),
             Event::ReplicaSynced(replica, offset) => cx.node.acknowledge_fsync(replica, offset),
+            Event::ArchiverStored(archiver, offset) => cx.node.acknowledge_stored(now.ms, archiver, offset),
             Event::ReplicaAlive(replica) => cx.node.hear_replica(now.ms, replica),
             Event::ClientGone(client) => {
                 cx.node.forget_client(client);
@@ -187,6 +188,7 @@ impl Member {
             Event::ResetStats => {
                 committer.aof.reset_stats();
                 quorum.reset_stats();
+                cx.node.forget_abandoned_archive();
             }
 
             Event::Stop(event) => self.handle_stop(now, event),
@@ -457,6 +459,7 @@ impl Member {
     /// The log, for feeding replicas.
     #[inline]
     pub fn feeder(&mut self) -> Feeder<'_> {
+        self.note_committed();
         Feeder { node: &mut self.cx.node, aof: &mut self.committer.aof }
     }
 
@@ -580,6 +583,7 @@ impl Member {
     /// # Errors
     /// If the client cannot be served now. It stays an ordinary client.
     pub fn psync(&mut self, now: Now, request: SyncRequest) -> Result<PsyncAnswer, SyncError> {
+        self.note_committed();
         let (SyncRequest { client, seen_ip, id, offset, newest_feature }, cx) = (request, &mut self.cx);
         if let Some(feature) = newest_feature {
             let may_defer = self.restart.may_defer_sync(now.ms, cx, offset);
@@ -600,6 +604,7 @@ impl Member {
     /// # Errors
     /// If the client cannot be served now. It stays an ordinary client.
     pub fn sync(&mut self, now: Now, client: ReplicaId, seen_ip: &str) -> Result<(), SyncError> {
+        self.note_committed();
         self.cx.node.sync(now.ms, client, seen_ip).map_err(SyncError::Refused)?;
         self.remember_replica(now, client);
         Ok(())
@@ -614,6 +619,7 @@ impl Member {
 
     /// A full sync to a waiting replica begins, with the data as it is now.
     pub fn begin_transfer(&mut self, now: Now, replica: ReplicaId) -> Option<Transfer> {
+        self.note_committed();
         self.cx.node.begin_transfer(now.ms, replica)
     }
 
@@ -731,6 +737,12 @@ impl Member {
         }
     }
 
+    /// Tells the node what archivers may get.
+    #[inline]
+    fn note_committed(&mut self) {
+        self.cx.node.set_committed(self.quorum.role_state.committed());
+    }
+
     fn ask_replicas(&mut self, now: Now) {
         if self.asks_replicas && !self.cx.engine.is_paused && self.status(now.ms).hold().is_none() {
             self.asks_replicas = false;
@@ -739,7 +751,7 @@ impl Member {
     }
 
     fn remember_replica(&mut self, now: Now, client: ReplicaId) {
-        let contact = self.cx.node.replicas().contact(client).filter(|contact| contact.port != 0);
+        let contact = self.cx.node.replicas().contact(client).filter(|contact| contact.is_listening());
         if let Some(contact) = contact.filter(|_| !self.cx.node.is_replica()) {
             self.sentinels.add_replica(now.ms, (contact.ip().to_owned(), contact.port));
         }

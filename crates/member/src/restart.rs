@@ -322,6 +322,10 @@ _ if cx.node.is_replica() => None,
         } else {
             return Ok(());
         };
+        if cx.node.replicas().contact(replica).is_some_and(|contact| contact.capabilities.archiver) {
+            // It waits too, but no sentinel can promote it, so writers need not wait any longer.
+            return Err(error);
+        }
         let name = cx.node.replicas().name(replica);
         cx.notice(format!("Replica {name} asks for synchronization"));
         cx.warn(format!(

@@ -227,3 +227,33 @@ fn a_founding_waits_for_a_replica_that_has_fallen_silent() {
         assert_eq!(opens_link, is_asked, "after {silent_ms} ms");
     }
 }
+
+#[test]
+fn an_archiver_that_is_ahead_waits_without_prolonging_the_fence() {
+    for (is_archiver, writes) in [(false, FENCED), (true, Writes::Accept)] {
+        let mut member = crashed();
+        member.contact_mut(A, "10.0.0.2").capabilities.archiver = is_archiver;
+        assert_eq!(psync(&mut member, 10, A, HISTORY, 900), Err(SyncError::StartedWithLess));
+        assert_eq!(writes_at(&mut member, 1000, true), writes);
+    }
+}
+
+#[test]
+fn archivers_do_not_end_the_fence() {
+    for (is_archiver, writes) in [(false, Writes::Accept), (true, FENCED)] {
+        let mut member = crashed();
+        for client in [A, B] {
+            member.contact_mut(client, "10.0.0.2").capabilities.archiver = is_archiver;
+            assert!(matches!(psync(&mut member, 10, client, HISTORY, 501), Ok(PsyncAnswer::Continue(_))));
+        }
+        assert_eq!(writes_at(&mut member, 20, true), writes);
+    }
+}
+
+#[test]
+fn a_server_that_waits_for_its_quorum_gives_an_archiver_no_empty_snapshot() {
+    let quorum = quorum::Start { voters: 3, ..quorum::Start::default() };
+    let mut member = started(Start { quorum, ..Start::default() }, None, &[]);
+    member.contact_mut(A, "10.0.0.2").capabilities.archiver = true;
+    assert_eq!(psync(&mut member, 0, A, b"?", -1), Err(SyncError::Refused(repl::PsyncError::NothingCommitted)));
+}

@@ -156,6 +156,8 @@ pub enum Action {
     CutOff(ReplicaId),
     /// Begin a full sync to those who wait: [`crate::Node::begin_transfer`].
     Transfer,
+    /// Send the snapshot that [`crate::Transfer::is_held`] kept back.
+    ReleaseTransfer(ReplicaId),
     /// Put a command into the stream that changes no data.
     Append(Signal),
     /// A role was handed over, from this server or to it: write the present one into the configuration file, so that a restart does not undo it.

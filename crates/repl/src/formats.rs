@@ -108,7 +108,7 @@ impl Node {
         may_defer: bool,
     ) -> Result<(), PsyncError> {
         // Tools that only fetch the data have no port, and acknowledge nothing.
-        let Some(contact) = self.replicas.contacts.get(&client).filter(|c| c.port != 0 && !c.data_only) else {
+        let Some(contact) = self.replicas.contacts.get(&client).filter(|c| c.is_listening() && !c.data_only) else {
             return Ok(());
         };
         // A request that the caller or `psync` may defer is not an attempt.

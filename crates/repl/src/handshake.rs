@@ -60,6 +60,8 @@ pub struct Capabilities {
     pub psync2: bool,
     /// `+FULLRESYNC` with the second replication ID and its end.
     pub replid2: bool,
+    /// It is no replica: it stores the stream in an archive.
+    pub archiver: bool,
 }
 
 /// What comes of a line.

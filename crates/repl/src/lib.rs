@@ -21,6 +21,7 @@
 extern crate alloc;
 
 mod api;
+mod archivers;
 mod backpressure;
 mod breakage;
 mod clustered;
@@ -54,6 +55,7 @@ mod successor_tests;
 mod timeline;
 
 pub use api::{Action, Event, Level, ReplicaId, Signal, TransferError};
+pub use archivers::{ArchiveLag, Committed};
 pub use breakage::Breakage;
 pub use clustered::ClusterOrder;
 pub use durability::AofReader;

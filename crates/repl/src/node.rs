@@ -18,6 +18,7 @@
 //! stops.
 
 use crate::api::{Action, Event, Level};
+use crate::archivers::Committed;
 use crate::clustered::Clustered;
 use crate::durability::AofReader;
 use crate::failover::{Failover, Stage, Stop};
@@ -67,6 +68,8 @@ pub struct Node {
     pub(crate) is_shared: bool,
     /// The server is in a commit quorum: see `elective.rs`.
     pub(crate) is_elective: bool,
+    /// What archivers may get.
+    pub(crate) committed: Committed,
     pub(crate) clustered: Clustered,
     /// The id of the node that the cluster has last told this one to follow.
     pub(crate) primary_id: String,
@@ -98,6 +101,7 @@ impl Node {
             unlogged_changes: 0,
             is_shared: false,
             is_elective: false,
+            committed: Committed::All,
             clustered: Clustered::No,
             primary_id: String::new(),
             actions: VecDeque::new(),

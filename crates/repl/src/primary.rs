@@ -1,6 +1,7 @@
 //! The part of a primary, or of a replica that has replicas of its own: answering `PSYNC`, full syncs, feeding from the log, time-outs.
 
 use crate::api::{Action, ReplicaId, Signal, TransferError};
+use crate::archivers::{Archive, Committed};
 use crate::failover::Stage;
 use crate::history::{Decision, History, Refusal};
 use crate::log::Needs;
@@ -39,6 +40,8 @@ pub enum PsyncAnswer {
 pub enum PsyncError {
     /// We are a replica that has no link to its own primary.
     NoPrimaryLink,
+    /// It is an archiver, and we do not know what our commit quorum has committed.
+    NothingCommitted,
     /// It needs a full sync in a format that it does not read.
     UnreadableFormat(Feature),
     /// It asks us to take its role, and we are a primary already.
@@ -55,6 +58,7 @@ impl core::fmt::Display for PsyncError {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         f.write_str(match self {
             Self::NoPrimaryLink => "NOMASTERLINK Can't SYNC while not connected with my master",
+            Self::NothingCommitted => "NOMASTERLINK In a commit quorum only a primary that commits serves archivers",
             Self::UnreadableFormat(Feature::NewerStreams) => {
                 "NOMASTERLINK The data has streams with idempotence state or released entries, which need Redis 8.8"
             }
@@ -79,6 +83,8 @@ pub struct Transfer {
     /// A mark tells the end, and the data goes straight to the socket; else a file is made first. Whoever makes it sends the replica an
     /// empty line each second meanwhile: it leaves a primary that is silent.
     pub by_mark: bool,
+    /// The data has writes that are not committed: nothing but empty lines is sent before [`Action::ReleaseTransfer`].
+    pub is_held: bool,
 }
 
 /// What a replica is sent next.
@@ -128,6 +134,7 @@ impl Node {
         if !self.contact_mut(client, seen_ip).may_fetch || !self.lineage.has_backlog() {
             self.can_serve_replicas()?;
         }
+        self.can_serve_archiver(client)?;
         let name = self.replicas.name(client);
         self.notice(format!("Replica {name} asks for synchronization"));
         match self.decide(id, offset) {
@@ -141,7 +148,7 @@ impl Node {
                 let mut replica = Progress::streaming(position, now_ms, self.settings.tcp_merges);
                 replica.count_lag_from(self.log().first());
                 self.is_shared = true;
-                self.replicas.table.insert(client, replica);
+                self.add_reader(now_ms, client, replica);
                 self.check_role();
                 Ok(PsyncAnswer::Continue(if psync2 { format!("CONTINUE {history}") } else { "CONTINUE".into() }))
             }
@@ -160,6 +167,7 @@ impl Node {
     pub fn sync(&mut self, now_ms: i64, client: ReplicaId, seen_ip: &str) -> Result<(), PsyncError> {
         self.contact_mut(client, seen_ip);
         self.can_serve_replicas()?;
+        self.can_serve_archiver(client)?;
         self.attach_for_full_sync(now_ms, client, true);
         Ok(())
     }
@@ -173,6 +181,19 @@ impl Node {
             return Ok(());
         }
         if self.is_replica() && !self.is_linked() { Err(PsyncError::NoPrimaryLink) } else { Ok(()) }
+    }
+
+    fn can_serve_archiver(&self, client: ReplicaId) -> Result<(), PsyncError> {
+        let is_refused = self.committed == Committed::Unknown && self.replicas.contacts[&client].capabilities.archiver;
+        if is_refused { Err(PsyncError::NothingCommitted) } else { Ok(()) }
+    }
+
+    fn add_reader(&mut self, now_ms: i64, client: ReplicaId, mut reader: Progress) {
+        if self.replicas.contacts[&client].capabilities.archiver {
+            reader = reader.into_archiver();
+            self.replicas.archive.get_or_insert_with(|| Archive::new(now_ms));
+        }
+        self.replicas.table.insert(client, reader);
     }
 
     fn log_refusal(&mut self, why: Refusal, name: &str, id: &[u8], offset: i64) {
@@ -202,7 +223,7 @@ impl Node {
         let name = self.replicas.name(client);
         self.notice(format!("Full resync requested by replica {name}"));
         let replica = Progress::waiting(old_sync, self.offset(), now_ms, self.settings.tcp_merges);
-        self.replicas.table.insert(client, replica);
+        self.add_reader(now_ms, client, replica);
         self.schedule_full_syncs(now_ms);
         self.check_role();
     }
@@ -250,18 +271,23 @@ impl Node {
             return;
         }
         let delay_ms = if self.settings.diskless_sync { self.settings.sync_delay_ms } else { 0 };
-        let (mut waiting, mut due) = (0, false);
+        let (mut waiting, mut due, mut has_archiver) = (0, false, false);
         let is_backing_off = self.replicas.file_retry.is_some_and(|(_, at_ms)| now_ms < at_ms);
         for (id, replica) in &self.replicas.table {
             if let crate::ReplicaState::Waiting { since_ms, .. } = replica.state()
                 && (!is_backing_off || self.is_diskless(*id))
             {
-                waiting += 1;
-                due |= now_ms - since_ms >= delay_ms;
+                if replica.is_archiver() {
+                    has_archiver = true;
+                } else {
+                    waiting += 1;
+                    due |= now_ms - since_ms >= delay_ms;
+                }
             }
         }
         let enough = self.settings.sync_replicas_max > 0 && waiting >= self.settings.sync_replicas_max;
-        if waiting > 0 && (due || enough) {
+        // An archiver shares no transfer, so it has nobody to wait for. It must not cut the wait of replicas short either.
+        if due || enough || (has_archiver && waiting == 0) {
             self.actions.push_back(Action::Transfer);
         }
     }
@@ -290,9 +316,10 @@ impl Node {
         let end = self.offset();
         let History { id, second_id, second_offset } = *self.history();
         let reads_second_id = self.replicas.contacts.get(&replica).is_some_and(|contact| contact.capabilities.replid2);
-        let by_mark = self.is_diskless(replica);
+        let (by_mark, archivable) = (self.is_diskless(replica), self.archivable());
         let progress = self.replicas.table.get_mut(&replica).filter(|replica| replica.is_waiting())?;
         let old_sync = progress.begin_transfer(end, by_mark, now_ms);
+        let is_held = progress.is_archiver() && !progress.release_snapshot(archivable);
         let line = if old_sync {
             String::new()
         } else if reads_second_id && second_offset > 0 {
@@ -300,7 +327,7 @@ impl Node {
         } else {
             format!("+FULLRESYNC {id} {end}\r\n")
         };
-        Some(Transfer { line, by_mark })
+        Some(Transfer { line, by_mark, is_held })
     }
 
     pub(crate) fn transfer_sending(&mut self, replica: ReplicaId) {
@@ -347,15 +374,20 @@ impl Node {
     /// keeps back is to go at once. `now_ns` is on a clock that never goes back.
     pub fn begin_feeding(&mut self, now_ms: i64, now_ns: u64) -> bool {
         let end = self.offset();
-        if self.replicas.is_empty() {
+        if let Some(archive) = &mut self.replicas.archive {
+            archive.mark(now_ms, end);
+        }
+        if !self.replicas.has_readers() {
             self.replicas.pace.clear_deadline();
             return false;
         }
         self.replicas.timeline.mark(now_ms, end);
-        let limit = self.lag_limit();
+        let (limit, archivable) = (self.lag_limit(), self.archivable());
         for (id, replica) in &mut self.replicas.table {
             if replica.is_over(&limit, end, now_ms) {
                 self.actions.push_back(Action::CutOff(*id));
+            } else if replica.release_snapshot(archivable) {
+                self.actions.push_back(Action::ReleaseTransfer(*id));
             }
         }
         if self.is_elective {
@@ -387,7 +419,7 @@ impl Node {
         }
         let (end, limit) = (self.offset(), self.lag_limit());
         let pressure =
-            self.replicas.table.values().map(|replica| replica.pressure(&limit, end, now_ms)).max().unwrap_or(0);
+            self.replicas.iter().map(|(_, replica)| replica.pressure(&limit, end, now_ms)).max().unwrap_or(0);
         self.replicas.backpressure.throttle(now_ms, pressure, self.settings.backpressure_percent)
     }
 
@@ -404,15 +436,21 @@ impl Node {
     /// The replica after `last` that is to be sent something.
     pub fn next_due(&self, last: Option<ReplicaId>, may_flush: bool) -> Option<ReplicaId> {
         use core::ops::Bound::{Excluded, Unbounded};
-        let end = self.released();
         let rest = self.replicas.table.range((last.map_or(Unbounded, Excluded), Unbounded));
-        rest.into_iter().find(|(_, replica)| replica.is_due(end, may_flush)).map(|(id, _)| *id)
+        rest.into_iter().find(|(_, replica)| replica.is_due(self.end_for(replica), may_flush)).map(|(id, _)| *id)
+    }
+
+    /// The end of the part of the log that this reader may get.
+    #[inline]
+    fn end_for(&self, reader: &Progress) -> u64 {
+        if reader.is_archiver() { self.archivable().unwrap_or(0) } else { self.released() }
     }
 
     /// Puts what a replica is sent next into `buf`, until that has `bytes_max` or a little more.
     pub fn feed(&mut self, id: ReplicaId, may_flush: bool, bytes_max: usize, buf: &mut Vec<u8>) -> Feed {
-        let (log, end) = (self.lineage.log(), self.released());
+        let (log, released, archivable) = (self.lineage.log(), self.released(), self.archivable());
         let Some(replica) = self.replicas.table.get_mut(&id) else { return Feed::Nothing };
+        let end = if replica.is_archiver() { archivable.unwrap_or(0) } else { released };
         if replica.cursor() < log.held() {
             let len =
                 log.held().min(end).saturating_sub(replica.cursor()).min(bytes_max.saturating_sub(buf.len()) as u64)
@@ -475,6 +513,7 @@ impl Node {
             self.actions.push_back(Action::Append(Signal::Heartbeat));
         }
         self.close_silent_replicas(now_ms);
+        self.tick_archivers(now_ms);
         self.replicas.timeline.forget(self.replicas.acknowledged().min().unwrap_or(u64::MAX));
         self.keep_waiting_replicas_alive();
         self.free_backlog_if_unused(now_ms);
@@ -488,7 +527,7 @@ impl Node {
         // or the other replicas would time out.
         let is_failing_over = self.failover.stage != Stage::None && self.failover.deadline_ms.is_some();
         // A replica only passes on the heartbeats of its primary.
-        if self.is_replica() || is_failing_over || self.is_paused_by_cluster() || self.replicas.is_empty() {
+        if self.is_replica() || is_failing_over || self.is_paused_by_cluster() || !self.replicas.has_readers() {
             return false;
         }
         // The nodes of a cluster take a replica at offset 0 for one that is still loading, and hide it from clients.
@@ -503,7 +542,7 @@ impl Node {
         let is_silent =
             |replica: &Progress| replica.is_online() && now_ms - replica.heard_ms() > self.settings.timeout_ms;
         let silent: Vec<ReplicaId> =
-            self.replicas.iter().filter(|(_, replica)| is_silent(replica)).map(|(id, _)| id).collect();
+            self.replicas.readers().filter(|(_, replica)| is_silent(replica)).map(|(id, _)| id).collect();
         for id in silent {
             let name = self.replicas.name(id);
             self.warn(format!("Disconnecting timedout replica (streaming sync): {name}"));
@@ -521,7 +560,7 @@ impl Node {
     }
 
     fn free_backlog_if_unused(&mut self, now_ms: i64) {
-        if !self.replicas.is_empty() || self.aof.is_some() || self.is_elective || !self.lineage.is_recording() {
+        if self.replicas.has_readers() || self.aof.is_some() || self.is_elective || !self.lineage.is_recording() {
             self.replicas.none_since_ms = None;
             return;
         }
@@ -531,6 +570,9 @@ impl Node {
             self.replicas.none_since_ms = None;
             let new = self.ids.fresh();
             self.lineage.stop_recording(new);
+            if let Some(archive) = &mut self.replicas.archive {
+                archive.lose_offset();
+            }
             self.notice(format!(
                 "Replication backlog freed after {} seconds without connected replicas.",
                 ttl_ms / 1000

@@ -44,6 +44,17 @@ pub enum ReplicaState {
 /// Who takes nothing for so long is taken for standing still, milliseconds.
 const STALL_MS: i64 = 1000;
 
+/// What only an archiver has.
+#[derive(Clone, Copy, Debug, Default)]
+struct Archiving {
+    /// Its snapshot has writes that are not committed yet.
+    is_held: bool,
+    /// The offset of the snapshot that it was sent, or 0.
+    snapshot: u64,
+    /// The offset up to which its store has everything.
+    stored: Option<u64>,
+}
+
 /// A primary's record of one replica: its state, and what it was sent and has acknowledged.
 #[derive(Clone, Debug)]
 pub struct Progress {
@@ -69,6 +80,7 @@ pub struct Progress {
     over_soft_limit_since_ms: Option<i64>,
     /// The cursor when the limit was last looked at, and when that had moved.
     moved: (u64, i64),
+    archiving: Option<Archiving>,
 }
 
 impl Progress {
@@ -86,6 +98,7 @@ impl Progress {
             lag_ms: 0,
             over_soft_limit_since_ms: None,
             moved: (position, now_ms),
+            archiving: None,
         }
     }
 
@@ -101,6 +114,44 @@ impl Progress {
             return Self::new(state, end, Some(end), now_ms, tcp_merges);
         }
         Self::new(state, end, None, now_ms, tcp_merges)
+    }
+
+    /// The same reader as an archiver, which it stays for as long as it is connected.
+    pub(crate) fn into_archiver(self) -> Self {
+        Self { archiving: Some(Archiving::default()), ..self }
+    }
+
+    /// Whether it is an archiver, and so no replica.
+    #[inline]
+    pub fn is_archiver(&self) -> bool {
+        self.archiving.is_some()
+    }
+
+    /// The offset up to which an archiver's store has everything, once it has said so.
+    pub fn stored(&self) -> Option<u64> {
+        self.archiving?.stored
+    }
+
+    /// Takes an archiver's word for what is stored, unless the offset can only be one of another history. Says whether it did.
+    pub(crate) fn acknowledge_stored(&mut self, offset: u64) -> bool {
+        let (is_online, cursor) = (self.is_online(), self.cursor);
+        let is_possible = |archiving: &&mut Archiving| is_online && (archiving.snapshot..=cursor).contains(&offset);
+        let Some(archiving) = self.archiving.as_mut().filter(is_possible) else { return false };
+        archiving.stored = archiving.stored.max(Some(offset));
+        true
+    }
+
+    /// Since when an archiver's snapshot waits to be committed.
+    pub(crate) fn held_since_ms(&self) -> Option<i64> {
+        let ReplicaState::Transferring { since_ms, .. } = self.state else { return None };
+        self.archiving?.is_held.then_some(since_ms)
+    }
+
+    /// Ends that wait if archivers may get everything up to `archivable`. Says whether it did.
+    #[inline]
+    pub(crate) fn release_snapshot(&mut self, archivable: Option<u64>) -> bool {
+        let Some(archiving) = &mut self.archiving else { return false };
+        Some(archiving.snapshot) <= archivable && core::mem::take(&mut archiving.is_held)
     }
 
     /// How far it is.
@@ -190,6 +241,9 @@ impl Progress {
         self.state = ReplicaState::Transferring { since_ms: now_ms, by_mark, sending: false };
         if !breaks(Mutant::StreamFromRequest) {
             self.cursor = end;
+        }
+        if let Some(archiving) = &mut self.archiving {
+            *archiving = Archiving { is_held: true, snapshot: end, stored: None };
         }
         old_sync
     }

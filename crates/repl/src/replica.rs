@@ -472,6 +472,7 @@ impl Node {
         }
         self.lineage.adopt(offer.history.id, offset_after_full_sync(&offer));
         self.replicas.timeline.clear();
+        self.replicas.archive = None;
         self.actions.push_back(Action::Acknowledge);
         self.check_role();
         true

@@ -1,6 +1,7 @@
 //! All replicas as their primary sees them, and what clients have said of themselves before they became replicas.
 
 use crate::api::ReplicaId;
+use crate::archivers::Archive;
 use crate::backpressure::Backpressure;
 use crate::formats::{FieldFormat, Unconfirmed};
 use crate::handshake::Capabilities;
@@ -62,6 +63,11 @@ impl Contact {
         if self.announced_ip.is_empty() { &self.seen_ip } else { &self.announced_ip }
     }
 
+    /// Whether it is a server that others can reach at its address.
+    pub fn is_listening(&self) -> bool {
+        self.port != 0 && !self.capabilities.archiver
+    }
+
     /// Among replicas that could take over, the lowest one does; 0: this one never does.
     pub fn priority(&self) -> u32 {
         self.priority.unwrap_or(PRIORITY)
@@ -75,6 +81,8 @@ impl core::fmt::Display for Contact {
 }
 
 /// A primary's replicas, and what clients have announced before they became replicas.
+///
+/// The *readers* of the stream are the replicas and the archivers. A method leaves archivers out unless it names them or readers.
 #[derive(Debug, Default)]
 pub struct Replicas {
     pub(crate) table: BTreeMap<ReplicaId, Progress>,
@@ -87,18 +95,25 @@ pub struct Replicas {
     pub(crate) pace: Pace,
     pub(crate) backpressure: Backpressure,
     pub(crate) timeline: Timeline,
+    pub(crate) archive: Option<Archive>,
 }
 
 impl Replicas {
     /// Whether there is none.
     #[inline]
     pub fn is_empty(&self) -> bool {
-        self.table.is_empty()
+        self.iter().next().is_none()
+    }
+
+    /// Whether anybody reads the stream.
+    #[inline]
+    pub fn has_readers(&self) -> bool {
+        !self.table.is_empty()
     }
 
     /// How many there are.
     pub fn len(&self) -> usize {
-        self.table.len()
+        self.iter().count()
     }
 
     /// How long writes have waited for those who were slow, milliseconds in all.
@@ -108,11 +123,26 @@ impl Replicas {
 
     /// One of them.
     pub fn get(&self, id: ReplicaId) -> Option<&Progress> {
+        self.reader(id).filter(|reader| !reader.is_archiver())
+    }
+
+    /// A replica or an archiver.
+    pub fn reader(&self, id: ReplicaId) -> Option<&Progress> {
         self.table.get(&id)
     }
 
     /// All of them, the oldest first.
     pub fn iter(&self) -> impl Iterator<Item = (ReplicaId, &Progress)> {
+        self.readers().filter(|(_, reader)| !reader.is_archiver())
+    }
+
+    /// The archivers, the oldest first.
+    pub fn archivers(&self) -> impl Iterator<Item = (ReplicaId, &Progress)> {
+        self.readers().filter(|(_, reader)| reader.is_archiver())
+    }
+
+    /// The replicas and the archivers, the oldest first.
+    pub fn readers(&self) -> impl Iterator<Item = (ReplicaId, &Progress)> {
         self.table.iter().map(|(id, progress)| (*id, progress))
     }
 
@@ -125,27 +155,27 @@ impl Replicas {
     /// Healthy ones acknowledge each second, so a limit of one second leaves them half a second more.
     pub fn good(&self, now_ms: i64, max_lag_s: i64) -> usize {
         let max_lag_ms = (max_lag_s * 1000).max(ACK_PERIOD_MS * 3 / 2);
-        self.table.values().filter(|r| r.is_online() && now_ms - r.acknowledged_ms() <= max_lag_ms).count()
+        self.iter().filter(|(_, r)| r.is_online() && now_ms - r.acknowledged_ms() <= max_lag_ms).count()
     }
 
     /// What those that follow the stream have acknowledged; who has not said anything yet is left out.
     pub fn acknowledged(&self) -> impl Iterator<Item = u64> {
-        self.table.values().filter(|r| r.has_all(0)).map(Progress::acknowledged)
+        self.iter().filter(|(_, r)| r.has_all(0)).map(|(_, r)| r.acknowledged())
     }
 
-    /// Whether a data file is being written for a replica, or data sent to its socket.
+    /// Whether a data file is being written for a reader, or data sent to its socket.
     pub fn is_writing(&self) -> bool {
         self.table.values().any(|r| r.is_transferring() && r.state_name() != "send_bulk")
     }
 
     /// Those that follow the stream and lack a part of its first `end` bytes.
     pub(crate) fn lagging(&self, end: u64) -> usize {
-        self.table.values().filter(|r| r.is_online() && !r.has_all(end)).count()
+        self.iter().filter(|(_, r)| r.is_online() && !r.has_all(end)).count()
     }
 
     /// The replica that is known by this address.
     pub(crate) fn find(&self, ip: &str, port: u16) -> Option<ReplicaId> {
-        self.table.keys().copied().find(|id| {
+        self.iter().map(|(id, _)| id).find(|id| {
             let contact = self.contacts.get(id);
             contact.is_some_and(|contact| contact.ip() == ip && contact.port == port)
         })

@@ -511,6 +511,16 @@ impl RoleState {
         }
     }
 
+    /// What no later primary can lack. A follower is never told, and a server that waits for its group has no data to speak of.
+    #[inline]
+    pub fn committed(&self) -> repl::Committed {
+        match &self.role {
+            Role::Leader(leader) => leader.commit().map_or(repl::Committed::Unknown, repl::Committed::UpTo),
+            Role::Follower(..) if self.is_bound() || self.intent == Intent::AwaitGroup => repl::Committed::Unknown,
+            Role::Follower(..) => repl::Committed::All,
+        }
+    }
+
     /// Whether the held replies are to be given up. The gate has seen all replies so far.
     #[inline]
     pub fn take_giving_up(&mut self, cx: &Context) -> bool {

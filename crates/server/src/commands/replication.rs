@@ -249,6 +249,7 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                 capabilities.eof |= is(value, "eof");
                 capabilities.psync2 |= is(value, "psync2");
                 capabilities.replid2 |= is(value, "replid2");
+                capabilities.archiver |= is(value, "archiver");
             }
             () if is(option, "version") => {
                 let (contact, format) = (contact(services, e), repl::FieldFormat::of_version(value));
@@ -291,6 +292,10 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                     {
                         services.membership.handle(e, Event::ReplicaSynced(current(e), offset));
                         services.membership.answer_fsync_waiters(e);
+                    } else if is(&a[at], "stored")
+                        && let Some(offset) = number.and_then(|number| u64::try_from(number).ok())
+                    {
+                        services.membership.handle(e, Event::ArchiverStored(current(e), offset));
                     }
                 }
                 return Ok(());

@@ -206,7 +206,7 @@ impl Context<'_> {
     }
 
     fn is_transferring(&self, key: ClientKey) -> bool {
-        let replica = replica_id(self.engine, key).and_then(|id| self.membership.replicas().get(id));
+        let replica = replica_id(self.engine, key).and_then(|id| self.membership.replicas().reader(id));
         replica.is_some_and(repl::Progress::is_transferring)
     }
 

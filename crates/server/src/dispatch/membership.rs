@@ -378,7 +378,7 @@ impl Membership {
 
     /// The memory that `maxmemory` does not count: what slow replicas have still to read, here and in their send buffers.
     pub fn uncounted_bytes(&self, engine: &Engine) -> usize {
-        let clients = self.replicas().iter().filter_map(|(id, _)| engine.clients().get(ClientKey(id.slot)));
+        let clients = self.replicas().readers().filter_map(|(id, _)| engine.clients().get(ClientKey(id.slot)));
         self.log_beyond_backlog(engine) + clients.map(|client| client.send_buffers()).sum::<usize>()
     }
 

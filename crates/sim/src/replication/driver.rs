@@ -238,6 +238,7 @@ impl World {
             Action::Transfer => self.begin_transfers(server),
             Action::Append(signal) => self.append(server, signal),
             Action::AskToTakeOver(..) => unreachable!("no server of this world is in a cluster"),
+            Action::ReleaseTransfer(_) => unreachable!("this world has no archiver"),
             Action::SaveRole => self.save_role(server),
             Action::KeepAlive(id) => self.send(id.number as ConnId, 1, Parcel::Bytes(b"\n".to_vec())),
         }

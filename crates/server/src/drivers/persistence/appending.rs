@@ -179,7 +179,7 @@ impl Appending {
     }
 
     fn syncs_inline(&self, membership: &Membership, connections: usize) -> bool {
-        let clients = connections.saturating_sub(membership.replicas().len());
+        let clients = connections.saturating_sub(membership.replicas().readers().count());
         let is_fast = self.last_sync_ns.is_some_and(|took_ns| took_ns < INLINE_SYNC_NS_MAX);
         is_fast && clients > 0 && membership.waiting_clients() >= clients
     }

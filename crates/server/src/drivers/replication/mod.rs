@@ -122,6 +122,7 @@ impl Replication {
                 }
             }
             Action::Transfer => self.transfers.begin(cx),
+            Action::ReleaseTransfer(replica) => self.transfers.release(replica),
             // The role may have changed since.
             Action::Append(signal) if cx.engine.propagation().enabled => {
                 cx.engine.propagate_raw(&signal.encode(cx.engine.store().now_ms));
@@ -141,7 +142,7 @@ impl Replication {
             Action::KeepAlive(replica) => {
                 let (Some(key), Some(id)) = (client_of(cx.engine, replica), conn_of(cx, replica)) else { return };
                 // Its transfer may have begun since. The line would then follow the data, and count as a byte of the stream.
-                let is_waiting = cx.membership.replicas().get(replica).is_some_and(repl::Progress::is_waiting);
+                let is_waiting = cx.membership.replicas().reader(replica).is_some_and(repl::Progress::is_waiting);
                 if is_waiting && cx.engine.clients()[key].out.buf.is_empty() {
                     cx.engine.clients_mut()[key].out.raw(b"\n");
                 }

@@ -27,6 +27,7 @@ use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -46,6 +47,8 @@ struct Planned {
     targets: Vec<Target>,
     /// The lease for the temporary file.
     lease: Lease,
+    /// The thread sends nothing before this has a message.
+    release: Option<Receiver<()>>,
 }
 
 /// Why a replica's full sync does not begin now.
@@ -66,6 +69,8 @@ struct Running {
     /// Makes the thread drop this replica from the transfer.
     cancel: Arc<AtomicBool>,
     group: Arc<Group>,
+    /// Lets a snapshot go that waits to be committed. Dropping it ends the thread instead.
+    release: Option<Sender<()>>,
 }
 
 /// The format of a transfer.
@@ -77,6 +82,8 @@ struct Kind {
     /// The data has hash fields with an expiry, which are written in Valkey's format.
     for_valkey: bool,
     backlen: Backlen,
+    /// An archiver shares its transfer with nobody, since the slowest reader sets the pace.
+    archiver: Option<ReplicaId>,
 }
 
 /// The replicas of one transfer.
@@ -102,6 +109,14 @@ impl Transfers {
         }
     }
 
+    /// Lets the thread send an archiver's snapshot, which is committed now.
+    pub(super) fn release(&mut self, id: ReplicaId) {
+        if let Some(release) = self.running.get_mut(&id).and_then(|running| running.release.take()) {
+            // A thread that could not start has reported that.
+            let _ = release.send(());
+        }
+    }
+
     /// Begins full syncs to the replicas that wait for one.
     pub(super) fn begin(&mut self, cx: &mut Context) {
         if cx.engine.script_suspended() {
@@ -111,7 +126,7 @@ impl Transfers {
         cx.membership.catch_up(cx.engine);
         cx.engine.begin_log_reader();
         let replicas = cx.membership.replicas();
-        let waiting: Vec<ReplicaId> = replicas.iter().filter(|(_, r)| r.is_waiting()).map(|(id, _)| id).collect();
+        let waiting: Vec<ReplicaId> = replicas.readers().filter(|(_, r)| r.is_waiting()).map(|(id, _)| id).collect();
         // A replica whose connection is about to come back from an I/O thread is to share the transfer. The next tick asks again.
         for id in waiting.iter().filter_map(|id| super::conn_of(cx, *id)).collect::<Vec<_>>() {
             if cx.connections.get(id).is_some_and(|conn| !conn.is_sending())
@@ -147,7 +162,7 @@ impl Transfers {
         let lease = || Lease::take(cx.engine.config()).ok_or(Delay::NoDescriptor);
         let (for_socket, for_file) = (lease()?, lease()?);
         let connection = cx.connections.net_mut().lend(conn_id).ok_or(Delay::NotReady)?;
-        let repl::Transfer { line, by_mark } =
+        let repl::Transfer { line, by_mark, is_held } =
             cx.membership.change(cx.engine, |member, now| member.begin_transfer(now, id)).ok_or(Delay::NotReady)?;
         let cancel = Arc::new(AtomicBool::new(false));
         let parts = cx.membership.replicas().contact(id).map_or(Parts::All, |contact| contact.parts);
@@ -165,20 +180,22 @@ impl Transfers {
             Some(_) | None if files_are_valkey => backlen_for(streams, RdbDialect::Redis),
             Some(_) | None => backlen_for(streams, cx.engine.config().rdb_dialect),
         };
-        let first = Planned { group: Arc::default(), targets: Vec::new(), lease: for_file };
+        let archiver = cx.membership.replicas().reader(id).is_some_and(repl::Progress::is_archiver).then_some(id);
+        let (release, released) = is_held.then(channel).unzip();
+        let first = Planned { group: Arc::default(), targets: Vec::new(), lease: for_file, release: released };
         let Planned { group, targets, .. } =
-            planned.entry(Kind { by_mark, parts, for_valkey, backlen }).or_insert(first);
+            planned.entry(Kind { by_mark, parts, for_valkey, backlen, archiver }).or_insert(first);
         group.left.fetch_add(1, Ordering::Relaxed);
-        let has_begun = Arc::new(Mutex::new(by_mark));
-        let running = Running { has_begun: has_begun.clone(), cancel: cancel.clone(), group: group.clone() };
+        let has_begun = Arc::new(Mutex::new(by_mark && !is_held));
+        let running = Running { has_begun: has_begun.clone(), cancel: cancel.clone(), group: group.clone(), release };
         self.running.insert(id, running);
         let writer = BlockingWriter::new(connection, self.stall.clone(), cancel);
         targets.push(Target { id, has_begun, line, socket: Ok((writer, for_socket)) });
         Ok(())
     }
 
-    fn spawn(&mut self, cx: &mut Context, kind: Kind, Planned { group, targets, lease }: Planned) {
-        let Kind { by_mark, parts, for_valkey, backlen } = kind;
+    fn spawn(&mut self, cx: &mut Context, kind: Kind, Planned { group, targets, lease, release }: Planned) {
+        let Kind { by_mark, parts, for_valkey, backlen, .. } = kind;
         let replicas = cx.membership.replicas();
         let names: Vec<String> =
             targets.iter().filter_map(|t| replicas.contact(t.id)).map(|contact| contact.to_string()).collect();
@@ -214,7 +231,12 @@ impl Transfers {
             crate::os::process::lower_priority(nice);
             let ids: Vec<_> = targets.iter().map(|target| (target.id, target.has_begun.clone())).collect();
             let mut outputs = Outputs { targets, bytes: 0 };
-            let result = if by_mark {
+            let result = if release.is_some_and(|release| release.recv().is_err()) {
+                Err(TransferError::Failed("the snapshot was never committed".into()))
+            } else if by_mark {
+                for (_, has_begun) in &ids {
+                    *has_begun.lock().unwrap_or_else(PoisonError::into_inner) = true;
+                }
                 read_ahead(snapshot, options, &dir, reserve, nice).and_then(|data| transfer_by_mark(&mut outputs, data))
             } else {
                 let sending = || {

@@ -166,6 +166,32 @@ pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut
         "_" => e.stats().promotions,
             Counter "rekindle_promotions_total": "Times that this server changed from replica to primary.";
     );
+    archive(services.membership.replicas(), report.archive_lag, out);
     sharing::sharing(source, out);
     quorum::quorum(source, group, out);
+}
+
+fn archive(replicas: &repl::Replicas, lag: Option<repl::ArchiveLag>, out: &mut Snapshot) {
+    rows!(out,
+        "connected_archivers" => replicas.archivers().count(),
+            Gauge "rekindle_connected_archivers": "Connected archivers.";
+    );
+    for (i, (id, archiver)) in replicas.archivers().enumerate() {
+        out.record("archiver", i, |out| {
+            rows!(out,
+                "ip" => replicas.contact(id).map_or("", repl::Contact::ip).to_owned();
+                "state" => archiver.state_name();
+                "offset" => archiver.acknowledged();
+                "stored" => archiver.stored();
+            );
+        });
+    }
+    if let Some(lag) = lag {
+        rows!(out,
+            "archive_lag_bytes" => lag.bytes,
+                Gauge "rekindle_archive_lag_bytes": "Bytes of the stream that the archive lacks.";
+            "archive_lag_ms" => lag.ms,
+                Gauge "rekindle_archive_lag_seconds" / 1e3: "Age of the oldest write that the archive may lack. It keeps growing when the archiver is gone.";
+        );
+    }
 }

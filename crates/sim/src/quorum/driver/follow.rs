@@ -95,6 +95,7 @@ impl Driver<'_> {
             Action::Append(signal) => self.record(&signal.encode(1_700_000_000_000)),
             Action::AskToTakeOver(host, _) => self.ask_successor(&host),
             Action::SaveRole => self.rewrite_configuration(),
+            Action::ReleaseTransfer(_) => unreachable!("this world has no archiver"),
             Action::KeepAlive(_) => {}
         }
     }

@@ -1,0 +1,143 @@
+//! Archivers: readers of the stream that store it elsewhere, and how far that archive is behind.
+//!
+//! An archiver says `REPLCONF capa archiver` before `PSYNC`. It is fed like a replica, with two differences:
+//! - It counts for nothing. [`Replicas::iter`](crate::Replicas::iter) and all that is built on it leave it out.
+//! - It gets only what is committed, since an archive cannot take bytes back. Its snapshot is taken at once, and sent when all of it is.
+
+use crate::api::{Action, ReplicaId};
+use crate::node::Node;
+use crate::progress::ACK_PERIOD_MS;
+use crate::timeline::Timeline;
+use alloc::format;
+
+/// The part of the stream that no later primary can lack.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Committed {
+    /// There is no commit quorum, so a write is as safe as it will ever be.
+    #[default]
+    All,
+    /// A majority has everything before this offset.
+    UpTo(u64),
+    /// The server belongs to a commit quorum, and is not a primary that has committed anything.
+    Unknown,
+}
+
+/// How far the archive is behind this server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ArchiveLag {
+    /// The bytes of the stream that it lacks. They are unknown until a snapshot of this history is stored.
+    pub bytes: Option<u64>,
+    /// The age of the oldest write that it may lack, milliseconds.
+    pub ms: i64,
+}
+
+/// What archivers have reported of their store. It outlives their connections. Of several archivers the furthest one counts.
+#[derive(Debug)]
+pub(crate) struct Archive {
+    stored: Option<u64>,
+    reported_ms: i64,
+    /// The archive has all that was written before this time. Until the first report it is when an archiver first came.
+    complete_ms: i64,
+    /// The replicas' timeline would get coarse while a store is away.
+    timeline: Timeline,
+}
+
+impl Archive {
+    pub(crate) fn new(now_ms: i64) -> Self {
+        Self { stored: None, reported_ms: now_ms, complete_ms: now_ms, timeline: Timeline::default() }
+    }
+
+    /// The stream ends at `end` now.
+    #[inline]
+    pub(crate) fn mark(&mut self, now_ms: i64, end: u64) {
+        self.timeline.mark(now_ms, end);
+    }
+
+    /// Writes no longer move the offset, so it says nothing about what the archive lacks.
+    pub(crate) fn lose_offset(&mut self) {
+        self.stored = None;
+    }
+
+    fn report(&mut self, now_ms: i64, stored: u64) {
+        if self.stored <= Some(stored) {
+            self.stored = Some(stored);
+            self.reported_ms = now_ms;
+            self.complete_ms = now_ms - self.timeline.age_ms(now_ms, stored);
+            self.timeline.forget(stored);
+        }
+    }
+
+    fn lag(&self, now_ms: i64, end: u64) -> ArchiveLag {
+        let is_reporting = now_ms - self.reported_ms <= ACK_PERIOD_MS * 2;
+        let ms = match self.stored {
+            Some(stored) if is_reporting => self.timeline.age_ms(now_ms, stored),
+            // Without an archiver the next write would not be stored, so the lag grows on an idle server too.
+            Some(_) | None => now_ms - self.complete_ms,
+        };
+        ArchiveLag { bytes: self.stored.map(|stored| end.saturating_sub(stored)), ms }
+    }
+}
+
+impl Node {
+    /// Tells what is committed. It must be current when a client asks for the stream, when a transfer begins, and when readers are fed.
+    #[inline]
+    pub fn set_committed(&mut self, committed: Committed) {
+        self.committed = committed;
+    }
+
+    /// The end of the part of the log that archivers may get, if they may get anything.
+    #[inline]
+    pub(crate) fn archivable(&self) -> Option<u64> {
+        match self.committed {
+            Committed::All => Some(self.released()),
+            Committed::UpTo(offset) => Some(offset.min(self.released())),
+            Committed::Unknown => None,
+        }
+    }
+
+    /// An archiver says that its store has everything up to `offset` (`REPLCONF ACK … STORED offset`).
+    pub fn acknowledge_stored(&mut self, now_ms: i64, id: ReplicaId, offset: u64) {
+        let Some(archiver) = self.replicas.table.get_mut(&id) else { return };
+        if archiver.acknowledge_stored(offset) {
+            let end = self.offset();
+            let archive = self.replicas.archive.get_or_insert_with(|| Archive::new(now_ms));
+            archive.mark(now_ms, end);
+            archive.report(now_ms, offset);
+        }
+    }
+
+    /// How far the archive is behind, if this server has had an archiver.
+    pub fn archive_lag(&self, now_ms: i64) -> Option<ArchiveLag> {
+        self.replicas.archive.as_ref().map(|archive| archive.lag(now_ms, self.offset()))
+    }
+
+    /// Forgets an archive whose archivers have all gone.
+    pub fn forget_abandoned_archive(&mut self) {
+        if self.replicas.archivers().next().is_none() {
+            self.replicas.archive = None;
+        }
+    }
+
+    /// Once a second: sends away the archivers that this server cannot serve, so that they look for the primary.
+    pub(crate) fn tick_archivers(&mut self, now_ms: i64) {
+        if self.is_replica() {
+            // The archiver has moved on to the primary, which reports the lag now.
+            self.forget_abandoned_archive();
+        }
+        let (is_unknown, timeout_ms) = (self.committed == Committed::Unknown, self.settings.timeout_ms);
+        let is_overdue = |since_ms| now_ms - since_ms > timeout_ms;
+        let stuck = self
+            .replicas
+            .archivers()
+            .filter(|(_, archiver)| is_unknown || archiver.held_since_ms().is_some_and(is_overdue));
+        for id in stuck.map(|(id, _)| id).collect::<alloc::vec::Vec<_>>() {
+            let name = self.replicas.name(id);
+            self.warn(format!("Disconnecting the archiver {name}: this server cannot commit in its quorum"));
+            self.actions.push_back(Action::CloseReplica(id));
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "archiver_tests.rs"]
+mod tests;
