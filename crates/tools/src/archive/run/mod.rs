@@ -44,7 +44,8 @@ const LAST_UPLOADS: Duration = Duration::from_secs(8);
 const SPOOL_BYTES_MIN: u64 = 1 << 20;
 
 #[derive(clap::Args, Debug)]
-#[command(mut_arg("node", |arg| arg.value_name("SOURCE")))]
+// Changing an argument moves it to the end, so both are named to keep their order.
+#[command(mut_arg("node", |arg| arg.value_name("SOURCE")), mut_arg("dest", |arg| arg))]
 pub struct Options {
     #[command(flatten)]
     source: GroupAccess,
