@@ -34,6 +34,12 @@ impl Cut {
         self.shares.iter().map(|share| share.seen_ms).min().unwrap_or(self.at_ms)
     }
 
+    /// Whether no slot is in two shares, as one that moves key by key is.
+    pub(crate) fn is_settled(&self) -> bool {
+        let mut seen = SlotSet::EMPTY;
+        self.shares.iter().flat_map(|share| share.slots.iter()).all(|slot| seen.insert(slot))
+    }
+
     /// Whether both restore the same data.
     pub(crate) fn has_data_of(&self, other: &Self) -> bool {
         let is_in =

@@ -33,7 +33,7 @@ pub use archiver::{Action, Archiver, Ask, Break, Settings, ShardId};
 pub use cutter::{Sample, Slots};
 pub use name::{Name, Position, Scope};
 pub use repl::ReplicationId;
-pub use spool::FileId;
+pub use spool::{FileId, recover};
 pub use store::Store;
 
 /// A restore to a moment holds every write that is older than that moment by this much.

@@ -447,9 +447,7 @@ impl<'a> View<'a> {
             })?;
         }
         let mut cut = before.ok_or(Refusal::NotOffered(at_ms))?;
-        let is_one_share =
-            |cut: &Cut| cut.shares.iter().map(|share| share.slots.len()).sum::<usize>() <= base::slots::SLOTS;
-        if let Some(after) = after.filter(|after| is_one_share(after) && is_one_share(&cut)) {
+        if let Some(after) = after.filter(|after| after.is_settled() && cut.is_settled()) {
             for share in cut.shares.iter_mut().filter(|share| precedes(share.position)) {
                 if after
                     .shares

@@ -3,9 +3,11 @@
 //! An object is uploaded only after all that a restore of it needs. So a crash leaves no object in the store that leads nowhere.
 
 use crate::archiver::{Action, ShardId};
+use crate::catalog::Catalog;
 use crate::mutants::{Mutant, breaks};
 use crate::name::Name;
 use crate::object::Writer;
+use crate::store::Entry;
 use std::collections::{BTreeSet, VecDeque};
 
 /// A file counts as at least one block of a disk.
@@ -18,6 +20,21 @@ const LOOKAHEAD: usize = 256;
 /// Names a file of the spool. Finished files are numbered anew, in the order of their uploads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FileId(pub u64);
+
+/// The objects that an earlier run has left in the spool, up to the first that leads nowhere, and the catalog with those.
+pub fn recover(listed: &Catalog, mut left: Vec<(FileId, Entry)>) -> (Vec<(FileId, Entry)>, Catalog) {
+    let with = |left: &[(FileId, Entry)]| {
+        Catalog::new(listed.entries().iter().chain(left.iter().map(|(_, entry)| entry)).copied())
+    };
+    let catalog = with(&left);
+    let is_usable = |(_, entry): &&(FileId, Entry)| match entry.name {
+        Name::Segment(segment) => catalog.reaches(segment.last(), i64::MAX),
+        Name::Base(_) | Name::Cuts(_) => !listed.entries().is_empty(),
+    };
+    left.truncate(left.iter().take_while(is_usable).count());
+    let catalog = with(&left);
+    (left, catalog)
+}
 
 /// What an object must wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

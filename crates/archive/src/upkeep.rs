@@ -287,9 +287,9 @@ impl Upkeep {
     /// Cuts go first, then segments from the last to the first, then bases. So no object outlives one that it needs.
     fn plan_deletions(&mut self, mut expired: Vec<Name>) {
         expired.sort_by_key(|name| match name {
-            Name::Base(_) => (0, 0, 0, false, name.period()),
-            Name::Segment(segment) => (1, segment.end, segment.start, segment.parent.is_none(), segment.period),
-            Name::Cuts(period) => (2, 0, 0, false, *period),
+            Name::Base(_) => (0, 0, false, name.period()),
+            Name::Segment(segment) => (1, segment.start, segment.parent.is_none(), segment.period),
+            Name::Cuts(period) => (2, 0, false, *period),
         });
         if !breaks(Mutant::DeleteOldestFirst) {
             expired.reverse();

@@ -109,21 +109,13 @@ impl Spool {
     /// The objects that an earlier run has left, up to the first that is damaged or leads nowhere, and the catalog with them.
     pub fn recover(&mut self, listed: &Catalog) -> Result<(Vec<(FileId, Entry)>, Catalog), ArchiveError> {
         let failed = |error| ArchiveError::Spool(self.path.clone(), error);
-        let with = |left: &[(FileId, Entry)]| {
-            Catalog::new(listed.entries().iter().chain(left.iter().map(|(_, entry)| entry)).copied())
+        let found = self.scan().map_err(failed)?;
+        let is_whole = |(file, entry): &(FileId, Entry)| {
+            let opened = File::open(object_path(&self.path, *file, &entry.name));
+            opened.is_ok_and(|opened| Reader::new(entry.name, BufReader::new(opened)).finish().is_ok())
         };
-        let mut left = self.scan().map_err(failed)?;
-        let catalog = with(&left);
-        let is_usable = |(file, Entry { name, .. }): &(FileId, Entry)| {
-            let opened = File::open(object_path(&self.path, *file, name));
-            let is_whole = opened.is_ok_and(|opened| Reader::new(*name, BufReader::new(opened)).finish().is_ok());
-            is_whole
-                && match name {
-                    Name::Segment(segment) => catalog.reaches(segment.last(), i64::MAX),
-                    Name::Base(_) | Name::Cuts(_) => !listed.entries().is_empty(),
-                }
-        };
-        let dropped = left.split_off(left.iter().take_while(|object| is_usable(object)).count());
+        let (left, catalog) = archive::recover(listed, found.iter().copied().take_while(is_whole).collect());
+        let dropped = &found[left.len()..];
         if let Some((_, first)) = dropped.first() {
             let (name, objects) = (first.name, count(dropped.len(), "object"));
             say(format_args!(
@@ -134,7 +126,6 @@ impl Spool {
             .iter()
             .try_for_each(|(file, entry)| fs::remove_file(object_path(&self.path, *file, &entry.name)))
             .map_err(failed)?;
-        let catalog = with(&left);
         Ok((left, catalog))
     }
 

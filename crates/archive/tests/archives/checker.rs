@@ -1,0 +1,149 @@
+//! Restores from the store as the tools do, and compares with the source's truth.
+
+use crate::source::{Data, Source, apply};
+use crate::store::Memory;
+use crate::world::Seen;
+use archive::catalog::{Catalog, Route};
+use archive::restore::{Goal, Plan, Refusal, Snapshot, View, read_steps};
+use archive::store::Fault;
+use archive::{Position, SLACK_MS};
+use base::rng::Rng;
+use std::io::Read;
+use std::ops::ControlFlow;
+
+/// A promise that the archive has broken.
+#[derive(Debug)]
+#[expect(dead_code, reason = "a failed test prints the fields")]
+pub enum Broken {
+    Refused(Goal, Refusal),
+    /// The way to the moment has an object that cannot be read.
+    Unreadable(Goal, Vec<Fault>),
+    WrongData(Goal, Plan, Data),
+    Hole(archive::catalog::Hole),
+    NotStored(Position),
+    SpoolOverflow(u64),
+    /// The faults have ended, and the present is not offered.
+    Behind,
+}
+
+fn rebuild(store: &Memory, route: &Route) -> Result<Data, Fault> {
+    let (mut data, mut bytes, mut snapshot) = (Data::new(), Vec::new(), Snapshot::open(store, route, &|_| ())?);
+    let read = snapshot.read_to_end(&mut bytes);
+    snapshot.finish()?;
+    assert!(read.is_ok() && apply(&mut data, &bytes));
+    let flow = read_steps(store, &route.steps, &|_| (), &mut |piece| {
+        if apply(&mut data, piece.bytes) { ControlFlow::Continue(()) } else { ControlFlow::Break(piece.start) }
+    })?;
+    assert_eq!(flow, ControlFlow::Continue(()), "a piece has whole transactions");
+    Ok(data)
+}
+
+fn replay(store: &Memory, view: &mut View, plan: &Plan) -> Option<Data> {
+    let mut all = Data::new();
+    for part in &plan.parts {
+        let mut route = part.route.clone();
+        let data = loop {
+            match rebuild(store, &route) {
+                Ok(data) => break data,
+                Err(fault) => view.exclude(fault).unwrap(),
+            }
+            route = view.catalog().route(route.end(), i64::MAX)?;
+        };
+        all.extend(
+            data.into_iter().filter(|(key, _)| part.slots.as_ref().is_none_or(|slots| slots.contains(key[0].into()))),
+        );
+    }
+    Some(all)
+}
+
+/// A server's data must be as it was at one time within the slack. In a cluster each key may have a time of its own.
+fn is_true(source: &Source, at_ms: i64, data: &Data) -> bool {
+    let first = source.truth.partition_point(|(ms, _)| *ms < at_ms - SLACK_MS).saturating_sub(1);
+    let states = || source.truth[first..].iter().take_while(|(ms, _)| *ms <= at_ms).map(|(_, data)| data);
+    if !source.is_cluster {
+        return states().any(|state| state == data);
+    }
+    states().chain([data]).flat_map(Data::keys).all(|key| states().any(|state| state.get(key) == data.get(key)))
+}
+
+pub struct Checker<'a> {
+    pub store: &'a Memory,
+    pub source: &'a Source,
+    pub catalog: Catalog,
+}
+
+impl Checker<'_> {
+    /// The data of each chain that fits.
+    pub fn restore(&self, goal: Goal, seen: &mut Seen) -> Result<Vec<(Plan, Data)>, Broken> {
+        let mut view = View::new(self.store, self.catalog.without(&[]));
+        let plans = match view.plan(goal, None) {
+            Err(Refusal::Ambiguous(ends)) => ends.iter().map(|end| view.plan(goal, Some(end.id))).collect(),
+            outcome => vec![outcome],
+        };
+        seen.note("ambiguous", plans.len() > 1);
+        let mut restored = Vec::new();
+        for plan in plans {
+            let plan = match plan {
+                Err(refusal) if view.faults().is_empty() => return Err(Broken::Refused(goal, refusal)),
+                plan => plan.ok(),
+            };
+            let data = plan.as_ref().and_then(|plan| replay(self.store, &mut view, plan));
+            restored.extend(plan.zip(data));
+        }
+        if restored.is_empty() { Err(Broken::Unreadable(goal, view.faults().to_vec())) } else { Ok(restored) }
+    }
+
+    pub fn check_moment(&self, at_ms: i64, seen: &mut Seen) -> Result<(), Broken> {
+        for (plan, data) in self.restore(Goal::Time(at_ms), seen)? {
+            let slots: usize = plan.parts.iter().filter_map(|part| Some(part.slots.as_ref()?.len())).sum();
+            seen.note("restore", true);
+            seen.note("two shares", slots > 4);
+            if !is_true(self.source, at_ms, &data) {
+                return Err(Broken::WrongData(Goal::Time(at_ms), plan, data));
+            }
+        }
+        Ok(())
+    }
+
+    /// Restores to just before a random write in the store.
+    pub fn check_before(&self, rng: &mut Rng, seen: &mut Seen) -> Result<(), Broken> {
+        let segments: Vec<_> =
+            self.catalog.segments().filter(|segment| self.catalog.reaches(segment.first(), i64::MAX)).collect();
+        let Some(segment) = segments.get(rng.below(segments.len() as u64 + 1) as usize) else { return Ok(()) };
+        let units = &self.source.history(segment.id).unwrap().units;
+        let inside: Vec<_> = units.iter().filter(|unit| (segment.start..segment.end).contains(&unit.end)).collect();
+        let Some(before) = inside.get(rng.below(inside.len() as u64 + 1) as usize) else { return Ok(()) };
+        let write = Position { id: segment.id, offset: before.end };
+        let restored = match self.restore(Goal::Before(write), seen) {
+            // A cluster has no cut before the first write that it stores.
+            Err(Broken::Refused(_, Refusal::NotOffered(_))) if self.source.is_cluster => return Ok(()),
+            outcome => outcome?,
+        };
+        for (plan, data) in restored {
+            seen.note("before", true);
+            let has_write = |end: Position| end != write && self.catalog.leads(write, end);
+            let is_right = if self.source.is_cluster {
+                !plan.parts.iter().any(|part| has_write(part.route.end()))
+                    && data.values().all(|value| *value != u64::MAX)
+                    && data.len() >= 16
+            } else {
+                data == before.data
+            };
+            if !is_right {
+                return Err(Broken::WrongData(Goal::Before(write), plan, data));
+            }
+        }
+        Ok(())
+    }
+
+    /// The server has been told that the store has all writes up to here.
+    pub fn check_stored(&self, told: Position) -> Result<(), Broken> {
+        let units = self.source.history(told.id).unwrap().units.iter().rev().skip_while(|unit| unit.end > told.offset);
+        let last_write = units.skip_while(|unit| !unit.is_write).map(|unit| unit.end).next().unwrap_or(0);
+        let tips = self.catalog.ids().filter_map(|id| self.catalog.tip(id)).map(|route| route.end());
+        let own = &self.source.history(told.id).unwrap().stream[..last_write as usize];
+        let has_it =
+            |tip: Position| tip.offset >= last_write && self.source.history(tip.id).unwrap().stream.starts_with(own);
+        if tips.into_iter().any(has_it) { Ok(()) } else { Err(Broken::NotStored(told)) }
+    }
+}

@@ -1,0 +1,49 @@
+//! The archive's tests: the simulator with its planted faults, and the format.
+
+mod checker;
+mod format;
+mod process;
+mod source;
+mod store;
+mod world;
+
+use archive::mutants::{self, Mutant};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use world::{Seen, World};
+
+fn variable(name: &str, default: u64) -> u64 {
+    std::env::var(name).map_or(default, |text| text.parse().unwrap())
+}
+
+#[test]
+fn random_archives_restore_every_moment_that_they_offer() {
+    let (first, count) = (variable("ARCHIVE_FIRST", 1), variable("ARCHIVE_SEEDS", 60));
+    let mut seen = Seen::default();
+    for seed in first..first + count {
+        let outcome = catch_unwind(AssertUnwindSafe(|| World::new(seed).run(&mut seen)));
+        assert!(matches!(outcome, Ok(Ok(()))), "ARCHIVE_FIRST={seed} ARCHIVE_SEEDS=1: {outcome:?}");
+    }
+    println!("{seen:?}");
+    for what in ["restore", "before", "merged", "expired", "fork", "full sync", "spool full", "ambiguous", "two shares"]
+    {
+        assert!(count < 60 || seen.count(what) > 0, "no world has had this: {what}");
+    }
+}
+
+#[test]
+fn every_planted_fault_is_found() {
+    let is_found = |mutant: Mutant| {
+        // The first seeds that find each fault, so that the test is quick. Any later one will do.
+        let mut seeds = world::first_seed_for(mutant)..5000;
+        let fails = |seed: &u64| {
+            let run = || catch_unwind(|| World::new(*seed).run(&mut Seen::default()));
+            !matches!(mutants::with(mutant, run), Ok(Ok(())))
+        };
+        let seed = seeds.find(fails);
+        println!("{mutant:?} => {seed:?}");
+        // A world that fails anyway shows nothing.
+        seed.is_some_and(|seed| World::new(seed).run(&mut Seen::default()).is_ok())
+    };
+    let missed: Vec<Mutant> = Mutant::ALL.into_iter().filter(|mutant| !is_found(*mutant)).collect();
+    assert_eq!(missed, []);
+}

@@ -1,0 +1,239 @@
+//! An archiver's process: the real core, with simulated links, spool files and uploads.
+
+use crate::source::{Source, snapshot};
+use crate::store::Memory;
+use crate::world::Seen;
+use archive::catalog::Catalog;
+use archive::name::Base;
+use archive::object::Writer;
+use archive::store::Entry;
+use archive::upkeep::{Policy, Upkeep};
+use archive::{Action, Archiver, Ask, Break, FileId, Name, Position, Settings, ShardId, Store};
+use base::rng::Rng;
+use std::collections::BTreeMap;
+
+/// The spool's whole files, which outlive a crash.
+pub type Files = BTreeMap<FileId, (Name, Vec<u8>)>;
+
+/// What the world lets a process do at present.
+#[derive(Clone, Copy)]
+pub struct Weather {
+    pub backlog: u64,
+    pub upload_ms_max: u64,
+    pub is_rough: bool,
+    pub alters: bool,
+}
+
+struct Transfer {
+    base: Base,
+    bytes: Vec<u8>,
+    starts_chain: bool,
+    done_ms: i64,
+}
+
+#[derive(Default)]
+struct Link {
+    /// What the server has sent.
+    sent: Option<Position>,
+    stalled_until_ms: i64,
+    transfer: Option<Transfer>,
+    sample_ms: i64,
+}
+
+pub struct Process {
+    pub core: Archiver,
+    settings: Settings,
+    drafts: BTreeMap<FileId, Vec<u8>>,
+    pub files: Files,
+    links: Vec<Link>,
+    uploads: Vec<(i64, FileId, Name)>,
+    upkeep: Option<(Upkeep, Vec<(ShardId, Position)>)>,
+    upkeep_ms: i64,
+}
+
+impl Process {
+    /// `None` while the store does not answer.
+    pub fn start(now_ms: i64, settings: Settings, files: &Files, source: &Source, store: &Memory) -> Option<Self> {
+        let entry = |(file, (name, bytes)): (&FileId, &(Name, Vec<u8>))| {
+            (*file, Entry { name: *name, bytes: bytes.len() as u64 })
+        };
+        let left: Vec<(FileId, Entry)> = files.iter().map(entry).collect();
+        let (left, catalog) = archive::recover(&Catalog::new(store.list().ok()?), left);
+        let mut core = Archiver::new(settings, now_ms, &left);
+        for (shard, primary) in source.primaries.iter().enumerate() {
+            let route = catalog.tip(primary.id).or_else(|| catalog.tip(primary.second?.id));
+            core.add_shard(now_ms, ShardId(shard as u32), route.as_ref());
+        }
+        let files = left.iter().map(|(file, _)| (*file, files[file].clone())).collect();
+        let links = source.primaries.iter().map(|_| Link::default()).collect();
+        Some(Self {
+            core,
+            settings,
+            drafts: BTreeMap::new(),
+            files,
+            links,
+            uploads: Vec::new(),
+            upkeep: None,
+            upkeep_ms: now_ms,
+        })
+    }
+
+    pub fn spool_bytes(&self) -> u64 {
+        self.drafts
+            .values()
+            .chain(self.files.values().map(|(_, bytes)| bytes))
+            .map(|bytes| bytes.len().max(4096) as u64)
+            .sum()
+    }
+
+    fn carry_out(&mut self) {
+        for action in self.core.take_actions() {
+            match action {
+                Action::Append { draft, bytes } => self.drafts.entry(draft).or_default().extend(bytes),
+                Action::Truncate { draft, len } => self.drafts.get_mut(&draft).unwrap().truncate(len as usize),
+                Action::Seal { draft, file, name } => {
+                    assert!(self.files.insert(file, (name, self.drafts.remove(&draft).unwrap())).is_none())
+                }
+                Action::Remove { file, name } => assert_eq!(self.files.remove(&file).unwrap().0, name),
+            }
+        }
+    }
+
+    pub fn step(
+        &mut self,
+        now_ms: i64,
+        source: &Source,
+        store: &Memory,
+        weather: Weather,
+        rng: &mut Rng,
+        seen: &mut Seen,
+    ) {
+        for shard in 0..self.links.len() {
+            self.step_base(now_ms, shard, store, weather, rng);
+            self.step_link(now_ms, shard, source, weather, rng, seen);
+            let link = &mut self.links[shard];
+            if now_ms >= link.sample_ms && source.primaries[shard].down_until_ms <= now_ms {
+                link.sample_ms = now_ms + 200 + rng.below(150) as i64;
+                self.core.handle_sample(now_ms, ShardId(shard as u32), source.sample(now_ms, shard));
+            }
+        }
+        self.core.handle_tick(now_ms);
+        self.carry_out();
+        while let Some((file, name)) = self.core.next_upload(now_ms) {
+            self.uploads.push((now_ms + rng.below(weather.upload_ms_max) as i64, file, name));
+        }
+        for (_, file, name) in self.uploads.extract_if(.., |(done_ms, ..)| *done_ms <= now_ms) {
+            self.core.handle_upload(now_ms, file, store.put(&name, self.files[&file].1.clone()).is_ok());
+        }
+        self.carry_out();
+    }
+
+    fn begin_base(&mut self, now_ms: i64, shard: usize, source: &Source, starts_chain: bool, rng: &mut Rng) {
+        let primary = &source.primaries[shard];
+        let (base, mut writer) =
+            (Base { at_ms: now_ms, scope: self.settings.scope, position: primary.position() }, Writer::default());
+        let bytes = [writer.snapshot(&snapshot(primary.data())), writer.finish(&Name::Base(base))].concat();
+        self.links[shard].transfer =
+            Some(Transfer { base, bytes, starts_chain, done_ms: now_ms + rng.below(1500) as i64 });
+    }
+
+    fn step_base(&mut self, now_ms: i64, shard: usize, store: &Memory, weather: Weather, rng: &mut Rng) {
+        let (id, link) = (ShardId(shard as u32), &mut self.links[shard]);
+        let Some(Transfer { base, bytes, starts_chain, .. }) =
+            link.transfer.take_if(|transfer| transfer.done_ms <= now_ms)
+        else {
+            return;
+        };
+        store.alters_next.set(weather.alters && !starts_chain && rng.below(3) == 0);
+        let len = bytes.len() as u64;
+        if store.put(&Name::Base(base), bytes).is_err() {
+            return self.core.handle_base_failure(now_ms, id);
+        }
+        self.core.handle_base(now_ms, id, &base, len, starts_chain);
+        if starts_chain {
+            link.sent = Some(base.position);
+        }
+    }
+
+    fn step_link(
+        &mut self,
+        now_ms: i64,
+        shard: usize,
+        source: &Source,
+        weather: Weather,
+        rng: &mut Rng,
+        seen: &mut Seen,
+    ) {
+        let (id, primary) = (ShardId(shard as u32), &source.primaries[shard]);
+        let (link, is_up) = (&mut self.links[shard], primary.down_until_ms <= now_ms);
+        if weather.is_rough && rng.below(400) == 0 {
+            link.stalled_until_ms = now_ms + rng.below(5000) as i64;
+        }
+        if now_ms < link.stalled_until_ms || link.transfer.as_ref().is_some_and(|transfer| transfer.starts_chain) {
+            return;
+        }
+        let Some(sent) = &mut link.sent else {
+            match self.core.ask(now_ms, id) {
+                Ask::Wait => {}
+                Ask::Resume(_) | Ask::Everything if !is_up => {}
+                Ask::Resume(at) if primary.can_continue(at, weather.backlog) => {
+                    seen.note("fork", at.id != primary.id);
+                    self.core.handle_continue(now_ms, id, Some(primary.id));
+                    link.sent = Some(Position { id: primary.id, ..at });
+                }
+                ask @ (Ask::Resume(_) | Ask::Everything) => {
+                    seen.note("full sync", ask != Ask::Everything);
+                    self.core.handle_full_sync(now_ms, id);
+                    self.begin_base(now_ms, shard, source, true, rng);
+                }
+            }
+            return;
+        };
+        let rest = &source.history(sent.id).unwrap().stream[sent.offset as usize..];
+        let len = if rng.below(3) == 0 { rng.below(rest.len() as u64 + 1) as usize } else { rest.len() }.min(300_000);
+        sent.offset += len as u64;
+        let outcome = self.core.handle_bytes(now_ms, id, &rest[..len]);
+        assert_ne!(outcome, Err(Break::Malformed));
+        seen.note("spool full", outcome == Err(Break::SpoolFull));
+        let breaks = if sent.id != primary.id {
+            10
+        } else if len >= 256 << 10 {
+            3
+        } else {
+            200
+        };
+        if outcome.is_err() || ((weather.is_rough || sent.id != primary.id) && rng.below(breaks) == 0) {
+            link.sent = None;
+            self.core.handle_link_lost(now_ms, id);
+        } else if is_up && link.transfer.is_none() && self.core.wants_base(now_ms, id) {
+            self.begin_base(now_ms, shard, source, false, rng);
+        }
+    }
+
+    /// Takes one step of merges and retention, and returns whether it did.
+    pub fn step_upkeep(&mut self, now_ms: i64, policy: Policy, store: &Memory, alters: bool, seen: &mut Seen) -> bool {
+        let Some((upkeep, stored)) = &mut self.upkeep else {
+            if now_ms >= self.upkeep_ms
+                && let Ok(entries) = store.list()
+            {
+                self.upkeep = Some((
+                    Upkeep::new(&Catalog::new(entries), now_ms, policy, self.core.anchors()),
+                    self.core.stored(),
+                ));
+            }
+            return false;
+        };
+        store.alters_next.set(alters);
+        let outcome = upkeep.step(store);
+        store.alters_next.set(false);
+        if outcome == Ok(false) {
+            self.core.handle_listing(stored, &upkeep.catalog());
+        }
+        if outcome != Ok(true) {
+            seen.note("merged", upkeep.report().merged > 0);
+            seen.note("expired", upkeep.report().expired > 0);
+            (self.upkeep, self.upkeep_ms) = (None, now_ms + policy.merge_ms);
+        }
+        true
+    }
+}

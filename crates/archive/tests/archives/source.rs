@@ -1,0 +1,248 @@
+//! A server or a cluster that writes, fails over and moves slots, and the truth about its data at every time.
+
+use archive::{Position, ReplicationId, Sample, ShardId, Slots};
+use base::rng::Rng;
+use base::slots::Slot;
+use std::collections::BTreeMap;
+
+const SLOTS: u8 = 4;
+const KEYS_IN_SLOT: u8 = 5;
+
+/// A key is its slot and a number. Every write has a new value.
+pub type Key = [u8; 2];
+pub type Data = BTreeMap<Key, u64>;
+
+/// Applies whole commands, and returns whether they were whole transactions too.
+pub fn apply(data: &mut Data, mut bytes: &[u8]) -> bool {
+    let mut in_transaction = false;
+    while let Ok(Some((command, len))) = resp::parse_value(bytes) {
+        let words: Vec<&[u8]> = command.elements().iter().filter_map(resp::Value::as_bytes).collect();
+        match words[..] {
+            [b"SET", &[slot, number], value, _] => {
+                _ = data.insert([slot, number], u64::from_le_bytes(value.try_into().unwrap()))
+            }
+            [b"DEL", &[slot, number]] => _ = data.remove(&[slot, number]),
+            [word @ (b"MULTI" | b"EXEC")] => in_transaction = word == b"MULTI",
+            [b"PING"] => {}
+            _ => return false,
+        }
+        bytes = &bytes[len..];
+    }
+    bytes.is_empty() && !in_transaction
+}
+
+fn encode(key: Key, value: Option<u64>, padding: usize, out: &mut Vec<u8>) {
+    match value {
+        Some(value) => {
+            resp::encode_command(out, [b"SET", &key[..], &value.to_le_bytes(), &vec![0; padding]].into_iter())
+        }
+        None => resp::encode_command(out, [b"DEL", &key[..]].into_iter()),
+    }
+}
+
+/// A snapshot is the commands that make the data.
+pub fn snapshot(data: &Data) -> Vec<u8> {
+    let mut out = Vec::new();
+    data.iter().for_each(|(key, value)| encode(*key, Some(*value), 0, &mut out));
+    out
+}
+
+/// A command or a transaction.
+#[derive(Clone)]
+pub struct Unit {
+    pub end: u64,
+    pub is_write: bool,
+    /// The shard's data after it.
+    pub data: Data,
+}
+
+#[derive(Clone)]
+pub struct Primary {
+    pub id: ReplicationId,
+    /// The history before the last failover, and where this one has left it.
+    pub second: Option<Position>,
+    pub stream: Vec<u8>,
+    pub units: Vec<Unit>,
+    pub down_until_ms: i64,
+}
+
+impl Primary {
+    pub fn position(&self) -> Position {
+        Position { id: self.id, offset: self.stream.len() as u64 }
+    }
+
+    pub fn data(&self) -> &Data {
+        &self.units.last().unwrap().data
+    }
+
+    fn append(&mut self, bytes: &[u8], is_write: bool) {
+        let mut data = self.data().clone();
+        assert!(apply(&mut data, bytes));
+        self.stream.extend_from_slice(bytes);
+        self.units.push(Unit { end: self.stream.len() as u64, is_write, data });
+    }
+
+    fn write(&mut self, key: Key, value: Option<u64>) {
+        let mut bytes = Vec::new();
+        encode(key, value, 0, &mut bytes);
+        self.append(&bytes, true);
+    }
+
+    pub fn can_continue(&self, at: Position, backlog: u64) -> bool {
+        let is_known =
+            at.id == self.id || self.second.is_some_and(|second| second.id == at.id && at.offset <= second.offset);
+        is_known && at.offset + backlog >= self.stream.len() as u64
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Move {
+    slot: u8,
+    target: usize,
+    is_atomic: bool,
+}
+
+pub struct Source {
+    pub primaries: Vec<Primary>,
+    /// Primaries that were replaced. One may still feed an archiver the writes that were lost.
+    pub former: Vec<Primary>,
+    pub is_cluster: bool,
+    owners: [usize; SLOTS as usize],
+    moving: Option<Move>,
+    /// The data that clients saw, from each time on.
+    pub truth: Vec<(i64, Data)>,
+    values: u64,
+}
+
+fn new_id(rng: &mut Rng) -> ReplicationId {
+    ReplicationId::from_random(std::array::from_fn(|_| rng.next_u64() as u8))
+}
+
+fn keys_of(slot: u8) -> impl Iterator<Item = Key> {
+    (0..KEYS_IN_SLOT).map(move |number| [slot, number])
+}
+
+impl Source {
+    pub fn new(is_cluster: bool, rng: &mut Rng) -> Self {
+        let units = vec![Unit { end: 0, is_write: false, data: Data::new() }];
+        let primary =
+            |_| Primary { id: new_id(rng), second: None, stream: Vec::new(), units: units.clone(), down_until_ms: 0 };
+        let primaries: Vec<Primary> = (0..if is_cluster { 3 } else { 1 }).map(primary).collect();
+        let owners = std::array::from_fn(|slot| slot % primaries.len().min(2));
+        let mut source =
+            Self { primaries, former: Vec::new(), is_cluster, owners, moving: None, truth: Vec::new(), values: 0 };
+        for key in (0..SLOTS).flat_map(keys_of) {
+            source.values += 1;
+            source.primaries[owners[usize::from(key[0])]].write(key, Some(source.values));
+        }
+        source.record(0);
+        source
+    }
+
+    pub fn history(&self, id: ReplicationId) -> Option<&Primary> {
+        self.primaries.iter().chain(&self.former).find(|primary| primary.id == id)
+    }
+
+    /// The shard that serves a key, as `ASK` decides it.
+    fn home(&self, key: Key) -> usize {
+        let owner = self.owners[usize::from(key[0])];
+        let moving = self.moving.filter(|moving| moving.slot == key[0] && !moving.is_atomic);
+        moving.filter(|_| !self.primaries[owner].data().contains_key(&key)).map_or(owner, |moving| moving.target)
+    }
+
+    fn record(&mut self, now_ms: i64) {
+        let value = |key: Key| Some((key, *self.primaries[self.home(key)].data().get(&key)?));
+        self.truth.push((now_ms, (0..SLOTS).flat_map(keys_of).filter_map(value).collect()));
+    }
+
+    /// One write or transaction to a slot below `slots`.
+    pub fn write(&mut self, now_ms: i64, slots: u8, padding: usize, rng: &mut Rng) {
+        let key = [rng.below(slots.into()) as u8, rng.below(KEYS_IN_SLOT.into()) as u8];
+        let (home, mut bytes) = (self.home(key), Vec::new());
+        self.values += 2;
+        // Only some keys are ever deleted, so that a missing one is noticed.
+        encode(key, (key[1] > 0 || rng.below(2) == 0).then_some(self.values), padding, &mut bytes);
+        let other = [key[0], (key[1] + 1) % KEYS_IN_SLOT];
+        if rng.below(3) == 0 && self.home(other) == home {
+            bytes.splice(..0, *b"*1\r\n$5\r\nMULTI\r\n");
+            encode(other, Some(self.values - 1), 0, &mut bytes);
+            bytes.extend(b"*1\r\n$4\r\nEXEC\r\n");
+        }
+        if self.primaries[home].down_until_ms <= now_ms {
+            self.primaries[home].append(&bytes, true);
+            self.record(now_ms);
+        }
+    }
+
+    pub fn ping(&mut self) {
+        self.primaries.iter_mut().for_each(|primary| primary.append(b"*1\r\n$4\r\nPING\r\n", false));
+    }
+
+    /// A replica takes over. Outside a cluster it may lack the last writes.
+    pub fn fail_over(&mut self, now_ms: i64, rng: &mut Rng) {
+        let shard = rng.below(self.primaries.len() as u64) as usize;
+        let primary = &mut self.primaries[shard];
+        self.former.push(primary.clone());
+        if !self.is_cluster && rng.below(2) == 0 {
+            let since = primary.second.map_or(0, |second| second.offset);
+            let own = primary
+                .units
+                .iter()
+                .skip(usize::from(SLOTS * KEYS_IN_SLOT) + 1)
+                .filter(|unit| unit.end > since)
+                .count();
+            primary.units.truncate(primary.units.len() - own.min(rng.below(6) as usize));
+            primary.stream.truncate(primary.units.last().unwrap().end as usize);
+        }
+        (primary.second, primary.id) = (Some(primary.position()), new_id(rng));
+        primary.down_until_ms = now_ms + [0, 300, 3000][rng.below(3) as usize];
+        self.record(now_ms);
+    }
+
+    /// Takes one step of a move, or begins one.
+    pub fn move_slots(&mut self, now_ms: i64, may_begin: bool, rng: &mut Rng) {
+        let Some(Move { slot, target, is_atomic }) = self.moving else {
+            let slot = rng.below(SLOTS.into()) as u8;
+            let target = (self.owners[usize::from(slot)] + 1 + rng.below(2) as usize) % 3;
+            self.moving = may_begin.then(|| Move { slot, target, is_atomic: rng.below(3) == 0 });
+            return;
+        };
+        let owner = self.owners[usize::from(slot)];
+        let held: Vec<(Key, u64)> =
+            keys_of(slot).filter_map(|key| Some((key, *self.primaries[owner].data().get(&key)?))).collect();
+        if [owner, target].iter().any(|shard| self.primaries[*shard].down_until_ms > now_ms) {
+            return;
+        }
+        if is_atomic && rng.below(4) > 0 {
+            // A large value arrives in pieces, which no client may ever see.
+            self.primaries[target].write([slot, rng.below(KEYS_IN_SLOT.into()) as u8], Some(u64::MAX));
+            return;
+        }
+        if is_atomic {
+            keys_of(slot).for_each(|key| self.primaries[target].write(key, None));
+        }
+        for (key, value) in held.iter().take(if is_atomic { usize::MAX } else { 1 }) {
+            self.primaries[target].write(*key, Some(*value));
+            self.primaries[owner].write(*key, None);
+        }
+        if is_atomic || held.is_empty() {
+            (self.owners[usize::from(slot)], self.moving) = (target, None);
+        }
+    }
+
+    pub fn sample(&self, now_ms: i64, shard: usize) -> Sample {
+        let mut slots = Slots::default();
+        if self.is_cluster {
+            slots.assigned = (0..Slot::from(SLOTS)).collect();
+            slots.owned = slots.assigned.iter().filter(|slot| self.owners[usize::from(*slot)] == shard).collect();
+        }
+        if let Some(Move { slot, target, is_atomic: false }) = self.moving {
+            if target == shard {
+                slots.importing.insert(slot.into());
+            } else if slots.owned.contains(slot.into()) {
+                slots.migrating.insert(slot.into(), Some(ShardId(target as u32)));
+            }
+        }
+        Sample { asked_ms: now_ms, answered_ms: now_ms, position: self.primaries[shard].position(), slots }
+    }
+}

@@ -1,0 +1,266 @@
+//! One simulated minute: a source, one or two archivers and a store, with faults until shortly before the end.
+
+use crate::checker::{Broken, Checker};
+use crate::process::{Files, Process, Weather};
+use crate::source::Source;
+use crate::store::Memory;
+use archive::catalog::Catalog;
+use archive::mutants::Mutant;
+use archive::restore::Goal;
+use archive::upkeep::Policy;
+use archive::{Ask, Position, Scope, Settings, ShardId, Store};
+use base::rng::Rng;
+use std::collections::BTreeMap;
+
+const START_MS: i64 = 1_000_000;
+const STEP_MS: i64 = 50;
+const CALM_MS: i64 = START_MS + 45_000;
+const SILENT_MS: i64 = CALM_MS + 20_000;
+const END_MS: i64 = SILENT_MS + 10_000;
+
+/// How often the worlds have had each kind of event. A test whose worlds lack one shows too little.
+#[derive(Debug, Default)]
+pub struct Seen(BTreeMap<&'static str, u64>);
+
+impl Seen {
+    pub fn note(&mut self, what: &'static str, has_happened: bool) {
+        *self.0.entry(what).or_default() += u64::from(has_happened);
+    }
+
+    pub fn count(&self, what: &str) -> u64 {
+        self.0.get(what).copied().unwrap_or(0)
+    }
+}
+
+enum Slot {
+    Running(Box<Process>),
+    /// It starts at this time, with these files in its spool.
+    Down(i64, Files),
+}
+
+pub struct World {
+    rng: Rng,
+    now_ms: i64,
+    source: Source,
+    store: Memory,
+    archivers: Vec<Slot>,
+    settings: Settings,
+    policy: Policy,
+    weather: Weather,
+    has_long_values: bool,
+    outage_until_ms: i64,
+    idle_until_ms: i64,
+    /// Writes go to the slots below this, so that some shards are idle.
+    busy_slots: u8,
+    /// Moments that have been restored. They must stay restorable until retention may take them.
+    promised: Vec<i64>,
+}
+
+pub fn first_seed_for(mutant: Mutant) -> u64 {
+    match mutant {
+        _ => 1,
+    }
+}
+
+impl World {
+    pub fn new(seed: u64) -> Self {
+        let mut rng = Rng::new(seed);
+        let source = Source::new(rng.below(5) < 2, &mut rng);
+        let mut pick = |choices: &[i64]| choices[rng.below(choices.len() as u64) as usize];
+        let count = pick(&[1, 1, 2]);
+        Self {
+            archivers: (0..count).map(|_| Slot::Down(START_MS, Files::new())).collect(),
+            settings: Settings {
+                scope: if source.is_cluster { Scope::Shard } else { Scope::Server },
+                spool_bytes: pick(&[4, 8, 1000]) as u64 * 4096 * if source.is_cluster { 6 } else { 1 },
+                segment_ms: 1000,
+                base_ms: pick(&[3000, 8000, 100_000]),
+            },
+            // An archiver knows nothing of another's spool, so with two the retention must outlast an outage.
+            policy: Policy {
+                merge_ms: pick(&[3000, 7000]),
+                keep_ms: if count == 2 { 40_000 } else { pick(&[4000, 12_000, 100_000]) },
+            },
+            weather: Weather {
+                backlog: pick(&[2000, 1 << 30]) as u64,
+                upload_ms_max: 100,
+                is_rough: true,
+                alters: pick(&[0, 0, 1]) == 1,
+            },
+            has_long_values: pick(&[0, 0, 0, 0, 0, 0, 0, 1]) == 1,
+            busy_slots: pick(&[1, 4]) as u8,
+            store: Memory::new(seed),
+            now_ms: START_MS,
+            outage_until_ms: 0,
+            idle_until_ms: 0,
+            promised: Vec::new(),
+            source,
+            rng,
+        }
+    }
+
+    fn once_in(&mut self, ms: i64) -> bool {
+        self.rng.below((ms / STEP_MS) as u64) == 0
+    }
+
+    fn soon(&mut self, ms_max: u64) -> i64 {
+        self.now_ms + self.rng.below(ms_max) as i64
+    }
+
+    pub fn run(mut self, seen: &mut Seen) -> Result<(), Broken> {
+        while self.now_ms < END_MS {
+            self.now_ms += STEP_MS;
+            self.weather.is_rough = self.now_ms < CALM_MS;
+            self.step_faults();
+            self.step_source();
+            let is_changed = self.step_archivers(seen)?;
+            if (is_changed && self.rng.below(3) == 0) || self.once_in(1500) {
+                self.check(seen)?;
+            }
+        }
+        self.check_end(seen)
+    }
+
+    fn step_faults(&mut self) {
+        if self.now_ms >= self.outage_until_ms || !self.weather.is_rough {
+            self.store.failing.set(0);
+            self.weather.upload_ms_max = 100;
+        }
+        if !self.weather.is_rough {
+            return;
+        }
+        if self.once_in(12_000) {
+            self.outage_until_ms = self.soon(12_000);
+            let (failing, upload_ms_max) = [(100, 100), (30, 100), (10, 3000)][self.rng.below(3) as usize];
+            self.store.failing.set(failing);
+            self.weather.upload_ms_max = upload_ms_max;
+        }
+        if self.once_in(12_000) {
+            self.source.fail_over(self.now_ms, &mut self.rng);
+        }
+        for index in 0..self.archivers.len() {
+            let (crashes, start_ms, keeps_files) = (self.once_in(20_000), self.soon(5000), self.rng.below(3) > 0);
+            if let (true, Slot::Running(process)) = (crashes, &self.archivers[index]) {
+                self.archivers[index] =
+                    Slot::Down(start_ms, if keeps_files { process.files.clone() } else { Files::new() });
+            }
+        }
+    }
+
+    fn step_source(&mut self) {
+        if self.weather.is_rough && self.once_in(20_000) {
+            self.idle_until_ms = self.soon(15_000).min(CALM_MS);
+        }
+        if (self.idle_until_ms..SILENT_MS).contains(&self.now_ms) && self.once_in(150) {
+            let padding =
+                if self.has_long_values && self.weather.is_rough && self.rng.below(40) == 0 { 600_000 } else { 0 };
+            self.source.write(self.now_ms, self.busy_slots, padding, &mut self.rng);
+        }
+        if self.source.is_cluster && self.once_in(300) {
+            let may_begin = self.weather.is_rough && self.rng.below(8) == 0;
+            self.source.move_slots(self.now_ms, may_begin, &mut self.rng);
+        }
+        if self.once_in(2000) {
+            self.source.ping();
+        }
+    }
+
+    /// Returns whether merges or retention have taken a step.
+    fn step_archivers(&mut self, seen: &mut Seen) -> Result<bool, Broken> {
+        let mut is_changed = false;
+        for slot in &mut self.archivers {
+            match slot {
+                Slot::Down(start_ms, files) if *start_ms <= self.now_ms => {
+                    if let Some(process) = Process::start(self.now_ms, self.settings, files, &self.source, &self.store)
+                    {
+                        *slot = Slot::Running(Box::new(process));
+                    }
+                }
+                Slot::Down(..) => {}
+                Slot::Running(process) => {
+                    let weather = Weather { alters: self.weather.alters && self.weather.is_rough, ..self.weather };
+                    process.step(self.now_ms, &self.source, &self.store, weather, &mut self.rng, seen);
+                    is_changed |= process.step_upkeep(
+                        self.now_ms,
+                        self.policy,
+                        &self.store,
+                        weather.alters && self.rng.below(4) == 0,
+                        seen,
+                    );
+                    // Objects that are open when the spool fills are still sealed.
+                    if process.spool_bytes()
+                        > self.settings.spool_bytes + 6 * 4096 * (self.source.primaries.len() as u64 + 1) / 2
+                    {
+                        return Err(Broken::SpoolOverflow(process.spool_bytes()));
+                    }
+                }
+            }
+        }
+        Ok(is_changed)
+    }
+
+    fn check(&mut self, seen: &mut Seen) -> Result<(), Broken> {
+        let Self { store, source, rng, promised, archivers, now_ms, policy, weather, .. } = self;
+        store.calmly(|| {
+            let checker = Checker { store, source, catalog: Catalog::new(store.list().unwrap()) };
+            // Only an altered object excuses a failure, and only for a moment that has never been restored.
+            let excuse = |outcome| match outcome {
+                Err(Broken::Unreadable(..)) if weather.alters => Ok(false),
+                outcome => outcome.map(|()| true),
+            };
+            if let Some(hole) = checker.catalog.holes().first() {
+                return Err(Broken::Hole(*hole));
+            }
+            let spans = checker.catalog.spans();
+            if let Some(span) = spans.get(rng.below(spans.len().max(1) as u64) as usize) {
+                let inside = span.first_ms + rng.below((span.last_ms - span.first_ms + 1) as u64) as i64;
+                let at_ms = [span.first_ms, span.last_ms, inside, inside][rng.below(4) as usize];
+                if excuse(checker.check_moment(at_ms, seen))? {
+                    promised.push(at_ms);
+                }
+            }
+            if !promised.is_empty() && spans.is_empty() {
+                return Err(Broken::Behind);
+            }
+            if let Some(at_ms) = promised
+                .iter()
+                .filter(|at_ms| **at_ms >= *now_ms - policy.keep_ms)
+                .min_by_key(|at_ms| **at_ms + rng.below(20_000) as i64)
+            {
+                checker.check_moment(*at_ms, seen)?;
+            }
+            if rng.below(4) == 0 {
+                excuse(checker.check_before(rng, seen))?;
+            }
+            for slot in archivers.iter() {
+                let Slot::Running(process) = slot else { continue };
+                for shard in (0..source.primaries.len()).map(|shard| ShardId(shard as u32)) {
+                    if let (Ask::Resume(at), Some((_, Some(offset)))) =
+                        (process.core.ask(*now_ms, shard), process.core.offsets(shard))
+                    {
+                        checker.check_stored(Position { offset, ..at })?;
+                    }
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// The faults are long over: the last writes are offered, and the latest data is the source's.
+    fn check_end(&mut self, seen: &mut Seen) -> Result<(), Broken> {
+        let checker =
+            Checker { store: &self.store, source: &self.source, catalog: Catalog::new(self.store.list().unwrap()) };
+        let (last_ms, truth) = self.source.truth.last().unwrap();
+        if !checker.catalog.spans().iter().any(|span| span.last_ms >= *last_ms) {
+            return Err(Broken::Behind);
+        }
+        match checker.restore(Goal::Latest, seen) {
+            Ok(restored) => restored
+                .into_iter()
+                .find(|(_, data)| data != truth)
+                .map_or(Ok(()), |(plan, data)| Err(Broken::WrongData(Goal::Latest, plan, data))),
+            Err(Broken::Unreadable(..)) if self.weather.alters => Ok(()),
+            Err(broken) => Err(broken),
+        }
+    }
+}
