@@ -129,6 +129,13 @@ enum Run {
         #[arg(long, value_delimiter = ',')]
         only: Vec<String>,
     },
+    /// How soon the archiver stores a write, what it costs, and how long a restore takes
+    Archive {
+        #[command(flatten)]
+        common: Common,
+        #[command(flatten)]
+        selection: runs::archive::Selection,
+    },
     /// What 10 000 idle connections cost
     Connections(Common),
     /// How long a primary and its replica stall when one of 10 000 users changes
@@ -197,7 +204,7 @@ enum Run {
         #[command(flatten)]
         copies: runs::instructions::Copies,
     },
-    /// All of them but growth, instructions, page and sizes
+    /// All of them but archive, growth, instructions, page and sizes
     All(Common),
     /// Measures a fixed selection and regenerates docs/performance.md with its charts
     Report(report::Options),
@@ -290,6 +297,7 @@ fn measure(name: &str, run: Run, limit: Option<Duration>) -> Result<Vec<Figure>>
         Run::Fullsync { common, how } => runs::sync::full(&plan(common)?, how),
         Run::Stalls(common) => runs::sync::stalls(&plan(common)?).map(no_figures),
         Run::Durability { common, only } => runs::durability::run(&plan(common)?, &only),
+        Run::Archive { common, selection } => runs::archive::run(&plan(common)?, &selection).map(no_figures),
         Run::Scrapes(common) => runs::scrapes::run(&plan(common)?),
         Run::Page(common) => runs::page::run(&plan(common)?).map(no_figures),
         Run::Users(common) => runs::users::run(&plan(common)?).map(no_figures),

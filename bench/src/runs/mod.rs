@@ -1,5 +1,6 @@
 //! The measurements. Each starts its servers fresh in every round and measures the products one after the other.
 
+pub mod archive;
 pub mod cache;
 pub mod cluster;
 pub mod connections;
