@@ -5,6 +5,7 @@
 //! and pass, or fail where the environment has `REQUIRE_PEERS=1`.
 
 mod admin;
+pub mod archive;
 mod archivers;
 mod causes;
 mod cli_cluster;
@@ -58,7 +59,7 @@ mod positions;
 mod primary_port;
 mod process;
 mod protocol;
-mod quorum;
+pub mod quorum;
 mod quorum_options;
 mod rdb_files;
 mod read_back;

@@ -1,0 +1,165 @@
+//! `run`, `list`, `log` and `verify` on one server and a folder.
+
+use super::{Archive, address, now_ms, time};
+use crate::support::data::{assert_same, fill};
+use crate::support::{PATIENCE, Server, holds_within, ours, products, wait_until};
+
+#[test]
+fn a_bad_flushall_is_found_in_the_log_and_undone() {
+    for product in products() {
+        let (server, twin) = (Server::start(product, &[]), Server::start(product, &[]));
+        fill(&server, 100, 1);
+        twin.follow(&server);
+        let mut archive = Archive::of(&server, &[]);
+        let mut client = server.client();
+        for line in ["SELECT 3", "RPUSH list a", "MULTI", "INCR user:1", "RPUSH list b", "EXEC", "SET long 1 EX 1000"] {
+            client.call(&line.split(' ').collect::<Vec<_>>());
+        }
+        client.ok(&["SET", "user:\n\x1b[2J\"", &"v".repeat(700_000)]);
+        twin.wait_for_offset_of(&server);
+        twin.ok(&["REPLICAOF", "NO", "ONE"]);
+        client.ok(&["FLUSHALL"]);
+        client.ok(&["SET", "after", "1"]);
+        archive.stop();
+
+        let log = archive.ok("archive log", &["--keys", "user:*"]);
+        let lines: Vec<Vec<&str>> = log.lines().map(|line| line.splitn(3, ' ').collect()).collect();
+        let long = format!(r#"db3 "SET" "user:\n\x1b[2J\"" "{}"...(700000 bytes)"#, "v".repeat(128));
+        assert_eq!(
+            lines.iter().map(|line| line[2]).collect::<Vec<_>>(),
+            [r#"db3 "INCR" "user:1""#, &long, r#"db3 "FLUSHALL""#]
+        );
+        assert_eq!(archive.ok("archive log", &["--command", "flushall,flushdb"]), format!("{}\n", lines[2].join(" ")));
+        assert_eq!(archive.ok("archive log", &["--from", &time(now_ms())]), "");
+        assert_same(&archive.restored(&["--before", lines[2][1]]), &twin);
+        assert_same(&archive.restored(&[]), &server);
+
+        // The offset of a write in a transaction is that of the transaction.
+        let mut before = archive.restored(&["--before", lines[0][1]]);
+        let mut client = before.client();
+        client.ok(&["SELECT", "3"]);
+        assert_eq!(
+            (client.call(&["LLEN", "list"]).as_int(), client.call(&["EXISTS", "user:1"]).as_int()),
+            (Some(1), Some(0))
+        );
+        before.kill();
+        let (id, offset) = lines[2][1].split_once(':').unwrap();
+        let inside = format!("{id}:{}", offset.parse::<u64>().unwrap() + 1);
+        assert!(archive.fails("restore", &["--before", &inside, "--dry-run"]).contains("no write begins at"));
+        assert!(archive.ok("archive verify", &[]).contains("no damage"));
+    }
+}
+
+#[test]
+fn a_moment_has_the_earlier_writes_and_no_later_one_and_idle_time_costs_no_object() {
+    let server = ours(&["--repl-ping-replica-period", "1"]);
+    let mut archive = Archive::of(&server, &[]);
+    server.ok(&["SET", "early", "1"]);
+    archive.wait_for_key("early");
+    let (objects, offset) = (archive.objects("stream"), server.number("master_repl_offset"));
+    let (idle_from, moment) = (now_ms(), now_ms() + 1000);
+    wait_until(PATIENCE, || now_ms() > idle_from + 2500 && server.number("master_repl_offset") > offset);
+    assert_eq!(archive.objects("stream"), objects);
+    let refusal = archive.fails("restore", &["--to", &time(moment), "--dry-run"]);
+    assert!(refusal.contains("its last moment is"), "{refusal}");
+    server.ok(&["SET", "late", "1"]);
+    archive.stop();
+    let restored = archive.restored(&["--to", &time(moment)]);
+    assert_eq!((restored.int(&["EXISTS", "early"]), restored.int(&["EXISTS", "late"])), (1, 0));
+    assert!(archive.fails("restore", &["--to", "1000000000", "--dry-run"]).contains("its first moment is"));
+}
+
+#[test]
+fn merges_new_bases_and_retention_keep_the_archive_small_and_whole() {
+    let server = ours(&[]);
+    let mut archive = Archive::of(&server, &["--base-every", "2s", "--merge-every", "3s", "--keep", "2s"]);
+    let first_base = archive.objects("base").remove(0);
+    let is_tidied = || {
+        server.int(&["RPUSH", "list", "x"]);
+        std::thread::sleep(std::time::Duration::from_millis(50));
+        !first_base.exists() && archive.log().lines().any(|line| line.contains("Merged") && !line.contains("Merged 0"))
+    };
+    assert!(holds_within(PATIENCE, is_tidied), "{}", archive.log());
+    archive.stop();
+    archive.ok("archive verify", &[]);
+    assert_same(&archive.restored(&[]), &server);
+}
+
+#[test]
+fn another_servers_archive_is_refused_unless_the_flag_accepts_it() {
+    let (first, second) = (ours(&[]), ours(&[]));
+    first.ok(&["SET", "whose", "first"]);
+    second.ok(&["SET", "whose", "second"]);
+    let mut archive = Archive::of(&first, &[]);
+    archive.stop();
+    let moment = archive.spans()[0].1;
+    archive.start(&address(&second), &[]);
+    assert!(!archive.wait_for_end() && archive.log().contains("--accept-new-history"), "{}", archive.log());
+    assert_eq!(second.number("sync_full"), 0);
+    archive.start(&address(&second), &["--accept-new-history"]);
+    archive.wait_for_log("Following");
+    archive.stop();
+    assert!(archive.ok("archive list", &[]).contains("a new base follows"));
+    assert_eq!(archive.restored(&[]).text(&["GET", "whose"]), "second");
+    assert_eq!(archive.restored(&["--to", &time(moment)]).text(&["GET", "whose"]), "first");
+}
+
+#[test]
+fn a_moment_of_two_chains_is_restored_only_after_a_choice() {
+    let servers = [ours(&[]), ours(&[])];
+    let mut archive = Archive::of(&servers[0], &[]);
+    let mut other = Archive::new();
+    other.dest = archive.dest.clone();
+    other.start(&address(&servers[1]), &["--accept-new-history"]);
+    other.wait_for_log("Following");
+    for (server, key) in servers.iter().zip(["zero", "one"]) {
+        server.ok(&["SET", key, "1"]);
+        archive.wait_for_key(key);
+    }
+    let moment = time(now_ms());
+    archive.stop();
+    other.stop();
+    let (refusal, id) = (archive.fails("restore", &["--to", &moment, "--dry-run"]), servers[1].info("master_replid"));
+    assert!(refusal.contains(&format!("--chain {}", &id[..8])), "{refusal}");
+    assert_same(&archive.restored(&["--to", &moment, "--chain", &id[..8]]), &servers[1]);
+}
+
+#[test]
+fn passwords_and_keys_reach_neither_the_log_nor_the_list_of_processes() {
+    let server = ours(&["--requirepass", "s3cret-one"]);
+    server.ok(&[
+        "ACL",
+        "SETUSER",
+        "archiver",
+        "on",
+        ">s3cret-two",
+        "+ping",
+        "+info",
+        "+psync",
+        "+replconf",
+        "+cluster|nodes",
+    ]);
+    let mut archive = Archive::new();
+    archive.start(&format!("redis://archiver:s3cret-two@{}", address(&server)), &[]);
+    archive.wait_for_log("Following");
+    let shown = std::fs::read_to_string(format!("/proc/{}/cmdline", archive.pid())).unwrap();
+    assert!(shown.starts_with("rekindle archive run") && !shown.contains("s3cret"), "{shown}");
+    server.ok(&["SET", "key", "1"]);
+    archive.wait_for_key("key");
+    let mut said = archive.log();
+    archive.start(&address(&server), &["--pass", "s3cret-wrong"]);
+    assert!(!archive.wait_for_end() && archive.log().contains("refuses the user or the password"), "{}", archive.log());
+    said += &archive.log();
+
+    let endpoint = format!("127.0.0.1:{}", crate::support::free_port());
+    archive.dest = "s3://bucket/prefix".into();
+    assert!(
+        archive.fails("archive list", &["--endpoint", &format!("http://{endpoint}")]).contains("AWS_ACCESS_KEY_ID")
+    );
+    archive.env = vec![("AWS_ACCESS_KEY_ID", "id".into()), ("AWS_SECRET_ACCESS_KEY", "s3cret-key".into())];
+    said += &archive.fails("archive list", &["--endpoint", &format!("http://id:s3cret@{endpoint}")]);
+    said += &archive.fails("archive list", &["--endpoint", &format!("http://{endpoint}")]);
+    archive.dest = "s3://id:s3cret@bucket".into();
+    said += &archive.fails("archive list", &["--endpoint", &format!("http://{endpoint}")]);
+    assert!(said.contains("Connection refused") && !said.contains("s3cret"), "{said}");
+}

@@ -1,0 +1,246 @@
+//! Groups and clusters under a writer, through failovers and moves of slots. `minio.rs` runs the same at full size.
+
+use super::ledger::{Router, TAGS, Writer, key};
+use super::{Archive, address, now_ms};
+use crate::it::cluster::nodes::{self, Nodes, ok, run};
+use crate::it::quorum::Voters;
+use crate::support::client::texts;
+use crate::support::sentinel::{Group, Sentinel};
+use crate::support::{BUS_OFFSET, PATIENCE, Product, Server, have, holds_within, wait_until};
+use base::slots::slot_of;
+
+/// How hard a scenario is.
+pub struct Size<'a> {
+    pub rate: u64,
+    /// Failovers; in a cluster each comes with moves of slots.
+    pub rounds: usize,
+    pub moments: usize,
+    pub options: &'a [&'a str],
+    /// Runs once in each round.
+    pub disturb: &'a mut dyn FnMut(&mut Archive, &Writer, usize),
+}
+
+fn restored_counts(archive: &Archive, options: &[&str]) -> Vec<u64> {
+    let server = archive.restored(options);
+    Router::new(vec![server.port], false).read()
+}
+
+/// Waits until the archive offers the present, while writes go on.
+#[track_caller]
+pub fn wait_for_present(archive: &Archive) {
+    let wanted_ms = now_ms();
+    let is_offered = || {
+        std::thread::sleep(std::time::Duration::from_millis(300));
+        archive.spans().iter().any(|(first_ms, last_ms)| *last_ms >= wanted_ms && first_ms < last_ms)
+    };
+    assert!(holds_within(3 * PATIENCE, is_offered), "{}\n{}", archive.tool("archive list", &[]).1, archive.log());
+}
+
+fn finish(archive: &mut Archive, writer: Writer) -> super::ledger::Ledger {
+    wait_for_present(archive);
+    let ledger = writer.stop();
+    archive.stop();
+    ledger
+}
+
+/// Kills the primary of a group with sentinels, again and again.
+pub fn sentinel_group(product: Product, archive: &mut Archive, size: Size) {
+    let mut group = Group::start(product, 2, &[]);
+    let sentinels = Sentinel::group(&[product], &group.0[0], 2);
+    let (sentinel, mut primary) = (&sentinels[0], 0);
+    archive.start(&address(sentinel), size.options);
+    archive.wait_for_log("Following");
+    let feeder = archive.log().split("Following ").nth(1).unwrap().split(' ').next().unwrap().to_owned();
+    assert_eq!(
+        feeder == address(&group.0[0]),
+        product == Product::Ours,
+        "only Rekindle's primary does not count an archiver"
+    );
+    let writer = Writer::start(Router::new(group.0.iter().map(|server| server.port).collect(), false), size.rate);
+    for round in 0..size.rounds {
+        wait_for_present(archive);
+        group.0[primary].kill();
+        let port = sentinel.wait_for_switch_from(group.0[primary].port);
+        group.0[primary].restart_with(&["--replicaof", "127.0.0.1", &port.to_string()]);
+        primary = group.number_of(port);
+        (size.disturb)(archive, &writer, round);
+        let is_linked = |server: &Server| server.port == port || server.info("master_link_status") == "up";
+        wait_until(PATIENCE, || group.0.iter().all(is_linked));
+        let is_known = |replica: &&std::collections::BTreeMap<String, String>| replica["flags"] == "slave";
+        wait_until(PATIENCE, || sentinel.list("REPLICAS").iter().filter(is_known).count() == 2);
+    }
+    finish(archive, writer).check(archive, size.moments, |options| restored_counts(archive, options));
+}
+
+/// Kills the leader of a commit quorum, again and again.
+pub fn commit_quorum(archive: &mut Archive, size: Size) {
+    let mut group = Voters::start(&["--quorum-failover-after", "1000", "--appendonly", "yes"]);
+    archive.start(&address(&group.0[1]), size.options);
+    archive.wait_for_log("Following");
+    let writer = Writer::start(Router::new(group.0.iter().map(|server| server.port).collect(), false), size.rate);
+    let leader = |group: &Voters| {
+        group.0.iter().position(|server| server.launched() && server.info("quorum_state") == "leading")
+    };
+    for round in 0..size.rounds {
+        wait_for_present(archive);
+        group.wait(|| leader(&group).is_some_and(|leader| group.0[leader].info("quorum_survives_primary_loss") == "1"));
+        let victim = leader(&group).unwrap();
+        group.0[victim].kill();
+        group.wait(|| leader(&group).is_some());
+        group.0[victim].restart();
+        (size.disturb)(archive, &writer, round);
+    }
+    finish(archive, writer).check(archive, size.moments, |options| restored_counts(archive, options));
+}
+
+fn add_node(nodes: &mut Nodes, product: Product) -> usize {
+    // A primary that has given away its last slot stays a shard.
+    let server = nodes::start(product, &["--cluster-allow-replica-migration", "no"]);
+    nodes.ids.push(run(&server, "CLUSTER MYID"));
+    nodes.all.push(server);
+    nodes.all.len() - 1
+}
+
+fn owner_of(nodes: &Nodes, key: &str) -> usize {
+    let is_owner =
+        |server: &Server| server.info("role") == "master" && !run(server, &format!("EXISTS {key}")).contains("MOVED");
+    nodes.all.iter().position(is_owner).unwrap()
+}
+
+/// Moves the slot of a key one key at a time, slowly, so that some moments fall into the move.
+fn move_key_by_key(nodes: &Nodes, key: &str, to: usize, writer: &Writer, rate: u64) {
+    let (slot, from) = (slot_of(key.as_bytes()).to_string(), owner_of(nodes, key));
+    ok(&nodes[to], &format!("CLUSTER SETSLOT {slot} IMPORTING {}", nodes.ids[from]));
+    ok(&nodes[from], &format!("CLUSTER SETSLOT {slot} MIGRATING {}", nodes.ids[to]));
+    while let Some(key) = texts(&nodes[from].call(&["CLUSTER", "GETKEYSINSLOT", &slot, "1"])).pop() {
+        ok(&nodes[from], &format!("MIGRATE 127.0.0.1 {} {key} 0 20000", nodes[to].port));
+        writer.wait_for(rate / 5);
+    }
+    for node in [to, from] {
+        ok(&nodes[node], &format!("CLUSTER SETSLOT {slot} NODE {}", nodes.ids[to]));
+    }
+    nodes.settle();
+}
+
+fn move_atomically(nodes: &Nodes, key: &str, to: usize) {
+    let (slot, from) = (slot_of(key.as_bytes()), owner_of(nodes, key));
+    if nodes[from].product == Product::Newest("redis-server") {
+        assert_eq!(run(&nodes[to], &format!("CLUSTER MIGRATION IMPORT {slot} {slot}")).len(), 40);
+    } else {
+        ok(&nodes[from], &format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {}", nodes.ids[to]));
+    }
+    wait_until(PATIENCE, || {
+        run(&nodes[to], &format!("EXISTS {key}")) == "1"
+            && run(&nodes[from], &format!("CLUSTER COUNTKEYSINSLOT {slot}")) == "0"
+    });
+    nodes.settle();
+}
+
+/// Grows a cluster from three shards to four, moves slots in both ways, and fails over. Restores into a cluster of two shards.
+pub fn resharded_cluster(product: Product, archive: &mut Archive, size: Size) {
+    let mut nodes = Nodes::apart(0, product, &[]);
+    (0..4).for_each(|_| _ = add_node(&mut nodes, product));
+    nodes.join(&[0], |server| server.port + BUS_OFFSET);
+    archive.start(&nodes.address(1), size.options);
+    let writer = Writer::start(Router::new(nodes.all.iter().map(|server| server.port).collect(), true), size.rate);
+    wait_for_present(archive);
+    let added = add_node(&mut nodes, product);
+    ok(&nodes[1], &format!("CLUSTER MEET 127.0.0.1 {}", nodes[added].port));
+    nodes.settle();
+    let mut pair = [0, 3];
+    for round in 0..size.rounds {
+        let primaries = [added, pair[0], 1, 2];
+        for (step, key) in [2 * round, 2 * round + 1].map(|tag| key(tag as u64 % TAGS)).iter().enumerate() {
+            let from = owner_of(&nodes, key);
+            let to = primaries.into_iter().cycle().skip(round).find(|node| *node != from).unwrap();
+            if step == 0 {
+                move_key_by_key(&nodes, key, to, &writer, size.rate)
+            } else {
+                move_atomically(&nodes, key, to)
+            }
+        }
+        ok(&nodes[pair[1]], "CLUSTER FAILOVER");
+        pair.reverse();
+        nodes.wait_for_primary(pair[0]);
+        nodes.wait_for_replica(pair[1], pair[0]);
+        (size.disturb)(archive, &writer, round);
+        wait_for_present(archive);
+    }
+    let ledger = finish(archive, writer);
+    drop(nodes);
+    let target = Nodes::apart(2, Product::Ours, &[]);
+    ok(&target[0], "CLUSTER ADDSLOTSRANGE 0 8191");
+    ok(&target[1], "CLUSTER ADDSLOTSRANGE 8192 16383");
+    ok(&target[0], &format!("CLUSTER MEET 127.0.0.1 {}", target[1].port));
+    target.settle();
+    let restore = |options: &[&str]| {
+        archive.ok("restore", &[&["--into", &format!("redis://{}", target.address(0)), "--replace"], options].concat());
+        Router::new(vec![target[0].port], true).read()
+    };
+    ledger.check(archive, size.moments, restore);
+}
+
+fn quickly(scenario: impl FnOnce(&mut Archive, Size)) {
+    scenario(&mut Archive::new(), Size { rate: 200, rounds: 1, moments: 3, options: &[], disturb: &mut |_, _, _| () });
+}
+
+#[test]
+fn a_sentinel_group_is_archived_through_a_failover() {
+    quickly(|archive, size| sentinel_group(Product::Ours, archive, size));
+}
+
+#[test]
+fn a_group_of_redis_is_archived_from_a_replica_through_a_failover() {
+    if have("redis-server") {
+        quickly(|archive, size| sentinel_group(Product::Redis, archive, size));
+    }
+}
+
+#[test]
+fn a_commit_quorum_is_archived_through_an_election() {
+    quickly(commit_quorum);
+}
+
+#[test]
+fn a_cluster_is_archived_through_a_new_shard_moves_and_a_failover() {
+    quickly(|archive, size| resharded_cluster(Product::Ours, archive, size));
+}
+
+#[test]
+fn a_write_that_a_quorum_has_not_committed_is_in_no_base() {
+    let group = Voters::start(&[]);
+    group.0[0].ok(&["SET", "committed", "1"]);
+    group.signal_replicas("STOP");
+    let mut writer = group.0[0].client();
+    writer.send(&["SET", "uncommitted", "1"]);
+    group.wait(|| group.0[0].number("master_repl_offset") > group.0[0].number("quorum_commit_offset"));
+    let (syncs, mut archive) = (group.0[0].number("sync_full"), Archive::new());
+    archive.start(&address(&group.0[0]), &["--timeout", "1"]);
+    group.wait(|| group.0[0].number("sync_full") > syncs);
+    assert!(
+        !holds_within(std::time::Duration::from_secs(1), || !archive.objects("base").is_empty()),
+        "{}",
+        archive.log()
+    );
+    group.signal_replicas("CONT");
+    archive.wait_for_log("Following");
+    archive.stop();
+    assert_eq!(archive.restored(&[]).int(&["DBSIZE"]), 2);
+}
+
+#[test]
+fn a_flushall_on_every_shard_is_undone_from_the_first_of_them() {
+    let nodes = Nodes::form(Product::Ours, &[], &[]);
+    let mut archive = Archive::new();
+    archive.start(&nodes.address(0), &[]);
+    nodes.all.iter().zip(nodes::KEYS).for_each(|(node, key)| ok(node, &format!("SET {key} early")));
+    wait_until(PATIENCE, || archive.tool("restore", &["--dry-run"]).0 == 0);
+    ok(&nodes[0], "SET {b}last 1");
+    nodes.all.iter().for_each(|node| ok(node, "FLUSHALL"));
+    archive.stop();
+    let log = archive.ok("archive log", &["--command", "flushall"]);
+    let own = &nodes[0].info("master_replid")[..8];
+    let offset = log.split(' ').find(|word| word.starts_with(own)).unwrap();
+    assert_eq!((log.lines().count(), archive.restored(&["--before", offset]).int(&["DBSIZE"])), (3, 4), "{log}");
+    assert_eq!(archive.restored(&[]).int(&["DBSIZE"]), 0);
+}
