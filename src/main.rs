@@ -23,7 +23,7 @@ Commands:
   check-aof     read an append-only file, say whether it is good, and repair its end
   backup        copy a running server's data into an RDB file
   archive       back up a server, a group or a cluster continuously, and examine that backup
-  restore       build a data directory from a backup, or from an append-only file up to a point in time
+  restore       bring an archive, a backup or an append-only file back, into a folder or into running servers
   doctor        examine a whole group or cluster, and say what is wrong and how to cure it
   diff          list the keys that differ between two servers
   migrate       move a running Redis or Valkey to Rekindle, or back, without losing a write

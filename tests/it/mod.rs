@@ -68,6 +68,7 @@ mod replicas;
 mod replication_log;
 mod reply_shapes;
 mod restart_guards;
+mod restore;
 mod rewritten;
 mod rolling_restarts;
 mod saving;

@@ -132,10 +132,10 @@ fn restart_on(primary: &mut Server, file: &str) {
     primary.restart();
 }
 
-fn follow_the_printed_steps(appendonly: &str) {
+fn restore_by_files(appendonly: &str) {
     let (mut group, mut sentinels, folder, printed) =
         group_and_backup(&["--save", "3600 1", "--appendonly", appendonly]);
-    assert!(printed.contains("1. Stop every sentinel") && printed.contains("5. Start the sentinels"), "{printed}");
+    assert!(printed.contains("--into redis://HOST:PORT --replace"), "{printed}");
     sentinels.iter_mut().for_each(|sentinel| sentinel.kill());
     restart_on(&mut group.0[0], &folder.file("restored/dump.rdb"));
     group.wait_for_replicas(0);
@@ -146,13 +146,13 @@ fn follow_the_printed_steps(appendonly: &str) {
 }
 
 #[test]
-fn the_steps_that_restore_prints_restore_a_whole_group() {
-    follow_the_printed_steps("no");
+fn a_restored_file_restores_a_whole_group_while_its_sentinels_are_stopped() {
+    restore_by_files("no");
 }
 
 #[test]
-fn the_steps_that_restore_prints_restore_a_group_with_append_only_files() {
-    follow_the_printed_steps("yes");
+fn a_restored_file_restores_a_group_with_append_only_files() {
+    restore_by_files("yes");
 }
 
 #[test]

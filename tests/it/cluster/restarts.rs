@@ -93,7 +93,7 @@ fn a_shard_without_keys_serves_again_although_its_replica_must_not_fail_over() {
     wait_for(&nodes[1], "DBSIZE", "1");
 }
 
-/// The steps are those of "Restore a cluster in place" in docs/cluster.md.
+/// A restore by files: the replicas start without data, or they would take over from their primaries.
 #[test]
 fn a_backup_is_restored_in_place_when_the_replicas_start_without_data() {
     let mut nodes = shard(&[]);

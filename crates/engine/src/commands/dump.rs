@@ -59,6 +59,14 @@ impl Format {
     }
 }
 
+/// An entry's value as an uncompressed payload, for a server that reads this dialect.
+///
+/// # Errors
+/// The value has no place in an RDB file.
+pub fn payload(entry: EntryRef<'_>, dialect: RdbDialect) -> Result<Vec<u8>> {
+    Format { dialect, compress: false }.payload(entry)
+}
+
 /// A key with its present value, which any thread can encode. It shares the value with the database, as a snapshot does.
 #[derive(Debug)]
 pub struct Dump(Entry, Format);

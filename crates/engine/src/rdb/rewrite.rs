@@ -84,6 +84,16 @@ pub fn write_slots(
     out.flush_from(1)
 }
 
+/// Writes the commands that create one key.
+///
+/// # Errors
+/// The sink failed.
+pub fn write_entry(entry: EntryRef<'_>, sink: &mut dyn Sink) -> Result<(), SinkError> {
+    let mut out = Encoder { sink, buffer: Out::default(), open: None, open_words: Out::default() };
+    out.entry(entry)?;
+    out.flush_from(1)
+}
+
 /// A command that can take more items.
 struct Open {
     name: &'static str,

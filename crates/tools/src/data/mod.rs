@@ -40,8 +40,6 @@ pub enum ToolError {
     NoTimestamps,
     /// The files start after the requested time.
     TooEarly,
-    /// The data has shared users or options, as these words say, and nobody has said whether to restore them.
-    Undecided(String),
 }
 
 impl From<AofError> for ToolError {
@@ -61,7 +59,6 @@ impl fmt::Display for ToolError {
             Self::Received(error) => write!(f, "the received data is damaged {error}"),
             Self::Server(text) => f.write_str(text),
             Self::Ambiguous(dir) => write!(f, "{} holds several manifests: name one of them", dir.display()),
-            Self::Undecided(what) => write!(f, "the data has {what}: --with-shared brings them back, and --without-shared leaves them out"),
             Self::NoTimestamps => f.write_str("the commands have no timestamps: the server must run with `aof-timestamp-enabled yes`"),
             Self::TooEarly => f.write_str("the files have nothing before that time, aborting. `aof-disable-auto-gc yes` keeps the files that a rewrite replaces"),
         }
@@ -86,6 +83,11 @@ fn open(path: &Path) -> Result<Handle, ToolError> {
 
 /// Parses the arguments and runs a tool, which returns whether it succeeded.
 fn run<O: clap::Parser>(args: &[String], tool: impl FnOnce(O) -> Result<bool, ToolError>) -> ExitCode {
+    run_with(args, tool)
+}
+
+/// The same for a tool that has errors of its own.
+fn run_with<O: clap::Parser, E: fmt::Display>(args: &[String], tool: impl FnOnce(O) -> Result<bool, E>) -> ExitCode {
     let name = O::command().get_name().to_owned();
     let is_good = match O::try_parse_from([&name].into_iter().chain(args)) {
         Ok(options) => tool(options).inspect_err(|error| eprintln!("{name}: {error}")).unwrap_or(false),

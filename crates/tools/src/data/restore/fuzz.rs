@@ -1,0 +1,47 @@
+//! Fuzzes what a restore parses itself: `nodes.json`, `--to`, and the target's replies. The target `doctor` has the discovery.
+
+use super::live::error::{Verdict, refusal};
+use super::live::position::Position;
+use super::live::{contents, marker};
+use super::{cluster_backup, time};
+use client::Info;
+use client::listing::Address;
+
+/// The entry of the fuzz target `restore`. The input serves as each of these texts.
+///
+/// # Panics
+/// If a backup's file would lie outside its folder, an error would have control characters, or a primary would lack its own writes.
+pub fn fuzz_restore(data: &[u8]) {
+    for shard in cluster_backup::parse(data, true).unwrap_or_default() {
+        assert!(!shard.file.contains('/') && !shard.slots.is_empty());
+    }
+    let text = String::from_utf8_lossy(data);
+    if let Ok(time) = time::Time::parse(&text) {
+        _ = (time.second(), time::shown(time.unix_ms));
+    }
+    let refusal = refusal("restore", data);
+    assert!(!refusal.text.contains(char::is_control));
+    _ = Verdict::of(&refusal, &Address { host: "teller".into(), port: 1 });
+    _ = marker::decode(data);
+    if let Ok(Some((reply, _))) = resp::parse_value(data) {
+        _ = contents::page(&reply);
+    }
+    let info = Info::parse(&text);
+    let position = Position::of("run", &info);
+    let (done, all) = position.replicated(&info);
+    assert!(position.within("run", &info).is_some() && done <= all);
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_corpus_runs() {
+        let folder = format!("{}/../../fuzz/corpus/restore", env!("CARGO_MANIFEST_DIR"));
+        let mut files = 0;
+        for file in std::fs::read_dir(&folder).unwrap_or_else(|error| panic!("{folder}: {error}")) {
+            super::fuzz_restore(&std::fs::read(file.unwrap().path()).unwrap());
+            files += 1;
+        }
+        assert!(files > 0, "{folder} is empty");
+    }
+}

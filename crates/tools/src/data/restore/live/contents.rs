@@ -1,0 +1,99 @@
+//! What the target has already: finding it, and deleting it.
+
+use super::batch::Write;
+use super::error::{LiveError, refusal};
+use super::layout::Primary;
+use super::target::Target;
+use base::text::quoted;
+use client::Failure;
+use client::listing::Address;
+use resp::Value;
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+/// The next cursor and the keys, from a reply to `SCAN`.
+pub fn page(reply: &Value) -> Result<(Vec<u8>, BTreeSet<Vec<u8>>), Failure> {
+    let malformed = || refusal("scan", b"the reply is no cursor with a list of keys");
+    let [cursor, Value::Array(keys)] = reply.elements() else { return Err(malformed().into()) };
+    let keys = keys.iter().map(|key| key.as_bytes().map(<[u8]>::to_vec)).collect::<Option<_>>();
+    Ok(cursor.as_bytes().map(<[u8]>::to_vec).zip(keys).ok_or_else(malformed)?)
+}
+
+/// The databases in which a primary may have keys.
+fn databases(primary: &Primary) -> BTreeSet<usize> {
+    primary.report.info.numbered("db").map(|(db, _)| db as usize).chain([0]).collect()
+}
+
+/// What is done with a page of keys of a database.
+type Visit<'a> = &'a mut dyn FnMut(&mut Target, &Address, usize, BTreeSet<Vec<u8>>) -> Result<(), LiveError>;
+
+/// Visits the keys of all primaries that match.
+fn scan(target: &mut Target, pattern: &str, visit: Visit) -> Result<(), LiveError> {
+    for primary in target.layout().primaries().to_vec() {
+        for db in databases(&primary) {
+            let mut cursor = b"0".to_vec();
+            loop {
+                let keys;
+                (cursor, keys) = target.ask(&primary.address, |link| {
+                    link.select(db)?;
+                    page(&link.call("scan", &[&cursor, b"MATCH", pattern.as_bytes(), b"COUNT", b"1000"])?)
+                })?;
+                visit(target, &primary.address, db, keys)?;
+                if cursor == b"0" {
+                    break;
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Fails if the target has a key that matches, or without a pattern any key or function.
+pub fn require_none(target: &mut Target, pattern: Option<&str>) -> Result<(), LiveError> {
+    target.retry_unmoved(|target| {
+        let has_functions = |primary: &&Primary| primary.report.count("number_of_libraries") > 0;
+        if let Some(primary) = target.layout().primaries().iter().find(has_functions).filter(|_| pattern.is_none()) {
+            return Err(LiveError::HasData(primary.address.clone(), "libraries of functions".into()));
+        }
+        scan(target, pattern.unwrap_or("*"), &mut |_, address, db, keys| {
+            let Some(key) = keys.first() else { return Ok(()) };
+            let kind = if pattern.is_some() { "keys that match" } else { "data" };
+            Err(LiveError::HasData(address.clone(), format!("{kind}, such as {:.200} in database {db}", quoted(key))))
+        })
+    })
+}
+
+/// Deletes the keys that match, or all keys.
+pub fn delete(target: &mut Target, pattern: Option<&str>) -> Result<(), LiveError> {
+    target.retry_unmoved(|target| {
+        let Some(pattern) = pattern else {
+            let primaries = target.layout().primaries().to_vec();
+            // A server that frees its data at once stalls for long enough to be failed over.
+            return primaries.iter().try_for_each(|primary| target.change(&primary.address, "flushall", &[b"ASYNC"]));
+        };
+        scan(target, pattern, &mut |target, _, db, keys| {
+            target.try_write(db, &mut keys.iter().map(|key| Write::deletion(key)).collect())
+        })
+    })?;
+    target.retry(await_freeing)
+}
+
+/// Memory that is not freed yet counts against `maxmemory`.
+fn await_freeing(target: &mut Target) -> Result<(), LiveError> {
+    let deadline = Instant::now() + target.patience();
+    for primary in target.layout().primaries().to_vec() {
+        target.ask(&primary.address, |link| {
+            loop {
+                let memory = link.info("memory")?;
+                if memory.number("maxmemory") == 0
+                    || memory.number("lazyfree_pending_objects") == 0
+                    || Instant::now() >= deadline
+                {
+                    return Ok(());
+                }
+                std::thread::sleep(Duration::from_millis(20));
+            }
+        })?;
+    }
+    Ok(())
+}

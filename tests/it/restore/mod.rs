@@ -1,0 +1,89 @@
+//! `rekindle restore` into running servers, and from the sources that `durability/tools.rs` does not have.
+
+mod archives;
+mod clusters;
+mod faults;
+mod gate;
+mod servers;
+
+use crate::support::waiting::Ending;
+use crate::support::{Folder, Killed, Server, program};
+use std::fs::{File, read_to_string};
+use std::process::{Command, Stdio};
+
+fn uri(port: u16) -> String {
+    format!("redis://127.0.0.1:{port}")
+}
+
+/// A run of the program, with both its outputs in one file.
+struct Run {
+    process: Killed,
+    folder: Folder,
+}
+
+impl Run {
+    fn start(args: &[&str]) -> Self {
+        let folder = Folder::new();
+        let output = File::create(folder.file("output")).unwrap();
+        let mut command = Command::new(program());
+        command.args(args).stdin(Stdio::null()).stdout(output.try_clone().unwrap()).stderr(output);
+        Self { process: Killed(command.spawn().unwrap()), folder }
+    }
+
+    /// Waits for its end, and returns what it has printed.
+    #[track_caller]
+    fn expect(mut self, succeeds: bool, part: &str) -> String {
+        let status = self.process.0.wait_for_end();
+        let printed = read_to_string(self.folder.file("output")).unwrap();
+        assert!(status.success() == succeeds && printed.contains(part), "{status}: {printed}");
+        printed
+    }
+}
+
+/// A source: the file of `rekindle backup`, or any other path in a folder.
+struct Backup {
+    folder: Folder,
+    path: String,
+}
+
+impl Backup {
+    fn of(server: &Server) -> Self {
+        let folder = Folder::new();
+        let path = folder.file("backup.rdb");
+        Run::start(&["backup", &uri(server.port), &path]).expect(true, "");
+        Self { folder, path }
+    }
+
+    fn start(&self, into: &str, more: &[&str]) -> Run {
+        Run::start(&[&["restore", &self.path, "--into", into], more].concat())
+    }
+
+    #[track_caller]
+    fn restore(&self, port: u16, more: &[&str], part: &str) -> String {
+        self.start(&uri(port), more).expect(true, part)
+    }
+
+    #[track_caller]
+    fn is_refused(&self, port: u16, more: &[&str], part: &str) -> String {
+        self.start(&uri(port), more).expect(false, part)
+    }
+}
+
+/// Runs commands whose words are separated by spaces. None may fail.
+#[track_caller]
+fn run(server: &Server, lines: &[&str]) {
+    let mut client = server.client();
+    for line in lines {
+        let reply = client.call(&line.split(' ').collect::<Vec<_>>());
+        assert!(!matches!(reply, resp::Value::Error(_)), "{line}: {reply:?}");
+    }
+}
+
+const LIBRARY: &str = "#!lua name=mine\nredis.register_function('one', function() return 1 end)";
+
+/// Sets the keys `key:1` and so on to strings of this length.
+fn populate(server: &Server, keys: usize, bytes: usize) {
+    let script =
+        format!("for i = 1, {keys} do redis.call('SET', 'key:' .. i, string.rep(i % 10, {bytes})) end return 1");
+    assert_eq!(server.int(&["EVAL", &script, "0"]), 1);
+}
