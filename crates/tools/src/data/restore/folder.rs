@@ -39,6 +39,8 @@ pub fn restore(folder: &Path, options: &Options) -> Result<(), RestoreError> {
     let server = serve(data, options)?;
     let mut base = Base::new(server.engine(), true, None);
     base.options.is_aof_base = false;
+    // No client waits for this disk, so one sync at the end will do.
+    base.options.syncs_incrementally = false;
     if !keeps_shared {
         base.options.shared = None;
     }
