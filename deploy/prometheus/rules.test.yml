@@ -359,3 +359,39 @@ tests:
       - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{alertname="RekindleSeveralPrimaries",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'rekindle_archive_lag_seconds{group="healthy",instance="healthy"}', values: 1x18 90 1x20}
+      - {series: 'rekindle_connected_archivers{group="healthy",instance="healthy"}', values: 1x40}
+      - {series: 'rekindle_archive_lag_seconds{group="sick",instance="sick"}', values: 0+60x40}
+      - {series: 'rekindle_connected_archivers{group="sick",instance="sick"}', values: 1x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleArchiveStalls",group="sick"}', value: 1}]
+
+  # One shard of a cluster has lost its archiver. The healthy group has never had one.
+  - interval: 1m
+    input_series:
+      - {series: 'rekindle_connected_archivers{group="healthy",instance="a"}', values: 0x40}
+      - {series: 'rekindle_archive_lag_seconds{group="sick",instance="c"}', values: 1x40}
+      - {series: 'rekindle_connected_archivers{group="sick",instance="c"}', values: 1x40}
+      - {series: 'rekindle_archive_lag_seconds{group="sick",instance="d"}', values: 1x10 60+60x30}
+      - {series: 'rekindle_connected_archivers{group="sick",instance="d"}', values: 1x10 0x30}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleArchiverGone",group="sick"}', value: 1}]
+
+  # Both groups fail over, and only the healthy one's archiver follows.
+  - interval: 1m
+    input_series:
+      - {series: 'rekindle_connected_archivers{group="healthy",instance="a"}', values: 1x10 stale}
+      - {series: 'rekindle_connected_archivers{group="healthy",instance="b"}', values: 0x11 1x29}
+      - {series: 'rekindle_connected_archivers{group="sick",instance="c"}', values: 1x10 stale}
+      - {series: 'rekindle_connected_archivers{group="sick",instance="d"}', values: 0x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleArchiverGone",group="sick"}', value: 1}]

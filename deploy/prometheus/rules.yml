@@ -80,6 +80,23 @@ groups:
           summary: "{{ $labels.instance }} delays writes for a slow replica"
           description: Find it by rekindle_replica_lag_bytes.
 
+      - alert: RekindleArchiveStalls
+        expr: rekindle_archive_lag_seconds > 60 and rekindle_connected_archivers > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The archive of {{ $labels.instance }} is more than a minute behind"
+          description: Later writes cannot be restored. The archiver's log says what is wrong with its store.
+
+      # A primary remembers its archiver until it restarts or is replaced. For a day after that, only the group's history tells of one.
+      - alert: RekindleArchiverGone
+        expr: count by (group) (rekindle_archive_lag_seconds unless rekindle_connected_archivers > 0) or (sum by (group) (rekindle_connected_archivers) == 0 and max by (group) (max_over_time(rekindle_connected_archivers[1d])) > 0)
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "The group {{ $labels.group }} has lost its archiver"
+          description: Later writes cannot be restored. Start the archiver, or read its log. If it is gone for good, run CONFIG RESETSTAT on the primary.
+
       - alert: RekindleNoCommitQuorum
         expr: count by (group) (rekindle_quorum_epoch) unless count by (group) (rekindle_quorum_state{state=~"leading|closing"} == 1)
         for: 1m

@@ -7,7 +7,7 @@ use crate::support::{PATIENCE, Server, ours, wait_until};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-struct Archiver {
+pub struct Archiver {
     socket: TcpStream,
     received: Vec<u8>,
 }
@@ -20,6 +20,15 @@ impl Archiver {
         archiver.read_until("+OK\r\n");
         archiver.received.clear();
         archiver.send("PSYNC ? -1");
+        archiver
+    }
+
+    /// One that has stored its snapshot and nothing more.
+    pub fn stored(server: &Server) -> Self {
+        let mut archiver = Self::attach(server);
+        let offset = archiver.finish_sync(server);
+        archiver.send(&format!("REPLCONF ACK {offset} STORED {offset}"));
+        wait_until(PATIENCE, || server.number("archive_lag_bytes") >= 0);
         archiver
     }
 

@@ -198,3 +198,17 @@ fn the_page_is_healthy_only_while_writes_succeed() {
     server.ok(&["CLIENT", "PAUSE", "600000", "WRITE"]);
     page.wait_for("#verdict", &["Writes wait"]);
 }
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn the_page_shows_the_archive_and_the_loss_of_its_archiver() {
+    let (server, port) = monitored(&[]);
+    let archiver = crate::it::archivers::Archiver::stored(&server);
+    let Some(mut page) = Browser::open(port) else { return };
+    server.ok(&["SET", "k", &"v".repeat(5000)]);
+    page.wait_for("#servers li", &["archive ", " kB behind"]);
+    page.wait_for("#verdict", &["Healthy"]);
+    drop(archiver);
+    page.wait_for("#verdict", &["The archiver is gone"]);
+    page.wait_for("#servers li", &["new writes are not archived"]);
+}

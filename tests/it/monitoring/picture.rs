@@ -260,3 +260,30 @@ fn the_picture_names_the_error_that_writes_get() {
     client.send(&["EVAL", "while true do end", "0"]);
     shown(json!("BUSY"));
 }
+
+#[test]
+fn the_metrics_the_picture_and_the_doctor_show_how_far_the_archive_is_behind() {
+    let (server, port) = monitored(&[]);
+    let archive = |picture: &Value| node(picture, server.port)["report"]["archive"].clone();
+    let doctor = || {
+        let mut doctor = Command::new(crate::support::program());
+        doctor.args(["doctor", &format!("127.0.0.1:{}", server.port)]);
+        String::from_utf8(doctor.output().unwrap().stdout).unwrap()
+    };
+    let archiver = crate::it::archivers::Archiver::stored(&server);
+    server.ok(&["SET", "k", &"v".repeat(5000)]);
+    picture(port, |picture| {
+        archive(picture)["has_archiver"] == true && archive(picture)["lag_bytes"].as_u64() > Some(5000)
+    });
+    let printed = doctor();
+    assert!(printed.contains(" kB behind.\nExamined") && !printed.contains("archiver-gone"), "{printed}");
+
+    drop(archiver);
+    picture(port, |picture| archive(picture)["has_archiver"] == false && archive(picture)["lag_ms"].as_u64() > Some(0));
+    assert!(doctor().contains("warning: archiver-gone"));
+    let metrics = get(port, "/metrics").1;
+    let value =
+        |name: &str| metrics.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<f64>().ok()).unwrap();
+    assert_eq!(value("rekindle_connected_archivers"), 0.0);
+    assert!(value("rekindle_archive_lag_bytes") > 5000.0 && value("rekindle_archive_lag_seconds") > 0.0);
+}

@@ -22,7 +22,7 @@ mod translation;
 
 pub use crawl::{Crawl, NODES_MAX, Question, Standing};
 pub use discovery::{Discovery, DiscoveryError, SURVEYED_SECTIONS, Sessions};
-pub use report::{Answer, ClusterView, Event, Hello, Peer, Product, Report, Watch};
+pub use report::{Answer, ArchiveLag, ClusterView, Event, Hello, Peer, Product, Report, Watch};
 pub use sharing::{Drift, SHARING_OPTIONS};
 pub use survey::{Own, SURVEY_CONNECTIONS_MAX, Survey};
 

@@ -36,6 +36,24 @@ pub struct Report {
     pub refusals: Vec<Refusal>,
 }
 
+/// How far the archive of a server is behind. Only Rekindle tells it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ArchiveLag {
+    /// The age of the oldest write that the archive may lack, milliseconds.
+    pub ms: u64,
+    /// The bytes that it lacks, which are unknown until a snapshot is stored.
+    pub bytes: Option<u64>,
+    /// An archiver is connected.
+    pub has_archiver: bool,
+}
+
+impl ArchiveLag {
+    /// Whether it is more than a slow request to the store explains. The alert `RekindleArchiveStalls` has the same limit.
+    pub fn is_stalled(self) -> bool {
+        self.ms > 60_000
+    }
+}
+
 /// Who makes a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Product {
@@ -228,6 +246,15 @@ impl Report {
             "" | "ok" => None,
             code => Some(code),
         }
+    }
+
+    /// How far its archive is behind, if it has had an archiver.
+    pub fn archive_lag(&self) -> Option<ArchiveLag> {
+        Some(ArchiveLag {
+            ms: self.info.get("archive_lag_ms").parse().ok()?,
+            bytes: self.info.get("archive_lag_bytes").parse().ok(),
+            has_archiver: self.count("connected_archivers") > 0,
+        })
     }
 
     /// What it remembers, if a survey has asked.

@@ -79,6 +79,14 @@ fn report(report: &Report) -> String {
             ("quorum", watch.quorum.to_string()),
         ])
     });
+    let archive = report.archive_lag().map(|lag| {
+        object(&[
+            ("lag_ms", lag.ms.to_string()),
+            ("lag_bytes", number(lag.bytes)),
+            ("has_archiver", lag.has_archiver.to_string()),
+            ("is_stalled", lag.is_stalled().to_string()),
+        ])
+    });
     object(&[
         ("run_id", text(report.info.get("run_id"))),
         ("product", text(product.name())),
@@ -90,6 +98,7 @@ fn report(report: &Report) -> String {
         ("quorum_state", text(report.info.get("quorum_state"))),
         ("quorum_epoch", count("quorum_epoch")),
         ("shared_entries", count("shared_entries")),
+        ("archive", or_null(archive)),
         ("watched_groups", count("sentinel_masters")),
         ("watch", or_null(watch)),
         ("finds_cluster_down", report.cluster.as_ref().is_some_and(|view| view.is_down).to_string()),

@@ -2,9 +2,10 @@
 
 use super::facts::Facts;
 use super::rules::{Finding, Severity};
+use crate::access::size;
 use crate::cli::format::{self, Delimiters, Style};
 use base::text::as_line;
-use client::topology::Role;
+use client::topology::{ArchiveLag, Role};
 use resp::Value;
 use std::fmt::Write;
 
@@ -13,6 +14,13 @@ const NAMED_MAX: usize = 6;
 
 fn counted(count: usize, one: &str, many: &str) -> String {
     format!("{count} {}", if count == 1 { one } else { many })
+}
+
+/// How far an archive is behind, in words.
+pub fn behind(lag: ArchiveLag) -> String {
+    let rest =
+        lag.bytes.map_or_else(|| "behind, without a snapshot".into(), |bytes| format!("and {} behind", size(bytes)));
+    format!("{:.1} s {rest}", lag.ms as f64 / 1000.0)
 }
 
 pub fn text(facts: &Facts, findings: &[Finding]) -> String {
@@ -25,6 +33,10 @@ pub fn text(facts: &Facts, findings: &[Finding]) -> String {
         let heading = format!("{}: {} {}", finding.severity.name(), finding.check, nodes.join(", "));
         let [heading, reason, cure] = [heading.trim_end(), &finding.reason, &finding.cure].map(as_line);
         let _ = writeln!(out, "{heading}\n  Reason: {reason}\n  Cure:   {cure}\n");
+    }
+    let lags = facts.topology.nodes.iter().filter_map(|node| node.report.as_ref().ok()?.archive_lag());
+    if let Some(lag) = lags.max_by_key(|lag| lag.ms) {
+        let _ = writeln!(out, "The archive is {}.", behind(lag));
     }
     let with_role = |role| facts.topology.with_role(role).len();
     let with_severity = |severity| findings.iter().filter(|finding| finding.severity == severity).count();
@@ -55,6 +67,8 @@ pub fn json(facts: &Facts, findings: &[Finding]) -> Vec<u8> {
     let node = |at: usize| {
         let node = &facts.topology.nodes[at];
         let product = node.report.as_ref().ok().map(|report| report.product());
+        let lag = node.report.as_ref().ok().and_then(|report| report.archive_lag());
+        let number = |number: Option<u64>| number.and_then(|n| n.try_into().ok()).map_or(Value::Null, Value::Int);
         object(vec![
             ("address", address(&at)),
             ("role", string(node.role.name())),
@@ -62,6 +76,8 @@ pub fn json(facts: &Facts, findings: &[Finding]) -> Vec<u8> {
             ("answers", Value::Bool(node.report.is_ok())),
             ("product", product.map_or(Value::Null, |(product, _)| string(product.name()))),
             ("version", product.map_or(Value::Null, |(_, version)| string(version))),
+            ("archive_lag_ms", number(lag.map(|lag| lag.ms))),
+            ("archive_lag_bytes", number(lag.and_then(|lag| lag.bytes))),
         ])
     };
     let finding = |finding: &Finding| {

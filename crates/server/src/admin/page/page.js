@@ -12,7 +12,8 @@
  * @typedef {{kind: "silent" | "refused" | "unasked", text: string}} Failure
  * @typedef {{run_id: string, product: string, version: string, ops_per_s: number, memory_bytes: number, keys: number, quorum_state: string,
  *   quorum_epoch: number, shared_entries: number, watched_groups: number, watch: ?{primary: string, is_down: boolean, quorum: number},
- *   write_obstacle: ?string, finds_cluster_down: boolean, refusals: string[], events: Remembered[]}} Told
+ *   write_obstacle: ?string, finds_cluster_down: boolean, refusals: string[], events: Remembered[], archive: ?Archive}} Told
+ * @typedef {{lag_ms: number, lag_bytes: ?number, has_archiver: boolean, is_stalled: boolean}} Archive
  * @typedef {{at_ms: number, name: string, primary: ?string, down_ms: ?number, reason: string, bytes: ?number, took_ms: ?number}} Remembered
  * @typedef {{primary: ?number, is_failed: boolean, slots: [first: number, last: number][]}} Shard
  * @typedef {{node: number} & ({kind: "off", option: string} | {kind: "lags" | "differs" | "shard", other: number} |
@@ -218,6 +219,9 @@ function troubles(node) {
   }
   const code = obstacle(node);
   if (code) lines.push(`${code === "PAUSED" ? "Writes wait" : `Writes get ${code}`}. ${OBSTACLES[code] ?? ""}`);
+  const archive = node.report?.archive;
+  if (archive && !archive.has_archiver) lines.push("The archiver is gone: new writes are not archived.");
+  else if (archive?.is_stalled) lines.push("The archive stalls: see the archiver's log.");
   if (node.down_for_sentinels > 0) lines.push(`Down for ${counted(node.down_for_sentinels, "sentinel")}.`);
   return lines.map((line) => make("p", node.failure && !isDown(node) ? "quiet" : "trouble", line));
 }
@@ -257,6 +261,9 @@ function verdict({ nodes, shards, drifts, is_cluster }) {
   if (codes.length > 0) return ["Writes wait", "warn"];
   if (down > 0) return [`${counted(down, "node")} down`, "warn"];
   if (unlinked > 0) return [`${counted(unlinked, "replica")} not in sync`, "warn"];
+  const archives = nodes.flatMap((node) => node.report?.archive ?? []);
+  if (archives.some((archive) => !archive.has_archiver)) return ["The archiver is gone", "warn"];
+  if (archives.some((archive) => archive.is_stalled)) return ["The archive stalls", "warn"];
   if (drifts.length > 0) return [`Users or settings ${drifts.every(({ kind }) => kind === "lags") ? "lag" : "differ"}`, "warn"];
   if (nodes.some((node) => !node.report)) return ["Partly known", "plain"];
   return ["Healthy", "good"];
@@ -363,6 +370,10 @@ class Row {
     if (report) facts.push(counted(report.keys, "key"), `${report.product} ${report.version}`);
     if (report && !["", "off"].includes(report.quorum_state)) facts.push(`${report.quorum_state}, epoch ${report.quorum_epoch}`);
     if (report?.shared_entries) facts.push(counted(report.shared_entries, "shared entry", "shared entries"));
+    if (report?.archive) {
+      const { lag_ms, lag_bytes } = report.archive;
+      facts.push(lag_bytes === null ? `no snapshot archived for ${duration(lag_ms)}` : `archive ${duration(lag_ms)} and ${size(lag_bytes)} behind`);
+    }
     const drifts = picture.drifts.filter((drift) => drift.node === at).map((drift) => make("p", "trouble", departure(nodes, drift)));
     const shard = shards.findIndex(({ primary }) => primary === at);
     const swatch = shard >= 0 && make("span", "swatch");

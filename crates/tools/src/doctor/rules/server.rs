@@ -1,9 +1,10 @@
-//! Rules about one node alone: persistence, memory and open access.
+//! Rules about one node alone: persistence, the archive, memory and open access.
 
 use super::Findings;
 use super::Severity::{Critical, Note, Warning};
 use crate::access::size;
 use crate::doctor::facts::{Facts, Server};
+use crate::doctor::output::behind;
 use client::Admission;
 use client::topology::Role;
 use std::net::IpAddr;
@@ -15,6 +16,7 @@ pub(super) fn examine(facts: &Facts, found: &mut Findings) {
     for server in facts.servers() {
         persistence(facts, server, found);
         kept_copies(server, found);
+        archive(server, found);
         memory(server, found);
         access(facts, server, found);
     }
@@ -81,6 +83,19 @@ fn kept_copies(server: Server, found: &mut Findings) {
     );
     let cure = "Open each copy in the server's dir with rekindle restore, take what you need, and delete it.";
     found.add(Warning, "replaced-data-kept", &[server.at], &reason, cure);
+}
+
+fn archive(server: Server, found: &mut Findings) {
+    let Some(lag) = server.report.archive_lag() else { return };
+    let reason = format!("The archive is {}, and later writes cannot be restored.", behind(lag));
+    if !lag.has_archiver {
+        let cure =
+            "Start the archiver, or read its log. If it is gone for good, CONFIG RESETSTAT makes the server forget it.";
+        found.add(Warning, "archiver-gone", &[server.at], &format!("No archiver is connected. {reason}"), cure);
+    } else if lag.is_stalled() {
+        let cure = "Read the archiver's log: its store may be slow, full or away, or refuse the login.";
+        found.add(Warning, "archive-stalled", &[server.at], &reason, cure);
+    }
 }
 
 fn memory(server: Server, found: &mut Findings) {
