@@ -409,3 +409,21 @@ fn it_serves_the_live_picture_on_request_and_names_its_address() {
     let error = String::from_utf8_lossy(&second.stderr);
     assert!(error.contains(&format!("port {page} is in use")) && error.contains("--page"), "{error}");
 }
+
+#[test]
+fn a_bad_flushall_is_undone_from_the_archive() {
+    let port = free_range(6);
+    let options =
+        ["--plain", "--replicas", "1", "--sentinels", "1", "--archive", "--flush-after", "0", "--seconds", "60"];
+    let mut running = Running(up(port, &options).stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap());
+    let mut lines = BufReader::new(running.0.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let mut out = String::new();
+    for part in ["FLUSHALL has deleted 1000 keys", "rekindle restore ARCHIVE --before ", "s: the primary has 1000 keys"]
+    {
+        let is_found = lines.by_ref().inspect(|line| out += &format!("{line}\n")).any(|line| line.contains(part));
+        assert!(is_found, "{out}");
+    }
+    let mut replica = Client::tcp(port + 1).unwrap();
+    assert_eq!(replica.call(&["GET", "up:order:7"]), bulk("paid 7"));
+    assert!(replica.text(&["INFO", "commandstats"]).contains("cmdstat_flushall:calls=2,"));
+}

@@ -50,6 +50,10 @@ pub enum Error {
     NoSentinel,
     /// There is no primary.
     NoPrimary,
+    /// The archive does not catch up.
+    ArchiveStalls,
+    /// The archive has no `FLUSHALL`.
+    NothingToUndo,
 }
 
 impl fmt::Display for Error {
@@ -93,6 +97,10 @@ impl fmt::Display for Error {
             Self::Folder { path, error } => {
                 write!(f, "can't write to the folder {}: {error}; choose another one with --dir", path.display())
             }
+            Self::ArchiveStalls => {
+                write!(f, "the archive does not catch up: see archive.log in the folder of this run")
+            }
+            Self::NothingToUndo => write!(f, "the archive has none; x runs one"),
             Self::Certificates(error) => write!(f, "can't make certificates: {error}"),
             Self::Signals(error) => write!(f, "can't watch for signals: {error}"),
             Self::Thread { what, error } => write!(f, "can't start the thread that {what}: {error}"),

@@ -10,6 +10,7 @@
 //! A write that got no reply may or may not have been applied, so it counts as neither acknowledged nor lost.
 
 use super::NAME;
+use super::archive::Order;
 use super::nodes::Endpoint;
 use super::relay::Relays;
 use super::state::Event;
@@ -19,6 +20,7 @@ use resp::Value;
 use std::collections::VecDeque;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
+use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 /// How many keys are written.
@@ -47,10 +49,13 @@ pub struct Shared {
     pub tls: Option<tls::ClientSettings>,
     /// The relays between the voters of a commit quorum.
     pub relays: Option<Relays>,
+    /// Takes the orders for the archive, if there is one.
+    pub orders: Option<mpsc::Sender<Order>>,
 }
 
 impl Shared {
-    fn endpoint(&self, port: u16) -> Endpoint {
+    /// The node on this port, as clients reach it.
+    pub fn endpoint(&self, port: u16) -> Endpoint {
         Endpoint::Port(port, self.tls.clone())
     }
 }

@@ -1,5 +1,6 @@
 //! `rekindle up`: one primary, its replicas and three sentinels on this machine, shown live, stopped together.
-//! With `--quorum` there are three voters instead, which talk to each other through `relay.rs`. `cluster/` has `--cluster`.
+//! With `--quorum` there are three voters instead, which talk to each other through `relay.rs`. `cluster/` has `--cluster`,
+//! and `archive.rs` has `--archive`.
 //!
 //! Servers and sentinels are ordinary processes of this program. Threads poll and subscribe to them, and send
 //! timestamped events to one state. The state decides the actions, and the screen is drawn from it:
@@ -13,6 +14,7 @@
 //!                view.rs on a terminal, else plain.rs
 //! ```
 
+mod archive;
 mod certificates;
 mod cluster;
 mod error;
@@ -27,6 +29,7 @@ mod threads;
 mod view;
 mod words;
 
+use archive::{Archiver, Operator};
 use certificates::Certificates;
 use clap::Parser;
 use error::Error;
@@ -85,6 +88,12 @@ pub struct Options {
     /// Begin with a load, and after this many seconds cut the primary off from the other voters, but not from its clients.
     #[arg(long, value_name = "SECONDS", requires = "quorum")]
     cut_after: Option<u64>,
+    /// Also run an archiver. The key `x` then deletes all keys with FLUSHALL, and `u` brings them back.
+    #[arg(long, conflicts_with = "cluster")]
+    archive: bool,
+    /// After this many seconds, run that FLUSHALL and undo it.
+    #[arg(long, value_name = "SECONDS", requires = "archive")]
+    flush_after: Option<u32>,
     /// How long the primary does not answer before the sentinels, the voters or the cluster's nodes take it for dead.
     #[arg(long, value_name = "MILLISECONDS", default_value_t = 1000)]
     down_after: u64,
@@ -222,6 +231,7 @@ fn run(options: &Options) -> Result<(), Error> {
         let mut state = State::new(&planned, options.load.unwrap_or(LOAD_RATE), options.begins_with_load());
         state.feed.shows_details = options.verbose;
         state.has_quorum = options.quorum;
+        state.has_archive = options.archive;
         state.cut_at = options.cut_after.map(Duration::from_secs);
         (run_all(options, &planned, &base, &scratch, &mut nodes, &mut state, &stop), state.primary())
     };
@@ -243,8 +253,18 @@ fn run_all(
     nodes::prepare(options, planned, base)?;
     let certificates = if options.tls { Some(Certificates::in_folder(base)?) } else { None };
     nodes::start_all(planned, base, scratch, certificates.as_ref(), nodes)?;
-    let shared = Shared { tls: certificates.as_ref().map(Certificates::client), relays, ..Shared::default() };
-    watch(options, nodes, state, base, shared, stop)
+    let archiver =
+        options.archive.then(|| Archiver::start(options.port, base, scratch, certificates.as_ref())).transpose()?;
+    let (orders, operator) = archiver
+        .as_ref()
+        .map(|archiver| {
+            let (sender, orders) = mpsc::channel();
+            let flush_at = options.flush_after.map(|seconds| Instant::now() + Duration::from_secs(seconds.into()));
+            (sender, Operator { place: archiver.place.clone(), orders, flush_at })
+        })
+        .unzip();
+    let shared = Shared { tls: certificates.as_ref().map(Certificates::client), relays, orders, ..Shared::default() };
+    watch(options, nodes, state, base, shared, operator, stop)
 }
 
 /// Shows the state until the program has to end.
@@ -254,6 +274,7 @@ fn watch(
     state: &mut State,
     base: &Path,
     shared: Shared,
+    operator: Option<Operator>,
     stop: &AtomicBool,
 ) -> Result<(), Error> {
     let on_terminal = !options.plain && io::stdout().is_terminal();
@@ -263,7 +284,7 @@ fn watch(
     shared.is_on.store(options.begins_with_load(), Ordering::Relaxed);
     let start = Instant::now();
     let rate = options.load.unwrap_or(LOAD_RATE);
-    let events = threads::start(nodes, start, rate, &shared, on_terminal)?;
+    let events = threads::start(nodes, start, rate, &shared, operator, on_terminal)?;
     let mut result = Ok(true);
     while matches!(result, Ok(true)) && !options.is_over(stop, start.elapsed()) {
         for (node, process) in nodes.iter_mut().enumerate() {
@@ -374,6 +395,9 @@ fn perform(action: Action, nodes: &mut [Node], state: &State, shared: &Shared) -
         Action::Load(on) => {
             shared.is_on.store(on, Ordering::Relaxed);
             Ok(())
+        }
+        Action::Archive(order) => {
+            shared.orders.as_ref().and_then(|orders| orders.send(order).ok()).ok_or(Error::HasEnded)
         }
         Action::Quit => Ok(()),
     }

@@ -1,5 +1,6 @@
 //! The state of `rekindle up`: it takes timestamped events and returns actions. The screen is drawn from it alone.
 
+use super::archive::Order;
 use super::error::Error;
 use super::failover::{Step, Tracker};
 use super::feed::Feed;
@@ -38,6 +39,8 @@ pub enum Event {
     Wrote { count: u64 },
     /// On the new primary, on this port, `lost` acknowledged writes of the load are missing.
     Counted { port: u16, lost: u64 },
+    /// Something has been done with the archive.
+    Archive { text: String },
     /// A key was pressed.
     Key(KeyEvent),
     /// The size of the terminal has changed.
@@ -59,6 +62,8 @@ pub enum Action {
     HandOver(Option<usize>),
     /// The write load is switched on or off.
     Load(bool),
+    /// All keys are deleted, or brought back from the archive.
+    Archive(Order),
     Quit,
 }
 
@@ -149,6 +154,8 @@ pub struct State {
     pub written: u64,
     /// Whether the servers are the voters of a commit quorum.
     pub has_quorum: bool,
+    /// Whether an archiver runs.
+    pub has_archive: bool,
     /// From when on the primary is to be cut off, once.
     pub cut_at: Option<Duration>,
     /// The epoch that the primary leads.
@@ -174,6 +181,7 @@ impl State {
             rate,
             written: 0,
             has_quorum: false,
+            has_archive: false,
             cut_at: None,
             epoch: 0,
             chosen: None,
@@ -187,6 +195,17 @@ impl State {
     /// The port of the primary.
     pub fn primary(&self) -> Option<u16> {
         self.primary
+    }
+
+    /// How far the archive is behind the primary, in words.
+    pub fn archive_summary(&self) -> String {
+        let Some(primary) = self.primary_position().map(|node| &self.nodes[node]) else {
+            return "archive waits".into();
+        };
+        match primary.field("archive_lag_ms").parse::<f64>() {
+            Ok(ms) if primary.field("connected_archivers") != "0" => format!("archive {:.1} s behind", ms / 1000.0),
+            Ok(_) | Err(_) => "no archiver".into(),
+        }
     }
 
     fn primary_position(&self) -> Option<usize> {
@@ -246,6 +265,7 @@ impl State {
                 }
             }
             Event::Counted { port, lost } => self.track(now, Step::Counted(port, lost)),
+            Event::Archive { text } => self.feed.add(text),
             Event::Key(key) => return self.press(now, key),
             Event::Redraw => {}
             Event::ThreadFailed { what } => {
@@ -354,6 +374,8 @@ impl State {
             Action::HandOver(None) => ("ask for a handover".to_owned(), None),
             Action::Load(true) => (format!("switch a load of {} writes a second on", self.rate), None),
             Action::Load(false) => ("switch the load off".to_owned(), None),
+            Action::Archive(Order::Flush) => ("ask for a FLUSHALL".to_owned(), None),
+            Action::Archive(Order::Undo) => ("ask to undo the last FLUSHALL".to_owned(), None),
             Action::Quit => return,
         };
         if let Err(error) = result {
@@ -379,6 +401,7 @@ impl State {
             | Action::CutOff(_)
             | Action::Reconnect(_)
             | Action::Restart(_)
+            | Action::Archive(_)
             | Action::Quit => {}
         }
         self.feed.add(format!("you {what}"));
@@ -406,6 +429,9 @@ impl State {
             KeyCode::Home => self.scrolled = self.feed.len(),
             KeyCode::End => self.scrolled = 0,
             KeyCode::Char('w') => return Some(Action::Load(self.load.is_none())),
+            KeyCode::Char('x' | 'u') if !self.has_archive => self.say(now, "that needs rekindle up --archive".into()),
+            KeyCode::Char('x') => return Some(Action::Archive(Order::Flush)),
+            KeyCode::Char('u') => return Some(Action::Archive(Order::Undo)),
             KeyCode::Char('k') if condition == Condition::Ended => {
                 self.say(now, "it has ended already; r restarts it".into())
             }
@@ -551,6 +577,20 @@ mod tests {
         }
         assert_eq!(press(&mut state, 'c'), None);
         assert!(state.message(Duration::ZERO).is_some_and(|text| text.contains("f freezes it")));
+    }
+
+    #[test]
+    fn all_keys_are_deleted_only_where_an_archive_can_bring_them_back() {
+        let mut state = state();
+        assert_eq!(press(&mut state, 'x'), None);
+        state.has_archive = true;
+        assert_eq!(
+            ['x', 'u'].map(|key| press(&mut state, key)),
+            [Order::Flush, Order::Undo].map(|order| Some(Action::Archive(order)))
+        );
+        assert_eq!(state.archive_summary(), "no archiver");
+        inform(&mut state, 1, 0, "role:master\r\nconnected_archivers:1\r\narchive_lag_ms:420\r\n");
+        assert_eq!(state.archive_summary(), "archive 0.4 s behind");
     }
 
     #[test]

@@ -11,6 +11,7 @@
 //! A frozen process blocks only its own threads. All threads end with the program. A panic in one of them becomes an
 //! event (`ThreadFailed`).
 
+use super::archive::Operator;
 use super::error::Error;
 use super::load::{self, Shared};
 use super::nodes::{Endpoint, Node, Service};
@@ -101,6 +102,7 @@ pub fn start(
     start: Instant,
     rate: u32,
     shared: &Arc<Shared>,
+    operator: Option<Operator>,
     with_keys: bool,
 ) -> Result<mpsc::Receiver<Event>, Error> {
     let (sender, receiver) = Sender::channel();
@@ -136,6 +138,10 @@ pub fn start(
                 })?;
             }
         }
+    }
+    if let Some(operator) = operator {
+        let shared = shared.clone();
+        sender.spawn("works with the archive".into(), move |events| operator.run(&shared, events))?;
     }
     let primary = shared.clone();
     sender.spawn("publishes heartbeats".into(), move |events| publish(&servers, start, &primary, events))?;

@@ -48,6 +48,8 @@ const HELP: &[&str] = &[
     "lag: how long the primary's stream takes to come; it grows while nothing comes",
 ];
 
+const ARCHIVE_HELP: &str = "x deletes all keys with FLUSHALL, and u brings them back from the archive";
+
 /// Draws the whole screen.
 pub fn draw(frame: &mut Frame, state: &State, folder: &str, now: Duration) {
     let area = frame.area();
@@ -59,7 +61,8 @@ pub fn draw(frame: &mut Frame, state: &State, folder: &str, now: Duration) {
     }
     let servers = of_service(state, Service::Server);
     let sentinels = of_service(state, Service::Sentinel);
-    let keys = wrapped(KEYS[usize::from(area.width < WIDE)], area.width);
+    let archive_keys = if state.has_archive { " x FLUSHALL u undo" } else { "" };
+    let keys = wrapped(&format!("{}{archive_keys}", KEYS[usize::from(area.width < WIDE)]), area.width);
     let report = state.tracker.last().map(|report| wrapped(&report.to_string(), area.width)).unwrap_or_default();
     let fixed = 1 + 1 + keys.len() as u16 + report.len() as u16;
     // Where even the servers do not fit, the events keep three lines.
@@ -90,7 +93,11 @@ pub fn draw(frame: &mut Frame, state: &State, folder: &str, now: Duration) {
     }
     frame.render_widget(Paragraph::new(report).style(Style::new().fg(Color::Green)), last);
     if state.shows_help {
-        let lines = HELP.iter().map(|line| (*line).to_owned()).chain([format!("logs and data are in {folder}")]);
+        let lines = HELP
+            .iter()
+            .chain(state.has_archive.then_some(&ARCHIVE_HELP))
+            .map(|line| (*line).to_owned())
+            .chain([format!("logs and data are in {folder}")]);
         let text: Vec<Line> = lines.flat_map(|line| wrapped(&line, feed.width)).collect();
         // On a small screen it covers the tables.
         let is_short = text.len() > usize::from(feed.height);
@@ -113,7 +120,8 @@ const KEYS: [&str; 2] = [
 fn heading(state: &State, now: Duration) -> String {
     let primary = state.primary().map_or("no primary".to_owned(), |port| format!("primary 127.0.0.1:{port}"));
     let load = state.load.map_or("load off".to_owned(), |rate| format!("load {rate}/s, {} written", state.written));
-    format!("{primary} · {load} · {} s", now.as_secs())
+    let archive = if state.has_archive { format!(" · {}", state.archive_summary()) } else { String::new() };
+    format!("{primary} · {load}{archive} · {} s", now.as_secs())
 }
 
 fn of_service(state: &State, service: Service) -> Vec<usize> {
