@@ -3,7 +3,7 @@
 # podman build --format docker -t rekindle .
 # image/build makes the same image without pulling anything. See docs/containers.md.
 FROM rust:1.95-bookworm AS build
-RUN apt-get update && apt-get install -y --no-install-recommends busybox-static
+RUN apt-get update && apt-get install -y --no-install-recommends busybox-static ca-certificates
 WORKDIR /src
 COPY . .
 RUN program=$(image/compile) && image/assemble "$program" /rootfs
@@ -14,7 +14,7 @@ COPY --from=build /rootfs /
 LABEL org.opencontainers.image.title="Rekindle" \
       org.opencontainers.image.description="A Redis-compatible in-memory data server built around replication" \
       org.opencontainers.image.version="0.5.0" \
-      org.opencontainers.image.licenses="Apache-2.0 AND MIT AND GPL-2.0-only AND LGPL-2.1-or-later"
+      org.opencontainers.image.licenses="Apache-2.0 AND MIT AND GPL-2.0-only AND LGPL-2.1-or-later AND MPL-2.0"
 # In protected mode nobody outside the container would get an answer. `docker stop` kills after 10 s, so waiting for a slow replica
 # must leave time to save.
 ENV PATH=/usr/local/bin:/usr/bin:/bin \

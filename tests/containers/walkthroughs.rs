@@ -56,6 +56,12 @@ fn replicas_and_clients_speak_tls() {
 
 #[test]
 #[ignore = "runs in .ci/nightly"]
+fn an_archiver_undoes_a_flushall() {
+    follow_readme("compose/archive");
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
 fn prometheus_scrapes_a_group_and_alerts_on_its_failover() {
     let Some(mut engine) = crate::support::have("prometheus").then(Engine::start).flatten() else { return };
     // Nothing can be pulled, so this machine's Prometheus stands in for the official image.

@@ -61,6 +61,26 @@ metrics:
     enabled: false
     labels: {}
 
+# Continuous backup, by a pod of its own. docs/archive.md explains it.
+archive:
+  enabled: false
+  # s3://BUCKET/PREFIX. Empty for a folder on the archiver's volume, which does not survive the loss of all volumes.
+  destination: ""
+  # A Secret whose keys become the archiver's environment: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and if needed AWS_REGION and
+  # AWS_ENDPOINT_URL. For the role of a service account, give --cloud-credentials below instead.
+  existingSecret: ""
+  # How long moments stay restorable.
+  keep: 7d
+  # Further options of `rekindle archive run`.
+  extraArgs: []
+  # The archiver's volume. Up to 1 GB waits there while the store is away.
+  persistence:
+    size: 8Gi
+    storageClass: ""
+  # A restore in this pod needs the memory for the data.
+  resources:
+    requests: {cpu: 50m, memory: 128Mi}
+
 persistence:
   size: 8Gi
   # Empty for the default class.

@@ -84,7 +84,8 @@ impl ApiServer {
         let mut pod = set["spec"]["template"].clone();
         (pod["apiVersion"], pod["kind"]) = ("v1".into(), "Pod".into());
         pod["metadata"]["name"] = format!("{name}-0").into();
-        let claim = json!({"name": "data", "persistentVolumeClaim": {"claimName": format!("data-{name}-0")}});
+        let volume = set["spec"]["volumeClaimTemplates"][0]["metadata"]["name"].as_str().unwrap();
+        let claim = json!({"name": volume, "persistentVolumeClaim": {"claimName": format!("{volume}-{name}-0")}});
         pod["spec"]["volumes"].as_array_mut().unwrap().push(claim);
         self.create(&pod);
     }
@@ -98,6 +99,7 @@ fn installs_every_layout(api: &ApiServer) {
             api.tools.helm(&["install", &release], &format!("layout={layout},{more}")).unwrap();
             api.create_first_pod(&format!("{release}-rekindle"));
         }
+        api.create_first_pod(&format!("{layout}-full-rekindle-archiver"));
     }
 }
 

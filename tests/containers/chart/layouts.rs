@@ -287,3 +287,26 @@ fn three_voters_become_five_under_a_writer() {
     pods.expect(pods.primary(), "info replication", "...quorum_voters_up:5...");
     writer.check(&pods);
 }
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn the_archiver_follows_a_quorum_under_tls_to_a_new_primary_and_its_pod_undoes_a_flushall() {
+    let Some(mut pods) = Pods::install(&format!("archive.enabled=true,failoverAfterMs=2000,{SECURED}")) else { return };
+    pods.wait_until_ready();
+    pods.start_archiver();
+    let is_archived =
+        |pods: &Pods| pods.expect(pods.primary(), "info replication | grep archive_lag_bytes", "archive_lag_bytes:0");
+    is_archived(&pods);
+    pods.replace(pods.primary());
+    pods.expect(pods.primary(), "set greeting hello", "OK");
+    is_archived(&pods);
+    pods.expect(pods.primary(), "flushall", "OK");
+    let log = "docker exec archiver rekindle archive log /data/archive --command flushall";
+    pods.engine.expect(log, r#"... db0 "flushall""#);
+    let tls = "--cacert /etc/rekindle-tls/ca.crt --cert /etc/rekindle-tls/tls.crt --key /etc/rekindle-tls/tls.key";
+    pods.engine.run(&format!(
+        "docker exec archiver rekindle restore /data/archive --before $({log} | cut -d' ' -f2) \
+         --into rediss://rekindle-0.rekindle-pods.default.svc.cluster.local {tls}"
+    ));
+    (0..3).for_each(|ordinal| pods.expect(ordinal, "get greeting", "hello"));
+}

@@ -17,6 +17,7 @@ const LAYOUTS: [&str; 4] = ["quorum", "single", "sentinel", "cluster"];
 const EVERYTHING: &str = "auth.existingSecret=login,auth.aclSecret=users,tls.existingSecret=certificate,tls.authClients=true,\
     metrics.tokenSecret=token,metrics.serviceMonitor.enabled=true,metrics.rules.enabled=true,config=maxmemory 100mb,\
     antiAffinity=preferred,nodeSelector.disk=fast,tolerations[0].operator=Exists,imagePullSecrets[0].name=registry,\
+    archive.enabled=true,archive.destination=s3://backups/shop,archive.existingSecret=store,archive.extraArgs[0]=--virtual-hosted,\
     podLabels.team=shop,podAnnotations.team=shop,persistence.storageClass=fast,networkPolicy.from[0].podSelector.matchLabels.team=shop";
 
 /// The programs, with settings of their own: they know no cluster but the one that a test starts at `port`.
@@ -105,6 +106,8 @@ fn values_that_cannot_work_are_refused_with_their_name() {
         ("config=replicate-acl yes", "the option replicate-acl"),
         ("sharing=sometimes", "sharing"),
         ("tls.authClients=true", "needs tls.existingSecret"),
+        ("archive.enabled=true,archive.destination=s3://backups", "needs archive.existingSecret"),
+        ("archive.destination=s3://key:secret@backups", "destination"),
         ("drainSeconds=50", "terminationGracePeriodSeconds"),
     ] {
         let complaint = tools.helm(&["template", "rekindle"], values).unwrap_err();
@@ -159,4 +162,24 @@ fn a_parent_chart_switches_it_on_and_off() {
             is_enabled
         );
     }
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn the_archiver_gets_its_keys_from_a_secret_and_no_service_leads_to_it() {
+    let Some(tools) = Tools::find() else { return };
+    assert!(!tools.helm(&["template", "rekindle"], "layout=quorum").unwrap().contains("archiver"));
+    let objects = tools.render(EVERYTHING);
+    let pod =
+        &objects.iter().find(|object| object["metadata"]["name"] == "rekindle-archiver").unwrap()["spec"]["template"];
+    assert_eq!(pod["spec"]["containers"][0]["envFrom"][0]["secretRef"]["name"], "store");
+    let selects = |selector: &Value| {
+        selector.as_object().unwrap().iter().all(|(label, value)| pod["metadata"]["labels"][label] == *value)
+    };
+    let of_kind =
+        |kind: &'static str| objects.iter().filter(move |object| object["kind"] == kind).map(|object| &object["spec"]);
+    assert!(!of_kind("Service").any(|service| selects(&service["selector"])));
+    assert!(!of_kind("PodDisruptionBudget").any(|budget| selects(&budget["selector"]["matchLabels"])));
+    let admitted = of_kind("NetworkPolicy").next().unwrap()["ingress"][0]["from"].as_array().unwrap();
+    assert!(admitted.iter().any(|peer| selects(&peer["podSelector"]["matchLabels"])));
 }

@@ -110,9 +110,9 @@ impl Pods {
         format!("-e '{}={value}' ", text(&variable["name"]))
     }
 
-    fn mount(&self, mount: &Value, ordinal: usize) -> String {
+    fn mount(&self, spec: &Value, mount: &Value, ordinal: usize) -> String {
         let path = text(&mount["mountPath"]);
-        let Some(volume) = named(&self.spec()["volumes"], &mount["name"]) else {
+        let Some(volume) = named(&spec["volumes"], &mount["name"]) else {
             return format!("-v {}-{ordinal}:{path} ", text(&mount["name"]));
         };
         match volume["configMap"]["name"].as_str().or(volume["secret"]["secretName"].as_str()) {
@@ -135,7 +135,8 @@ impl Pods {
             let name = format!("{}-{ordinal}", text(&container["name"]));
             let mut options = format!("--user {}:{} ", rights["runAsUser"], rights["runAsGroup"]);
             options.extend(list(&container["env"]).iter().map(|variable| self.variable(variable, ordinal, &address)));
-            options.extend(list(&container["volumeMounts"]).iter().map(|mount| self.mount(mount, ordinal)));
+            options
+                .extend(list(&container["volumeMounts"]).iter().map(|mount| self.mount(self.spec(), mount, ordinal)));
             self.engine.run(&format!(
                 "docker run -d --name {name} {network} {options} --read-only --cap-drop ALL --no-healthcheck --entrypoint '' {} {}",
                 text(&container["image"]),
@@ -144,6 +145,22 @@ impl Pods {
             network = format!("--network container:{name}");
         }
         self.addresses.lock().unwrap().insert(ordinal, address);
+    }
+
+    /// Starts the archiver's pod, as the container `archiver`.
+    pub fn start_archiver(&self) {
+        let set = self.objects.iter().find(|object| object["metadata"]["name"] == "rekindle-archiver").unwrap();
+        let spec = &set["spec"]["template"]["spec"];
+        let (container, rights) = (&spec["containers"][0], &spec["securityContext"]);
+        let mut options = format!("--user {}:{} ", rights["runAsUser"], rights["runAsGroup"]);
+        options.extend(list(&container["env"]).iter().map(|variable| self.variable(variable, 0, "")));
+        options.extend(list(&container["volumeMounts"]).iter().map(|mount| self.mount(spec, mount, 0)));
+        self.engine.run(&format!(
+            "docker run -d --name archiver --network pods --dns-option timeout:1 --dns-option attempts:1 {options} \
+             --read-only --cap-drop ALL --no-healthcheck --entrypoint '' {} {}",
+            text(&container["image"]),
+            quoted(&container["command"])
+        ));
     }
 
     fn containers(&self, ordinal: usize) -> String {

@@ -43,6 +43,12 @@ app.kubernetes.io/name: rekindle
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 
+{{/* The archiver has another name, so that the servers' Services, budget and anti-affinity leave it out. */}}
+{{- define "rekindle.archiver" -}}
+app.kubernetes.io/name: rekindle-archiver
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end -}}
+
 {{- define "rekindle.labels" -}}
 {{ include "rekindle.selector" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}

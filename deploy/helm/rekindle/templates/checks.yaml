@@ -17,6 +17,11 @@
 {{- if and .Values.tls.authClients (not .Values.tls.existingSecret) -}}
   {{- fail "tls.authClients needs tls.existingSecret" -}}
 {{- end -}}
+{{- with .Values.archive -}}
+  {{- if and .enabled .destination (not .existingSecret) (not (has "--cloud-credentials" (.extraArgs | default list))) -}}
+    {{- fail "archive.destination needs archive.existingSecret, or --cloud-credentials in archive.extraArgs" -}}
+  {{- end -}}
+{{- end -}}
 {{- if lt (int .Values.terminationGracePeriodSeconds) (add .Values.drainSeconds 25) -}}
   {{- fail "terminationGracePeriodSeconds must be 25 more than drainSeconds, or a primary may be killed during its handover" -}}
 {{- end -}}

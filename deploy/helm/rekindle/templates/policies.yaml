@@ -24,6 +24,10 @@ spec:
     - from:
         - podSelector:
             matchLabels: {{- include "rekindle.selector" . | nindent 14 }}
+        {{- if (.Values.archive).enabled }}
+        - podSelector:
+            matchLabels: {{- include "rekindle.archiver" . | nindent 14 }}
+        {{- end }}
     - ports: [{port: 6379}, {port: 6380}, {port: 26379}, {port: 9121}, {port: 9123}]
       {{- with .Values.networkPolicy.from }}
       from: {{- toYaml . | nindent 8 }}

@@ -1,0 +1,106 @@
+{{- /* `--reuse-values` from an earlier chart has no archive. */ -}}
+{{- if (.Values.archive).enabled -}}
+{{- $name := include "rekindle.name" . -}}
+{{- $own := printf "%s-archiver" (trunc 43 $name | trimSuffix "-") -}}
+{{- $archive := .Values.archive -}}
+{{- $login := dict "secretKeyRef" (dict "name" (include "rekindle.secret" .) "key" (include "rekindle.passwordKey" .)) -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $own }}
+  labels: {{- merge (include "rekindle.archiver" . | fromYaml) (include "rekindle.labels" . | fromYaml) | toYaml | nindent 4 }}
+spec:
+  serviceName: {{ $own }}
+  replicas: 1
+  {{- /* An update then replaces a pod that keeps failing, too. */}}
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {{- include "rekindle.archiver" . | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- merge (include "rekindle.archiver" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    spec:
+      automountServiceAccountToken: {{ (.Values.serviceAccount).automountToken | default false }}
+      {{- with include "rekindle.account" . }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
+      enableServiceLinks: false
+      securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
+      {{- range $key, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" }}
+      {{- if $value }}
+      {{- dict $key $value | toYaml | nindent 6 }}
+      {{- end }}
+      {{- end }}
+      {{- with .Values.nodeAffinity }}
+      affinity:
+        nodeAffinity: {{- toYaml . | nindent 10 }}
+      {{- end }}
+      containers:
+        - name: archiver
+          image: {{ .Values.image | quote }}
+          imagePullPolicy: {{ .Values.imagePullPolicy }}
+          securityContext: {{- toYaml .Values.securityContext | nindent 12 }}
+          workingDir: /data
+          command:
+            - sh
+            - -c
+            {{- /* The archiver finds the other pods through the first one that takes a connection. */}}
+            - |
+              trap "exit 0" TERM
+              while true; do
+                for number in $(seq 0 {{ sub (include "rekindle.pods" . | int) 1 }}); do
+                  host={{ $name }}-$number.{{ include "rekindle.domain" . }}
+                  if nc -z -w 2 "$host" 6379; then exec rekindle archive run "$host:6379" "$@"; fi
+                done
+                echo "Waiting for a server"
+                sleep 2
+              done
+            - sh
+            - {{ $archive.destination | default "/data/archive" | quote }}
+            - --spool=/data/spool
+            - --keep={{ $archive.keep | default "7d" }}
+            {{- if .Values.tls.existingSecret }}
+            - --tls
+            - --cacert=/etc/rekindle-tls/ca.crt
+            - --cert=/etc/rekindle-tls/tls.crt
+            - --key=/etc/rekindle-tls/tls.key
+            {{- end }}
+            {{- range $archive.extraArgs }}
+            - {{ quote . }}
+            {{- end }}
+          env:
+            - {name: REDISCLI_AUTH, valueFrom: {{ toJson $login }}}
+            {{- if eq .Values.layout "sentinel" }}
+            - {name: REKINDLE_SENTINEL_AUTH, valueFrom: {{ toJson $login }}}
+            {{- end }}
+          {{- with $archive.existingSecret }}
+          envFrom:
+            - secretRef: {name: {{ quote . }}}
+          {{- end }}
+          resources: {{- toYaml ($archive.resources | default dict) | nindent 12 }}
+          volumeMounts:
+            - {name: archive, mountPath: /data}
+            {{- if .Values.tls.existingSecret }}
+            - {name: tls, mountPath: /etc/rekindle-tls, readOnly: true}
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      {{- $volumes := .Values.extraVolumes | default list }}
+      {{- with .Values.tls.existingSecret }}
+      {{- $volumes = append $volumes (dict "name" "tls" "secret" (dict "secretName" .)) }}
+      {{- end }}
+      volumes: {{- toYaml $volumes | nindent 8 }}
+  volumeClaimTemplates:
+    - metadata: {name: archive}
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with ($archive.persistence).storageClass }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ ($archive.persistence).size | default "8Gi" | quote }}}
+{{- end }}
