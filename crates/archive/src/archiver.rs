@@ -11,6 +11,7 @@ use crate::object::BLOCK_BYTES;
 use crate::recorder::Recorder;
 use crate::spool::{FileId, Lane, Spool};
 use crate::store::Entry;
+use crate::timeline::Timeline;
 use repl::ReplicationId;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -99,6 +100,17 @@ pub enum Break {
     Malformed,
 }
 
+/// Where a base has come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// A full sync on the shard's link to its primary. The stream goes on from it.
+    Primary,
+    /// The same on a link to a replica, whose data may be old.
+    Replica,
+    /// A connection of its own, beside the link.
+    Renewal,
+}
+
 /// How old a shard's newest base is.
 #[derive(Debug, Default)]
 struct BaseAge {
@@ -119,6 +131,8 @@ struct Shard {
     samples: VecDeque<Sample>,
     /// The end of what the store has confirmed.
     stored: Option<Position>,
+    /// The time of the last sample that the stream has reached.
+    reached_ms: i64,
     base: BaseAge,
     sync_pause_ms: i64,
     sync_at_ms: i64,
@@ -181,7 +195,7 @@ impl Archiver {
     pub fn add_shard(&mut self, now_ms: i64, shard: ShardId, route: Option<&Route>) {
         let (now_ms, mut state) = (self.set_time(now_ms), Shard::default());
         if let Some(route) = route {
-            state.recorder = Some(Recorder::new(shard, self.settings.scope, route.end(), now_ms));
+            state.recorder = Some(Recorder::new(shard, self.settings.scope, route.end(), Timeline::new(now_ms)));
             state.stored = Some(route.end());
             let earlier_bytes = route.bytes() - route.base_bytes;
             state.base =
@@ -231,13 +245,18 @@ impl Archiver {
         self.end_chain(now_ms, shard);
     }
 
-    /// A base of this size is in the store. After a full sync on the shard's link, the stream goes on from it.
-    pub fn handle_base(&mut self, now_ms: i64, shard: ShardId, base: &Base, bytes: u64, starts_chain: bool) {
+    /// A base of this size is in the store.
+    pub fn handle_base(&mut self, now_ms: i64, shard: ShardId, base: &Base, bytes: u64, origin: Origin) {
         let (now_ms, scope) = (self.set_time(now_ms), self.settings.scope);
         let state = self.shard(shard);
-        if starts_chain {
+        if origin != Origin::Renewal {
             assert!(state.recorder.is_none(), "the old chain has ended");
-            state.recorder = Some(Recorder::new(shard, scope, base.position, now_ms));
+            let timeline = if origin == Origin::Primary {
+                Timeline::from_snapshot(base.at_ms.min(now_ms))
+            } else {
+                Timeline::new(now_ms)
+            };
+            state.recorder = Some(Recorder::new(shard, scope, base.position, timeline));
             state.stored = Some(base.position);
         }
         let volume = state.recorder.as_ref().map_or((0, 0), Recorder::volume);
@@ -311,10 +330,13 @@ impl Archiver {
 
     /// Passes on the samples that the stream has reached.
     fn match_samples(&mut self, shard: ShardId) {
-        let Some(Shard { recorder: Some(recorder), samples, .. }) = self.shards.get_mut(&shard) else { return };
+        let Some(Shard { recorder: Some(recorder), samples, reached_ms, .. }) = self.shards.get_mut(&shard) else {
+            return;
+        };
         while samples.front().is_some_and(|sample| recorder.has_reached(sample.position))
             && let Some(sample) = samples.pop_front()
         {
+            *reached_ms = sample.asked_ms;
             recorder.prove(self.now_ms, sample.asked_ms, &mut self.spool);
             if let (Scope::Shard, Some(position)) = (self.settings.scope, recorder.equivalent(sample.position)) {
                 self.cutter.add(shard, Sample { position, ..sample });
@@ -347,6 +369,12 @@ impl Archiver {
             self.is_sealing_cuts = false;
             self.cutter.seal(now_ms, false, &mut self.spool);
         }
+    }
+
+    /// Whether every write from before this time has arrived. A slot that is moving needs two samples, so a cluster takes longer.
+    pub fn has_all_before(&self, at_ms: i64) -> bool {
+        let has_arrived = self.shards.values().all(|state| state.recorder.is_some() && state.reached_ms > at_ms);
+        has_arrived && (self.settings.scope == Scope::Server || self.cutter.seen_ms() > Some(at_ms))
     }
 
     /// Seals all that has arrived. The driver has closed the links, and only uploads from now on.

@@ -84,6 +84,11 @@ impl Cutter {
         self.timeline.is_timely()
     }
 
+    /// The cut in force holds every write before this time.
+    pub(crate) fn seen_ms(&self) -> Option<i64> {
+        self.current.as_ref().map(Cut::seen_ms)
+    }
+
     /// The positions that later cuts may refer to.
     pub(crate) fn positions(&self) -> impl Iterator<Item = Position> {
         let sampled = self.samples.values().flatten().map(|sample| sample.position);

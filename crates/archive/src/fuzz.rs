@@ -58,5 +58,5 @@ fn check_catalog(names: &[Name]) {
     }
     assert!(catalog.spans().iter().all(|span| span.first_ms <= span.last_ms));
     assert!(catalog.holes().len() <= names.len());
-    Upkeep::new(&catalog, i64::MAX, Policy { merge_ms: 3_600_000, keep_ms: 0 }, Vec::new());
+    Upkeep::new(&catalog, i64::MAX, Policy { merge_ms: 3_600_000, keep_ms: 0 }, Vec::new(), &[]);
 }

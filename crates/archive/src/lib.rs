@@ -29,7 +29,7 @@ pub mod store;
 mod timeline;
 pub mod upkeep;
 
-pub use archiver::{Action, Archiver, Ask, Break, Settings, ShardId};
+pub use archiver::{Action, Archiver, Ask, Break, Origin, Settings, ShardId};
 pub use cutter::{Sample, Slots};
 pub use name::{Name, Position, Scope};
 pub use repl::ReplicationId;

@@ -12,7 +12,7 @@ pub struct Span {
     pub last_ms: i64,
     /// Where the stream stands at its end. A cluster's span has no single position.
     pub end: Option<Position>,
-    /// The size of its objects in the store, without those of a cluster's shards.
+    /// The size of its objects in the store.
     pub bytes: u64,
 }
 
@@ -70,6 +70,13 @@ impl Catalog {
                 Some(span) => span.bytes += bytes,
                 None => spans.push(Span { first_ms, last_ms, end, bytes }),
             }
+        }
+        for span in spans.iter_mut().filter(|span| span.end.is_none()) {
+            let is_inside = |name: &Name| {
+                !matches!(name, Name::Cuts(_)) && (span.first_ms..=span.last_ms).contains(&name.period().last_ms)
+            };
+            span.bytes +=
+                self.entries().iter().filter(|entry| is_inside(&entry.name)).map(|entry| entry.bytes).sum::<u64>();
         }
         spans
     }

@@ -56,7 +56,7 @@ pub(crate) struct Recorder {
 
 impl Recorder {
     /// Goes on from a position that the archive has.
-    pub(crate) fn new(shard: ShardId, scope: Scope, at: Position, now_ms: i64) -> Self {
+    pub(crate) fn new(shard: ShardId, scope: Scope, at: Position, timeline: Timeline) -> Self {
         Self {
             shard,
             scope,
@@ -69,7 +69,7 @@ impl Recorder {
             first_write: None,
             is_overdue: false,
             framer: Framer::default(),
-            timeline: Timeline::new(now_ms),
+            timeline,
             draft: None,
             before_half: None,
             buffer: Vec::new(),

@@ -1,7 +1,7 @@
 //! The plan of a restore, and the reading of its objects.
 
 use crate::catalog::{Catalog, Hole, Route, Step};
-use crate::cut::Cut;
+use crate::cut::{Cut, Share};
 use crate::name::{Name, Period, Position, Scope, Segment};
 use crate::object::{Block, Damage, Reader, Record};
 use crate::store::{self, Body, Entry, Fault, Store};
@@ -433,27 +433,31 @@ impl<'a> View<'a> {
         let cuts = self.ends(None).filter(|(_, end)| end.is_none()).map(|(name, _)| name.period());
         let mut periods: Vec<Period> = cuts.filter(|period| period.first_ms <= at_ms + crate::SLACK_MS).collect();
         periods.sort_by_key(|period| period.last_ms);
-        let (mut before, mut after): (Option<Cut>, Option<Cut>) = (None, None);
+        // Each cut has the period of its object.
+        let (mut before, mut later): (Option<(Cut, Period)>, Vec<(Cut, Period)>) = (None, Vec::new());
         for period in periods.into_iter().rev() {
-            if before.as_ref().is_some_and(|cut| cut.at_ms > period.last_ms) {
+            if before.as_ref().is_some_and(|(cut, _)| cut.at_ms > period.last_ms) {
                 break;
             }
             read_cuts(self.store, period, &mut |cut| {
-                if has_write(&cut) {
-                    after = Some(after.take().filter(|first| first.at_ms <= cut.at_ms).unwrap_or(cut));
-                } else if cut.at_ms < at_ms && before.as_ref().is_none_or(|last| last.at_ms < cut.at_ms) {
-                    before = Some(cut);
+                if cut.at_ms >= at_ms || has_write(&cut) {
+                    later.extend((cut.at_ms <= at_ms + crate::SLACK_MS).then_some((cut, period)));
+                } else if before.as_ref().is_none_or(|(last, _)| last.at_ms < cut.at_ms) {
+                    before = Some((cut, period));
                 }
             })?;
         }
-        let mut cut = before.ok_or(Refusal::NotOffered(at_ms))?;
-        if let Some(after) = after.filter(|after| after.is_settled() && cut.is_settled()) {
+        let (mut cut, period) = before.ok_or(Refusal::NotOffered(at_ms))?;
+        later.sort_by_key(|(cut, _)| cut.at_ms);
+        let between = later.iter().position(|(cut, _)| has_write(cut)).map_or(&[][..], |last| &later[..=last]);
+        // Only an archiver that kept up has seen every move.
+        let is_steady = |(next, own): &(Cut, Period)| own.is_timely && next.is_settled();
+        let is_unbroken = between.first().is_some_and(|(_, own)| period.is_timely && own.first_ms <= period.last_ms);
+        if is_unbroken && cut.is_settled() && between.iter().all(is_steady) {
             for share in cut.shares.iter_mut().filter(|share| precedes(share.position)) {
-                if after
-                    .shares
-                    .iter()
-                    .any(|later| later.slots == share.slots && self.catalog.leads(write, later.position))
-                {
+                let is_same =
+                    |other: &Share| other.slots == share.slots && self.catalog.is_one_chain(write, other.position);
+                if between.iter().all(|(next, _)| next.shares.iter().any(is_same)) {
                     (share.position, share.seen_ms) = (write, at_ms);
                 }
             }

@@ -7,6 +7,9 @@ use crate::SLACK_MS;
 use crate::mutants::{Mutant, breaks};
 use crate::name::Period;
 
+/// A snapshot is allowed to be this much older than the arrival of its announcement.
+const ANNOUNCEMENT_MS: i64 = 500;
+
 /// The period of the object that is being written, and how far it can stay timely.
 #[derive(Debug)]
 pub(crate) struct Timeline {
@@ -19,6 +22,11 @@ impl Timeline {
     /// Begins late: nothing is proven yet.
     pub(crate) fn new(now_ms: i64) -> Self {
         Self { first_ms: now_ms, is_timely: false, timely_until_ms: i64::MIN }
+    }
+
+    /// Begins timely at the time of a primary's snapshot.
+    pub(crate) fn from_snapshot(at_ms: i64) -> Self {
+        Self { first_ms: at_ms, is_timely: true, timely_until_ms: at_ms + SLACK_MS - ANNOUNCEMENT_MS }
     }
 
     /// The archive has every write before `asked_ms`.

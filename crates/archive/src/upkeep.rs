@@ -13,6 +13,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 /// A merge writes no more, because a restore reads whole objects.
 const MERGED_BYTES_MAX: u64 = 64 << 20;
 
+/// A cut can use an older sample than the cut before it. So retention reads the cuts of this long after its horizon.
+const ANCHORING_MS: i64 = 5000;
+
 /// What the operator has chosen.
 #[derive(Clone, Copy, Debug)]
 pub struct Policy {
@@ -51,7 +54,9 @@ pub struct Report {
 /// One round.
 #[derive(Debug)]
 pub struct Upkeep {
+    /// The objects that are not known to be damaged, with their sizes.
     entries: BTreeMap<Name, u64>,
+    damaged: Vec<Name>,
     horizon_ms: i64,
     anchors: Vec<Position>,
     tasks: VecDeque<Task>,
@@ -107,8 +112,11 @@ fn plan_merges(mut entries: Vec<Entry>, tasks: &mut VecDeque<Task>) {
 }
 
 impl Upkeep {
-    /// Plans a round. `anchors` are the positions that the archiver still depends on.
-    pub fn new(catalog: &Catalog, now_ms: i64, policy: Policy, anchors: Vec<Position>) -> Self {
+    /// Plans a round. `anchors` are the positions that the archiver still depends on, and `damaged` what earlier rounds could not read.
+    pub fn new(catalog: &Catalog, now_ms: i64, policy: Policy, anchors: Vec<Position>, damaged: &[Name]) -> Self {
+        let listed = catalog.entries().iter().map(|entry| entry.name);
+        let damaged: Vec<Name> = listed.filter(|name| damaged.contains(name)).collect();
+        let catalog = catalog.without(&damaged);
         let mut groups: BTreeMap<(i64, &str), Vec<Entry>> = BTreeMap::new();
         for entry in catalog.entries() {
             let history = match &entry.name {
@@ -127,6 +135,7 @@ impl Upkeep {
         Self {
             entries: catalog.entries().iter().map(|entry| (entry.name, entry.bytes)).collect(),
             horizon_ms: now_ms.saturating_sub(policy.keep_ms),
+            damaged,
             anchors,
             tasks,
             verified: BTreeSet::new(),
@@ -160,6 +169,7 @@ impl Upkeep {
             Ok(()) => {}
             Err(Fault::Damaged(name, damage)) => {
                 self.entries.remove(&name);
+                self.damaged.push(*name);
                 self.report.faults.push(Fault::Damaged(name, damage));
                 if matches!(task, Task::PlanRetention) {
                     self.tasks.push_back(task);
@@ -220,53 +230,45 @@ impl Upkeep {
 
     /// Keeps the bases that the kept moments begin with, and all segments that those lead to.
     fn plan_retention(&mut self, store: &dyn Store) -> Result<(), Fault> {
-        let catalog = self.catalog();
+        let intact = self.catalog();
         // The last moment that can be restored stays, however old it is.
-        let offered = self.entries.keys().filter_map(|name| catalog.offered(name));
+        let offered = self.entries.keys().filter_map(|name| intact.offered(name));
         let last_ms = offered.map(|(period, _)| period.last_ms).max().unwrap_or(i64::MIN);
         let horizon_ms = if breaks(Mutant::LastMomentExpires) { self.horizon_ms } else { self.horizon_ms.min(last_ms) };
         let is_old = |name: &Name| name.period().last_ms < horizon_ms;
-        if !self.entries.keys().any(is_old) {
+        let mut anchors = self.anchors.clone();
+        if !self.entries.keys().chain(&self.damaged).any(is_old) {
             return Ok(());
         }
-        let mut needed: BTreeSet<Name> = BTreeSet::new();
-        let mut need = |position, by_ms| {
-            let base = catalog.base_of(position, by_ms).or_else(|| catalog.base_of(position, i64::MAX));
-            needed.extend(base.map(Name::Base));
-        };
-        for segment in catalog.segments().filter(|segment| segment.period.last_ms >= horizon_ms) {
-            // A segment that began long ago needs no base from before the horizon, if it has one inside.
-            let by_ms = segment.period.first_ms.max(horizon_ms);
-            let has_base = segment.scope == Scope::Server
-                && catalog.base_of(segment.last(), by_ms).is_some_and(|base| base.position.offset > segment.start);
-            need(if has_base { segment.last() } else { segment.first() }, by_ms);
-            need(segment.last(), i64::MAX);
-        }
-        self.anchors.iter().for_each(|anchor| need(*anchor, i64::MAX));
+        let mut lowest: BTreeMap<String, Position> = BTreeMap::new();
         for period in self.anchoring_cuts(horizon_ms) {
-            let (mut first, mut last) = (None, None);
             read_cuts(store, period, &mut |cut| {
-                first.get_or_insert_with(|| cut.clone());
-                last = Some(cut);
+                for position in cut.shares.iter().map(|share| share.position) {
+                    let known = lowest.entry(position.id.to_string()).or_insert(position);
+                    known.offset = known.offset.min(position.offset);
+                }
             })?;
-            first.iter().chain(&last).flat_map(|cut| &cut.shares).for_each(|share| need(share.position, i64::MAX));
         }
-        let is_kept_base = |name: &Name| matches!(name, Name::Base(_)) && (!is_old(name) || needed.contains(name));
-        let is_kept = |entry: &&Entry| matches!(entry.name, Name::Segment(_)) || is_kept_base(&entry.name);
-        let kept = Catalog::new(catalog.entries().iter().filter(is_kept).copied());
-        let is_expired = |name: &&Name| match name {
+        anchors.extend(lowest.into_values());
+        // An object that this release cannot read may be good for another. So it stays for as long as an intact one would.
+        let damaged = self.damaged.iter().map(|name| Entry { name: *name, bytes: 0 });
+        let all = Catalog::new(intact.entries().iter().copied().chain(damaged));
+        let (needed, seemingly_needed) =
+            (needed_bases(&intact, horizon_ms, &anchors), needed_bases(&all, horizon_ms, &anchors));
+        let is_kept_base = |name: &Name| !is_old(name) || needed.contains(name) || seemingly_needed.contains(name);
+        let is_kept = |entry: &&Entry| !matches!(entry.name, Name::Base(_)) || is_kept_base(&entry.name);
+        let kept = Catalog::new(all.entries().iter().filter(is_kept).copied());
+        let is_expired = |name: &Name| match name {
             Name::Base(_) => !is_kept_base(name),
             Name::Segment(segment) => is_old(name) && !kept.reaches(segment.last(), i64::MAX),
             Name::Cuts(_) => is_old(name),
         };
-        let expired: Vec<Name> = self.entries.keys().filter(is_expired).copied().collect();
+        let expired: Vec<Name> = all.entries().iter().map(|entry| entry.name).filter(is_expired).collect();
         if expired.iter().any(|name| !matches!(name, Name::Cuts(_))) && !breaks(Mutant::BaseUnverified) {
-            // These take the place of what is deleted. Newer bases have them to fall back on.
-            let (old, new): (Vec<Name>, Vec<Name>) =
-                needed.iter().partition(|name| name.period().last_ms <= horizon_ms);
-            old.iter()
-                .chain(new.iter().filter(|name| !has_older_base(&kept, name)))
-                .try_for_each(|name| self.verify(store, name))?;
+            // These take the place of what is deleted. The other bases have them to fall back on.
+            let kept = kept.without(&self.damaged);
+            let is_first = |name: &&Name| name.period().last_ms <= horizon_ms || !has_older_base(&kept, name);
+            needed.iter().filter(is_first).try_for_each(|name| self.verify(store, name))?;
         }
         self.plan_deletions(expired);
         Ok(())
@@ -279,7 +281,9 @@ impl Upkeep {
         let ends: BTreeSet<i64> =
             periods.iter().filter(|period| period.first_ms < period.last_ms).map(|period| period.last_ms).collect();
         let is_anchor = |period: &&Period| {
-            !ends.contains(&period.first_ms) || period.first_ms <= horizon_ms || Some(*period) == periods.last()
+            !ends.contains(&period.first_ms)
+                || period.first_ms <= horizon_ms + ANCHORING_MS
+                || Some(*period) == periods.last()
         };
         periods.iter().filter(is_anchor).filter(|_| !breaks(Mutant::CutsAnchorNothing)).copied().collect()
     }
@@ -309,4 +313,22 @@ fn is_merge_of(output: &Name, inputs: &[Name]) -> bool {
     inputs.sort();
     let Some((first, rest)) = inputs.split_first() else { return false };
     rest.iter().try_fold(*first, |name, next| joined(&name, next)) == Some(*output)
+}
+
+/// The bases that restores of the anchors, and of the moments from the horizon on, begin with.
+fn needed_bases(catalog: &Catalog, horizon_ms: i64, anchors: &[Position]) -> BTreeSet<Name> {
+    let mut needed = BTreeSet::new();
+    let mut need = |position, by_ms| {
+        let base = catalog.base_of(position, by_ms).or_else(|| catalog.base_of(position, i64::MAX));
+        needed.extend(base.map(Name::Base));
+    };
+    for segment in catalog.segments().filter(|segment| segment.period.last_ms >= horizon_ms) {
+        // A segment needs no earlier base if it has one inside that is old enough for all of its kept moments.
+        let by_ms = segment.period.first_ms.max(horizon_ms);
+        let inside = catalog.base_of(segment.last(), by_ms).filter(|base| base.position.offset > segment.start);
+        need(if inside.is_some() && segment.scope == Scope::Server { segment.last() } else { segment.first() }, by_ms);
+        need(segment.last(), i64::MAX);
+    }
+    anchors.iter().for_each(|anchor| need(*anchor, i64::MAX));
+    needed
 }

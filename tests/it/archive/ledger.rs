@@ -18,7 +18,7 @@ const KEYS: u64 = 240;
 pub const TAGS: u64 = 24;
 /// What the manual promises: a moment has every write that is this much older.
 const SLACK_MS: i64 = 2000;
-const BATCHES_PER_S: u64 = 50;
+const PAUSE: Duration = Duration::from_millis(20);
 
 pub fn key(number: u64) -> String {
     format!("{{{}}}{}", number % KEYS % TAGS, number % KEYS)
@@ -117,6 +117,7 @@ impl Router {
 #[derive(Default)]
 pub struct Ledger {
     is_cluster: bool,
+    rate: u64,
     sent: Vec<(i64, u64)>,
     acknowledged: Vec<(i64, u64)>,
     /// An error has come after the first time, and at the second the server had only so many writes.
@@ -131,10 +132,13 @@ pub struct Writer {
 }
 
 fn write(mut router: Router, rate: u64, stops: &AtomicBool, written: &AtomicU64) -> Ledger {
-    let (mut ledger, mut next) = (Ledger { is_cluster: router.is_cluster, ..Ledger::default() }, 0);
-    let (began, mut batches) = (Instant::now(), 0);
+    let (mut ledger, mut next) = (Ledger { is_cluster: router.is_cluster, rate, ..Ledger::default() }, 0);
+    let began = Instant::now();
     while !stops.load(Ordering::Relaxed) {
-        let (end, sent_ms) = (next + rate / BATCHES_PER_S, now_ms());
+        // Batches grow when the servers were away or slow, so that the average rate holds.
+        let due = (began.elapsed().as_millis() as u64 * rate / 1000).saturating_sub(written.load(Ordering::Relaxed));
+        let size = due.clamp(1, rate / 2);
+        let (end, sent_ms) = (next + size, now_ms());
         let commands: Vec<_> = (next..end)
             .map(|number| vec!["SETBIT".into(), key(number), (number / KEYS).to_string(), "1".into()])
             .collect();
@@ -144,9 +148,8 @@ fn write(mut router: Router, rate: u64, stops: &AtomicBool, written: &AtomicU64)
         if is_same_server && router.attempt(&commands).is_some() {
             next = end;
             ledger.acknowledged.push((now_ms(), next));
-            written.fetch_add(rate / BATCHES_PER_S, Ordering::Relaxed);
-            batches += 1;
-            std::thread::sleep((Duration::from_secs(batches) / BATCHES_PER_S as u32).saturating_sub(began.elapsed()));
+            written.fetch_add(size, Ordering::Relaxed);
+            std::thread::sleep(PAUSE);
         } else if !router.is_cluster {
             next = router.read().iter().sum();
             ledger.resumed.push((ledger.acknowledged.last().map_or(0, |(at_ms, _)| *at_ms), now_ms(), next));
@@ -217,6 +220,7 @@ impl Ledger {
         let list = archive.ok("archive list", &[]);
         println!("{writes} writes in {} ms, of which {} ms are offered:\n{list}", ended_ms - began_ms, offered.len());
         assert!(offered.len() as i64 > (ended_ms - began_ms) / 5, "{list}\n{}", archive.log());
+        assert!(writes * 1000 / (ended_ms - began_ms) as u64 >= self.rate * 3 / 4, "the writer was too slow");
         for _ in 0..moments {
             let at_ms = offered[random.below(offered.len() as u64) as usize];
             self.assert_holds(at_ms, &restore(&["--to", &time(at_ms)]));

@@ -114,7 +114,7 @@ fn move_key_by_key(nodes: &Nodes, key: &str, to: usize, writer: &Writer, rate: u
     ok(&nodes[from], &format!("CLUSTER SETSLOT {slot} MIGRATING {}", nodes.ids[to]));
     while let Some(key) = texts(&nodes[from].call(&["CLUSTER", "GETKEYSINSLOT", &slot, "1"])).pop() {
         ok(&nodes[from], &format!("MIGRATE 127.0.0.1 {} {key} 0 20000", nodes[to].port));
-        writer.wait_for(rate / 5);
+        writer.wait_for(rate / 8);
     }
     for node in [to, from] {
         ok(&nodes[node], &format!("CLUSTER SETSLOT {slot} NODE {}", nodes.ids[to]));

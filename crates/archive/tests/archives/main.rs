@@ -33,8 +33,7 @@ fn random_archives_restore_every_moment_that_they_offer() {
 #[test]
 fn every_planted_fault_is_found() {
     let is_found = |mutant: Mutant| {
-        // The first seeds that find each fault, so that the test is quick. Any later one will do.
-        let mut seeds = world::first_seed_for(mutant)..5000;
+        let mut seeds = 1..1000;
         let fails = |seed: &u64| {
             let run = || catch_unwind(|| World::new(*seed).run(&mut Seen::default()));
             !matches!(mutants::with(mutant, run), Ok(Ok(())))

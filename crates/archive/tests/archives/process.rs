@@ -8,7 +8,7 @@ use archive::name::Base;
 use archive::object::Writer;
 use archive::store::Entry;
 use archive::upkeep::{Policy, Upkeep};
-use archive::{Action, Archiver, Ask, Break, FileId, Name, Position, Settings, ShardId, Store};
+use archive::{Action, Archiver, Ask, Break, FileId, Name, Origin, Position, Settings, ShardId, Store};
 use base::rng::Rng;
 use std::collections::BTreeMap;
 
@@ -149,7 +149,7 @@ impl Process {
         if store.put(&Name::Base(base), bytes).is_err() {
             return self.core.handle_base_failure(now_ms, id);
         }
-        self.core.handle_base(now_ms, id, &base, len, starts_chain);
+        self.core.handle_base(now_ms, id, &base, len, if starts_chain { Origin::Primary } else { Origin::Renewal });
         if starts_chain {
             link.sent = Some(base.position);
         }
@@ -217,7 +217,7 @@ impl Process {
                 && let Ok(entries) = store.list()
             {
                 self.upkeep = Some((
-                    Upkeep::new(&Catalog::new(entries), now_ms, policy, self.core.anchors()),
+                    Upkeep::new(&Catalog::new(entries), now_ms, policy, self.core.anchors(), &[]),
                     self.core.stored(),
                 ));
             }

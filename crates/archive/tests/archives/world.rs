@@ -4,8 +4,7 @@ use crate::checker::{Broken, Checker};
 use crate::process::{Files, Process, Weather};
 use crate::source::Source;
 use crate::store::Memory;
-use archive::catalog::Catalog;
-use archive::mutants::Mutant;
+use archive::catalog::{Catalog, Hole};
 use archive::restore::Goal;
 use archive::upkeep::Policy;
 use archive::{Ask, Position, Scope, Settings, ShardId, Store};
@@ -54,12 +53,6 @@ pub struct World {
     busy_slots: u8,
     /// Moments that have been restored. They must stay restorable until retention may take them.
     promised: Vec<i64>,
-}
-
-pub fn first_seed_for(mutant: Mutant) -> u64 {
-    match mutant {
-        _ => 1,
-    }
 }
 
 impl World {
@@ -130,7 +123,7 @@ impl World {
             return;
         }
         if self.once_in(12_000) {
-            self.outage_until_ms = self.soon(12_000);
+            self.outage_until_ms = self.soon(20_000);
             let (failing, upload_ms_max) = [(100, 100), (30, 100), (10, 3000)][self.rng.below(3) as usize];
             self.store.failing.set(failing);
             self.weather.upload_ms_max = upload_ms_max;
@@ -208,8 +201,10 @@ impl World {
                 Err(Broken::Unreadable(..)) if weather.alters => Ok(false),
                 outcome => outcome.map(|()| true),
             };
-            if let Some(hole) = checker.catalog.holes().first() {
-                return Err(Broken::Hole(*hole));
+            // Two rounds at once can strand an expired segment until the next round.
+            let is_kept = |hole: &Hole| archivers.len() == 1 || hole.before.period.last_ms >= *now_ms - policy.keep_ms;
+            if let Some(hole) = checker.catalog.holes().into_iter().find(is_kept) {
+                return Err(Broken::Hole(hole));
             }
             let spans = checker.catalog.spans();
             if let Some(span) = spans.get(rng.below(spans.len().max(1) as u64) as usize) {

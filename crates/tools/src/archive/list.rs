@@ -45,7 +45,7 @@ pub fn list(place: &Place) -> Result<(), ArchiveError> {
     let mut lines = vec![format!("{:<26}{:<26}{:<14}{:<10}SIZE", "FROM", "TO", "LENGTH", "CHAIN")];
     let mut last: Option<Span> = None;
     for span in catalog.spans() {
-        lines.extend(last.filter(|last| last.last_ms < span.first_ms).map(|last| gap_line(&catalog, &last, &span)));
+        lines.extend(last.filter(|last| last.last_ms <= span.first_ms).map(|last| gap_line(&catalog, &last, &span)));
         let (from, to, length) = (time(span.first_ms), time(span.last_ms), duration(span.last_ms - span.first_ms));
         let chain = span.end.as_ref().map_or("cluster", |end| short(&end.id));
         lines.push(format!("{from:<26}{to:<26}{length:<14}{chain:<10}{}", size(span.bytes)));

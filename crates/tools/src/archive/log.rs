@@ -105,6 +105,9 @@ struct Progress {
 
 impl Progress {
     fn take(&mut self, piece: &Piece, filter: &Filter, commands: &mut Commands) -> ControlFlow<Position> {
+        if (1..piece.start.offset).contains(&self.offset) {
+            eprintln!("Gap: the archive lacks the writes from offset {} to {}", self.offset, piece.start);
+        }
         if piece.start.offset >= self.offset {
             let kept = self.db.filter(|_| piece.start.offset == self.offset);
             self.db = piece.db.map(|db| db as usize).or(kept);

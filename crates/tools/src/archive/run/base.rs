@@ -6,7 +6,7 @@ use super::source::{Post, replication_info};
 use crate::access::size;
 use archive::name::Base;
 use archive::object::{BLOCK_BYTES, Writer};
-use archive::{Name, Position};
+use archive::{Name, Origin, Position};
 use client::Info;
 use crc_fast::{CrcAlgorithm, Digest};
 use std::time::{Duration, Instant};
@@ -113,12 +113,12 @@ fn await_commit(link: &Link, position: Position) -> Result<(), End> {
 }
 
 /// Stores the snapshot that follows on the link, and tells the core of the outcome.
-pub fn store(link: &mut Link, base: &Base, starts_chain: bool) -> Result<(), End> {
+pub fn store(link: &mut Link, base: &Base, origin: Origin) -> Result<(), End> {
     let (hub, shard) = (link.hub, link.post.shard);
     let _running = hub.begin_base();
     let outcome = transfer(link, base);
     let told = hub.with_shard(shard, |core, now_ms| match outcome {
-        Ok(bytes) => core.handle_base(now_ms, shard, base, bytes, starts_chain),
+        Ok(bytes) => core.handle_base(now_ms, shard, base, bytes, origin),
         Err(_) => core.handle_base_failure(now_ms, shard),
     });
     say(format_args!(
@@ -135,7 +135,7 @@ pub fn renew(hub: &Hub, post: &Post) {
     let server = post.servers().feeder;
     let address = server.address.bracketed();
     let outcome = match hub.store.probe().map_err(End::Store).and_then(|()| Link::open(hub, post, server, None)) {
-        Ok((mut link, Answer::FullSync(base))) => store(&mut link, &base, false),
+        Ok((mut link, Answer::FullSync(base))) => store(&mut link, &base, Origin::Renewal),
         Ok((_, Answer::Continue(_))) => unreachable!("only a known position is continued"),
         Err(end) => {
             hub.with_shard(post.shard, |core, now_ms| core.handle_base_failure(now_ms, post.shard));

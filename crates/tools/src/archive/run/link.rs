@@ -6,7 +6,7 @@ use super::source::{Post, Server, replication_info};
 use crate::archive::now_ms;
 use archive::name::Base;
 use archive::store::StoreError;
-use archive::{Ask, Break, Position, ReplicationId};
+use archive::{Ask, Break, Origin, Position, ReplicationId};
 use client::{Connection, Failure, Info, Refusal};
 use std::fmt;
 use std::io::{self, ErrorKind};
@@ -89,6 +89,10 @@ impl<'a> Link<'a> {
         // Asking now would cost a full sync, or would store data that is not the primary's.
         if info.get("role") != "master" && (info.get("master_link_status") != "up" || after.is_some_and(is_behind)) {
             return Err(End::Unusable("it is a replica that is not in step with its primary".into()));
+        }
+        // Its history would lead away from the primary's, unless the next look at the source finds it promoted.
+        if info.get("role") == "master" && !server.is(&post.servers().primary) {
+            return Err(End::Unusable("it is no longer a replica".into()));
         }
         Refusal::check("replconf", session.call(&["REPLCONF", "capa", "eof", "capa", "psync2", "capa", "archiver"])?)?;
         // Valkey sends its newer types only to a version that reads them. Redis refuses the option.
@@ -217,7 +221,8 @@ fn connect<'a>(hub: &'a Hub, post: &'a Post, server: Server, after: Option<Posit
                 say(format_args!("{address} cannot go on from offset {after}. That chain ends, and a new one begins"));
             }
             hub.with_shard(shard, |core, now_ms| core.handle_full_sync(now_ms, shard)).ok_or(End::Dismissed)?;
-            base::store(&mut link, &base, true)?;
+            let origin = if link.info.get("role") == "master" { Origin::Primary } else { Origin::Replica };
+            base::store(&mut link, &base, origin)?;
             say(format_args!("Following {address} from offset {}", base.position));
         }
     }

@@ -37,10 +37,10 @@ use std::time::{Duration, Instant};
 const TICK: Duration = Duration::from_millis(50);
 const SEGMENT_MS: i64 = 1000;
 const UPLOADERS: usize = 8;
-/// After a signal the links stay for one more sample, so that the archive has all writes from before the signal.
-const LAST_SAMPLE: Duration = Duration::from_millis(600);
+/// After a signal the links stay until the writes from before it have arrived, but no longer than this.
+const LAST_WRITES_MS: u64 = 3000;
 /// Then the store gets this long. Docker kills a process after ten seconds.
-const LAST_UPLOADS: Duration = Duration::from_secs(8);
+const LAST_UPLOADS: Duration = Duration::from_secs(6);
 const SPOOL_BYTES_MIN: u64 = 1 << 20;
 
 #[derive(clap::Args, Debug)]
@@ -153,8 +153,8 @@ pub fn run(options: &Options, args: &[String]) -> Result<(), ArchiveError> {
 }
 
 fn tick(hub: &Hub, is_stopped: &dyn Fn() -> bool) -> Result<(), ArchiveError> {
-    let (mut stop_at, mut cuts_at, mut complaint) = (None, Instant::now(), Complaint::default());
-    while stop_at.is_none_or(|stop_at| Instant::now() < stop_at) {
+    let (mut signalled_ms, mut cuts_at, mut complaint) = (None, Instant::now(), Complaint::default());
+    loop {
         std::thread::sleep(TICK);
         let has_cuts = hub.with(|core, now_ms| {
             core.handle_tick(now_ms);
@@ -168,10 +168,15 @@ fn tick(hub: &Hub, is_stopped: &dyn Fn() -> bool) -> Result<(), ArchiveError> {
             complaint.raise("Some slots are not being archived, so the present cannot be restored".into());
         }
         if is_stopped() {
-            stop_at.get_or_insert(Instant::now() + LAST_SAMPLE);
+            let signalled_ms = *signalled_ms.get_or_insert_with(now_ms);
+            if hub.with(|core, _| core.has_all_before(signalled_ms)) == Some(true) {
+                return Ok(());
+            } else if now_ms().abs_diff(signalled_ms) > LAST_WRITES_MS {
+                say(format_args!("The source may have writes that have not arrived. The next start asks for them"));
+                return Ok(());
+            }
         }
     }
-    Ok(())
 }
 
 fn stop(hub: &Hub) -> Result<(), ArchiveError> {

@@ -66,8 +66,8 @@ pub fn upload(hub: &Arc<Hub>) {
 /// One round. `damaged` are the objects that earlier rounds could not read.
 fn round(hub: &Hub, policy: Policy, damaged: &mut Vec<Name>) -> Result<(), Fault> {
     let Some((stored, anchors)) = hub.with(|core, _| (core.stored(), core.anchors())) else { return Ok(()) };
-    let catalog = Catalog::new(hub.store.list()?).without(damaged);
-    let mut upkeep = Upkeep::new(&catalog, now_ms(), policy, anchors);
+    let catalog = Catalog::new(hub.store.list()?);
+    let mut upkeep = Upkeep::new(&catalog, now_ms(), policy, anchors, damaged);
     drop(catalog);
     let mut outcome = Ok(true);
     while outcome == Ok(true) && !hub.is_stopping() {
