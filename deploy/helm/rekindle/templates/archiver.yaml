@@ -53,7 +53,7 @@ spec:
               while true; do
                 for number in $(seq 0 {{ sub (include "rekindle.pods" . | int) 1 }}); do
                   host={{ $name }}-$number.{{ include "rekindle.domain" . }}
-                  if nc -z -w 2 "$host" 6379; then exec rekindle archive run "$host:6379" "$@"; fi
+                  if nc -w 2 "$host" 6379 -e true; then exec rekindle archive run "$host:6379" "$@"; fi
                 done
                 echo "Waiting for a server"
                 sleep 2
