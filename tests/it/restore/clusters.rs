@@ -5,7 +5,7 @@ use super::{Backup, LIBRARY, Run, populate, run, uri};
 use crate::it::cluster::nodes::{KEYS, Nodes, flat};
 use crate::support::client::texts;
 use crate::support::data::contents;
-use crate::support::{Folder, Product, Server, have, ours};
+use crate::support::{Folder, Product, Server, have, newest_products, ours};
 use base::slots::slot_of;
 use std::collections::BTreeSet;
 
@@ -41,6 +41,24 @@ fn data_goes_from_one_server_to_three_shards_and_from_their_backup_to_one_server
     let (running, mut started) = (ours(&[]), Server::prepare(Product::Ours, &[]));
     assert_eq!(shards.restore(running.port, &["--dry-run"], "Would write to").matches("Would read").count(), 3);
     shards.restore(running.port, &[], "Restored 2000 keys");
+    if have("redis-cli") {
+        let theirs = Folder::new();
+        let mut backup = std::process::Command::new("redis-cli");
+        assert!(
+            backup
+                .args(["--cluster", "backup", &nodes.address(0)])
+                .arg(theirs.path())
+                .output()
+                .unwrap()
+                .status
+                .success()
+        );
+        Backup { path: theirs.file("nodes.json"), folder: theirs }.restore(
+            running.port,
+            &["--replace"],
+            "Restored 2000 keys",
+        );
+    }
     shards.start(&started.folder.file(""), &[]).expect(true, "Restored 2000 keys");
     started.restart();
     for server in [&running, &started] {
@@ -60,6 +78,7 @@ fn data_goes_from_one_server_to_three_shards_and_from_their_backup_to_one_server
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_restore_follows_slots_that_move_meanwhile() {
     let source = ours(&[]);
     // Database 0 is written in batches of some thousand keys, and each has keys of both slots.
@@ -88,4 +107,23 @@ fn a_restore_follows_slots_that_move_meanwhile() {
     assert_eq!(keys(&nodes.all), keys([&source]));
     let count = |node: &Server, slot: u16| node.int(&["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()]);
     assert!(count(to, moved) >= 3000 && count(to, open) > 0, "{}", flat(&from.call(&["INFO", "errorstats"])));
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_shard_fails_over_in_the_middle_of_a_restore() {
+    let (source, backup) = populated();
+    for product in [Product::Ours].into_iter().chain(newest_products()) {
+        let mut nodes = Nodes::form(product, &[0], &[]);
+        nodes.set("cluster-node-timeout", "2000");
+        let gate = Gate::before(nodes.all[0].port, 20_000);
+        let restore = backup.start(&uri(gate.port), &["--replace"]);
+        gate.wait();
+        nodes.all[0].kill();
+        gate.open();
+        nodes.wait_for_primary(3);
+        restore.expect(true, "Restored 2000 keys");
+        assert_eq!(keys(nodes.running()), keys([&source]), "{product:?}");
+        assert_eq!(nodes.all[3].int(&["FCALL", "one", "0"]), 1);
+    }
 }

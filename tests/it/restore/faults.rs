@@ -5,7 +5,7 @@ use super::{Backup, populate, run, uri};
 use crate::it::quorum::Voters;
 use crate::support::data::contents;
 use crate::support::sentinel::{Group, NAME, Sentinel};
-use crate::support::{PATIENCE, Product, Server, ours, products, wait_until};
+use crate::support::{PATIENCE, Product, Server, have, ours, products, wait_until};
 
 /// A restore of [`two_batches`] has sent a part of its first batch after so many bytes, and a part of its second after so many.
 const IN_FIRST_BATCH: usize = 20_000;
@@ -106,6 +106,7 @@ fn a_sentinel_leads_to_the_primary_and_all_servers_have_the_data_at_the_end() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_commit_quorum_takes_a_restore_through_an_election() {
     let (source, backup) = two_batches();
     let mut group = Voters::start(&["--quorum-failover-after", "500"]);
@@ -118,4 +119,39 @@ fn a_commit_quorum_takes_a_restore_through_an_election() {
     restore.expect(true, "Restored 1001 keys");
     let primary = group.0.iter().find(|server| server.launched() && server.info("role") == "master").unwrap();
     assert_same(&source, primary);
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn requests_that_a_stall_has_delayed_do_not_run_after_they_were_sent_again() {
+    let ((source, backup), target) = (two_batches(), ours(&[]));
+    let gate = Gate::before(target.port, IN_SECOND_BATCH);
+    let restore = backup.start(&uri(gate.port), &["--timeout", "3"]);
+    gate.wait();
+    gate.admit_others();
+    restore.expect(true, "Restored 1001 keys");
+    gate.open();
+    wait_until(PATIENCE, || target.number("connected_clients") == 1);
+    assert_same(&source, &target);
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_primary_that_the_sentinels_have_replaced_meanwhile_does_not_keep_the_only_copy() {
+    if !have("redis-server") {
+        return;
+    }
+    let (source, backup) = two_batches();
+    let group = Group::start(Product::Ours, 1, &[]);
+    let sentinel = Sentinel::start(Product::Redis, &group.watched(1, 600_000, ""));
+    sentinel.wait_to_know(1, 0);
+    let gate = Gate::before(group.0[0].port, IN_FIRST_BATCH);
+    let restore = backup.start(&uri(gate.port), &[]);
+    gate.wait();
+    // Redis's sentinel promotes the replica, and the old primary takes writes for some more seconds.
+    wait_until(PATIENCE, || sentinel.client().text(&["SENTINEL", "FAILOVER", NAME]) == "OK");
+    sentinel.wait_for_switch_from(group.0[0].port);
+    gate.open();
+    restore.expect(true, "Beginning again");
+    assert_same(&source, &group.0[1]);
 }

@@ -12,6 +12,8 @@ struct State {
     passed: AtomicUsize,
     limit: AtomicUsize,
     is_holding: AtomicBool,
+    /// The limit applies only to connections that wait already.
+    admits_others: AtomicBool,
 }
 
 /// Its threads end when it is dropped.
@@ -56,6 +58,11 @@ impl Gate {
         self.state.limit.store(limit, SeqCst);
     }
 
+    /// What is held stays so, and all else passes.
+    pub fn admit_others(&self) {
+        self.state.admits_others.store(true, SeqCst);
+    }
+
     pub fn open(&self) {
         self.raise(usize::MAX);
     }
@@ -74,7 +81,8 @@ fn pass(mut client: &TcpStream, mut server: &TcpStream, state: &Weak<State>) -> 
     loop {
         let len = client.read(&mut bytes).ok().filter(|len| *len > 0)?;
         let end = state.upgrade()?.passed.fetch_add(len, SeqCst) + len;
-        while end > state.upgrade()?.limit.load(SeqCst) {
+        let is_exempt = state.upgrade()?.admits_others.load(SeqCst);
+        while !is_exempt && end > state.upgrade()?.limit.load(SeqCst) {
             state.upgrade()?.is_holding.store(true, SeqCst);
             std::thread::sleep(Duration::from_millis(2));
         }
