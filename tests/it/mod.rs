@@ -5,6 +5,8 @@
 //! and pass, or fail where the environment has `REQUIRE_PEERS=1`.
 
 mod admin;
+pub mod archive;
+mod archivers;
 mod causes;
 mod cli_cluster;
 mod cli_terminal;
@@ -57,7 +59,7 @@ mod positions;
 mod primary_port;
 mod process;
 mod protocol;
-mod quorum;
+pub mod quorum;
 mod quorum_options;
 mod rdb_files;
 mod read_back;
@@ -67,6 +69,7 @@ mod replicas;
 mod replication_log;
 mod reply_shapes;
 mod restart_guards;
+mod restore;
 mod rewritten;
 mod rolling_restarts;
 mod saving;
