@@ -100,9 +100,11 @@ impl aof::Replay for Rebuild<'_> {
     }
 
     fn commands(&mut self, db: usize, commands: &[Args]) -> Result<(), (usize, Refusal)> {
-        // A base of commands has no PING but the shared table at its start and the quorum's record at its end.
-        let is_shared_table = |args: &Args| args.get(1).is_some_and(|record| record.starts_with(shared::MAGIC));
-        self.base_db = commands.last().is_some_and(|last| last[0] == *b"PING" && !is_shared_table(last)).then_some(db);
+        // A base of commands has no PING but the shared table and the deviation at its start, and the quorum's record at its end.
+        let starts = [shared::MAGIC, engine::store::deviation::PREFIX.as_bytes()];
+        let is_of_start =
+            |args: &Args| args.get(1).is_some_and(|record| starts.iter().any(|start| record.starts_with(start)));
+        self.base_db = commands.last().is_some_and(|last| last[0] == *b"PING" && !is_of_start(last)).then_some(db);
         self.has_undated = self.last_s.is_none();
         self.options.delay_commands(commands.len());
         self.replayer.run(db, commands).map_err(|(index, error)| match error {

@@ -62,7 +62,7 @@ impl Data for Mirror {
 
     fn applied(&self) -> Result<Applied, Reason> {
         let history = History::parse(HISTORY.as_bytes()).expect("it is an ID");
-        Ok(Applied { position: Position { history, offset: 5 }, is_in_group: false })
+        Ok(Applied { position: Position { history, offset: 5 }, deviation: 0, is_in_group: false })
     }
 
     fn user_removals(&self) -> u64 {

@@ -67,7 +67,7 @@ fn a_local_read_has_the_reply_of_the_primary_in_both_protocols() {
     ] {
         assert!(!matches!(writer.call(&words(line)), Value::Error(_)), "{line}");
     }
-    let reads = "GET s,GET missing,GET long,GET h,MGET s missing t,GETRANGE s 1 x,STRLEN t,BITCOUNT s,LCS s t IDX,EXISTS s s missing,TYPE z,\
+    let reads = "GET s,GET missing,GET long,GET h,MGET s missing t,GETRANGE s 1 x,STRLEN t,BITCOUNT s,EXISTS s s missing,TYPE z,\
         PEXPIRETIME t,HGETALL h,HMGET h a c,HPEXPIRETIME h FIELDS 2 a b,LRANGE l 0 -1,LPOS l c,SMEMBERS set,SINTER set other,\
         SINTERCARD 2 set other,ZRANGE z 0 -1 WITHSCORES,ZSCORE z a,ZUNION 2 z set WITHSCORES,GEODIST g palermo catania km,XRANGE x - +";
     for protocol in ["2", "3"] {
@@ -164,11 +164,77 @@ fn what_is_in_doubt_is_relayed() {
     let counts = || [replica.number("local_reads"), replica.number("relayed_reads")];
     let before = counts();
     assert_eq!((session.text(&["GET", "k"]), counts()), ("v".into(), before));
+}
 
-    replica.ok(&["CONFIG", "SET", "primary-port-reads", "local", "replica-read-only", "no"]);
-    local(replica, &mut session, "GET k");
-    replica.ok(&["SET", "k", "the replica's own"]);
-    assert_eq!(text(&relayed_for("replica", replica, &mut session, "GET k")), "v");
+/// Gives a replica its primary's data again.
+fn sync_fully(replica: &Server, primary: &Server) {
+    replica.ok(&words("REPLICAOF NO ONE"));
+    replica.ok(&words("SET forces a-full-sync"));
+    replica.follow(primary);
+}
+
+#[test]
+fn each_change_that_is_in_no_stream_ends_local_reads_until_a_full_sync() {
+    let nodes = local_group(1, &["--enable-debug-command", "yes", "--replica-read-only", "no"]);
+    let (primary, replica) = (&nodes[0], &nodes[1]);
+    let unreplicated = "redis.set_repl(redis.REPL_NONE);redis.call('INCR','k')";
+    let changes: [&dyn Fn(); 5] = [
+        &|| replica.ok(&words("SET k own")),
+        &|| _ = primary.call(&["EVAL", unreplicated, "0"]),
+        &|| primary.ok(&words("DEBUG POPULATE 2")),
+        &|| {
+            primary.ok(&["SAVE"]);
+            primary.call(&words("INCR k"));
+            primary.ok(&words("DEBUG RELOAD NOSAVE"));
+        },
+        &|| {
+            replica.ok(&words("CONFIG SET replica-ignore-maxmemory no maxmemory-policy allkeys-random maxmemory 1"));
+            wait_until(PATIENCE, || replica.int(&["DBSIZE"]) == 0);
+            replica.ok(&words("CONFIG SET maxmemory 0"));
+        },
+    ];
+    let read = "MGET k key:1";
+    for change in changes {
+        let mut session = replica.session();
+        assert_eq!(local(replica, &mut session, read), primary.call(&words(read)));
+        change();
+        assert_eq!(relayed_for("replica", replica, &mut session, read), primary.call(&words(read)));
+        sync_fully(replica, primary);
+    }
+}
+
+#[test]
+fn a_replicas_own_write_is_known_after_a_restart_down_a_chain_and_after_its_promotion() {
+    let files: [&[&str]; 3] = [&[], &["--appendonly", "yes"], &["--appendonly", "yes", "--aof-use-rdb-preamble", "no"]];
+    for files in files {
+        let primary = Node::start(&LOCAL);
+        primary.ok(&words("SET k good"));
+        let clean = Node::replica_of(&primary, &LOCAL);
+        let mut own = Node::replica_of(&primary, &[&LOCAL, files, &["--replica-read-only", "no"]].concat());
+        let has_files = |server: &Server| {
+            ["aof_rewrite_in_progress", "aof_rewrite_scheduled"].map(|field| server.number(field)) == [0; 2]
+        };
+        wait_until(PATIENCE, || has_files(&own));
+        own.ok(&words("SET k own"));
+        if files.len() > 2 {
+            own.call(&["BGREWRITEAOF"]);
+            wait_until(PATIENCE, || has_files(&own));
+        }
+        own.server.shutdown(&["SAVE"]);
+        own.server.restart();
+        own.wait_for_link();
+        assert_eq!(own.text(&words("GET k")), "own", "{files:?}");
+        let chained = Node::replica_of(&own, &LOCAL);
+        for replica in [&own, &chained] {
+            assert_eq!(text(&relayed_for("replica", replica, &mut replica.session(), "GET k")), "good");
+        }
+        primary.hand_over(&own);
+        assert_eq!(text(&local(&chained, &mut chained.session(), "GET k")), "own");
+        for replica in [&primary, &clean] {
+            replica.wait_for_link();
+            assert_eq!(text(&relayed_for("replica", replica, &mut replica.session(), "GET k")), "own");
+        }
+    }
 }
 
 #[test]

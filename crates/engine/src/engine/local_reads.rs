@@ -24,7 +24,7 @@ const EXPIRY_MARGIN_MS: i64 = 100;
 
 /// The reads whose replies follow from the values of the keys that they name. Any other is relayed, so a new command is safe by default.
 const READS_OF_VALUES: &str = "bitcount bitfield_ro bitpos digest geodist geohash geopos georadius_ro georadiusbymember_ro geosearch get \
-    getbit getrange hexists hexpiretime hget hgetall hlen hmget hpexpiretime hstrlen lcs lindex llen lpos lrange mget scard sdiff sinter \
+    getbit getrange hexists hexpiretime hget hgetall hlen hmget hpexpiretime hstrlen lindex llen lpos lrange mget scard sdiff sinter \
     sintercard sismember smembers smismember strlen substr sunion xlen xrange xrevrange zcard zcount zdiff zinter zintercard zlexcount \
     zmscore zrange zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscore zunion";
 /// The same for the reads that do not count as an access to their keys.
@@ -64,13 +64,13 @@ impl Engine {
         }
     }
 
-    /// Whether the data and the users are those of the primary, as of the stream's offset.
+    /// Whether the data is at rest, and the users are those of the primary as of the stream's offset.
     ///
     /// # Errors
-    /// Why they may not be.
+    /// Why not.
     pub fn may_read_locally(&self) -> Result<(), Reason> {
         let is_changing = Conditions::LOADING | Conditions::ASYNC_LOADING | Conditions::RECEIVING | Conditions::SCRIPT;
-        if self.conditions.any(is_changing | Conditions::NO_QUORUM) || self.store.has_own_changes {
+        if self.conditions.any(is_changing | Conditions::NO_QUORUM) {
             return Err(Reason::Replica);
         }
         self.has_group_rights()

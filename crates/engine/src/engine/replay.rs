@@ -92,6 +92,7 @@ impl Replayer {
     pub fn start_from(&mut self, loaded: Loaded) {
         self.engine.config_entry = loaded.replication.and_then(|position| position.quorum);
         self.engine.store.replace_data(loaded.keyspace);
+        self.engine.store.deviation = crate::store::deviation::Deviation::adopted(loaded.deviation);
         self.engine.replace_shared(&loaded.shared);
         self.engine.scripts.replace_functions(loaded.functions);
     }
@@ -160,6 +161,7 @@ impl Replayer {
             keyspace,
             functions,
             shared: self.engine.sharing.table().clone(),
+            deviation: self.engine.store.deviation.number(),
             expired: 0,
             expired_names: Vec::new(),
             empty: 0,

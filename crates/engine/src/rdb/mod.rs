@@ -18,6 +18,7 @@ pub use save::{SaveOptions, write_snapshot, write_value};
 
 use crate::rdb::quorum::{AUX_RECORD, record_of};
 use crate::scripts::LoadedLibraries;
+use crate::store::deviation;
 use base::intset::Intset;
 use base::kind::KeyKind;
 use base::listpack::{Listpack, has_disputed};
@@ -38,6 +39,8 @@ use std::time::{Duration, Instant};
 const AUX_OPEN_SLOTS: &str = "cluster-slot-states";
 /// The aux field with the record of the users and options that the group shares.
 const AUX_SHARED: &[u8] = b"rekindle-shared";
+/// The aux field of a [deviation] other than 0.
+const AUX_DEVIATION: &[u8] = b"rekindle-deviation";
 /// The aux field of a base whose incremental files hold no command that failed on a read-only replica.
 const AUX_CHECKED: &str = "rekindle-checked";
 /// The aux field of a snapshot that the append-only file covered when it was taken. Redis and Valkey skip it.
@@ -183,6 +186,8 @@ pub struct Loaded {
     pub functions: LoadedLibraries,
     /// The users and options that the group shares.
     pub shared: shared::Table,
+    /// The number of its [deviation].
+    pub deviation: u64,
     /// How long it took, milliseconds.
     pub took_ms: u64,
 }
@@ -274,6 +279,7 @@ pub struct Loader {
     replication: (Option<String>, Option<u64>),
     record: Option<String>,
     shared: shared::Table,
+    deviation: u64,
     stream_db: usize,
     aux: Vec<(String, String)>,
     functions: LoadedLibraries,
@@ -298,6 +304,7 @@ impl Loader {
             replication: (None, None),
             record: None,
             shared: shared::Table::default(),
+            deviation: 0,
             stream_db: 0,
             aux: Vec::new(),
             functions: LoadedLibraries::default(),
@@ -328,6 +335,7 @@ impl Loader {
             aux: self.aux,
             functions: self.functions,
             shared: self.shared,
+            deviation: self.deviation,
             took_ms: 0,
         }
     }
@@ -416,6 +424,7 @@ impl Visitor for Loader {
                 // Tools print the other fields, and this one has hashes of passwords.
                 return Ok(());
             }
+            AUX_DEVIATION => self.deviation = deviation::parse(value),
             AUX_RECORD => {
                 self.record = record_of(value);
                 // A voter's data must be exactly the stream, so only its primary removes keys.

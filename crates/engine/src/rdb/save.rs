@@ -1,8 +1,8 @@
 //! Writes a snapshot as an RDB file, entry by entry, on any thread.
 
 use super::{
-    ACCESS_MASK, AUX_APPENDED, AUX_CHECKED, AUX_OPEN_SLOTS, AUX_SHARED, AccessKind, CancelToken, Position, access_kind,
-    backlen_for, delay, version_for,
+    ACCESS_MASK, AUX_APPENDED, AUX_CHECKED, AUX_DEVIATION, AUX_OPEN_SLOTS, AUX_SHARED, AccessKind, CancelToken,
+    Position, access_kind, backlen_for, delay, version_for,
 };
 use crate::rdb::quorum::AUX_RECORD;
 use crate::scripts::Functions;
@@ -53,6 +53,8 @@ pub struct SaveOptions {
     pub(crate) functions: Vec<Box<[u8]>>,
     /// The record of the users and options that the group shares.
     pub shared: Option<Arc<[u8]>>,
+    /// The number of the data's deviation.
+    pub deviation: u64,
     /// The value of [`AUX_OPEN_SLOTS`].
     open_slots: String,
 }
@@ -77,6 +79,7 @@ impl SaveOptions {
             key_delay: config.rdb_key_save_delay.get(),
             cancel: None,
             shared: None,
+            deviation: store.deviation.for_snapshot(),
             open_slots: String::new(),
         }
     }
@@ -124,6 +127,9 @@ fn write_all(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOptions) -> 
     }
     if let Some(record) = &options.shared {
         writer.aux(AUX_SHARED, record)?;
+    }
+    if options.deviation != 0 {
+        writer.aux(AUX_DEVIATION, crate::store::deviation::text(options.deviation).as_bytes())?;
     }
     if !options.open_slots.is_empty() {
         writer.aux(AUX_OPEN_SLOTS.as_bytes(), options.open_slots.as_bytes())?;

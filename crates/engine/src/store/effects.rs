@@ -450,6 +450,13 @@ impl Stream {
         self.selected = Some(db);
     }
 
+    /// Gives the append-only file alone a command that needs no database.
+    pub(super) fn tell_file(&mut self, words: &[&[u8]]) {
+        let mut command = Vec::new();
+        resp::encode_command(&mut command, words.iter().copied());
+        self.send(Route::Local, 0, &command);
+    }
+
     #[inline]
     fn send(&mut self, route: Route, db: usize, bytes: &[u8]) {
         match route {

@@ -140,7 +140,9 @@ impl Store {
         let Some(entry) = self.remove(key) else { return false };
         self.current_mut().discard(entry);
         self.stats.evicted += 1;
-        self.has_own_changes |= self.is_replica;
+        if self.is_replica {
+            self.deviate();
+        }
         self.removals.note(&self.keyspace, key);
         self.tell_observers(self.db, key, false);
         self.notify(Classes::EVICTED, "evicted", key);

@@ -95,7 +95,6 @@ impl Store {
     /// remembered, since no primary will ever say that they are gone.
     #[cold]
     pub fn remember_own_expiring(&mut self, db: usize, request: &[u8]) {
-        self.has_own_changes = true;
         let Ok(Some((resp::Value::Array(words), _))) = resp::parse_value(request) else { return };
         for key in words.iter().filter_map(resp::Value::as_bytes) {
             let expiry = self.keyspace.db(db).get(key).and_then(EntryRef::expire_at);

@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tracking::Tracking;
 
 pub mod defrag;
+pub mod deviation;
 pub mod digest;
 pub mod effects;
 pub mod events;
@@ -112,8 +113,8 @@ pub struct Store {
     pub frozen: bool,
     /// On a replica that takes writes: the names of keys that its own clients gave a time, with that time, by database.
     pub own_expiring: BTreeMap<usize, Db>,
-    /// As a replica this server has changed its data by itself, since that was last replaced.
-    pub(crate) has_own_changes: bool,
+    /// The changes that are in no replication stream.
+    pub deviation: deviation::Deviation,
     /// DEBUG SET-ACTIVE-EXPIRE.
     pub active_expire: bool,
     /// DEBUG SET-SKIP-CHECKSUM-VALIDATION: checksums of payloads and files are not looked at.
@@ -201,7 +202,7 @@ impl Store {
             no_touch: false,
             frozen: false,
             own_expiring: BTreeMap::new(),
-            has_own_changes: false,
+            deviation: deviation::Deviation::default(),
             active_expire: true,
             skip_checksums: false,
             fx: Effects::default(),
@@ -624,12 +625,32 @@ impl Store {
     pub(crate) fn record_effects(&mut self, db: usize, request: &[u8]) -> bool {
         #[cfg(debug_assertions)]
         self.audited.note(&self.fx);
-        if self.fx.dirty > 0 && self.is_replica && !self.from_primary {
-            self.remember_own_expiring(db, request);
+        if self.fx.dirty > 0
+            && (self.is_replica || self.propagation.route != effects::Route::Stream)
+            && !self.from_primary
+        {
+            self.note_own_change(db, request);
         }
         let has_written = !self.from_primary && self.propagation.record(&mut self.fx, db, request);
         self.fx.clear();
         has_written
+    }
+
+    /// A client has changed a replica, or a script has kept a change from the replicas.
+    #[cold]
+    fn note_own_change(&mut self, db: usize, request: &[u8]) {
+        self.deviate();
+        if self.is_replica {
+            self.remember_own_expiring(db, request);
+        }
+    }
+
+    /// The data gets a change that is in no replication stream.
+    #[cold]
+    pub fn deviate(&mut self) {
+        if self.deviation.grow(&mut self.rng) {
+            self.propagation.tell_file(&[b"PING", &deviation::record(self.deviation.number())]);
+        }
     }
 
     /// Tells those who watch a key of the current database, or have read it and track it.

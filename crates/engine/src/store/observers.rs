@@ -141,7 +141,6 @@ impl Store {
         (0..databases).for_each(|db| self.touch_all_watchers(db, None));
         self.keyspace.replace(data);
         self.own_expiring.clear();
-        self.has_own_changes = false;
         for db in 0..databases {
             self.touch_all_watchers(db, None);
             self.signal_all(db);

@@ -37,6 +37,8 @@ pub struct Applied {
     pub position: Position,
     /// The data has the record of a commit quorum, so some of it may never commit.
     pub is_in_group: bool,
+    /// It stands for the changes of the data that are in no stream; 0 for none.
+    pub deviation: u64,
 }
 
 /// Why a read is relayed.
@@ -54,7 +56,7 @@ pub enum Reason {
     Users,
     /// The stream, or its commit, has not come in time.
     Lag,
-    /// The replica is loading, has no link, or has changes of its own.
+    /// The replica is loading, has no link, or its data deviates from the primary's.
     Replica,
     /// The primary does not answer questions: it is another product, is unreachable, or is handing its role over.
     Primary,

@@ -33,6 +33,8 @@ pub struct ReadOffset {
     pub position: Position,
     /// The primary leads a commit quorum, which has committed exactly that much.
     pub is_committed: bool,
+    /// See [`Applied::deviation`].
+    pub deviation: u64,
     /// The primary's clock, Unix milliseconds.
     pub unix_ms: i64,
 }
@@ -107,6 +109,9 @@ pub struct ReadGate<T> {
     asked: VecDeque<Question<T>>,
     answered: VecDeque<Answered<T>>,
     held: Vec<Held<T>>,
+    /// The questions that have left for held replies alone since the last reply was held, and when the next one may.
+    retries: u32,
+    retry_ms: i64,
     /// What the last answer has called committed.
     committed: Option<Position>,
     changes: Changes,
@@ -127,6 +132,8 @@ impl<T> Default for ReadGate<T> {
             asked: VecDeque::new(),
             answered: VecDeque::new(),
             held: Vec::new(),
+            retries: 0,
+            retry_ms: 0,
             committed: None,
             changes: Changes::default(),
             doubt: None,
@@ -169,9 +176,15 @@ impl<T: Copy> ReadGate<T> {
     /// Whether a question leaves now. It serves all readers so far, and no later one (rule 28).
     pub fn ask(&mut self, now_ms: i64) -> bool {
         let is_check_due = self.wants_check && now_ms >= self.check_ms;
-        let is_due = !self.unasked.is_empty() || self.asked.is_empty() && (is_check_due || !self.held.is_empty());
+        let is_retry_due = !self.held.is_empty() && now_ms >= self.retry_ms;
+        let is_due = !self.unasked.is_empty() || self.asked.is_empty() && (is_check_due || is_retry_due);
         if !is_due || self.asked.len() == QUESTIONS_MAX {
             return false;
+        }
+        if is_retry_due {
+            // A commit mostly takes one round trip. A primary that needs longer has trouble enough without a stream of questions.
+            self.retry_ms = now_ms + (1 << self.retries.min(6)) / 4;
+            self.retries += 1;
         }
         (self.wants_check, self.check_ms) = (false, now_ms + CHECK_MS);
         let readers = core::mem::replace(&mut self.unasked, self.spare.pop().unwrap_or_default());
@@ -268,6 +281,7 @@ impl<T: Copy> ReadGate<T> {
         if !permit.needs_commit || covers(self.committed, shown) || breaks(Mutant::ReadsShowUncommitted) {
             return true;
         }
+        (self.retries, self.retry_ms) = (0, now_ms);
         self.held.push(Held { reader, shown, since_ms: now_ms });
         false
     }
@@ -281,6 +295,7 @@ impl<T: Copy> ReadGate<T> {
             waiting.map(|question| question.asked_ms + ANSWER_MS),
             self.answered.front().map(|first| first.answered_ms + STREAM_MS),
             self.held.first().map(|held| held.since_ms + COMMIT_MS),
+            (!self.held.is_empty() && self.asked.is_empty()).then_some(self.retry_ms),
             (self.wants_check && self.asked.is_empty()).then_some(self.check_ms),
         ];
         deadlines.into_iter().flatten().min()
@@ -330,7 +345,7 @@ impl<T: Copy> ReadGate<T> {
 /// Rule 29: whether the readers of an answered question may run, have to wait for the stream, or are relayed.
 fn judge<T>(now_ms: i64, answered: &Answered<T>, applied: Applied) -> Result<Option<Permit>, Reason> {
     let Answered { question, answer, answered_ms } = answered;
-    if answer.position.history != applied.position.history {
+    if answer.position.history != applied.position.history || answer.deviation != applied.deviation {
         return Err(Reason::Replica);
     }
     // The group was founded after the answer, or has ended in a part of the stream that has not arrived.

@@ -45,7 +45,7 @@ impl Data for Replica {
     }
 
     fn applied(&self) -> Result<Applied, Reason> {
-        Ok(Applied { position: at(self.stream.len() as u64), is_in_group: self.is_in_group })
+        Ok(Applied { position: at(self.stream.len() as u64), deviation: 0, is_in_group: self.is_in_group })
     }
 
     fn user_removals(&self) -> u64 {
@@ -222,7 +222,7 @@ impl World {
                     self.told += (args.len() - 3) / 2;
                     let (position, is_committed) = (at(self.committed as u64), self.replica.is_in_group);
                     encode_reply(
-                        &Ok((ReadOffset { position, is_committed, unix_ms: 0 }, self.terms.clone())),
+                        &Ok((ReadOffset { position, is_committed, deviation: 0, unix_ms: 0 }, self.terms.clone())),
                         &mut out,
                     );
                 }
@@ -423,8 +423,8 @@ fn the_primary_hears_of_the_last_accesses_too_and_of_a_bounded_number_at_once() 
 #[test]
 fn a_lagging_replica_relays_at_once_until_it_has_caught_up() {
     let mut gate = ReadGate::default();
-    let answer = |offset| Ok(ReadOffset { position: at(offset), is_committed: false, unix_ms: 0 });
-    let applied = |offset| Ok(Applied { position: at(offset), is_in_group: false });
+    let answer = |offset| Ok(ReadOffset { position: at(offset), is_committed: false, deviation: 0, unix_ms: 0 });
+    let applied = |offset| Ok(Applied { position: at(offset), deviation: 0, is_in_group: false });
     assert_eq!((gate.wait(0, 'a'), gate.ask(0)), (Ok(()), true));
     gate.answered(1, answer(10));
     gate.advance(1, applied(9));
@@ -441,10 +441,30 @@ fn a_lagging_replica_relays_at_once_until_it_has_caught_up() {
 }
 
 #[test]
+fn a_held_reply_asks_ever_more_rarely_and_is_relayed_in_the_end() {
+    let (mut gate, mut now_ms, mut questions) = (ReadGate::default(), 0, 0);
+    assert_eq!(gate.wait(0, ()), Ok(()));
+    let last = loop {
+        while gate.ask(now_ms) {
+            questions += 1;
+            gate.answered(now_ms, Ok(ReadOffset { position: at(9), is_committed: true, deviation: 0, unix_ms: 0 }));
+        }
+        gate.advance(now_ms, Ok(Applied { position: at(10), deviation: 0, is_in_group: true }));
+        match gate.poll() {
+            Some(Step::Run((), permit)) => assert!(!gate.may_reply(now_ms, (), permit, gate.last_change(0))),
+            Some(step) => break step,
+            None => now_ms = gate.deadline_ms().unwrap(),
+        }
+    };
+    assert_eq!((last, now_ms), (Step::Relay((), Reason::Lag), 100));
+    assert!((4..20).contains(&questions), "{questions}");
+}
+
+#[test]
 fn an_offset_counts_only_within_its_history() {
     let other = |offset| Position { history: History::parse(&[b'f'; 40]).unwrap(), offset };
-    let answer = |position| Ok(ReadOffset { position, is_committed: true, unix_ms: 0 });
-    let applied = Ok(Applied { position: at(10), is_in_group: true });
+    let answer = |position| Ok(ReadOffset { position, is_committed: true, deviation: 0, unix_ms: 0 });
+    let applied = Ok(Applied { position: at(10), deviation: 0, is_in_group: true });
     let mut gate = ReadGate::default();
     assert_eq!((gate.wait(0, 'a'), gate.ask(0)), (Ok(()), true));
     gate.answered(0, answer(at(9)));
@@ -469,7 +489,7 @@ fn an_answer_survives_its_encoding_and_nothing_else_is_taken_for_one() {
     };
     let local_users = vec![(Trust::LoggedIn, b"admin".to_vec()), (Trust::Nobody, vec![0xff])];
     let terms = Terms { idle_ms: 3000, wants_accesses: true, user_removals: 2, local_users };
-    let answer = ReadOffset { position: at(77), is_committed: true, unix_ms: 1_700_000_000_000 };
+    let answer = ReadOffset { position: at(77), is_committed: true, deviation: u64::MAX, unix_ms: 1_700_000_000_000 };
     for reply in Reason::ALL.map(Err).into_iter().chain([Ok((answer, terms))]) {
         let mut out = Out::default();
         encode_reply(&reply, &mut out);
@@ -478,9 +498,9 @@ fn an_answer_survives_its_encoding_and_nothing_else_is_taken_for_one() {
     assert_eq!(replies_to(b"-ERR Unrecognized REPLCONF option: read-offset\r\n"), Ok(Some(Err(Reason::Primary))));
     let wrong: [String; 5] = [
         "+OK\r\n".into(),
-        "+OFFSET short 1 - 0 0 - 0\r\n".into(),
-        format!("+OFFSET {HISTORY} -1 - 0 0 - 0\r\n"),
-        format!("+OFFSET {HISTORY} 1 perhaps 0 0 - 0\r\n"),
+        "+OFFSET short 1 0 - 0 0 - 0\r\n".into(),
+        format!("+OFFSET {HISTORY} -1 0 - 0 0 - 0\r\n"),
+        format!("+OFFSET {HISTORY} 1 0 perhaps 0 0 - 0\r\n"),
         "+".repeat(20_000),
     ];
     for text in wrong {

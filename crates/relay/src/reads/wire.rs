@@ -1,7 +1,7 @@
 //! The link over which a replica asks its primary for the offset, and what is said on it.
 //!
 //! ```text
-//!   REPLCONF read-offset 1 [DB KEY …]    +OFFSET replication-id offset committed|- unix-ms idle-ms keys|- user-removals [LOCAL-USER …]
+//!   REPLCONF read-offset 1 [DB KEY …]    +OFFSET replication-id offset deviation committed|- unix-ms idle-ms keys|- user-removals [LOCAL-USER …]
 //!                                        -RELAY reason
 //! ```
 
@@ -57,8 +57,8 @@ pub fn encode_reply(reply: &Reply, out: &mut resp::Out) {
     let committed = if answer.is_committed { "committed" } else { "-" };
     let keys = if terms.wants_accesses { "keys" } else { "-" };
     let numbers = format!(
-        " {} {committed} {} {} {keys} {}",
-        answer.position.offset, answer.unix_ms, terms.idle_ms, terms.user_removals
+        " {} {:x} {committed} {} {} {keys} {}",
+        answer.position.offset, answer.deviation, answer.unix_ms, terms.idle_ms, terms.user_removals
     );
     for part in [b"+OFFSET ", answer.position.history.as_bytes(), numbers.as_bytes()] {
         out.buf.extend_from_slice(part);
@@ -75,13 +75,14 @@ fn parse_answer(line: &[u8]) -> Option<(ReadOffset, Terms)> {
     let mut words = line.strip_prefix(b"+OFFSET ")?.split(|byte| *byte == b' ');
     let history = History::parse(words.next()?)?;
     let position = Position { history, offset: parse_i64(words.next()?)?.try_into().ok()? };
+    let deviation = u64::from_str_radix(str::from_utf8(words.next()?).ok()?, 16).ok()?;
     let is_committed = parse_switch(words.next()?, b"committed")?;
     let (unix_ms, idle_ms) = (parse_i64(words.next()?)?, parse_i64(words.next()?)?);
     let wants_accesses = parse_switch(words.next()?, b"keys")?;
     let user_removals = parse_i64(words.next()?)?.try_into().ok()?;
     let terms =
         Terms { idle_ms, wants_accesses, user_removals, local_users: words.map(parse_user).collect::<Option<_>>()? };
-    Some((ReadOffset { position, is_committed, unix_ms }, terms))
+    Some((ReadOffset { position, is_committed, deviation, unix_ms }, terms))
 }
 
 fn parse_user(word: &[u8]) -> Option<(Trust, Vec<u8>)> {

@@ -195,6 +195,7 @@ fn populate(e: &mut Engine, a: &Args) -> Result {
         if let Some(size) = size {
             value.resize(size, 0);
         }
+        e.store_mut().deviate();
         e.store_mut().set_string(&key, &value);
     }
     e.out().ok();
@@ -244,6 +245,9 @@ fn reload(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     });
     match loaded {
         Ok(loaded) => {
+            if !save {
+                e.store_mut().deviate();
+            }
             e.store_mut().replace_data(loaded.keyspace);
             e.stats_mut().loaded_keys = loaded.keys;
             e.stats_mut().load_expired_keys = loaded.expired;

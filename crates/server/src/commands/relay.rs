@@ -49,7 +49,15 @@ pub fn tell_offset(services: &mut Services, e: &mut Engine, a: &Args) -> Result 
         let member::ReadOffset { history, offset, is_committed } =
             services.membership.read_offset(e).ok_or(Reason::Primary)?;
         let history = History::parse(history.as_str().as_bytes()).expect("it is a replication ID");
-        Ok((ReadOffset { position: Position { history, offset }, is_committed, unix_ms: e.store().now_ms }, terms))
+        Ok((
+            ReadOffset {
+                position: Position { history, offset },
+                is_committed,
+                deviation: e.store().deviation.number(),
+                unix_ms: e.store().now_ms,
+            },
+            terms,
+        ))
     });
     relay::encode_reply(&reply, e.out());
     Ok(())

@@ -47,6 +47,7 @@ pub fn replace_data(engine: &mut Engine, loaded: Loaded, source: &str) {
     (engine.stats_mut().loaded_keys, engine.stats_mut().load_expired_keys) = (keys, expired);
     engine.store_mut().replace_data(loaded.keyspace);
     engine.scripts_mut().replace_functions(loaded.functions);
+    engine.store_mut().deviation = engine::store::deviation::Deviation::adopted(loaded.deviation);
     engine.replace_shared(&loaded.shared);
     engine.flush_notifications();
 }

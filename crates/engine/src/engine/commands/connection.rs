@@ -6,6 +6,7 @@ use crate::commands::options::{int32, is};
 use crate::engine::Engine;
 use crate::engine::handlers::Run;
 use crate::error::{self, Error, Result};
+use crate::store::deviation::{self, Deviation};
 use acl::DEFAULT_NAME;
 use resp::{Args, Protocol};
 
@@ -27,6 +28,8 @@ fn read_primarys_ping(e: &mut Engine, argument: &[u8]) {
         e.clients.actions.push_back(Action::Heartbeat(sent_ms));
     } else if argument.starts_with(::shared::MAGIC) {
         e.receive_shared(argument);
+    } else if let Some(text) = argument.strip_prefix(deviation::PREFIX.as_bytes()) {
+        e.store.deviation = Deviation::adopted(deviation::parse(text));
     } else if let Some(record) = crate::rdb::quorum::record_of(argument) {
         e.config_entry = Some(record);
     } else {

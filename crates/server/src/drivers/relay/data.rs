@@ -26,7 +26,11 @@ impl Data for ReplicaData<'_> {
     fn applied(&self) -> Result<Applied, Reason> {
         let position = position(self.membership).filter(|_| self.membership.is_linked()).ok_or(Reason::Replica)?;
         self.engine.may_read_locally()?;
-        Ok(Applied { position, is_in_group: self.membership.group().is_some() })
+        Ok(Applied {
+            position,
+            deviation: self.engine.store().deviation.number(),
+            is_in_group: self.membership.group().is_some(),
+        })
     }
 
     #[inline]

@@ -136,6 +136,7 @@ pub(super) fn clients(source: Source, out: &mut Snapshot) {
             "relay_timed_out_clients" => counts.timed_out,
                 Counter "rekindle_relay_timed_out_clients_total": "Clients that were closed after primary-port-timeout.";
         );
+        rows!(out, "data_deviation" => engine::store::deviation::text(e.store().deviation.number()););
         local_reads(source.services.relay.core().read_counts(), out);
     }
 }

@@ -63,6 +63,7 @@ impl Driver<'_> {
                 let answer = self.change(|member, now| member.read_offset(now)).map(|answer| ReadOffset {
                     position: position_in(answer.history, answer.offset),
                     is_committed: answer.is_committed,
+                    deviation: 0,
                     unix_ms: 0,
                 });
                 let waits = answer.is_some_and(|answer| answer.is_committed);
@@ -107,7 +108,8 @@ impl Driver<'_> {
         }
         let member = self.p.member();
         let position = self.p.position().filter(|_| member.is_linked() && member.loading() == member::Loading::No);
-        let applied = position.map(|position| Applied { position, is_in_group: member.group().is_some() });
+        let applied =
+            position.map(|position| Applied { position, deviation: 0, is_in_group: member.group().is_some() });
         self.p.local_reads.gate.advance(now_ms, applied.ok_or(Reason::Replica));
         while let Some(step) = self.p.local_reads.gate.poll() {
             match step {
