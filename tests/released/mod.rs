@@ -135,6 +135,26 @@ fn append_only_files_with_a_skipped_write_open_with_a_warning() {
 }
 
 #[test]
+fn files_with_a_deviation_keep_it() {
+    for (name, appendonly) in [("deviation.rdb", "no"), ("aof-deviation", "yes")] {
+        for fixture in fixtures(name) {
+            let options = ["--appendonly", appendonly, "--primary-port", &free_port().to_string()];
+            let mut server = Server::prepare(Product::Ours, &options);
+            if fixture.is_dir() {
+                copy_folder(&fixture, &server.folder.path().join("appendonlydir"));
+            } else {
+                fs::copy(&fixture, server.folder.file("dump.rdb")).unwrap();
+            }
+            server.restart();
+            wait_until(PATIENCE, || server.info("loading") == "0");
+            assert_eq!(texts(&server.call(&["MGET", "k", "n"])), ["v", "1"]);
+            let log = fs::read_to_string(fixture.with_file_name("aof-deviation/appendonly.aof.1.incr.aof")).unwrap();
+            assert!(log.contains(&format!("rekindle-deviation {}\r\n", server.info("data_deviation"))), "{name}");
+        }
+    }
+}
+
+#[test]
 fn files_with_shared_users_and_options_bring_them_back() {
     for (name, appendonly) in [("shared.rdb", "no"), ("aof-shared", "yes"), ("aof-shared-commands", "yes")] {
         for fixture in fixtures(name) {
