@@ -241,8 +241,11 @@ impl Archiver {
     }
 
     /// The server begins a full sync on the shard's link. The old chain ends, and stays restorable.
-    pub fn handle_full_sync(&mut self, now_ms: i64, shard: ShardId) {
+    ///
+    /// Returns the time for the base. It is after the old chain's end, so that the base is the latest data even if no write follows.
+    pub fn handle_full_sync(&mut self, now_ms: i64, shard: ShardId) -> i64 {
         self.end_chain(now_ms, shard);
+        self.set_time(self.now_ms + 1)
     }
 
     /// A base of this size is in the store.

@@ -113,6 +113,23 @@ fn an_archiver_whose_objects_were_deleted_takes_a_new_base() {
 }
 
 #[test]
+fn after_a_full_sync_the_new_base_is_the_latest_data_and_the_old_chain_keeps_the_lost_writes() {
+    let mut server = ours(&[]);
+    server.ok(&["SET", "saved", "1"]);
+    server.ok(&["SAVE"]);
+    let mut archive = Archive::of(&server, &[]);
+    server.ok(&["SET", "lost", "1"]);
+    archive.wait_for_key("lost");
+    let old_chain = server.info("master_replid");
+    server.kill();
+    server.restart();
+    wait_until(PATIENCE, || archive.objects("base").len() == 2);
+    archive.kill();
+    assert_same(&archive.restored(&[]), &server);
+    assert_eq!(archive.restored(&["--chain", &old_chain]).int(&["EXISTS", "saved", "lost"]), 2);
+}
+
+#[test]
 fn a_snapshot_that_is_cut_short_or_damaged_never_becomes_a_base() {
     let (id, port) = ("a".repeat(40), free_port());
     let listener = TcpListener::bind(("127.0.0.1", port)).unwrap();

@@ -13,9 +13,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-const KEYS: u64 = 240;
+/// Debug builds audit each command of a shard with fewer than 256 keys, which is slow.
+const KEYS: u64 = 1200;
 /// The keys share so many slots.
-pub const TAGS: u64 = 24;
+pub const TAGS: u64 = 120;
 /// What the manual promises: a moment has every write that is this much older.
 const SLACK_MS: i64 = 2000;
 const PAUSE: Duration = Duration::from_millis(20);

@@ -181,7 +181,7 @@ pub fn resharded_cluster(product: Product, archive: &mut Archive, size: Size) {
 }
 
 fn quickly(scenario: impl FnOnce(&mut Archive, Size)) {
-    scenario(&mut Archive::new(), Size { rate: 200, rounds: 1, moments: 3, options: &[], disturb: &mut |_, _, _| () });
+    scenario(&mut Archive::new(), Size { rate: 400, rounds: 1, moments: 3, options: &[], disturb: &mut |_, _, _| () });
 }
 
 #[test]

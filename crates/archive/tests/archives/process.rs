@@ -183,8 +183,8 @@ impl Process {
                 }
                 ask @ (Ask::Resume(_) | Ask::Everything) => {
                     seen.note("full sync", ask != Ask::Everything);
-                    self.core.handle_full_sync(now_ms, id);
-                    self.begin_base(now_ms, shard, source, true, rng);
+                    let at_ms = self.core.handle_full_sync(now_ms, id);
+                    self.begin_base(at_ms, shard, source, true, rng);
                 }
             }
             return;

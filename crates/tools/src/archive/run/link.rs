@@ -216,11 +216,12 @@ fn connect<'a>(hub: &'a Hub, post: &'a Post, server: Server, after: Option<Posit
                 position.expect("only a known position is continued")
             ));
         }
-        Answer::FullSync(base) => {
+        Answer::FullSync(mut base) => {
             if let Some(after) = after {
                 say(format_args!("{address} cannot go on from offset {after}. That chain ends, and a new one begins"));
             }
-            hub.with_shard(shard, |core, now_ms| core.handle_full_sync(now_ms, shard)).ok_or(End::Dismissed)?;
+            base.at_ms =
+                hub.with_shard(shard, |core, now_ms| core.handle_full_sync(now_ms, shard)).ok_or(End::Dismissed)?;
             let origin = if link.info.get("role") == "master" { Origin::Primary } else { Origin::Replica };
             base::store(&mut link, &base, origin)?;
             say(format_args!("Following {address} from offset {}", base.position));

@@ -18,7 +18,7 @@ mod storing;
 
 use super::error::ArchiveError;
 use super::store::Destination;
-use super::words::{count, parse_duration};
+use super::words::{count, parse_duration, time};
 use super::{Place, now_ms};
 use crate::access::GroupAccess;
 use archive::catalog::Catalog;
@@ -136,6 +136,13 @@ pub fn run(options: &Options, args: &[String]) -> Result<(), ArchiveError> {
         store.identity(),
         spool.path().display()
     ));
+    let newest_ms = catalog.entries().iter().map(|entry| entry.name.period().last_ms).max();
+    if let Some(newest_ms) = newest_ms.filter(|newest_ms| *newest_ms > now_ms() + archive::SLACK_MS) {
+        say(format_args!(
+            "Check the clock: the archive has data from {}, and a restore takes that for the latest",
+            time(newest_ms)
+        ));
+    }
     if !left.is_empty() {
         say(format_args!("Uploading {} that an earlier run has left in the spool", count(left.len(), "object")));
     }

@@ -4,7 +4,7 @@ use super::hub::{Hub, lock, say};
 use super::spool::object_path;
 use crate::archive::error::ArchiveError;
 use crate::archive::now_ms;
-use crate::archive::words::{count, duration};
+use crate::archive::words::count;
 use archive::Name;
 use archive::catalog::Catalog;
 use archive::object::BLOCK_BYTES;
@@ -53,10 +53,7 @@ pub fn upload(hub: &Arc<Hub>) {
             Err(error) => complaint.raise(format!("Writes wait in the spool, because {error}")),
             Ok(()) if now_ms() - name.period().last_ms < SLOW_MS => complaint.clear("The store is up to date again"),
             Ok(()) if now_ms() - began_ms >= 1000 => {
-                complaint.raise(format!(
-                    "Writes wait in the spool, because the store is slow: an upload takes {} or more",
-                    duration(1000)
-                ));
+                complaint.raise("Writes wait in the spool, because the store takes over a second for an upload".into());
             }
             Ok(()) => {}
         }
