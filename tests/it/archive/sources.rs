@@ -5,7 +5,7 @@ use super::{Archive, address, now_ms};
 use crate::it::cluster::nodes::{self, Nodes, ok, run};
 use crate::it::quorum::Voters;
 use crate::support::client::texts;
-use crate::support::sentinel::{Group, Sentinel};
+use crate::support::sentinel::{Group, NAME, Sentinel};
 use crate::support::{BUS_OFFSET, PATIENCE, Product, Server, have, holds_within, wait_until};
 use base::slots::slot_of;
 
@@ -46,8 +46,9 @@ fn finish(archive: &mut Archive, writer: Writer) -> super::ledger::Ledger {
 /// Kills the primary of a group with sentinels, again and again.
 pub fn sentinel_group(product: Product, archive: &mut Archive, size: Size) {
     let mut group = Group::start(product, 2, &[]);
-    let sentinels = Sentinel::group(&[product], &group.0[0], 2);
-    let (sentinel, mut primary) = (&sentinels[0], 0);
+    // Only the test begins a failover, however slow the machine is.
+    let (sentinel, mut primary) = (&Sentinel::start(product, &group.watched(1, 60_000, "")), 0);
+    sentinel.wait_to_know(2, 0);
     archive.start(&address(sentinel), size.options);
     archive.wait_for_log("Following");
     let feeder = archive.log().split("Following ").nth(1).unwrap().split(' ').next().unwrap().to_owned();
@@ -60,7 +61,9 @@ pub fn sentinel_group(product: Product, archive: &mut Archive, size: Size) {
     for round in 0..size.rounds {
         wait_for_present(archive);
         group.0[primary].kill();
+        wait_until(PATIENCE, || sentinel.text(&["SENTINEL", "FAILOVER", NAME]) == "OK");
         let port = sentinel.wait_for_switch_from(group.0[primary].port);
+        wait_until(PATIENCE, || sentinel.primary("port") == port.to_string());
         group.0[primary].restart_with(&["--replicaof", "127.0.0.1", &port.to_string()]);
         primary = group.number_of(port);
         (size.disturb)(archive, &writer, round);
@@ -159,7 +162,14 @@ pub fn resharded_cluster(product: Product, archive: &mut Archive, size: Size) {
                 move_atomically(&nodes, key, to)
             }
         }
-        ok(&nodes[pair[1]], "CLUSTER FAILOVER");
+        // Redis's primaries would not vote in the same shard again for two node timeouts.
+        nodes.set("cluster-node-timeout", "8000");
+        let is_promoted = || {
+            ok(&nodes[pair[1]], "CLUSTER FAILOVER");
+            holds_within(PATIENCE / 2, || nodes[pair[1]].info("role") == "master")
+        };
+        wait_until(3 * PATIENCE, is_promoted);
+        nodes.set("cluster-node-timeout", "60000");
         pair.reverse();
         nodes.wait_for_primary(pair[0]);
         nodes.wait_for_replica(pair[1], pair[0]);
