@@ -53,7 +53,7 @@ pub(crate) struct Framer {
 
 impl Framer {
     /// The database that is selected at the last boundary, if it is known.
-    pub(crate) fn db(&self) -> Option<u32> {
+    pub(crate) fn db_at_boundary(&self) -> Option<u32> {
         self.db_at_boundary
     }
 
@@ -166,7 +166,7 @@ mod tests {
         let mut found = Vec::new();
         for at in 0..bytes.len() {
             let progress = framer.feed(&bytes[at..=at]).unwrap();
-            found.extend(progress.boundary.map(|len| (at + len, progress.has_write, framer.db())));
+            found.extend(progress.boundary.map(|len| (at + len, progress.has_write, framer.db_at_boundary())));
         }
         let second = units[0].len() + units[1].len();
         assert_eq!(found, [(units[0].len(), false, Some(3)), (second, true, Some(4)), (bytes.len(), true, Some(4))]);

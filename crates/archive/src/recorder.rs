@@ -232,7 +232,7 @@ impl Recorder {
     fn flush_whole(&mut self, spool: &mut Spool) {
         if !self.marks.is_empty() {
             self.flush(self.marked_len(), spool);
-            self.db = self.framer.db();
+            self.db = self.framer.db_at_boundary();
         }
     }
 

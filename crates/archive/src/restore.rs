@@ -434,7 +434,8 @@ impl<'a> View<'a> {
         let mut periods: Vec<Period> = cuts.filter(|period| period.first_ms <= at_ms + crate::SLACK_MS).collect();
         periods.sort_by_key(|period| period.last_ms);
         // Each cut has the period of its object.
-        let (mut before, mut later): (Option<(Cut, Period)>, Vec<(Cut, Period)>) = (None, Vec::new());
+        let mut before: Option<(Cut, Period)> = None;
+        let mut later: Vec<(Cut, Period)> = Vec::new();
         for period in periods.into_iter().rev() {
             if before.as_ref().is_some_and(|(cut, _)| cut.at_ms > period.last_ms) {
                 break;

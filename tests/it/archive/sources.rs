@@ -139,6 +139,23 @@ fn move_atomically(nodes: &Nodes, key: &str, to: usize) {
     nodes.settle();
 }
 
+/// A failover that loses no write.
+fn fail_over(primary: &Server, replica: &Server) {
+    if primary.product != Product::Newest("redis-server") {
+        let is_promoted = || {
+            ok(replica, "CLUSTER FAILOVER");
+            holds_within(PATIENCE / 2, || replica.info("role") == "master")
+        };
+        return wait_until(3 * PATIENCE, is_promoted);
+    }
+    // Redis cannot hold another election in a shard for several node timeouts.
+    ok(primary, "CLIENT PAUSE 60000 WRITE");
+    replica.wait_for_offset_of(primary);
+    ok(replica, "CLUSTER FAILOVER TAKEOVER");
+    wait_until(PATIENCE, || primary.info("role") == "slave");
+    ok(primary, "CLIENT UNPAUSE");
+}
+
 /// Grows a cluster from three shards to four, moves slots in both ways, and fails over. Restores into a cluster of two shards.
 pub fn resharded_cluster(product: Product, archive: &mut Archive, size: Size) {
     let mut nodes = Nodes::apart(0, product, &[]);
@@ -162,14 +179,7 @@ pub fn resharded_cluster(product: Product, archive: &mut Archive, size: Size) {
                 move_atomically(&nodes, key, to)
             }
         }
-        // Redis's primaries would not vote in the same shard again for two node timeouts.
-        nodes.set("cluster-node-timeout", "8000");
-        let is_promoted = || {
-            ok(&nodes[pair[1]], "CLUSTER FAILOVER");
-            holds_within(PATIENCE / 2, || nodes[pair[1]].info("role") == "master")
-        };
-        wait_until(3 * PATIENCE, is_promoted);
-        nodes.set("cluster-node-timeout", "60000");
+        fail_over(&nodes[pair[0]], &nodes[pair[1]]);
         pair.reverse();
         nodes.wait_for_primary(pair[0]);
         nodes.wait_for_replica(pair[1], pair[0]);
@@ -204,6 +214,21 @@ fn a_group_of_redis_is_archived_from_a_replica_through_a_failover() {
     if have("redis-server") {
         quickly(|archive, size| sentinel_group(Product::Redis, archive, size));
     }
+}
+
+#[test]
+fn a_replica_whose_backlog_is_too_short_costs_no_full_sync() {
+    let Some(primary) = crate::support::redis(&[]) else { return };
+    let mut archive = Archive::of(&primary, &[]);
+    archive.stop();
+    primary.ok(&["SET", "missed", "1"]);
+    let replica = Server::start(Product::Redis, &[]);
+    replica.follow(&primary);
+    replica.wait_for_link();
+    archive.restart();
+    archive.wait_for_key("missed");
+    archive.wait_for_log(&format!("Following {}", address(&replica)));
+    assert_eq!(archive.objects("base").len(), 1, "{}", archive.log());
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::hub::{Hub, say};
 use super::link::{Answer, End, Link};
-use super::source::{Post, replication_info};
+use super::source::{Post, has_history, replication_info};
 use crate::access::size;
 use archive::name::Base;
 use archive::object::{BLOCK_BYTES, Writer};
@@ -90,10 +90,8 @@ fn transfer(link: &mut Link, base: &Base) -> Result<u64, End> {
 }
 
 fn is_committed(info: &Info, position: Position) -> bool {
-    let (id, offset) = (position.id.as_str(), position.offset as i64);
-    let is_own = info.get("master_replid") == id
-        || (info.get("master_replid2") == id && info.number("second_repl_offset") > offset);
-    is_own && (info.get("quorum_commit_offset").is_empty() || info.number("quorum_commit_offset") >= offset)
+    let has_quorum = !info.get("quorum_commit_offset").is_empty();
+    has_history(info, position) && (!has_quorum || info.number("quorum_commit_offset") >= position.offset as i64)
 }
 
 /// A commit quorum streams only committed writes, but its snapshot may have writes that it later takes back.

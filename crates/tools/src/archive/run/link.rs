@@ -2,7 +2,7 @@
 
 use super::base;
 use super::hub::{Complaint, Hub, lock, say};
-use super::source::{Post, Server, replication_info};
+use super::source::{Post, Server, Servers, has_history, replication_info};
 use crate::archive::now_ms;
 use archive::name::Base;
 use archive::store::StoreError;
@@ -24,6 +24,9 @@ const LINE_BYTES_MAX: usize = 1024;
 const RETRY: Duration = Duration::from_millis(100);
 /// The pause after a refusal, which is likely to last.
 const RETRY_AFTER_REFUSAL: Duration = Duration::from_secs(1);
+
+/// How long the primary feeds the link in place of a replica whose backlog is too short.
+const DETOUR: Duration = Duration::from_secs(2);
 
 /// Why a link or a base has ended.
 pub enum End {
@@ -69,6 +72,7 @@ pub struct Link<'a> {
     /// The server's `INFO replication` from before.
     pub info: Info,
     connection: Connection,
+    opened_at: Instant,
     heard_at: Instant,
 }
 
@@ -90,9 +94,9 @@ impl<'a> Link<'a> {
         if info.get("role") != "master" && (info.get("master_link_status") != "up" || after.is_some_and(is_behind)) {
             return Err(End::Unusable("it is a replica that is not in step with its primary".into()));
         }
-        // Its history would lead away from the primary's, unless the next look at the source finds it promoted.
-        if info.get("role") == "master" && !server.is(&post.servers().primary) {
-            return Err(End::Unusable("it is no longer a replica".into()));
+        // A detached replica has a history of its own, and a former primary may lack the backlog. The next look at the source decides.
+        if (info.get("role") == "master") != server.is(&post.servers().primary) {
+            return Err(End::Unusable("its role has changed".into()));
         }
         Refusal::check("replconf", session.call(&["REPLCONF", "capa", "eof", "capa", "psync2", "capa", "archiver"])?)?;
         // Valkey sends its newer types only to a version that reads them. Redis refuses the option.
@@ -102,7 +106,8 @@ impl<'a> Link<'a> {
         session.send(&["PSYNC", &id, &next])?;
         let connection = session.into_connection();
         connection.set_read_timeout(Some(POLL))?;
-        let mut link = Self { hub, post, server, info, connection, heard_at: Instant::now() };
+        let mut link =
+            Self { hub, post, server, info, connection, opened_at: Instant::now(), heard_at: Instant::now() };
         let line = link.line()?;
         let words: Vec<&str> = line.split(' ').collect();
         let parse_id = |text: &str| ReplicationId::parse(text.as_bytes());
@@ -120,6 +125,12 @@ impl<'a> Link<'a> {
         Ok((link, answer.ok_or_else(|| Refusal::new("psync", line.trim_start_matches('-').as_bytes()))?))
     }
 
+    /// Whether its server is the shard's feeder, or the primary on a detour.
+    fn is_wanted(&self) -> bool {
+        self.post.is_fed_by(&self.server)
+            || (self.opened_at.elapsed() < DETOUR && self.server.is(&self.post.servers().primary))
+    }
+
     /// Reads some bytes, or none if the server is silent for a moment.
     pub fn read(&mut self, buffer: &mut [u8]) -> Result<usize, End> {
         if !self.hub.has_shard(self.post.shard) {
@@ -132,7 +143,7 @@ impl<'a> Link<'a> {
                 Ok(len)
             }
             Err(error) if !matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => Err(error.into()),
-            Err(_) if !self.post.is_fed_by(&self.server) => Err(End::Dismissed),
+            Err(_) if !self.is_wanted() => Err(End::Dismissed),
             Err(_) if self.heard_at.elapsed() > SILENCE => Err(io::Error::from(ErrorKind::TimedOut).into()),
             Err(_) => Ok(0),
         }
@@ -179,7 +190,7 @@ fn stream(hub: &Arc<Hub>, post: &Arc<Post>, link: &mut Link, has_base_thread: &A
             let state =
                 hub.with_shard(shard, |core, now_ms| Some((core.offsets(shard)?, core.wants_base(now_ms, shard))));
             let ((received, stored), wants_base) =
-                state.flatten().filter(|_| post.is_fed_by(&link.server)).ok_or(End::Dismissed)?;
+                state.flatten().filter(|_| link.is_wanted()).ok_or(End::Dismissed)?;
             if wants_ack || acked.is_none_or(|(at, told)| told != stored || at.elapsed() >= ACK_PERIOD) {
                 link.acknowledge(received, stored)?;
                 acked = Some((Instant::now(), stored));
@@ -233,6 +244,18 @@ fn connect<'a>(hub: &'a Hub, post: &'a Post, server: Server, after: Option<Posit
     Ok(link)
 }
 
+/// Whether a server says that its backlog has the stream after this position.
+fn has_backlog(server: &Server, after: Position) -> bool {
+    let Ok(info) = server.open().and_then(|mut session| replication_info(&mut session)) else { return false };
+    has_history(&info, after) && (1..=after.offset as i64 + 1).contains(&info.number("repl_backlog_first_byte_offset"))
+}
+
+/// The feeder, unless only the primary can spare the archive a gap.
+fn choose(Servers { primary, feeder }: Servers, after: Option<Position>) -> Server {
+    let needs_detour = |after| !feeder.is(&primary) && !has_backlog(&feeder, after) && has_backlog(&primary, after);
+    if after.is_some_and(needs_detour) { primary } else { feeder }
+}
+
 pub fn follow(hub: &Arc<Hub>, post: &Arc<Post>) {
     let (shard, mut complaint, has_base_thread) = (post.shard, Complaint::default(), Arc::default());
     while let Some(ask) = hub.with_shard(shard, |core, now_ms| core.ask(now_ms, shard)) {
@@ -244,7 +267,7 @@ pub fn follow(hub: &Arc<Hub>, post: &Arc<Post>) {
             Ask::Resume(position) => Some(position),
             Ask::Everything => None,
         };
-        let server = post.servers().feeder;
+        let server = choose(post.servers(), after);
         let address = server.address.bracketed();
         let outcome = connect(hub, post, server, after).and_then(|mut link| {
             complaint = Complaint::default();

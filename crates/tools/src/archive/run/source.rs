@@ -4,7 +4,7 @@ use super::hub::{Complaint, Hub, lock, say};
 use super::{link, sampler};
 use crate::archive::error::ArchiveError;
 use archive::catalog::Catalog;
-use archive::{ReplicationId, Scope, ShardId};
+use archive::{Position, ReplicationId, Scope, ShardId};
 use client::listing::{Address, Line};
 use client::topology::{Discovery, DiscoveryError, Node, Role, Standing, Topology};
 use client::uri::Target;
@@ -54,6 +54,12 @@ pub fn read_info(session: &mut Session) -> Result<Info, Failure> {
 pub fn replication_info(session: &mut Session) -> Result<Info, Failure> {
     session.send(&["INFO", "replication"])?;
     read_info(session)
+}
+
+/// Whether a server's history is, or continues, that of a position.
+pub fn has_history(info: &Info, Position { id, offset }: Position) -> bool {
+    let is_second = info.get("master_replid2") == id.as_str() && info.number("second_repl_offset") > offset as i64;
+    info.get("master_replid") == id.as_str() || is_second
 }
 
 /// The servers of a shard at present.
