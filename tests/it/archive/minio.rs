@@ -82,7 +82,7 @@ fn at_full_size(scenario: impl FnOnce(&mut Archive, Size)) {
             _ => minio.process = None,
         }
         writer.wait_for(3 * RATE);
-        if round % 2 == 0 {
+        if round.is_multiple_of(2) {
             archive.kill();
             writer.wait_for(RATE);
             archive.restart();

@@ -1,4 +1,5 @@
 //! The archive's tests: the simulator with its planted faults, and the format.
+#![allow(clippy::result_large_err, reason = "an error ends the test")]
 
 mod checker;
 mod format;
