@@ -46,7 +46,7 @@ fn finish(archive: &mut Archive, writer: Writer) -> super::ledger::Ledger {
 /// Kills the primary of a group with sentinels, again and again.
 pub fn sentinel_group(product: Product, archive: &mut Archive, size: Size) {
     let mut group = Group::start(product, 2, &[]);
-    // Only the test begins a failover, however slow the machine is.
+    // Only a primary that the test has killed is found down, however slow the machine is.
     let (sentinel, mut primary) = (&Sentinel::start(product, &group.watched(1, 60_000, "")), 0);
     sentinel.wait_to_know(2, 0);
     archive.start(&address(sentinel), size.options);
@@ -61,9 +61,10 @@ pub fn sentinel_group(product: Product, archive: &mut Archive, size: Size) {
     for round in 0..size.rounds {
         wait_for_present(archive);
         group.0[primary].kill();
-        wait_until(PATIENCE, || sentinel.text(&["SENTINEL", "FAILOVER", NAME]) == "OK");
+        sentinel.ok(&["SENTINEL", "SET", NAME, "down-after-milliseconds", "1500"]);
         let port = sentinel.wait_for_switch_from(group.0[primary].port);
         wait_until(PATIENCE, || sentinel.primary("port") == port.to_string());
+        sentinel.ok(&["SENTINEL", "SET", NAME, "down-after-milliseconds", "60000"]);
         group.0[primary].restart_with(&["--replicaof", "127.0.0.1", &port.to_string()]);
         primary = group.number_of(port);
         (size.disturb)(archive, &writer, round);

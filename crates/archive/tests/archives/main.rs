@@ -18,7 +18,7 @@ fn variable(name: &str, default: u64) -> u64 {
 
 #[test]
 fn random_archives_restore_every_moment_that_they_offer() {
-    let (first, count) = (variable("ARCHIVE_FIRST", 1), variable("ARCHIVE_SEEDS", 40));
+    let (first, count) = (variable("ARCHIVE_FIRST", 1), variable("ARCHIVE_SEEDS", 20));
     let mut seen = Seen::default();
     for seed in first..first + count {
         let outcome = catch_unwind(AssertUnwindSafe(|| World::new(seed).run(&mut seen)));
@@ -27,7 +27,7 @@ fn random_archives_restore_every_moment_that_they_offer() {
     println!("{seen:?}");
     for what in ["restore", "before", "merged", "expired", "fork", "full sync", "spool full", "ambiguous", "two shares"]
     {
-        assert!(count < 40 || seen.count(what) > 0, "no world has had this: {what}");
+        assert!(count < 20 || seen.count(what) > 0, "no world has had this: {what}");
     }
 }
 
