@@ -108,6 +108,8 @@ fn first_listing(store: &dyn Destination, is_stopped: &dyn Fn() -> bool) -> Resu
 
 pub fn run(options: &Options, args: &[String]) -> Result<(), ArchiveError> {
     hide_passwords(args);
+    // Huge pages would round each thread's small buffers up to megabytes.
+    let _ = sys::huge_pages::forbid();
     // An archiver that has lost a thread must not look healthy.
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {

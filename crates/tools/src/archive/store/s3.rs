@@ -14,7 +14,7 @@ use futures_util::stream::{self, BoxStream, StreamExt};
 use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path as Key;
-use object_store::{BackoffConfig, MultipartId, ObjectStore, ObjectStoreExt, RetryConfig};
+use object_store::{BackoffConfig, MultipartId, ObjectStore, ObjectStoreExt, PutPayload, RetryConfig};
 use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -24,9 +24,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::runtime::Runtime;
 
-/// The size of each part but the last. S3 takes 10,000 parts.
-const PART_BYTES: usize = 16 << 20;
+/// The size of each part but the last: the least that S3 takes, and more for a base, because S3 takes only 10,000 parts.
+const PART_BYTES: usize = 5 << 20;
+const BASE_PART_BYTES: usize = 16 << 20;
 const PARTS_MAX: usize = 10_000;
+const SLICE_BYTES: usize = 64 << 10;
 /// An object up to this size stays in memory, and is fetched ahead.
 const SMALL_BYTES: usize = 1 << 20;
 /// How many objects are fetched ahead.
@@ -242,8 +244,17 @@ impl Store for Bucket {
     }
 
     fn create(&self, name: &Name) -> Result<Box<dyn Upload + '_>, StoreError> {
-        let (key, buffer) = (self.key(&name.to_string()), &self.buffers[usize::from(matches!(name, Name::Base(_)))]);
-        Ok(Box::new(Sending { bucket: self, key, buffer, staged: Staged::Memory(Vec::new()), multipart: None }))
+        let (key, is_base) = (self.key(&name.to_string()), matches!(name, Name::Base(_)));
+        let (buffer, part_bytes) =
+            (&self.buffers[usize::from(is_base)], if is_base { BASE_PART_BYTES } else { PART_BYTES });
+        Ok(Box::new(Sending {
+            bucket: self,
+            key,
+            buffer,
+            part_bytes,
+            staged: Staged::Memory(Vec::new()),
+            multipart: None,
+        }))
     }
 
     fn delete(&self, names: &[Name]) -> Result<(), StoreError> {
@@ -290,6 +301,18 @@ impl Read for Download<'_> {
     }
 }
 
+/// Makes room in a shared buffer. The connection may let go of the last part a moment after its answer, and a new buffer would stay
+/// beside the old one in the allocator for seconds.
+fn reclaim(buffer: &mut BytesMut, len: usize) {
+    for _ in 0..20 {
+        if buffer.try_reclaim(len) {
+            return;
+        }
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    *buffer = BytesMut::with_capacity(len);
+}
+
 /// The bytes that wait for the next request.
 enum Staged {
     Memory(Vec<u8>),
@@ -301,6 +324,7 @@ struct Sending<'a> {
     bucket: &'a Bucket,
     key: Key,
     buffer: &'a Mutex<BytesMut>,
+    part_bytes: usize,
     staged: Staged,
     multipart: Option<(MultipartId, Vec<PartId>)>,
 }
@@ -329,7 +353,7 @@ impl Sending<'_> {
                 self.stage(bytes)
             }
             Staged::File(file, len) => {
-                let taken = bytes.len().min(PART_BYTES - *len);
+                let taken = bytes.len().min(self.part_bytes - *len);
                 file.write_all_at(&bytes[..taken], *len as u64)?;
                 *len += taken;
                 Ok(taken)
@@ -344,7 +368,7 @@ impl Sending<'_> {
             Staged::Memory(held) => Bytes::from(std::mem::take(held)),
             Staged::File(file, len) => {
                 let buffer = buffer.insert(self.buffer.lock().unwrap_or_else(PoisonError::into_inner));
-                buffer.reserve(PART_BYTES);
+                reclaim(buffer, self.part_bytes);
                 buffer.resize(std::mem::take(len), 0);
                 let read = file.read_exact_at(buffer, 0);
                 let bytes = buffer.split().freeze();
@@ -352,8 +376,10 @@ impl Sending<'_> {
                 bytes
             }
         };
+        // hyper copies each slice into a buffer that its connection keeps.
+        let payload: PutPayload = bytes.chunks(SLICE_BYTES).map(|slice| bytes.slice_ref(slice)).collect();
         if is_last && self.multipart.is_none() {
-            return bucket.request(bucket.client.put(&self.key, bytes.into())).map(drop);
+            return bucket.request(bucket.client.put(&self.key, payload)).map(drop);
         }
         let (id, parts) = match &mut self.multipart {
             Some(multipart) => multipart,
@@ -362,11 +388,11 @@ impl Sending<'_> {
         if parts.len() == PARTS_MAX {
             return Err(StoreError::Full(format!(
                 "an object cannot have more than {} GiB",
-                (PARTS_MAX * PART_BYTES) >> 30
+                (PARTS_MAX * self.part_bytes) >> 30
             )));
         }
         for attempt in 1.. {
-            match bucket.request(bucket.client.put_part(&self.key, id, parts.len(), bytes.clone().into())) {
+            match bucket.request(bucket.client.put_part(&self.key, id, parts.len(), payload.clone())) {
                 Err(StoreError::Failed(_)) if attempt < PART_ATTEMPTS => std::thread::sleep(Duration::from_secs(1)),
                 outcome => {
                     parts.push(outcome?);
