@@ -4,6 +4,7 @@
 //! all of its keys, so one sample is enough for that slot. That covers atomic moves, whose target hides its keys until it owns them. A
 //! slot that moves key by key needs a sample of its source and a later one of its target: a key reaches the target before it leaves.
 
+use crate::SLACK_MS;
 use crate::archiver::ShardId;
 use crate::cut::{Cut, PARTS_MAX, Share};
 use crate::mutants::{Mutant, breaks};
@@ -108,6 +109,10 @@ impl Cutter {
         }
         let Some(shares) = self.shares() else { return };
         let cut = Cut { at_ms: now_ms, shares };
+        // A move can force a cut back to an older sample. The moments that the cut in force has proven must not get that one.
+        if self.seen_ms().is_some_and(|seen_ms| cut.seen_ms() < seen_ms && now_ms <= seen_ms + SLACK_MS) {
+            return;
+        }
         self.timeline.prove(cut.seen_ms());
         if self.current.as_ref().is_none_or(|current| !current.has_data_of(&cut)) {
             let draft = self.draft.get_or_insert_with(|| spool.draft());

@@ -32,6 +32,13 @@ fn random_archives_restore_every_moment_that_they_offer() {
 }
 
 #[test]
+fn a_cut_that_falls_back_to_an_old_sample_is_not_offered_as_timely() {
+    for seed in [873, 884] {
+        World::new(seed).run(&mut Seen::default()).unwrap();
+    }
+}
+
+#[test]
 fn every_planted_fault_is_found() {
     let is_found = |mutant: Mutant| {
         let mut seeds = 1..1000;
