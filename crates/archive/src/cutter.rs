@@ -183,8 +183,10 @@ impl Cutter {
     fn has_moved_keys(&self, target: ShardId, slot: Slot, source: ShardId, sample: &Sample) -> bool {
         let Some(later) = self.samples.get(&target).and_then(VecDeque::front) else { return false };
         let is_later = later.asked_ms > sample.answered_ms || breaks(Mutant::TargetCutFirst);
-        let is_open =
-            later.slots.importing.contains(slot) || self.samples[&source][0].slots.migrating.contains_key(&slot);
+        // The target may since have passed the slot on, unless one of the two shows that the move was still open then.
+        let newest = &self.samples[&source][0];
+        let is_open = later.slots.importing.contains(slot)
+            || (newest.slots.migrating.contains_key(&slot) && newest.asked_ms >= later.answered_ms);
         is_later && is_open && !later.slots.migrating.contains_key(&slot)
     }
 

@@ -253,13 +253,17 @@ impl Upkeep {
         // An object that this release cannot read may be good for another. So it stays for as long as an intact one would.
         let damaged = self.damaged.iter().map(|name| Entry { name: *name, bytes: 0 });
         let all = Catalog::new(intact.entries().iter().copied().chain(damaged));
-        let (needed, seemingly_needed) =
-            (needed_bases(&intact, horizon_ms, &anchors), needed_bases(&all, horizon_ms, &anchors));
-        let is_kept_base = |name: &Name| !is_old(name) || needed.contains(name) || seemingly_needed.contains(name);
+        // Another round may have written a damaged segment anew, so the base before a damaged one stays in that case too.
+        let bad_bases: Vec<Name> = self.damaged.iter().copied().filter(|name| matches!(name, Name::Base(_))).collect();
+        let views = [&intact, &all, &all.without(&bad_bases)];
+        let needed: BTreeSet<Name> =
+            views.into_iter().flat_map(|view| needed_bases(view, horizon_ms, &anchors)).collect();
+        let is_kept_base = |name: &Name| !is_old(name) || needed.contains(name);
         let is_kept = |entry: &&Entry| !matches!(entry.name, Name::Base(_)) || is_kept_base(&entry.name);
         let kept = Catalog::new(all.entries().iter().filter(is_kept).copied());
         let is_expired = |name: &Name| match name {
-            Name::Base(_) => !is_kept_base(name),
+            // Two rounds may choose different bases. So each deletes only those before its own choice, never one after it.
+            Name::Base(base) => !is_kept_base(name) && !kept.reaches(base.position, base.at_ms),
             Name::Segment(segment) => is_old(name) && !kept.reaches(segment.last(), i64::MAX),
             Name::Cuts(_) => is_old(name),
         };
@@ -268,7 +272,8 @@ impl Upkeep {
             // These take the place of what is deleted. The other bases have them to fall back on.
             let kept = kept.without(&self.damaged);
             let is_first = |name: &&Name| name.period().last_ms <= horizon_ms || !has_older_base(&kept, name);
-            needed.iter().filter(is_first).try_for_each(|name| self.verify(store, name))?;
+            let bases: Vec<Name> = kept.bases().map(|base| Name::Base(*base)).collect();
+            bases.iter().filter(is_first).try_for_each(|name| self.verify(store, name))?;
         }
         self.plan_deletions(expired);
         Ok(())

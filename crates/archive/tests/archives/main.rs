@@ -32,8 +32,8 @@ fn random_archives_restore_every_moment_that_they_offer() {
 }
 
 #[test]
-fn a_cut_that_falls_back_to_an_old_sample_is_not_offered_as_timely() {
-    for seed in [873, 884] {
+fn worlds_that_have_found_faults_in_cuts_and_retention_hold() {
+    for seed in [873, 884, 1287, 1383, 1472, 1892] {
         World::new(seed).run(&mut Seen::default()).unwrap();
     }
 }
