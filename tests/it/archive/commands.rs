@@ -10,6 +10,7 @@ fn a_bad_flushall_is_found_in_the_log_and_undone() {
         let (server, twin) = (Server::start(product, &[]), Server::start(product, &[]));
         fill(&server, 100, 1);
         twin.follow(&server);
+        twin.wait_for_link();
         let mut archive = Archive::of(&server, &[]);
         let mut client = server.client();
         for line in ["SELECT 3", "RPUSH list a", "MULTI", "INCR user:1", "RPUSH list b", "EXEC", "SET long 1 EX 1000"] {
