@@ -5,7 +5,7 @@ use super::{Archive, address, now_ms};
 use crate::it::cluster::nodes::{self, Nodes, ok, run};
 use crate::it::quorum::Voters;
 use crate::support::client::texts;
-use crate::support::sentinel::{Group, Sentinel};
+use crate::support::sentinel::{Group, NAME, Sentinel};
 use crate::support::{BUS_OFFSET, PATIENCE, Product, Server, have, holds_within, wait_until};
 use base::slots::slot_of;
 
@@ -46,8 +46,9 @@ fn finish(archive: &mut Archive, writer: Writer) -> super::ledger::Ledger {
 /// Kills the primary of a group with sentinels, again and again.
 pub fn sentinel_group(product: Product, archive: &mut Archive, size: Size) {
     let mut group = Group::start(product, 2, &[]);
-    let sentinels = Sentinel::group(&[product], &group.0[0], 2);
-    let (sentinel, mut primary) = (&sentinels[0], 0);
+    // Only a primary that the test has killed is found down, however slow the machine is.
+    let (sentinel, mut primary) = (&Sentinel::start(product, &group.watched(1, 60_000, "")), 0);
+    sentinel.wait_to_know(2, 0);
     archive.start(&address(sentinel), size.options);
     archive.wait_for_log("Following");
     let feeder = archive.log().split("Following ").nth(1).unwrap().split(' ').next().unwrap().to_owned();
@@ -60,7 +61,10 @@ pub fn sentinel_group(product: Product, archive: &mut Archive, size: Size) {
     for round in 0..size.rounds {
         wait_for_present(archive);
         group.0[primary].kill();
+        sentinel.ok(&["SENTINEL", "SET", NAME, "down-after-milliseconds", "1500"]);
         let port = sentinel.wait_for_switch_from(group.0[primary].port);
+        wait_until(PATIENCE, || sentinel.primary("port") == port.to_string());
+        sentinel.ok(&["SENTINEL", "SET", NAME, "down-after-milliseconds", "60000"]);
         group.0[primary].restart_with(&["--replicaof", "127.0.0.1", &port.to_string()]);
         primary = group.number_of(port);
         (size.disturb)(archive, &writer, round);
@@ -136,6 +140,23 @@ fn move_atomically(nodes: &Nodes, key: &str, to: usize) {
     nodes.settle();
 }
 
+/// A failover that loses no write.
+fn fail_over(primary: &Server, replica: &Server) {
+    if primary.product != Product::Newest("redis-server") {
+        let is_promoted = || {
+            ok(replica, "CLUSTER FAILOVER");
+            holds_within(PATIENCE / 2, || replica.info("role") == "master")
+        };
+        return wait_until(3 * PATIENCE, is_promoted);
+    }
+    // Redis cannot hold another election in a shard for several node timeouts.
+    ok(primary, "CLIENT PAUSE 60000 WRITE");
+    replica.wait_for_offset_of(primary);
+    ok(replica, "CLUSTER FAILOVER TAKEOVER");
+    wait_until(PATIENCE, || primary.info("role") == "slave");
+    ok(primary, "CLIENT UNPAUSE");
+}
+
 /// Grows a cluster from three shards to four, moves slots in both ways, and fails over. Restores into a cluster of two shards.
 pub fn resharded_cluster(product: Product, archive: &mut Archive, size: Size) {
     let mut nodes = Nodes::apart(0, product, &[]);
@@ -159,7 +180,7 @@ pub fn resharded_cluster(product: Product, archive: &mut Archive, size: Size) {
                 move_atomically(&nodes, key, to)
             }
         }
-        ok(&nodes[pair[1]], "CLUSTER FAILOVER");
+        fail_over(&nodes[pair[0]], &nodes[pair[1]]);
         pair.reverse();
         nodes.wait_for_primary(pair[0]);
         nodes.wait_for_replica(pair[1], pair[0]);
@@ -181,7 +202,7 @@ pub fn resharded_cluster(product: Product, archive: &mut Archive, size: Size) {
 }
 
 fn quickly(scenario: impl FnOnce(&mut Archive, Size)) {
-    scenario(&mut Archive::new(), Size { rate: 200, rounds: 1, moments: 3, options: &[], disturb: &mut |_, _, _| () });
+    scenario(&mut Archive::new(), Size { rate: 400, rounds: 1, moments: 3, options: &[], disturb: &mut |_, _, _| () });
 }
 
 #[test]
@@ -194,6 +215,21 @@ fn a_group_of_redis_is_archived_from_a_replica_through_a_failover() {
     if have("redis-server") {
         quickly(|archive, size| sentinel_group(Product::Redis, archive, size));
     }
+}
+
+#[test]
+fn a_replica_whose_backlog_is_too_short_costs_no_full_sync() {
+    let Some(primary) = crate::support::redis(&[]) else { return };
+    let mut archive = Archive::of(&primary, &[]);
+    archive.stop();
+    primary.ok(&["SET", "missed", "1"]);
+    let replica = Server::start(Product::Redis, &[]);
+    replica.follow(&primary);
+    replica.wait_for_link();
+    archive.restart();
+    archive.wait_for_key("missed");
+    archive.wait_for_log(&format!("Following {}", address(&replica)));
+    assert_eq!(archive.objects("base").len(), 1, "{}", archive.log());
 }
 
 #[test]

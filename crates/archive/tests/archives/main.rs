@@ -1,4 +1,5 @@
 //! The archive's tests: the simulator with its planted faults, and the format.
+#![allow(clippy::result_large_err, reason = "an error ends the test")]
 
 mod checker;
 mod format;
@@ -17,7 +18,7 @@ fn variable(name: &str, default: u64) -> u64 {
 
 #[test]
 fn random_archives_restore_every_moment_that_they_offer() {
-    let (first, count) = (variable("ARCHIVE_FIRST", 1), variable("ARCHIVE_SEEDS", 60));
+    let (first, count) = (variable("ARCHIVE_FIRST", 1), variable("ARCHIVE_SEEDS", 20));
     let mut seen = Seen::default();
     for seed in first..first + count {
         let outcome = catch_unwind(AssertUnwindSafe(|| World::new(seed).run(&mut seen)));
@@ -26,7 +27,14 @@ fn random_archives_restore_every_moment_that_they_offer() {
     println!("{seen:?}");
     for what in ["restore", "before", "merged", "expired", "fork", "full sync", "spool full", "ambiguous", "two shares"]
     {
-        assert!(count < 60 || seen.count(what) > 0, "no world has had this: {what}");
+        assert!(count < 20 || seen.count(what) > 0, "no world has had this: {what}");
+    }
+}
+
+#[test]
+fn worlds_that_have_found_faults_in_cuts_and_retention_hold() {
+    for seed in [873, 884, 1287, 1383, 1472, 1892] {
+        World::new(seed).run(&mut Seen::default()).unwrap();
     }
 }
 
