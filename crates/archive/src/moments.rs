@@ -1,7 +1,7 @@
 //! The moments that an archive offers, and the gaps between them.
 
 use crate::catalog::Catalog;
-use crate::name::{Name, Period, Position, Scope};
+use crate::name::{Name, Period, Position, Scope, Segment};
 
 /// A stretch of time in which each moment can be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,6 +88,46 @@ impl Catalog {
             (None, None) => Gap::Incomplete,
             _ => Gap::Broken,
         }
+    }
+
+    /// When the gap began in which the writes of a late segment were made. `None` for a timely one.
+    pub fn gap_start_ms(&self, segment: &Segment) -> Option<i64> {
+        if segment.period.is_timely {
+            return None;
+        }
+        let is_before = |name: &Name| match name {
+            Name::Base(base) => self.leads(base.position, segment.first()),
+            Name::Segment(other) => other.period.is_timely && self.leads(other.last(), segment.first()),
+            Name::Cuts(_) => false,
+        };
+        let names = self.entries().iter().rev().map(|entry| entry.name);
+        let last = names.filter(|name| name.period().last_ms <= segment.period.first_ms).find(is_before);
+        Some(last.map_or(segment.period.first_ms, |name| name.period().last_ms))
+    }
+
+    /// The end and the last time of the newest chain that had ended when one of these began, and that none of them continues.
+    pub fn abandoned_chain(&self, ends: &[Position]) -> Option<(Position, i64)> {
+        let begun_ms = ends.iter().filter_map(|end| self.reachable_from_ms(*end)).max()?;
+        let bases = self.bases().map(|base| (base.position, base.at_ms));
+        let objects = bases.chain(self.segments().map(|segment| (segment.last(), segment.period.last_ms)));
+        let mut tips = std::collections::BTreeMap::new();
+        for (position, last_ms) in objects {
+            let tip = tips.entry(position.id.to_string()).or_insert((position, last_ms));
+            *tip = (Position { offset: position.offset.max(tip.0.offset), ..position }, last_ms.max(tip.1));
+        }
+        let is_continued = |tip: Position| ends.iter().any(|end| end.id == tip.id || self.leads(tip, *end));
+        let abandoned = tips.into_values().filter(|(tip, last_ms)| *last_ms <= begun_ms && !is_continued(*tip));
+        abandoned.max_by_key(|(_, last_ms)| *last_ms)
+    }
+
+    /// Whether it has only shards of a cluster, and no cut that joins them.
+    pub fn lacks_cuts(&self) -> bool {
+        let is_shard = |name: &Name| match name {
+            Name::Base(base) => base.scope == Scope::Shard,
+            Name::Segment(segment) => segment.scope == Scope::Shard,
+            Name::Cuts(_) => false,
+        };
+        !self.entries().is_empty() && self.entries().iter().all(|entry| is_shard(&entry.name))
     }
 
     /// The nearest moments that can be restored, before and after this one.

@@ -17,7 +17,7 @@ use crate::timeline::Timeline;
 use repl::ReplicationId;
 
 /// Arrivals within the same so many milliseconds share a mark.
-const MARK_MS: i64 = 10;
+pub(crate) const MARK_MS: i64 = 10;
 /// A block has no more marks.
 const MARKS_MAX: usize = 4096;
 /// A segment with this many stored bytes ends before its time, so that a fast stream does not need a large spool.

@@ -4,6 +4,7 @@ use crate::catalog::{Catalog, Hole, Route, Step};
 use crate::cut::{Cut, Share};
 use crate::name::{Name, Period, Position, Scope, Segment};
 use crate::object::{Block, Damage, Reader, Record};
+use crate::recorder::MARK_MS;
 use crate::store::{self, Body, Entry, Fault, Store};
 use base::slots::SlotSet;
 use repl::ReplicationId;
@@ -424,7 +425,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Takes the last cut before the write. The write's own shard goes on up to the write if its slots stayed as they were.
+    /// Takes the last cut before the write. Each shard whose slots stayed as they were continues up to the write, or up to its arrival.
     fn plan_cluster_before(&self, write: Position, at_ms: i64) -> Result<Plan, Refusal> {
         let precedes = |position: Position| self.catalog.leads(position, write);
         let has_write = |cut: &Cut| {
@@ -463,6 +464,54 @@ impl<'a> View<'a> {
                 }
             }
         }
+        if cut.is_settled() {
+            let mut last = period;
+            let follows = |next: &&(Cut, Period)| {
+                let is_adjoining = last.is_timely && next.1.first_ms <= last.last_ms;
+                last.last_ms = last.last_ms.max(next.1.last_ms);
+                is_adjoining && is_steady(next)
+            };
+            let steady: Vec<&Cut> = later.iter().take_while(follows).map(|(next, _)| next).collect();
+            for share in
+                cut.shares.iter_mut().filter(|share| !precedes(share.position) && share.position.id != write.id)
+            {
+                self.advance(share, &steady, at_ms)?;
+            }
+        }
         self.of_cut(cut, at_ms)
+    }
+
+    /// Moves a share over the pieces that arrived before the mark at `at_ms`, as far as the `later` cuts show it with the same slots.
+    fn advance(&self, share: &mut Share, later: &[&Cut], at_ms: i64) -> Result<(), Fault> {
+        let is_same = |other: &&Share| other.slots == share.slots && other.position.id == share.position.id;
+        let Some(proven) = later.iter().map_while(|next| next.shares.iter().find(is_same)).last() else {
+            return Ok(());
+        };
+        // A mark has the time of its last arrival, and a FLUSHALL reaches all shards at about the same time.
+        let limit_ms = at_ms - at_ms.rem_euclid(MARK_MS);
+        let arrived = self.arrived_before(share.position, limit_ms)?;
+        let end = Position { offset: arrived.min(proven.position.offset), ..share.position };
+        if self.catalog.leads(share.position, end) {
+            let seen_ms = if end.offset == arrived { at_ms } else { proven.seen_ms.min(at_ms) };
+            (share.position, share.seen_ms) = (end, seen_ms);
+        }
+        Ok(())
+    }
+
+    /// The offset up to which the stream after `from` had arrived before `limit_ms`. Of two archivers, the slower one counts.
+    fn arrived_before(&self, from: Position, limit_ms: i64) -> Result<u64, Fault> {
+        let segments = || self.catalog.segments().filter(|segment| segment.id == from.id && segment.end > from.offset);
+        let mut end = segments().map(|segment| segment.end).max().unwrap_or(from.offset);
+        for segment in segments().filter(|segment| segment.period.last_ms >= limit_ms) {
+            if segment.period.first_ms >= limit_ms {
+                end = end.min(segment.start);
+                continue;
+            }
+            let flow = read_pieces(&mut store::open(self.store, &Name::Segment(*segment))?, segment, &mut |piece| {
+                if piece.at_ms >= limit_ms { ControlFlow::Break(piece.start.offset) } else { ControlFlow::Continue(()) }
+            })?;
+            end = end.min(flow.break_value().unwrap_or(u64::MAX));
+        }
+        Ok(end.max(from.offset))
     }
 }

@@ -71,6 +71,42 @@ fn a_moment_has_the_earlier_writes_and_no_later_one_and_idle_time_costs_no_objec
 }
 
 #[test]
+fn a_write_in_a_gap_is_marked_and_times_to_live_count_from_the_gap_s_beginning() {
+    let mut server = ours(&[]);
+    let mut archive = Archive::of(&server, &[]);
+    archive.stop();
+    // The FLUSHALL deletes the key long before its expiry, which is over when the archiver returns.
+    let mut client = server.client();
+    for line in ["MULTI", "SET grüße\u{202e} 1 PX 1000", "EXEC", "FLUSHALL"] {
+        client.call(&line.split(' ').collect::<Vec<_>>());
+    }
+    let flushed_ms = now_ms();
+    wait_until(PATIENCE, || now_ms() > flushed_ms + 1100);
+    archive.restart();
+    archive.wait_for_log("Following");
+    archive.stop();
+    let log = archive.ok("archive log", &["--from", &time(flushed_ms), "--to", &time(flushed_ms)]);
+    assert!(log.starts_with('~') && log.contains(r#""grüße\xe2\x80\xae""#), "{log}");
+    let offset = log.lines().find(|line| line.contains("FLUSHALL")).unwrap().split(' ').nth(1).unwrap();
+    let printed = archive.ok("restore", &["--before", offset, "--into", &archive.folder.file("restored")]);
+    assert!(printed.contains("is in a gap") && printed.contains("expired since"), "{printed}");
+
+    let is_late = |path: &std::path::PathBuf| path.extension().is_some_and(|extension| extension == "late");
+    let objects = archive.objects("stream");
+    objects.iter().rev().take_while(|path| !is_late(path)).for_each(|path| std::fs::remove_file(path).unwrap());
+    let list = archive.ok("archive list", &[]);
+    assert!(list.lines().nth_back(2).unwrap().contains("gap of"), "{list}");
+    assert!(archive.fails("archive log", &["--from", "2000", "--to", "1000"]).contains("is later than"));
+    assert!(archive.fails("restore", &["--to", &flushed_ms.to_string(), "--dry-run"]).contains("Give seconds"));
+
+    archive.restart();
+    archive.wait_for_log("Following");
+    server.kill();
+    server.restart();
+    archive.wait_for_log("has a history that is unrelated");
+}
+
+#[test]
 fn merges_new_bases_and_retention_keep_the_archive_small_and_whole() {
     let server = ours(&[]);
     let mut archive = Archive::of(&server, &["--base-every", "2s", "--merge-every", "3s", "--keep", "2s"]);
@@ -151,6 +187,9 @@ fn passwords_and_keys_reach_neither_the_log_nor_the_list_of_processes() {
     archive.start(&address(&server), &["--pass", "s3cret-wrong"]);
     assert!(!archive.wait_for_end() && archive.log().contains("refuses the user or the password"), "{}", archive.log());
     said += &archive.log();
+    server.ok(&["ACL", "SETUSER", "archiver", "-psync"]);
+    archive.start(&format!("redis://archiver:s3cret-two@{}", address(&server)), &[]);
+    assert!(!archive.wait_for_end() && archive.log().contains("+psync"), "{}", archive.log());
 
     let endpoint = format!("127.0.0.1:{}", crate::support::free_port());
     archive.dest = "s3://bucket/prefix".into();

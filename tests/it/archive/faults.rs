@@ -126,6 +126,9 @@ fn after_a_full_sync_the_new_base_is_the_latest_data_and_the_old_chain_keeps_the
     wait_until(PATIENCE, || archive.objects("base").len() == 2);
     archive.kill();
     assert_same(&archive.restored(&[]), &server);
+    let plan = archive.ok("restore", &["--dry-run"]);
+    assert!(plan.contains(&format!("--chain {} restores that one", &old_chain[..8])), "{plan}");
+    assert!(!archive.ok("restore", &["--dry-run", "--chain", &old_chain]).contains("does not continue"));
     assert_eq!(archive.restored(&["--chain", &old_chain]).int(&["EXISTS", "saved", "lost"]), 2);
 }
 

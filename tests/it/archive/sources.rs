@@ -271,12 +271,27 @@ fn a_flushall_on_every_shard_is_undone_from_the_first_of_them() {
     archive.start(&nodes.address(0), &[]);
     nodes.all.iter().zip(nodes::KEYS).for_each(|(node, key)| ok(node, &format!("SET {key} early")));
     wait_until(PATIENCE, || archive.tool("restore", &["--dry-run"]).0 == 0);
-    ok(&nodes[0], "SET {b}last 1");
+    nodes.all.iter().zip(nodes::KEYS).for_each(|(node, key)| ok(node, &format!("SET {{{key}}}last 1")));
+    // The writes get marks of their own, most often with no cut after them.
+    let written_ms = super::now_ms();
+    wait_until(PATIENCE, || super::now_ms() > written_ms + 100);
     nodes.all.iter().for_each(|node| ok(node, "FLUSHALL"));
     archive.stop();
     let log = archive.ok("archive log", &["--command", "flushall"]);
-    let own = &nodes[0].info("master_replid")[..8];
-    let offset = log.split(' ').find(|word| word.starts_with(own)).unwrap();
-    assert_eq!((log.lines().count(), archive.restored(&["--before", offset]).int(&["DBSIZE"])), (3, 4), "{log}");
+    let offset = log.split(' ').nth(1).unwrap();
+    // A busy machine may deliver a write too late for the first FLUSHALL.
+    let tick = |line: &str| super::parse_time(line.trim_start_matches('~').split(' ').next().unwrap()).unwrap() / 10;
+    let sets = archive.ok("archive log", &["--keys", "*last", "--command", "set"]);
+    let own = offset.split(':').next().unwrap();
+    let keys = 3 + sets.lines().filter(|line| line.contains(own) || tick(line) < tick(&log)).count() as i64;
+    assert_eq!(
+        (log.lines().count(), archive.restored(&["--before", offset]).int(&["DBSIZE"])),
+        (3, keys),
+        "{sets}{log}"
+    );
     assert_eq!(archive.restored(&[]).int(&["DBSIZE"]), 0);
+    archive.objects("cuts").iter().for_each(|path| std::fs::remove_file(path).unwrap());
+    for (tool, options) in [("archive list", &[][..]), ("archive verify", &[]), ("restore", &["--dry-run"])] {
+        assert!(archive.fails(tool, options).contains("the cuts are missing"), "{tool}");
+    }
 }

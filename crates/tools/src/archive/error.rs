@@ -39,6 +39,8 @@ pub enum ArchiveError {
     Store(StoreError),
     /// The archive at this place has nothing to restore.
     Empty(String),
+    /// The archive has the shards of a cluster, and no cut.
+    NoCuts,
     /// The archive does not offer the moment.
     NotOffered {
         /// The moment, Unix milliseconds.
@@ -87,6 +89,9 @@ impl fmt::Display for ArchiveError {
             Self::Usage(text) | Self::Source(text) => f.write_str(&as_line(text)),
             Self::Store(error) => error.fmt(f),
             Self::Empty(place) => write!(f, "{} has no moment that can be restored", as_line(place)),
+            Self::NoCuts => f.write_str(
+                "the cuts are missing, and a cluster cannot be restored without them. Either the objects in cuts/ were deleted, or the archiver has not reached all shards yet",
+            ),
             Self::NotOffered { at_ms, before_ms, after_ms } => {
                 write!(f, "the archive does not have the moment {}", time(*at_ms))?;
                 match (before_ms, after_ms) {

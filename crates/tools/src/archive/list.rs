@@ -51,10 +51,19 @@ pub fn list(place: &Place) -> Result<(), ArchiveError> {
         lines.push(format!("{from:<26}{to:<26}{length:<14}{chain:<10}{}", size(span.bytes)));
         last = last.filter(|last| last.last_ms > span.last_ms).or(Some(span));
     }
-    lines.push(totals(&catalog));
     let mut problems: Vec<String> = catalog.holes().iter().map(hole).collect();
-    match View::new(&*store, catalog).plan(Goal::Latest, None) {
-        Ok(plan) => lines.push(format!("The latest data is from {}", time(plan.at_ms))),
+    problems.extend(catalog.lacks_cuts().then(|| ArchiveError::NoCuts.to_string()));
+    let mut footer = vec![totals(&catalog)];
+    let mut view = View::new(&*store, catalog);
+    match view.plan(Goal::Latest, None) {
+        Ok(plan) => {
+            if let Some(last) = last.filter(|last| last.last_ms < plan.at_ms) {
+                let end = plan.parts.iter().find(|part| part.slots.is_none()).map(|part| part.route.end());
+                let latest = Span { first_ms: plan.at_ms, last_ms: plan.at_ms, end, bytes: 0 };
+                lines.push(gap_line(view.catalog(), &last, &latest));
+            }
+            footer.push(format!("The latest data is from {}", time(plan.at_ms)));
+        }
         Err(Refusal::Fault(Fault::Store(error))) => return Err(error.into()),
         Err(Refusal::Fault(fault)) => problems.push(fault.to_string()),
         Err(Refusal::Unreachable(position)) => problems.push(Loss::Before(position).to_string()),
@@ -62,6 +71,7 @@ pub fn list(place: &Place) -> Result<(), ArchiveError> {
             Refusal::Empty | Refusal::NotOffered(_) | Refusal::Ambiguous(_) | Refusal::Hole(_) | Refusal::NoWrite(_),
         ) => {}
     }
+    lines.extend(footer);
     lines.extend(problems.iter().map(|problem| format!("Damaged: {problem}")));
     match writeln!(io::stdout(), "{}", lines.join("\n")) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(ArchiveError::System(error)),

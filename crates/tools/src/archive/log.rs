@@ -4,7 +4,7 @@ use super::Place;
 use super::error::ArchiveError;
 use super::rebuild::{Commands, Meaning, meaning};
 use super::recover::find_id;
-use super::words::{hole, parse_end_time, parse_time, time};
+use super::words::{hole, parse_end_time, parse_time, quote_text, time};
 use archive::catalog::Catalog;
 use archive::name::Segment;
 use archive::object::{Reader, Record};
@@ -74,14 +74,15 @@ impl Filter<'_> {
                 .any(|(at, _)| keys.iter().any(|pattern| glob_matches(pattern.as_bytes(), &args[*at], false)))
     }
 
-    fn line(&self, at_ms: i64, position: Position, db: Option<usize>, args: &Args) -> Vec<u8> {
+    fn line(&self, at_ms: i64, is_late: bool, position: Position, db: Option<usize>, args: &Args) -> Vec<u8> {
         let (words_max, bytes_max) =
             if self.options.full { (usize::MAX, usize::MAX) } else { (WORDS_MAX, VALUE_BYTES_MAX) };
+        let mark = if is_late { "~" } else { "" };
         let mut line =
-            format!("{} {position} db{}", time(at_ms), db.map_or("?".into(), |db| db.to_string())).into_bytes();
+            format!("{mark}{} {position} db{}", time(at_ms), db.map_or("?".into(), |db| db.to_string())).into_bytes();
         for word in args.iter().take(words_max) {
             line.push(b' ');
-            base::text::quote(&word[..word.len().min(bytes_max)], &mut line);
+            quote_text(&word[..word.len().min(bytes_max)], &mut line);
             if word.len() > bytes_max {
                 line.extend(format!("...({} bytes)", word.len()).bytes());
             }
@@ -99,6 +100,8 @@ struct Progress {
     id: ReplicationId,
     offset: u64,
     db: Option<usize>,
+    /// The beginning of the gap, while a late segment is being read.
+    gap_start_ms: Option<i64>,
     /// The lines of the last block, each with its time.
     lines: VecDeque<(i64, Vec<u8>)>,
 }
@@ -112,7 +115,8 @@ impl Progress {
             let kept = self.db.filter(|_| piece.start.offset == self.offset);
             self.db = piece.db.map(|db| db as usize).or(kept);
         }
-        let (mut transaction, is_wanted) = (None, filter.has_time(piece.at_ms, piece.at_ms));
+        let (mut transaction, is_wanted) =
+            (None, filter.has_time(self.gap_start_ms.unwrap_or(piece.at_ms), piece.at_ms));
         let commands = match commands.parse(piece) {
             Ok(commands) => commands,
             Err(position) => return ControlFlow::Break(position),
@@ -127,7 +131,13 @@ impl Progress {
                 Meaning::Write if is_wanted && filter.wants(&args) => {
                     self.lines.push_back((
                         piece.at_ms,
-                        filter.line(piece.at_ms, transaction.unwrap_or(position), self.db, &args),
+                        filter.line(
+                            piece.at_ms,
+                            self.gap_start_ms.is_some(),
+                            transaction.unwrap_or(position),
+                            self.db,
+                            &args,
+                        ),
                     ));
                 }
                 Meaning::Write | Meaning::Message | Meaning::Ping => {}
@@ -141,6 +151,7 @@ impl Progress {
 /// Reads one history, a block at a time.
 struct Cursor<'a> {
     progress: &'a mut Progress,
+    catalog: &'a Catalog,
     segments: &'a [Entry],
     readers: Box<dyn Iterator<Item = Result<Reader<Body<'a>>, Fault>> + 'a>,
     open: Option<(Reader<Body<'a>>, Splitter)>,
@@ -168,6 +179,7 @@ impl Cursor<'_> {
             if let (Some(Entry { name: Name::Segment(segment), .. }), Some(reader)) =
                 (self.segments.split_off_first(), self.readers.next())
             {
+                self.progress.gap_start_ms = self.catalog.gap_start_ms(segment);
                 (self.open, self.read_ms) =
                     (Some((reader.map_err(Stop::Fault)?, Splitter::new(segment))), segment.period.first_ms);
             }
@@ -192,7 +204,9 @@ fn segments_left(catalog: &Catalog, progress: &Progress, filter: &Filter) -> Vec
         Name::Segment(_) | Name::Base(_) | Name::Cuts(_) => None,
     };
     let mut segments: Vec<(Segment, Entry)> = catalog.entries().iter().filter_map(own).collect();
-    segments.retain(|(segment, _)| filter.has_time(segment.period.first_ms, segment.period.last_ms));
+    segments.retain(|(segment, _)| {
+        filter.has_time(catalog.gap_start_ms(segment).unwrap_or(segment.period.first_ms), segment.period.last_ms)
+    });
     segments.sort_by_key(|(segment, _)| (segment.start, u64::MAX - segment.end));
     let mut end = progress.offset;
     segments.retain(|(segment, _)| {
@@ -216,6 +230,7 @@ fn print(
     for (progress, segments) in histories.iter_mut().zip(&lists) {
         cursors.push(Cursor {
             progress,
+            catalog,
             segments,
             readers: Box::new(store::open_all(store, segments)),
             open: None,
@@ -241,6 +256,11 @@ pub fn log(options: &Options) -> Result<(), ArchiveError> {
 }
 
 fn write_log(options: &Options) -> Result<(), ArchiveError> {
+    if let (Some(from), Some(to)) = (options.from, options.to)
+        && from > to
+    {
+        return Err(ArchiveError::Usage(format!("--from {} is later than --to {}", time(from), time(to))));
+    }
     let filter = Filter { options, table: Replayer::new(&options::Config::default(), 0).engine().table() };
     for name in options.command.iter().filter(|name| filter.table.find(name.as_bytes()).is_none()) {
         eprintln!("Warning: Rekindle has no command {}", base::text::quoted(name.as_bytes()));
@@ -253,7 +273,7 @@ fn write_log(options: &Options) -> Result<(), ArchiveError> {
     let chain = options.chain.as_ref().map(|prefix| find_id(catalog.ids(), prefix)).transpose()?;
     let ids = catalog.ids().filter(|id| chain.is_none_or(|chain| chain == *id));
     let mut histories: Vec<Progress> =
-        ids.map(|id| Progress { id, offset: 0, db: None, lines: VecDeque::new() }).collect();
+        ids.map(|id| Progress { id, offset: 0, db: None, gap_start_ms: None, lines: VecDeque::new() }).collect();
     let mut holes = catalog.holes();
     holes.retain(|hole| {
         filter.has_time(hole.after.map_or(i64::MIN, |after| after.period.last_ms), hole.before.period.first_ms)

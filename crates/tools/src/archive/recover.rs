@@ -5,6 +5,7 @@ use super::store::Destination;
 use super::words::{count, duration, time};
 use crate::access::size;
 use archive::catalog::Catalog;
+use archive::name::short;
 use archive::restore::{Goal, Refusal, View};
 use archive::store::Fault;
 use archive::{Name, Position, ReplicationId, SLACK_MS, Scope};
@@ -18,6 +19,7 @@ use std::path::Path;
 
 pub use super::error::{ArchiveError, Loss};
 pub use super::store::StoreOptions;
+pub use super::words::{USE_SECONDS, is_in_milliseconds};
 
 /// Whether this is an `s3://` URL, or a folder that holds an archive.
 pub fn is_archive(source: &str) -> bool {
@@ -35,7 +37,31 @@ pub struct Choice {
     chain: Option<String>,
 }
 
+/// What names the data of a plan, however the archive grows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pin {
+    /// A moment, Unix milliseconds.
+    Time(i64),
+    /// The position of the first write that is left out.
+    Before(Position),
+}
+
+/// As an option of `rekindle restore`.
+impl fmt::Display for Pin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Time(at_ms) => write!(f, "--to {}", time(*at_ms)),
+            Self::Before(write) => write!(f, "--before {write}"),
+        }
+    }
+}
+
 impl Choice {
+    /// The choice of the data before this position.
+    pub fn before(write: Position) -> Self {
+        Self { before: Some((write.id.to_string(), write.offset)), chain: None }
+    }
+
     /// Whether any of these options is given. They mean nothing for a source that is no archive.
     pub fn is_given(&self) -> bool {
         self.before.is_some() || self.chain.is_some()
@@ -82,6 +108,9 @@ pub struct Plan {
     catalog: Catalog,
     plan: archive::restore::Plan,
     goal: Goal,
+    pin: Pin,
+    /// The beginning of the gap, if the goal is a write in one.
+    gap_start_ms: Option<i64>,
     warnings: Vec<String>,
 }
 
@@ -89,6 +118,9 @@ pub struct Plan {
 pub fn plan(source: &str, store: &StoreOptions, to_ms: Option<i64>, choice: &Choice) -> Result<Plan, ArchiveError> {
     let store = store.open(source, false)?;
     let catalog = Catalog::load(&*store)?;
+    if catalog.lacks_cuts() {
+        return Err(ArchiveError::NoCuts);
+    }
     let chain = choice.chain.as_ref().map(|prefix| find_id(catalog.ids(), prefix)).transpose()?;
     let goal = match (to_ms, &choice.before) {
         (None, None) => Goal::Latest,
@@ -110,7 +142,53 @@ pub fn plan(source: &str, store: &StoreOptions, to_ms: Option<i64>, choice: &Cho
         view.faults().iter().map(|fault| format!("{fault}. Other objects take its place")).collect();
     warnings.extend(shortfalls(view.catalog(), &plan, goal));
     let catalog = view.catalog().without(&[]);
-    Ok(Plan { store, catalog, plan, goal, warnings })
+    warnings.extend(new_history(&catalog, &plan));
+    let (pin, gap_start_ms) = match goal {
+        Goal::Latest => (pin_latest(&mut view, &plan, chain), None),
+        Goal::Time(at_ms) => (Pin::Time(at_ms), None),
+        Goal::Before(write) => {
+            let has_write =
+                |own: &&archive::name::Segment| own.id == write.id && (own.start..own.end).contains(&write.offset);
+            (Pin::Before(write), catalog.segments().find(has_write).and_then(|own| catalog.gap_start_ms(own)))
+        }
+    };
+    if let Some(start_ms) = gap_start_ms {
+        let (start, end) = (time(start_ms), time(plan.at_ms));
+        warnings.push(format!(
+            "the write is in a gap, and was made between {start} and {end}. Times to live count from {start}"
+        ));
+    }
+    Ok(Plan { store, catalog, plan, goal, pin, gap_start_ms, warnings })
+}
+
+/// A server's latest data may end in a gap, where only an offset names it.
+fn pin_latest(view: &mut View, plan: &archive::restore::Plan, chain: Option<ReplicationId>) -> Pin {
+    let Some(end) = plan.parts.iter().find(|part| part.slots.is_none()).map(|part| part.route.end()) else {
+        return Pin::Time(plan.at_ms);
+    };
+    let timed = view.plan(Goal::Time(plan.at_ms), chain);
+    if timed.is_ok_and(|timed| timed.parts.iter().all(|part| part.route.end() == end)) {
+        Pin::Time(plan.at_ms)
+    } else {
+        Pin::Before(end)
+    }
+}
+
+/// A server that has restarted empty begins a new chain, and the operator most likely wants the one before it.
+fn new_history(catalog: &Catalog, plan: &archive::restore::Plan) -> Option<String> {
+    let ends: Vec<Position> = plan.parts.iter().map(|part| part.route.end()).collect();
+    let (old, last_ms) = catalog.abandoned_chain(&ends)?;
+    let is_shard = catalog.tip(old.id).is_some_and(|route| route.base.scope == Scope::Shard);
+    let cure = match catalog.neighbours(last_ms).0 {
+        _ if !is_shard => format!("--chain {} restores that one", short(&old.id)),
+        Some(at_ms) => format!("{} restores the data before that", Pin::Time(at_ms)),
+        None => "The archive has no moment before that".to_owned(),
+    };
+    Some(format!(
+        "this data does not continue the chain {}, which ended at {}: a server may have lost data then. {cure}",
+        short(&old.id),
+        time(last_ms)
+    ))
 }
 
 /// The ways in which a cluster's data is older than the operator may think.
@@ -122,6 +200,15 @@ fn shortfalls(catalog: &Catalog, plan: &archive::restore::Plan, goal: Goal) -> V
         warnings.push(format!(
             "{} are as of {at}, {age} earlier: the archiver did not reach their shard after that",
             count(slots, "slot")
+        ));
+    }
+    let early = || plan.parts.iter().filter(|part| (1..=SLACK_MS).contains(&(plan.at_ms - part.at_ms)));
+    if let Some(at_ms) = early().map(|part| part.at_ms).min().filter(|_| goal != Goal::Latest) {
+        let slots = early().filter_map(|part| part.slots.as_ref()).map(SlotSet::len).sum();
+        warnings.push(format!(
+            "the shards of {} stop at a cut, up to {} ms earlier, and lack any writes since",
+            count(slots, "slot"),
+            plan.at_ms - at_ms
         ));
     }
     let shards = catalog.segments().filter(|segment| segment.scope == Scope::Shard && segment.start < segment.end);
@@ -186,6 +273,16 @@ impl Plan {
         self.plan.at_ms
     }
 
+    /// The moment that times to live count from. For a write in a gap, its arrival would be too late.
+    pub fn expiry_ms(&self) -> i64 {
+        self.gap_start_ms.unwrap_or(self.plan.at_ms)
+    }
+
+    /// What names the same data later.
+    pub fn pin(&self) -> Pin {
+        self.pin
+    }
+
     /// How many bytes it reads from the store. [`Plan::replay`] reports as many.
     pub fn bytes(&self) -> u64 {
         self.plan.parts.iter().map(|part| part.route.bytes()).sum()
@@ -208,7 +305,7 @@ impl Plan {
             let counted = |bytes: u64| progress(left.replace(left.get().saturating_sub(bytes)).min(bytes));
             let (mut route, known) = (part.route.clone(), view.faults().len());
             let replayer = loop {
-                match rebuild(&*self.store, &route, config, self.plan.at_ms, &counted) {
+                match rebuild(&*self.store, &route, config, self.expiry_ms(), &counted) {
                     Ok(replayer) => break replayer,
                     Err(Failure::Replay(position, why)) => return Err(ArchiveError::Replay(position, why)),
                     Err(Failure::Fault(fault)) => {

@@ -102,7 +102,8 @@ pub fn verify(options: &Options) -> Result<(), ArchiveError> {
     let store = options.place.store.open(&options.place.dest, false)?;
     let catalog = Catalog::load(&*store)?;
     let (objects, bytes) = (catalog.entries().len(), catalog.entries().iter().map(|entry| entry.bytes).sum());
-    let holes: Vec<String> = catalog.holes().iter().map(hole).collect();
+    let mut holes: Vec<String> = catalog.holes().iter().map(hole).collect();
+    holes.extend(catalog.lacks_cuts().then(|| ArchiveError::NoCuts.to_string()));
     let mut config = Config::default();
     config.databases.0 = options.databases;
     let style = ProgressStyle::with_template("{wide_bar} {bytes}/{total_bytes} {eta}").expect("the template is valid");

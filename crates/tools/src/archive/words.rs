@@ -41,9 +41,48 @@ pub fn hole(hole: &Hole) -> String {
     }
 }
 
+/// Bytes in double quotes. Printable UTF-8 stays text, and all else is escaped, also marks that change the direction of writing.
+pub fn quote_text(bytes: &[u8], out: &mut Vec<u8>) {
+    let escape = |bytes: &[u8], out: &mut Vec<u8>| {
+        let start = out.len();
+        base::text::quote(bytes, out);
+        out.pop();
+        out.remove(start);
+    };
+    if bytes.is_ascii() {
+        return base::text::quote(bytes, out);
+    }
+    out.push(b'"');
+    for chunk in bytes.utf8_chunks() {
+        for c in chunk.valid().chars() {
+            let mut buffer = [0; 4];
+            let encoded = c.encode_utf8(&mut buffer).as_bytes();
+            // The standard library knows what is printable, and accepts a combining mark only after a letter.
+            if !c.is_ascii() && format!("a{c}").escape_debug().count() == 2 {
+                out.extend_from_slice(encoded);
+            } else {
+                escape(encoded, out);
+            }
+        }
+        escape(chunk.invalid(), out);
+    }
+    out.push(b'"');
+}
+
+/// What to say about a time for which [`is_in_milliseconds`] holds.
+pub const USE_SECONDS: &str = "the time looks like Unix milliseconds. Give seconds, such as 1772366403.250";
+
+/// Whether these Unix seconds have thirteen digits, as the milliseconds of our days do.
+pub fn is_in_milliseconds(unix_s: i64) -> bool {
+    (1_000_000_000_000..10_000_000_000_000).contains(&unix_s)
+}
+
+type TimeError = Box<dyn std::error::Error + Send + Sync>;
+
 /// Unix milliseconds of a time with a zone, a local time, or Unix seconds.
-pub fn parse_time(text: &str) -> Result<i64, jiff::Error> {
+pub fn parse_time(text: &str) -> Result<i64, TimeError> {
     let time = match (text.parse::<i64>(), text.parse::<jiff::Timestamp>()) {
+        (Ok(unix_s), _) if is_in_milliseconds(unix_s) => return Err(USE_SECONDS.into()),
         (Ok(unix_s), _) => jiff::Timestamp::from_second(unix_s)?,
         (_, Ok(time)) => time,
         (Err(_), Err(_)) => text.parse::<jiff::civil::DateTime>()?.to_zoned(jiff::tz::TimeZone::system())?.timestamp(),
@@ -52,7 +91,7 @@ pub fn parse_time(text: &str) -> Result<i64, jiff::Error> {
 }
 
 /// As [`parse_time`], but a time without a fraction means the end of its second.
-pub fn parse_end_time(text: &str) -> Result<i64, jiff::Error> {
+pub fn parse_end_time(text: &str) -> Result<i64, TimeError> {
     Ok(parse_time(text)? + if text.contains(['.', ',']) { 0 } else { 999 })
 }
 

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::io::{self, Write};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -68,6 +68,8 @@ pub struct Hub {
     /// The uploaders wait on this.
     has_uploads: Condvar,
     bases: AtomicUsize,
+    /// Some link has worked, so the start is over.
+    pub has_followed: AtomicBool,
     pub store: Box<dyn Destination>,
     pub store_complaint: Mutex<Complaint>,
     pub scope: Scope,
@@ -98,6 +100,7 @@ impl Hub {
             state,
             has_uploads: Condvar::new(),
             bases: AtomicUsize::new(0),
+            has_followed: AtomicBool::new(false),
             store,
             store_complaint: Mutex::default(),
             scope,

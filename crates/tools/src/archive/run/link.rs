@@ -3,6 +3,7 @@
 use super::base;
 use super::hub::{Complaint, Hub, lock, say};
 use super::source::{Post, Server, Servers, has_history, replication_info};
+use crate::archive::error::ArchiveError;
 use crate::archive::now_ms;
 use archive::name::Base;
 use archive::store::StoreError;
@@ -218,6 +219,7 @@ fn connect<'a>(hub: &'a Hub, post: &'a Post, server: Server, after: Option<Posit
         lock(&hub.store_complaint).clear("The store takes writes again");
     }
     let (mut link, answer) = Link::open(hub, post, server, after)?;
+    hub.has_followed.store(true, Ordering::Relaxed);
     match answer {
         Answer::Continue(id) => {
             hub.with_shard(shard, |core, now_ms| core.handle_continue(now_ms, shard, id)).ok_or(End::Dismissed)?;
@@ -229,7 +231,15 @@ fn connect<'a>(hub: &'a Hub, post: &'a Post, server: Server, after: Option<Posit
         }
         Answer::FullSync(mut base) => {
             if let Some(after) = after {
-                say(format_args!("{address} cannot go on from offset {after}. That chain ends, and a new one begins"));
+                say(format_args!(
+                    "{address} cannot continue from offset {after}. That chain ends, and a new one begins"
+                ));
+                if ["master_replid", "master_replid2"].iter().all(|field| link.info.get(field) != after.id.as_str()) {
+                    say(format_args!(
+                        "Warning: {address} has a history that is unrelated to the chain {}, and may have lost its data. That chain can be restored until --keep expires it",
+                        archive::name::short(&after.id)
+                    ));
+                }
             }
             base.at_ms =
                 hub.with_shard(shard, |core, now_ms| core.handle_full_sync(now_ms, shard)).ok_or(End::Dismissed)?;
@@ -276,6 +286,12 @@ pub fn follow(hub: &Arc<Hub>, post: &Arc<Post>) {
         hub.with_shard(shard, |core, now_ms| core.handle_link_lost(now_ms, shard));
         match outcome {
             Ok(()) | Err(End::Dismissed) => {}
+            // At the start, a missing permission is most likely a mistake in the user's rules.
+            Err(End::Server(Failure::Refused(refusal)))
+                if refusal.missing_rule().is_some() && !hub.has_followed.load(Ordering::Relaxed) =>
+            {
+                return hub.fail(ArchiveError::Source(format!("{address}: {refusal}")));
+            }
             Err(end) => {
                 complaint.raise(format!("Not following {address}: {end}"));
                 let is_brief = matches!(end, End::Server(Failure::Unreachable(_)) | End::Unusable(_));

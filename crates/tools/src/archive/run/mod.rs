@@ -129,8 +129,13 @@ pub fn run(options: &Options, args: &[String]) -> Result<(), ArchiveError> {
     let Some(listed) = first_listing(&*store, &is_stopped)? else { return Ok(()) };
     let (left, catalog) = spool.recover(&listed)?;
     let Some(source) = Source::discover(discovery, &is_stopped)? else { return Ok(()) };
-    if !options.accept_new_history && !catalog.entries().is_empty() && !source.knows_any(&catalog) {
-        return Err(ArchiveError::Unrelated(options.place.dest.clone()));
+    if !catalog.entries().is_empty() && !source.knows_any(&catalog) {
+        if !options.accept_new_history {
+            return Err(ArchiveError::Unrelated(options.place.dest.clone()));
+        }
+        say(format_args!(
+            "Warning: the source's history is unrelated to the archive's, which can be restored until --keep expires it"
+        ));
     }
     say(format_args!(
         "Archiving {} to {}, with the spool in {}",

@@ -111,7 +111,7 @@ impl Bucket {
         let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
         let Some(prefix) = Key::parse(prefix).ok().filter(|_| is_plain(bucket, b".-_") && !prefix.contains('@')) else {
             return usage(
-                "expected s3://BUCKET/PREFIX. The keys belong into AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+                "expected s3://BUCKET/PREFIX. The keys belong in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
             );
         };
         let region = options
