@@ -44,7 +44,7 @@ fn restore_without_a_terminal_needs_a_flag_for_shared_entries() {
         assert!(!server.folder.path().join("restored").exists());
         for (flag, keeps) in [("--with-shared", true), ("--without-shared", false)] {
             let into = format!("{source}{flag}");
-            says(&server, &["restore", source, flag, "--into", &into], true, "Restored 1 keys");
+            says(&server, &["restore", source, flag, "--into", &into], true, "Restored 1 key");
             assert_eq!(restored(&server, &into), [true, keeps, keeps], "{into}");
         }
     }

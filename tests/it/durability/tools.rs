@@ -47,7 +47,7 @@ fn restore_goes_back_to_a_second_and_leaves_the_files_alone() {
             jiff::Timestamp::from_second(second).unwrap().strftime("%F %T").to_string(),
             server.folder.file(&format!("at-{index}")),
         );
-        says(&server, &["restore", "--to", &time, ".", "--into", &into], true, "Restored 1 keys");
+        says(&server, &["restore", "--to", &time, ".", "--into", &into], true, "Restored 1 key");
         assert_eq!(appending(&["--dir", &into]).text(&["GET", "n"]), (index + 1).to_string());
     }
     says(&server, &["restore", "--to", "1000", "."], false, "nothing before that time");

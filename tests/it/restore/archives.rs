@@ -41,3 +41,37 @@ fn a_repeated_restore_keeps_its_moment_and_a_bad_write_is_undone_in_place() {
     assert_eq!(texts(&source.call(&["MGET", "key:1", "other"])), ["last", "since"]);
     Backup::of(&source).is_refused(target.port, &before, "the source is no archive");
 }
+
+#[test]
+fn a_repeated_replacement_from_the_target_s_own_archive_keeps_its_moment() {
+    let (server, folder) = (ours(&[]), Folder::new());
+    let archive = Backup { path: folder.file("archive"), folder };
+    populate(&server, 1000, 100);
+    let _archiver =
+        Run::start(&["archive", "run", &uri(server.port), &archive.path, "--spool", &archive.folder.file("spool")]);
+    for flags in [&["--replace"][..], &["--replace", "--keys", "*"]] {
+        await_archive(&server);
+        // With a pattern, the deletions take about 30 kB.
+        let gate = Gate::before(server.port, 70_000);
+        let interrupted = archive.start(&uri(gate.port), flags);
+        gate.wait();
+        drop((interrupted, gate));
+        run(&server, &["SET since 1"]);
+        await_archive(&server);
+        assert!(server.int(&["DBSIZE"]) < 1000);
+        archive.is_refused(server.port, &flags[1..], "Repeat it with --replace");
+        let printed = archive.restore(server.port, flags, "Restored 1000 keys");
+        assert!(printed.contains("takes the same moment: --") && printed.contains("name its moment: --"), "{printed}");
+        assert_eq!((server.int(&["DBSIZE"]), server.int(&["EXISTS", "since"])), (1000, 0));
+    }
+    let log = Run::start(&["archive", "log", &archive.path]).expect(true, "ASYNC");
+    let lines: Vec<Vec<&str>> = log.lines().map(|line| line.split(' ').collect()).collect();
+    for pair in lines.windows(2).filter(|pair| pair[0][3].eq_ignore_ascii_case("\"flushall\"")) {
+        assert!(pair[0][1] == pair[1][1] && pair[1][4].contains("rekindle-restore:unfinished"), "{pair:?}");
+    }
+
+    run(&server, &["ACL SETUSER narrow on >secret ~key:* +@write +@connection +get +scan +info"]);
+    await_archive(&server);
+    let narrow = ["--replace", "--keys", "key:*", "--user", "narrow", "--pass", "secret"];
+    assert!(archive.restore(server.port, &narrow, "Restored 1000 keys").contains("may not set"));
+}

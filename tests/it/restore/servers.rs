@@ -57,7 +57,7 @@ fn a_target_with_data_is_refused_unless_it_is_to_be_replaced() {
     backup.restore(target.port, &["--replace", "--dry-run"], "Would delete 1 key and all functions");
     assert_eq!((target.info("db9").is_empty(), keys(&target).len()), (false, 0));
 
-    backup.restore(target.port, &["--replace"], "Restored 1 keys");
+    backup.restore(target.port, &["--replace"], "Restored 1 key");
     assert_eq!(lasting(&target), lasting(&source));
     backup.is_refused(target.port, &[], "has data");
 }
@@ -76,7 +76,14 @@ fn with_a_pattern_only_the_keys_that_match_are_touched() {
     assert_eq!(keys(&target), ["other", "unrelated", "user:1", "user:2"]);
     assert_eq!(texts(&target.call(&["MGET", "user:1", "other"])), ["then", "now"]);
     assert_eq!(target.int(&["FCALL", "one", "0"]), 1);
-    backup.start(&backup.folder.file("some"), &["--keys", "o*"]).expect(true, "Restored 1 keys");
+    let printed = backup.start(&backup.folder.file("some"), &["--keys", "o*"]).expect(true, "Restored 1 key to");
+    assert!(printed.contains("--replace --keys='o*'"), "{printed}");
+    let printed =
+        backup.start(&backup.folder.file("none"), &["--keys", "absent"]).expect(true, "has no keys that match");
+    assert!(!printed.contains("--replace"), "{printed}");
+    backup
+        .start(&format!("127.0.0.1:{}", target.port), &["--dry-run"])
+        .expect(false, "redis://HOST:PORT for a running server, or ./");
 }
 
 #[test]
@@ -147,7 +154,10 @@ fn a_target_that_is_too_small_fails_the_restore() {
     for (policy, part) in [("noeviction", "OOM command not allowed"), ("allkeys-random", "has evicted")] {
         let target = ours(&["--maxmemory-policy", policy]);
         target.ok(&["CONFIG", "SET", "maxmemory", &(target.number("used_memory") + 1_500_000).to_string()]);
-        assert!(backup.is_refused(target.port, &[], part).contains("may hold a part of the data"));
+        assert!(backup.is_refused(target.port, &[], part).contains("a part of the data. Raise its maxmemory"));
+        // A full target can still be replaced.
+        target.ok(&["CONFIG", "SET", "maxmemory", &(target.number("used_memory") - 300_000).to_string()]);
+        Backup::of(&ours(&[])).restore(target.port, &["--replace"], "Restored 0 keys");
     }
 }
 
@@ -167,7 +177,7 @@ fn shared_users_and_options_return_only_on_request_and_the_restore_s_own_user_la
     assert_eq!(target.client().text(&["AUTH", "app", "new"]), "OK");
 
     run(&target, &["CONFIG SET replicate-acl yes replicate-config yes"]);
-    backup.restore(target.port, &with_shared, "Restored 1 keys");
+    backup.restore(target.port, &with_shared, "Restored 1 key");
     wait_until(PATIENCE, || replica.call(&["ACL", "LIST"]) == source.call(&["ACL", "LIST"]));
     assert_eq!(texts(&replica.call(&["CONFIG", "GET", "maxmemory-samples"]))[1], "7");
 }
@@ -182,7 +192,7 @@ fn a_password_shows_neither_in_the_list_of_processes_nor_in_a_message() {
     let arguments = std::fs::read_to_string(format!("/proc/{}/cmdline", restore.process.0.id())).unwrap();
     assert!(arguments.starts_with("rekindle restore") && !arguments.contains("s3cret"), "{arguments}");
     gate.open();
-    assert!(!restore.expect(true, "Restored 1 keys").contains("s3cret"));
+    assert!(!restore.expect(true, "Restored 1 key").contains("s3cret"));
     for (into, part) in [
         (format!("redis://:wrong-s3cret@127.0.0.1:{}", target.port), "refuses the user or the password"),
         (format!("reddis://:s3cret@127.0.0.1:{}", target.port), "redis:// or rediss://"),

@@ -3,10 +3,10 @@
 //! The file has no replication position, so no replica resumes on data that went back in time, and no record of a commit quorum. Shared
 //! users and options go back in time too, so they are kept only if the operator says so.
 
-use super::Options;
 use super::error::RestoreError;
 use super::part::{Extras, Part, report_expired};
 use super::source::Source;
+use super::{Options, counted, warn_of_no_keys};
 use crate::data::{ToolError, file_error, now_ms, remove_voter_files, write_whole};
 use datafiles::disk::RealDisk;
 use datafiles::replay::Base;
@@ -22,6 +22,11 @@ pub fn restore(folder: &Path, options: &Options) -> Result<(), RestoreError> {
     if options.replace {
         return Err(RestoreError::Usage("--replace is for a running target: --into redis://HOST:PORT".into()));
     }
+    if is_like_address(&options.into) && !folder.exists() {
+        return Err(RestoreError::Usage(
+            "--into looks like an address. Write redis://HOST:PORT for a running server, or ./NAME for a folder".into(),
+        ));
+    }
     let path = folder.join("dump.rdb");
     // A server would load an append-only file there instead of the restored data.
     let taken = [path.clone(), folder.join("appendonlydir"), folder.join("appendonly.aof")];
@@ -32,6 +37,11 @@ pub fn restore(folder: &Path, options: &Options) -> Result<(), RestoreError> {
     if options.dry_run {
         source.print_plan(options)?;
         println!("Would write {}", path.display());
+        if !options.with_shared && !options.without_shared {
+            println!(
+                "If the data has shared users or options, it would need --with-shared or --without-shared, or ask"
+            );
+        }
         return Ok(());
     }
     let (data, expired) = read(&source, options)?;
@@ -53,13 +63,32 @@ pub fn restore(folder: &Path, options: &Options) -> Result<(), RestoreError> {
     written?;
     // The process is about to end, which is quicker than freeing each key.
     std::mem::forget(server);
-    println!("Restored {keys} keys to {}. To serve them: rekindle server --dir {}", path.display(), folder.display());
+    let (file, dir) = (shell_word(&path.to_string_lossy()), shell_word(&folder.to_string_lossy()));
+    println!("Restored {} to {}. To serve them: rekindle server --dir {dir}", counted(keys, "key"), path.display());
     report_expired(expired);
-    println!(
-        "To replace the data of a running group or cluster: rekindle restore {} --into redis://HOST:PORT --replace",
-        path.display()
-    );
+    let command = format!("rekindle restore {file} --into redis://HOST:PORT --replace");
+    match &options.keys {
+        _ if keys == 0 => warn_of_no_keys(options),
+        // Without the pattern, `--replace` would delete all other keys.
+        Some(pattern) => {
+            println!("To replace these keys in a running group or cluster: {command} --keys={}", shell_word(pattern));
+        }
+        None => println!("To replace the data of a running group or cluster: {command}"),
+    }
     Ok(())
+}
+
+/// Whether it is `HOST:PORT`.
+fn is_like_address(name: &str) -> bool {
+    !name.contains('/') && name.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok())
+}
+
+/// The text as one word of a shell.
+fn shell_word(text: &str) -> String {
+    if !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-:".contains(c)) {
+        return text.to_owned();
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 /// All shards as one, and how many of their keys have expired since.

@@ -91,6 +91,10 @@ pub fn main(args: &[String]) -> ExitCode {
     })
 }
 
+fn warn_of_no_keys(options: &Options) {
+    eprintln!("Warning: the source has no keys{}", if options.keys.is_some() { " that match" } else { "" });
+}
+
 /// A count with its noun.
 fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })

@@ -6,7 +6,7 @@ use super::part::Part;
 use super::time::shown;
 use super::{Options, counted, files};
 use crate::access::size;
-use crate::archive::recover::{self, Plan};
+use crate::archive::recover::{self, Choice, Pin, Plan};
 use crate::data::{file_error, progress_bar};
 use base::slots::{SLOTS, Slot, SlotSet};
 use engine::engine::replay::Replayer;
@@ -27,15 +27,22 @@ pub enum Source {
 pub enum Version {
     /// The size of the files.
     Bytes(u64),
-    /// The planned moment of an archive, Unix milliseconds.
-    Moment(i64),
+    /// The planned moment of an archive.
+    Moment(Pin),
 }
 
 impl Source {
     /// Finds out what there is to read, without reading the data.
     pub fn open(options: &Options) -> Result<Self, RestoreError> {
+        let is_in_ms = options.to.is_some_and(|to| recover::is_in_milliseconds(to.second()));
         if recover::is_archive(&options.source) {
-            return Self::archive_at(options.to.map(|to| to.unix_ms), options);
+            if is_in_ms {
+                return Err(RestoreError::Usage(format!("--to: {}", recover::USE_SECONDS)));
+            }
+            return Self::archive(options.to.map(|to| to.unix_ms), &options.choice, options);
+        }
+        if is_in_ms {
+            eprintln!("Warning: --to: {}", recover::USE_SECONDS);
         }
         if options.choice.is_given() {
             return Err(RestoreError::Usage("the source is no archive, so only --to can choose the moment".into()));
@@ -51,9 +58,16 @@ impl Source {
         }
     }
 
-    /// The archive that the options name, at this Unix millisecond or at its latest one.
-    pub fn archive_at(to_ms: Option<i64>, options: &Options) -> Result<Self, RestoreError> {
-        Ok(Self::Archive(Box::new(recover::plan(&options.source, &options.store, to_ms, &options.choice)?)))
+    /// The archive that the options name, at the moment of an earlier run.
+    pub fn archive_at(pin: Pin, options: &Options) -> Result<Self, RestoreError> {
+        match pin {
+            Pin::Time(at_ms) => Self::archive(Some(at_ms), &options.choice, options),
+            Pin::Before(write) => Self::archive(None, &Choice::before(write), options),
+        }
+    }
+
+    fn archive(to_ms: Option<i64>, choice: &Choice, options: &Options) -> Result<Self, RestoreError> {
+        Ok(Self::Archive(Box::new(recover::plan(&options.source, &options.store, to_ms, choice)?)))
     }
 
     pub fn version(&self) -> Result<Version, RestoreError> {
@@ -63,7 +77,7 @@ impl Source {
                 let sizes = shards.iter().map(|shard| files::bytes(&folder.join(&shard.file)));
                 Version::Bytes(sizes.sum::<Result<u64, _>>()?)
             }
-            Self::Archive(plan) => Version::Moment(plan.moment_ms()),
+            Self::Archive(plan) => Version::Moment(plan.pin()),
         })
     }
 
@@ -113,7 +127,7 @@ impl Source {
                 let bar = progress_bar(Some(plan.bytes()));
                 let mut outcome = Ok(());
                 plan.replay(&options.server.config(), &|bytes| bar.inc(bytes), &mut |part| {
-                    outcome = bar.suspend(|| give(part.replayer, part.slots.as_ref(), plan.moment_ms()));
+                    outcome = bar.suspend(|| give(part.replayer, part.slots.as_ref(), plan.expiry_ms()));
                     if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
                 })?;
                 outcome

@@ -35,7 +35,7 @@ fn parse_unix(text: &str) -> Option<i64> {
 
 /// A Unix time for people, in a form that `--to` takes.
 pub fn shown(unix_ms: i64) -> String {
-    Timestamp::from_millisecond(unix_ms).map_or_else(|_| "an unknown time".into(), |time| time.to_string())
+    Timestamp::from_millisecond(unix_ms).map_or_else(|_| "an unknown time".into(), |time| format!("{time:.3}"))
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use super::batch::Write;
 use super::error::{LiveError, refusal};
 use super::layout::Primary;
+use super::marker::{Marker, Unfinished};
 use super::target::Target;
 use base::text::quoted;
 use client::Failure;
@@ -63,16 +64,25 @@ pub fn require_none(target: &mut Target, pattern: Option<&str>) -> Result<(), Li
     })
 }
 
-/// Deletes the keys that match, or all keys.
-pub fn delete(target: &mut Target, pattern: Option<&str>) -> Result<(), LiveError> {
+/// Deletes the keys that match, or all keys, except a marker that has been placed.
+pub fn delete(
+    target: &mut Target,
+    pattern: Option<&str>,
+    kept: Option<(&Marker, Unfinished)>,
+) -> Result<(), LiveError> {
     target.retry_unmoved(|target| {
         let Some(pattern) = pattern else {
-            let primaries = target.layout().primaries().to_vec();
+            let mut primaries = target.layout().primaries().to_vec();
+            if let Some((marker, restore)) = kept {
+                marker.outlast_flush(target, restore)?;
+                primaries.retain(|primary| primary.address != marker.owner(target));
+            }
             // A server that frees its data at once stalls for long enough to be failed over.
             return primaries.iter().try_for_each(|primary| target.change(&primary.address, "flushall", &[b"ASYNC"]));
         };
         scan(target, pattern, &mut |target, _, db, keys| {
-            target.try_write(db, &mut keys.iter().map(|key| Write::deletion(key)).collect())
+            let doomed = keys.iter().filter(|key| kept.is_none_or(|(marker, _)| !marker.is_key(db, key)));
+            target.try_write(db, &mut doomed.map(|key| Write::deletion(key)).collect())
         })
     })?;
     target.retry(await_freeing)

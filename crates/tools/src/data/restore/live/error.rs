@@ -25,6 +25,8 @@ pub enum LiveError {
     HasData(Address, String),
     /// An interrupted restore of the same source had other data.
     SourceChanged,
+    /// An interrupted restore with `--replace` may not have deleted all that it had to.
+    ReplaceUnfinished,
     /// This server lacks what these words name.
     Lacks(Address, String),
     /// This server has evicted so many keys during the restore.
@@ -53,6 +55,9 @@ impl fmt::Display for LiveError {
             Self::SourceChanged => f.write_str(
                 "the target has an unfinished restore of this source, which has changed since. --replace begins anew",
             ),
+            Self::ReplaceUnfinished => {
+                f.write_str("the target has an unfinished restore with --replace. Repeat it with --replace")
+            }
             Self::Lacks(server, what) => write!(f, "{server} lacks {what}"),
             Self::Evicted(server, keys) => {
                 write!(
@@ -66,6 +71,14 @@ impl fmt::Display for LiveError {
 }
 
 impl LiveError {
+    /// Whether the target has too little memory, so that another run would fail too.
+    pub fn is_lack_of_memory(&self) -> bool {
+        if let Self::KeyRefused(.., refusal) | Self::Refused(_, Failure::Refused(refusal)) = self {
+            return refusal.text.starts_with("OOM");
+        }
+        matches!(self, Self::Evicted(..))
+    }
+
     /// The error for a server that has not done what it was asked.
     pub fn of(server: &Address, failure: Failure) -> Self {
         let is_passing = match &failure {

@@ -87,6 +87,30 @@ impl Link {
         if let Value::Error(error) = &reply { Err(refusal(command, error).into()) } else { Ok(reply) }
     }
 
+    /// Runs commands in a transaction. If the server refuses to queue one, it runs none.
+    pub fn transaction(&mut self, commands: &[(&'static str, &[&[u8]])]) -> Result<(), Failure> {
+        self.call("multi", &[])?;
+        let mut first_refusal = None;
+        for &(command, args) in commands {
+            match self.call(command, args) {
+                Ok(_) => {}
+                Err(Failure::Refused(refusal)) => first_refusal = first_refusal.or(Some(refusal)),
+                Err(failure) => return Err(failure),
+            }
+        }
+        // `EXEC` also ends a transaction that has failed, and the user may lack `DISCARD`.
+        let replies = self.call("exec", &[]);
+        if let Some(refusal) = first_refusal {
+            return Err(refusal.into());
+        }
+        for reply in replies?.elements() {
+            if let Value::Error(error) = reply {
+                return Err(refusal("exec", error).into());
+            }
+        }
+        Ok(())
+    }
+
     pub fn info(&mut self, section: &str) -> Result<Info, Failure> {
         let reply = self.call("info", &[section.as_bytes()])?;
         Ok(Info::parse(&String::from_utf8_lossy(reply.as_bytes().unwrap_or_default())))

@@ -1,14 +1,17 @@
-//! The key that says that the target's data is an unfinished restore, so that the same command may go on without `--replace`.
+//! The key that says that the target's data is an unfinished restore, so that the same command takes the same moment again.
 //!
 //! It is kept with the data and not in a file, so it is gone when that data is. It allows overwriting keys, never deleting others.
 
 use super::batch::Write;
 use super::error::LiveError;
 use super::target::Target;
+use crate::archive::recover::Pin;
 use crate::data::restore::Options;
 use crate::data::restore::source::Version;
+use archive::{Position, ReplicationId};
 use base::slots::slot_of;
 use client::Failure;
+use client::listing::Address;
 use sha2::{Digest, Sha256};
 
 /// A key of database 0, whose name says what was asked for, and whose value says which state of the source was being restored.
@@ -16,19 +19,37 @@ pub struct Marker {
     key: Vec<u8>,
 }
 
-fn encode(version: Version) -> String {
+/// What a marker says about its restore.
+#[derive(Clone, Copy, Debug)]
+pub struct Unfinished {
+    pub version: Version,
+    /// It deletes the target's data first.
+    pub replaces: bool,
+}
+
+fn encode(Unfinished { version, replaces }: Unfinished) -> String {
+    let mode = if replaces { "replace " } else { "" };
     match version {
-        Version::Bytes(bytes) => format!("bytes {bytes}"),
-        Version::Moment(unix_ms) => format!("moment {unix_ms}"),
+        Version::Bytes(bytes) => format!("{mode}bytes {bytes}"),
+        Version::Moment(Pin::Time(unix_ms)) => format!("{mode}moment {unix_ms}"),
+        Version::Moment(Pin::Before(write)) => format!("{mode}before {} {}", write.id, write.offset),
     }
 }
 
-pub fn decode(value: &[u8]) -> Option<Version> {
-    match std::str::from_utf8(value).ok()?.split_once(' ')? {
-        ("bytes", bytes) => bytes.parse().ok().map(Version::Bytes),
-        ("moment", unix_ms) => unix_ms.parse().ok().map(Version::Moment),
-        _ => None,
-    }
+pub fn decode(value: &[u8]) -> Option<Unfinished> {
+    let text = std::str::from_utf8(value).ok()?;
+    let rest = text.strip_prefix("replace ");
+    let version = match rest.unwrap_or(text).split_once(' ')? {
+        ("bytes", bytes) => Version::Bytes(bytes.parse().ok()?),
+        ("moment", unix_ms) => Version::Moment(Pin::Time(unix_ms.parse().ok()?)),
+        ("before", position) => {
+            let (id, offset) = position.split_once(' ')?;
+            let write = Position { id: ReplicationId::parse(id.as_bytes())?, offset: offset.parse().ok()? };
+            Version::Moment(Pin::Before(write))
+        }
+        _ => return None,
+    };
+    Some(Unfinished { version, replaces: rest.is_some() })
 }
 
 impl Marker {
@@ -41,9 +62,9 @@ impl Marker {
     }
 
     /// What an interrupted run of the same command was restoring.
-    pub fn read(&self, target: &mut Target) -> Result<Option<Version>, LiveError> {
+    pub fn read(&self, target: &mut Target) -> Result<Option<Unfinished>, LiveError> {
         let reply = target.retry_unmoved(|target| {
-            let owner = target.layout().primaries()[target.layout().owner(slot_of(&self.key))].address.clone();
+            let owner = self.owner(target);
             target.ask(&owner, |link| {
                 link.select(0)?;
                 link.call("get", &[&self.key])
@@ -57,8 +78,36 @@ impl Marker {
         }
     }
 
-    pub fn place(&self, target: &mut Target, version: Version) -> Result<(), LiveError> {
-        target.write(0, vec![Write::command("SET", &self.key, &[encode(version).as_bytes()])])
+    /// The primary that has its slot.
+    pub fn owner(&self, target: &Target) -> Address {
+        target.layout().primaries()[target.layout().owner(slot_of(&self.key))].address.clone()
+    }
+
+    pub fn is_key(&self, db: usize, key: &[u8]) -> bool {
+        db == 0 && key == self.key
+    }
+
+    /// Returns whether it is there: a user whose rights end at the restored keys cannot place it.
+    pub fn place(&self, target: &mut Target, restore: Unfinished) -> Result<bool, LiveError> {
+        match target.write(0, vec![Write::command("SET", &self.key, &[encode(restore).as_bytes()])]) {
+            Ok(()) => Ok(true),
+            Err(LiveError::KeyRefused(.., refusal)) if refusal.missing_rule().is_some() => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Deletes all keys of its primary, and places it in the same transaction. As a step of [`Target::retry`].
+    pub fn outlast_flush(&self, target: &mut Target, restore: Unfinished) -> Result<(), LiveError> {
+        let (owner, value) = (self.owner(target), encode(restore));
+        let (flush, set): (&[&[u8]], &[&[u8]]) = (&[b"ASYNC"], &[&self.key, value.as_bytes()]);
+        let outcome = target.change_with(&owner, |link| {
+            link.select(0)?;
+            link.transaction(&[("flushall", flush), ("set", set)])
+        });
+        let Err(LiveError::Refused(_, failure)) = outcome else { return outcome };
+        target.change(&owner, "flushall", flush)?;
+        eprintln!("Warning: {owner} refuses a transaction ({failure}), so the restore is unmarked for a moment");
+        Ok(())
     }
 
     pub fn remove(&self, target: &mut Target) -> Result<(), LiveError> {

@@ -24,9 +24,9 @@ pub use error::LiveError;
 use super::error::RestoreError;
 use super::part::{Part, report_expired};
 use super::source::{Source, Version};
-use super::{Options, counted};
+use super::{Options, counted, warn_of_no_keys};
 use loader::Loader;
-use marker::Marker;
+use marker::{Marker, Unfinished};
 use needs::Needs;
 use sharing::Shared;
 use std::collections::BTreeMap;
@@ -48,11 +48,17 @@ pub fn restore(options: &Options) -> Result<(), RestoreError> {
         None => Mode::Fill,
     };
     match (mode, unfinished) {
-        (Mode::Repeat, Some(version)) if version == source.version()? => {}
-        // The archive has grown since, and keys that were deleted meanwhile would stay behind.
-        (Mode::Repeat, Some(Version::Moment(unix_ms))) => source = Source::archive_at(Some(unix_ms), options)?,
-        (Mode::Repeat, _) => return Err(LiveError::SourceChanged.into()),
         (Mode::Fill, _) => contents::require_none(&mut target, options.keys.as_deref())?,
+        (Mode::Repeat, Some(Unfinished { replaces: true, .. })) => return Err(LiveError::ReplaceUnfinished.into()),
+        (Mode::Repeat | Mode::Replace, Some(Unfinished { version: Version::Moment(pin), .. })) => {
+            println!("The target has an unfinished restore, so this one takes the same moment: {pin}");
+            // The archive has grown since. If it is the target's own, its latest moment has the unfinished restore.
+            if source.version()? != Version::Moment(pin) {
+                source = Source::archive_at(pin, options)?;
+            }
+        }
+        (Mode::Repeat, Some(earlier)) if earlier.version == source.version()? => {}
+        (Mode::Repeat, _) => return Err(LiveError::SourceChanged.into()),
         (Mode::Replace, _) => {}
     }
     if options.dry_run {
@@ -70,10 +76,19 @@ pub fn restore(options: &Options) -> Result<(), RestoreError> {
         contents::require_none(&mut target, options.keys.as_deref())?;
     }
     println!("Going to {}", intent(mode, &target, options));
-    let has_marker = mode != Mode::Replace || unfinished.is_some();
+    if let Version::Moment(pin) = version {
+        println!("To repeat exactly this restore later, name its moment: {pin}");
+    }
     let evicted = evictions(&target);
-    let mut run = Run { options, mode, source, version, only_part, needs, shared, marker, has_marker, evicted, target };
-    run.repeat().inspect_err(|_| eprintln!("The target may hold a part of the data. Run the same command again."))
+    let mut run = Run { options, mode, source, version, only_part, needs, shared, marker, evicted, target };
+    run.repeat().inspect_err(|error| {
+        let advice = if matches!(error, RestoreError::Live(error) if error.is_lack_of_memory()) {
+            "Raise its maxmemory and run the same command again, or restore fewer keys with --keys"
+        } else {
+            "Run the same command again"
+        };
+        eprintln!("The target may hold a part of the data. {advice}.");
+    })
 }
 
 /// What happens to the data that the target has.
@@ -132,7 +147,7 @@ fn survey(source: &Source, options: &Options) -> Result<(Needs, Option<Part>), R
     })?;
     needs.extras.compile()?;
     if needs.keys == 0 {
-        eprintln!("Warning: the source has no keys{}", if options.keys.is_some() { " that match" } else { "" });
+        warn_of_no_keys(options);
     }
     Ok((needs, only_part))
 }
@@ -164,9 +179,7 @@ struct Run<'a> {
     needs: Needs,
     shared: Shared,
     marker: Marker,
-    /// The target may have the marker at the end.
-    has_marker: bool,
-    /// [`evictions`] before the first write.
+    /// [`evictions`] before the first restored key.
     evicted: BTreeMap<String, u64>,
     target: Target,
 }
@@ -183,11 +196,32 @@ impl Run<'_> {
         self.attempt()
     }
 
+    /// Places the marker, and deletes what is to be replaced. Returns whether the target has the marker.
+    fn prepare(&mut self) -> Result<bool, LiveError> {
+        let restore = Unfinished { version: self.version, replaces: self.mode == Mode::Replace };
+        let Self { options, target, marker, .. } = self;
+        if restore.replaces {
+            let is_placed = match marker.place(target, restore) {
+                // A target that is full takes the marker only after the deletion.
+                Err(error) if error.is_lack_of_memory() => false,
+                outcome => outcome?,
+            };
+            contents::delete(target, options.keys.as_deref(), is_placed.then_some((&*marker, restore)))?;
+            if options.keys.is_none() {
+                // A full cache evicts for the marker, and those keys were to be deleted anyway.
+                target.retry(Target::refresh)?;
+                self.evicted = evictions(target);
+            }
+        }
+        marker.place(target, restore)
+    }
+
     fn attempt(&mut self) -> Result<(), RestoreError> {
-        let Self { options, target, .. } = self;
-        match self.mode {
-            Mode::Replace => contents::delete(target, options.keys.as_deref())?,
-            Mode::Fill | Mode::Repeat => self.marker.place(target, self.version)?,
+        let has_marker = self.prepare()?;
+        if !has_marker {
+            eprintln!(
+                "Warning: the user may not set rekindle-restore:unfinished:*, so another run cannot tell that this one is unfinished"
+            );
         }
         self.write_functions()?;
         let Self { options, target, .. } = self;
@@ -201,14 +235,14 @@ impl Run<'_> {
         // The marker may be on another shard than the last keys, so it goes only when those are safe.
         let lagging = target.await_replicas()?;
         self.check_evictions()?;
-        if self.has_marker {
+        if has_marker {
             self.marker.remove(&mut self.target)?;
             if lagging == 0 {
                 self.target.await_replicas()?;
             }
         }
         self.shared.apply_own_user(&mut self.target)?;
-        println!("Restored {written} keys.");
+        println!("Restored {}.", counted(written, "key"));
         report_expired(expired);
         if lagging > 0 {
             eprintln!(

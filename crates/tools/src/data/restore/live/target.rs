@@ -202,8 +202,17 @@ impl Target {
 
     /// Runs a command without keys that changes the data of a primary.
     pub fn change(&mut self, address: &Address, command: &'static str, args: &[&[u8]]) -> Result<()> {
+        self.change_with(address, |link| link.call(command, args).map(drop))
+    }
+
+    /// Uses the link to a primary for requests that change its data.
+    pub fn change_with(
+        &mut self,
+        address: &Address,
+        work: impl FnOnce(&mut Link) -> std::result::Result<(), Failure>,
+    ) -> Result<()> {
         let (run_id, info) = self.ask(address, |link| {
-            link.call(command, args)?;
+            work(link)?;
             Ok((link.run_id().to_owned(), link.info("replication")?))
         })?;
         self.confirm(address, &run_id, &info)
