@@ -6,7 +6,7 @@ use super::rules::{RulesError, Terms, is_user_name};
 use super::user::User;
 use super::users::Users;
 use base::config_file::{Text, Words, with_comment};
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::fmt;
 
 /// An error in one line.
@@ -73,7 +73,7 @@ impl std::error::Error for FileErrors {}
 /// Returns all invalid lines.
 pub fn parse(name: &str, text: &[u8], default: User, terms: Terms) -> Result<Users, FileErrors> {
     let mut users = Users::new(default);
-    let mut seen = BTreeSet::new();
+    let mut seen = HashSet::new();
     let mut errors = Vec::new();
     for line in Text::new(text).lines() {
         let Words { words, comment } = line.unquoted_words();
@@ -94,7 +94,7 @@ fn user_words(words: &[Vec<u8>]) -> Option<(&[u8], &[Vec<u8>])> {
     keyword.eq_ignore_ascii_case(b"user").then_some((name, rules))
 }
 
-fn parse_line(words: &[Vec<u8>], seen: &mut BTreeSet<Vec<u8>>, terms: Terms) -> Result<User, Problem> {
+fn parse_line(words: &[Vec<u8>], seen: &mut HashSet<Vec<u8>>, terms: Terms) -> Result<User, Problem> {
     let (name, rules) = user_words(words).ok_or(Problem::NoUser)?;
     let shown = || String::from_utf8_lossy(name).into_owned();
     if !is_user_name(name) {

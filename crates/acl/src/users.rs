@@ -2,7 +2,7 @@
 
 use super::user::User;
 use slab::Slab;
-use std::collections::BTreeMap;
+use std::collections::btree_map::{BTreeMap, Entry};
 
 /// The ID of a user in [`Users`]. A deleted user's ID may be reused, so no client may keep it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -63,16 +63,14 @@ impl Users {
 
     /// Inserts or replaces the user with this name.
     pub fn set(&mut self, name: &[u8], user: User) -> UserId {
-        match self.find(name) {
-            Some(id) => {
-                self.slots[id.0 as usize].1 = user;
-                id
+        match self.by_name.entry(name.into()) {
+            Entry::Occupied(known) => {
+                self.slots[known.get().0 as usize].1 = user;
+                *known.get()
             }
-            None => {
+            Entry::Vacant(place) => {
                 let id = self.slots.insert((name.into(), user));
-                let id = UserId(u32::try_from(id).expect("users take memory: there are far less than 2^32"));
-                self.by_name.insert(name.into(), id);
-                id
+                *place.insert(UserId(u32::try_from(id).expect("users take memory: there are far less than 2^32")))
             }
         }
     }

@@ -80,17 +80,21 @@ impl Engine {
         let present = &self.acl.users;
         // In a cluster, users that this shard has from its start must reach the other shards too.
         let is_unspread = |name: &[u8]| {
-            let entry = self.sharing.table.get(&Key::new(Kind::User, name));
-            self.reach() == Reach::Cluster && !self.store.is_replica && entry.is_none_or(|entry| entry.version == 0)
+            let entry = || self.sharing.table.get(&Key::new(Kind::User, name));
+            self.reach() == Reach::Cluster && !self.store.is_replica && entry().is_none_or(|entry| entry.version == 0)
         };
         let mut changes: Vec<UserChange> = Vec::new();
+        // Both are in the order of their names, and one pass over them stalls the server less than a search for each user.
+        let mut olds = present.iter().peekable();
         for (name, user) in users.iter() {
-            if present.find(name).is_none_or(|id| present.get(id) != user) || is_unspread(name) {
+            while let Some((gone, _)) = olds.next_if(|(old, _)| *old < name) {
+                changes.push((gone.into(), None));
+            }
+            if olds.next_if(|(old, _)| *old == name).is_none_or(|(_, old)| old != user) || is_unspread(name) {
                 changes.push((name.into(), Some(user.clone())));
             }
         }
-        changes
-            .extend(present.iter().filter(|(name, _)| users.find(name).is_none()).map(|(name, _)| (name.into(), None)));
+        changes.extend(olds.map(|(gone, _)| (gone.into(), None)));
         self.change_users(changes)
     }
 
