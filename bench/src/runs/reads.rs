@@ -27,13 +27,18 @@ const HITS_TARGET: f64 = 1.0;
 /// Three servers, the primary first, each with its `primary-port`.
 fn start_group(product: &Product, reads: &str, options: &[&str]) -> Result<Vec<(Server, u16)>> {
     let options = [&["--replicate-acl", "yes", "--primary-port-reads", reads], options].concat();
-    let group = (0..3).map(|_| start(product, &options)).collect::<Result<Vec<_>>>()?;
-    for (replica, _) in &group[1..] {
-        replica.follow(&group[0].0)?;
+    let mut group = vec![start(product, &options)?];
+    let primary = group[0].0.port.to_string();
+    for _ in 0..2 {
+        group.push(start(product, &[&options[..], &["--replicaof", "127.0.0.1", &primary]].concat())?);
     }
     let limit = Instant::now() + Duration::from_secs(20);
-    while group[0].0.control()?.ask("DEL nothing").is_err() {
-        ensure!(Instant::now() < limit, "the primary takes no writes");
+    let is_linked = |(replica, _): &(Server, u16)| {
+        let link = replica.control().and_then(|mut control| control.info("replication", "master_link_status"));
+        link.is_ok_and(|link| link == "up")
+    };
+    while !group[1..].iter().all(is_linked) || group[0].0.control()?.ask("DEL nothing").is_err() {
+        ensure!(Instant::now() < limit, "the group does not come up");
         std::thread::sleep(Duration::from_millis(20));
     }
     Ok(group)
@@ -56,6 +61,7 @@ struct Rounds {
     replica_us: Vec<f64>,
     latency_us: Vec<f64>,
     local_percent: Vec<f64>,
+    reads_per_question: Vec<f64>,
 }
 
 /// Puts the load on the `primary-port`s of these servers at once. Returns the median latency in µs.
@@ -89,6 +95,8 @@ fn measure_load(plan: &Plan, reads: &str, options: &[&str], rounds: &mut Rounds)
     rounds.primary_us.push(used[0]);
     rounds.replica_us.push((used[1] + used[2]) / 2.0);
     rounds.local_percent.push(local_percent(&group)?);
+    let count = |field| -> Result<f64> { Ok(group[1].0.control()?.info("clients", field)?.parse()?) };
+    rounds.reads_per_question.push(count("local_reads")? / count("local_read_questions")?.max(1.0));
     Ok(())
 }
 
@@ -128,6 +136,7 @@ fn compare_loads(plan: &Plan, name: &str, options: &[&str]) -> Result<()> {
         table.row([figure].into_iter().chain(values).chain(["-".into(), "-".into()]).collect());
     };
     add("local reads on replicas, %".into(), ["-".into(), format!("{:.1}", median(&local.local_percent)), "-".into()]);
+    add("reads per question".into(), ["-".into(), format!("{:.1}", median(&local.reads_per_question)), "-".into()]);
     // A relayed request costs the primary what one of its own clients does.
     let own_us = median(&relayed.primary_us);
     for servers in [3.0, 5.0] {

@@ -15,6 +15,8 @@ use alloc::vec::Vec;
 
 /// The most questions without an answer. With one, a read that has just missed it would wait for two round trips.
 const QUESTIONS_MAX: usize = 4;
+/// The least time between two of them. Each costs the primary a round, so a near primary gets one at a time, and each serves more reads.
+const SPACING_MS: i64 = 2;
 /// How long a read waits for its answer.
 const ANSWER_MS: i64 = 250;
 /// How long it then waits for the stream. That left before the answer, so a replica that keeps up has it already.
@@ -178,7 +180,7 @@ impl<T: Copy> ReadGate<T> {
         let is_check_due = self.wants_check && now_ms >= self.check_ms;
         let is_retry_due = !self.held.is_empty() && now_ms >= self.retry_ms;
         let is_due = !self.unasked.is_empty() || self.asked.is_empty() && (is_check_due || is_retry_due);
-        if !is_due || self.asked.len() == QUESTIONS_MAX {
+        if !is_due || self.next_question_ms().is_none_or(|at_ms| now_ms < at_ms) {
             return false;
         }
         if is_retry_due {
@@ -190,6 +192,12 @@ impl<T: Copy> ReadGate<T> {
         let readers = core::mem::replace(&mut self.unasked, self.spare.pop().unwrap_or_default());
         self.asked.push_back(Question { asked_ms: now_ms, readers });
         true
+    }
+
+    /// From when on the next question may leave, unless it has to wait for an answer.
+    fn next_question_ms(&self) -> Option<i64> {
+        (self.asked.len() < QUESTIONS_MAX)
+            .then(|| self.asked.back().map_or(i64::MIN, |last| last.asked_ms + SPACING_MS))
     }
 
     /// When the oldest question without an answer has left.
@@ -290,8 +298,9 @@ impl<T: Copy> ReadGate<T> {
     pub fn deadline_ms(&self) -> Option<i64> {
         let waiting = self.asked.iter().find(|question| !question.readers.is_empty());
         let deadlines = [
-            (!self.unasked.is_empty())
-                .then_some(self.unasked_ms + if self.asked.len() < QUESTIONS_MAX { 0 } else { ANSWER_MS }),
+            (!self.unasked.is_empty()).then(|| {
+                self.next_question_ms().map_or(self.unasked_ms + ANSWER_MS, |at_ms| at_ms.max(self.unasked_ms))
+            }),
             waiting.map(|question| question.asked_ms + ANSWER_MS),
             self.answered.front().map(|first| first.answered_ms + STREAM_MS),
             self.held.first().map(|held| held.since_ms + COMMIT_MS),

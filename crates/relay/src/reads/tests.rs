@@ -471,10 +471,10 @@ fn an_offset_counts_only_within_its_history() {
     gate.advance(0, applied);
     let Some(Step::Run('a', permit)) = gate.poll() else { panic!("the read may run") };
     assert!(!gate.may_reply(0, 'a', permit, gate.last_change(0)));
-    assert_eq!((gate.wait(0, 'b'), gate.ask(0), gate.wait(0, 'c'), gate.ask(0)), (Ok(()), true, Ok(()), true));
+    assert_eq!((gate.wait(0, 'b'), gate.ask(0), gate.wait(0, 'c'), gate.ask(5)), (Ok(()), true, Ok(()), true));
     for (offset, reader) in [(5, 'b'), (50, 'c')] {
-        gate.answered(0, answer(other(offset)));
-        gate.advance(0, applied);
+        gate.answered(5, answer(other(offset)));
+        gate.advance(5, applied);
         assert_eq!((gate.poll(), gate.poll()), (Some(Step::Relay(reader, Reason::Replica)), None));
     }
 }
