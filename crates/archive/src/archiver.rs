@@ -103,7 +103,7 @@ pub enum Break {
 /// Where a base has come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// A full sync on the shard's link to its primary. The stream goes on from it.
+    /// A full sync on the shard's link to its primary. The stream continues from it.
     Primary,
     /// The same on a link to a replica, whose data may be old.
     Replica,
@@ -191,7 +191,7 @@ impl Archiver {
         (recorder.expect("a link begins with a base or a known position"), &mut self.spool)
     }
 
-    /// Adds a shard. It goes on at the end of `route` if the archive has its history.
+    /// Adds a shard. It continues at the end of `route` if the archive has its history.
     pub fn add_shard(&mut self, now_ms: i64, shard: ShardId, route: Option<&Route>) {
         let (now_ms, mut state) = (self.set_time(now_ms), Shard::default());
         if let Some(route) = route {
@@ -230,7 +230,7 @@ impl Archiver {
         }
     }
 
-    /// The server goes on with the stream, under this ID if it names one.
+    /// The server continues with the stream, under this ID if it names one.
     pub fn handle_continue(&mut self, now_ms: i64, shard: ShardId, id: Option<ReplicationId>) {
         let now_ms = self.set_time(now_ms);
         if let Some(id) = id {
@@ -433,10 +433,10 @@ impl Archiver {
     pub fn handle_listing(&mut self, stored: &[(ShardId, Position)], catalog: &Catalog) -> Vec<ShardId> {
         let mut lost = Vec::new();
         for (shard, position) in stored.iter().filter(|(_, position)| !catalog.reaches(*position, i64::MAX)) {
-            // A base beyond the confirmed position mends the chain as soon as the stream gets there.
-            let is_mended =
+            // A base beyond the confirmed position repairs the chain as soon as the stream gets there.
+            let is_repaired =
                 catalog.bases().any(|base| base.position.id == position.id && base.position.offset > position.offset);
-            if let Some(state) = self.shards.get_mut(shard).filter(|_| !is_mended) {
+            if let Some(state) = self.shards.get_mut(shard).filter(|_| !is_repaired) {
                 state.base.is_lost = true;
                 lost.push(*shard);
             }

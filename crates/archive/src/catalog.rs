@@ -270,7 +270,7 @@ impl Catalog {
         earlier == later || found.is_some()
     }
 
-    /// The route to the end of what can be rebuilt of a history. An archiver goes on from there.
+    /// The route to the end of what can be rebuilt of a history. An archiver continues from there.
     pub fn tip(&self, id: ReplicationId) -> Option<Route> {
         let history = self.histories.get(id.as_str())?;
         let ends =

@@ -21,7 +21,7 @@ pub struct Span {
 pub enum Gap {
     /// The archiver was away or behind. The writes are in the archive, with the times at which they arrived.
     Untimed,
-    /// The stream does not go on: a new base begins the later span.
+    /// The stream does not continue: a new base begins the later span.
     Broken,
     /// Some shard of a cluster was not followed.
     Incomplete,

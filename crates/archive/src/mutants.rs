@@ -10,7 +10,7 @@ pub enum Mutant {
     MarkInTransaction,
     /// The half of a long command stays in a segment when the link breaks.
     HalfCommandStays,
-    /// A stream that goes on under a new replication ID keeps the old one.
+    /// A stream that continues under a new replication ID keeps the old one.
     ForkKeepsId,
     /// A moment is offered although the archiver was behind.
     LateIsTimely,

@@ -93,7 +93,7 @@ pub enum Record {
     Cut(Cut),
 }
 
-/// Encodes the records of one object. A copy of it can go on from the same point.
+/// Encodes the records of one object. A copy of it can continue from the same point.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Writer {
     checksum: u64,

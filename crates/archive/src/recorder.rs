@@ -55,7 +55,7 @@ pub(crate) struct Recorder {
 }
 
 impl Recorder {
-    /// Goes on from a position that the archive has.
+    /// Continues from a position that the archive has.
     pub(crate) fn new(shard: ShardId, scope: Scope, at: Position, timeline: Timeline) -> Self {
         Self {
             shard,
@@ -197,7 +197,7 @@ impl Recorder {
         }
     }
 
-    /// The stream goes on under another ID. The link between the two is stored at once, so that a restart knows the new ID.
+    /// The stream continues under another ID. The link between the two is stored at once, so that a restart knows the new ID.
     pub(crate) fn fork(&mut self, now_ms: i64, id: ReplicationId, spool: &mut Spool) {
         assert_eq!(self.received, self.boundary, "a link begins at a boundary");
         if id != self.id && !breaks(Mutant::ForkKeepsId) {

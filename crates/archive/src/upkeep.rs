@@ -64,7 +64,7 @@ pub struct Upkeep {
     report: Report,
 }
 
-/// The name for two objects in one, if the second goes on exactly where the first ends.
+/// The name for two objects in one, if the second continues exactly where the first ends.
 fn joined(first: &Name, second: &Name) -> Option<Name> {
     let (early, late) = (first.period(), second.period());
     let touches = early.last_ms == late.first_ms || (breaks(Mutant::MergeAcrossTime) && early.last_ms < late.first_ms);

@@ -55,7 +55,7 @@ fn routes(catalog: &Catalog) -> Vec<Route> {
 }
 
 impl Check<'_> {
-    /// Goes on with what is not done yet, until an object cannot be read.
+    /// Continues with what is not done yet, until an object cannot be read.
     fn proceed(&mut self, catalog: &Catalog) -> Result<(), Fault> {
         for route in routes(catalog) {
             let key = (Name::Base(route.base), route.end().id.to_string(), route.end().offset);

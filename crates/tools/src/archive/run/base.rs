@@ -128,7 +128,7 @@ pub fn store(link: &mut Link, base: &Base, origin: Origin) -> Result<(), End> {
     told.ok_or(End::Dismissed)
 }
 
-/// Fetches a new base on a connection of its own, while the stream goes on.
+/// Fetches a new base on a connection of its own, while the stream continues.
 pub fn renew(hub: &Hub, post: &Post) {
     let server = post.servers().feeder;
     let address = server.address.bracketed();

@@ -180,7 +180,7 @@ impl Source {
         self.topology.nodes.iter().flat_map(histories).any(|id| catalog.ids().any(|known| known == id))
     }
 
-    /// Follows the source until the archiver stops. Shards go on from what `catalog` has.
+    /// Follows the source until the archiver stops. Shards continue from what `catalog` has.
     pub fn watch(mut self, hub: &Arc<Hub>, catalog: Catalog) {
         let (mut catalog, mut complaint) = (Some(catalog), Complaint::default());
         while !hub.is_stopping() {
