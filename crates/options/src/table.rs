@@ -609,8 +609,8 @@ options! {
     tls_primary_port: Port = Int(0), "tls-primary-port", Fixed, Works(Failover), marks [Own];
     /// How long a connection of `primary-port` waits for a primary before it is closed.
     primary_port_timeout: Int<10, 3_600_000> = Int(10_000), "primary-port-timeout", Live, Works(Failover), unit "milliseconds", marks [Own, Shared];
-    /// Which server answers the reads that come to a replica's `primary-port`. With `local` the replica answers most of them from its own
-    /// data, and none is stale. That needs `replicate-acl yes`.
+    /// Which server answers the reads that come to a replica's `primary-port`. With `local` and `replicate-acl yes`, the replica answers
+    /// most of them from its own data, and none is stale.
     primary_port_reads: PrimaryPortReads = PrimaryPortReads::Primary, "primary-port-reads", Live, Works(Failover), marks [Own, Shared];
     /// Whether a primary that becomes a replica closes its clients, and a replica closes a client that it has told `READONLY`. Behind a
     /// load balancer they then reconnect to the new primary.
