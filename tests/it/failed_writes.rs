@@ -3,7 +3,7 @@
 use crate::it::monitoring::{get, monitored};
 use crate::support::client::{bulk, encoded};
 use crate::support::impostor::{ID, Impostor};
-use crate::support::{PATIENCE, Product, Server, ours, program, wait_until};
+use crate::support::{PATIENCE, Product, Server, free_port, ours, program, wait_until};
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -83,7 +83,8 @@ fn a_replica_that_may_skip_a_command_continues_and_starts_again() {
         (&[], "EVAL redis.pcall('SET','a','b','bogus') 0"),
         (&[], "REPLCONF unknown-option 1"),
     ] {
-        let mut replica = ours(&[&["--appendonly", "yes"], options].concat());
+        let common = ["--appendonly", "yes", "--primary-port", &free_port().to_string()];
+        let mut replica = ours(&[&common, options].concat());
         let (_primary, mut stream) = link(&replica);
         // The script's own commas do not separate commands.
         let failing =
@@ -93,11 +94,15 @@ fn a_replica_that_may_skip_a_command_continues_and_starts_again() {
         wait_until(PATIENCE, || replica.int(&["EXISTS", "after"]) == 1);
         assert!(replica.log().contains("== CRITICAL =="), "{lines}");
         let offset = replica.number("master_repl_offset");
+        // Only the options allow a write to be skipped, and local reads must know of that.
+        let deviation = replica.info("data_deviation");
+        assert_eq!(deviation == "0".repeat(16), options.is_empty(), "{lines}");
         replica.kill();
         // The file says what was skipped, so the option is not needed to load it.
-        replica.restart_with(&["--appendonly", "yes"]);
+        replica.restart_with(&common);
         wait_until(PATIENCE, || replica.call(&["GET", "after"]) == bulk("1"));
         assert_eq!(replica.number("second_repl_offset"), offset + 1, "{lines}");
+        assert_eq!(replica.info("data_deviation"), deviation, "{lines}");
     }
 }
 

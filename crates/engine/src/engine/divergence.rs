@@ -82,6 +82,10 @@ impl Engine {
         let text = error.logged();
         if outcome == Outcome::SkipWrite {
             self.store.propagation.note_skipped_write();
+            // A file that is replayed has the deviation already, and its engine has no status.
+            if self.status.is_replica {
+                self.store.deviate();
+            }
         }
         match outcome {
             Outcome::Skip | Outcome::SkipWrite => self.clients.actions.push_back(Action::Warn(format!(
