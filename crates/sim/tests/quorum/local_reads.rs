@@ -81,5 +81,5 @@ fn a_read_that_takes_an_earlier_answer_is_found() {
 
 #[test]
 fn a_read_of_an_uncommitted_value_is_found() {
-    assert_found(Mutant::ReadsShowUncommitted, 651);
+    assert_found(Mutant::ReadsShowUncommitted, 698);
 }
