@@ -12,5 +12,6 @@ pub mod doctor;
 mod jobs;
 pub mod migrate;
 mod table;
+mod time;
 pub mod top;
 pub mod up;

@@ -19,7 +19,6 @@ use std::path::Path;
 
 pub use super::error::{ArchiveError, Loss};
 pub use super::store::StoreOptions;
-pub use super::words::{USE_SECONDS, is_in_milliseconds};
 
 /// Whether this is an `s3://` URL, or a folder that holds an archive.
 pub fn is_archive(source: &str) -> bool {

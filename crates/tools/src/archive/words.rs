@@ -1,13 +1,11 @@
 //! Times, durations and holes, as operators type and read them.
 
+use crate::time::{Time, USE_SECONDS};
 use archive::Name;
 use archive::catalog::Hole;
 use archive::name::short;
 
-/// A time as `restore --to` takes it.
-pub fn time(unix_ms: i64) -> String {
-    jiff::Timestamp::from_millisecond(unix_ms).map_or_else(|_| format!("{unix_ms} ms"), |time| format!("{time:.3}"))
-}
+pub use crate::time::shown as time;
 
 /// A duration in its two largest units.
 pub fn duration(ms: i64) -> String {
@@ -69,30 +67,17 @@ pub fn quote_text(bytes: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
 }
 
-/// What to say about a time for which [`is_in_milliseconds`] holds.
-pub const USE_SECONDS: &str = "the time looks like Unix milliseconds. Give seconds, such as 1772366403.250";
-
-/// Whether these Unix seconds have thirteen digits, as the milliseconds of our days do.
-pub fn is_in_milliseconds(unix_s: i64) -> bool {
-    (1_000_000_000_000..10_000_000_000_000).contains(&unix_s)
-}
-
 type TimeError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Unix milliseconds of a time with a zone, a local time, or Unix seconds.
 pub fn parse_time(text: &str) -> Result<i64, TimeError> {
-    let time = match (text.parse::<i64>(), text.parse::<jiff::Timestamp>()) {
-        (Ok(unix_s), _) if is_in_milliseconds(unix_s) => return Err(USE_SECONDS.into()),
-        (Ok(unix_s), _) => jiff::Timestamp::from_second(unix_s)?,
-        (_, Ok(time)) => time,
-        (Err(_), Err(_)) => text.parse::<jiff::civil::DateTime>()?.to_zoned(jiff::tz::TimeZone::system())?.timestamp(),
-    };
-    Ok(time.as_millisecond())
+    let time = Time::parse(text)?;
+    if time.looks_like_milliseconds() { Err(USE_SECONDS.into()) } else { Ok(time.unix_ms) }
 }
 
 /// As [`parse_time`], but a time without a fraction means the end of its second.
 pub fn parse_end_time(text: &str) -> Result<i64, TimeError> {
-    Ok(parse_time(text)? + if text.contains(['.', ',']) { 0 } else { 999 })
+    Ok(parse_time(text)?.saturating_add(if text.contains(['.', ',']) { 0 } else { 999 }))
 }
 
 /// Milliseconds of a duration of at least a second, such as `7d`.
@@ -124,5 +109,6 @@ mod tests {
         assert_eq!(time(1_000_000_000_050), "2001-09-09T01:46:40.050Z");
         assert_eq!(parse_end_time("2001-09-09T01:46:40.050Z").unwrap(), 1_000_000_000_050);
         assert_eq!(parse_end_time("1000000000").unwrap(), 1_000_000_000_999);
+        assert_eq!(parse_end_time("1000000000.25").unwrap(), 1_000_000_000_250);
     }
 }

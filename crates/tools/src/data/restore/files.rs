@@ -1,8 +1,8 @@
 //! The files of one server as a source: an RDB file, or an append-only file up to a point in time.
 
 use super::Options;
-use super::time::{Time, shown};
 use crate::data::{ToolError, file_error, find_manifest, location_of, now_ms, open, progress_of};
+use crate::time::{Time, shown};
 use aof::{AofError, Archive, Damage, End, Manifest};
 use datafiles::disk::RealDisk;
 use datafiles::replay::Rebuild;

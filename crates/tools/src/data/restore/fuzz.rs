@@ -1,9 +1,10 @@
 //! Fuzzes what a restore parses itself: `nodes.json`, `--to`, and the target's replies. The target `doctor` has the discovery.
 
+use super::cluster_backup;
 use super::live::error::{Verdict, refusal};
 use super::live::position::Position;
 use super::live::{contents, marker};
-use super::{cluster_backup, time};
+use crate::time;
 use client::Info;
 use client::listing::Address;
 

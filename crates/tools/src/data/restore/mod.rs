@@ -15,14 +15,13 @@ pub mod fuzz;
 mod live;
 mod part;
 mod source;
-mod time;
 
 use super::ServerOptions;
 use crate::access::{Access, SentinelAccess};
 use crate::archive::recover::{Choice, StoreOptions};
+use crate::time::Time;
 use std::path::Path;
 use std::process::ExitCode;
-use time::Time;
 
 /// Brings back the data of an archive, a backup or an append-only file, into a folder or into running servers.
 #[derive(clap::Parser, Debug)]

@@ -3,11 +3,11 @@
 use super::cluster_backup::{self, Shard};
 use super::error::RestoreError;
 use super::part::Part;
-use super::time::shown;
 use super::{Options, counted, files};
 use crate::access::size;
 use crate::archive::recover::{self, Choice, Pin, Plan};
 use crate::data::{file_error, progress_bar};
+use crate::time::{Time, USE_SECONDS, shown};
 use base::slots::{SLOTS, Slot, SlotSet};
 use engine::engine::replay::Replayer;
 use std::io::Read;
@@ -34,15 +34,15 @@ pub enum Version {
 impl Source {
     /// Finds out what there is to read, without reading the data.
     pub fn open(options: &Options) -> Result<Self, RestoreError> {
-        let is_in_ms = options.to.is_some_and(|to| recover::is_in_milliseconds(to.second()));
+        let is_in_ms = options.to.is_some_and(Time::looks_like_milliseconds);
         if recover::is_archive(&options.source) {
             if is_in_ms {
-                return Err(RestoreError::Usage(format!("--to: {}", recover::USE_SECONDS)));
+                return Err(RestoreError::Usage(format!("--to: {USE_SECONDS}")));
             }
             return Self::archive(options.to.map(|to| to.unix_ms), &options.choice, options);
         }
         if is_in_ms {
-            eprintln!("Warning: --to: {}", recover::USE_SECONDS);
+            eprintln!("Warning: --to: {USE_SECONDS}");
         }
         if options.choice.is_given() {
             return Err(RestoreError::Usage("the source is no archive, so only --to can choose the moment".into()));

@@ -1,6 +1,9 @@
-//! The argument of `--to`.
+//! Moments, as operators type and read them.
 
 use jiff::Timestamp;
+
+/// What to say about a time that [looks like milliseconds](Time::looks_like_milliseconds).
+pub const USE_SECONDS: &str = "the time looks like Unix milliseconds. Give seconds, such as 1772366403.250";
 
 /// A moment, to the millisecond.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +24,11 @@ impl Time {
     /// The Unix second that it lies in.
     pub fn second(self) -> i64 {
         self.unix_ms.div_euclid(1000)
+    }
+
+    /// Whether its Unix seconds have thirteen digits, as the milliseconds of our days do.
+    pub fn looks_like_milliseconds(self) -> bool {
+        (1_000_000_000_000..10_000_000_000_000).contains(&self.second())
     }
 }
 
