@@ -31,7 +31,7 @@ impl fmt::Debug for Login {
 pub struct Refusal {
     /// The command as an ACL rule names it, such as `config|get`.
     pub command: &'static str,
-    /// The beginning of the error, without control characters.
+    /// The beginning of the error, without control characters other than tabs.
     pub text: String,
 }
 

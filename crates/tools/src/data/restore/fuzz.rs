@@ -11,7 +11,7 @@ use client::listing::Address;
 /// The entry of the fuzz target `restore`. The input serves as each of these texts.
 ///
 /// # Panics
-/// If a backup's file would lie outside its folder, an error would have control characters, or a primary would lack its own writes.
+/// If a backup's file would lie outside its folder, an error would have control characters other than tabs, or a primary would lack its own writes.
 pub fn fuzz_restore(data: &[u8]) {
     for shard in cluster_backup::parse(data, true).unwrap_or_default() {
         assert!(!shard.file.contains('/') && !shard.slots.is_empty());
@@ -21,7 +21,7 @@ pub fn fuzz_restore(data: &[u8]) {
         _ = (time.second(), time::shown(time.unix_ms));
     }
     let refusal = refusal("restore", data);
-    assert!(!refusal.text.contains(char::is_control));
+    assert!(!refusal.text.contains(|c: char| c.is_control() && c != '\t'));
     _ = Verdict::of(&refusal, &Address { host: "teller".into(), port: 1 });
     _ = marker::decode(data);
     if let Ok(Some((reply, _))) = resp::parse_value(data) {
