@@ -295,3 +295,25 @@ fn a_flushall_on_every_shard_is_undone_from_the_first_of_them() {
         assert!(archive.fails(tool, options).contains("the cuts are missing"), "{tool}");
     }
 }
+
+#[test]
+fn a_later_shard_of_a_flushall_is_refused_and_the_first_is_named() {
+    let nodes = Nodes::form(Product::Ours, &[], &[]);
+    let mut archive = Archive::new();
+    archive.start(&nodes.address(0), &[]);
+    wait_until(PATIENCE, || archive.tool("restore", &["--dry-run"]).0 == 0);
+    // An earlier FLUSHALL must not be taken for a part of the later one.
+    nodes.all.iter().zip(nodes::KEYS).for_each(|(node, key)| ok(node, &format!("SET {{{key}}}old 1")));
+    nodes.all.iter().for_each(|node| ok(node, "FLUSHALL"));
+    nodes.all.iter().zip(nodes::KEYS).for_each(|(node, key)| ok(node, &format!("SET {key} 1")));
+    nodes::KEYS.iter().for_each(|key| archive.wait_for_key(key));
+    ok(&nodes.all[0], "FLUSHDB");
+    archive.wait_for_key("FLUSHDB");
+    nodes.all[1..].iter().for_each(|node| ok(node, "FLUSHDB"));
+    archive.stop();
+    let log = archive.ok("archive log", &["--command", "flushdb"]);
+    let offsets: Vec<&str> = log.lines().map(|line| line.split(' ').nth(1).unwrap()).collect();
+    let refusal = archive.fails("restore", &["--before", offsets[2], "--dry-run"]);
+    assert!(refusal.contains(&format!("Use --before {}.", offsets[0])), "{refusal}{log}");
+    assert_eq!(archive.restored(&["--before", offsets[0]]).int(&["DBSIZE"]), 3);
+}

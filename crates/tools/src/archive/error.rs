@@ -54,6 +54,13 @@ pub enum ArchiveError {
     Ambiguous(Vec<Position>),
     /// No write begins at this position.
     NoWrite(Position),
+    /// The write is one shard's flush, and another shard had its own before.
+    FlushedEarlier {
+        /// The position of the first of those flushes.
+        first: Position,
+        /// When the write arrived, Unix milliseconds.
+        at_ms: i64,
+    },
     /// The archive is damaged on the way to the moment.
     Damaged {
         /// The damage.
@@ -123,6 +130,11 @@ impl fmt::Display for ArchiveError {
             Self::NoWrite(position) => {
                 write!(f, "no write begins at {position}: take an offset from `rekindle archive log`")
             }
+            Self::FlushedEarlier { first, at_ms } => write!(
+                f,
+                "another shard was flushed just before this one, so its keys would be missing. Use --before {first}. If that flush is to stay, use --to {}",
+                time(at_ms - 1)
+            ),
             Self::Damaged { losses, reachable_ms } => {
                 losses.iter().try_for_each(|loss| write!(f, "{loss}. "))?;
                 match reachable_ms {

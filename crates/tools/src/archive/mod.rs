@@ -1,6 +1,7 @@
 //! `rekindle archive`: continuous backup. The rules are in the crate `archive`; this is their I/O and the command line.
 
 mod error;
+mod flush;
 mod list;
 mod log;
 mod rebuild;

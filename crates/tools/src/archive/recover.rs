@@ -1,5 +1,6 @@
 //! What `rekindle restore` needs of an archive: the plan for a moment, and the data that it gives.
 
+use super::flush;
 use super::rebuild::{Failure, rebuild};
 use super::store::Destination;
 use super::words::{count, duration, time};
@@ -146,6 +147,7 @@ pub fn plan(source: &str, store: &StoreOptions, to_ms: Option<i64>, choice: &Cho
         Goal::Latest => (pin_latest(&mut view, &plan, chain), None),
         Goal::Time(at_ms) => (Pin::Time(at_ms), None),
         Goal::Before(write) => {
+            refuse_earlier_flush(&*store, &mut view, &plan, write)?;
             let has_write =
                 |own: &&archive::name::Segment| own.id == write.id && (own.start..own.end).contains(&write.offset);
             (Pin::Before(write), catalog.segments().find(has_write).and_then(|own| catalog.gap_start_ms(own)))
@@ -158,6 +160,22 @@ pub fn plan(source: &str, store: &StoreOptions, to_ms: Option<i64>, choice: &Cho
         ));
     }
     Ok(Plan { store, catalog, plan, goal, pin, gap_start_ms, warnings })
+}
+
+fn refuse_earlier_flush(
+    store: &dyn archive::Store,
+    view: &mut View,
+    plan: &archive::restore::Plan,
+    write: Position,
+) -> Result<(), ArchiveError> {
+    loop {
+        match flush::included(store, view.catalog(), plan, write) {
+            Ok(None) => return Ok(()),
+            Ok(Some(first)) => return Err(ArchiveError::FlushedEarlier { first: first.position, at_ms: plan.at_ms }),
+            // The plan includes no flush that only this object has, or the restore fails when it reads it.
+            Err(fault) => view.exclude(fault).map_err(|fault| explain(view, fault.into(), Goal::Before(write), ""))?,
+        }
+    }
 }
 
 /// A server's latest data may end in a gap, where only an offset names it.
