@@ -202,3 +202,11 @@ fn a_password_shows_neither_in_the_list_of_processes_nor_in_a_message() {
         assert!(!Run::start(&["restore", &backup.path, "--into", &into]).expect(false, part).contains("s3cret"));
     }
 }
+
+#[test]
+fn the_mark_of_an_unfinished_restore_does_not_come_back_as_data() {
+    let (source, target) = (ours(&[]), ours(&[]));
+    run(&source, &["SET k v", "SET rekindle-restore:unfinished:0123456789abcdef x"]);
+    Backup::of(&source).restore(target.port, &[], "another restore was under way");
+    assert_eq!(keys(&target), ["k"]);
+}

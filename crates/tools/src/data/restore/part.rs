@@ -2,6 +2,7 @@
 
 use super::counted;
 use super::error::RestoreError;
+use super::live::marker;
 use base::glob::glob_matches;
 use base::slots::{SLOTS, SlotSet, slot_of};
 use engine::rdb::Loaded;
@@ -98,6 +99,14 @@ impl Part {
         let texts = if pattern.is_none() { functions.texts() } else { Vec::new() };
         let libraries = texts.into_iter().map(|text| (library_name(&text).to_vec(), text)).collect();
         Self { keyspace, extras: Extras { libraries, shared }, slots: slots.clone(), moment_ms }
+    }
+
+    /// Removes the marks of unfinished restores, and returns whether there was one. In a target, it would tie later restores to its moment.
+    pub fn remove_markers(&mut self) -> bool {
+        let db = self.keyspace.db_mut(0);
+        let (keys, is_marker) = (db.len(), |key: &[u8]| key.starts_with(marker::PREFIX.as_bytes()));
+        edit(db, |entry| is_marker(entry.key()).then(|| entry.key().to_vec()), |db, key| _ = db.remove(&key));
+        db.len() < keys
     }
 
     pub fn keys(&self) -> u64 {

@@ -13,6 +13,7 @@ use engine::engine::replay::Replayer;
 use std::io::Read;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
+use std::sync::Once;
 
 pub enum Source {
     /// A manifest, or a single RDB or AOF file.
@@ -111,7 +112,12 @@ impl Source {
     ) -> Result<(), RestoreError> {
         let mut give = |replayer: Replayer, slots: Option<&SlotSet>, moment_ms| {
             let all = (0..SLOTS as Slot).collect();
-            take(Part::select(replayer.finish(), slots.unwrap_or(&all), options.keys.as_deref(), moment_ms))
+            let mut part = Part::select(replayer.finish(), slots.unwrap_or(&all), options.keys.as_deref(), moment_ms);
+            if part.remove_markers() {
+                static WARNING: Once = Once::new();
+                WARNING.call_once(|| eprintln!("Warning: another restore was under way at that moment, and may have left only a part of the data"));
+            }
+            take(part)
         };
         match self {
             Self::Files(path) => {

@@ -14,6 +14,9 @@ use client::Failure;
 use client::listing::Address;
 use sha2::{Digest, Sha256};
 
+/// What the names of all markers begin with.
+pub const PREFIX: &str = "rekindle-restore:unfinished:";
+
 /// A key of database 0, whose name says what was asked for, and whose value says which state of the source was being restored.
 pub struct Marker {
     key: Vec<u8>,
@@ -58,7 +61,7 @@ impl Marker {
         let request = (source, options.to.map(|to| to.unix_ms), &options.choice, &options.keys);
         let digest = Sha256::digest(format!("{request:?}"));
         let hex: String = digest[..8].iter().map(|byte| format!("{byte:02x}")).collect();
-        Self { key: format!("rekindle-restore:unfinished:{hex}").into_bytes() }
+        Self { key: format!("{PREFIX}{hex}").into_bytes() }
     }
 
     /// What an interrupted run of the same command was restoring.
@@ -81,6 +84,10 @@ impl Marker {
     /// The primary that has its slot.
     pub fn owner(&self, target: &Target) -> Address {
         target.layout().primaries()[target.layout().owner(slot_of(&self.key))].address.clone()
+    }
+
+    pub fn name(&self) -> String {
+        String::from_utf8_lossy(&self.key).into_owned()
     }
 
     pub fn is_key(&self, db: usize, key: &[u8]) -> bool {
