@@ -138,6 +138,10 @@ fn nothing_is_deleted_for_data_that_cannot_arrive() {
     };
     is_spared(&ours(&["--databases", "5"]), "lacks database 5");
     redis(&[]).inspect(|old| is_spared(old, "need Redis 7.4 or Valkey 9"));
+    let guarded = ours(&[]);
+    guarded.ok(&["ACL", "SETUSER", "default", "-restore"]);
+    is_spared(&guarded, "+restore");
+    is_spared(&ours(&["--rename-command", "restore", "other"]), "unknown command");
     let replica = ours(&[]);
     replica.follow(&source);
     backup.is_refused(replica.port, &["--replace"], &format!("is a replica of 127.0.0.1:{}", source.port));

@@ -6,6 +6,7 @@ use crate::data::restore::error::RestoreError;
 use crate::data::restore::part::{Extras, Part};
 use base::kind::Feature;
 use client::Failure;
+use client::listing::Address;
 use client::topology::{Product, Report};
 use options::values::RdbDialect;
 
@@ -15,6 +16,8 @@ pub struct Needs {
     pub keys: u64,
     pub extras: Extras,
     last_db: usize,
+    /// One of the keys, with which the right to write them is tried.
+    sample: Option<Vec<u8>>,
     has_expiring_fields: bool,
     has_newer_streams: bool,
 }
@@ -40,6 +43,15 @@ impl Needs {
         self.keys += part.keys();
         let used = part.keyspace.iter().enumerate().filter(|(_, db)| !db.is_empty());
         self.last_db = used.map(|(number, _)| number).fold(self.last_db, usize::max);
+        for db in part.keyspace.iter() {
+            let mut cursor = 0;
+            while self.sample.is_none() {
+                cursor = db.scan(cursor, 1, |entry| self.sample = Some(entry.key().to_vec()));
+                if cursor == 0 {
+                    break;
+                }
+            }
+        }
         self.has_expiring_fields |= part.keyspace.has_expiring_fields();
         self.has_newer_streams |= part.keyspace.newest_feature() == Some(Feature::NewerStreams);
         self.extras.join(&part.extras)
@@ -74,7 +86,21 @@ impl Needs {
                 }
                 outcome => outcome?,
             }
+            self.check_right(target, &primary.address)?;
         }
         Ok(())
+    }
+
+    /// `RESTORE` counts as dangerous, so many users who may delete keys lack it. No server takes an empty payload, so this changes nothing.
+    fn check_right(&self, target: &mut Target, primary: &Address) -> Result<(), LiveError> {
+        let Some(key) = &self.sample else { return Ok(()) };
+        target.ask(primary, |link| match link.call("restore", &[key, b"0", b""]) {
+            Err(Failure::Refused(refusal))
+                if refusal.missing_rule().is_none() && !refusal.text.contains("unknown command") =>
+            {
+                Ok(())
+            }
+            outcome => outcome.map(drop),
+        })
     }
 }
