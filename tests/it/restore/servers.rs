@@ -205,6 +205,7 @@ fn a_password_shows_neither_in_the_list_of_processes_nor_in_a_message() {
     ] {
         assert!(!Run::start(&["restore", &backup.path, "--into", &into]).expect(false, part).contains("s3cret"));
     }
+    assert!(!Run::start(&["restore", "redis://:s3cret@127.0.0.1:1"]).expect(false, "--into").contains("s3cret"));
 }
 
 #[test]

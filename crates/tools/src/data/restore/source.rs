@@ -42,6 +42,12 @@ impl Source {
             }
             return Self::archive(options.to.map(|to| to.unix_ms), &options.choice, options);
         }
+        // It may hold a password, so it is not shown.
+        if options.source.contains("://") {
+            return Err(RestoreError::Usage(
+                "the source is a URL, but not s3://BUCKET/PREFIX. A server is named with --into".into(),
+            ));
+        }
         if is_in_ms {
             eprintln!("Warning: --to: {USE_SECONDS}");
         }
