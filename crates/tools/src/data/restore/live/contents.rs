@@ -94,7 +94,7 @@ fn await_freeing(target: &mut Target) -> Result<(), LiveError> {
     for primary in target.layout().primaries().to_vec() {
         target.ask(&primary.address, |link| {
             loop {
-                let memory = link.info("memory")?;
+                let memory = link.info(&[b"memory"])?;
                 if memory.number("maxmemory") == 0
                     || memory.number("lazyfree_pending_objects") == 0
                     || Instant::now() >= deadline

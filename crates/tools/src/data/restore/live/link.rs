@@ -44,7 +44,7 @@ impl Link {
             Session::open(&target, access.login.as_slice(), Instant::now() + access.timeout)?.into_connection();
         connection.set_timeout(patience)?;
         let mut link = Self { connection, run_id: String::new(), client_id: Ok(0), db: 0, patience, is_waiting: false };
-        link.run_id = link.info("server")?.get("run_id").into();
+        link.run_id = link.info(&[b"server"])?.get("run_id").into();
         link.client_id = match link.call("client|id", &[]) {
             Ok(reply) => reply.as_int().ok_or_else(|| refusal("client|id", b"the reply is no number")),
             Err(Failure::Refused(refusal)) => Err(refusal),
@@ -111,8 +111,8 @@ impl Link {
         Ok(())
     }
 
-    pub fn info(&mut self, section: &str) -> Result<Info, Failure> {
-        let reply = self.call("info", &[section.as_bytes()])?;
+    pub fn info(&mut self, sections: &[&[u8]]) -> Result<Info, Failure> {
+        let reply = self.call("info", sections)?;
         Ok(Info::parse(&String::from_utf8_lossy(reply.as_bytes().unwrap_or_default())))
     }
 

@@ -10,6 +10,7 @@
 mod batch;
 pub(super) mod contents;
 pub(super) mod error;
+mod evictions;
 mod layout;
 mod link;
 mod loader;
@@ -29,7 +30,6 @@ use loader::Loader;
 use marker::{Marker, Unfinished};
 use needs::Needs;
 use sharing::Shared;
-use std::collections::BTreeMap;
 use std::time::Duration;
 use target::Target;
 
@@ -79,8 +79,8 @@ pub fn restore(options: &Options) -> Result<(), RestoreError> {
     if let Version::Moment(pin) = version {
         println!("To repeat exactly this restore later, name its moment: {pin}");
     }
-    let evicted = evictions(&target);
-    let mut run = Run { options, mode, source, version, only_part, needs, shared, marker, evicted, target };
+    target.forget_evictions();
+    let mut run = Run { options, mode, source, version, only_part, needs, shared, marker, target };
     run.repeat().inspect_err(|error| {
         let advice = if matches!(error, RestoreError::Live(error) if error.is_lack_of_memory()) {
             "Raise its maxmemory and run the same command again, or restore fewer keys with --keys"
@@ -163,12 +163,6 @@ fn plan_shared(needs: &Needs, target: &mut Target, options: &Options) -> Result<
     Ok(shared)
 }
 
-/// How many keys each primary has evicted in its life, by its run ID.
-fn evictions(target: &Target) -> BTreeMap<String, u64> {
-    let primaries = target.layout().primaries().iter();
-    primaries.map(|primary| (primary.run_id().to_owned(), primary.report.count("evicted_keys"))).collect()
-}
-
 /// A restore that has passed all checks.
 struct Run<'a> {
     options: &'a Options,
@@ -179,8 +173,6 @@ struct Run<'a> {
     needs: Needs,
     shared: Shared,
     marker: Marker,
-    /// [`evictions`] before the first restored key.
-    evicted: BTreeMap<String, u64>,
     target: Target,
 }
 
@@ -210,7 +202,7 @@ impl Run<'_> {
             if options.keys.is_none() {
                 // A full cache evicts for the marker, and those keys were to be deleted anyway.
                 target.retry(Target::refresh)?;
-                self.evicted = evictions(target);
+                target.forget_evictions();
             }
         }
         marker.place(target, restore)
@@ -234,7 +226,7 @@ impl Run<'_> {
         self.shared.apply(target)?;
         // The marker may be on another shard than the last keys, so it goes only when those are safe.
         let lagging = target.await_replicas()?;
-        self.check_evictions()?;
+        target.check_evictions()?;
         if has_marker {
             self.marker.remove(&mut self.target)?;
             if lagging == 0 {
@@ -272,16 +264,5 @@ impl Run<'_> {
             }
             Ok(())
         })
-    }
-
-    /// A target that is too small accepts every write, and drops other keys for it.
-    fn check_evictions(&self) -> Result<(), LiveError> {
-        for primary in self.target.layout().primaries() {
-            let before = self.evicted.get(primary.run_id()).copied().unwrap_or(0);
-            if let keys @ 1.. = primary.report.count("evicted_keys").saturating_sub(before) {
-                return Err(LiveError::Evicted(primary.address.clone(), keys));
-            }
-        }
-        Ok(())
     }
 }

@@ -2,6 +2,7 @@
 
 use super::batch::{Redirection, Write};
 use super::error::{LiveError, Verdict};
+use super::evictions::Evictions;
 use super::layout::{Layout, Primary};
 use super::link::{Identity, Link};
 use super::position::Position;
@@ -17,6 +18,8 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_
 const REDIRECTIONS_MAX: usize = 5;
 /// A server that is silent for so long may have been replaced. One that was only slow gets the batch again.
 const REPLY_WAIT: Duration = Duration::from_secs(20);
+/// The sections of `INFO` that follow each batch.
+const AFTER_WRITES: &[&[u8]] = &[b"replication", b"stats"];
 
 type Result<T> = std::result::Result<T, LiveError>;
 
@@ -32,6 +35,7 @@ pub struct Target {
     abandoned: Vec<Identity>,
     /// Where the stream of each primary ended after the last write that it has acknowledged.
     written: BTreeMap<Address, Position>,
+    evictions: Evictions,
     /// How long the target may take no writes.
     patience: Duration,
 }
@@ -77,8 +81,38 @@ impl Target {
             }
             Layout::of(&topology)
         })?;
-        let (links, written) = (BTreeMap::new(), BTreeMap::new());
-        Ok(Self { discovery, topology, layout, is_stale: false, links, abandoned: Vec::new(), written, patience })
+        let (links, written, evictions) = (BTreeMap::new(), BTreeMap::new(), Evictions::default());
+        let mut target = Self {
+            discovery,
+            topology,
+            layout,
+            is_stale: false,
+            links,
+            abandoned: Vec::new(),
+            written,
+            evictions,
+            patience,
+        };
+        target.note_evictions();
+        Ok(target)
+    }
+
+    fn note_evictions(&mut self) {
+        for node in self.topology.nodes.iter().filter(|node| node.is_server()) {
+            if let Ok(report) = &node.report {
+                self.evictions.note(&node.asked_at, report.info.get("run_id"), &report.info);
+            }
+        }
+    }
+
+    /// No restored key has been evicted so far.
+    pub fn forget_evictions(&mut self) {
+        self.evictions.forget();
+    }
+
+    /// Fails if a primary has evicted keys since [`Target::forget_evictions`].
+    pub fn check_evictions(&self) -> Result<()> {
+        self.evictions.counted().map_or(Ok(()), |(primary, keys)| Err(LiveError::Evicted(primary, keys)))
     }
 
     pub fn layout(&self) -> &Layout {
@@ -135,6 +169,7 @@ impl Target {
         let topology = self.discovery.refresh(&self.topology);
         self.layout = Layout::of(&topology)?;
         (self.topology, self.is_stale) = (topology, false);
+        self.note_evictions();
         let is_current = |address: &Address, link: &Link| {
             self.layout.find(address).is_some_and(|at| self.layout.primaries()[at].run_id() == link.run_id())
         };
@@ -213,13 +248,14 @@ impl Target {
     ) -> Result<()> {
         let (run_id, info) = self.ask(address, |link| {
             work(link)?;
-            Ok((link.run_id().to_owned(), link.info("replication")?))
+            Ok((link.run_id().to_owned(), link.info(AFTER_WRITES)?))
         })?;
         self.confirm(address, &run_id, &info)
     }
 
-    /// Takes the `INFO replication` that has followed acknowledged writes.
+    /// Takes the `INFO` that has followed acknowledged writes.
     fn confirm(&mut self, address: &Address, run_id: &str, info: &Info) -> Result<()> {
+        self.evictions.note(address, run_id, info);
         if info.get("role") != "master" {
             return Err(LiveError::Passing(format!("{address} has become a replica")));
         }
@@ -323,7 +359,7 @@ impl Target {
 
 fn lagging_replicas(link: &mut Link, position: &Position, deadline: Instant) -> std::result::Result<usize, Failure> {
     loop {
-        let (done, all) = position.replicated(&link.info("replication")?);
+        let (done, all) = position.replicated(&link.info(&[b"replication"])?);
         if done == all || Instant::now() >= deadline {
             return Ok(all - done);
         }
@@ -335,7 +371,7 @@ fn lagging_replicas(link: &mut Link, position: &Position, deadline: Instant) -> 
     }
 }
 
-/// The first error of each write, and the `INFO replication` after the last one.
+/// The first error of each write, and the `INFO` after the last one.
 type Outcome = std::result::Result<(Vec<Option<Refusal>>, Info), Failure>;
 
 /// One primary's share of a batch.
@@ -349,7 +385,7 @@ impl Turn {
     fn run(&mut self, db: usize) -> Outcome {
         let link = self.link.as_mut().map_err(|failure| failure.clone())?;
         link.select(db)?;
-        Ok((link.write(&self.share)?, link.info("replication")?))
+        Ok((link.write(&self.share)?, link.info(AFTER_WRITES)?))
     }
 
     fn run_all(turns: &mut [Self], db: usize) -> Vec<Outcome> {
