@@ -4,7 +4,7 @@ use super::{Archive, address};
 use crate::support::data::{Random, assert_same};
 use crate::support::{Client, PATIENCE, free_port, holds_within, ours, wait_until};
 use std::fs;
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 
 #[test]
@@ -192,4 +192,35 @@ fn a_spool_serves_one_archiver_and_one_destination() {
     first.kill();
     second.restart();
     assert!(!second.wait_for_end() && second.log().contains("it holds objects for"), "{}", second.log());
+}
+
+#[test]
+fn the_length_that_a_store_announces_decides_no_allocation() {
+    let listener = TcpListener::bind(("127.0.0.1", free_port())).unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let endpoint = format!("http://{}", listener.local_addr().unwrap());
+    let key = format!("p/stream/1700000000000-1700000000010-server-{}-0-10.timely", "a".repeat(40));
+    let list = format!(
+        "<ListBucketResult><Contents><Key>{key}</Key><Size>300</Size><LastModified>2023-11-14T22:13:20Z</LastModified></Contents></ListBucketResult>"
+    );
+    let mut archive = Archive::new();
+    archive.dest = "s3://bucket/p".into();
+    archive.env = vec![("AWS_ACCESS_KEY_ID", "key".into()), ("AWS_SECRET_ACCESS_KEY", "secret".into())];
+    let said = std::thread::scope(|scope| {
+        let verify = scope.spawn(|| archive.fails("archive verify", &["--endpoint", &endpoint]));
+        let mut open = Vec::new();
+        wait_until(PATIENCE, || {
+            if let Ok((mut client, _)) = listener.accept() {
+                let head: Vec<String> =
+                    BufReader::new(&client).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+                let is_listing = head.first().is_some_and(|line| line.contains("list-type"));
+                let (len, body) = if is_listing { (list.len(), list.clone()) } else { (1 << 50, "x".repeat(50_000)) };
+                let _ = write!(client, "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {len}\r\n\r\n{body}");
+                open.push(client);
+            }
+            verify.is_finished()
+        });
+        verify.join().unwrap()
+    });
+    assert!(said.contains(&format!("{} is", &key[2..])), "{said}");
 }

@@ -230,7 +230,15 @@ impl Store for Bucket {
     ) -> Box<dyn Iterator<Item = Result<Option<Body<'a>>, StoreError>> + 'a> {
         let mut coming = entries.iter().map(|entry| {
             let (client, key) = (self.client.clone(), self.key(&entry.name.to_string()));
-            let fetch = async move { client.get(&key).await?.bytes().await };
+            let fetch = async move {
+                let answer = client.get(&key).await?;
+                // The announced length decides an allocation, and need not be the listed one.
+                if answer.range.end - answer.range.start > SMALL_BYTES as u64 {
+                    Ok(None)
+                } else {
+                    answer.bytes().await.map(Some)
+                }
+            };
             (entry, (entry.bytes <= SMALL_BYTES as u64).then(|| self.runtime.spawn(fetch)))
         });
         let mut ahead = VecDeque::new();
@@ -239,7 +247,12 @@ impl Store for Bucket {
             let (entry, fetch) = ahead.pop_front()?;
             let Some(fetch) = fetch else { return Some(self.get(&entry.name)) };
             let bytes = self.wait(SILENCE, fetch).and_then(|joined| found(joined.expect("a fetch is never cancelled")));
-            Some(bytes.map(|bytes| bytes.map(|bytes| Box::new(io::Cursor::new(bytes)) as Body)))
+            Some(match bytes {
+                Ok(Some(Some(bytes))) => Ok(Some(Box::new(io::Cursor::new(bytes)) as Body)),
+                Ok(Some(None)) => self.get(&entry.name),
+                Ok(None) => Ok(None),
+                Err(error) => Err(error),
+            })
         }))
     }
 
