@@ -74,7 +74,9 @@ fn writes_wait_in_the_spool_through_an_outage_and_a_kill_and_a_full_spool_leaves
     };
     wait_until(PATIENCE, || spooled_bytes() > 50_000);
     archive.wait_for_log("the store does not exist");
-    archive.kill();
+    archive.restart();
+    assert!(!archive.wait_for_end() && archive.log().contains("Mount its volume"), "{}", archive.log());
+    fs::remove_dir_all(&dest).unwrap();
     fs::rename(&away, &dest).unwrap();
     archive.restart();
     archive.wait_for_key("spooled");

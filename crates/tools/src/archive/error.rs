@@ -80,6 +80,8 @@ pub enum ArchiveError {
     Spool(PathBuf, io::Error),
     /// The archiver has stopped while so many objects wait in this spool.
     Unsent(usize, PathBuf),
+    /// So many objects in this spool continue an archive, and the store is empty.
+    Stranded(usize, PathBuf),
     /// The system has refused a thread, a signal handler or the output.
     System(io::Error),
 }
@@ -161,6 +163,12 @@ impl fmt::Display for ArchiveError {
                 "stopped with {} not in the store. The next start uploads the rest from {}",
                 words::count(*count, "object"),
                 path.display()
+            ),
+            Self::Stranded(count, path) => write!(
+                f,
+                "the store is empty, but the spool {} has {} of an archive there. Mount its volume, or add --accept-new-history to drop the spool's writes",
+                path.display(),
+                words::count(*count, "object")
             ),
             Self::System(error) => error.fmt(f),
         }

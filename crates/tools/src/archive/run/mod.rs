@@ -127,7 +127,7 @@ pub fn run(options: &Options, args: &[String]) -> Result<(), ArchiveError> {
     let mut spool = Spool::open(options.spool.as_deref(), &store.identity())?;
     store.stage_in(spool.path());
     let Some(listed) = first_listing(&*store, &is_stopped)? else { return Ok(()) };
-    let (left, catalog) = spool.recover(&listed)?;
+    let (left, catalog) = spool.recover(&listed, options.accept_new_history)?;
     let Some(source) = Source::discover(discovery, &is_stopped)? else { return Ok(()) };
     if !catalog.entries().is_empty() && !source.knows_any(&catalog) {
         if !options.accept_new_history {

@@ -107,7 +107,13 @@ impl Spool {
     }
 
     /// The objects that an earlier run has left, up to the first that is damaged or leads nowhere, and the catalog with them.
-    pub fn recover(&mut self, listed: &Catalog) -> Result<(Vec<(FileId, Entry)>, Catalog), ArchiveError> {
+    ///
+    /// An empty store may be the bare mount point of a volume that is away, so objects are dropped for it only if `accepts_loss`.
+    pub fn recover(
+        &mut self,
+        listed: &Catalog,
+        accepts_loss: bool,
+    ) -> Result<(Vec<(FileId, Entry)>, Catalog), ArchiveError> {
         let failed = |error| ArchiveError::Spool(self.path.clone(), error);
         let found = self.scan().map_err(failed)?;
         let is_whole = |(file, entry): &(FileId, Entry)| {
@@ -116,6 +122,9 @@ impl Spool {
         };
         let (left, catalog) = archive::recover(listed, found.iter().copied().take_while(is_whole).collect());
         let dropped = &found[left.len()..];
+        if listed.entries().is_empty() && dropped.first().is_some_and(is_whole) && !accepts_loss {
+            return Err(ArchiveError::Stranded(dropped.len(), self.path.clone()));
+        }
         if let Some((_, first)) = dropped.first() {
             let (name, objects) = (first.name, count(dropped.len(), "object"));
             say(format_args!(
