@@ -305,4 +305,34 @@ impl Catalog {
         holes.sort_by_key(|hole| hole.before.period);
         holes
     }
+
+    /// The places where the segments just before a base are missing, although the stream ran through it. Later moments need none of them.
+    ///
+    /// Retention leaves the same picture while it deletes the segments before that base.
+    pub fn tears(&self) -> Vec<Hole> {
+        let mut tears = Vec::new();
+        for history in self.histories.values() {
+            for run in history.runs.iter().skip(1) {
+                let segments = || history.segments.iter().map(|(segment, _)| *segment);
+                let first = || segments().filter(|segment| segment.start == *run.start());
+                let Some(before) = first().min_by_key(|segment| segment.period.first_ms) else { continue };
+                let mut inside = history
+                    .bases
+                    .iter()
+                    .map(|(base, _)| base)
+                    .filter(|base| (before.start..=before.end).contains(&base.position.offset))
+                    .peekable();
+                // After a full sync, the stream begins with its base.
+                let is_start = |base: &Base| {
+                    base.position.offset == before.start && first().any(|segment| base.at_ms <= segment.period.first_ms)
+                };
+                if inside.peek().is_some() && !inside.any(is_start) {
+                    let after =
+                        segments().filter(|segment| segment.end < before.start).max_by_key(|segment| segment.end);
+                    tears.push(Hole { before, after });
+                }
+            }
+        }
+        tears
+    }
 }

@@ -92,6 +92,29 @@ fn a_missing_segment_is_a_hole_that_no_restore_passes() {
 }
 
 #[test]
+fn a_missing_segment_next_to_a_renewed_base_is_found_and_a_full_sync_is_no_damage() {
+    let stream = [
+        "stream/T00-T10-server-A-0-10.timely",
+        "stream/T10-T20-server-A-10-20.timely",
+        "stream/T20-T30-server-A-20-30.timely",
+        "stream/T30-T40-server-A-30-40.timely",
+        "stream/T40-T50-server-A-40-50.timely",
+    ];
+    for base in ["base/T25-server-A-25.base", "base/T29-server-A-30.base", "base/T35-server-A-30.base"] {
+        let whole = catalog(&[&["base/T00-server-A-0.base", base], &stream[..]].concat());
+        assert_eq!((whole.holes(), whole.tears()), (vec![], vec![]));
+        for missing in 1..4 {
+            let damaged = whole.without(&[name(stream[missing])]);
+            let found: Vec<Name> =
+                [damaged.holes(), damaged.tears()].concat().iter().map(|hole| Name::Segment(hole.before)).collect();
+            // A stream that begins after its base was taken is what a full sync leaves.
+            let is_full_sync = base.contains("T29") && missing == 2;
+            assert_eq!(found, Vec::from_iter((!is_full_sync).then(|| name(stream[missing + 1]))), "{base} {missing}");
+        }
+    }
+}
+
+#[test]
 fn the_corpus_runs() {
     let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../fuzz/corpus/archive")).unwrap();
     let inputs: Vec<Vec<u8>> = files.map(|file| std::fs::read(file.unwrap().path()).unwrap()).collect();

@@ -206,6 +206,11 @@ impl World {
             if let Some(hole) = checker.catalog.holes().into_iter().find(is_kept) {
                 return Err(Broken::Hole(hole));
             }
+            let is_kept =
+                |tear: &Hole| tear.after.is_some_and(|after| after.period.last_ms >= *now_ms - policy.keep_ms);
+            if let Some(tear) = checker.catalog.tears().into_iter().find(is_kept) {
+                return Err(Broken::Hole(tear));
+            }
             let spans = checker.catalog.spans();
             if let Some(span) = spans.get(rng.below(spans.len().max(1) as u64) as usize) {
                 let inside = span.first_ms + rng.below((span.last_ms - span.first_ms + 1) as u64) as i64;

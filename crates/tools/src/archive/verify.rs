@@ -5,7 +5,7 @@ use super::error::{ArchiveError, Loss};
 use super::rebuild::{Failure, rebuild};
 use super::words::{count, hole, time};
 use crate::access::size;
-use archive::catalog::{Catalog, Route};
+use archive::catalog::{Catalog, Hole, Route};
 use archive::object::Record;
 use archive::restore::View;
 use archive::store::{self, Entry, Fault};
@@ -13,6 +13,10 @@ use archive::{Name, Position, Store};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use options::Config;
 use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// How long retention may take for one object.
+const DELETION_WAIT: Duration = Duration::from_secs(3);
 
 #[derive(clap::Args, Debug)]
 pub struct Options {
@@ -98,12 +102,23 @@ impl Check<'_> {
     }
 }
 
+/// The tears that stay as they are. One that retention has made moves back with each deletion.
+fn lasting(store: &dyn Store, mut tears: Vec<Hole>) -> Result<Vec<Hole>, ArchiveError> {
+    if !tears.is_empty() {
+        std::thread::sleep(DELETION_WAIT);
+        let later = Catalog::load(store)?.tears();
+        tears.retain(|tear| later.contains(tear));
+    }
+    Ok(tears)
+}
+
 pub fn verify(options: &Options) -> Result<(), ArchiveError> {
     let store = options.place.store.open(&options.place.dest, false)?;
     let catalog = Catalog::load(&*store)?;
     let (objects, bytes) = (catalog.entries().len(), catalog.entries().iter().map(|entry| entry.bytes).sum());
     let mut holes: Vec<String> = catalog.holes().iter().map(hole).collect();
     holes.extend(catalog.lacks_cuts().then(|| ArchiveError::NoCuts.to_string()));
+    let tears = catalog.tears();
     let mut config = Config::default();
     config.databases.0 = options.databases;
     let style = ProgressStyle::with_template("{wide_bar} {bytes}/{total_bytes} {eta}").expect("the template is valid");
@@ -123,6 +138,7 @@ pub fn verify(options: &Options) -> Result<(), ArchiveError> {
         }
     }
     check.bar.finish_and_clear();
+    holes.extend(lasting(&*store, tears)?.iter().map(hole));
     // Retention may delete objects during the check. One that later objects need leaves a hole.
     let (vanished, damaged): (Vec<&Fault>, Vec<&Fault>) =
         view.faults().iter().partition(|fault| matches!(fault, Fault::Missing(_)));
