@@ -21,8 +21,10 @@ pub enum Goal {
     Latest,
     /// The data at this time, Unix milliseconds.
     Time(i64),
-    /// The data before the write that begins at this position.
+    /// The data before the write that begins at this position, or that will if a server's stream ends there.
     Before(Position),
+    /// What was the latest data of a cluster at this time, even if no moment is offered there.
+    Cut(i64),
 }
 
 /// One stream to rebuild.
@@ -262,6 +264,7 @@ impl<'a> View<'a> {
                 Goal::Latest => self.plan_latest(chain),
                 Goal::Time(at_ms) => self.plan_time(at_ms, chain),
                 Goal::Before(position) => self.plan_before(position),
+                Goal::Cut(at_ms) => self.plan_cut(at_ms),
             };
             let Err(Refusal::Fault(fault)) = &outcome else { return outcome };
             let known = self.faults.len();
@@ -394,6 +397,12 @@ impl<'a> View<'a> {
         }
     }
 
+    fn plan_cut(&self, at_ms: i64) -> Result<Plan, Refusal> {
+        let cuts = self.ends(None).filter(|(_, end)| end.is_none()).map(|(name, _)| name.period());
+        let period = cuts.filter(|period| period.contains(at_ms)).min_by_key(|period| period.last_ms);
+        self.of_cut(self.cut_at(period.ok_or(Refusal::NotOffered(at_ms))?, at_ms)?, at_ms)
+    }
+
     /// The last cut of an object that is no later than `at_ms`.
     fn cut_at(&self, period: Period, at_ms: i64) -> Result<Cut, Fault> {
         let mut found = None;
@@ -408,7 +417,11 @@ impl<'a> View<'a> {
     fn plan_before(&self, write: Position) -> Result<Plan, Refusal> {
         let has_write =
             |segment: &&Segment| segment.id == write.id && (segment.start..segment.end).contains(&write.offset);
-        let segment = self.catalog.segments().find(has_write).ok_or(Refusal::NoWrite(write))?;
+        let Some(segment) = self.catalog.segments().find(has_write) else {
+            let last =
+                self.catalog.segments().rfind(|segment| segment.scope == Scope::Server && segment.last() == write);
+            return self.single(write, last.ok_or(Refusal::NoWrite(write))?.period.last_ms, i64::MAX);
+        };
         let flow =
             read_pieces(&mut store::open(self.store, &Name::Segment(*segment))?, segment, &mut |piece| match piece
                 .bytes

@@ -105,6 +105,24 @@ impl Checker<'_> {
         Ok(())
     }
 
+    /// An interrupted restore of the latest data must be able to name it, also in a gap.
+    pub fn check_latest_is_named(&self) -> Result<(), Broken> {
+        let mut view = View::new(self.store, self.catalog.without(&[]));
+        let Ok(latest) = view.plan(Goal::Latest, None) else { return Ok(()) };
+        let ends = |plan: &Plan| plan.parts.iter().map(|part| part.route.end()).collect::<Vec<_>>();
+        let is_same = |plan: &Plan| ends(plan) == ends(&latest);
+        if view.plan(Goal::Time(latest.at_ms), None).as_ref().is_ok_and(is_same) {
+            return Ok(());
+        }
+        let goal = if self.source.is_cluster { Goal::Cut(latest.at_ms) } else { Goal::Before(ends(&latest)[0]) };
+        match view.plan(goal, None) {
+            Ok(plan) if is_same(&plan) => Ok(()),
+            _ if !view.faults().is_empty() => Ok(()),
+            Ok(plan) => Err(Broken::WrongData(goal, plan, Data::new())),
+            Err(refusal) => Err(Broken::Refused(goal, refusal)),
+        }
+    }
+
     /// Restores to just before a random write in the store.
     pub fn check_before(&self, rng: &mut Rng, seen: &mut Seen) -> Result<(), Broken> {
         let segments: Vec<_> =

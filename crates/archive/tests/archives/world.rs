@@ -229,6 +229,7 @@ impl World {
             {
                 checker.check_moment(*at_ms, seen)?;
             }
+            checker.check_latest_is_named()?;
             if rng.below(4) == 0 {
                 excuse(checker.check_before(rng, seen))?;
             }

@@ -44,24 +44,22 @@ pub enum Pin {
     Time(i64),
     /// The position of the first write that is left out.
     Before(Position),
+    /// The time of a cluster's latest data in a gap. No option names it.
+    Cut(i64),
 }
 
-/// As an option of `rekindle restore`.
+/// As an option of `rekindle restore`, if there is one.
 impl fmt::Display for Pin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Time(at_ms) => write!(f, "--to {}", time(*at_ms)),
             Self::Before(write) => write!(f, "--before {write}"),
+            Self::Cut(at_ms) => write!(f, "the latest data of {}", time(*at_ms)),
         }
     }
 }
 
 impl Choice {
-    /// The choice of the data before this position.
-    pub fn before(write: Position) -> Self {
-        Self { before: Some((write.id.to_string(), write.offset)), chain: None }
-    }
-
     /// Whether any of these options is given. They mean nothing for a source that is no archive.
     pub fn is_given(&self) -> bool {
         self.before.is_some() || self.chain.is_some()
@@ -116,21 +114,40 @@ pub struct Plan {
 
 /// Plans the restore of the moment `to_ms`, of the data before a write, or else of the latest data.
 pub fn plan(source: &str, store: &StoreOptions, to_ms: Option<i64>, choice: &Choice) -> Result<Plan, ArchiveError> {
+    plan_goal(source, store, choice, &|catalog| match (to_ms, &choice.before) {
+        (None, None) => Ok(Goal::Latest),
+        (Some(at_ms), None) => Ok(Goal::Time(at_ms)),
+        (None, Some((prefix, offset))) => {
+            let around = catalog.segments().filter(|segment| (segment.start..=segment.end).contains(offset));
+            Ok(Goal::Before(Position { id: find_id(around.map(|segment| segment.id), prefix)?, offset: *offset }))
+        }
+        (Some(_), Some(_)) => Err(ArchiveError::Usage("give either --to or --before".into())),
+    })
+}
+
+/// Plans the restore of the same data as an earlier plan.
+pub fn plan_again(source: &str, store: &StoreOptions, pin: Pin, choice: &Choice) -> Result<Plan, ArchiveError> {
+    let goal = match pin {
+        Pin::Time(at_ms) => Goal::Time(at_ms),
+        Pin::Before(write) => Goal::Before(write),
+        Pin::Cut(at_ms) => Goal::Cut(at_ms),
+    };
+    plan_goal(source, store, choice, &|_| Ok(goal))
+}
+
+fn plan_goal(
+    source: &str,
+    store: &StoreOptions,
+    choice: &Choice,
+    goal: &dyn Fn(&Catalog) -> Result<Goal, ArchiveError>,
+) -> Result<Plan, ArchiveError> {
     let store = store.open(source, false)?;
     let catalog = Catalog::load(&*store)?;
     if catalog.lacks_cuts() {
         return Err(ArchiveError::NoCuts);
     }
     let chain = choice.chain.as_ref().map(|prefix| find_id(catalog.ids(), prefix)).transpose()?;
-    let goal = match (to_ms, &choice.before) {
-        (None, None) => Goal::Latest,
-        (Some(at_ms), None) => Goal::Time(at_ms),
-        (None, Some((prefix, offset))) => {
-            let around = catalog.segments().filter(|segment| (segment.start..segment.end).contains(offset));
-            Goal::Before(Position { id: find_id(around.map(|segment| segment.id), prefix)?, offset: *offset })
-        }
-        (Some(_), Some(_)) => return Err(ArchiveError::Usage("give either --to or --before".into())),
-    };
+    let goal = goal(&catalog)?;
     if chain.is_some_and(|id| catalog.tip(id).is_some_and(|route| route.base.scope == Scope::Shard)) {
         return Err(ArchiveError::Usage(
             "that chain is one shard of a cluster: choose the moment with --to or --before".into(),
@@ -146,6 +163,7 @@ pub fn plan(source: &str, store: &StoreOptions, to_ms: Option<i64>, choice: &Cho
     let (pin, gap_start_ms) = match goal {
         Goal::Latest => (pin_latest(&mut view, &plan, chain), None),
         Goal::Time(at_ms) => (Pin::Time(at_ms), None),
+        Goal::Cut(at_ms) => (Pin::Cut(at_ms), None),
         Goal::Before(write) => {
             refuse_earlier_flush(&*store, &mut view, &plan, write)?;
             let has_write =
@@ -178,17 +196,16 @@ fn refuse_earlier_flush(
     }
 }
 
-/// A server's latest data may end in a gap, where only an offset names it.
+/// The latest data may end in a gap, where no moment names it.
 fn pin_latest(view: &mut View, plan: &archive::restore::Plan, chain: Option<ReplicationId>) -> Pin {
-    let Some(end) = plan.parts.iter().find(|part| part.slots.is_none()).map(|part| part.route.end()) else {
+    let ends = |plan: &archive::restore::Plan| plan.parts.iter().map(|part| part.route.end()).collect::<Vec<_>>();
+    if view.plan(Goal::Time(plan.at_ms), chain).is_ok_and(|timed| ends(&timed) == ends(plan)) {
         return Pin::Time(plan.at_ms);
-    };
-    let timed = view.plan(Goal::Time(plan.at_ms), chain);
-    if timed.is_ok_and(|timed| timed.parts.iter().all(|part| part.route.end() == end)) {
-        Pin::Time(plan.at_ms)
-    } else {
-        Pin::Before(end)
     }
+    plan.parts
+        .iter()
+        .find(|part| part.slots.is_none())
+        .map_or(Pin::Cut(plan.at_ms), |part| Pin::Before(part.route.end()))
 }
 
 /// A server that has restarted empty begins a new chain, and the operator most likely wants the one before it.
@@ -264,7 +281,7 @@ fn explain(view: &mut View, refusal: Refusal, goal: Goal, source: &str) -> Archi
     };
     let by_ms = match goal {
         Goal::Latest => i64::MAX,
-        Goal::Time(at_ms) => at_ms,
+        Goal::Time(at_ms) | Goal::Cut(at_ms) => at_ms,
         Goal::Before(write) => {
             let earlier =
                 view.catalog().segments().filter(|segment| segment.id != write.id || segment.end <= write.offset);
@@ -351,7 +368,7 @@ impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let what = match self.goal {
             Goal::Latest => "the latest moment,".to_owned(),
-            Goal::Time(_) => "the moment".to_owned(),
+            Goal::Time(_) | Goal::Cut(_) => "the moment".to_owned(),
             Goal::Before(write) => format!("the data before the write {write} at"),
         };
         write!(f, "The plan restores {what} {}, and reads {}:", time(self.plan.at_ms), size(self.bytes()))?;

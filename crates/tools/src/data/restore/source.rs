@@ -5,7 +5,7 @@ use super::error::RestoreError;
 use super::part::Part;
 use super::{Options, counted, files};
 use crate::access::size;
-use crate::archive::recover::{self, Choice, Pin, Plan};
+use crate::archive::recover::{self, Pin, Plan};
 use crate::data::{file_error, progress_bar};
 use crate::time::{Time, USE_SECONDS, shown};
 use base::slots::{SLOTS, Slot, SlotSet};
@@ -40,7 +40,13 @@ impl Source {
             if is_in_ms {
                 return Err(RestoreError::Usage(format!("--to: {USE_SECONDS}")));
             }
-            return Self::archive(options.to.map(|to| to.unix_ms), &options.choice, options);
+            let to_ms = options.to.map(|to| to.unix_ms);
+            return Ok(Self::Archive(Box::new(recover::plan(
+                &options.source,
+                &options.store,
+                to_ms,
+                &options.choice,
+            )?)));
         }
         // It may hold a password, so it is not shown.
         if options.source.contains("://") {
@@ -67,14 +73,7 @@ impl Source {
 
     /// The archive that the options name, at the moment of an earlier run.
     pub fn archive_at(pin: Pin, options: &Options) -> Result<Self, RestoreError> {
-        match pin {
-            Pin::Time(at_ms) => Self::archive(Some(at_ms), &options.choice, options),
-            Pin::Before(write) => Self::archive(None, &Choice::before(write), options),
-        }
-    }
-
-    fn archive(to_ms: Option<i64>, choice: &Choice, options: &Options) -> Result<Self, RestoreError> {
-        Ok(Self::Archive(Box::new(recover::plan(&options.source, &options.store, to_ms, choice)?)))
+        Ok(Self::Archive(Box::new(recover::plan_again(&options.source, &options.store, pin, &options.choice)?)))
     }
 
     pub fn version(&self) -> Result<Version, RestoreError> {

@@ -35,6 +35,7 @@ fn encode(Unfinished { version, replaces }: Unfinished) -> String {
     match version {
         Version::Bytes(bytes) => format!("{mode}bytes {bytes}"),
         Version::Moment(Pin::Time(unix_ms)) => format!("{mode}moment {unix_ms}"),
+        Version::Moment(Pin::Cut(unix_ms)) => format!("{mode}cut {unix_ms}"),
         Version::Moment(Pin::Before(write)) => format!("{mode}before {} {}", write.id, write.offset),
     }
 }
@@ -45,6 +46,7 @@ pub fn decode(value: &[u8]) -> Option<Unfinished> {
     let version = match rest.unwrap_or(text).split_once(' ')? {
         ("bytes", bytes) => Version::Bytes(bytes.parse().ok()?),
         ("moment", unix_ms) => Version::Moment(Pin::Time(unix_ms.parse().ok()?)),
+        ("cut", unix_ms) => Version::Moment(Pin::Cut(unix_ms.parse().ok()?)),
         ("before", position) => {
             let (id, offset) = position.split_once(' ')?;
             let write = Position { id: ReplicationId::parse(id.as_bytes())?, offset: offset.parse().ok()? };

@@ -26,6 +26,7 @@ use super::error::RestoreError;
 use super::part::{Part, report_expired};
 use super::source::{Source, Version};
 use super::{Options, counted, warn_of_no_keys};
+use crate::archive::recover::Pin;
 use loader::Loader;
 use marker::{Marker, Unfinished};
 use needs::Needs;
@@ -54,7 +55,12 @@ pub fn restore(options: &Options) -> Result<(), RestoreError> {
             println!("The target has an unfinished restore, so this one takes the same moment: {pin}");
             // The archive has grown since. If it is the target's own, its latest moment has the unfinished restore.
             if source.version()? != Version::Moment(pin) {
-                source = Source::archive_at(pin, options)?;
+                source = Source::archive_at(pin, options).inspect_err(|_| {
+                    eprintln!(
+                        "That moment cannot be restored now. To begin anew, delete the key {} and use --replace.",
+                        marker.name()
+                    );
+                })?;
             }
         }
         (Mode::Repeat, Some(earlier)) if earlier.version == source.version()? => {}
@@ -76,7 +82,7 @@ pub fn restore(options: &Options) -> Result<(), RestoreError> {
         contents::require_none(&mut target, options.keys.as_deref())?;
     }
     println!("Going to {}", intent(mode, &target, options));
-    if let Version::Moment(pin) = version {
+    if let Version::Moment(pin @ (Pin::Time(_) | Pin::Before(_))) = version {
         println!("To repeat exactly this restore later, name its moment: {pin}");
     }
     target.forget_evictions();
