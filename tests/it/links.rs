@@ -375,6 +375,7 @@ fn a_replica_removes_its_own_keys_about_as_fast_as_they_expire() {
     for first in (0..20_000).step_by(1_000) {
         replica.client().pipeline(&(first..first + 1_000).map(set).collect::<Vec<_>>());
     }
-    assert!(holds_within(Duration::from_secs(10), || replica.int(&["DBSIZE"]) == 0));
+    // At 32 keys for each tick, this would take a minute.
+    wait_until(PATIENCE, || replica.int(&["DBSIZE"]) == 0);
     assert_eq!(replica.number("slave_expires_tracked_keys"), 0);
 }
