@@ -8,6 +8,7 @@ use crate::recorder::MARK_MS;
 use crate::store::{self, Body, Entry, Fault, Store};
 use base::slots::SlotSet;
 use repl::ReplicationId;
+use std::cmp::Reverse;
 use std::io::{self, Read};
 use std::ops::ControlFlow;
 
@@ -399,7 +400,8 @@ impl<'a> View<'a> {
 
     fn plan_cut(&self, at_ms: i64) -> Result<Plan, Refusal> {
         let cuts = self.ends(None).filter(|(_, end)| end.is_none()).map(|(name, _)| name.period());
-        let period = cuts.filter(|period| period.contains(at_ms)).min_by_key(|period| period.last_ms);
+        // Of objects that end at the same time, `plan_latest` has taken the last.
+        let period = cuts.filter(|period| period.contains(at_ms)).max_by_key(|period| Reverse(period.last_ms));
         self.of_cut(self.cut_at(period.ok_or(Refusal::NotOffered(at_ms))?, at_ms)?, at_ms)
     }
 
@@ -418,9 +420,12 @@ impl<'a> View<'a> {
         let has_write =
             |segment: &&Segment| segment.id == write.id && (segment.start..segment.end).contains(&write.offset);
         let Some(segment) = self.catalog.segments().find(has_write) else {
-            let last =
-                self.catalog.segments().rfind(|segment| segment.scope == Scope::Server && segment.last() == write);
-            return self.single(write, last.ok_or(Refusal::NoWrite(write))?.period.last_ms, i64::MAX);
+            let (last, _) = self
+                .ends(Some(write.id))
+                .filter(|(_, end)| *end == Some(write))
+                .last()
+                .ok_or(Refusal::NoWrite(write))?;
+            return self.single(write, last.period().last_ms, i64::MAX);
         };
         let flow =
             read_pieces(&mut store::open(self.store, &Name::Segment(*segment))?, segment, &mut |piece| match piece

@@ -119,7 +119,9 @@ pub fn plan(source: &str, store: &StoreOptions, to_ms: Option<i64>, choice: &Cho
         (Some(at_ms), None) => Ok(Goal::Time(at_ms)),
         (None, Some((prefix, offset))) => {
             let around = catalog.segments().filter(|segment| (segment.start..=segment.end).contains(offset));
-            Ok(Goal::Before(Position { id: find_id(around.map(|segment| segment.id), prefix)?, offset: *offset }))
+            let bases = catalog.bases().map(|base| base.position).filter(|position| position.offset == *offset);
+            let ids = around.map(|segment| segment.id).chain(bases.map(|position| position.id));
+            Ok(Goal::Before(Position { id: find_id(ids, prefix)?, offset: *offset }))
         }
         (Some(_), Some(_)) => Err(ArchiveError::Usage("give either --to or --before".into())),
     })
