@@ -9,6 +9,11 @@ const DONE: &str = "------ STACK TRACE DONE ------";
 fn a_signal_of_a_crash_is_reported_with_all_stacks() {
     for (name, number) in [("SEGV", 11), ("BUS", 7), ("ABRT", 6)] {
         let mut server = ours(&[]);
+        // A thread gives itself its name when it first runs.
+        wait_until(PATIENCE, || {
+            let mut tasks = std::fs::read_dir(format!("/proc/{}/task", server.pid())).unwrap().flatten();
+            tasks.any(|task| std::fs::read_to_string(task.path().join("comm")).is_ok_and(|name| name == "rk-signals\n"))
+        });
         server.signal(name);
         let status = server.wait_for_end();
         assert_eq!(status.signal(), Some(number), "{status}");
