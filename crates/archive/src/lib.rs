@@ -26,6 +26,7 @@ mod recorder;
 pub mod restore;
 mod spool;
 pub mod store;
+mod tenure;
 mod timeline;
 pub mod upkeep;
 
@@ -35,6 +36,7 @@ pub use name::{Name, Position, Scope};
 pub use repl::ReplicationId;
 pub use spool::{FileId, recover};
 pub use store::Store;
+pub use tenure::Tenure;
 
 /// A restore to a moment holds every write that is older than that moment by this much.
 pub const SLACK_MS: i64 = 2000;

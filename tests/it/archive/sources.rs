@@ -218,6 +218,39 @@ fn a_group_of_redis_is_archived_from_a_replica_through_a_failover() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_replaced_primary_that_wakes_up_proves_no_moment() {
+    // Redis's sentinel leaves the old primary its role for some seconds.
+    if !have("redis-server") {
+        return;
+    }
+    let group = Group::start(Product::Ours, 2, &[]);
+    let sentinel = &Sentinel::start(Product::Redis, &group.watched(1, 1000, ""));
+    sentinel.wait_to_know(2, 0);
+    let mut archive = Archive::new();
+    archive.start(&address(sentinel), &["--timeout", "8"]);
+    archive.wait_for_log("Following");
+    // The frozen replica keeps the archiver's survey waiting, so the old primary answers first.
+    [2, 0].iter().for_each(|frozen| group.0[*frozen].signal("STOP"));
+    wait_until(PATIENCE, || group.0[1].info("role") == "master");
+    group.0[1].ok(&["SET", "after", "1"]);
+    let due_ms = now_ms() + 2000;
+    wait_until(PATIENCE, || now_ms() > due_ms);
+    group.0[0].signal("CONT");
+    wait_until(PATIENCE, || now_ms() > due_ms + 1000);
+    group.0[2].signal("CONT");
+    archive.wait_for_log("is the primary now");
+    wait_until(PATIENCE, || archive.tool("archive list", &[]).1.contains(&group.0[1].info("master_replid")[..8]));
+    archive.stop();
+    let ends: Vec<i64> = archive.spans().iter().map(|(_, last_ms)| *last_ms).filter(|ms| *ms > due_ms).collect();
+    assert!(!ends.is_empty());
+    for at_ms in ends {
+        let restored = archive.restored(&["--to", &super::time(at_ms)]);
+        assert_eq!(restored.int(&["EXISTS", "after"]), 1, "{}{}", archive.ok("archive list", &[]), archive.log());
+    }
+}
+
+#[test]
 fn a_replica_whose_backlog_is_too_short_costs_no_full_sync() {
     let Some(primary) = crate::support::redis(&[]) else { return };
     let mut archive = Archive::of(&primary, &[]);

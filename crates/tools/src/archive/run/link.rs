@@ -261,7 +261,7 @@ fn has_backlog(server: &Server, after: Position) -> bool {
 }
 
 /// The feeder, unless only the primary can spare the archive a gap.
-fn choose(Servers { primary, feeder }: Servers, after: Option<Position>) -> Server {
+fn choose(Servers { primary, feeder, .. }: Servers, after: Option<Position>) -> Server {
     let needs_detour = |after| !feeder.is(&primary) && !has_backlog(&feeder, after) && has_backlog(&primary, after);
     if after.is_some_and(needs_detour) { primary } else { feeder }
 }

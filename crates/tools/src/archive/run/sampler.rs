@@ -1,9 +1,9 @@
 //! Asks a shard's primary for its offset and its slots. The answers show how far the archive is behind, and make a cluster's cuts.
 
 use super::hub::{Complaint, Hub, lock};
-use super::source::{Post, Server, read_info};
+use super::source::{Post, Server, Servers, read_info};
 use crate::archive::now_ms;
-use archive::{Position, ReplicationId, Sample, Scope, Slots};
+use archive::{Position, ReplicationId, Sample, Scope, Slots, Tenure};
 use client::listing::Line;
 use client::{Failure, Refusal, Session};
 use std::sync::Arc;
@@ -59,17 +59,22 @@ fn ask(session: &mut Session, server: &Server, scope: Scope, post: &Post) -> Res
 
 pub fn sample(hub: &Arc<Hub>, post: &Post) {
     let (mut kept, mut complaint): (Option<(Server, Session)>, _) = (None, Complaint::default());
+    let (mut server, mut tenure) = (post.servers().primary, Tenure::default());
     while hub.has_shard(post.shard) {
-        let server = post.servers().primary;
+        let Servers { primary, chosen_ms, .. } = post.servers();
+        if !primary.is(&server) {
+            tenure = Tenure::default();
+        }
+        server = primary;
         let session =
             kept.take().filter(|(own, _)| own.is(&server)).map_or_else(|| server.open(), |(_, session)| Ok(session));
         match session.and_then(|mut session| Ok((ask(&mut session, &server, hub.scope, post)?, session))) {
             Ok((sample, session)) => {
-                if let Some(sample) = sample {
+                if let Some(sample) = sample.filter(|sample| tenure.admits(sample.answered_ms, chosen_ms)) {
                     hub.with_shard(post.shard, |core, now_ms| core.handle_sample(now_ms, post.shard, sample));
                     complaint.clear(&format!("The primary {} answers", server.address.bracketed()));
                 }
-                kept = Some((server, session));
+                kept = Some((server.clone(), session));
             }
             Err(failure) => complaint
                 .raise(format!("The primary {} does not tell its offset: {failure}", server.address.bracketed())),

@@ -3,6 +3,7 @@
 use super::hub::{Complaint, Hub, lock, say};
 use super::{link, sampler};
 use crate::archive::error::ArchiveError;
+use crate::archive::now_ms;
 use archive::catalog::Catalog;
 use archive::{Position, ReplicationId, Scope, ShardId};
 use client::listing::{Address, Line};
@@ -68,6 +69,8 @@ pub struct Servers {
     pub primary: Server,
     /// The one that sends the stream: the primary, or a replica if the primary would count the archiver as one.
     pub feeder: Server,
+    /// When the survey began that has chosen them, Unix milliseconds.
+    pub chosen_ms: i64,
 }
 
 /// What a shard's threads are told.
@@ -101,6 +104,8 @@ pub struct Source {
     /// The address that the operator gave.
     given: Address,
     topology: Topology,
+    /// When its survey began, Unix milliseconds.
+    surveyed_ms: i64,
     followed: Vec<Followed>,
     shards_by_node: Arc<Mutex<BTreeMap<String, ShardId>>>,
     shards_so_far: u32,
@@ -125,6 +130,7 @@ impl Source {
     pub fn discover(discovery: Discovery, is_stopped: &dyn Fn() -> bool) -> Result<Option<Self>, ArchiveError> {
         let mut complaint = Complaint::default();
         while !is_stopped() {
+            let surveyed_ms = now_ms();
             match discovery.discover() {
                 Ok(topology) => {
                     let reports = || {
@@ -145,6 +151,7 @@ impl Source {
                             discovery,
                             given,
                             topology,
+                            surveyed_ms,
                             followed: Vec::new(),
                             shards_by_node,
                             shards_so_far: 0,
@@ -200,7 +207,7 @@ impl Source {
     }
 
     fn refresh(&mut self, scope: Scope) {
-        let mut last = self.topology.clone();
+        let (mut last, began_ms) = (self.topology.clone(), now_ms());
         if scope == Scope::Shard {
             // A node without slots may have left for another cluster, so only the owners of slots say who belongs.
             last.nodes.retain(|node| own_line(node).is_some_and(|line| !line.is_primary() || !line.slots.is_empty()));
@@ -215,7 +222,7 @@ impl Source {
         }
         // When nobody answers, the old addresses are all that there is to go by.
         if answers(&topology) {
-            self.topology = topology;
+            (self.topology, self.surveyed_ms) = (topology, began_ms);
         }
     }
 
@@ -238,7 +245,11 @@ impl Source {
         let replicas =
             self.topology.nodes.iter().filter(is_in_step).filter(|_| primary.field("connected_archivers").is_empty());
         let feeder = replicas.max_by_key(|node| present.is_some_and(|present| present.feeder.address == node.asked_at));
-        Servers { primary: self.server(primary), feeder: self.server(feeder.unwrap_or(primary)) }
+        Servers {
+            primary: self.server(primary),
+            feeder: self.server(feeder.unwrap_or(primary)),
+            chosen_ms: self.surveyed_ms,
+        }
     }
 
     /// Tells the shard at `index`, or a new one, that this node is its primary.
