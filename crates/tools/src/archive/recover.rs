@@ -110,6 +110,8 @@ pub struct Plan {
     /// The beginning of the gap, if the goal is a write in one.
     gap_start_ms: Option<i64>,
     warnings: Vec<String>,
+    /// A cluster's data may be replayed twice.
+    has_warned: Cell<bool>,
 }
 
 /// Plans the restore of the moment `to_ms`, of the data before a write, or else of the latest data.
@@ -179,7 +181,7 @@ fn plan_goal(
             "the write is in a gap, and was made between {start} and {end}. Times to live count from {start}"
         ));
     }
-    Ok(Plan { store, catalog, plan, goal, pin, gap_start_ms, warnings })
+    Ok(Plan { store, catalog, plan, goal, pin, gap_start_ms, warnings, has_warned: Cell::new(false) })
 }
 
 fn refuse_earlier_flush(
@@ -234,7 +236,7 @@ fn shortfalls(catalog: &Catalog, plan: &archive::restore::Plan, goal: Goal) -> V
         let slots = part.slots.as_ref().map_or(0, SlotSet::len);
         let (age, at) = (duration(plan.at_ms - part.at_ms), time(part.at_ms));
         warnings.push(format!(
-            "{} are as of {at}, {age} earlier: the archiver did not reach their shard after that",
+            "{} are as of {at}, {age} earlier, and lack any writes since: the archiver did not follow all shards in between",
             count(slots, "slot")
         ));
     }
@@ -333,7 +335,9 @@ impl Plan {
         progress: &dyn Fn(u64),
         each: &mut dyn FnMut(Part) -> ControlFlow<()>,
     ) -> Result<(), ArchiveError> {
-        self.warnings.iter().for_each(|warning| eprintln!("Warning: {warning}"));
+        if !self.has_warned.replace(true) {
+            self.warnings.iter().for_each(|warning| eprintln!("Warning: {warning}"));
+        }
         let mut view = View::new(&*self.store, self.catalog.without(&[]));
         for part in &self.plan.parts {
             // A second attempt must not count its bytes again.
