@@ -47,6 +47,20 @@ fn an_interrupted_restore_is_repeated_without_replace_and_deletes_nothing_then()
 }
 
 #[test]
+fn a_restore_fails_if_a_client_has_flushed_the_target_meanwhile() {
+    let (_source, backup) = two_batches();
+    for product in products() {
+        let target = Server::start(product, &[]);
+        let gate = Gate::before(target.port, IN_SECOND_BATCH);
+        let restore = backup.start(&uri(gate.port), &[]);
+        gate.wait();
+        target.ok(&["FLUSHALL"]);
+        gate.open();
+        restore.expect(false, "was flushed meanwhile");
+    }
+}
+
+#[test]
 fn a_restore_goes_on_after_a_failover_and_begins_again_if_that_has_lost_writes() {
     let (source, backup) = two_batches();
     for product in products() {

@@ -31,6 +31,8 @@ pub enum LiveError {
     Lacks(Address, String),
     /// This server has evicted so many keys during the restore.
     Evicted(Address, u64),
+    /// Another client has deleted the marker on this server.
+    Flushed(Address),
     /// The entry of this shared user is malformed.
     BadUser(Vec<u8>),
 }
@@ -63,6 +65,12 @@ impl fmt::Display for LiveError {
                 write!(
                     f,
                     "{server} has evicted {keys} keys meanwhile, so it may lack restored ones. Raise its maxmemory"
+                )
+            }
+            Self::Flushed(server) => {
+                write!(
+                    f,
+                    "{server} was flushed meanwhile, by a client or another restore, so it may lack restored keys"
                 )
             }
             Self::BadUser(name) => write!(f, "the rules of the shared user {:.200} are malformed", quoted(name)),

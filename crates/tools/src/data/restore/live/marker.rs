@@ -119,7 +119,17 @@ impl Marker {
         Ok(())
     }
 
+    /// Fails if it is gone, because whoever has deleted it has most likely deleted restored keys too.
     pub fn remove(&self, target: &mut Target) -> Result<(), LiveError> {
+        // Renaming a key to itself changes nothing, is an error if it is missing, and follows a moving slot as every write does.
+        match target.write(0, vec![Write::command("RENAME", &self.key, &[&self.key])]) {
+            Err(LiveError::KeyRefused(server, .., refusal)) if refusal.text.contains("no such key") => {
+                return Err(LiveError::Flushed(server));
+            }
+            // A service may forbid `RENAME`.
+            Err(LiveError::KeyRefused(..)) => {}
+            outcome => outcome?,
+        }
         target.write(0, vec![Write::deletion(&self.key)])
     }
 }

@@ -90,6 +90,8 @@ pub fn restore(options: &Options) -> Result<(), RestoreError> {
     run.repeat().inspect_err(|error| {
         let advice = if matches!(error, RestoreError::Live(error) if error.is_lack_of_memory()) {
             "Raise its maxmemory and run the same command again, or restore fewer keys with --keys"
+        } else if matches!(error, RestoreError::Live(LiveError::Flushed(_))) {
+            "Stop whatever has flushed it, and run the command again with --replace"
         } else {
             "Run the same command again"
         };
