@@ -141,6 +141,24 @@ fn nothing_is_deleted_for_data_that_cannot_arrive() {
     let guarded = ours(&[]);
     guarded.ok(&["ACL", "SETUSER", "default", "-restore"]);
     is_spared(&guarded, "+restore");
+    guarded.ok(&["ACL", "SETUSER", "narrow", "on", ">secret", "~hash", "~k", "+@all"]);
+    backup.is_refused(guarded.port, &["--replace", "--user", "narrow", "--pass", "secret"], "lacks the permission");
+    backup.is_refused(guarded.port, &["--replace", "--user", "narrow", "--pass", "wrong"], "refuses the user");
+    let (address, dest) = (uri(guarded.port), backup.folder.file("archive"));
+    Run::start(&[
+        "archive",
+        "run",
+        &address,
+        &dest,
+        "--spool",
+        &backup.folder.file("spool"),
+        "--user",
+        "narrow",
+        "--pass",
+        "wrong",
+    ])
+    .expect(false, "refuses the user");
+    assert_eq!(keys(&guarded), ["precious"]);
     is_spared(&ours(&["--rename-command", "restore", "other"]), "unknown command");
     let replica = ours(&[]);
     replica.follow(&source);

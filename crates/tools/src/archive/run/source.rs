@@ -9,7 +9,7 @@ use archive::{Position, ReplicationId, Scope, ShardId};
 use client::listing::{Address, Line};
 use client::topology::{Discovery, DiscoveryError, Node, Role, Standing, Topology};
 use client::uri::Target;
-use client::{Failure, Info, Login, Refusal, Session};
+use client::{Admission, Failure, Info, Login, Refusal, Session};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -144,6 +144,16 @@ impl Source {
                         reports().flat_map(|report| &report.refusals).find(|refusal| refusal.command == "cluster|nodes")
                     {
                         return Err(ArchiveError::Source(refusal.to_string()));
+                    }
+                    let refuses_user = |node: &&Node| {
+                        node.report.as_ref().is_ok_and(|report| report.admission == Admission::OpenAfterRefusal)
+                    };
+                    if let Some(node) = topology.nodes.iter().filter(|node| is_primary(node)).find(refuses_user) {
+                        return Err(ArchiveError::Source(format!(
+                            "{}: {}",
+                            node.address.bracketed(),
+                            Failure::LoginRefused
+                        )));
                     }
                     if topology.nodes.iter().any(is_primary) {
                         let (given, shards_by_node) = (discovery.first.clone(), Arc::default());

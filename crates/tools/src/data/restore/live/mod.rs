@@ -75,7 +75,7 @@ pub fn restore(options: &Options) -> Result<(), RestoreError> {
     let version = source.version()?;
     let (needs, only_part) = survey(&source, options)?;
     target.forget_writes();
-    target.retry(|target| needs.check(target))?;
+    target.retry(|target| needs.check(target, mode == Mode::Replace && options.keys.is_none()))?;
     let shared = plan_shared(&needs, &mut target, options)?;
     if mode == Mode::Fill {
         // Clients may have written while the source was read.

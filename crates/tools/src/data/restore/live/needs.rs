@@ -1,6 +1,7 @@
 //! What the data needs of a target. It is checked before anything there is deleted.
 
 use super::error::LiveError;
+use super::marker;
 use super::target::Target;
 use crate::data::restore::error::RestoreError;
 use crate::data::restore::part::{Extras, Part};
@@ -57,7 +58,8 @@ impl Needs {
         self.extras.join(&part.extras)
     }
 
-    pub fn check(&self, target: &mut Target) -> Result<(), LiveError> {
+    /// `deletes_all` says that the restore also deletes keys that the source lacks, whatever their names.
+    pub fn check(&self, target: &mut Target, deletes_all: bool) -> Result<(), LiveError> {
         for primary in target.layout().primaries().to_vec() {
             let lacks = |what: String| LiveError::Lacks(primary.address.clone(), what);
             let features = [
@@ -86,21 +88,22 @@ impl Needs {
                 }
                 outcome => outcome?,
             }
-            self.check_right(target, &primary.address)?;
+            for key in self.sample.as_deref().into_iter().chain(deletes_all.then_some(marker::PREFIX.as_bytes())) {
+                check_right(target, &primary.address, key)?;
+            }
         }
         Ok(())
     }
+}
 
-    /// `RESTORE` counts as dangerous, so many users who may delete keys lack it. No server takes an empty payload, so this changes nothing.
-    fn check_right(&self, target: &mut Target, primary: &Address) -> Result<(), LiveError> {
-        let Some(key) = &self.sample else { return Ok(()) };
-        target.ask(primary, |link| match link.call("restore", &[key, b"0", b""]) {
-            Err(Failure::Refused(refusal))
-                if refusal.missing_rule().is_none() && !refusal.text.contains("unknown command") =>
-            {
-                Ok(())
-            }
-            outcome => outcome.map(drop),
-        })
-    }
+/// `RESTORE` counts as dangerous, so many users who may delete keys lack it. No server takes an empty payload, so this changes nothing.
+fn check_right(target: &mut Target, primary: &Address, key: &[u8]) -> Result<(), LiveError> {
+    target.ask(primary, |link| match link.call("restore", &[key, b"0", b""]) {
+        Err(Failure::Refused(refusal))
+            if refusal.missing_rule().is_none() && !refusal.text.contains("unknown command") =>
+        {
+            Ok(())
+        }
+        outcome => outcome.map(drop),
+    })
 }

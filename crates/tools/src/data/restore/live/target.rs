@@ -8,7 +8,7 @@ use super::link::{Identity, Link};
 use super::position::Position;
 use client::listing::Address;
 use client::topology::{Discovery, Role, Standing, Topology};
-use client::{Failure, Info, Refusal};
+use client::{Admission, Failure, Info, Refusal};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -81,6 +81,12 @@ impl Target {
             }
             Layout::of(&topology)
         })?;
+        // The default user may have rights that the operator has not meant the restore to have.
+        if let Some(open) =
+            layout.primaries().iter().find(|primary| primary.report.admission == Admission::OpenAfterRefusal)
+        {
+            return Err(LiveError::Refused(open.address.clone(), Failure::LoginRefused));
+        }
         let (links, written, evictions) = (BTreeMap::new(), BTreeMap::new(), Evictions::default());
         let mut target = Self {
             discovery,
