@@ -5,6 +5,8 @@ use jiff::Timestamp;
 /// What to say about a time that [looks like milliseconds](Time::looks_like_milliseconds).
 pub const USE_SECONDS: &str = "the time looks like Unix milliseconds. Give seconds, such as 1772366403.250";
 
+const EXPECTED: &str = "expected '2026-03-01 12:00:03' in local time, 2026-03-01T12:00:03.250Z, or Unix seconds";
+
 /// A moment, to the millisecond.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Time {
@@ -13,12 +15,17 @@ pub struct Time {
 
 impl Time {
     /// Reads Unix seconds, a time with an offset, or a local time. Each may have a fraction of a second.
-    pub fn parse(text: &str) -> Result<Self, jiff::Error> {
+    pub fn parse(text: &str) -> Result<Self, &'static str> {
         if let Some(unix_ms) = parse_unix(text) {
             return Ok(Self { unix_ms });
         }
-        let local = |_| Ok(text.parse::<jiff::civil::DateTime>()?.to_zoned(jiff::tz::TimeZone::system())?.timestamp());
-        text.parse::<Timestamp>().or_else(local).map(|time| Self { unix_ms: time.as_millisecond() })
+        let local = |_| {
+            Ok::<_, jiff::Error>(
+                text.parse::<jiff::civil::DateTime>()?.to_zoned(jiff::tz::TimeZone::system())?.timestamp(),
+            )
+        };
+        let time = text.parse::<Timestamp>().or_else(local).map_err(|_| EXPECTED)?;
+        Ok(Self { unix_ms: time.as_millisecond() })
     }
 
     /// The Unix second that it lies in.

@@ -67,16 +67,14 @@ pub fn quote_text(bytes: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
 }
 
-type TimeError = Box<dyn std::error::Error + Send + Sync>;
-
 /// Unix milliseconds of a time with a zone, a local time, or Unix seconds.
-pub fn parse_time(text: &str) -> Result<i64, TimeError> {
+pub fn parse_time(text: &str) -> Result<i64, &'static str> {
     let time = Time::parse(text)?;
-    if time.looks_like_milliseconds() { Err(USE_SECONDS.into()) } else { Ok(time.unix_ms) }
+    if time.looks_like_milliseconds() { Err(USE_SECONDS) } else { Ok(time.unix_ms) }
 }
 
 /// As [`parse_time`], but a time without a fraction means the end of its second.
-pub fn parse_end_time(text: &str) -> Result<i64, TimeError> {
+pub fn parse_end_time(text: &str) -> Result<i64, &'static str> {
     Ok(parse_time(text)?.saturating_add(if text.contains(['.', ',']) { 0 } else { 999 }))
 }
 
