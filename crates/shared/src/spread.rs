@@ -6,6 +6,9 @@
 //! ```
 //! Entries are only pushed, so a primary that lacks some gets them when another one checks it. Each primary has at most one exchange at a
 //! time, and the changes that are made meanwhile travel together in the next.
+//!
+//! No reply waits for a failing primary. So one that has started, stalled or been cut off may lack changes, until each reachable primary has
+//! had its digest.
 
 use crate::record::{Key, Record};
 use crate::table::Table;
@@ -71,6 +74,8 @@ pub enum Event<Id, Waiter> {
     },
     /// This node is no longer a primary that shares.
     Stopped,
+    /// This node has stood still for so long that the others may have flagged it.
+    Stalled,
     /// A client has changed entries, and the table has them.
     Changed {
         /// Their keys.
@@ -148,6 +153,10 @@ struct Peer {
     answered: u64,
     trouble: Option<Trouble>,
     differs: bool,
+    /// Its last digest.
+    digest: Option<u64>,
+    /// It has no change that this node has missed while it was away, or it will not send one.
+    is_level: bool,
     /// What it gets when no change waits for it, and from when.
     repair: Option<(Content, i64)>,
     exchange: Option<Exchange>,
@@ -167,6 +176,8 @@ impl Peer {
             answered: 0,
             trouble: None,
             differs: false,
+            digest: None,
+            is_level: false,
             repair: Some((Content::Nothing, now_ms)),
             exchange: None,
             failures: 0,
@@ -175,15 +186,19 @@ impl Peer {
         }
     }
 
-    /// Whether the reply to a change waits for it.
-    fn holds_back(&self, change: u64) -> bool {
-        let is_final = match self.trouble {
+    /// Whether waiting would not help.
+    fn has_final_trouble(&self) -> bool {
+        match self.trouble {
             Some(Trouble::Refused(_) | Trouble::Unsupported(_)) => true,
             // A new node stays unready until it has its replicas, and it serves nobody meanwhile.
             Some(Trouble::Unready(_)) => !self.has_slots,
             Some(Trouble::Silent(_)) | None => false,
-        };
-        !self.is_failing && self.confirmed < change && !(is_final && self.answered >= change)
+        }
+    }
+
+    /// Whether the reply to a change waits for it.
+    fn holds_back(&self, change: u64) -> bool {
+        !self.is_failing && self.confirmed < change && !(self.has_final_trouble() && self.answered >= change)
     }
 
     /// A primary that has restarted serves its slots for a while before its flag is cleared, and must not keep a deleted user so long.
@@ -240,12 +255,14 @@ pub struct Spreader<Id, Waiter> {
     /// The primary that had the last turn. `None` while this node spreads nothing.
     turn: Option<Id>,
     next_turn_ms: i64,
+    /// See [`Spreader::is_current`].
+    is_current: bool,
 }
 
 impl<Id, Waiter> Default for Spreader<Id, Waiter> {
     fn default() -> Self {
         let (peers, changes) = (BTreeMap::new(), VecDeque::new());
-        Self { peers, changes, last_change: 0, last_exchange: 0, turn: None, next_turn_ms: 0 }
+        Self { peers, changes, last_change: 0, last_exchange: 0, turn: None, next_turn_ms: 0, is_current: false }
     }
 }
 
@@ -255,7 +272,14 @@ impl<Id: Copy + Ord, Waiter> Spreader<Id, Waiter> {
         let mut actions = Vec::new();
         match event {
             Event::Primaries { own, others } => self.set_primaries(now_ms, own, &others),
-            Event::Stopped => (self.peers, self.turn) = (BTreeMap::new(), None),
+            Event::Stopped => (self.peers, self.turn, self.is_current) = (BTreeMap::new(), None, false),
+            Event::Stalled => {
+                self.is_current = false;
+                for (id, peer) in &mut self.peers {
+                    let primary = Primary { id, is_failing: peer.is_failing, has_slots: peer.has_slots };
+                    *peer = Peer::new(now_ms, &primary, peer.reported);
+                }
+            }
             Event::Changed { keys, waiter, patience_ms } => {
                 self.last_change += 1;
                 let deadline_ms = now_ms.saturating_add(patience_ms);
@@ -273,9 +297,33 @@ impl<Id: Copy + Ord, Waiter> Spreader<Id, Waiter> {
             }
             Event::Tick => self.take_turn(now_ms),
         }
+        self.review(now_ms, table);
         self.release(now_ms, &mut actions);
         self.send(now_ms, table, &mut actions);
         actions
+    }
+
+    /// Whether this node has each change that the other shards have acknowledged. An edit of an older entry would undo such a change.
+    pub fn is_current(&self) -> bool {
+        self.is_current
+    }
+
+    fn review(&mut self, now_ms: i64, table: &Table) {
+        let owners = || self.peers.values().filter(|peer| peer.has_slots);
+        if 2 * owners().filter(|peer| peer.is_failing).count() > owners().count() {
+            self.is_current = false;
+            for peer in self.peers.values_mut().filter(|peer| !peer.is_failing) {
+                (peer.digest, peer.is_level) = (None, false);
+            }
+        } else if !self.is_current && self.turn.is_some() {
+            for peer in self.peers.values_mut().filter(|peer| !peer.is_failing) {
+                peer.is_level |= peer.digest == Some(table.cluster_digest()) || peer.has_final_trouble();
+                if !peer.is_level && peer.digest.is_none() && peer.exchange.is_none() {
+                    peer.repair.get_or_insert((Content::Nothing, now_ms));
+                }
+            }
+            self.is_current = self.peers.values().all(|peer| peer.is_failing || peer.is_level);
+        }
     }
 
     /// The other primaries in figures.
@@ -317,6 +365,7 @@ impl<Id: Copy + Ord, Waiter> Spreader<Id, Waiter> {
         let exchange = peer.exchange.take_if(|exchange| exchange.number == number)?;
         match answer {
             Ok(digest) => {
+                peer.digest = Some(digest);
                 peer.merged(now_ms, exchange, digest != table.cluster_digest());
                 peer.reported.take().map(|_| Action::Report(from, None))
             }
@@ -364,7 +413,8 @@ impl<Id: Copy + Ord, Waiter> Spreader<Id, Waiter> {
         let (newest, mut running) = (self.changes.back().map(|change| change.number), 0);
         let (mut awaited, mut repairs) = (Vec::new(), Vec::new());
         for (id, peer) in &self.peers {
-            let repair = peer.repair.filter(|(_, from_ms)| now_ms >= *from_ms && table.cluster_digest() != 0);
+            let has_cause = table.cluster_digest() != 0 || !(self.is_current || peer.is_failing);
+            let repair = peer.repair.filter(|(_, from_ms)| now_ms >= *from_ms && has_cause);
             if peer.exchange.is_some() {
                 running += 1;
             } else if !peer.is_worth_trying() || now_ms < peer.retry_ms {

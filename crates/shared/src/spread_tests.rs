@@ -41,6 +41,8 @@ struct Pair {
 impl Pair {
     fn with(peer: Primary<u32>) -> Self {
         let mut pair = Self::default();
+        // A new node knows no other at first, so it has missed nothing.
+        pair.handle(Event::Primaries { own: 0, others: vec![] });
         pair.handle(Event::Primaries { own: 0, others: vec![peer] });
         assert_eq!(pair.sent, None, "an empty table needs no exchange");
         pair
@@ -134,6 +136,26 @@ fn another_product_and_a_new_node_without_its_quorum_hold_no_reply_back() {
         let mut pair = Pair::with(Primary { has_slots, ..primary(1) });
         pair.change(1);
         assert_eq!(pair.answer(1, Err(Trouble::Unready("no quorum".into()))), expected);
+    }
+}
+
+#[test]
+fn a_primary_that_was_away_is_current_once_it_has_the_others_entries() {
+    let view = |is_failing| Event::Primaries { own: 0, others: vec![Primary { is_failing, ..primary(1) }] };
+    for away in [vec![Event::Stopped, view(false)], vec![Event::Stalled], vec![view(true), view(false)]] {
+        let (mut pair, mut theirs) = (Pair::with(primary(1)), Table::default());
+        assert!(pair.spreader.is_current());
+        change(&mut theirs, 1, 1, None);
+        for event in away {
+            pair.handle(event);
+            assert!(!pair.spreader.is_current());
+        }
+        pair.answer(0, Ok(theirs.cluster_digest()));
+        pair.answer(0, Ok(theirs.cluster_digest()));
+        assert!(!pair.spreader.is_current());
+        merge(&mut pair.table, theirs.for_cluster());
+        pair.wait(1);
+        assert!(pair.spreader.is_current());
     }
 }
 
@@ -352,6 +374,7 @@ fn shards_end_the_same_and_a_success_means_that_each_reachable_primary_had_the_e
         assert!(expected.iter().all(|entry| has(first, entry)), "seed {seed}: an entry is lost");
         for shard in &world.shards {
             assert_eq!(shard.table, *first, "seed {seed}");
+            assert!(shard.spreader.is_current(), "seed {seed}");
             assert_eq!(shard.spreader.standing(), Standing::default(), "seed {seed}");
         }
         (changes, successes) = (changes + world.changes.len(), successes + world.successes);

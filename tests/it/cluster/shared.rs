@@ -104,6 +104,37 @@ fn a_primary_that_was_down_catches_up_and_brings_no_deleted_user_back() {
 }
 
 #[test]
+fn an_edit_on_a_primary_that_has_missed_a_deletion_revives_no_user() {
+    let mut nodes = cluster(&[], &["--appendonly", "yes"]);
+    ok(&nodes[0], "CONFIG SET cluster-node-timeout 2000");
+    for is_frozen in [true, false] {
+        ok(&nodes[0], "ACL SETUSER old reset on >password");
+        let mut waiting = nodes[2].client();
+        if is_frozen {
+            nodes[2].signal("STOP")
+        } else {
+            nodes.all[2].kill()
+        };
+        assert_eq!(run(&nodes[0], "ACL DELUSER old"), "1");
+        // The edit must come before the others can send the deletion.
+        nodes.all[..2].iter().for_each(|other| other.signal("STOP"));
+        if !is_frozen {
+            nodes.all[2].restart();
+            wait_until(PATIENCE, || has_user(&nodes[2], "old"));
+            waiting = nodes[2].client();
+        }
+        waiting.send(&["ACL", "SETUSER", "old", "+get"]);
+        nodes[2].signal("CONT");
+        let answer = flat(&waiting.reply());
+        nodes.all[..2].iter().for_each(|other| other.signal("CONT"));
+        assert!(answer.contains("TRYAGAIN"), "{answer}");
+        assert_eq!(agreed(&nodes.all, "ACL USERS"), "[default]");
+        wait_until(PATIENCE, || run(&nodes[2], "ACL SETUSER default +get") == "OK");
+        wait_until(PATIENCE, || nodes.all.iter().all(|node| !run(node, "CLUSTER NODES").contains("fail")));
+    }
+}
+
+#[test]
 fn a_new_or_reused_node_gets_the_clusters_users_and_overrides_none() {
     let (mut nodes, mut other) = (cluster(&[], &[]), Nodes::apart(1, Product::Ours, &ON));
     ok(&nodes[0], "ACL SETUSER app on >ours");

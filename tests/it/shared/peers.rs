@@ -113,6 +113,9 @@ fn what_a_replica_cannot_apply_is_kept_reported_and_passed_on_and_denies() {
         .stdout;
     let findings = String::from_utf8_lossy(&findings);
     assert!(findings.contains("shared-unapplied") && findings.contains("cannot apply 5 of"), "{findings}");
+    replica.ok(&["REPLICAOF", "NO", "ONE"]);
+    assert!(replica.text(&["ACL", "SETUSER", "app", "on"]).contains("a rule that this release does not know"));
+    replica.ok(&["ACL", "SETUSER", "app", "reset", "on"]);
 }
 
 #[test]

@@ -55,6 +55,9 @@ fn setuser(e: &mut Engine, a: &Args) -> Result {
     }
     let rules: Vec<&[u8]> = a.iter_from(3).collect();
     let user = e.user_after(&a[2], &rules).map_err(|error| Error::new([b"ERR ", &error.in_command()[..]].concat()))?;
+    if !rules.iter().any(|rule| rule.eq_ignore_ascii_case(b"reset")) {
+        e.check_edit(&a[2])?;
+    }
     e.change_users(vec![(a[2].into(), Some(user))])?;
     e.out.ok();
     Ok(())

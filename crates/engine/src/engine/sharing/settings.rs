@@ -57,6 +57,7 @@ impl Engine {
         let (mut changes, mut users) = (Vec::new(), UserChanges::default());
         for option in chosen {
             if option.hook == Hook::Password && self.shares_users() {
+                self.check_edit(DEFAULT_NAME)?;
                 let mut user = self.acl.users.default_user().clone();
                 user.set_password(next.requirepass.get().as_bytes());
                 users = self.check_user_changes(vec![(DEFAULT_NAME.into(), Some(user))])?;

@@ -47,6 +47,8 @@ pub(super) struct Shards {
     node: Option<(String, Place)>,
     /// The node has been alone, so the versions in its table are another cluster's.
     has_foreign_versions: bool,
+    /// Until this time of the steady clock, the table has each change that another shard has acknowledged.
+    current_until_ms: i64,
     /// The keys that the running command has changed.
     pub changed: Vec<Key>,
     /// The changes that the server has not taken yet.
@@ -93,6 +95,19 @@ impl Engine {
             && !self.store.is_replica
             && !self.sharing.shards.has_foreign_versions
             && !self.conditions.any(Conditions::LOADING | Conditions::RECEIVING)
+    }
+
+    /// The server renews this in each round, so it runs out during a stall, before the requests that have waited.
+    #[inline]
+    pub fn set_entries_current_until(&mut self, steady_ms: i64) {
+        self.sharing.shards.current_until_ms = steady_ms;
+    }
+
+    /// Whether this primary may have missed a change of another shard.
+    pub(super) fn may_lack_entries(&self) -> bool {
+        self.reach() == Reach::Cluster
+            && self.spreads_entries()
+            && self.clock.steady_ms >= self.sharing.shards.current_until_ms
     }
 
     /// Gives the entries of a node that has been alone version 0, so that they stay within its shard and lose against any of the cluster's.

@@ -4,7 +4,7 @@ use super::lockout::could_log_in;
 use super::{Destination, Engine};
 use crate::clients::ClientFlags;
 use crate::clients::action::Action;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use acl::rules::{Terms, is_user_name};
 use acl::{DEFAULT_NAME, User, Users};
 use base::private::Private;
@@ -64,6 +64,28 @@ impl Engine {
         let record = if shared.is_empty() { Record::default() } else { self.record_of(shared)? };
         self.change_local_users(checked);
         self.publish_change(record);
+        Ok(())
+    }
+
+    /// A change that builds on a user is shared as a whole user. This fails if the one here may not be the group's.
+    pub(in crate::engine) fn check_edit(&self, name: &[u8]) -> Result {
+        let key = Key::new(Kind::User, name);
+        let is_forced = self.clients.caller().is_some_and(|client| client.forces_change);
+        if is_forced || self.store.is_replica || !self.sharing.follows(&key) || self.acl.users.find(name).is_none() {
+            return Ok(());
+        }
+        if self.sharing.unapplied.contains_key(&key) {
+            let after = "' has a rule that this release does not know. Begin the rules with reset to replace the user";
+            return Err(Error::quoting("ERR The shared user '", name, after));
+        }
+        if self.may_lack_entries() {
+            let after = "' on another shard. Try again, begin the rules with reset, or send SHARED FORCE first";
+            return Err(Error::quoting(
+                "TRYAGAIN This primary has been away or is cut off, and may have missed a change of the user '",
+                name,
+                after,
+            ));
+        }
         Ok(())
     }
 

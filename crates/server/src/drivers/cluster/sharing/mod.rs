@@ -20,6 +20,8 @@ use shared::spread::{Action, Event, Primary, Shortfall, Spreader, Standing, Trou
 
 /// The spreader's timers run at most this often.
 const TICK_MS: i64 = 50;
+/// An idle server ends a round at each of its ticks, which are at most a second apart.
+const LEASE_MS_MIN: i64 = 1500;
 
 /// The driver of a [`Spreader`].
 pub struct Sharing {
@@ -28,6 +30,8 @@ pub struct Sharing {
     /// The version of the cluster's view that the spreader has. `None` while this node spreads nothing.
     view: Option<u64>,
     next_tick_ms: i64,
+    /// If no round has ended by then, this node has stalled.
+    lease_ms: i64,
     /// The answers since the last round.
     answers: Vec<Answered>,
 }
@@ -95,7 +99,14 @@ fn report(name: &str, trouble: Option<Trouble>) {
 impl Sharing {
     /// A driver whose threads report to `threads`.
     pub fn new(threads: LoopHandle<Answered>) -> Self {
-        Self { spreader: Spreader::default(), threads, view: None, next_tick_ms: 0, answers: Vec::new() }
+        Self {
+            spreader: Spreader::default(),
+            threads,
+            view: None,
+            next_tick_ms: 0,
+            lease_ms: i64::MAX,
+            answers: Vec::new(),
+        }
     }
 
     /// The other primaries in figures.
@@ -123,6 +134,11 @@ impl Sharing {
         if std::mem::replace(&mut self.view, view) != view {
             events.push(if view.is_some() { primaries(core) } else { Event::Stopped });
         }
+        // The others flag a node after the whole timeout.
+        let lease_ms = now_ms + (engine.config().cluster_node_timeout.get() / 2).max(LEASE_MS_MIN);
+        if now_ms >= std::mem::replace(&mut self.lease_ms, lease_ms) {
+            events.push(Event::Stalled);
+        }
         for Answered { from, exchange, answer } in self.answers.drain(..) {
             events.push(Event::Answered { from, exchange, answer });
         }
@@ -138,6 +154,7 @@ impl Sharing {
                 self.carry_out(engine, core, encryption, action);
             }
         }
+        engine.set_entries_current_until(if self.spreader.is_current() { lease_ms } else { i64::MIN });
     }
 
     fn carry_out(
