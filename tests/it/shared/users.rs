@@ -204,8 +204,33 @@ fn a_change_that_would_lock_a_replica_out_needs_force() {
 
     let mut operator = primary.client();
     operator.ok(&["SHARED", "FORCE"]);
+    operator.call(&["RESET"]);
+    assert!(operator.text(&["ACL", "SETUSER", "copy", "<old"]).contains("would lock out"));
+    operator.ok(&["SHARED", "FORCE"]);
     operator.ok(&["ACL", "SETUSER", "copy", "<old"]);
     wait_on(&replica, || !logs_in(&replica, "copy", "old"));
+}
+
+#[test]
+fn each_right_that_the_manual_gives_a_sentinel_or_a_voter_is_guarded() {
+    let rights = |page: &str, start: &str| {
+        let text = std::fs::read_to_string(format!("{}/docs/{page}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+        let words = text.lines().find(|line| line.contains(start)).unwrap().split([' ', '`']);
+        words.filter_map(|word| Some(format!("-{}", word.strip_prefix('+')?))).collect::<Vec<_>>()
+    };
+    let (group, alone) = (Voters::start(&SHARING), sharing(&[]));
+    let mut sentinel = alone.client();
+    sentinel.ok(&["CLIENT", "SETNAME", "sentinel-12345678-cmd"]);
+    group.wait(|| group.0[0].text(&["ACL", "SETUSER", "default", "+get"]) == "OK");
+    for (server, rules) in [
+        (&alone, rights("users.md", "ACL SETUSER sentinel")),
+        (&group.0[0], rights("commit-quorum.md", "The user in `masteruser` needs")),
+    ] {
+        assert!(rules.len() >= 5);
+        for rule in rules {
+            assert!(server.text(&["ACL", "SETUSER", "default", &rule]).contains("would lock out"), "{rule}");
+        }
+    }
 }
 
 #[test]

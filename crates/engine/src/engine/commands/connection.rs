@@ -219,6 +219,7 @@ fn reset(e: &mut Engine, _: &Args) -> Result {
     let client = e.client();
     client.db = 0;
     client.name = Box::default();
+    client.forces_change = false;
     let gone = ClientFlags::MONITOR
         | ClientFlags::REPLY_OFF
         | ClientFlags::REPLY_SKIP

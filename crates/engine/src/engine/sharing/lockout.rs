@@ -10,7 +10,7 @@ use crate::table::request::Request;
 use acl::{User, UserId, Users};
 
 const OF_REPLICAS: &[&str] = &["PING", "REPLCONF capa eof", "PSYNC ? -1"];
-const OF_VOTERS: &[&str] = &["QUORUM STATUS"];
+const OF_VOTERS: &[&str] = &["QUORUM STATUS", "REPLICAOF NO ONE"];
 const OF_SENTINELS: &[&str] = &[
     "PING",
     "INFO",
@@ -18,6 +18,15 @@ const OF_SENTINELS: &[&str] = &[
     "EXEC",
     "SLAVEOF NO ONE",
     "REPLICAOF NO ONE",
+    "CONFIG REWRITE",
+    "CLIENT SETNAME name",
+    "CLIENT KILL TYPE normal",
+    "CLIENT PAUSE 1 WRITE",
+    "CLIENT UNPAUSE",
+    "FAILOVER",
+    "SCRIPT KILL",
+    "ROLE",
+    "REPLCONF capa eof",
     "SUBSCRIBE __sentinel__:hello",
     "PUBLISH __sentinel__:hello message",
 ];
