@@ -57,6 +57,18 @@ fn a_primary_that_shares_nothing_changes_nothing() {
     }
 }
 
+#[test]
+fn a_replica_behind_another_product_takes_no_user_whose_deletion_it_would_miss() {
+    let (primary, Some(between)) = (sharing(&[]), crate::support::redis(&[])) else { return };
+    primary.ok(&["ACL", "SETUSER", "first"]);
+    between.follow(&primary);
+    let last = replica_of(&between, &[]);
+    primary.ok(&["ACL", "SETUSER", "app", "on", ">secret"]);
+    primary.ok(&["SET", "after", "1"]);
+    wait_on(&last, || last.int(&["EXISTS", "after"]) == 1);
+    assert!(!logs_in(&last, "app", "secret"));
+}
+
 /// A replica that follows a stream which the test writes.
 fn replica_of_later_release() -> (Server, Impostor, TcpStream) {
     let (empty, replica, impostor) = (ours(&[]), sharing(&[]), Impostor::new());
@@ -80,7 +92,13 @@ fn record(entries: &[(&str, &str, &str)]) -> Vec<u8> {
 #[test]
 fn what_a_replica_cannot_apply_is_kept_reported_and_passed_on_and_denies() {
     let (replica, _impostor, mut stream) = replica_of_later_release();
-    stream.write_all(&record(&[("user", "app", "on nopass ~* +@all")])).unwrap();
+    stream
+        .write_all(&record(&[
+            ("sharing", "user", ""),
+            ("sharing", "option", ""),
+            ("user", "app", "on nopass ~* +@all"),
+        ]))
+        .unwrap();
     wait_on(&replica, || logs_in(&replica, "app", ""));
     let mut open = replica.client();
     open.ok(&["AUTH", "app", ""]);

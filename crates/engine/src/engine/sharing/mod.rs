@@ -279,7 +279,8 @@ impl Engine {
     /// The primary's stream has brought a record.
     pub(super) fn receive_shared(&mut self, bytes: &[u8]) {
         match Record::parse(bytes) {
-            Ok(record) => {
+            Ok(mut record) => {
+                self.leave_out_unannounced(&mut record);
                 // A failover may come between an entry and the `FUNCTION` command that follows it.
                 self.sharing.libraries_may_differ = true;
                 self.stats.note_changes(1);
@@ -288,6 +289,19 @@ impl Engine {
             // It may hold a deletion, so nothing after it may run.
             Err(malformed) => self.clients.break_stream(malformed.to_string()),
         }
+    }
+
+    /// Behind another product, a replica has synced without the table. It could not tell a deletion from a withdrawal, so it takes no change.
+    fn leave_out_unannounced(&self, record: &mut Record) {
+        if record.is_whole || record.entries.iter().any(|entry| entry.key.kind == Kind::Sharing) {
+            return;
+        }
+        let table = &self.sharing.table;
+        record.entries.retain(|entry| {
+            let is_new = entry.value.is_some() && table.get(&entry.key).is_none_or(|old| old.value != entry.value);
+            let needs_marker = entry.version == 0 && matches!(entry.key.kind, Kind::User | Kind::Option);
+            !(is_new && needs_marker) || table.shares(&entry.key.kind)
+        });
     }
 
     /// The data has been replaced by a file's or a primary's, which has this table.
