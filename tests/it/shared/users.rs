@@ -79,6 +79,15 @@ fn local_users_are_neither_sent_nor_overwritten_and_other_own_users_go() {
 }
 
 #[test]
+fn a_change_of_a_shared_user_that_was_made_local_is_logged_as_staying_here() {
+    let primary = sharing(&[]);
+    primary.ok(&APP);
+    primary.ok(&["CONFIG", "SET", "replicate-acl-local", "app"]);
+    assert_eq!(primary.int(&["ACL", "DELUSER", "app"]), 1);
+    wait_on(&primary, || primary.log().contains("The group's user of that name is unchanged"));
+}
+
+#[test]
 fn users_come_back_from_each_kind_of_file_and_win_over_the_configuration() {
     let aof = ["--appendonly", "yes"];
     let commands = ["--appendonly", "yes", "--aof-use-rdb-preamble", "no"];

@@ -139,9 +139,16 @@ impl Engine {
 
     pub(super) fn change_local_users(&mut self, checked: UserChanges) {
         for (name, _) in &checked.local {
+            let key = Key::new(Kind::User, name);
             // The primary shares nothing, and an entry from before would undo the change at the next start.
             if !self.sharing.is_local(name) {
-                self.sharing.table.forget(&Key::new(Kind::User, name));
+                self.sharing.table.forget(&key);
+            } else if !self.store.is_replica && self.sharing.table.get(&key).is_some_and(|entry| entry.value.is_some())
+            {
+                self.defer(Action::Warn(format!(
+                    "The user {} is in replicate-acl-local, so this change stays here. The group's user of that name is unchanged, and returns when it leaves that list",
+                    Private(base::text::quoted(name))
+                )));
             }
         }
         self.put_users(checked.local);
