@@ -325,6 +325,34 @@ fn the_primary_counts_local_reads_for_eviction_unless_the_client_forbids_it() {
 }
 
 #[test]
+fn a_new_timeout_closes_no_session_that_has_been_reading_locally() {
+    let nodes = local_group(1, &[]);
+    let (mut session, mut idle) = (nodes[1].session(), nodes[0].client());
+    idle.ok(&["CLIENT", "SETNAME", "idle"]);
+    let idle_s = || {
+        let list = nodes[0].text(&["CLIENT", "LIST"]);
+        let line = list.lines().find(|line| line.contains("name=idle"))?;
+        line.split(' ').find_map(|field| field.strip_prefix("idle=")?.parse::<u32>().ok())
+    };
+    wait_until(PATIENCE, || local(&nodes[1], &mut session, "EXISTS k") == Value::Int(0) && idle_s() > Some(3));
+    nodes[0].ok(&["CONFIG", "SET", "timeout", "3"]);
+    wait_until(PATIENCE, || idle_s().is_none());
+    assert_eq!(session.call(&["EXISTS", "k"]), Value::Int(0));
+}
+
+#[test]
+fn a_session_reads_locally_again_after_its_primary_has_changed_its_id() {
+    let nodes = local_group(1, &["--enable-debug-command", "yes"]);
+    let mut session = nodes[1].session();
+    session.ok(&["SELECT", "2"]);
+    session.ok(&["SET", "k", "v"]);
+    nodes[0].ok(&["DEBUG", "CHANGE-REPL-ID"]);
+    nodes[0].call(&["CLIENT", "KILL", "TYPE", "replica"]);
+    wait_until(PATIENCE, || nodes[1].info("master_replid") == nodes[0].info("master_replid"));
+    assert_eq!(text(&local(&nodes[1], &mut session, "GET k")), "v");
+}
+
+#[test]
 fn a_session_keeps_reading_through_handovers() {
     let nodes = local_group(2, &[]);
     let mut session = nodes[2].session();

@@ -51,6 +51,8 @@ impl Origin {
 /// All connections, the one whose command runs, and what the server has to do for them.
 #[derive(Debug)]
 pub struct Clients {
+    /// The `timeout` that replicas with local reads were last told, seconds.
+    pub(crate) timeout_told: Option<i64>,
     slab: Slab<Box<Client>>,
     by_id: BTreeMap<u64, ClientKey>,
     last_id: u64,
@@ -77,6 +79,7 @@ pub struct Clients {
 impl Clients {
     pub(crate) fn new(seed: u64) -> Self {
         Self {
+            timeout_told: None,
             slab: Slab::new(),
             by_id: BTreeMap::new(),
             last_id: 0,

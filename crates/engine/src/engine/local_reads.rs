@@ -3,6 +3,7 @@
 
 use super::handlers::{Handlers, Run};
 use super::{Conditions, Engine};
+use crate::clients::ClientFlags;
 use crate::clients::pause::Holder;
 use crate::clients::sessions::NO_TOUCH_SWITCH;
 use crate::commands::{Call, Handler};
@@ -170,21 +171,33 @@ impl Engine {
     ///
     /// # Errors
     /// If they may answer no read now.
-    pub fn terms_of_local_reads(&self) -> Result<Terms, Reason> {
+    pub fn terms_of_local_reads(&mut self) -> Result<Terms, Reason> {
         // A session's own read would wait here, for the script or for the next primary.
         let is_paused_by = |holder| self.pause.is_held_by(holder, self.clock.steady_ms);
         if self.script_suspended() || is_paused_by(Holder::Failover) || is_paused_by(Holder::Sentinel) {
             return Err(Reason::Primary);
         }
         self.has_group_rights()?;
+        self.clients.timeout_told = Some(self.config.timeout.get());
         let local_users =
             self.config.replicate_acl_local.0.iter().map(String::as_bytes).filter(|name| is_user_name(name));
         Ok(Terms {
             idle_ms: self.config.timeout.get().saturating_mul(1000),
             wants_accesses: evicts_by_reads(self.config.maxmemory_policy),
             user_removals: self.acl.removals,
+            run_id: None,
             local_users: local_users.map(|name| (self.trust_in(name), name.to_vec())).collect(),
         })
+    }
+
+    /// Replicas show that a session is active only as often as the old `timeout` needed, so under a new one its idle time begins again.
+    pub(super) fn apply_timeout_to_sessions(&mut self) {
+        if self.clients.timeout_told.take_if(|told| *told != self.config.timeout.get()).is_some() {
+            let sessions = self.clients.iter().filter(|(_, client)| client.flags.any(ClientFlags::SESSION));
+            for key in sessions.map(|(key, _)| key).collect::<Vec<_>>() {
+                self.clients[key].active_ms = self.clock.steady_ms;
+            }
+        }
     }
 
     fn trust_in(&self, name: &[u8]) -> Trust {

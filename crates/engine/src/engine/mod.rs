@@ -181,6 +181,7 @@ impl Engine {
         if self.clients.apply_memory_limits(&self.config) {
             self.count_all_client_memory();
         }
+        self.apply_timeout_to_sessions();
         self.apply_users_config();
     }
 

@@ -298,6 +298,8 @@ impl<T: Copy> ReadGate<T> {
     pub fn deadline_ms(&self) -> Option<i64> {
         let waiting = self.asked.iter().find(|question| !question.readers.is_empty());
         let deadlines = [
+            // A link that fails while it is opened leaves steps after the round has taken them.
+            (!self.steps.is_empty()).then_some(self.unasked_ms),
             (!self.unasked.is_empty()).then(|| {
                 self.next_question_ms().map_or(self.unasked_ms + ANSWER_MS, |at_ms| at_ms.max(self.unasked_ms))
             }),

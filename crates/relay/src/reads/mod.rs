@@ -21,7 +21,7 @@ pub(crate) use reader::Reader;
 pub use wire::{ACCESSES_MAX, QUESTION, Reply, Terms, Trust, encode_reply};
 
 use crate::api::{Action, Event, HostPort, QUESTIONS, SessionId, Settings};
-use crate::session::{BUFFER_BYTES, Phase, Session};
+use crate::session::{BUFFER_BYTES, Link, Phase, Session};
 use crate::state::{Login, State};
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -115,17 +115,13 @@ impl LocalReads {
         session: &mut Session,
         data: &impl Data,
     ) -> Result<(), Reason> {
-        let applied = may_read(session, data)?;
-        let idle_ms = self.terms.idle_ms;
-        if idle_ms > 0 && now_ms - session.reader.relayed_ms >= idle_ms / SIGNS_OF_LIFE {
-            return Err(Reason::Session);
-        }
+        may_read(session, data)?;
+        self.check_sign_of_life(now_ms, session)?;
         let (run, is_all) = self.parser.leading_reads(session.requests.front(), data);
         if run.reads == 0 || !is_all && run.reads < LEADING_READS_MIN {
             return Err(Reason::Pipeline);
         }
         let Phase::Framed(link) = &session.phase else { unreachable!("a session at rest has a link") };
-        debug_assert_eq!(link.history.as_bytes(), applied.position.history.as_bytes());
         if self.target.is_none() {
             self.target = Some(link.target.clone());
         }
@@ -133,6 +129,13 @@ impl LocalReads {
         self.gate.wait(now_ms, (id, self.tickets))?;
         session.reader.stage = Stage::Waiting(self.tickets, run.bytes);
         Ok(())
+    }
+
+    /// Fails if the primary has to see a request now, or it would take the session for idle.
+    fn check_sign_of_life(&self, now_ms: i64, session: &Session) -> Result<(), Reason> {
+        let idle_ms = self.terms.idle_ms;
+        let is_due = idle_ms > 0 && now_ms - session.reader.relayed_ms >= idle_ms / SIGNS_OF_LIFE;
+        if is_due { Err(Reason::Session) } else { Ok(()) }
     }
 
     /// Leaves all that a session has sent to the primary.
@@ -210,7 +213,14 @@ impl LocalReads {
         permit: Permit,
         data: &mut impl Data,
     ) -> Result<(), Reason> {
-        may_read(session, data)?;
+        let (link, applied) = may_read(session, data)?;
+        // The session's writes must be in this history. A primary changes its replication ID for its first replica, and keeps its run ID.
+        let has_answered = self.terms.run_id.is_some_and(|run_id| run_id.as_bytes() == link.run_id.as_bytes());
+        if !has_answered && link.history.as_bytes() != applied.position.history.as_bytes() {
+            return Err(Reason::Replica);
+        }
+        // The answer may have brought a new timeout.
+        self.check_sign_of_life(now_ms, session)?;
         let Session { reader, requests, replies, token, .. } = session;
         if reader.state.is_none() {
             reader.state = State::decode(&token.state);
@@ -355,7 +365,7 @@ impl LocalReads {
 }
 
 /// Whether this replica could answer a read at the front of a session's requests.
-fn may_read(session: &Session, data: &impl Data) -> Result<Applied, Reason> {
+fn may_read<'a>(session: &'a Session, data: &impl Data) -> Result<(&'a Link, Applied), Reason> {
     let Phase::Framed(link) = &session.phase else { return Err(Reason::Primary) };
     if !session.is_answered() || session.reader.relayed > session.requests.forwarded() {
         return Err(Reason::Pipeline);
@@ -364,14 +374,14 @@ fn may_read(session: &Session, data: &impl Data) -> Result<Applied, Reason> {
         return Err(Reason::Session);
     }
     let applied = data.applied()?;
-    if link.leave_ms.is_some() || link.history.as_bytes() != applied.position.history.as_bytes() {
+    if link.leave_ms.is_some() {
         return Err(Reason::Replica);
     }
     // A user of the same name may have taken the place of this one. The primary has closed the session then, and a request shows that.
     if session.reader.removals.here != data.user_removals() {
         return Err(Reason::Users);
     }
-    Ok(applied)
+    Ok((link, applied))
 }
 
 /// Whether the primary vouches for a session's user. Otherwise the user is a shared one.

@@ -404,6 +404,13 @@ fn a_session_that_only_reads_does_not_look_idle_to_the_primary() {
 }
 
 #[test]
+fn a_read_that_learns_of_a_timeout_is_the_sign_of_life() {
+    let mut world = World::new(1, 1, false);
+    (world.terms.idle_ms, world.now_ms) = (5000, 4000);
+    assert_eq!(world.counts_of(&["GET"]), (0, vec![(Reason::Session, 1)]));
+}
+
+#[test]
 fn the_primary_hears_of_the_last_accesses_too_and_of_a_bounded_number_at_once() {
     let mut world = World::new(1, 1, false);
     world.terms.wants_accesses = true;
@@ -488,7 +495,8 @@ fn an_answer_survives_its_encoding_and_nothing_else_is_taken_for_one() {
         link.next_reply()
     };
     let local_users = vec![(Trust::LoggedIn, b"admin".to_vec()), (Trust::Nobody, vec![0xff])];
-    let terms = Terms { idle_ms: 3000, wants_accesses: true, user_removals: 2, local_users };
+    let terms =
+        Terms { idle_ms: 3000, wants_accesses: true, user_removals: 2, run_id: Some(at(0).history), local_users };
     let answer = ReadOffset { position: at(77), is_committed: true, deviation: u64::MAX, unix_ms: 1_700_000_000_000 };
     for reply in Reason::ALL.map(Err).into_iter().chain([Ok((answer, terms))]) {
         let mut out = Out::default();
@@ -498,8 +506,8 @@ fn an_answer_survives_its_encoding_and_nothing_else_is_taken_for_one() {
     assert_eq!(replies_to(b"-ERR Unrecognized REPLCONF option: read-offset\r\n"), Ok(Some(Err(Reason::Primary))));
     let wrong: [String; 5] = [
         "+OK\r\n".into(),
-        "+OFFSET short 1 0 - 0 0 - 0\r\n".into(),
-        format!("+OFFSET {HISTORY} -1 0 - 0 0 - 0\r\n"),
+        "+OFFSET short 1 0 - 0 0 - 0 -\r\n".into(),
+        format!("+OFFSET {HISTORY} -1 0 - 0 0 - 0 -\r\n"),
         format!("+OFFSET {HISTORY} 1 0 perhaps 0 0 - 0\r\n"),
         "+".repeat(20_000),
     ];

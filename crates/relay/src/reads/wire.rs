@@ -1,7 +1,7 @@
 //! The link over which a replica asks its primary for the offset, and what is said on it.
 //!
 //! ```text
-//!   REPLCONF read-offset 1 [DB KEY …]    +OFFSET replication-id offset deviation committed|- unix-ms idle-ms keys|- user-removals [LOCAL-USER …]
+//!   REPLCONF read-offset 1 [DB KEY …]    +OFFSET replication-id offset deviation committed|- unix-ms idle-ms keys|- user-removals run-id [LOCAL-USER …]
 //!                                        -RELAY reason
 //! ```
 
@@ -30,6 +30,8 @@ pub struct Terms {
     pub wants_accesses: bool,
     /// A number that changes whenever one of its users may have been removed.
     pub user_removals: u64,
+    /// Its run ID, which has the form of a replication ID.
+    pub run_id: Option<History>,
     /// The users that it does not share, and so has to vouch for. No name has white space.
     pub local_users: Vec<(Trust, Vec<u8>)>,
 }
@@ -60,7 +62,8 @@ pub fn encode_reply(reply: &Reply, out: &mut resp::Out) {
         " {} {:x} {committed} {} {} {keys} {}",
         answer.position.offset, answer.deviation, answer.unix_ms, terms.idle_ms, terms.user_removals
     );
-    for part in [b"+OFFSET ", answer.position.history.as_bytes(), numbers.as_bytes()] {
+    let run_id = terms.run_id.as_ref().map_or(&b"-"[..], |run_id| run_id.as_bytes());
+    for part in [b"+OFFSET ", answer.position.history.as_bytes(), numbers.as_bytes(), b" ", run_id] {
         out.buf.extend_from_slice(part);
     }
     for (trust, user) in &terms.local_users {
@@ -80,8 +83,17 @@ fn parse_answer(line: &[u8]) -> Option<(ReadOffset, Terms)> {
     let (unix_ms, idle_ms) = (parse_i64(words.next()?)?, parse_i64(words.next()?)?);
     let wants_accesses = parse_switch(words.next()?, b"keys")?;
     let user_removals = parse_i64(words.next()?)?.try_into().ok()?;
-    let terms =
-        Terms { idle_ms, wants_accesses, user_removals, local_users: words.map(parse_user).collect::<Option<_>>()? };
+    let run_id = match words.next()? {
+        b"-" => None,
+        word => Some(History::parse(word)?),
+    };
+    let terms = Terms {
+        idle_ms,
+        wants_accesses,
+        user_removals,
+        run_id,
+        local_users: words.map(parse_user).collect::<Option<_>>()?,
+    };
     Some((ReadOffset { position, is_committed, deviation, unix_ms }, terms))
 }
 

@@ -6,7 +6,7 @@ use crate::services::Services;
 use engine::clients::sessions::Unfit;
 use engine::engine::Engine;
 use engine::error::{self, Error, Result};
-use relay::{Answer, History, Introduction, Position, ReadOffset, Reason};
+use relay::{Answer, History, Introduction, Position, ReadOffset, Reason, Terms};
 use resp::Args;
 
 /// The connection becomes that client's, unless this server is not the primary or refuses it.
@@ -56,7 +56,7 @@ pub fn tell_offset(services: &mut Services, e: &mut Engine, a: &Args) -> Result 
                 deviation: e.store().deviation.number(),
                 unix_ms: e.store().now_ms,
             },
-            terms,
+            Terms { run_id: History::parse(services.facts.run_id.as_bytes()), ..terms },
         ))
     });
     relay::encode_reply(&reply, e.out());
