@@ -87,6 +87,7 @@ fn the_primary_is_killed() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn the_primary_is_frozen_for_ten_seconds() {
     over(&[THEIR_SENTINELS, ALL_OURS, MIXED_TOO], |world, name| {
         let writer = Writer::start(&world, 3, "w");
@@ -169,6 +170,7 @@ fn an_old_primary_stops_within_a_second_of_hearing_of_the_new_one() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn the_primary_is_heard_by_nobody() {
     over(&[THEIR_SENTINELS, ALL_OURS], |world, name| {
         let writer = Writer::start(&world, 3, "w");
@@ -182,6 +184,7 @@ fn the_primary_is_heard_by_nobody() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn the_primary_hears_nobody() {
     over(&[THEIR_SENTINELS, ALL_OURS], |world, name| {
         let writer = Writer::start(&world, 3, "w");
@@ -195,6 +198,7 @@ fn the_primary_hears_nobody() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn the_leader_is_killed_in_the_middle_of_a_failover() {
     over(&[THEIR_SENTINELS, ALL_OURS, MIXED], |mut world, name| {
         let writer = Writer::start(&world, 3, "w");
@@ -245,6 +249,7 @@ fn all_nodes_are_restarted_one_after_the_other() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_primary_that_hands_over_and_is_started_again_at_once_stays_a_replica() {
     const OPTIONS: &[&str] = &["shutdown-on-sigterm failover"];
     let plans = [Plan { options: OPTIONS, ..THEIR_SENTINELS }, Plan { options: OPTIONS, ..ALL_OURS }];

@@ -239,11 +239,13 @@ fn check_both_directions(backend: &str, threads: &str) {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn the_data_fills_the_limit_and_no_more_whatever_replies_and_snapshots_hold() {
     check_both_directions("auto", "1");
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn the_data_fills_the_limit_and_no_more_with_io_threads() {
     check_both_directions("epoll", "3");
 }

@@ -26,6 +26,7 @@ fn install_command(folder: &Folder, with_package: bool) -> Option<Command> {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn cargo_suggests_the_server_when_no_package_is_named() {
     let folder = Folder::new();
     let Some(mut command) = install_command(&folder, false) else { return };

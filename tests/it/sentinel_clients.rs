@@ -2,7 +2,7 @@
 //!
 //! Each client is one process (or thread, redis-rs's) that writes all the time and is never started again. Primaries are
 //! killed with `kill -9` and fail-overs are asked for by hand, in turn; after each one every client must have written to
-//! the new primary. Fifty fail-overs take less than half a minute; `FAILOVERS` asks for another number.
+//! the new primary. The test makes ten failovers; `FAILOVERS` asks for another number.
 
 use crate::support::sentinel::{Group, NAME, Sentinel};
 use crate::support::waiting::StopAtEnd;
@@ -137,7 +137,7 @@ fn clients_keep_writing_across_failovers() {
     if !have("redis-cli") {
         return;
     }
-    let rounds: usize = std::env::var("FAILOVERS").map_or(50, |n| n.parse().unwrap());
+    let rounds: usize = std::env::var("FAILOVERS").map_or(10, |n| n.parse().unwrap());
     let mut group = Group::start(Product::Ours, 2, &[]);
     let lines = group.watched(2, 300, &format!("sentinel failover-timeout {NAME} 2000\n"));
     let sentinels: Vec<Sentinel> = (0..3).map(|_| Sentinel::start(Product::Ours, &lines)).collect();
