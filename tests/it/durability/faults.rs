@@ -84,6 +84,8 @@ fn writers_hear_of_each_disk_fault_until_the_server_has_recovered() {
         ] {
             let file = last_file(&server);
             server.ok(&["SET", "before", fault]);
+            // Under `everysec` this write's own sync could meet the fault, and the next write would be refused unrun.
+            server.call(&["WAITAOF", "1", "0", "0"]);
             disk.set(fault, true);
             let mut answers = Vec::new();
             wait_until(PATIENCE, || {
@@ -103,7 +105,8 @@ fn writers_hear_of_each_disk_fault_until_the_server_has_recovered() {
             server.kill();
             disk.lose_power(&server);
             server.restart();
-            assert_eq!(server.call(&["MGET", "before", "during", "after"]), Value::Array(vec![bulk(fault); 3]));
+            let values = server.call(&["MGET", "before", "during", "after"]);
+            assert_eq!(values, Value::Array(vec![bulk(fault); 3]), "{policy}, {fault}: {answers:?}");
         }
     }
 }
