@@ -316,6 +316,10 @@ impl Catalog {
                 let segments = || history.segments.iter().map(|(segment, _)| *segment);
                 let first = || segments().filter(|segment| segment.start == *run.start());
                 let Some(before) = first().min_by_key(|segment| segment.period.first_ms) else { continue };
+                // Two archivers can enter a history at different offsets, each from its parent.
+                if first().any(|segment| segment.parent.is_some()) {
+                    continue;
+                }
                 let mut inside = history
                     .bases
                     .iter()
