@@ -26,6 +26,10 @@ pub enum Broken {
     Behind,
 }
 
+fn ends(plan: &Plan) -> Vec<Position> {
+    plan.parts.iter().map(|part| part.route.end()).collect()
+}
+
 fn rebuild(store: &Memory, route: &Route) -> Result<Data, Fault> {
     let (mut data, mut bytes, mut snapshot) = (Data::new(), Vec::new(), Snapshot::open(store, route, &|_| ())?);
     let read = snapshot.read_to_end(&mut bytes);
@@ -93,7 +97,9 @@ impl Checker<'_> {
         if restored.is_empty() { Err(Broken::Unreadable(goal, view.faults().to_vec())) } else { Ok(restored) }
     }
 
-    pub fn check_moment(&self, at_ms: i64, seen: &mut Seen) -> Result<(), Broken> {
+    /// Returns the positions that the moment stands for.
+    pub fn check_moment(&self, at_ms: i64, seen: &mut Seen) -> Result<Vec<Position>, Broken> {
+        let mut positions = Vec::new();
         for (plan, data) in self.restore(Goal::Time(at_ms), seen)? {
             let slots: usize = plan.parts.iter().filter_map(|part| Some(part.slots.as_ref()?.len())).sum();
             seen.note("restore", true);
@@ -101,15 +107,21 @@ impl Checker<'_> {
             if !is_true(self.source, at_ms, &data) {
                 return Err(Broken::WrongData(Goal::Time(at_ms), plan, data));
             }
+            positions.extend(ends(&plan));
         }
-        Ok(())
+        Ok(positions)
+    }
+
+    /// Whether a cluster's moment now stands for other positions than these.
+    pub fn has_another_cut(&self, at_ms: i64, positions: &[Position]) -> bool {
+        let plan = View::new(self.store, self.catalog.without(&[])).plan(Goal::Time(at_ms), None);
+        self.source.is_cluster && plan.is_ok_and(|plan| ends(&plan) != positions)
     }
 
     /// An interrupted restore of the latest data must be able to name it, also in a gap.
     pub fn check_latest_is_named(&self) -> Result<(), Broken> {
         let mut view = View::new(self.store, self.catalog.without(&[]));
         let Ok(latest) = view.plan(Goal::Latest, None) else { return Ok(()) };
-        let ends = |plan: &Plan| plan.parts.iter().map(|part| part.route.end()).collect::<Vec<_>>();
         let is_same = |plan: &Plan| ends(plan) == ends(&latest);
         if view.plan(Goal::Time(latest.at_ms), None).as_ref().is_ok_and(is_same) {
             return Ok(());

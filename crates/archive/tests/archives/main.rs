@@ -33,7 +33,7 @@ fn random_archives_restore_every_moment_that_they_offer() {
 
 #[test]
 fn worlds_that_have_found_faults_in_cuts_and_retention_hold() {
-    for seed in [873, 884, 1287, 1383, 1472, 1892] {
+    for seed in [637, 873, 884, 1287, 1383, 1472, 1892, 2908, 3257] {
         World::new(seed).run(&mut Seen::default()).unwrap();
     }
 }

@@ -16,6 +16,8 @@ const STEP_MS: i64 = 50;
 const CALM_MS: i64 = START_MS + 45_000;
 const SILENT_MS: i64 = CALM_MS + 20_000;
 const END_MS: i64 = SILENT_MS + 10_000;
+/// The pause after failed full syncs grows to a minute. A world in which it runs lasts until this time at most.
+const LATEST_END_MS: i64 = CALM_MS + 75_000;
 
 /// How often the worlds have had each kind of event. A test whose worlds lack one shows too little.
 #[derive(Debug, Default)]
@@ -51,8 +53,8 @@ pub struct World {
     idle_until_ms: i64,
     /// Writes go to the slots below this, so that some shards are idle.
     busy_slots: u8,
-    /// Moments that have been restored. They must stay restorable until retention may take them.
-    promised: Vec<i64>,
+    /// Moments that have been restored, with their positions. They must stay restorable until retention may take them.
+    promised: Vec<(i64, Vec<Position>)>,
 }
 
 impl World {
@@ -101,7 +103,11 @@ impl World {
     }
 
     pub fn run(mut self, seen: &mut Seen) -> Result<(), Broken> {
-        while self.now_ms < END_MS {
+        let mut end_ms = END_MS;
+        while self.now_ms < end_ms {
+            if self.lacks_a_base() {
+                end_ms = (self.now_ms + 10_000).clamp(END_MS, LATEST_END_MS);
+            }
             self.now_ms += STEP_MS;
             self.weather.is_rough = self.now_ms < CALM_MS;
             self.step_faults();
@@ -112,6 +118,14 @@ impl World {
             }
         }
         self.check_end(seen)
+    }
+
+    fn lacks_a_base(&self) -> bool {
+        let lacks = |process: &Process, shard: usize| process.core.offsets(ShardId(shard as u32)).is_none();
+        self.archivers.iter().any(|slot| match slot {
+            Slot::Running(process) => (0..self.source.primaries.len()).any(|shard| lacks(process, shard)),
+            Slot::Down(..) => false,
+        })
     }
 
     fn step_faults(&mut self) {
@@ -197,10 +211,7 @@ impl World {
         store.calmly(|| {
             let checker = Checker { store, source, catalog: Catalog::new(store.list().unwrap()) };
             // Only an altered object excuses a failure, and only for a moment that has never been restored.
-            let excuse = |outcome| match outcome {
-                Err(Broken::Unreadable(..)) if weather.alters => Ok(false),
-                outcome => outcome.map(|()| true),
-            };
+            let is_excused = |broken: &Broken| weather.alters && matches!(broken, Broken::Unreadable(..));
             // Two rounds at once can strand an expired segment until the next round.
             let is_kept = |hole: &Hole| archivers.len() == 1 || hole.before.period.last_ms >= *now_ms - policy.keep_ms;
             if let Some(hole) = checker.catalog.holes().into_iter().find(is_kept) {
@@ -215,23 +226,31 @@ impl World {
             if let Some(span) = spans.get(rng.below(spans.len().max(1) as u64) as usize) {
                 let inside = span.first_ms + rng.below((span.last_ms - span.first_ms + 1) as u64) as i64;
                 let at_ms = [span.first_ms, span.last_ms, inside, inside][rng.below(4) as usize];
-                if excuse(checker.check_moment(at_ms, seen))? {
-                    promised.push(at_ms);
+                match checker.check_moment(at_ms, seen) {
+                    Ok(positions) => promised.push((at_ms, positions)),
+                    Err(broken) if is_excused(&broken) => {}
+                    Err(broken) => return Err(broken),
                 }
             }
             if !promised.is_empty() && spans.is_empty() {
                 return Err(Broken::Behind);
             }
-            if let Some(at_ms) = promised
+            if let Some((at_ms, positions)) = promised
                 .iter()
-                .filter(|at_ms| **at_ms >= *now_ms - policy.keep_ms)
-                .min_by_key(|at_ms| **at_ms + rng.below(20_000) as i64)
+                .filter(|(at_ms, _)| *at_ms >= *now_ms - policy.keep_ms)
+                .min_by_key(|(at_ms, _)| *at_ms + rng.below(20_000) as i64)
+                && let Err(broken) = checker.check_moment(*at_ms, seen)
+                // One archiver's cuts replace another's, and may need a base that was altered from the start.
+                && !(is_excused(&broken) && archivers.len() > 1 && checker.has_another_cut(*at_ms, positions))
             {
-                checker.check_moment(*at_ms, seen)?;
+                return Err(broken);
             }
             checker.check_latest_is_named()?;
-            if rng.below(4) == 0 {
-                excuse(checker.check_before(rng, seen))?;
+            if rng.below(4) == 0
+                && let Err(broken) = checker.check_before(rng, seen)
+                && !is_excused(&broken)
+            {
+                return Err(broken);
             }
             for slot in archivers.iter() {
                 let Slot::Running(process) = slot else { continue };
