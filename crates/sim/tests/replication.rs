@@ -57,6 +57,11 @@ fn random_worlds_hold() {
     explore::seeds_must_hold::<Plan>(SEEDS);
 }
 
+#[test]
+fn a_stream_may_break_in_the_first_round_after_a_stall() {
+    run(&Plan::from_seed(18403), false).unwrap();
+}
+
 /// Prints a world and what happens in it.
 #[test]
 fn one_seed() {

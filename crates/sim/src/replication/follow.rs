@@ -299,12 +299,19 @@ impl World {
 
     /// A replica finds garbage in its stream, and the command before it has already damaged the data.
     pub(super) fn break_stream(&mut self, s: usize) {
-        let server = &mut self.servers[s];
-        if let Some(Link { reader: Reader::Stream(_), .. }) = &server.link {
-            let damaged = self.tree.after(server.data, DAMAGE + self.next_write);
-            server.replace_data(damaged, server.table);
-            self.give(s, Event::StreamBroken { what: "something else".into() });
+        let has_stream = |world: &Self| matches!(world.servers[s].link, Some(Link { reader: Reader::Stream(_), .. }));
+        if !has_stream(self) {
+            return;
         }
+        // A server runs its stream inside a round, so what is due at the round's beginning meets undamaged data.
+        self.wake(s);
+        if !has_stream(self) {
+            return self.end_round(s);
+        }
+        let server = &mut self.servers[s];
+        let damaged = self.tree.after(server.data, DAMAGE + self.next_write);
+        server.replace_data(damaged, server.table);
+        self.give(s, Event::StreamBroken { what: "something else".into() });
     }
 
     /// `REPLICAOF`, which is refused during a start or a failover. Returns whether it succeeded.
