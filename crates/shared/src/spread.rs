@@ -74,7 +74,7 @@ pub enum Event<Id, Waiter> {
     },
     /// This node is no longer a primary that shares.
     Stopped,
-    /// This node has stood still for so long that the others may have flagged it.
+    /// This node has stalled for so long that the others may have flagged it as failing.
     Stalled,
     /// A client has changed entries, and the table has them.
     Changed {

@@ -231,7 +231,9 @@ fn a_replaced_primary_that_wakes_up_proves_no_moment() {
     archive.start(&address(sentinel), &["--timeout", "8"]);
     archive.wait_for_log("Following");
     // The frozen replica keeps the archiver's survey waiting, so the old primary answers first.
-    [2, 0].iter().for_each(|frozen| group.0[*frozen].signal("STOP"));
+    for frozen in [2, 0] {
+        group.0[frozen].signal("STOP");
+    }
     wait_until(PATIENCE, || group.0[1].info("role") == "master");
     group.0[1].ok(&["SET", "after", "1"]);
     let due_ms = now_ms() + 2000;
@@ -336,13 +338,21 @@ fn a_later_shard_of_a_flushall_is_refused_and_the_first_is_named() {
     archive.start(&nodes.address(0), &[]);
     wait_until(PATIENCE, || archive.tool("restore", &["--dry-run"]).0 == 0);
     // An earlier FLUSHALL must not be taken for a part of the later one.
-    nodes.all.iter().zip(nodes::KEYS).for_each(|(node, key)| ok(node, &format!("SET {{{key}}}old 1")));
+    for (node, key) in nodes.all.iter().zip(nodes::KEYS) {
+        ok(node, &format!("SET {{{key}}}old 1"));
+    }
     nodes.all.iter().for_each(|node| ok(node, "FLUSHALL"));
-    nodes.all.iter().zip(nodes::KEYS).for_each(|(node, key)| ok(node, &format!("SET {key} 1")));
-    nodes::KEYS.iter().for_each(|key| archive.wait_for_key(key));
+    for (node, key) in nodes.all.iter().zip(nodes::KEYS) {
+        ok(node, &format!("SET {key} 1"));
+    }
+    for key in nodes::KEYS {
+        archive.wait_for_key(key);
+    }
     ok(&nodes.all[0], "FLUSHDB");
     archive.wait_for_key("FLUSHDB");
-    nodes.all[1..].iter().for_each(|node| ok(node, "FLUSHDB"));
+    for node in &nodes.all[1..] {
+        ok(node, "FLUSHDB");
+    }
     archive.stop();
     let log = archive.ok("archive log", &["--command", "flushdb"]);
     let offsets: Vec<&str> = log.lines().map(|line| line.split(' ').nth(1).unwrap()).collect();

@@ -117,7 +117,9 @@ fn an_edit_on_a_primary_that_has_missed_a_deletion_revives_no_user() {
         };
         assert_eq!(run(&nodes[0], "ACL DELUSER old"), "1");
         // The edit must come before the others can send the deletion.
-        nodes.all[..2].iter().for_each(|other| other.signal("STOP"));
+        for other in &nodes.all[..2] {
+            other.signal("STOP");
+        }
         if !is_frozen {
             nodes.all[2].restart();
             wait_until(PATIENCE, || has_user(&nodes[2], "old"));
@@ -126,7 +128,9 @@ fn an_edit_on_a_primary_that_has_missed_a_deletion_revives_no_user() {
         waiting.send(&["ACL", "SETUSER", "old", "+get"]);
         nodes[2].signal("CONT");
         let answer = flat(&waiting.reply());
-        nodes.all[..2].iter().for_each(|other| other.signal("CONT"));
+        for other in &nodes.all[..2] {
+            other.signal("CONT");
+        }
         assert!(answer.contains("TRYAGAIN"), "{answer}");
         assert_eq!(agreed(&nodes.all, "ACL USERS"), "[default]");
         wait_until(PATIENCE, || run(&nodes[2], "ACL SETUSER default +get") == "OK");

@@ -336,7 +336,9 @@ impl Plan {
         each: &mut dyn FnMut(Part) -> ControlFlow<()>,
     ) -> Result<(), ArchiveError> {
         if !self.has_warned.replace(true) {
-            self.warnings.iter().for_each(|warning| eprintln!("Warning: {warning}"));
+            for warning in &self.warnings {
+                eprintln!("Warning: {warning}");
+            }
         }
         let mut view = View::new(&*self.store, self.catalog.without(&[]));
         for part in &self.plan.parts {
