@@ -48,6 +48,13 @@ pub struct Plan {
     pub parts: Vec<Part>,
 }
 
+impl Plan {
+    /// The position that each part leads to.
+    pub fn ends(&self) -> Vec<Position> {
+        self.parts.iter().map(|part| part.route.end()).collect()
+    }
+}
+
 /// Why there is no plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {

@@ -26,10 +26,6 @@ pub enum Broken {
     Behind,
 }
 
-fn ends(plan: &Plan) -> Vec<Position> {
-    plan.parts.iter().map(|part| part.route.end()).collect()
-}
-
 fn rebuild(store: &Memory, route: &Route) -> Result<Data, Fault> {
     let (mut data, mut bytes, mut snapshot) = (Data::new(), Vec::new(), Snapshot::open(store, route, &|_| ())?);
     let read = snapshot.read_to_end(&mut bytes);
@@ -107,7 +103,7 @@ impl Checker<'_> {
             if !is_true(self.source, at_ms, &data) {
                 return Err(Broken::WrongData(Goal::Time(at_ms), plan, data));
             }
-            positions.extend(ends(&plan));
+            positions.extend(plan.ends());
         }
         Ok(positions)
     }
@@ -115,18 +111,18 @@ impl Checker<'_> {
     /// Whether a cluster's moment now stands for other positions than these.
     pub fn has_another_cut(&self, at_ms: i64, positions: &[Position]) -> bool {
         let plan = View::new(self.store, self.catalog.without(&[])).plan(Goal::Time(at_ms), None);
-        self.source.is_cluster && plan.is_ok_and(|plan| ends(&plan) != positions)
+        self.source.is_cluster && plan.is_ok_and(|plan| plan.ends() != positions)
     }
 
     /// An interrupted restore of the latest data must be able to name it, also in a gap.
     pub fn check_latest_is_named(&self) -> Result<(), Broken> {
         let mut view = View::new(self.store, self.catalog.without(&[]));
         let Ok(latest) = view.plan(Goal::Latest, None) else { return Ok(()) };
-        let is_same = |plan: &Plan| ends(plan) == ends(&latest);
+        let is_same = |plan: &Plan| plan.ends() == latest.ends();
         if view.plan(Goal::Time(latest.at_ms), None).as_ref().is_ok_and(is_same) {
             return Ok(());
         }
-        let goal = if self.source.is_cluster { Goal::Cut(latest.at_ms) } else { Goal::Before(ends(&latest)[0]) };
+        let goal = if self.source.is_cluster { Goal::Cut(latest.at_ms) } else { Goal::Before(latest.ends()[0]) };
         match view.plan(goal, None) {
             Ok(plan) if is_same(&plan) => Ok(()),
             _ if !view.faults().is_empty() => Ok(()),

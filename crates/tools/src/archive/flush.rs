@@ -34,7 +34,7 @@ pub fn included(store: &dyn Store, catalog: &Catalog, plan: &Plan, write: Positi
         |end: Position| near.iter().filter(move |flush| flush.position != end && catalog.leads(flush.position, end));
     // An earlier command has flushed all shards, so only a shard with more flushes than the write's own has had this one.
     let earlier = before(write).count();
-    let ahead = plan.parts.iter().map(|part| part.route.end()).filter(|end| before(*end).count() > earlier);
+    let ahead = plan.ends().into_iter().filter(|end| before(*end).count() > earlier);
     Ok(ahead.filter_map(|end| before(end).max_by_key(|flush| flush.at_ms)).min_by_key(|flush| flush.at_ms).copied())
 }
 

@@ -202,8 +202,7 @@ fn refuse_earlier_flush(
 
 /// The latest data may end in a gap, where no moment names it.
 fn pin_latest(view: &mut View, plan: &archive::restore::Plan, chain: Option<ReplicationId>) -> Pin {
-    let ends = |plan: &archive::restore::Plan| plan.parts.iter().map(|part| part.route.end()).collect::<Vec<_>>();
-    if view.plan(Goal::Time(plan.at_ms), chain).is_ok_and(|timed| ends(&timed) == ends(plan)) {
+    if view.plan(Goal::Time(plan.at_ms), chain).is_ok_and(|timed| timed.ends() == plan.ends()) {
         return Pin::Time(plan.at_ms);
     }
     plan.parts
@@ -214,7 +213,7 @@ fn pin_latest(view: &mut View, plan: &archive::restore::Plan, chain: Option<Repl
 
 /// A server that has restarted empty begins a new chain, and the operator most likely wants the one before it.
 fn new_history(catalog: &Catalog, plan: &archive::restore::Plan) -> Option<String> {
-    let ends: Vec<Position> = plan.parts.iter().map(|part| part.route.end()).collect();
+    let ends = plan.ends();
     let (old, last_ms) = catalog.abandoned_chain(&ends)?;
     let is_shard = catalog.tip(old.id).is_some_and(|route| route.base.scope == Scope::Shard);
     let cure = match catalog.neighbours(last_ms).0 {
