@@ -310,7 +310,9 @@ fn a_flushall_on_every_shard_is_undone_from_the_first_of_them() {
     // The writes get marks of their own, most often with no cut after them.
     let written_ms = super::now_ms();
     wait_until(PATIENCE, || super::now_ms() > written_ms + 100);
-    nodes.all.iter().for_each(|node| ok(node, "FLUSHALL"));
+    for node in &nodes.all {
+        ok(node, "FLUSHALL");
+    }
     archive.stop();
     let log = archive.ok("archive log", &["--command", "flushall"]);
     let offset = log.split(' ').nth(1).unwrap();
@@ -341,7 +343,9 @@ fn a_later_shard_of_a_flushall_is_refused_and_the_first_is_named() {
     for (node, key) in nodes.all.iter().zip(nodes::KEYS) {
         ok(node, &format!("SET {{{key}}}old 1"));
     }
-    nodes.all.iter().for_each(|node| ok(node, "FLUSHALL"));
+    for node in &nodes.all {
+        ok(node, "FLUSHALL");
+    }
     for (node, key) in nodes.all.iter().zip(nodes::KEYS) {
         ok(node, &format!("SET {key} 1"));
     }
