@@ -172,6 +172,50 @@ fn a_full_sync_leaves_the_data_files_permissions() {
 }
 
 #[test]
+fn others_may_read_no_file_that_can_hold_password_hashes() {
+    use std::os::unix::fs::PermissionsExt;
+    use std::path::{Path, PathBuf};
+    fn files_in(folder: &Path) -> Vec<PathBuf> {
+        let paths = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+        paths.flat_map(|path| if path.is_dir() { files_in(&path) } else { vec![path] }).collect()
+    }
+    let options = ["--replicate-acl", "yes", "--appendonly", "yes", "--save", "900 1", "--rdbcompression", "no"];
+    let (primary, replica, copies) = (ours(&options), ours(&options), crate::support::Folder::new());
+    let hash = "c0ffee".repeat(11)[..64].to_owned();
+    replica.ok(&["SET", "old", "1"]);
+    for server in [&primary, &replica] {
+        // An earlier release has left a file that everybody may read.
+        server.ok(&["SAVE"]);
+        std::fs::set_permissions(server.folder.file("dump.rdb"), std::fs::Permissions::from_mode(0o644)).unwrap();
+    }
+    primary.ok(&["ACL", "SETUSER", "alice", "on", &format!("#{hash}")]);
+    primary.ok(&["SAVE"]);
+    replica.follow(&primary);
+    wait_until(PATIENCE, || replica.info("aof_rewrite_in_progress") == "0");
+    let (port, address) = (primary.port.to_string(), format!("127.0.0.1:{}", primary.port));
+    let tools: [&[&str]; 2] = [&["cli", "-p", &port, "--rdb", "cli.rdb"], &["backup", &address, "backup.rdb"]];
+    for words in tools {
+        let mut tool = std::process::Command::new(crate::support::program());
+        let output = tool.args(words).current_dir(copies.path()).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+    for (folder, least) in [(&primary.folder, 2), (&replica.folder, 2), (&copies, 2)] {
+        let has_hash = |path: &PathBuf| {
+            std::fs::read(path).is_ok_and(|bytes| bytes.windows(hash.len()).any(|window| window == hash.as_bytes()))
+        };
+        let holders: Vec<PathBuf> = files_in(folder.path()).into_iter().filter(has_hash).collect();
+        assert!(holders.len() >= least, "{holders:?}");
+        // The tests' own umask decides about the group, as it does for this file.
+        std::fs::write(folder.file("reference"), "").unwrap();
+        let mode = |path: &Path| std::fs::metadata(path).unwrap().permissions().mode();
+        let group_reads = mode(folder.file("reference").as_ref()) & 0o040;
+        for path in holders {
+            assert_eq!(mode(&path) & (group_reads | 0o007), group_reads, "{path:?}");
+        }
+    }
+}
+
+#[test]
 fn one_interrupt_does_not_end_a_shutdown_that_waits() {
     let (mut primary, replica) = (ours(&["--save", "3600 1"]), ours(&[]));
     replica.follow(&primary);

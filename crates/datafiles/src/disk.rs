@@ -18,6 +18,26 @@ pub use std::fs::{canonicalize, read_to_string as read_text, write as write_unsy
 #[derive(Clone, Copy, Debug)]
 pub struct RealDisk;
 
+/// What a file holds, which decides who may read it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Contents {
+    /// A snapshot or a part of the append-only file. It may hold the password hashes of shared users, so others get no permission.
+    /// The group keeps its permissions, because backup jobs read through it.
+    Data,
+    /// Anything else. The permissions are the operator's choice.
+    Text,
+}
+
+impl Contents {
+    /// The part of these permissions that such a file may have.
+    pub fn restrict(self, mode: u32) -> u32 {
+        match self {
+            Self::Data => mode & !0o007,
+            Self::Text => mode,
+        }
+    }
+}
+
 #[derive(Debug)]
 struct RealFile(fs::File);
 
@@ -78,7 +98,7 @@ impl Disk for RealDisk {
         let file = match mode {
             Mode::Read => fs::File::open(path),
             Mode::Write => OpenOptions::new().read(true).write(true).open(path),
-            Mode::Create => create(0o644),
+            Mode::Create => create(Contents::Data.restrict(0o644)),
             Mode::CreatePrivate => create(0o600),
         };
         Ok(Arc::new(RealFile(file?)))
@@ -96,7 +116,7 @@ impl Disk for RealDisk {
 
     fn replace(&self, new: &Path, old: &Path) -> io::Result<()> {
         // Only root can change a file's owner, and some file systems have no permissions. Neither may prevent a save.
-        let _ = inherit_rights(new, old, 0o644);
+        let _ = inherit_rights(new, old, 0o644, Contents::Data);
         fs::rename(new, old)
     }
 
@@ -155,19 +175,20 @@ pub fn check_writable(folder: &Path) -> io::Result<()> {
     Ok(rustix::fs::access(folder, Access::WRITE_OK | Access::EXEC_OK)?)
 }
 
-/// Gives `new` the owner and permissions of the file it replaces, or `default_mode` less the umask if there is none.
+/// Gives `new` the owner and permissions of the file it replaces, or `default_mode` less the umask if there is none. `contents` limits
+/// the permissions.
 ///
 /// # Errors
 /// If the file system refuses either. The other one is still applied.
-pub fn inherit_rights(new: &Path, replaced: &Path, default_mode: u32) -> io::Result<()> {
+pub fn inherit_rights(new: &Path, replaced: &Path, default_mode: u32, contents: Contents) -> io::Result<()> {
     let file = OpenOptions::new().read(true).custom_flags(rustix::fs::OFlags::NOFOLLOW.bits() as i32).open(new)?;
     let Ok(old) = fs::metadata(replaced) else {
-        return file.set_permissions(Permissions::from_mode(default_mode & !umask()));
+        return file.set_permissions(Permissions::from_mode(contents.restrict(default_mode) & !umask()));
     };
     let own = file.metadata()?;
     let is_ours = (own.uid(), own.gid()) == (old.uid(), old.gid());
     let owned = if is_ours { Ok(()) } else { fchown(&file, Some(old.uid()), Some(old.gid())) };
-    file.set_permissions(old.permissions()).and(owned)
+    file.set_permissions(Permissions::from_mode(contents.restrict(old.mode()))).and(owned)
 }
 
 /// Makes `copy` a hard link to a file. Copies the file instead if it is a mount point or its file system has no links.

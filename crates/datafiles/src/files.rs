@@ -9,7 +9,7 @@
 //! place, and a complete copy stays next to it until the write is on disk. A text file is written with one call, padded
 //! to its old length, so that neither a reader nor a process crash sees half of it.
 
-use crate::disk::{self, RealDisk};
+use crate::disk::{self, Contents, RealDisk};
 use persist::disk::{Cursor, Disk, Handle, Mode, parent};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -55,11 +55,12 @@ pub struct Replacement {
     path: PathBuf,
     temporary: PathBuf,
     file: Handle,
+    contents: Contents,
     done: bool,
 }
 
 impl Replacement {
-    /// Starts to replace `path`, through `temporary` in the same folder.
+    /// Starts to replace the data file `path`, through `temporary` in the same folder.
     ///
     /// # Errors
     /// If `path` is not a regular file, or the temporary file cannot be created. A device such as `/dev/null` stores
@@ -72,7 +73,7 @@ impl Replacement {
             ));
         }
         let file = RealDisk.open(&temporary, Mode::CreatePrivate)?;
-        Ok(Self { path: path.to_owned(), temporary, file, done: false })
+        Ok(Self { path: path.to_owned(), temporary, file, contents: Contents::Data, done: false })
     }
 
     /// The temporary file, to be written.
@@ -91,7 +92,7 @@ impl Replacement {
             self.done = true;
             return Err(io::Error::other("another process has replaced it: give each server its own dir"));
         }
-        match put_in_place(&self.temporary, &self.path) {
+        match rename_over(&self.temporary, &self.path, self.contents) {
             Ok(()) => {
                 self.done = true;
                 // The new name must survive a crash too.
@@ -146,18 +147,22 @@ impl Drop for Replacement {
     }
 }
 
-/// Replaces a file with one that was received completely.
+/// Replaces a data file with one that was received completely.
 ///
 /// # Errors
 /// The operating system's error. The old file is unchanged.
 pub fn put_in_place(new: &Path, old: &Path) -> io::Result<()> {
-    if let (Err(error), Some(report)) = (disk::inherit_rights(new, old, 0o666), RIGHTS_NOT_KEPT.get()) {
+    rename_over(new, old, Contents::Data)
+}
+
+fn rename_over(new: &Path, old: &Path, contents: Contents) -> io::Result<()> {
+    if let (Err(error), Some(report)) = (disk::inherit_rights(new, old, 0o666, contents), RIGHTS_NOT_KEPT.get()) {
         report(old, &error);
     }
     RealDisk.rename(new, old)
 }
 
-/// Writes a file atomically. It is on disk when this returns.
+/// Writes a text file atomically. It is on disk when this returns.
 ///
 /// # Errors
 /// See [`Replacement::finish`].
@@ -184,7 +189,8 @@ pub fn replace_or_overwrite(path: &Path, bytes: &[u8], spare_folder: &Path) -> i
 fn prepare(path: &Path, bytes: &[u8], folder: &Path) -> io::Result<Replacement> {
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(format!(".{}.tmp", std::process::id()));
-    let replacement = Replacement::begin(path, folder.join(name))?;
+    let mut replacement = Replacement::begin(path, folder.join(name))?;
+    replacement.contents = Contents::Text;
     replacement.file().write_at(bytes, 0)?;
     Ok(replacement)
 }

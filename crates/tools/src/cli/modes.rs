@@ -3,10 +3,12 @@
 use super::format::Style;
 use super::session::Session;
 use client::{Connection, reason};
+use datafiles::disk::Contents;
 use resp::Value;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use std::fs::File;
+use std::fs::{File, Permissions};
 use std::io::{self, IsTerminal, Read, Write};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::time::{Duration, Instant};
 
 /// How much of the standard input is read ahead of what the server has taken, in bytes.
@@ -128,12 +130,24 @@ pub fn rdb(session: &mut Session, path: &str, functions_only: bool) -> Result<()
     }
     let mut file: Box<dyn Write> = match path {
         "-" => Box::new(io::stdout()),
-        path => Box::new(File::create(path).map_err(|e| format!("Error opening '{path}': {e}"))?),
+        path => Box::new(create_data_file(path).map_err(|e| format!("Error opening '{path}': {e}"))?),
     };
     copy_snapshot(connection, mark.as_deref(), length, &mut file)?;
     file.flush().map_err(|e| format!("Error writing data to disk: {e}"))?;
     eprintln!("Transfer finished with success.");
     Ok(())
+}
+
+/// Creates or empties a file for a snapshot, which others may not read.
+fn create_data_file(path: &str) -> io::Result<File> {
+    let file =
+        File::options().write(true).create(true).truncate(true).mode(Contents::Data.restrict(0o666)).open(path)?;
+    let facts = file.metadata()?;
+    if facts.is_file() {
+        // Only the owner of an existing file may change its permissions, and some file systems have none.
+        let _ = file.set_permissions(Permissions::from_mode(Contents::Data.restrict(facts.permissions().mode())));
+    }
+    Ok(file)
 }
 
 /// `--replica`: asks for the replication stream like a replica, skips the snapshot, and prints the commands.
