@@ -236,6 +236,38 @@ fn changed_files_are_read_again_where_that_is_asked_for() {
 }
 
 #[test]
+fn no_reload_replaces_a_good_certificate_by_one_that_peers_refuse() {
+    let mut certificates = Certificates::new();
+    certificates.issue("client", "");
+    let (options, port) = certificates.options();
+    let server = start(Product::Ours, &options, &["--tls-auto-reload-interval", "1"]);
+    let serial = server.info("tls_server_cert_serial");
+    for (days, cause) in [(-30..-1, "has expired"), (1..30, "is not valid yet")] {
+        certificates.issue_for("all", days.clone(), "");
+        let warning =
+            format!("the old ones stay: tls-cert-file {}: the certificate {cause}", certificates.file("all.crt"));
+        wait_until(PATIENCE, || server.log().contains(&warning));
+        assert!(server.text(&["CONFIG", "SET", "tls-cert-file", &certificates.file("all.crt")]).contains(cause));
+        assert_eq!(server.info("tls_server_cert_serial"), serial);
+        assert_eq!(connect(port, &certificates.client("client")).unwrap().text(&["PING"]), "PONG");
+    }
+    certificates.issue("all", "");
+    wait_until(PATIENCE, || server.info("tls_server_cert_serial") != serial);
+
+    certificates.issue_for("old", -30..-1, "");
+    let (expired, key) = (certificates.file("old.crt"), certificates.file("old.key"));
+    for change in
+        [&["tls-client-cert-file", &expired, "tls-client-key-file", &key][..], &["tls-ca-cert-file", &expired]]
+    {
+        assert!(server.text(&[&["CONFIG", "SET"], change].concat()).contains("has expired"), "{change:?}");
+    }
+    // An authority's file may keep an expired certificate beside a good one.
+    let bundle = [expired, certificates.file("ca.crt")].map(|file| std::fs::read(file).unwrap()).concat();
+    std::fs::write(certificates.file("bundle.crt"), bundle).unwrap();
+    server.ok(&["CONFIG", "SET", "tls-ca-cert-file", &certificates.file("bundle.crt")]);
+}
+
+#[test]
 fn a_certificate_may_name_the_user() {
     let mut certificates = Certificates::new();
     certificates.issue("alice", "");

@@ -19,7 +19,12 @@ impl Certificates {
 
     /// Makes `NAME.crt` and `NAME.key`, which this name stands for.
     pub fn issue(&mut self, name: &str, password: &str) {
-        let issued = self.trial.issue(name, 30, password).unwrap();
+        self.issue_for(name, 0..30, password);
+    }
+
+    /// The same for a certificate that is good between these days from now.
+    pub fn issue_for(&mut self, name: &str, days: std::ops::Range<i64>, password: &str) {
+        let issued = self.trial.issue_for(name, days, password).unwrap();
         std::fs::write(self.file(&format!("{name}.crt")), issued.certificate).unwrap();
         std::fs::write(self.file(&format!("{name}.key")), issued.key).unwrap();
     }

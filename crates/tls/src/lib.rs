@@ -31,8 +31,8 @@ pub use client::{ClientSettings, Stream};
 pub use fuzz::fuzz_session;
 pub use session::{Error, Peer, Read, Session};
 pub use settings::{
-    Acceptor, Authority, Certificate, Connector, Identity, Protocols, Resumption, Settings, SettingsError, Verify,
-    server_name,
+    Acceptor, Authority, Certificate, Connector, Identity, Protocols, Resumption, Settings, SettingsError, Validity,
+    Verify, server_name,
 };
 
 /// The reasons of OpenSSL, without its codes and places.

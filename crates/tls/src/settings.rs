@@ -1,7 +1,7 @@
 //! What the options `tls-*` say, and what OpenSSL makes of it.
 
 use crate::reason;
-use openssl::asn1::Asn1Time;
+use openssl::asn1::{Asn1Time, Asn1TimeRef};
 use openssl::dh::Dh;
 use openssl::pkey::PKey;
 use openssl::ssl::{
@@ -10,6 +10,7 @@ use openssl::ssl::{
 use openssl::x509::X509;
 use std::fmt;
 use std::io;
+use std::ops::RangeInclusive;
 use std::path::Path;
 
 /// A certificate and its key, as files in PEM.
@@ -189,9 +190,42 @@ pub struct Certificate {
 
 impl Certificate {
     fn read(certificate: &X509) -> Option<Self> {
-        let since_1970 = Asn1Time::from_unix(0).ok()?.diff(certificate.not_after()).ok()?;
         let serial = certificate.serial_number().to_bn().ok()?.to_hex_str().ok()?.to_string();
-        Some(Self { serial, expires_s: i64::from(since_1970.days) * 86_400 + i64::from(since_1970.secs) })
+        Some(Self { serial, expires_s: unix_s(certificate.not_after())? })
+    }
+}
+
+fn unix_s(time: &Asn1TimeRef) -> Option<i64> {
+    let since_1970 = Asn1Time::from_unix(0).ok()?.diff(time).ok()?;
+    Some(i64::from(since_1970.days) * 86_400 + i64::from(since_1970.secs))
+}
+
+/// When peers accept the certificates of one file: any of an authority's, or the first one of a chain.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Validity {
+    option: &'static str,
+    path: String,
+    /// Seconds since 1970.
+    periods: Vec<RangeInclusive<i64>>,
+}
+
+impl Validity {
+    /// The option that names the file.
+    pub fn option(&self) -> &'static str {
+        self.option
+    }
+
+    /// Checks that peers accept the file at this time, in seconds since 1970.
+    ///
+    /// # Errors
+    /// If its certificates have expired, or are not valid yet.
+    pub fn check(&self, now_s: i64) -> Result<(), SettingsError> {
+        if self.periods.iter().any(|period| period.contains(&now_s)) {
+            return Ok(());
+        }
+        let is_early = self.periods.iter().any(|period| now_s < *period.start());
+        let reason = if is_early { "the certificate is not valid yet" } else { "the certificate has expired" };
+        Err(SettingsError::Rejected { option: self.option, value: self.path.clone(), reason: reason.into() })
     }
 }
 
@@ -326,6 +360,22 @@ impl Settings {
             all.iter().filter_map(Certificate::read).min_by_key(|certificate| certificate.expires_s)
         };
         files.into_iter().filter_map(|(what, path)| Some((what, first_to_expire(path)?))).collect()
+    }
+
+    /// The validity of each certificate file that can be read.
+    pub fn validities(&self) -> Vec<Validity> {
+        // An authority's file often keeps expired certificates beside good ones, and so does a chain.
+        let files = [
+            ("tls-cert-file", &self.identity.certificate, 1),
+            ("tls-client-cert-file", &self.client_identity.certificate, 1),
+            ("tls-ca-cert-file", &self.authority.file, usize::MAX),
+        ];
+        let period = |certificate: &X509| Some(unix_s(certificate.not_before())?..=unix_s(certificate.not_after())?);
+        let read = |(option, path, count): (&'static str, &String, usize)| {
+            let all = parse_certificates(&std::fs::read(path).ok()?).ok()?;
+            Some(Validity { option, path: path.clone(), periods: all.iter().take(count).filter_map(period).collect() })
+        };
+        files.into_iter().filter_map(read).collect()
     }
 
     /// Whether the files are named that nothing works without, in Redis's order.

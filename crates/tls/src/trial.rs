@@ -13,6 +13,8 @@ use openssl::rsa::Rsa;
 use openssl::symm::Cipher;
 use openssl::x509::extension::{BasicConstraints, KeyUsage};
 use openssl::x509::{X509, X509Name};
+use std::ops::Range;
+use std::time::SystemTime;
 
 /// An authority that signs certificates.
 pub struct Trial {
@@ -41,18 +43,23 @@ fn new_key() -> Result<PKey<Private>, ErrorStack> {
     PKey::from_rsa(Rsa::generate(2048)?)
 }
 
+fn days_from_now(days: i64) -> Result<Asn1Time, ErrorStack> {
+    let now_s = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs() as i64);
+    Asn1Time::from_unix(now_s + days * 86_400)
+}
+
 fn certificate(
     subject: &str,
     key: &PKey<Private>,
     serial: u32,
-    days: u32,
+    days: Range<i64>,
     signer: Option<&Trial>,
 ) -> Result<X509, ErrorStack> {
     let mut certificate = X509::builder()?;
     certificate.set_subject_name(name(subject)?.as_ref())?;
     certificate.set_serial_number(BigNum::from_u32(serial)?.to_asn1_integer()?.as_ref())?;
-    certificate.set_not_before(Asn1Time::days_from_now(0)?.as_ref())?;
-    certificate.set_not_after(Asn1Time::days_from_now(days)?.as_ref())?;
+    certificate.set_not_before(days_from_now(days.start)?.as_ref())?;
+    certificate.set_not_after(days_from_now(days.end)?.as_ref())?;
     certificate.set_pubkey(key)?;
     match signer {
         Some(signer) => {
@@ -78,7 +85,7 @@ impl Trial {
     pub fn new() -> Result<Self, String> {
         let make = || {
             let key = new_key()?;
-            Ok(Self { certificate: certificate("Certificate Authority", &key, 1, 3650, None)?, key, next_serial: 2 })
+            Ok(Self { certificate: certificate("Certificate Authority", &key, 1, 0..3650, None)?, key, next_serial: 2 })
         };
         make().map_err(|error: ErrorStack| reason(&error))
     }
@@ -96,10 +103,18 @@ impl Trial {
     /// # Errors
     /// OpenSSL has no randomness or memory.
     pub fn issue(&mut self, common_name: &str, days: u32, password: &str) -> Result<Issued, String> {
+        self.issue_for(common_name, 0..i64::from(days), password)
+    }
+
+    /// The same for a certificate that is good between these days from now, which may be past.
+    ///
+    /// # Errors
+    /// OpenSSL has no randomness or memory.
+    pub fn issue_for(&mut self, common_name: &str, days: Range<i64>, password: &str) -> Result<Issued, String> {
         self.sign(common_name, days, password).map_err(|error| reason(&error))
     }
 
-    fn sign(&mut self, common_name: &str, days: u32, password: &str) -> Result<Issued, ErrorStack> {
+    fn sign(&mut self, common_name: &str, days: Range<i64>, password: &str) -> Result<Issued, ErrorStack> {
         let key = new_key()?;
         let certificate = certificate(common_name, &key, self.next_serial, days, Some(self))?;
         self.next_serial += 1;

@@ -8,6 +8,7 @@
 //! An invalid change has no effect. Open connections keep the certificate that they started with.
 
 use crate::io::Connections;
+use crate::os::clock;
 use crate::os::log::log;
 use crate::os::worker::{self, LoopHandle};
 use datafiles::disk::RealDisk;
@@ -18,7 +19,8 @@ use persist::Disk;
 use std::sync::mpsc::{Sender, channel};
 use std::time::SystemTime;
 use tls::{
-    Acceptor, Authority, Certificate, Connector, Identity, Protocols, Resumption, Settings, SettingsError, Verify,
+    Acceptor, Authority, Certificate, Connector, Identity, Protocols, Resumption, Settings, SettingsError, Validity,
+    Verify,
 };
 
 /// The log warns of a certificate that expires within this many seconds.
@@ -50,6 +52,8 @@ pub struct Encryption {
     settings: Option<Settings>,
     /// The certificates in use, each with its purpose.
     certificates: Vec<(&'static str, Certificate)>,
+    /// When peers accept them.
+    validities: Vec<Validity>,
     /// When the certificate files were last modified.
     changed_at: Vec<Option<SystemTime>>,
     /// The channel to the thread that runs handshakes.
@@ -111,6 +115,7 @@ impl Encryption {
             bus_acceptor: None,
             settings: None,
             certificates,
+            validities: Vec::new(),
             changed_at,
             worker: None,
         }
@@ -130,12 +135,31 @@ impl Encryption {
         let acceptor = if accepts { Some(settings.acceptor()?) } else { None };
         let connector = if config.tls_replication || config.tls_cluster { Some(settings.connector()?) } else { None };
         let of_bus = || Settings { verify: Verify::Required, ..settings.clone() }.acceptor();
-        self.bus_acceptor = (config.is_cluster() && config.tls_cluster).then(of_bus).transpose()?;
+        let bus_acceptor = (config.is_cluster() && config.tls_cluster).then(of_bus).transpose()?;
+        let validities = settings.validities();
+        self.check_replacements(&validities)?;
+        self.validities = validities;
+        self.bus_acceptor = bus_acceptor;
         self.acceptor = acceptor;
         self.connector = connector;
         self.certificates = settings.certificates();
         self.settings = Some(settings);
         self.changed_at = changed_at;
+        Ok(())
+    }
+
+    /// Refuses to replace a certificate that peers accept by one that they would not. One that is unusable already may be replaced by
+    /// anything, and a server starts with any certificate, so that its other ports work.
+    fn check_replacements(&self, validities: &[Validity]) -> Result<(), SettingsError> {
+        let now_s = clock::unix_ms() / 1000;
+        let in_use = |option| self.validities.iter().find(|old| old.option() == option);
+        for new in validities {
+            // Without a client certificate of its own, the server has shown its server certificate to others.
+            let fallback = || in_use("tls-cert-file").filter(|_| new.option() == "tls-client-cert-file");
+            if in_use(new.option()).or_else(fallback).is_some_and(|old| old.check(now_s).is_ok()) {
+                new.check(now_s)?;
+            }
+        }
         Ok(())
     }
 
