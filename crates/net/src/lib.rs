@@ -48,8 +48,10 @@ use bytes::BufMut;
 pub use blocking::{BlockingReader, BlockingWriter, STALLED, Stall};
 pub use lent::Lent;
 pub use outgoing::Outgoing;
-pub use secure::Handshake;
-pub use sock::{listen_tcp, listen_unix, local_addr, peer_addr, raise_nofile, set_keepalive, set_nodelay};
+pub use secure::{Handshake, HandshakeTurn};
+pub use sock::{
+    listen_tcp, listen_unix, local_addr, peer_addr, queued_bytes, raise_nofile, set_keepalive, set_nodelay,
+};
 pub use threads::{Link, Noted, Notes, Plan, ThreadCounts, Worker};
 pub use waker::Waker;
 

@@ -44,6 +44,15 @@ impl Handshake {
     }
 }
 
+/// Who has to take the next step of an unfinished handshake.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HandshakeTurn {
+    /// This process.
+    Ours,
+    /// The peer.
+    Peers,
+}
+
 /// How far a connection is.
 #[derive(Debug)]
 enum Phase {
@@ -332,6 +341,16 @@ impl Net {
     /// Whether a connection of [`Net::connect_secure`] has reached its peer and still waits for the end of the TLS handshake.
     pub fn awaits_handshake(&mut self, conn: ConnId) -> bool {
         self.secure.get(conn).is_some_and(|line| line.is_connecting && line.has_begun)
+    }
+
+    /// Whose turn it is, if the connection is in its TLS handshake.
+    pub fn handshake_turn(&self, conn: ConnId) -> Option<HandshakeTurn> {
+        let line = self.secure.lines.get(conn.index())?.as_deref().filter(|line| line.id == conn)?;
+        match line.phase {
+            Phase::Away(_) => Some(HandshakeTurn::Ours),
+            Phase::Waiting => Some(HandshakeTurn::Peers),
+            Phase::Open | Phase::Ended => None,
+        }
     }
 
     /// The memory of decrypted bytes that were received and of encrypted ones that are being sent.

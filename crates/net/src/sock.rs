@@ -105,6 +105,15 @@ pub fn set_keepalive(fd: impl AsFd, secs: u64) -> io::Result<()> {
     Ok(())
 }
 
+/// The bytes that the kernel has taken for a socket and the peer has not acknowledged. It is 0 if the kernel does not tell.
+pub fn queued_bytes(fd: impl AsFd) -> usize {
+    /// The same number on x86-64 and arm64.
+    const SIOCOUTQ: rustix::ioctl::Opcode = 0x5411;
+    // SAFETY: `SIOCOUTQ` writes one `int`, and changes nothing.
+    let queued = unsafe { rustix::ioctl::ioctl(fd, rustix::ioctl::Getter::<SIOCOUTQ, std::ffi::c_int>::new()) };
+    queued.map_or(0, |bytes| bytes.max(0) as usize)
+}
+
 /// The text of an address; `None` for a Unix socket without a name.
 fn text(addr: SocketAddrAny) -> Option<String> {
     match addr.address_family() {

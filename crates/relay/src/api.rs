@@ -141,6 +141,23 @@ pub enum Action {
     Note(String),
 }
 
+/// What one session holds, for the limits of clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Usage {
+    /// The bytes of the replies that the driver has not taken.
+    pub reply_bytes: usize,
+    /// The memory of all its buffers, in bytes.
+    pub memory_bytes: usize,
+    /// The primary lets it run commands, or is another product and does not tell.
+    pub is_logged_in: bool,
+    /// `CLIENT NO-EVICT`.
+    pub is_protected: bool,
+    /// It has not sent a request yet, so no primary knows of it.
+    pub is_fresh: bool,
+    /// The client sends nothing more, and waits for its last replies.
+    pub has_ended: bool,
+}
+
 /// What the relay holds, and what it has done since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {

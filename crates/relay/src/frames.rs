@@ -9,6 +9,7 @@
 
 use crate::state::STATE_BYTES_MAX;
 use alloc::vec::Vec;
+use resp::{Inserts, Out};
 
 const HEADER_BYTES: usize = 25;
 /// The longest blocked request that moves.
@@ -54,17 +55,28 @@ impl Framer {
         self.executed = bytes.saturating_sub(self.handshake_bytes);
     }
 
-    /// Turns output that is about to leave into frames. `state` is the session's, if it has changed.
-    pub fn frame(&mut self, output: &mut Vec<u8>, state: Option<&[u8]>, written: u64, is_at_rest: bool) {
+    /// Turns output that is about to leave into frames. `inserts` are its long strings. `state` is the session's, if it has changed.
+    pub fn frame(
+        &mut self,
+        (output, inserts): (&mut Vec<u8>, &mut Inserts),
+        state: Option<&[u8]>,
+        written: u64,
+        is_at_rest: bool,
+    ) {
         let start = self.unframed.min(output.len());
         self.unframed -= start;
         if self.unframed > 0 {
             return;
         }
         let progress = Progress { executed: self.executed, written, is_at_rest };
-        output.splice(start..start, header(if is_at_rest { b'I' } else { b'R' }, output.len() - start, progress));
+        let (framed_inserts, replies_len) = (inserts.split_off(start), output.len() - start);
+        let kind = if is_at_rest { b'I' } else { b'R' };
+        output.splice(start..start, header(kind, replies_len + framed_inserts.len(), progress));
         if let Some(state) = state {
             output.splice(start..start, header(b'S', state.len(), progress).into_iter().chain(state.iter().copied()));
+        }
+        if !framed_inserts.is_empty() {
+            inserts.append(output.len() - replies_len, framed_inserts);
         }
     }
 
@@ -74,10 +86,10 @@ impl Framer {
     }
 
     /// Turns the last output into frames, and adds the report by which the session moves.
-    pub fn finish(mut self, output: &mut Vec<u8>, state: &[u8], written: u64, replay: &[u8]) {
-        self.frame(output, Some(state), written, false);
-        output.extend(header(b'M', replay.len(), Progress { executed: self.executed, written, is_at_rest: false }));
-        output.extend_from_slice(replay);
+    pub fn finish(mut self, output: &mut Out, state: &[u8], written: u64, replay: &[u8]) {
+        self.frame(output.parts_mut(), Some(state), written, false);
+        output.buf.extend(header(b'M', replay.len(), Progress { executed: self.executed, written, is_at_rest: false }));
+        output.buf.extend_from_slice(replay);
     }
 }
 

@@ -33,7 +33,7 @@ mod state;
 mod tests;
 
 pub use api::{
-    Action, Arrival, Counts, Event, HostPort, Origin, Place, QUESTIONS, SessionId, SessionToken, Settings, View,
+    Action, Arrival, Counts, Event, HostPort, Origin, Place, QUESTIONS, SessionId, SessionToken, Settings, Usage, View,
 };
 pub use frames::{Framer, Progress, REPLAY_BYTES_MAX};
 pub use introduction::{Answer, Introduction};
@@ -43,4 +43,4 @@ pub use reads::{Permit, ReadGate, ReadOffset, Step};
 pub use relay::{OTHER_NAME, Relay, STRANGER};
 pub use requests::KEPT_BYTES_MAX;
 pub use session::BUFFER_BYTES;
-pub use state::{Login, STATE_BYTES_MAX, State};
+pub use state::{Login, NO_EVICT_SWITCH, STATE_BYTES_MAX, State};

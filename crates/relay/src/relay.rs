@@ -1,10 +1,13 @@
 //! All relayed sessions of a server, and when each of them connects, moves or ends.
 
-use crate::api::{Action, Arrival, Counts, Event, HostPort, Origin, Place, QUESTIONS, SessionId, Settings, View};
+use crate::api::{
+    Action, Arrival, Counts, Event, HostPort, Origin, Place, QUESTIONS, SessionId, Settings, Usage, View,
+};
 use crate::handshake::Outcome;
 use crate::introduction::Answer;
 use crate::mutants::{Mutant, breaks};
 use crate::reads::{Data, LocalReads, Position, ReadCounts};
+use crate::requests::Requests;
 use crate::route::Route;
 use crate::session::{BUFFER_BYTES, News, Phase, Session};
 use alloc::boxed::Box;
@@ -72,6 +75,11 @@ impl Relay {
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.counts.sessions == 0 && self.reads.is_idle()
+    }
+
+    /// Whether it holds a session.
+    pub fn has_sessions(&self) -> bool {
+        self.counts.sessions > 0
     }
 
     /// See [`Counts`].
@@ -179,6 +187,11 @@ impl Relay {
     #[inline]
     pub fn is_closing(&self, id: SessionId) -> bool {
         matches!(self.get(id).phase, Phase::Closing)
+    }
+
+    /// See [`Usage`].
+    pub fn usage(&self, id: SessionId) -> Usage {
+        self.get(id).usage()
     }
 
     /// Whether the relay holds this session.
@@ -461,7 +474,7 @@ impl Relay {
                     self.close(now_ms, id, Some(PROTECTED));
                 }
                 Origin::New => {
-                    session.phase = Phase::Plain;
+                    session.become_plain();
                     self.pending.remove(&id);
                 }
             },
@@ -554,6 +567,8 @@ impl Relay {
             self.get_mut(id).replies.append(&mut out.buf);
         }
         self.enter(now_ms, id, Phase::Closing);
+        // None of them will run, and the client may take long to read its last replies.
+        self.get_mut(id).requests = Requests::new(Vec::new());
     }
 }
 

@@ -34,6 +34,11 @@ impl Requests {
         self.bytes.is_empty()
     }
 
+    /// The memory of the buffer, in bytes.
+    pub fn capacity(&self) -> usize {
+        self.bytes.capacity()
+    }
+
     pub fn forwarded(&self) -> u64 {
         self.forwarded
     }

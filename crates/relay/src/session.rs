@@ -6,12 +6,13 @@
 //!                                └─► Plain                          any phase ─► Closing
 //! ```
 
-use crate::api::{Arrival, HostPort, Origin, SessionToken, Settings};
+use crate::api::{Arrival, HostPort, Origin, SessionToken, Settings, Usage};
 use crate::frames::{Frame, NoFrame, Progress, Reader};
 use crate::handshake::{GREETING, Handshake};
 use crate::introduction::Introduction;
 use crate::reads;
 use crate::requests::{KEPT_BYTES_MAX, Requests};
+use crate::state::{NO_EVICT_SWITCH, State};
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -60,6 +61,25 @@ pub enum News {
     Cut(&'static str),
 }
 
+/// What the limits of clients need of a session's state.
+#[derive(Clone, Copy, Debug)]
+struct Standing {
+    is_logged_in: bool,
+    is_protected: bool,
+}
+
+impl Standing {
+    fn of(encoded_state: &[u8]) -> Self {
+        match State::decode(encoded_state) {
+            Some(state) => {
+                Self { is_logged_in: state.is_admitted, is_protected: state.switches.contains(&NO_EVICT_SWITCH) }
+            }
+            // The state is that of a later release, whose primary still applies its own limits.
+            None => Self { is_logged_in: true, is_protected: false },
+        }
+    }
+}
+
 /// One relayed client: its phase, and the requests and replies in transit.
 #[derive(Debug)]
 pub struct Session {
@@ -76,6 +96,7 @@ pub struct Session {
     pub reader: reads::Reader,
     /// See [`Introduction::lost`].
     lost: Option<String>,
+    standing: Standing,
 }
 
 impl Session {
@@ -89,6 +110,7 @@ impl Session {
             has_ended: false,
             requests,
             replies,
+            standing: Standing::of(&token.state),
             token,
             reader,
             lost: None,
@@ -102,6 +124,23 @@ impl Session {
             Some(is_whole) => is_whole.then_some(true),
             None => Some(false),
         }
+    }
+
+    pub fn usage(&self) -> Usage {
+        Usage {
+            reply_bytes: self.replies.len(),
+            memory_bytes: self.requests.capacity() + self.replies.capacity() + self.reader.memory_bytes(),
+            is_logged_in: self.standing.is_logged_in,
+            is_protected: self.standing.is_protected,
+            is_fresh: matches!(self.phase, Phase::Fresh),
+            has_ended: self.has_ended,
+        }
+    }
+
+    /// The primary knows no relays. It never reports a login, and closes a client that abuses the lack of one itself.
+    pub fn become_plain(&mut self) {
+        self.phase = Phase::Plain;
+        self.standing.is_logged_in = true;
     }
 
     pub fn has_link(&self) -> bool {
@@ -176,7 +215,8 @@ impl Session {
         match &mut self.phase {
             Phase::Opening { handshake, is_connected: true, .. } => out.append(&mut handshake.output),
             Phase::Framed(Link { leave_ms: None, .. }) if self.reader.is_relaying() => {
-                self.requests.forward(out, KEPT_BYTES_MAX);
+                let kept_max = if self.standing.is_logged_in { KEPT_BYTES_MAX } else { BUFFER_BYTES };
+                self.requests.forward(out, kept_max);
             }
             Phase::Plain => self.requests.forward(out, 0),
             Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } | Phase::Framed(_) | Phase::Closing => {}
@@ -195,6 +235,7 @@ impl Session {
             let (progress, replay) = match link.reader.read(&mut bytes, &mut self.replies) {
                 Ok(None) => break,
                 Ok(Some(Frame::State(state))) => {
+                    self.standing = Standing::of(&state);
                     (self.token.state, self.reader.state) = (state, None);
                     continue;
                 }

@@ -8,6 +8,9 @@ use resp::Value;
 /// The longest encoded state. A server takes no longer argument from a connection that is still logging in.
 pub const STATE_BYTES_MAX: usize = 16 << 10;
 
+/// The letter of `CLIENT NO-EVICT` in [`State::switches`].
+pub const NO_EVICT_SWITCH: u8 = b'e';
+
 /// How a session has become its user. The next primary checks that again, so a relay cannot give a session more rights.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub enum Login {

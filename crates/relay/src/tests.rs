@@ -221,12 +221,12 @@ impl World {
         framer.note_executed(link.received - link.input.len() as u64);
         if is_primary {
             if !out.buf.is_empty() {
-                framer.frame(&mut out.buf, Some(&state.encode()), 0, link.blocked.is_none());
+                framer.frame(out.parts_mut(), Some(&state.encode()), 0, link.blocked.is_none());
             }
             link.session = Some((framer, state));
         } else {
             let replay = link.blocked.map(|number| format!("{number}\n")).unwrap_or_default();
-            framer.finish(&mut out.buf, &state.encode(), 0, replay.as_bytes());
+            framer.finish(&mut out, &state.encode(), 0, replay.as_bytes());
             link.has_reported = true;
         }
         link.down.extend(out.buf);
@@ -435,14 +435,18 @@ fn a_session_stays_when_the_server_only_follows_another_replica_of_the_same_prim
 
 #[test]
 fn a_session_with_more_waiting_than_is_kept_is_closed_and_not_resumed_in_the_middle() {
-    for (len, moves) in [(KEPT_BYTES_MAX - 7, true), (KEPT_BYTES_MAX - 6, false)] {
+    let cases = |is_admitted, kept_max: usize| [(is_admitted, kept_max - 7, true), (is_admitted, kept_max - 6, false)];
+    for (is_admitted, len, moves) in [cases(true, KEPT_BYTES_MAX), cases(false, crate::BUFFER_BYTES)].concat() {
         let mut relay = answered(Origin::New, ACCEPTED);
+        let (mut first, state) = (resp::Out::default(), State { is_admitted, ..State::default() });
+        Framer::new(0, 0).frame(first.parts_mut(), Some(&state.encode()), 0, true);
+        relay.handle(0, 0, Event::FromPrimary(&first.buf));
         relay.handle(0, 0, Event::FromClient(&vec![b'x'; len]));
         assert!(!relay.reads(0).0);
         forwarded(&mut relay);
-        let mut report = vec![];
+        let mut report = resp::Out::default();
         Framer::new(0, 0).finish(&mut report, b"", 0, b"");
-        relay.handle(0, 0, Event::FromPrimary(&report));
+        relay.handle(0, 0, Event::FromPrimary(&report.buf));
         assert_eq!(relay.is_closing(0), !moves);
     }
 }

@@ -98,6 +98,11 @@ impl Out {
         (buf, inserts)
     }
 
+    /// The buffer and the shared strings, for a caller that inserts bytes and moves the strings along.
+    pub fn parts_mut(&mut self) -> (&mut Vec<u8>, &mut Inserts) {
+        (&mut self.buf, &mut self.inserts)
+    }
+
     /// Takes all replies out, in one buffer.
     pub fn take_flat(&mut self) -> Vec<u8> {
         let (buf, inserts) = self.take_front(None, Vec::new());

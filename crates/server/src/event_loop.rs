@@ -774,16 +774,8 @@ impl RoundHost for EventLoop {
         self.dispatcher.send_replies(context!(self));
         dispatch::evict_clients(context!(self));
         self.services.replication.trim_log(context!(self));
-        let uncounted_bytes = self.services.membership.uncounted_bytes(&self.engine)
-            + self.services.replication.spilling_bytes(self.services.membership.log())
-            + self.engine.debug_copies_bytes()
-            + self.engine.held_bytes()
-            + self.services.mode.cluster().map_or(0, cluster::Driver::export_bytes)
-            + self.dispatcher.exempt_bytes(&self.engine, &self.connections);
-        let backlog_bytes = self.engine.config().repl_backlog_size.get() as usize;
-        let overhead_bytes =
-            self.services.facts.startup_memory + self.services.membership.log().memory_bytes().min(backlog_bytes);
-        self.engine.set_server_memory(uncounted_bytes, overhead_bytes);
+        let batch_bytes = self.dispatcher.exempt_bytes(&self.engine, &self.connections);
+        self.services.report_memory(&mut self.engine, batch_bytes);
         housekeeping::free_trash(&mut self.engine, &self.services.freer);
     }
 

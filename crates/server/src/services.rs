@@ -166,6 +166,22 @@ impl Services {
         self.history.observe(engine.store().now_ms, engine.steady_ms(), &self.membership, &self.replication.link);
     }
 
+    /// Tells the engine how much of the memory `maxmemory` leaves out, and how much no eviction frees. `batch_bytes` is the part that the
+    /// dispatcher leaves out.
+    #[inline]
+    pub fn report_memory(&mut self, engine: &mut Engine, batch_bytes: usize) {
+        let uncounted_bytes = self.membership.uncounted_bytes(engine)
+            + self.replication.spilling_bytes(self.membership.log())
+            + engine.debug_copies_bytes()
+            + engine.held_bytes()
+            + self.mode.cluster_mut().map_or(0, cluster::Driver::exempt_bytes)
+            + self.relay.memory_bytes()
+            + batch_bytes;
+        let backlog_bytes = engine.config().repl_backlog_size.get() as usize;
+        let overhead_bytes = self.facts.startup_memory + self.membership.log().memory_bytes().min(backlog_bytes);
+        engine.set_server_memory(uncounted_bytes, overhead_bytes);
+    }
+
     /// What `/readyz` reports.
     pub fn readiness(&self, engine: &Engine) -> Result<(), NotReady> {
         self.obstacles(engine).next().map_or(Ok(()), Err)

@@ -5,6 +5,7 @@ mod failovers;
 mod local_reads;
 mod relaying;
 mod rights;
+mod stuck;
 
 use crate::support::{Client, PATIENCE, Server, free_port, ours, wait_until};
 

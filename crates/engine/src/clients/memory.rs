@@ -31,7 +31,7 @@ const NAME_BYTES: usize = 64;
 pub struct ClientMemory {
     /// The limit in bytes, if there is one.
     pub limit: Option<usize>,
-    has_maxmemory: bool,
+    maxmemory: usize,
     /// What `maxmemory` leaves out of the clients' buffers.
     pub(crate) transit: Transit,
     total: usize,
@@ -42,13 +42,13 @@ impl ClientMemory {
     /// Whether `maxmemory` or `maxmemory-clients` needs to hear of changes to the clients' buffers.
     #[inline]
     pub fn is_watched(&self) -> bool {
-        self.is_limited() || self.has_maxmemory
+        self.is_limited() || self.maxmemory > 0
     }
 
     /// A client's buffers may have changed.
     #[inline]
     pub(crate) fn note_buffers(&mut self, key: ClientKey, client: &mut Client) {
-        if self.has_maxmemory {
+        if self.maxmemory > 0 {
             self.transit.list(key, client);
         }
     }
@@ -57,6 +57,11 @@ impl ClientMemory {
     #[inline]
     pub fn is_limited(&self) -> bool {
         self.limit.is_some()
+    }
+
+    /// The bytes that count for `maxmemory-clients`, if that is set.
+    pub fn total(&self) -> usize {
+        self.total
     }
 
     fn forget(&mut self, key: ClientKey, bytes: usize) {
@@ -104,11 +109,11 @@ impl Clients {
             percent => Some((maxmemory as f64 * -percent as f64 / 100.0) as usize),
         };
         let limit = limit.map(|bytes| bytes.max(LIMIT_MIN));
-        let limits = (limit, maxmemory > 0);
-        if limits == (self.memory.limit, self.memory.has_maxmemory) {
+        if (limit, maxmemory as usize) == (self.memory.limit, self.memory.maxmemory) {
             return false;
         }
-        self.memory = ClientMemory { limit, has_maxmemory: maxmemory > 0, ..ClientMemory::default() };
+        self.memory = ClientMemory { limit, maxmemory: maxmemory as usize, ..ClientMemory::default() };
+        self.memory.transit.set_maxmemory(maxmemory as usize);
         for (_, client) in &mut self.slab {
             client.counted_bytes = 0;
             client.transit = Share::default();
@@ -151,6 +156,11 @@ impl Clients {
         if self.memory.limit.is_none_or(|limit| self.memory.total < limit) {
             return None;
         }
+        self.largest_evictable()
+    }
+
+    /// One of the largest clients that `maxmemory-clients` may close.
+    pub fn largest_evictable(&self) -> Option<ClientKey> {
         self.memory.buckets.iter().rev().find_map(|bucket| bucket.first().copied())
     }
 }

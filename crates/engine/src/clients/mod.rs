@@ -9,6 +9,7 @@ pub mod long_values;
 pub mod memory;
 pub mod pause;
 pub mod pubsub;
+pub mod relayed;
 pub mod sessions;
 pub mod tracking;
 pub mod transaction;

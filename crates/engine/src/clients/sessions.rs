@@ -5,17 +5,18 @@
 //! ```
 
 use crate::clients::action::Action;
+use crate::clients::relayed::RelayedClients;
 use crate::clients::{Class, Client, ClientFlags, ClientKey, Clients};
 use crate::error::Error;
-use relay::{Framer, Login, Origin, STATE_BYTES_MAX, SessionToken, State};
-use resp::Protocol;
+use relay::{Framer, Login, NO_EVICT_SWITCH, Origin, STATE_BYTES_MAX, SessionToken, State};
+use resp::{Inserts, Protocol};
 use std::fmt;
 
 /// The letter of `CLIENT NO-TOUCH` in a session's state.
 pub(crate) const NO_TOUCH_SWITCH: u8 = b'T';
 /// The switches that move with a session, by their letters in its state.
 const SWITCHES: [(u8, ClientFlags); 4] = [
-    (b'e', ClientFlags::NO_EVICT),
+    (NO_EVICT_SWITCH, ClientFlags::NO_EVICT),
     (NO_TOUCH_SWITCH, ClientFlags::NO_TOUCH),
     (b'r', ClientFlags::READONLY),
     (b'R', ClientFlags::REDIRECTED),
@@ -32,6 +33,8 @@ const CURSOR_MARKS: u8 = 127;
 pub struct Sessions {
     /// Those that wait for the server to take them to the primary. Some may be gone.
     pub moving: Vec<ClientKey>,
+    /// The connections that this server relays.
+    pub relayed: RelayedClients,
     /// Tells this server's cursors from those of the primary before it, whose order of keys is another.
     cursor_mark: u8,
     /// The operator has been told of a sentinel on `primary-port`.
@@ -41,7 +44,7 @@ pub struct Sessions {
 impl Sessions {
     pub(crate) fn new(seed: u64) -> Self {
         let cursor_mark = base::rng::Rng::new(seed).below(CURSOR_MARKS.into()) as u8 + 1;
-        Self { moving: Vec::new(), cursor_mark, has_warned: false }
+        Self { moving: Vec::new(), relayed: RelayedClients::default(), cursor_mark, has_warned: false }
     }
 }
 
@@ -151,13 +154,18 @@ pub(crate) fn is_bound(client: &Client) -> bool {
 }
 
 impl Client {
+    /// Whether the connection is a relay's link, which carries the session of one of the relay's clients.
+    pub fn is_relay_link(&self) -> bool {
+        self.session.as_ref().is_some_and(|session| session.framer.is_some())
+    }
+
     /// Turns output that is about to leave into frames, if a relay reads it. `executed` counts the bytes of the connection that have run,
     /// where that is known, and `is_all` says that no output stays behind.
     #[inline(never)]
-    pub fn frame(&mut self, output: &mut Vec<u8>, executed: Option<u64>, is_all: bool) {
+    pub fn frame(&mut self, output: (&mut Vec<u8>, &mut Inserts), executed: Option<u64>, is_all: bool) {
         let Some(mut session) = self.session.take_if(|session| session.framer.is_some()) else { return };
         let mut framer = session.framer.take().expect("it was just seen");
-        let has_changed = framer.has_begun_after(output.len()) && session.refresh(self);
+        let has_changed = framer.has_begun_after(output.0.len()) && session.refresh(self);
         if let Some(bytes) = executed {
             framer.note_executed(bytes);
         }
@@ -223,8 +231,6 @@ impl Clients {
     pub fn begin_frames(&mut self, answer_end: usize) {
         let client = &mut self.slab[self.current.0 as usize];
         let framer = Framer::new(client.traffic.received_bytes, answer_end);
-        // A frame tells its length, and the framer sees only the buffer.
-        client.takes_shared = false;
         client.session.as_mut().expect("the session has been restored").framer = Some(framer);
     }
 

@@ -10,6 +10,10 @@
 //! | messages that wait behind an unfinished send | at once: no flow control limits them |
 //! | long values that only replies still hold | once the client has stalled; while a key owns them they are data |
 //! | events and invalidations that eviction itself caused | never: evicting for them would cause more |
+//! | anything, before the client has logged in | never: the server bounds it, and a stranger must not cost keys |
+//!
+//! Buffers count for at most half of `maxmemory` together, so that they cannot empty a cache. A client that holds more than that alone
+//! does not count at all. The server closes such clients when they stay stuck.
 //!
 //! Whoever resizes a client's buffers only lists the client. [`Transit::measure_listed`] measures the listed ones before a decision.
 
@@ -26,6 +30,10 @@ const STALL_MS: i64 = 1000;
 pub struct Share {
     /// What it adds to the total, bytes.
     exempt: usize,
+    /// The bytes of its buffers that do not just pass through.
+    held: usize,
+    /// Those of them that count.
+    counted: usize,
     /// The long values in its replies, once for each mention.
     shared: Shared,
     /// Its waiting output when it was last measured, bytes.
@@ -35,6 +43,13 @@ pub struct Share {
     /// Since when it has had waiting input or output at every measurement, milliseconds on the steady clock.
     waits_since_ms: Option<i64>,
     is_listed: bool,
+}
+
+impl Share {
+    /// The bytes that the client held at the last measurement, with the long values in its replies if it has stalled.
+    pub fn held(&self) -> usize {
+        self.held + self.shared.stalled
+    }
 }
 
 /// Bytes of replies that are shared instead of copied.
@@ -60,22 +75,43 @@ pub(crate) struct Moment<'a> {
 #[derive(Debug, Default)]
 pub struct Transit {
     exempt: usize,
+    held: usize,
+    counted: usize,
     shared: Shared,
+    /// The most bytes that count.
+    counted_max: usize,
     listed: Vec<ClientKey>,
 }
 
+/// The most that the buffers of clients count for under this `maxmemory`, bytes.
+pub fn counted_bytes_max(maxmemory: usize) -> usize {
+    maxmemory / 2
+}
+
 impl Transit {
-    /// The bytes that do not count, as of the last [`Transit::measure_listed`].
-    #[inline]
-    pub fn exempt(&self) -> usize {
-        self.exempt
+    pub(crate) fn set_maxmemory(&mut self, maxmemory: usize) {
+        self.counted_max = counted_bytes_max(maxmemory);
     }
 
-    /// Of the long values that only replies hold, the bytes that do not count. It is not known which client holds which, so beside a
-    /// stalled client the others get no more than the length of their replies.
+    /// The bytes that do not count, as of the last [`Transit::measure_listed`]. `only_lent` are those of the long values that no key owns
+    /// any more, and that only replies hold.
     #[inline]
-    pub fn exempt_of_lent(&self, only_lent: usize) -> usize {
-        if self.shared.stalled == 0 { only_lent } else { only_lent.min(self.shared.moving) }
+    pub fn exempt(&self, only_lent: usize) -> usize {
+        let stalled_values = self.stalled_values(only_lent);
+        let beyond_max = (self.counted + stalled_values).saturating_sub(self.counted_max);
+        self.exempt + only_lent - stalled_values + beyond_max
+    }
+
+    /// By how many bytes the clients hold more than counts at most.
+    pub fn excess(&self, only_lent: usize) -> usize {
+        (self.held + self.stalled_values(only_lent)).saturating_sub(self.counted_max)
+    }
+
+    /// Of the long values that only replies hold, the bytes that stalled clients hold. It is not known which client holds which, so beside
+    /// a stalled client the others are credited with no more than the length of their replies.
+    #[inline]
+    fn stalled_values(&self, only_lent: usize) -> usize {
+        if self.shared.stalled == 0 { 0 } else { only_lent.saturating_sub(self.shared.moving) }
     }
 
     #[inline]
@@ -93,12 +129,14 @@ impl Transit {
 
     /// Takes a client out of the sum.
     pub(crate) fn forget(&mut self, client: &mut Client) {
-        let gone = Share { exempt: 0, shared: Shared::default(), ..client.transit };
+        let gone = Share { exempt: 0, held: 0, counted: 0, shared: Shared::default(), ..client.transit };
         self.replace(&mut client.transit, gone);
     }
 
     fn replace(&mut self, old: &mut Share, new: Share) {
         self.exempt = self.exempt + new.exempt - old.exempt;
+        self.held = self.held + new.held - old.held;
+        self.counted = self.counted + new.counted - old.counted;
         self.shared.moving = self.shared.moving + new.shared.moving - old.shared.moving;
         self.shared.stalled = self.shared.stalled + new.shared.stalled - old.shared.stalled;
         *old = new;
@@ -109,13 +147,13 @@ impl Transit {
         while let Some(key) = self.listed.pop() {
             let Some(client) = clients.get_mut(key.0 as usize) else { continue };
             let replies = if key == moment.running.0 { moment.running.1 } else { &client.out };
-            let share = measure(client, replies, moment);
+            let share = measure(client, replies, moment, self.counted_max);
             self.replace(&mut client.transit, share);
         }
     }
 }
 
-fn measure(client: &Client, replies: &Out, moment: Moment) -> Share {
+fn measure(client: &Client, replies: &Out, moment: Moment, counted_max: usize) -> Share {
     let (traffic, before) = (&client.traffic, client.transit);
     let output = replies.buf.len() + traffic.sending_bytes - traffic.sending_shared_bytes;
     let caused = if moment.is_evicting { output.saturating_sub(before.output) } else { 0 };
@@ -128,19 +166,21 @@ fn measure(client: &Client, replies: &Out, moment: Moment) -> Share {
         // The server leaves out the buffers of replicas together with the log that they read.
         Class::Replica => return Share::default(),
         Class::Primary => (0, 0),
+        Class::Normal | Class::PubSub if !client.authenticated => (0, 0),
         Class::Normal | Class::PubSub if has_stalled => (input, output),
         Class::Normal => (traffic.argument_bytes, 0),
         Class::PubSub => (traffic.argument_bytes, traffic.backed_up_bytes),
     };
     let query_buffer = traffic.query_capacity - traffic.values_capacity;
     let buffers = [query_buffer, replies.buf.capacity(), traffic.sending_capacity, traffic.spare_bytes];
-    let held = held_input + held_output.saturating_sub(from_eviction);
-    let exempt = (buffers.into_iter().map(allocated).sum::<usize>() + traffic.values_capacity).saturating_sub(held);
+    let capacity = buffers.into_iter().map(allocated).sum::<usize>() + traffic.values_capacity;
+    let held = capacity.min(held_input + held_output.saturating_sub(from_eviction));
+    let counted = if held > counted_max { 0 } else { held };
     let shared_bytes = allocated(replies.shared_len() + traffic.sending_shared_bytes);
     let shared = if has_stalled {
         Shared { moving: 0, stalled: shared_bytes }
     } else {
         Shared { moving: shared_bytes, stalled: 0 }
     };
-    Share { exempt, shared, output, from_eviction, waits_since_ms, is_listed: false }
+    Share { exempt: capacity - counted, held, counted, shared, output, from_eviction, waits_since_ms, is_listed: false }
 }

@@ -3,9 +3,9 @@
 
 use super::handlers::{Handlers, Run};
 use super::{Conditions, Engine};
-use crate::clients::ClientFlags;
 use crate::clients::pause::Holder;
 use crate::clients::sessions::NO_TOUCH_SWITCH;
+use crate::clients::{ClientFlags, OUTPUT_LIMIT_BYTES_MIN};
 use crate::commands::{Call, Handler};
 use crate::store::{Lookup, Reader};
 use crate::table::Command;
@@ -22,6 +22,8 @@ use std::sync::LazyLock;
 /// A key that expires within this time by either clock is left to the primary, milliseconds. The time covers a slow round and small steps
 /// of a clock.
 const EXPIRY_MARGIN_MS: i64 = 100;
+/// The longest local reply. A longer one comes from the primary, which applies its limits, and passes through the relay in pieces.
+const REPLY_BYTES_MAX: usize = 1 << 20;
 
 /// The reads whose replies follow from the values of the keys that they name. Any other is relayed, so a new command is safe by default.
 const READS_OF_VALUES: &str = "bitcount bitfield_ro bitpos digest geodist geohash geopos georadius_ro georadiusbymember_ro geosearch get \
@@ -89,7 +91,7 @@ impl Engine {
     /// Runs a [`Kind::LocalRead`] while no client runs, appends its reply, and reports its keys.
     ///
     /// # Errors
-    /// If the primary has to answer. Nothing has run then.
+    /// If the primary has to answer. No reply was appended then.
     pub fn read_locally(
         &mut self,
         Read { args, state, is_vouched_for, primary_ms }: Read,
@@ -127,13 +129,30 @@ impl Engine {
                 look_at(&args[key.at])?;
             }
         }
-        let mut out = Out::new(if state.is_resp3 { Protocol::V3 } else { Protocol::V2 });
+        let (protocol, start) = (if state.is_resp3 { Protocol::V3 } else { Protocol::V2 }, replies.len());
+        let mut out = Out::with_max(protocol, start + self.local_reply_bytes_max());
         out.buf = std::mem::take(replies);
         (self.store.db, self.store.no_touch) = (state.db, no_touch);
-        self.run_without_client(command, args, &mut out);
+        let outcome = self.run_without_client(command, args, &mut out);
         self.store.no_touch = false;
         *replies = out.buf;
-        Ok(())
+        if outcome.is_err() {
+            replies.truncate(start);
+            replies.shrink_to_fit();
+        }
+        outcome
+    }
+
+    /// A reply that reaches an output limit is left to the primary, which enforces the limit.
+    fn local_reply_bytes_max(&self) -> usize {
+        let limit = &self.config.client_output_buffer_limit.0[0];
+        let mut bytes_max = REPLY_BYTES_MAX;
+        for bytes in [limit.hard_bytes, limit.soft_bytes] {
+            if bytes > 0 {
+                bytes_max = bytes_max.min((bytes as usize - 1).max(OUTPUT_LIMIT_BYTES_MIN));
+            }
+        }
+        bytes_max
     }
 
     /// The user of a session, if it is the group's on this server.
@@ -147,7 +166,7 @@ impl Engine {
         (!self.sharing.is_local(users.name(id))).then(|| users.get(id))
     }
 
-    fn run_without_client(&mut self, command: &'static Command, args: &Args, out: &mut Out) {
+    fn run_without_client(&mut self, command: &'static Command, args: &Args, out: &mut Out) -> Result<(), Reason> {
         assert!(self.clients.caller().is_none(), "no client runs beside a local read");
         let Run::Data(Handler::Read(handler)) = self.handlers[usize::from(command.index)] else {
             unreachable!("a local read cannot change the data");
@@ -157,12 +176,17 @@ impl Engine {
         let reader = Reader::new(&mut self.store);
         let result = handler(&mut Call::new(reader, out, &self.config, &mut self.rng, &mut self.clients), args);
         self.clients.running = None;
+        if out.take_cut() {
+            self.propagate_apart();
+            return Err(Reason::Size);
+        }
         if let Err(error) = &result {
             self.stats.count_error(error.code());
             out.error(error.text());
         }
         self.stats.command_ran(command.index, self.clock.now_ns().saturating_sub(began_ns), result.is_err());
         self.propagate_apart();
+        Ok(())
     }
 
     // On the primary.

@@ -150,13 +150,23 @@ impl Engine {
     #[inline]
     pub fn exempt_bytes(&self) -> usize {
         let (transit, meter) = (&self.clients.memory.transit, &self.store.meter);
-        let buffers = transit.exempt()
-            + transit.exempt_of_lent(meter.only_lent())
+        let buffers = transit.exempt(meter.only_lent())
             + meter.reader_buffers()
             + self.store.propagation.buffer_bytes()
             + self.store.fx.buffer_bytes()
             + self.clients.deferred.buf.capacity();
         self.memory.uncounted_bytes + buffers.saturating_sub(BUFFERS_COUNTED)
+    }
+
+    /// By how many bytes the clients' buffers exceed the part of `maxmemory` that keys are evicted for. It is 0 while all memory in use
+    /// is within `maxmemory`.
+    pub fn excess_client_bytes(&mut self) -> usize {
+        let limit = self.config.maxmemory.get() as usize;
+        if limit == 0 || self.store.meter.used() <= limit {
+            return 0;
+        }
+        self.measure_buffers(false);
+        self.clients.memory.transit.excess(self.store.meter.only_lent())
     }
 
     fn measure_buffers(&mut self, is_evicting: bool) {

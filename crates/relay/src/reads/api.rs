@@ -60,11 +60,13 @@ pub enum Reason {
     Replica,
     /// The primary does not answer questions: it is another product, is unreachable, or is handing its role over.
     Primary,
+    /// The reply is longer than a relay holds for a client, or than an output limit allows.
+    Size,
 }
 
 impl Reason {
     /// All of them, in the order of their numbers.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Command,
         Self::Session,
         Self::Pipeline,
@@ -73,6 +75,7 @@ impl Reason {
         Self::Lag,
         Self::Replica,
         Self::Primary,
+        Self::Size,
     ];
 
     /// Its name in `INFO` and on the wire.
@@ -86,6 +89,7 @@ impl Reason {
             Self::Lag => "lag",
             Self::Replica => "replica",
             Self::Primary => "primary",
+            Self::Size => "size",
         }
     }
 }
@@ -142,7 +146,7 @@ pub trait Data {
     /// Runs a [`Kind::LocalRead`], appends its reply, and reports its keys.
     ///
     /// # Errors
-    /// If the primary has to answer. Nothing has run then.
+    /// If the primary has to answer. No reply was appended then.
     fn read(&mut self, read: Read, replies: &mut Vec<u8>, used: &mut dyn FnMut(UsedKey)) -> Result<(), Reason>;
 }
 

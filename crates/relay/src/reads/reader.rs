@@ -64,6 +64,12 @@ impl Reader {
         Self { relayed_ms: now_ms, removals, ..Self::default() }
     }
 
+    /// The memory of the held replies and of a partly counted request, in bytes.
+    pub fn memory_bytes(&self) -> usize {
+        let held = if let Stage::Held(_, _, replies) = &self.stage { replies.capacity() } else { 0 };
+        held + self.counter.partial.capacity()
+    }
+
     /// Whether requests may be forwarded.
     #[inline]
     pub fn is_relaying(&self) -> bool {

@@ -237,7 +237,7 @@ impl World {
         }
         if let Some(framer) = link.framer.as_mut().filter(|_| !out.buf.is_empty()) {
             framer.note_executed(link.executed);
-            framer.frame(&mut out.buf, None, 0, true);
+            framer.frame(out.parts_mut(), None, 0, true);
         }
         link.down.append(&mut out.buf);
     }

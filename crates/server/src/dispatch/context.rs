@@ -130,7 +130,7 @@ impl Context<'_> {
         if sendable == Some(0) {
             return false;
         }
-        let (mut buf, inserts) = client.out.take_front(sendable, conn.take_spare());
+        let (mut buf, mut inserts) = client.out.take_front(sendable, conn.take_spare());
         if let Some(len) = sendable {
             self.membership.shift_output(key, Some(len));
         }
@@ -138,7 +138,7 @@ impl Context<'_> {
         client.traffic.backed_up_bytes = 0;
         if client.flags.any(ClientFlags::SESSION) {
             let executed = client.traffic.received_bytes.saturating_sub(conn.input_len() as u64);
-            client.frame(&mut buf, (!conn.is_in_batch()).then_some(executed), sendable.is_none());
+            client.frame((&mut buf, &mut inserts), (!conn.is_in_batch()).then_some(executed), sendable.is_none());
         }
         // The stream follows an answer to a replica, so the end of that send is waited for.
         let quiet = conn.peer == Peer::Client && !conn.awaits_send();
@@ -245,9 +245,18 @@ impl Context<'_> {
     pub fn discard(&mut self, id: ConnId) {
         // Before `DEBUG SLEEP` the peer is to see the close.
         let at_once = self.engine.actions().iter().any(|action| matches!(action, Action::Sleep(_)));
+        if self.is_aborted_relay_link(id) {
+            self.connections.reset_if_unread(id);
+        }
         if let Some(slot) = self.connections.close(id, at_once) {
             self.forget(ClientKey(slot));
         }
+    }
+
+    /// A relay does not read a link while its client is stuck. So it learns only from a reset that the primary has closed that client.
+    fn is_aborted_relay_link(&self, id: ConnId) -> bool {
+        let client = self.key(id).and_then(|key| self.engine.clients().get(key));
+        client.is_some_and(|client| client.is_relay_link() && !client.flags.any(ClientFlags::CLOSE_AFTER_REPLY))
     }
 
     /// Removes a client that no longer has a connection.

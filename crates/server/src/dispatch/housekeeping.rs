@@ -218,6 +218,7 @@ pub fn each_second(cx: &mut Context, defragmenter: &mut Defragmenter) {
         Err(_) => _ = std::env::set_current_dir(cx.engine.config().dir.get()),
     }
     close_idle_clients(cx);
+    super::stuck::close_stuck_clients(cx);
     // A client above its soft limit may be sent nothing more, so no send would notice how long it has been there.
     let over = cx.engine.clients().iter().filter(|(_, client)| client.soft_limit_since_ms.is_some());
     for id in over.filter_map(|(key, _)| cx.conn_of(key)).collect::<Vec<_>>() {

@@ -1,10 +1,10 @@
 //! What clients may leave unrun and unread: the limits of their buffers. Replicas have a rule of their own, in the `repl` crate.
 
 use super::context::Context;
-use crate::io::{Conn, Peer};
+use crate::io::{Conn, Peer, UNAUTHENTICATED_INPUT_BYTES, Wait};
 use crate::os::log::log;
 use engine::clients::tracking::{Interest, Mode};
-use engine::clients::{Class, Client, ClientFlags, OUTPUT_LIMIT_BYTES_MIN};
+use engine::clients::{Class, Client, ClientFlags, ClientKey, OUTPUT_LIMIT_BYTES_MIN};
 use engine::engine::Engine;
 use net::ConnId;
 
@@ -12,11 +12,33 @@ use net::ConnId;
 const OUTPUT_PAUSE_BYTES: usize = 1 << 20;
 /// The same where `maxmemory-clients` is set, which may close the client before.
 const OUTPUT_PAUSE_BYTES_LIMITED: usize = 64 << 20;
+/// The same for a client that has not logged in. No client's requests wait below this.
+pub const OUTPUT_PAUSE_BYTES_MIN: usize = OUTPUT_LIMIT_BYTES_MIN;
 
 /// Unsent replies above which a client's further requests wait.
 #[inline]
-pub fn output_pause(engine: &Engine) -> usize {
-    if engine.client_memory().is_limited() { OUTPUT_PAUSE_BYTES_LIMITED } else { OUTPUT_PAUSE_BYTES }
+pub fn output_pause(engine: &Engine, conn: &Conn, is_authenticated: bool) -> usize {
+    if !is_authenticated {
+        OUTPUT_PAUSE_BYTES_MIN
+    } else if conn.ignores_output() {
+        usize::MAX
+    } else if engine.client_memory().is_limited() {
+        OUTPUT_PAUSE_BYTES_LIMITED
+    } else {
+        OUTPUT_PAUSE_BYTES
+    }
+}
+
+/// Closes a client that has not logged in, and keeps sending requests while it leaves its replies unread. Returns whether it did.
+pub fn close_unauthenticated_flood(cx: &mut Context, id: ConnId, wait: Wait) -> bool {
+    let is_flooding = |conn: &Conn| wait == Wait::Output && conn.input_len() > UNAUTHENTICATED_INPUT_BYTES;
+    if !cx.connections.get(id).is_some_and(is_flooding) {
+        return false;
+    }
+    log!(Verbose, "Closing a client that has not logged in and does not read its replies: {}", cx.client_text(id));
+    cx.engine.stats_mut().output_limit_closes += 1;
+    cx.close(id);
+    true
 }
 
 /// Whether a connection's unrun input is above `client-query-buffer-limit`.
@@ -42,12 +64,18 @@ pub fn close_for_output(cx: &mut Context, id: ConnId) {
 /// Closes clients, large ones first, while all together take more memory than they may.
 pub fn evict_clients(cx: &mut Context) {
     while let Some(key) = cx.engine.clients().next_evicted() {
-        log!(Notice, "Evicting client: {}", cx.engine.logged_client_line(key));
-        cx.engine.stats_mut().evicted_clients += 1;
-        match cx.conn_of(key) {
-            Some(id) => cx.discard(id),
-            None => cx.engine.remove_client(key),
-        }
+        evict_client(cx, key);
+    }
+}
+
+/// Closes a client for `maxmemory-clients`.
+#[cold]
+pub fn evict_client(cx: &mut Context, key: ClientKey) {
+    log!(Notice, "Evicting client: {}", cx.engine.logged_client_line(key));
+    cx.engine.stats_mut().evicted_clients += 1;
+    match cx.conn_of(key) {
+        Some(id) => cx.discard(id),
+        None => cx.engine.remove_client(key),
     }
 }
 

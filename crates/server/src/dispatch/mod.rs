@@ -12,9 +12,10 @@ pub mod housekeeping;
 mod limits;
 pub mod membership;
 pub mod sessions;
+pub mod stuck;
 
 pub use context::Context;
-pub use limits::{close_for_input, close_for_output, evict_clients};
+pub use limits::{close_for_input, close_for_output, evict_client, evict_clients};
 pub use membership::Membership;
 
 use crate::io::threads::StartError;
@@ -133,7 +134,11 @@ impl Dispatcher {
             // No request of a closing client will run, so its full output is no reason to read far ahead.
             let is_closing = client.flags.any(ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY);
             let wait = if is_closing && wait == Wait::Output { Wait::Closing } else { wait };
-            cx.connections.keep_input(id, slot, wait, client.authenticated);
+            let is_authenticated = client.authenticated;
+            cx.connections.keep_input(id, slot, wait, is_authenticated);
+            if !is_authenticated && limits::close_unauthenticated_flood(cx, id, wait) {
+                return;
+            }
         } else {
             // What our primary has accepted we accept too, up to the length of a whole request.
             let bulk_bytes_max =
@@ -262,7 +267,6 @@ impl Dispatcher {
         let (batch, part) = (&self.batch, &self.batch.parts[index]);
         let (Some(bytes), Some(conn)) = (connections.bytes(part), connections.get(part.conn)) else { return };
         let (from_primary, has_values) = (conn.peer == Peer::Primary, conn.has_values());
-        let output_pause = if conn.ignores_output() { usize::MAX } else { limits::output_pause(engine) };
         let hashes = &batch.hashes[requests.clone()];
         for (offset, (request, hash)) in batch.requests[requests.clone()].iter().zip(hashes).enumerate() {
             let args = batch.args(bytes, request);
@@ -280,7 +284,8 @@ impl Dispatcher {
             }
             let i = requests.start + offset;
             let (consumed, is_answered) = match flow {
-                Flow::Done if engine.out().len() < output_pause => continue,
+                Flow::Done if engine.out().len() < limits::OUTPUT_PAUSE_BYTES_MIN => continue,
+                Flow::Done if has_room_for_replies(engine, conn) => continue,
                 Flow::Done => (request.next, true),
                 Flow::Blocked => (request.next, false),
                 Flow::Postponed => {
@@ -426,6 +431,21 @@ impl Dispatcher {
     }
 }
 
+/// Whether the running client's next request may run although replies wait. A request may have logged the client in or out.
+#[inline]
+fn has_room_for_replies(engine: &mut Engine, conn: &Conn) -> bool {
+    let is_authenticated = engine.client().authenticated;
+    engine.out().len() < limits::output_pause(engine, conn, is_authenticated)
+}
+
+/// Whether a connection's requests have to wait until its client has read some replies.
+#[cold]
+fn has_full_output(cx: &Context, id: ConnId) -> bool {
+    let Some(conn) = cx.connections.get(id) else { return false };
+    let Some(client) = key_of(conn).and_then(|key| cx.engine.clients().get(key)) else { return false };
+    client.out.len() >= limits::output_pause(cx.engine, conn, client.authenticated)
+}
+
 /// Whether a client has replies that the kernel has not taken yet.
 fn is_owed_replies(cx: &Context, id: ConnId) -> bool {
     let Some(conn) = cx.connections.get(id).filter(|conn| conn.peer == Peer::Client) else { return false };
@@ -438,12 +458,7 @@ fn is_owed_replies(cx: &Context, id: ConnId) -> bool {
 fn end_part(cx: &mut Context, part: &Part) {
     let now_ms = cx.engine.steady_ms();
     let id = part.conn;
-    let is_output_full = part.is_cut()
-        && cx.wait(id).is_none()
-        && cx
-            .key(id)
-            .and_then(|key| cx.engine.clients().get(key))
-            .is_some_and(|c| c.out.len() >= limits::output_pause(cx.engine));
+    let is_output_full = part.is_cut() && cx.wait(id).is_none() && has_full_output(cx, id);
     let Some(conn) = cx.connections.retain_unparsed(part, is_output_full) else { return };
     let (Some(key), is_over_limit) = (key_of(conn), limits::exceeds_input_limit(cx.engine, conn)) else { return };
     let has_script = part.is_cut() && cx.engine.client_of_script() == Some(key);

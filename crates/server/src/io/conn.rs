@@ -130,6 +130,11 @@ impl Conn {
         self.sending.is_some()
     }
 
+    /// The length of that buffer, or 0.
+    pub fn sending_len(&self) -> usize {
+        self.sending.unwrap_or(0)
+    }
+
     /// Whether its requests wait for its output to drain.
     #[inline]
     pub fn is_output_full(&self) -> bool {

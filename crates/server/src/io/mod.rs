@@ -33,6 +33,8 @@ const INPUT_PAUSE_BYTES: usize = 1 << 20;
 /// Input above which the requests of a client whose output is full no longer wait. Many clients send a whole pipeline before they read the
 /// first reply; they must not wait for us while we wait for them.
 const INPUT_HELD_BYTES: usize = 256 << 20;
+/// The input that may wait for a connection that has not logged in. It holds the longest request that such a connection may send.
+pub const UNAUTHENTICATED_INPUT_BYTES: usize = 256 << 10;
 /// A send buffer up to this size is kept for the next send.
 const SPARE_BYTES: usize = 16 << 10;
 
@@ -51,6 +53,15 @@ pub enum Departure {
     Node(ConnId, Option<io::Error>),
     /// The same for either connection of a relayed session.
     Relay(ConnId, Option<io::Error>),
+}
+
+/// How a peer has ended a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PeerEnd {
+    /// In order, after all its bytes.
+    Closed,
+    /// Some of its bytes may be missing.
+    Reset,
 }
 
 /// All connections, with their buffers.
@@ -234,6 +245,28 @@ impl Connections {
         conn.client
     }
 
+    /// Makes the close of a connection reset it, if the peer has not taken all output. An orderly end would wait behind that output.
+    pub fn reset_if_unread(&self, id: ConnId) {
+        let is_sending = self.table.get(id).is_some_and(Conn::is_sending);
+        if let Some(fd) = self.net.fd(id).filter(|fd| is_sending || net::queued_bytes(fd) > 0) {
+            // A peer that is gone already needs nothing.
+            let _ = rustix::net::sockopt::set_socket_linger(fd, Some(Duration::ZERO));
+        }
+    }
+
+    /// How the peer has ended a connection, if it has. A connection that is not being read reports no end by itself.
+    pub fn peer_end(&self, id: ConnId) -> Option<PeerEnd> {
+        use rustix::event::{PollFd, PollFlags, Timespec, poll};
+        let mut polled = [PollFd::from_borrowed_fd(self.net.fd(id)?, PollFlags::RDHUP)];
+        poll(&mut polled, Some(&Timespec::default())).ok()?;
+        let events = polled[0].revents();
+        if events.contains(PollFlags::ERR) {
+            Some(PeerEnd::Reset)
+        } else {
+            events.intersects(PollFlags::RDHUP | PollFlags::HUP).then_some(PeerEnd::Closed)
+        }
+    }
+
     /// The connection is to be closed when its output has been sent. Its unread input is dropped.
     pub fn close_when_sent(&mut self, id: ConnId) {
         if let Some(conn) = self.table.get_mut(id) {
@@ -294,20 +327,20 @@ impl Connections {
         self.resumed.contains(&id)
     }
 
-    /// Keeps the input of a connection that waits, and stops reading it when there is too much. A trusted blocked client is read for longer:
+    /// Keeps the input of a connection that waits, and stops reading it when there is too much. A blocked client is read for longer:
     /// only a socket that is read shows that its peer has gone, and what the client is served with would be lost.
-    pub fn keep_input(&mut self, id: ConnId, slot: Option<DataSlot>, wait: Wait, is_trusted: bool) {
+    pub fn keep_input(&mut self, id: ConnId, slot: Option<DataSlot>, wait: Wait, is_authenticated: bool) {
         let Some(conn) = self.table.get_mut(id) else { return };
         if let Some(slot) = slot {
             conn.input.extend_from_slice(self.net.data(slot));
         }
         let input_max = match wait {
-            Wait::Output => INPUT_HELD_BYTES,
-            Wait::Blocked | Wait::Script if is_trusted => INPUT_HELD_BYTES,
-            Wait::Blocked | Wait::Script | Wait::Turn | Wait::Pause | Wait::Closing => INPUT_PAUSE_BYTES,
+            _ if !is_authenticated => UNAUTHENTICATED_INPUT_BYTES,
+            Wait::Output | Wait::Blocked | Wait::Script => INPUT_HELD_BYTES,
+            Wait::Turn | Wait::Pause | Wait::Closing => INPUT_PAUSE_BYTES,
         };
         if conn.input_len() <= input_max {
-        } else if wait == Wait::Output {
+        } else if wait == Wait::Output && is_authenticated {
             conn.backlog = Backlog::Ignored;
             self.resume(id);
         } else if !std::mem::replace(&mut conn.is_paused, true) {
@@ -460,7 +493,11 @@ impl Connections {
 
     /// Whether the peer has taken some of a long reply since the last call.
     pub fn is_reading(&mut self, id: ConnId) -> bool {
-        let left = self.net.unsent(id);
+        let mut left = self.net.unsent(id);
+        if left > 0 {
+            // The kernel takes more only when a third of its buffer is free, so its queue shows a slow reader sooner.
+            left += self.net.fd(id).map_or(0, net::queued_bytes);
+        }
         let before = self.table.get_mut(id).map(|conn| std::mem::replace(&mut conn.unsent_bytes, left));
         left > 0 && before != Some(left)
     }

@@ -33,7 +33,7 @@ impl Figures {
     /// Collects the figures.
     pub fn of(services: &Services, e: &Engine, process: &Process, census: &Census) -> Self {
         let used = keyspace::memory::used_memory() as u64;
-        let [clients, mut replicas] = [census.other_bytes, census.replica_bytes];
+        let [clients, mut replicas] = [census.other_bytes + services.relay.memory_bytes(), census.replica_bytes];
         let beyond = services.membership.log_beyond_backlog(e);
         if census.replicas > 0 {
             replicas += beyond;

@@ -4,6 +4,7 @@
 //! them, because tools split that line.
 
 use crate::clients::pause::Holder;
+use crate::clients::relayed::Relayed;
 use crate::clients::tracking::{Interest, Mode};
 use crate::clients::{Class, Client, ClientFlags, ClientKey};
 use crate::commands::options::{int, is};
@@ -214,10 +215,22 @@ impl Filter<'_> {
     fn fits(&self, client: &Client, now_ms: i64) -> bool {
         self.id.is_none_or(|id| client.id == id)
             && self.class.is_none_or(|class| client.class() == class)
-            && self.addr.is_none_or(|addr| client.addr.as_bytes() == addr)
-            && self.laddr.is_none_or(|laddr| client.laddr.as_bytes() == laddr)
             && self.user.is_none_or(|user| client.user == user && !client.flags.any(ClientFlags::PRIMARY))
-            && self.min_age_s.is_none_or(|age| (now_ms - client.created_ms) / 1000 >= age)
+            && self.fits_connection(&client.addr, &client.laddr, now_ms - client.created_ms)
+    }
+
+    /// Only the primary knows the ID, the user and the subscriptions of a relayed client.
+    fn fits_relayed(&self, client: &Relayed, now_ms: i64) -> bool {
+        self.id.is_none()
+            && self.user.is_none()
+            && self.class.is_none_or(|class| class == Class::Normal)
+            && self.fits_connection(&client.addr, &client.laddr, now_ms - client.created_ms)
+    }
+
+    fn fits_connection(&self, addr: &str, laddr: &str, age_ms: i64) -> bool {
+        self.addr.is_none_or(|wanted| addr.as_bytes() == wanted)
+            && self.laddr.is_none_or(|wanted| laddr.as_bytes() == wanted)
+            && self.min_age_s.is_none_or(|age| age_ms / 1000 >= age)
     }
 }
 
@@ -271,10 +284,12 @@ fn kill(e: &mut Engine, a: &Args) -> Result {
         // The one who asks still gets the answer.
         if key == me { e.clients.close_after_reply(key) } else { e.close(key) }
     }
-    match (old_form, chosen.is_empty()) {
+    let relayed = e.clients.sessions.relayed.kill(|client| !spares_sessions && filter.fits_relayed(client, now_ms));
+    let killed = chosen.len() + relayed;
+    match (old_form, killed == 0) {
         (true, true) => return Err(Error::fixed("ERR No such client")),
         (true, false) => e.out.ok(),
-        (false, _) => e.out.int(chosen.len() as i64),
+        (false, _) => e.out.int(killed as i64),
     }
     Ok(())
 }

@@ -45,6 +45,8 @@ pub struct Links {
     closing: Vec<ConnId>,
     /// Pub/Sub packets that a full outbox has refused.
     pub dropped_messages: u64,
+    /// The result of [`Links::measure`], unless a buffer has changed since.
+    measured: Option<usize>,
 }
 
 impl Links {
@@ -116,6 +118,7 @@ impl Links {
     /// If the link's input is not made of packets.
     pub fn receive(&mut self, id: LinkId, bytes: &[u8], mut take: impl FnMut(&[u8])) -> Result<(), wire::FrameError> {
         let Some(Link { input, .. }) = self.all.get_mut(&id) else { return Ok(()) };
+        self.measured = None;
         input.extend_from_slice(bytes);
         let mut at = 0;
         while let Some(packet) = wire::frame(&input[at..])?.and_then(|len| input[at..].get(..len)) {
@@ -136,6 +139,9 @@ impl Links {
 
     /// Closes, connects and sends. Returns the events of the links that have ended by that.
     pub fn flush(&mut self, cx: &mut Context) -> Vec<Event<'static>> {
+        if self.has_orders() {
+            self.measured = None;
+        }
         self.closing.drain(..).for_each(|conn| cx.discard(conn));
         let (limit, mut ended) = (cx.engine.config().cluster_link_sendbuf_limit.get() as usize, Vec::new());
         for id in std::mem::take(&mut self.touched) {
@@ -174,6 +180,20 @@ impl Links {
     /// The bytes of a link's unfinished packet.
     pub fn input_bytes(&self, id: LinkId) -> usize {
         self.all.get(&id).map_or(0, |link| link.input.len())
+    }
+
+    /// The memory of a link's input buffer, in bytes.
+    pub fn input_capacity(&self, id: LinkId) -> usize {
+        self.all.get(&id).map_or(0, |link| link.input.capacity())
+    }
+
+    /// The memory of the buffers that peers can fill, in bytes. Each buffer has a bound, so `maxmemory` evicts no key for them.
+    pub fn measure(&mut self) -> usize {
+        *self.measured.get_or_insert_with(|| {
+            let own = self.all.values().map(|link| link.input.capacity() + link.outbox.own_memory() + link.sending);
+            let shared = self.all.values().map(|link| link.outbox.shared_memory()).max();
+            own.sum::<usize>() + shared.unwrap_or(0)
+        })
     }
 
     /// The bytes that wait to be sent on a link.

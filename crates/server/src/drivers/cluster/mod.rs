@@ -42,6 +42,8 @@ use std::path::Path;
 const SPARE_LINKS: usize = 1024;
 /// The most of a packet that is kept for a stranger. It has only to introduce itself, and this holds gossip about 2,000 nodes.
 const STRANGER_INPUT_BYTES_MAX: usize = 256 << 10;
+/// The most that a stranger may leave unread. It gets one answer for each packet, and nothing else.
+const STRANGER_OUTPUT_BYTES_MAX: usize = 256 << 10;
 
 /// What the driver's threads report.
 pub enum Report {
@@ -152,9 +154,10 @@ impl Driver {
         self.sharing.standing()
     }
 
-    /// The memory of the writes that wait for the targets of slot migrations, in bytes.
-    pub fn export_bytes(&self) -> usize {
-        self.moves.queued_bytes()
+    /// The memory that `maxmemory` does not count, in bytes: the buffers of the bus, and the writes that wait for the targets of slot
+    /// migrations.
+    pub fn exempt_bytes(&mut self) -> usize {
+        self.moves.queued_bytes() + self.links.measure()
     }
 
     /// Milliseconds from `steady_ms` until the driver needs a round. With `is_timed` false the core's timers do not count.
@@ -312,7 +315,7 @@ impl Driver {
     pub fn received(&mut self, cx: &mut Context, conn: ConnId, slot: DataSlot) {
         clustered::report_data(&mut self.host(cx.engine, cx.membership));
         let Some(link) = self.links.id_of(conn) else { return self.moves.received(cx, conn, slot) };
-        let bytes = cx.connections.net().data(slot);
+        let (bytes, capacity_before) = (cx.connections.net().data(slot), self.links.input_capacity(link));
         clustered::call(&mut self.host(cx.engine, cx.membership), |host, now| {
             let (links, core) = (&mut host.driver.links, host.membership.data_node_mut().cluster_mut());
             let framing = links.receive(link, bytes, |bytes| core.handle(now, Event::Packet { link, bytes }));
@@ -322,8 +325,13 @@ impl Driver {
             if framing.is_err() || (links.input_bytes(link) > STRANGER_INPUT_BYTES_MAX && !core.knows_peer_of(link)) {
                 links.close(link);
                 core.handle(now, Event::Dropped(link, DropReason::BadFrame));
+            } else if links.output_bytes(link) > STRANGER_OUTPUT_BYTES_MAX && !core.knows_peer_of(link) {
+                links.close(link);
+                core.handle(now, Event::Dropped(link, DropReason::BufferLimit));
             }
         });
+        // The commands of this round run before the links are measured again.
+        cx.engine.add_uncounted(self.links.input_capacity(link).saturating_sub(capacity_before));
     }
 
     /// A send on a link has completed.

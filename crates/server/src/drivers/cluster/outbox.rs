@@ -1,6 +1,7 @@
 //! What waits to be sent on one link. Control packets overtake Pub/Sub, and Pub/Sub is bounded, so no publisher makes a node look dead.
 
 use cluster::Class;
+use engine::store::effects::allocated;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -15,11 +16,19 @@ const CONTROL_BYTES_MAX: usize = 16 << 20;
 struct Queue {
     packets: VecDeque<Arc<[u8]>>,
     bytes: usize,
+    /// The memory of the packets, which is much more than `bytes` if they are short.
+    allocated: usize,
+}
+
+/// The memory of a packet with its two reference counts.
+fn memory_of(packet: &[u8]) -> usize {
+    allocated(packet.len() + 2 * size_of::<usize>())
 }
 
 impl Queue {
     fn push(&mut self, packet: Arc<[u8]>) {
         self.bytes += packet.len();
+        self.allocated += memory_of(&packet);
         self.packets.push_back(packet);
     }
 
@@ -27,6 +36,7 @@ impl Queue {
         while buffer.len() < SEND_BYTES {
             let Some(packet) = self.packets.pop_front() else { return self.packets.shrink_to(64) };
             self.bytes -= packet.len();
+            self.allocated -= memory_of(&packet);
             buffer.extend_from_slice(&packet);
         }
     }
@@ -60,6 +70,17 @@ impl Outbox {
     /// The bytes that wait.
     pub fn bytes(&self) -> usize {
         self.control.bytes + self.pubsub.bytes
+    }
+
+    /// The memory that is this link's alone, in bytes.
+    pub fn own_memory(&self) -> usize {
+        let slots = self.control.packets.capacity() + self.pubsub.packets.capacity();
+        self.control.allocated + slots * size_of::<Arc<[u8]>>()
+    }
+
+    /// The memory of the Pub/Sub packets, which the links share, in bytes.
+    pub fn shared_memory(&self) -> usize {
+        self.pubsub.allocated
     }
 
     /// Whether the link must be closed, where `unsent` bytes of the last send are left too. A `limit` of 0 is none.

@@ -7,21 +7,26 @@
 //! ```
 
 mod data;
+mod limits;
 mod names;
+mod outflow;
 
 pub use names::Resolved;
 
-use crate::dispatch::{Context, Membership, sessions};
-use crate::io::{Conn, Peer};
+use crate::dispatch::{self, Context, Membership, sessions};
+use crate::io::{Conn, Connections, Peer, PeerEnd};
 use crate::listening::is_local;
 use crate::os::log::log;
 use crate::os::worker::LoopHandle;
 use data::ReplicaData;
+use engine::clients::relayed::Relayed;
 use engine::clients::sessions::Leaving;
 use engine::clients::{ClientFlags, ClientKey};
+use limits::{Breach, Stalled};
 use names::Names;
 use net::{ConnId, DataSlot, SendFlags};
 use options::values::PrimaryPortReads;
+use outflow::Outflow;
 use relay::{Action, Arrival, Event, HostPort, Place, QUESTIONS, SessionId, SessionToken, Settings, View};
 use repl::ReplicationId;
 use std::collections::VecDeque;
@@ -31,6 +36,8 @@ use std::os::fd::AsRawFd;
 
 /// How long another relay has to read its session's report, milliseconds. Closing first could reset the connection and lose the report.
 const LINGER_MS: i64 = 10_000;
+/// How often the memory of the sessions is measured, milliseconds.
+const MEASURE_EVERY_MS: i64 = 100;
 /// Nobody waits for the end of a send, unless more is to follow.
 const QUIETLY: SendFlags = SendFlags { quiet: true, more: false };
 
@@ -49,6 +56,23 @@ struct Sockets {
     client: ConnId,
     is_encrypted: bool,
     link: Link,
+    outflow: Outflow,
+    /// When the client was last seen to make progress, or to have nothing to read.
+    progress_ms: i64,
+}
+
+impl Sockets {
+    fn is_sending(&self, connections: &Connections) -> bool {
+        connections.get(self.client).is_some_and(Conn::is_sending)
+    }
+
+    /// The memory of the buffers that the core does not have, in bytes.
+    fn memory_bytes(&self, connections: &Connections) -> usize {
+        let spare = connections.get(self.client).map_or(0, Conn::spare_capacity);
+        let link = if let Link::Open { conn, .. } = self.link { connections.get(conn) } else { None };
+        let of_link = link.map_or(0, |link| link.spare_capacity() + link.sending_len());
+        self.outflow.memory_bytes(self.is_sending(connections)) + spare + of_link
+    }
 }
 
 /// What the relay's view is made of, in a form that is cheap to compare: whether the server serves, its attempt to follow a primary,
@@ -75,6 +99,9 @@ pub struct Relay {
     sight: Option<Sight>,
     /// The links of other relays that have got their report, and when they are closed.
     reported: VecDeque<(ConnId, i64)>,
+    /// The memory of all sessions in bytes, and when it is measured again.
+    memory_bytes: usize,
+    next_measure_ms: i64,
 }
 
 impl Relay {
@@ -89,6 +116,8 @@ impl Relay {
             owners: Vec::new(),
             sight: None,
             reported: VecDeque::new(),
+            memory_bytes: 0,
+            next_measure_ms: 0,
         }
     }
 
@@ -96,6 +125,12 @@ impl Relay {
     #[inline]
     pub fn core(&self) -> &relay::Relay {
         &self.core
+    }
+
+    /// The memory of the sessions' buffers in bytes, as last measured. Each buffer has a bound, so `maxmemory` evicts no key for them.
+    #[inline]
+    pub fn memory_bytes(&self) -> usize {
+        self.memory_bytes
     }
 
     /// When the next round is due.
@@ -123,6 +158,9 @@ impl Relay {
 
     #[inline(never)]
     fn advance(&mut self, cx: &mut Context) {
+        while let Some(id) = cx.engine.sessions_mut().relayed.next_killed() {
+            self.close(cx, id);
+        }
         let (now_ms, member) = (cx.engine.steady_ms(), &*cx.membership);
         let serves = cx.membership.serving_history().is_some();
         let (is_linked, history, group) = (member.is_linked(), member.history().id, cx.membership.group());
@@ -138,6 +176,7 @@ impl Relay {
             };
             self.configure(cx);
             self.core.see(now_ms, view);
+            self.next_measure_ms = now_ms;
         } else if self.core.wake_ms().is_some_and(|at_ms| now_ms >= at_ms) {
             self.core.tick(now_ms);
         }
@@ -156,12 +195,18 @@ impl Relay {
                 self.take_over(cx, key, conn, leaving);
             }
         }
+        if now_ms >= self.next_measure_ms {
+            self.next_measure_ms = now_ms + MEASURE_EVERY_MS;
+            self.memory_bytes = self.session_ids().map(|id| self.memory_of(cx.connections, id)).sum();
+        }
     }
 
-    /// Follows the options, and closes the links that other relays have left open.
+    /// Follows the options, applies the limits of clients, and closes the links that other relays have left open.
     pub fn each_second(&mut self, cx: &mut Context) {
         if !self.core.is_empty() {
             self.configure(cx);
+            self.close_stalled(cx);
+            self.evict_sessions(cx);
         }
         while let Some((conn, _)) = self.reported.front().copied().filter(|(_, at_ms)| cx.engine.steady_ms() >= *at_ms)
         {
@@ -184,6 +229,96 @@ impl Relay {
         self.core.note_user_removals(cx.engine.user_removals());
     }
 
+    // The limits of clients.
+
+    fn session_ids(&self) -> impl Iterator<Item = SessionId> {
+        (0..self.sessions.len()).filter(|id| self.core.has(*id))
+    }
+
+    fn sockets(&self, id: SessionId) -> &Sockets {
+        self.sessions[id].as_ref().expect("a session has its sockets")
+    }
+
+    fn memory_of(&self, connections: &Connections, id: SessionId) -> usize {
+        self.core.usage(id).memory_bytes + self.sockets(id).memory_bytes(connections)
+    }
+
+    fn close_stalled(&mut self, cx: &mut Context) {
+        for id in 0..self.sessions.len() {
+            let stalled = if self.core.has(id) { self.check_progress(cx, id) } else { None };
+            if let Some(breach) = stalled.and_then(|stalled| stalled.breach(cx.engine.config())) {
+                self.close_for(cx, id, breach);
+            }
+        }
+    }
+
+    /// Describes a session if its client has sent no first request, or has read nothing since the last check.
+    fn check_progress(&mut self, cx: &mut Context, id: SessionId) -> Option<Stalled> {
+        let (now_ms, usage, memory_bytes) =
+            (cx.engine.steady_ms(), self.core.usage(id), self.memory_of(cx.connections, id));
+        let sockets = self.sessions[id].as_mut().expect("a session has its sockets");
+        let is_sending = sockets.is_sending(cx.connections);
+        let has_stalled = is_sending && !sockets.outflow.has_advanced(cx.connections, sockets.client);
+        if !has_stalled && !usage.is_fresh {
+            sockets.progress_ms = now_ms;
+            return None;
+        }
+        let link_end = match sockets.link {
+            Link::Open { conn, .. } => cx.connections.peer_end(conn),
+            Link::None | Link::Resolving(_) | Link::Connecting(..) => {
+                self.core.is_closing(id).then_some(PeerEnd::Closed)
+            }
+        };
+        let output_bytes = usage.reply_bytes + sockets.outflow.bytes(is_sending);
+        Some(Stalled { for_ms: now_ms - sockets.progress_ms, usage, output_bytes, memory_bytes, link_end })
+    }
+
+    /// Closes the largest of the sessions and the engine's clients, while together they take more than `maxmemory-clients`.
+    fn evict_sessions(&mut self, cx: &mut Context) {
+        let Some(limit) = cx.engine.client_memory().limit else { return };
+        let size_of = |id| {
+            let sockets = self.sockets(id);
+            self.memory_of(cx.connections, id) + sockets.outflow.shared_bytes(sockets.is_sending(cx.connections))
+        };
+        let mut sessions: Vec<(usize, SessionId)> = self.session_ids().map(|id| (size_of(id), id)).collect();
+        let mut total: usize = sessions.iter().map(|(bytes, _)| bytes).sum();
+        sessions.retain(|(_, id)| !self.core.usage(*id).is_protected);
+        sessions.sort_unstable();
+        while total + cx.engine.client_memory().total() >= limit {
+            let client = cx.engine.clients().largest_evictable();
+            let client_bytes = client.map_or(0, |key| cx.engine.clients()[key].counted_bytes);
+            match (sessions.pop_if(|(bytes, _)| *bytes > client_bytes), client) {
+                (Some((bytes, id)), _) => {
+                    total -= bytes;
+                    self.close_for(cx, id, Breach::MaxMemoryClients);
+                }
+                (None, Some(key)) => dispatch::evict_client(cx, key),
+                (None, None) => return,
+            }
+        }
+    }
+
+    fn close_for(&mut self, cx: &mut Context, id: SessionId, breach: Breach) {
+        if !self.core.has(id) {
+            return;
+        }
+        let address = cx.connections.addresses(self.sockets(id).client).0;
+        match breach {
+            Breach::OutputLimit => {
+                log!(Warning, "primary-port closes {address}: {breach}");
+                cx.engine.stats_mut().output_limit_closes += 1;
+            }
+            Breach::MaxMemory | Breach::MaxMemoryClients => {
+                log!(Notice, "primary-port closes {address}: {breach}");
+                cx.engine.stats_mut().evicted_clients += 1;
+            }
+            Breach::Timeout | Breach::NotLoggedIn | Breach::ClosedByPrimary => {
+                log!(Verbose, "primary-port closes {address}: {breach}");
+            }
+        }
+        self.close(cx, id);
+    }
+
     // Between the engine and the relay.
 
     fn take_over(&mut self, cx: &mut Context, key: ClientKey, conn: ConnId, leaving: Leaving) {
@@ -192,20 +327,23 @@ impl Relay {
         if let Some(mut framer) = framer {
             let Some(socket) = cx.connections.get_mut(conn) else { return };
             framer.note_executed(client.traffic.received_bytes - socket.input_len() as u64);
-            framer.finish(&mut client.out.buf, &token.state, token.written, &replay);
+            framer.finish(&mut client.out, &token.state, token.written, &replay);
             socket.old_output = client.out.buf.len();
             client.flags.set(ClientFlags::CLOSE_AFTER_REPLY, true);
             self.reported.push_back((conn, now_ms + LINGER_MS));
             return cx.connections.touch(conn);
         }
-        let (address, replies) = (client.addr.clone(), client.out.take_flat());
+        let (address, (outflow, replies)) = (client.addr.clone(), Outflow::take_over(client));
         let (id, is_encrypted) = (conn.index(), client.flags.any(ClientFlags::TLS));
+        let relayed = Relayed { addr: address.clone(), laddr: client.laddr.clone(), created_ms: client.created_ms };
+        cx.engine.sessions_mut().relayed.add(id, relayed);
         replay.extend_from_slice(&cx.connections.detach_client(conn, Peer::Relayed));
         cx.forget(key);
         if self.sessions.len() <= id {
             self.sessions.resize_with(id + 1, || None);
         }
-        self.sessions[id] = Some(Sockets { client: conn, is_encrypted, link: Link::None });
+        self.sessions[id] =
+            Some(Sockets { client: conn, is_encrypted, link: Link::None, outflow, progress_ms: now_ms });
         self.configure(cx);
         let arrival = Arrival { is_local: is_local(&address), address, origin, token, requests: replay, replies };
         self.core.add(now_ms, id, arrival);
@@ -215,15 +353,22 @@ impl Relay {
 
     fn run_here(&mut self, cx: &mut Context, id: SessionId, address: String, token: &SessionToken, io: [Vec<u8>; 2]) {
         let ([requests, replies], Some(sockets)) = (io, self.sessions[id].take()) else { return };
-        let (conn, engine) = (sockets.client, &mut *cx.engine);
+        let (conn, is_sending) = (sockets.client, sockets.is_sending(cx.connections));
+        if self.forget(cx, id).is_none() {
+            // `CLIENT KILL` has chosen it in this round.
+            return cx.discard(conn);
+        }
+        let engine = &mut *cx.engine;
         let fd = cx.connections.net().fd(conn).map_or(-1, |fd| fd.as_raw_fd());
         let key = engine.add_client(address, cx.connections.addresses(conn).1, fd);
         engine.clients_mut()[key].flags.set(ClientFlags::TLS, sockets.is_encrypted);
+        let client = &mut engine.clients_mut()[key];
+        sockets.outflow.hand_back(client, replies, is_sending);
         if let Some(socket) = cx.connections.get_mut(conn) {
-            (socket.peer, socket.old_output) = (Peer::Client, replies.len());
+            (socket.peer, socket.old_output) = (Peer::Client, client.out.buf.len());
         }
-        engine.clients_mut()[key].out.buf = replies;
-        engine.clients_mut()[key].takes_shared = true;
+        client.takes_shared = true;
+        (client.traffic.query_bytes, client.traffic.query_capacity) = (requests.len(), requests.capacity());
         cx.connections.attach_client(conn, key.0, requests);
         cx.connections.set_reading(conn, true);
         cx.connections.touch(conn);
@@ -231,6 +376,7 @@ impl Relay {
         // This server has checked the certificate itself.
         let resumed = sessions::resume(engine, cx.membership, token, true);
         engine.end();
+        engine.count_client_memory(key);
         if let Err(unfit) = resumed {
             log!(Verbose, "primary-port closes {}: {unfit}", engine.clients()[key].addr);
             engine.clients_mut().close_after_reply(key);
@@ -238,6 +384,15 @@ impl Relay {
             // The relay's view is that of the last round's end.
             engine.move_sessions(cx.membership.history().id.as_str());
         }
+    }
+
+    /// A session has left the core. Returns what the engine knew of it, unless `CLIENT KILL` has chosen it.
+    fn forget(&mut self, cx: &mut Context, id: SessionId) -> Option<Relayed> {
+        if !self.core.has_sessions() {
+            // No further round may measure it.
+            self.memory_bytes = 0;
+        }
+        cx.engine.sessions_mut().relayed.remove(id)
     }
 
     // What happens on the sockets.
@@ -396,6 +551,7 @@ impl Relay {
             cx.discard(sockets.client);
         }
         self.core.handle(cx.engine.steady_ms(), id, Event::ClientGone);
+        self.forget(cx, id);
         self.run(cx);
     }
 
@@ -420,13 +576,16 @@ impl Relay {
         let Some(sockets) = self.sessions[id].as_mut().filter(|_| core.has(id)) else { return };
         core.sort_requests(cx.engine.steady_ms(), id, &ReplicaData { engine: cx.engine, membership: cx.membership });
         let client = sockets.client;
+        if sockets.outflow.has_backlog() && !sockets.is_sending(connections) {
+            sockets.outflow.send_backlog(connections, client);
+        }
         if core.has_replies(id)
             && let Some(conn) = connections.get_mut(client).filter(|conn| !conn.is_sending())
         {
             let replies = core.take_replies(id, conn.take_spare());
-            connections.send(client, replies, QUIETLY);
+            sockets.outflow.send(connections, client, replies);
         }
-        let mut awaits_send = core.has_replies(id);
+        let mut awaits_send = core.has_replies(id) || sockets.outflow.has_backlog();
         if core.is_closing(id) {
             if !awaits_send && !connections.get(client).is_some_and(Conn::is_sending) {
                 return self.close(cx, id);

@@ -1,0 +1,78 @@
+//! The deadline for clients that hold buffers and make no progress. It applies whatever `timeout` is, to two kinds of client:
+//!
+//! - those that have not logged in, or not finished their TLS handshake;
+//! - the largest ones, while the buffers of stalled clients take more than `maxmemory` pays for with keys.
+
+use super::context::Context;
+use crate::io::Wait;
+use crate::os::log::log;
+use engine::clients::{Client, ClientFlags, ClientKey};
+use net::{ConnId, HandshakeTurn};
+use std::cmp::Reverse;
+
+/// A client is stuck when it has neither sent nor read anything for this long, milliseconds.
+pub const STUCK_MS: i64 = 10_000;
+
+/// Called once a second.
+pub fn close_stuck_clients(cx: &mut Context) {
+    close_unauthenticated(cx);
+    close_largest(cx);
+}
+
+fn close_unauthenticated(cx: &mut Context) {
+    let mut holders = Vec::new();
+    for (key, client) in cx.engine.clients().iter() {
+        let Some(id) = cx.conn_of(key) else { continue };
+        if !client.authenticated && holds_bytes(client) || cx.connections.net().handshake_turn(id).is_some() {
+            holders.push((key, id));
+        }
+    }
+    for (key, id) in holders {
+        if is_stuck(cx, key, id) {
+            log!(Verbose, "Closing a client that is stuck before its login: {}", cx.client_text(id));
+            cx.engine.close(key);
+        }
+    }
+}
+
+fn holds_bytes(client: &Client) -> bool {
+    client.output_bytes() + client.traffic.argument_bytes + client.traffic.query_bytes > 0
+}
+
+fn close_largest(cx: &mut Context) {
+    let mut excess_bytes = cx.engine.excess_client_bytes();
+    if excess_bytes == 0 {
+        return;
+    }
+    let mut holders: Vec<_> = cx.engine.clients().iter().map(|(key, client)| (key, client.transit.held())).collect();
+    holders.sort_by_key(|(_, bytes)| Reverse(*bytes));
+    for (key, bytes) in holders {
+        if excess_bytes == 0 || bytes == 0 {
+            return;
+        }
+        // Smaller clients do not pay for a large one that may not be closed, or not yet.
+        excess_bytes = excess_bytes.saturating_sub(bytes);
+        let is_protected = cx.engine.clients()[key].flags.any(ClientFlags::NO_EVICT);
+        if !is_protected && cx.conn_of(key).is_some_and(|id| is_stuck(cx, key, id)) {
+            log!(
+                Warning,
+                "Closing a stuck client, because stalled clients hold more than half of maxmemory: {}",
+                cx.engine.logged_client_line(key)
+            );
+            cx.engine.stats_mut().evicted_clients += 1;
+            cx.engine.close(key);
+        }
+    }
+}
+
+/// Notes a client's progress, and returns whether its deadline has passed. The time does not run while the client waits for the server.
+fn is_stuck(cx: &mut Context, key: ClientKey, id: ConnId) -> bool {
+    let now_ms = cx.engine.steady_ms();
+    if cx.wait(id).is_some_and(Wait::is_unanswered) || cx.membership.sendable(key.0).is_some() {
+        return false;
+    }
+    if cx.connections.is_reading(id) || cx.connections.net().handshake_turn(id) == Some(HandshakeTurn::Ours) {
+        cx.engine.clients_mut()[key].active_ms = now_ms;
+    }
+    now_ms - cx.engine.clients()[key].active_ms >= STUCK_MS
+}

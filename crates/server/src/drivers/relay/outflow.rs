@@ -1,0 +1,107 @@
+//! The replies that have left the relay's core for one client, and whether the client takes them.
+
+use super::QUIETLY;
+use crate::io::Connections;
+use engine::clients::Client;
+use net::ConnId;
+use resp::Out;
+
+/// The buffer that the socket has.
+#[derive(Clone, Copy, Debug, Default)]
+struct Sending {
+    bytes: usize,
+    /// How many of these are strings that are shared with the data.
+    shared_bytes: usize,
+    /// The capacity of the buffer that holds the others.
+    capacity: usize,
+}
+
+/// The way from the relay to one client.
+#[derive(Debug)]
+pub struct Outflow {
+    /// The replies that the session brought from the engine, if they have long values. A copy of those could take any amount of memory.
+    backlog: Option<Box<Out>>,
+    /// The last send. It is over unless the connection is still sending.
+    sending: Sending,
+    /// A send has begun since [`Outflow::has_advanced`] was last called.
+    has_sent: bool,
+}
+
+impl Outflow {
+    /// Takes over what the engine was sending to a client. Returns the replies that the core can take, which follow.
+    pub fn take_over(client: &mut Client) -> (Self, Vec<u8>) {
+        let traffic = &client.traffic;
+        let sending = Sending {
+            bytes: traffic.sending_bytes,
+            shared_bytes: traffic.sending_shared_bytes,
+            capacity: traffic.sending_capacity,
+        };
+        let backlog = (client.out.shared_len() > 0).then(|| Box::new(std::mem::take(&mut client.out)));
+        (Self { backlog, sending, has_sent: true }, client.out.take_flat())
+    }
+
+    /// Gives all output back to the engine. `replies` are those that the core still had.
+    pub fn hand_back(self, client: &mut Client, replies: Vec<u8>, is_sending: bool) {
+        if let Some(backlog) = self.backlog {
+            client.out.append(*backlog);
+            client.out.raw(&replies);
+        } else {
+            client.out.buf = replies;
+        }
+        if is_sending {
+            let traffic = &mut client.traffic;
+            traffic.sending_bytes = self.sending.bytes;
+            traffic.sending_shared_bytes = self.sending.shared_bytes;
+            traffic.sending_capacity = self.sending.capacity;
+        }
+    }
+
+    /// Whether replies wait that come before those of the core.
+    #[inline]
+    pub fn has_backlog(&self) -> bool {
+        self.backlog.is_some()
+    }
+
+    /// Sends those replies. No send may be under way.
+    #[cold]
+    pub fn send_backlog(&mut self, connections: &mut Connections, client: ConnId) {
+        let Some(mut backlog) = self.backlog.take() else { return };
+        let (buf, inserts) = backlog.take_front(None, Vec::new());
+        let shared_bytes = inserts.len();
+        self.sending = Sending { bytes: buf.len() + shared_bytes, shared_bytes, capacity: buf.capacity() };
+        self.has_sent = true;
+        connections.send(client, inserts.interleave(buf), QUIETLY);
+    }
+
+    /// Sends replies of the core. No send may be under way.
+    #[inline]
+    pub fn send(&mut self, connections: &mut Connections, client: ConnId, replies: Vec<u8>) {
+        debug_assert!(self.backlog.is_none(), "replies keep their order");
+        self.sending = Sending { bytes: replies.len(), shared_bytes: 0, capacity: replies.capacity() };
+        self.has_sent = true;
+        connections.send(client, replies, QUIETLY);
+    }
+
+    /// Whether the client has taken some output since the last call.
+    pub fn has_advanced(&mut self, connections: &mut Connections, client: ConnId) -> bool {
+        let is_reading = connections.is_reading(client);
+        std::mem::take(&mut self.has_sent) || is_reading
+    }
+
+    /// The length of the unsent replies.
+    pub fn bytes(&self, is_sending: bool) -> usize {
+        self.backlog.as_ref().map_or(0, |backlog| backlog.len()) + if is_sending { self.sending.bytes } else { 0 }
+    }
+
+    /// The length of the shared strings among them.
+    pub fn shared_bytes(&self, is_sending: bool) -> usize {
+        let waiting = self.backlog.as_ref().map_or(0, |backlog| backlog.shared_len());
+        waiting + if is_sending { self.sending.shared_bytes } else { 0 }
+    }
+
+    /// The memory of their buffers in bytes, without the shared strings.
+    pub fn memory_bytes(&self, is_sending: bool) -> usize {
+        let waiting = self.backlog.as_ref().map_or(0, |backlog| backlog.buf.capacity());
+        waiting + if is_sending { self.sending.capacity } else { 0 }
+    }
+}
