@@ -197,15 +197,8 @@ impl Run {
         }
     }
 
-    /// Rebuilds the second Redis from a rewrite, which has no pending entries whose entries were deleted.
+    /// Rebuilds the second Redis from a rewrite.
     fn compare_rewrite(&mut self) {
-        for key in KEYS {
-            for group in HOSTILE.split('|').chain(["g", "12"]) {
-                self.step(
-                    &["XAUTOCLAIM", key, group, "ann", "9000000000000", "-", "COUNT", "100000"].map(String::from),
-                );
-            }
-        }
         self.replica.run(&["FLUSHALL"]);
         rewritten(&self.ours).iter().for_each(|command| assert_ne!(self.replica.run(command)[0], b'-'));
         self.compare_state();

@@ -17,14 +17,14 @@ impl DataType for &Stream {
         w.stream_begin(meta, self.nodes().len() as u64, self.format())
     }
 
-    /// As in Redis, a consumer's pending entry whose entry was deleted does not survive: `XCLAIM` cannot create one. `XNACK` and
-    /// `XIDMPRECORD` need the entry too, so it is added as a placeholder and deleted at the end.
+    /// `XCLAIM`, `XNACK` and `XIDMPRECORD` need their entry. If it was deleted or trimmed, it is added as a placeholder, and deleted at
+    /// the end.
     fn rewrite(self, key: &[u8], out: &mut dyn Commands) -> Written {
         let tokens = || self.idempotence().into_iter().flat_map(Idempotence::tokens);
-        let released = self.groups().iter().flat_map(|group| group.released()).map(|pending| pending.delivery.id);
+        let pending = self.groups().iter().flat_map(|group| group.pending().iter()).map(|pending| pending.delivery.id);
         let counters = self.counters();
         let is_gone = |id: &StreamId| *id > StreamId::MIN && *id <= counters.last_id && self.log().get(*id).is_none();
-        let placeholders: BTreeSet<_> = released.chain(tokens().map(|(.., id)| id)).filter(is_gone).collect();
+        let placeholders: BTreeSet<_> = pending.chain(tokens().map(|(.., id)| id)).filter(is_gone).collect();
         rewrite_all_but_pending(self, key, &placeholders, out)?;
         for group in self.groups().iter() {
             for Pending { delivery, consumer, .. } in group.pending().iter() {
