@@ -47,6 +47,13 @@ impl Refusal {
         if let Value::Error(error) = &reply { Err(Self::new(command, error)) } else { Ok(reply) }
     }
 
+    /// Whether the user may not run the command at all, or the server has no such command.
+    pub fn denies_command(&self) -> bool {
+        let is_unknown =
+            ["ERR unknown command", "ERR unknown subcommand '"].iter().any(|sign| self.text.starts_with(sign));
+        is_unknown || self.missing_rule().is_some_and(|rule| rule.starts_with('+'))
+    }
+
     /// The ACL rule that the user lacks, if a missing permission is the cause.
     pub fn missing_rule(&self) -> Option<String> {
         let denied = self.text.strip_prefix("NOPERM")?;

@@ -75,3 +75,37 @@ fn a_repeated_replacement_from_the_target_s_own_archive_keeps_its_moment() {
     let narrow = ["--replace", "--keys", "key:*", "--user", "narrow", "--pass", "secret"];
     assert!(archive.restore(server.port, &narrow, "Restored 1000 keys").contains("may not set"));
 }
+
+#[test]
+fn the_mark_of_an_abandoned_restore_chooses_no_moment_and_allows_no_overwriting() {
+    let (source, target, folder) = (ours(&[]), ours(&[]), Folder::new());
+    let archive = Backup { path: folder.file("archive"), folder };
+    populate(&source, 1000, 100);
+    let _archiver =
+        Run::start(&["archive", "run", &uri(source.port), &archive.path, "--spool", &archive.folder.file("spool")]);
+    await_archive(&source);
+    let gate = Gate::before(target.port, 50_000);
+    let interrupted = archive.start(&uri(gate.port), &[]);
+    gate.wait();
+    drop((interrupted, gate));
+    wait_until(PATIENCE, || target.number("connected_clients") == 1);
+    run(&source, &["SET key:1 newer"]);
+    await_archive(&source);
+    run(&target, &["SET key:1 precious"]);
+
+    let marker = texts(&target.call(&["KEYS", "rekindle-restore:*"])).remove(0);
+    let value = target.text(&["GET", &marker]);
+    let (restore, at_ms) = value.rsplit_once(" at ").unwrap();
+    let a_day_ago = format!("{restore} at {}", at_ms.parse::<i64>().unwrap() - 86_400_000);
+    // Release 0.7 wrote no time.
+    for old in [&a_day_ago, restore] {
+        target.ok(&["SET", &marker, old]);
+        for flags in [&[][..], &["--replace"]] {
+            assert!(archive.is_refused(target.port, flags, &format!("delete the key {marker}")).contains("use --to"));
+            assert_eq!(target.text(&["GET", "key:1"]), "precious");
+        }
+    }
+    target.call(&["DEL", &marker]);
+    archive.restore(target.port, &["--replace"], "Restored 1000 keys");
+    assert_eq!(target.text(&["GET", "key:1"]), "newer");
+}

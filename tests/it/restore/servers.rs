@@ -169,6 +169,83 @@ fn nothing_is_deleted_for_data_that_cannot_arrive() {
 }
 
 #[test]
+fn nothing_is_deleted_for_a_restore_that_a_right_or_a_limit_would_stop() {
+    let source = ours(&[]);
+    populate(&source, 3000, 1000);
+    let list = "for i = 1, 1000 do redis.call('RPUSH', 'key:list', string.rep('x', 1000) .. i) end";
+    source.call(&["EVAL", list, "0"]);
+    run(&source, &["EXPIRE key:list 9000", "SETRANGE key:long 2000000 x", "SET odd 1"]);
+    source.call(&["FUNCTION", "LOAD", LIBRARY]);
+    let backup = Backup::of(&source);
+    let (all, some): (&[&str], &[&str]) = (&["--replace"], &["--replace", "--keys", "key:*"]);
+    let cases = [
+        ("CONFIG SET maxmemory 4mb", all, "whose maxmemory leaves"),
+        ("CONFIG SET maxmemory 4mb maxmemory-policy allkeys-lru", some, "whose maxmemory leaves"),
+        ("CONFIG SET proto-max-bulk-len 1mb", all, "proto-max-bulk-len of at least 2000001 bytes"),
+        ("CONFIG SET proto-max-bulk-len 1mb; ACL SETUSER default -config", all, "proto-max-bulk-len or"),
+        ("ACL SETUSER default -rpush", all, "+rpush"),
+        ("ACL SETUSER default -pexpireat", all, "+pexpireat"),
+        ("ACL SETUSER default -unlink", some, "+unlink"),
+        ("ACL SETUSER default -function|restore", all, "+function|restore"),
+        ("ACL SETUSER default -flushall -scan", all, "+scan"),
+        ("ACL SETUSER default resetkeys ~key:* ~odd ~rekindle-*", all, "lacks the permission"),
+        ("ACL SETUSER default resetkeys ~key:[0-9]* ~key:list ~key:precious", some, "refuses the key \"key:long\""),
+        ("ACL SETUSER default resetkeys ~key:[0-9l]*", some, "refuses the key \"key:precious\""),
+    ];
+    for product in crate::support::products() {
+        for (obstacle, flags, part) in cases {
+            let target = Server::start(product, &[]);
+            run(&target, &["SET key:precious 1"]);
+            run(&target, &obstacle.split("; ").collect::<Vec<_>>());
+            backup.is_refused(target.port, flags, part);
+            assert_eq!(keys(&target), ["key:precious"], "{product:?}: {obstacle}");
+        }
+    }
+}
+
+#[test]
+fn a_target_is_replaced_without_flushall_and_within_the_memory_that_its_old_keys_free() {
+    let source = ours(&[]);
+    populate(&source, 3000, 1000);
+    run(&source, &["SETRANGE key:long 2000000 x"]);
+    let backup = Backup::of(&source);
+    for product in crate::support::products() {
+        let hidden = ["--rename-command", "flushall", "", "--rename-command", "config", "", "--maxmemory", "14mb"];
+        let target = Server::start(product, &hidden);
+        for flags in [&["--replace", "--keys", "key:*"][..], &["--replace"]] {
+            populate(&target, 8000, 1000);
+            run(&target, &["SET other 1", "SELECT 3", "SET key:elsewhere 1"]);
+            backup.restore(target.port, flags, "Restored 3001 keys");
+        }
+        assert!(crate::support::data::contents(&target) == crate::support::data::contents(&source), "{product:?}");
+    }
+}
+
+#[test]
+fn a_stream_that_goes_in_commands_keeps_the_pending_entries_of_trimmed_messages() {
+    let source = ours(&[]);
+    let add = "for i = 1, 3000 do redis.call('XADD', 's', i .. '-0', 'f', string.rep('x', 1000) .. i) end";
+    source.call(&["EVAL", add, "0"]);
+    let reads = ["XGROUP CREATE s g 0", "XREADGROUP GROUP g ann COUNT 20 STREAMS s >", "XCLAIM s g bob 0 3-0 15-0"];
+    run(&source, &[&reads[..], &["XTRIM s MINID 11", "XDEL s 15-0"]].concat());
+    let backup = Backup::of(&source);
+    let pending = |server: &Server| {
+        let entries = server.call(&["XPENDING", "s", "g", "-", "+", "100"]);
+        // The third field is the idle time.
+        entries.elements().iter().map(|entry| [0, 1, 3].map(|at| entry.elements()[at].clone())).collect::<Vec<_>>()
+    };
+    assert_eq!(pending(&source).len(), 20);
+    for product in crate::support::products().into_iter().chain(crate::support::newest_products()) {
+        // No payload can carry the stream under this limit, as none above 128 MB does under any.
+        let target = Server::start(product, &["--proto-max-bulk-len", "1mb"]);
+        backup.restore(target.port, &[], "Restored 1 key");
+        assert!(target.text(&["INFO", "commandstats"]).contains("cmdstat_xadd:calls=3"), "{product:?}");
+        assert_eq!(pending(&target), pending(&source), "{product:?}");
+        assert!(target.call(&["XRANGE", "s", "-", "+"]) == source.call(&["XRANGE", "s", "-", "+"]), "{product:?}");
+    }
+}
+
+#[test]
 fn a_target_that_is_too_small_fails_the_restore() {
     let source = ours(&[]);
     populate(&source, 3000, 1000);

@@ -8,8 +8,8 @@ use resp::encode_command;
 
 /// A larger value goes in many commands, since one `RESTORE` would stall the target, and may exceed its `proto-max-bulk-len`.
 const PAYLOAD_BYTES_MAX: usize = 512 << 10;
-/// The same for a stream. Commands cannot create the pending entries whose messages are deleted, so they are the last resort.
-const STREAM_BYTES_MAX: usize = 128 << 20;
+/// The same for a stream, if the target takes such a payload. Commands cannot set when a consumer was last seen.
+pub const STREAM_BYTES_MAX: usize = 128 << 20;
 
 /// Where a cluster has sent a write.
 #[derive(Clone, Debug)]
@@ -41,9 +41,9 @@ impl Write {
         Self::command("UNLINK", key, &[])
     }
 
-    /// Makes the key what the entry is, on a server that reads this dialect.
-    pub fn of(entry: EntryRef<'_>, dialect: RdbDialect) -> Self {
-        if fits_payload(entry)
+    /// Makes the key what the entry is, on a server that reads this dialect. A stream above `stream_bytes_max` goes in commands.
+    pub fn of(entry: EntryRef<'_>, dialect: RdbDialect, stream_bytes_max: usize) -> Self {
+        if fits_payload(entry, stream_bytes_max)
             && let Ok(payload) = engine::commands::dump::payload(entry, dialect)
         {
             let at_ms = entry.expire_at().unwrap_or(0).to_string();
@@ -83,12 +83,17 @@ impl Write {
     }
 }
 
-fn fits_payload(entry: EntryRef<'_>) -> bool {
+/// Whether the key goes in one short `RESTORE`, which is within the limits of any server.
+pub fn is_small(entry: EntryRef<'_>) -> bool {
+    fits_payload(entry, PAYLOAD_BYTES_MAX)
+}
+
+fn fits_payload(entry: EntryRef<'_>, stream_bytes_max: usize) -> bool {
     // Redis and Valkey have different payloads for fields that expire, and the same commands.
     if matches!(entry.value(), ValueRef::Hash(hash) if hash.expiry_bound().is_some()) {
         return false;
     }
     // The zeros in a sparse string take no memory.
     let bytes = entry.memory_usage().max(entry.string(&mut [0; 20]).map_or(0, StrRef::len));
-    bytes <= if matches!(entry.value(), ValueRef::Stream(_)) { STREAM_BYTES_MAX } else { PAYLOAD_BYTES_MAX }
+    bytes <= if matches!(entry.value(), ValueRef::Stream(_)) { stream_bytes_max } else { PAYLOAD_BYTES_MAX }
 }

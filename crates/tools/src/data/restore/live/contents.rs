@@ -21,15 +21,15 @@ pub fn page(reply: &Value) -> Result<(Vec<u8>, BTreeSet<Vec<u8>>), Failure> {
 }
 
 /// The databases in which a primary may have keys.
-fn databases(primary: &Primary) -> BTreeSet<usize> {
+pub fn databases(primary: &Primary) -> BTreeSet<usize> {
     primary.report.info.numbered("db").map(|(db, _)| db as usize).chain([0]).collect()
 }
 
 /// What is done with a page of keys of a database.
-type Visit<'a> = &'a mut dyn FnMut(&mut Target, &Address, usize, BTreeSet<Vec<u8>>) -> Result<(), LiveError>;
+pub type Visit<'a> = &'a mut dyn FnMut(&mut Target, &Address, usize, BTreeSet<Vec<u8>>) -> Result<(), LiveError>;
 
 /// Visits the keys of all primaries that match.
-fn scan(target: &mut Target, pattern: &str, visit: Visit) -> Result<(), LiveError> {
+pub fn scan(target: &mut Target, pattern: &str, visit: Visit) -> Result<(), LiveError> {
     for primary in target.layout().primaries().to_vec() {
         for db in databases(&primary) {
             let mut cursor = b"0".to_vec();
@@ -64,14 +64,19 @@ pub fn require_none(target: &mut Target, pattern: Option<&str>) -> Result<(), Li
     })
 }
 
-/// Deletes the keys that match, or all keys, except a marker that has been placed.
-pub fn delete(
-    target: &mut Target,
-    pattern: Option<&str>,
-    kept: Option<(&Marker, Unfinished)>,
-) -> Result<(), LiveError> {
+/// Which of the target's keys a restore deletes, and how.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Deletion<'a> {
+    /// All, with `FLUSHALL`.
+    Flush,
+    /// Those that match this pattern, one by one.
+    Matching(&'a str),
+}
+
+/// Deletes keys, except a marker that has been placed.
+pub fn delete(target: &mut Target, deletion: Deletion, kept: Option<(&Marker, Unfinished)>) -> Result<(), LiveError> {
     target.retry_unmoved(|target| {
-        let Some(pattern) = pattern else {
+        let Deletion::Matching(pattern) = deletion else {
             let mut primaries = target.layout().primaries().to_vec();
             if let Some((marker, restore)) = kept {
                 marker.outlast_flush(target, restore)?;

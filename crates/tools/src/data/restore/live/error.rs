@@ -1,5 +1,8 @@
 //! Why a running target does not take the data, and what each of its error replies means for a restore.
 
+use super::marker::ABANDONED_AFTER_MINUTES;
+use crate::access::size;
+use crate::archive::recover::Pin;
 use base::text::quoted;
 use client::listing::Address;
 use client::topology::DiscoveryError;
@@ -27,6 +30,14 @@ pub enum LiveError {
     SourceChanged,
     /// An interrupted restore with `--replace` may not have deleted all that it had to.
     ReplaceUnfinished,
+    /// The marker with this name is old. Its restore had this moment, if the source is an archive.
+    Abandoned(String, Option<Pin>),
+    /// The data takes about `needed` bytes on this server, whose `maxmemory` leaves `room`.
+    TooSmall {
+        server: Address,
+        needed: u64,
+        room: u64,
+    },
     /// This server lacks what these words name.
     Lacks(Address, String),
     /// This server has evicted so many keys during the restore.
@@ -60,6 +71,27 @@ impl fmt::Display for LiveError {
             Self::ReplaceUnfinished => {
                 f.write_str("the target has an unfinished restore with --replace. Repeat it with --replace")
             }
+            Self::Abandoned(marker, pin) => {
+                write!(
+                    f,
+                    "the target has the mark of a restore that stopped more than {ABANDONED_AFTER_MINUTES} minutes ago, "
+                )?;
+                f.write_str("so clients may have written since. Nothing was changed. ")?;
+                match pin {
+                    Some(pin @ (Pin::Time(_) | Pin::Before(_))) => {
+                        write!(f, "To return to the moment of that restore, use {pin} --replace. ")?;
+                    }
+                    Some(Pin::Cut(_)) | None => {}
+                }
+                write!(f, "To begin anew, delete the key {marker} and use --replace")
+            }
+            Self::TooSmall { server, needed, room } => write!(
+                f,
+                "the data takes about {} on {server}, whose maxmemory leaves {} for it. Nothing was deleted. Raise its maxmemory, \
+                 or restore fewer keys with --keys. To try anyway, delete the keys yourself and leave out --replace",
+                size(*needed),
+                size(*room)
+            ),
             Self::Lacks(server, what) => write!(f, "{server} lacks {what}"),
             Self::Evicted(server, keys) => {
                 write!(

@@ -7,6 +7,7 @@ use client::topology::Discovery;
 use client::uri::Target;
 use client::{Connection, Failure, Info, Refusal, Session};
 use resp::{Value, encode_command};
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 /// So much is sent before the replies are read. A server may stop reading from a client that leaves too many of them unread.
@@ -123,6 +124,20 @@ impl Link {
             self.db = db;
         }
         Ok(())
+    }
+
+    /// The memory of these keys of the selected database, in bytes.
+    pub fn memory_usage(&mut self, keys: &BTreeSet<Vec<u8>>) -> Result<u64, Failure> {
+        let (mut requests, mut outcome) = (Vec::new(), Ok(0));
+        for key in keys {
+            encode_command(&mut requests, [&b"MEMORY"[..], b"USAGE", key].into_iter());
+        }
+        self.exchange(&requests, keys.len(), &mut |reply| match (&mut outcome, reply) {
+            (Ok(bytes), Value::Int(more)) => *bytes = more.unsigned_abs().saturating_add(*bytes),
+            (Ok(_), Value::Error(error)) => outcome = Err(refusal("memory|usage", &error).into()),
+            _ => {}
+        })?;
+        outcome
     }
 
     /// Sends the writes in a pipeline. Returns the first error of each, if it had one.

@@ -2,6 +2,8 @@
 
 use super::batch::Write;
 use super::error::LiveError;
+use super::marker::Renewal;
+use super::needs::Needs;
 use super::target::Target;
 use crate::data::now_ms;
 use crate::data::restore::part::{Part, end_of};
@@ -18,6 +20,9 @@ pub struct Loader<'a> {
     target: &'a mut Target,
     bar: ProgressBar,
     resumes_ttl: bool,
+    stream_bytes_max: usize,
+    /// It is there if the target has the marker.
+    renewal: Option<Renewal<'a>>,
     /// The slots of the shards so far.
     slots: SlotSet,
     written: u64,
@@ -25,11 +30,12 @@ pub struct Loader<'a> {
 }
 
 impl<'a> Loader<'a> {
-    pub fn new(target: &'a mut Target, keys: u64, resumes_ttl: bool) -> Self {
+    pub fn new(target: &'a mut Target, needs: &Needs, resumes_ttl: bool, renewal: Option<Renewal<'a>>) -> Self {
         let style = ProgressStyle::with_template("{wide_bar} {human_pos}/{human_len} keys {eta}")
             .expect("the template is valid");
-        let bar = ProgressBar::new(keys).with_style(style).with_finish(ProgressFinish::AndClear);
-        Self { target, bar, resumes_ttl, slots: SlotSet::EMPTY, written: 0, expired: 0 }
+        let bar = ProgressBar::new(needs.keys).with_style(style).with_finish(ProgressFinish::AndClear);
+        let stream_bytes_max = needs.stream_bytes_max;
+        Self { target, bar, resumes_ttl, stream_bytes_max, renewal, slots: SlotSet::EMPTY, written: 0, expired: 0 }
     }
 
     /// How many keys it has written, and how many it has left out because they have expired since their moment.
@@ -62,7 +68,7 @@ impl<'a> Loader<'a> {
             let slot = slot_of(entry.key());
             if end_of(entry).is_none_or(|at_ms| at_ms > now_ms) {
                 let layout = self.target.layout();
-                let write = Write::of(entry, layout.primaries()[layout.owner(slot)].dialect);
+                let write = Write::of(entry, layout.primaries()[layout.owner(slot)].dialect, self.stream_bytes_max);
                 bytes += write.bytes();
                 batch.push(write);
                 self.written += 1;
@@ -72,12 +78,17 @@ impl<'a> Loader<'a> {
                 batch.extend(self.slots.contains(slot).then(|| Write::deletion(entry.key())));
             }
             if bytes >= BATCH_BYTES {
-                self.target.write(db, std::mem::take(&mut batch))?;
+                self.write(db, std::mem::take(&mut batch))?;
                 bytes = 0;
             }
         }
-        self.target.write(db, batch)?;
+        self.write(db, batch)?;
         self.bar.inc(page.len() as u64);
         Ok(())
+    }
+
+    fn write(&mut self, db: usize, batch: Vec<Write>) -> Result<(), LiveError> {
+        self.target.write(db, batch)?;
+        self.renewal.as_mut().map_or(Ok(()), |renewal| renewal.renew_if_due(self.target))
     }
 }

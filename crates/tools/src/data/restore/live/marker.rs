@@ -1,11 +1,13 @@
 //! The key that says that the target's data is an unfinished restore, so that the same command takes the same moment again.
 //!
 //! It is kept with the data and not in a file, so it is gone when that data is. It allows overwriting keys, never deleting others.
+//! It tells when its restore last wrote, because an old marker no longer shows that the operator wants its moment.
 
 use super::batch::Write;
 use super::error::LiveError;
 use super::target::Target;
 use crate::archive::recover::Pin;
+use crate::data::now_ms;
 use crate::data::restore::Options;
 use crate::data::restore::source::Version;
 use archive::{Position, ReplicationId};
@@ -13,9 +15,15 @@ use base::slots::slot_of;
 use client::Failure;
 use client::listing::Address;
 use sha2::{Digest, Sha256};
+use std::time::{Duration, Instant};
 
 /// What the names of all markers begin with.
 pub const PREFIX: &str = "rekindle-restore:unfinished:";
+
+/// A restore that has written nothing for so many minutes is abandoned.
+pub const ABANDONED_AFTER_MINUTES: u64 = 15;
+/// How often a running restore notes that it is still writing.
+const RENEWAL_PERIOD: Duration = Duration::from_secs(30);
 
 /// A key of database 0, whose name says what was asked for, and whose value says which state of the source was being restored.
 pub struct Marker {
@@ -30,18 +38,60 @@ pub struct Unfinished {
     pub replaces: bool,
 }
 
+/// A marker that was found in the target.
+#[derive(Clone, Copy, Debug)]
+pub struct Found {
+    pub restore: Unfinished,
+    /// When the restore last wrote, Unix milliseconds. Releases up to 0.7 do not tell.
+    active_ms: Option<i64>,
+}
+
+impl Found {
+    /// Whether clients may have used the target since. Time that has gone backwards counts too, since it hides the real age.
+    pub fn is_abandoned(&self) -> bool {
+        self.active_ms.is_none_or(|at_ms| at_ms.abs_diff(now_ms()) > ABANDONED_AFTER_MINUTES * 60_000)
+    }
+}
+
+/// Keeps the time in a placed marker current.
+pub struct Renewal<'a> {
+    marker: &'a Marker,
+    restore: Unfinished,
+    renewed_at: Instant,
+}
+
+impl<'a> Renewal<'a> {
+    pub fn new(marker: &'a Marker, restore: Unfinished) -> Self {
+        Self { marker, restore, renewed_at: Instant::now() }
+    }
+
+    pub fn renew_if_due(&mut self, target: &mut Target) -> Result<(), LiveError> {
+        if self.renewed_at.elapsed() < RENEWAL_PERIOD {
+            return Ok(());
+        }
+        self.renewed_at = Instant::now();
+        // With `XX` a marker that a flush has deleted stays missing, which fails the restore.
+        target.write(0, vec![Write::command("SET", &self.marker.key, &[encode(self.restore).as_bytes(), b"XX"])])
+    }
+}
+
 fn encode(Unfinished { version, replaces }: Unfinished) -> String {
     let mode = if replaces { "replace " } else { "" };
-    match version {
+    let restore = match version {
         Version::Bytes(bytes) => format!("{mode}bytes {bytes}"),
         Version::Moment(Pin::Time(unix_ms)) => format!("{mode}moment {unix_ms}"),
         Version::Moment(Pin::Cut(unix_ms)) => format!("{mode}cut {unix_ms}"),
         Version::Moment(Pin::Before(write)) => format!("{mode}before {} {}", write.id, write.offset),
-    }
+    };
+    format!("{restore} at {}", now_ms())
 }
 
-pub fn decode(value: &[u8]) -> Option<Unfinished> {
+pub fn decode(value: &[u8]) -> Option<Found> {
     let text = std::str::from_utf8(value).ok()?;
+    let (text, active_ms) = match text.rsplit_once(" at ") {
+        Some((text, unix_ms)) => (text, Some(unix_ms.parse().ok()?)),
+        None => (text, None),
+    };
     let rest = text.strip_prefix("replace ");
     let version = match rest.unwrap_or(text).split_once(' ')? {
         ("bytes", bytes) => Version::Bytes(bytes.parse().ok()?),
@@ -54,7 +104,7 @@ pub fn decode(value: &[u8]) -> Option<Unfinished> {
         }
         _ => return None,
     };
-    Some(Unfinished { version, replaces: rest.is_some() })
+    Some(Found { restore: Unfinished { version, replaces: rest.is_some() }, active_ms })
 }
 
 impl Marker {
@@ -67,7 +117,7 @@ impl Marker {
     }
 
     /// What an interrupted run of the same command was restoring.
-    pub fn read(&self, target: &mut Target) -> Result<Option<Unfinished>, LiveError> {
+    pub fn read(&self, target: &mut Target) -> Result<Option<Found>, LiveError> {
         let reply = target.retry_unmoved(|target| {
             let owner = self.owner(target);
             target.ask(&owner, |link| {

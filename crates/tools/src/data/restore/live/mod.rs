@@ -12,11 +12,14 @@ pub(super) mod contents;
 pub(super) mod error;
 mod evictions;
 mod layout;
+mod lengths;
 mod link;
 mod loader;
 pub(super) mod marker;
 mod needs;
 pub(super) mod position;
+mod rights;
+mod room;
 mod sharing;
 mod target;
 
@@ -27,8 +30,10 @@ use super::part::{Part, report_expired};
 use super::source::{Source, Version};
 use super::{Options, counted, warn_of_no_keys};
 use crate::archive::recover::Pin;
+use contents::Deletion;
+use layout::Primary;
 use loader::Loader;
-use marker::{Marker, Unfinished};
+use marker::{Found, Marker, Renewal, Unfinished};
 use needs::Needs;
 use sharing::Shared;
 use std::time::Duration;
@@ -42,7 +47,11 @@ const DISCOVERY_WAIT: Duration = Duration::from_secs(5);
 pub fn restore(options: &Options) -> Result<(), RestoreError> {
     let mut source = Source::open(options)?;
     let (mut target, marker) = (connect(options)?, Marker::of(options));
-    let unfinished = marker.read(&mut target)?;
+    let found = marker.read(&mut target)?;
+    if let Some(found) = found {
+        refuse_abandoned(found, &marker, &source, options)?;
+    }
+    let unfinished = found.map(|found| found.restore);
     let mode = match unfinished {
         _ if options.replace => Mode::Replace,
         Some(_) => Mode::Repeat,
@@ -73,9 +82,9 @@ pub fn restore(options: &Options) -> Result<(), RestoreError> {
         return Ok(());
     }
     let version = source.version()?;
-    let (needs, only_part) = survey(&source, options)?;
+    let (needs, only_part) = survey(&source, &mut target, options)?;
     target.forget_writes();
-    target.retry(|target| needs.check(target, mode == Mode::Replace && options.keys.is_none()))?;
+    let deletion = target.retry(|target| check(target, &needs, mode, options))?;
     let shared = plan_shared(&needs, &mut target, options)?;
     if mode == Mode::Fill {
         // Clients may have written while the source was read.
@@ -86,7 +95,7 @@ pub fn restore(options: &Options) -> Result<(), RestoreError> {
         println!("To repeat exactly this restore later, name its moment: {pin}");
     }
     target.forget_evictions();
-    let mut run = Run { options, mode, source, version, only_part, needs, shared, marker, target };
+    let mut run = Run { options, deletion, source, version, only_part, needs, shared, marker, target };
     run.repeat().inspect_err(|error| {
         let advice = if matches!(error, RestoreError::Live(error) if error.is_lack_of_memory()) {
             "Raise its maxmemory and run the same command again, or restore fewer keys with --keys"
@@ -97,6 +106,17 @@ pub fn restore(options: &Options) -> Result<(), RestoreError> {
         };
         eprintln!("The target may hold a part of the data. {advice}.");
     })
+}
+
+/// An old marker must not decide which data replaces what clients have written since.
+fn refuse_abandoned(found: Found, marker: &Marker, source: &Source, options: &Options) -> Result<(), RestoreError> {
+    let pin = match found.restore.version {
+        Version::Moment(pin) => Some(pin),
+        Version::Bytes(_) => None,
+    };
+    // With `--replace` the marker only chooses the moment of an archive.
+    let has_no_effect = options.replace && (pin.is_none() || source.version()? == found.restore.version);
+    if found.is_abandoned() && !has_no_effect { Err(LiveError::Abandoned(marker.name(), pin).into()) } else { Ok(()) }
 }
 
 /// What happens to the data that the target has.
@@ -144,11 +164,21 @@ fn intent(mode: Mode, target: &Target, options: &Options) -> String {
     }
 }
 
-/// Reads the whole source. Returns what it needs, and its data if that is one shard.
-fn survey(source: &Source, options: &Options) -> Result<(Needs, Option<Part>), RestoreError> {
-    let (mut needs, mut only_part, mut parts) = (Needs::default(), None, 0);
+/// Reads the whole source, and checks that the user may write its keys. Returns what it needs, and its data if that is one shard.
+fn survey(source: &Source, target: &mut Target, options: &Options) -> Result<(Needs, Option<Part>), RestoreError> {
+    let (mut needs, mut only_part, mut parts) = (Needs::new(target.retry(lengths::stream_bytes_max)?), None, 0);
+    target.retry(|target| rights::require(target, "restore", &[b"", b"0", b""]))?;
+    let limit_on_keys = target.retry(rights::limit_on_keys)?;
+    let has_all_keys = limit_on_keys.is_none();
+    if let Some(refusal) = limit_on_keys.filter(|_| options.replace && options.keys.is_none()) {
+        // `FLUSHALL` would delete keys that the user may not touch.
+        return Err(refusal.into());
+    }
     source.read(options, &mut |part| {
-        needs.add(&part)?;
+        needs.add(&part, options.resume_ttl)?;
+        if !has_all_keys {
+            target.retry(|target| rights::check_source_keys(target, &part))?;
+        }
         parts += 1;
         only_part = (parts == 1).then_some(part);
         Ok(())
@@ -158,6 +188,38 @@ fn survey(source: &Source, options: &Options) -> Result<(Needs, Option<Part>), R
         warn_of_no_keys(options);
     }
     Ok((needs, only_part))
+}
+
+/// Checks the formats, rights and limits that the restore needs. Returns how it deletes, if it does.
+fn check<'a>(
+    target: &mut Target,
+    needs: &Needs,
+    mode: Mode,
+    options: &'a Options,
+) -> Result<Option<Deletion<'a>>, LiveError> {
+    needs.check(target)?;
+    let pattern = options.keys.as_deref();
+    let deletion = if mode == Mode::Replace { Some(rights::choose_deletion(target, pattern)?) } else { None };
+    rights::check_commands(target, &needs.commands, deletion)?;
+    if pattern.is_none() {
+        // Both probes have a wrong argument, so they change nothing.
+        let has_functions = |primary: &Primary| primary.report.count("number_of_libraries") > 0;
+        if !needs.extras.libraries().is_empty() {
+            rights::require(target, "function|restore", &[b""])?;
+        } else if deletion.is_some() && target.layout().primaries().iter().any(has_functions) {
+            rights::require(target, "function|flush", &[b"x"])?;
+        }
+    }
+    if deletion.is_some() {
+        if let Some(pattern) = pattern
+            && rights::limit_on_keys(target)?.is_some()
+        {
+            rights::check_doomed_keys(target, pattern)?;
+        }
+        needs.weights.check(target, pattern)?;
+    }
+    needs.longest.check(target)?;
+    Ok(deletion)
 }
 
 fn plan_shared(needs: &Needs, target: &mut Target, options: &Options) -> Result<Shared, LiveError> {
@@ -174,7 +236,8 @@ fn plan_shared(needs: &Needs, target: &mut Target, options: &Options) -> Result<
 /// A restore that has passed all checks.
 struct Run<'a> {
     options: &'a Options,
-    mode: Mode,
+    /// It is there with `--replace`.
+    deletion: Option<Deletion<'a>>,
     source: Source,
     version: Version,
     only_part: Option<Part>,
@@ -196,17 +259,21 @@ impl Run<'_> {
         self.attempt()
     }
 
+    fn unfinished(&self) -> Unfinished {
+        Unfinished { version: self.version, replaces: self.deletion.is_some() }
+    }
+
     /// Places the marker, and deletes what is to be replaced. Returns whether the target has the marker.
     fn prepare(&mut self) -> Result<bool, LiveError> {
-        let restore = Unfinished { version: self.version, replaces: self.mode == Mode::Replace };
+        let restore = self.unfinished();
         let Self { options, target, marker, .. } = self;
-        if restore.replaces {
+        if let Some(deletion) = self.deletion {
             let is_placed = match marker.place(target, restore) {
                 // A target that is full takes the marker only after the deletion.
                 Err(error) if error.is_lack_of_memory() => false,
                 outcome => outcome?,
             };
-            contents::delete(target, options.keys.as_deref(), is_placed.then_some((&*marker, restore)))?;
+            contents::delete(target, deletion, is_placed.then_some((&*marker, restore)))?;
             if options.keys.is_none() {
                 // A full cache evicts for the marker, and those keys were to be deleted anyway.
                 target.retry(Target::refresh)?;
@@ -224,8 +291,9 @@ impl Run<'_> {
             );
         }
         self.write_functions()?;
-        let Self { options, target, .. } = self;
-        let mut loader = Loader::new(target, self.needs.keys, options.resume_ttl);
+        let renewal = if has_marker { Some(Renewal::new(&self.marker, self.unfinished())) } else { None };
+        let (options, target) = (self.options, &mut self.target);
+        let mut loader = Loader::new(target, &self.needs, options.resume_ttl, renewal);
         match &mut self.only_part {
             Some(part) => loader.load(part)?,
             None => self.source.read(options, &mut |mut part| Ok(loader.load(&mut part)?))?,
@@ -260,13 +328,14 @@ impl Run<'_> {
         }
         let libraries = self.needs.extras.libraries();
         let payload = persist::payload::encode_functions(&libraries).expect("a vector takes all bytes");
-        let policy = if self.mode == Mode::Replace { "FLUSH" } else { "REPLACE" };
+        let replaces = self.deletion.is_some();
+        let policy = if replaces { "FLUSH" } else { "REPLACE" };
         self.target.retry(|target| {
             for primary in target.layout().primaries().to_vec() {
                 // A service may forbid `FUNCTION`, so it is not sent without need.
                 if !libraries.is_empty() {
                     target.change(&primary.address, "function|restore", &[&payload, policy.as_bytes()])?;
-                } else if self.mode == Mode::Replace && primary.report.count("number_of_libraries") > 0 {
+                } else if replaces && primary.report.count("number_of_libraries") > 0 {
                     target.change(&primary.address, "function|flush", &[])?;
                 }
             }

@@ -1,24 +1,34 @@
 //! What the data needs of a target. It is checked before anything there is deleted.
 
+use super::batch::{Write, is_small};
 use super::error::LiveError;
-use super::marker;
+use super::lengths::Lengths;
+use super::rights::Commands;
+use super::room::Weights;
 use super::target::Target;
+use crate::data::now_ms;
 use crate::data::restore::error::RestoreError;
-use crate::data::restore::part::{Extras, Part};
+use crate::data::restore::part::{Extras, Part, end_of};
 use base::kind::Feature;
 use client::Failure;
-use client::listing::Address;
 use client::topology::{Product, Report};
+use keyspace::{EntryRef, StrRef};
 use options::values::RdbDialect;
+use resp::Value;
+use std::collections::BTreeSet;
 
 /// All that is remembered of the shards after a first reading.
 #[derive(Debug, Default)]
 pub struct Needs {
     pub keys: u64,
     pub extras: Extras,
-    last_db: usize,
-    /// One of the keys, with which the right to write them is tried.
-    sample: Option<Vec<u8>>,
+    /// A larger stream is written in commands.
+    pub stream_bytes_max: usize,
+    /// The commands that write the keys for which one `RESTORE` is not enough.
+    pub commands: Commands,
+    pub longest: Lengths,
+    pub weights: Weights,
+    databases: BTreeSet<usize>,
     has_expiring_fields: bool,
     has_newer_streams: bool,
 }
@@ -40,26 +50,47 @@ pub fn dialect_of(report: &Report) -> RdbDialect {
 }
 
 impl Needs {
-    pub fn add(&mut self, part: &Part) -> Result<(), RestoreError> {
+    /// A stream above `stream_bytes_max` is going to be written in commands.
+    pub fn new(stream_bytes_max: usize) -> Self {
+        Self { stream_bytes_max, ..Self::default() }
+    }
+
+    /// With `resumes_ttl`, keys that have expired since their moment are written too.
+    pub fn add(&mut self, part: &Part, resumes_ttl: bool) -> Result<(), RestoreError> {
         self.keys += part.keys();
-        let used = part.keyspace.iter().enumerate().filter(|(_, db)| !db.is_empty());
-        self.last_db = used.map(|(number, _)| number).fold(self.last_db, usize::max);
-        for db in part.keyspace.iter() {
-            let mut cursor = 0;
-            while self.sample.is_none() {
-                cursor = db.scan(cursor, 1, |entry| self.sample = Some(entry.key().to_vec()));
-                if cursor == 0 {
-                    break;
+        let now_ms = now_ms();
+        for (number, db) in part.keyspace.iter().enumerate().filter(|(_, db)| !db.is_empty()) {
+            self.databases.insert(number);
+            db.scan(0, usize::MAX, |entry| {
+                if resumes_ttl || end_of(entry).is_none_or(|at_ms| at_ms > now_ms) {
+                    self.add_key(entry);
                 }
-            }
+            });
         }
         self.has_expiring_fields |= part.keyspace.has_expiring_fields();
         self.has_newer_streams |= part.keyspace.newest_feature() == Some(Feature::NewerStreams);
         self.extras.join(&part.extras)
     }
 
-    /// `deletes_all` says that the restore also deletes keys that the source lacks, whatever their names.
-    pub fn check(&self, target: &mut Target, deletes_all: bool) -> Result<(), LiveError> {
+    fn add_key(&mut self, entry: EntryRef<'_>) {
+        self.weights.add(entry);
+        if is_small(entry) {
+            return;
+        }
+        // `APPEND` cannot make a string longer than one argument may be.
+        self.longest.argument = self.longest.argument.max(entry.string(&mut [0; 20]).map_or(0, StrRef::len));
+        // The dialects differ by a few bytes.
+        for command in Write::of(entry, RdbDialect::Redis, self.stream_bytes_max).commands() {
+            let (parsed, _) = resp::parse_value(command).ok().flatten().expect("the engine writes whole commands");
+            let words: Vec<&[u8]> = parsed.elements().iter().filter_map(Value::as_bytes).collect();
+            self.longest.request = self.longest.request.max(command.len());
+            self.longest.argument = words.iter().map(|word| word.len()).fold(self.longest.argument, usize::max);
+            self.commands.add(&words);
+        }
+    }
+
+    /// Checks that the target knows the data's formats, and has its databases.
+    pub fn check(&self, target: &mut Target) -> Result<(), LiveError> {
         for primary in target.layout().primaries().to_vec() {
             let lacks = |what: String| LiveError::Lacks(primary.address.clone(), what);
             let features = [
@@ -82,28 +113,15 @@ impl Needs {
                     return Err(lacks(format!("support for {what}")));
                 }
             }
-            match target.ask(&primary.address, |link| link.select(self.last_db)) {
-                Err(LiveError::Refused(_, Failure::Refused(refusal))) if refusal.missing_rule().is_none() => {
-                    return Err(lacks(format!("database {}, in which the source has keys", self.last_db)));
+            for db in &self.databases {
+                match target.ask(&primary.address, |link| link.select(*db)) {
+                    Err(LiveError::Refused(_, Failure::Refused(refusal))) if refusal.missing_rule().is_none() => {
+                        return Err(lacks(format!("database {db}, in which the source has keys")));
+                    }
+                    outcome => outcome?,
                 }
-                outcome => outcome?,
-            }
-            for key in self.sample.as_deref().into_iter().chain(deletes_all.then_some(marker::PREFIX.as_bytes())) {
-                check_right(target, &primary.address, key)?;
             }
         }
         Ok(())
     }
-}
-
-/// `RESTORE` counts as dangerous, so many users who may delete keys lack it. No server takes an empty payload, so this changes nothing.
-fn check_right(target: &mut Target, primary: &Address, key: &[u8]) -> Result<(), LiveError> {
-    target.ask(primary, |link| match link.call("restore", &[key, b"0", b""]) {
-        Err(Failure::Refused(refusal))
-            if refusal.missing_rule().is_none() && !refusal.text.contains("unknown command") =>
-        {
-            Ok(())
-        }
-        outcome => outcome.map(drop),
-    })
 }

@@ -3,6 +3,7 @@
 //! Users that the source lacks stay, since the operator and the replicas may log in as one of them.
 
 use super::error::LiveError;
+use super::rights;
 use super::target::Target;
 use crate::data::restore::part::Extras;
 use client::listing::Address;
@@ -59,6 +60,13 @@ impl Shared {
             } else {
                 shared.users.push(words);
             }
+        }
+        // Neither probe is valid, so they change nothing.
+        if !shared.options.is_empty() {
+            rights::require(target, "config|set", &[b"no-such-option", b""])?;
+        }
+        if !shared.users.is_empty() || shared.own_user.is_some() {
+            rights::require(target, "acl|setuser", &[b"default", b"no-such-rule"])?;
         }
         Ok(shared)
     }

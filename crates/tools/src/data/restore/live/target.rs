@@ -229,6 +229,12 @@ impl Target {
         }
     }
 
+    /// Closes the link to a primary. The restore must not have written yet, so that no abandoned request can change data.
+    pub fn drop_link(&mut self, address: &Address) {
+        self.links.remove(address);
+        self.abandoned.clear();
+    }
+
     /// Uses the link to a primary for requests that change no data.
     pub fn ask<T>(
         &mut self,
