@@ -83,6 +83,63 @@ fn a_copy_in_which_keys_keep_differing_is_not_verified() {
 }
 
 #[test]
+fn a_verified_copy_has_the_last_deliveries_of_a_stream() {
+    let Some(from) = managed(&[]) else { return };
+    let pending =
+        |server: &Server| server.call(&["XPENDING", "s", "g", "-", "+", "9"]).elements()[0].elements().to_vec();
+    for line in ["XADD s 1-0 f v", "XGROUP CREATE s g 0", "XREADGROUP GROUP g ann STREAMS s >"] {
+        run(&from, line);
+    }
+    // None of these changes an entry, or who owns it.
+    for change in [
+        "XREADGROUP GROUP g ann STREAMS s 0",
+        "XGROUP CREATECONSUMER s g bob",
+        "XCLAIM s g ann 0 1-0 IDLE 9000000 JUSTID",
+    ] {
+        let to = ours(&[]);
+        copy(&from, &to, "--no-switch").ends(0, "Copied: 1 keys");
+        run(&from, change);
+        copy(&from, &to, "--yes").ends(0, "Verified");
+        let (old, new) = (pending(&from), pending(&to));
+        assert_eq!(old[3], new[3], "{change}");
+        assert!(old[2].as_int().unwrap().abs_diff(new[2].as_int().unwrap()) < 1_000_000, "{change}");
+        let consumers = |server: &Server| server.call(&["XINFO", "CONSUMERS", "s", "g"]).elements().len();
+        assert_eq!(consumers(&from), consumers(&to), "{change}");
+    }
+}
+
+#[test]
+fn a_check_refuses_a_target_that_cannot_take_the_copy() {
+    let Some(from) = managed(&["--rdbcompression", "no"]) else { return };
+    from.call(&["EVAL", "for i = 1, 4 do redis.call('SET', i, string.rep('x', 2000000)) end", "0"]);
+    copy(&from, &ours(&["--maxmemory", "6mb"]), "--check").ends(1, "its maxmemory is 6");
+    copy(&from, &ours(&["--proto-max-bulk-len", "1mb"]), "--check").ends(1, "longer than the proto-max-bulk-len");
+    copy(&from, &ours(&["--rename-command", "restore", ""]), "--check").ends(2, "RESTORE was refused");
+    copy(&from, &ours(&["--maxmemory", "20mb", "--proto-max-bulk-len", "3mb"]), "--check").ends(0, "nothing stands");
+}
+
+#[test]
+fn a_big_key_that_keeps_changing_is_dumped_again_only_when_the_writers_have_stopped() {
+    let Some(from) = managed(&["--notify-keyspace-events", "EA"]) else { return };
+    let to = ours(&[]);
+    from.call(&["EVAL", "for i = 1, 30000 do redis.call('HSET', 'big', i, redis.sha1hex(i)) end", "0"]);
+    let mut tool = Tool::start(&from, &to, &["--by-copy"]);
+    tool.wait_for("type yes");
+    let dumps = || from.info("cmdstat_dump").split(['=', ',']).nth(1).unwrap().parse::<usize>().unwrap();
+    let before = dumps();
+    for round in 1..=10 {
+        let value = round.to_string();
+        from.call(&["HSET", "big", "changes", &value]);
+        from.ok(&["SET", "small", &value]);
+        wait_until(PATIENCE, || to.call(&["GET", "small"]).as_bytes() == Some(value.as_bytes()));
+    }
+    // Each write has two notifications, so the small key may be dumped twice for it.
+    assert!(dumps() - before <= 20 && to.int(&["HEXISTS", "big", "changes"]) == 0);
+    assert!(!tool.answer("yes").ends(0, "Verified").contains("Repaired"));
+    assert_same(&from, &to);
+}
+
+#[test]
 fn what_a_copy_cannot_move_is_named() {
     let Some(from) = managed(&[]) else { return };
     copy(&from, &from, "--yes").ends(1, "the same server");

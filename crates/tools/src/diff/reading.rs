@@ -26,6 +26,8 @@ pub struct Fingerprint {
     pub field_expiries: u64,
     /// The type is unknown here, so `value` is the hash of its `DUMP`.
     pub is_dumped: bool,
+    /// It is a stream with consumer groups.
+    pub has_groups: bool,
     /// The key was replaced or deleted while it was read.
     pub is_torn: bool,
 }
@@ -54,7 +56,10 @@ enum Step {
 pub enum Depth {
     /// Only whether it exists.
     Type,
+    /// All that replication keeps equal.
     All,
+    /// Also how often a stream's pending entries were delivered, and how many consumers its groups have.
+    Deliveries,
 }
 
 /// A key that is being read.
@@ -148,7 +153,7 @@ impl<'a> Reading<'a> {
             Step::Type => {
                 let kind = String::from_utf8_lossy(&wire.string()?).into_owned();
                 self.print.kind = Some(kind).filter(|kind| kind != "none");
-                more(self.print.kind.is_some() && self.depth == Depth::All, Step::Expiry)
+                more(self.print.kind.is_some() && self.depth != Depth::Type, Step::Expiry)
             }
             Step::Expiry => {
                 let expires_ms = wire.int()?;
@@ -276,19 +281,21 @@ impl<'a> Reading<'a> {
         Ok(self.after(len, &id).map_or(Step::LastId, |start| Step::Entries { start }))
     }
 
-    /// Idle consumers, delivery counts and times are left out, because Redis does not replicate all changes of them.
+    /// Redis does not replicate all changes of idle consumers and of delivery counts, so only [`Depth::Deliveries`] includes those.
     fn groups(&mut self, wire: &mut Wire) -> Result<Step, ReadError> {
         let mut names = Vec::new();
         for _ in 0..wire.array()? {
-            let (mut name, mut position) = (Vec::new(), 0);
+            let (mut name, mut position, mut consumers) = (Vec::new(), 0, 0);
             for _ in 0..wire.pairs()? {
                 match &wire.string()?[..] {
                     b"name" => name = wire.string()?,
                     b"last-delivered-id" => position = wire.hash()?,
+                    b"consumers" if self.depth == Depth::Deliveries => consumers = wire.hash()?,
                     _ => _ = wire.hash()?,
                 }
             }
-            self.add(wire, (wire.key.hash_one(&name), position));
+            self.add(wire, (wire.key.hash_one((&name, consumers)), position));
+            self.print.has_groups = true;
             names.push(name);
         }
         Ok(next_group(names))
@@ -299,8 +306,9 @@ impl<'a> Reading<'a> {
         for _ in 0..len {
             wire.array_of(4)?;
             id = wire.string()?;
-            let (consumer, _idle_ms, _deliveries) = (wire.hash()?, wire.hash()?, wire.hash()?);
-            self.add(wire, (wire.key.hash_one((&group, &id)), consumer));
+            let (consumer, _idle_ms, deliveries) = (wire.hash()?, wire.hash()?, wire.hash()?);
+            let deliveries = (self.depth == Depth::Deliveries).then_some(deliveries);
+            self.add(wire, (wire.key.hash_one((&group, &id, deliveries)), consumer));
         }
         Ok(match self.after(len, &id) {
             Some(start) => Step::Pending { group, start, others },
@@ -323,7 +331,7 @@ fn is_sign_of_change(error: &[u8]) -> bool {
 pub fn fuzz_diff(mut data: &[u8]) {
     let key = std::hash::RandomState::new();
     let (mut wire, mut reading, mut has_field_expiry) =
-        (Wire::new(&mut data, &key), Reading::new(b"key", Depth::All), true);
+        (Wire::new(&mut data, &key), Reading::new(b"key", Depth::Deliveries), true);
     while !reading.is_done() {
         reading.request(&mut Vec::new());
         if reading.take_reply(&mut wire, &mut has_field_expiry).is_err() {

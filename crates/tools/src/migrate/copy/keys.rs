@@ -7,11 +7,14 @@ use crate::migrate::node::text;
 use base::text::quoted;
 use client::Refusal;
 use resp::{Value, encode_command};
+use std::collections::BTreeMap;
 use std::hash::RandomState;
 
 /// Both the source and the tool hold the payloads of a round, so the number of its keys is steered towards this size.
 const ROUND_BYTES: usize = 4 << 20;
 const ROUND_KEYS_MAX: usize = 512;
+/// `DUMP` of a key with a longer payload stalls the source noticeably, so such a key is not copied again for each change.
+const BIG_PAYLOAD_BYTES: usize = 256 << 10;
 /// The two servers' clocks may be this far apart, so a key that expires so soon may be gone from the target already.
 const CLOCK_SLACK_MS: i64 = 2000;
 
@@ -23,16 +26,28 @@ pub fn dumped(payload: Value, expiry: Value) -> Result<Option<(Vec<u8>, String)>
     })
 }
 
+/// The result of comparing some keys.
+#[derive(Default)]
+struct Compared {
+    differing: Keys,
+    /// How many of those differ in a way that their expiry cannot explain.
+    written: u64,
+    /// The streams with consumer groups among the others.
+    with_groups: Keys,
+}
+
 pub struct Pair {
     pub from: Store,
     pub to: Store,
     hash_key: RandomState,
     round_keys: usize,
+    /// The keys whose last payload was big, by database and name, each with whether it has changed since.
+    big: BTreeMap<(u32, Vec<u8>), bool>,
 }
 
 impl Pair {
     pub fn new(from: Store, to: Store) -> Self {
-        Self { from, to, hash_key: RandomState::new(), round_keys: 8 }
+        Self { from, to, hash_key: RandomState::new(), round_keys: 8, big: BTreeMap::new() }
     }
 
     /// Makes the target's functions those of the source. A service may forbid `FUNCTION`, so it is not sent without need.
@@ -64,6 +79,29 @@ impl Pair {
             let bytes = self.copy_round(db, round)?;
             self.round_keys =
                 (round.len() * ROUND_BYTES / bytes.max(1)).clamp(1, ROUND_KEYS_MAX.min(self.round_keys * 2));
+        }
+        Ok(())
+    }
+
+    /// Copies keys that have changed. The big ones wait for [`Pair::copy_postponed`].
+    pub fn copy_changed(&mut self, db: u32, keys: Keys) -> Result<(), Halt> {
+        let mut small = Vec::new();
+        for key in keys {
+            let name = (db, key);
+            match self.big.get_mut(&name) {
+                Some(has_changed) => *has_changed = true,
+                None => small.push(name.1),
+            }
+        }
+        self.copy(db, &small)
+    }
+
+    /// Copies the big keys that have changed since their last copy. The writers have stopped.
+    pub fn copy_postponed(&mut self) -> Result<(), Halt> {
+        for ((db, key), has_changed) in std::mem::take(&mut self.big) {
+            if has_changed {
+                self.copy(db, &[key])?;
+            }
         }
         Ok(())
     }
@@ -102,6 +140,11 @@ impl Pair {
                 text(error)
             )));
         }
+        for (key, value) in keys.iter().zip(&values) {
+            if value.as_ref().is_some_and(|(payload, _)| payload.len() > BIG_PAYLOAD_BYTES) {
+                self.big.insert((db, key.clone()), false);
+            }
+        }
         Ok(values.iter().flatten().map(|(payload, _)| payload.len()).sum())
     }
 
@@ -110,22 +153,24 @@ impl Pair {
         Ok(keys.into_iter().zip(prints).filter(|(_, print)| print.kind.is_none()).map(|(key, _)| key).collect())
     }
 
-    /// Those of the keys that differ, each with whether its expiry can explain that.
-    fn differing(&mut self, db: u32, keys: Keys) -> Result<(Keys, Vec<bool>), Halt> {
+    fn compare(&mut self, db: u32, keys: Keys) -> Result<Compared, Halt> {
         let Self { from, to, hash_key, .. } = self;
         let (old, new) = std::thread::scope(|scope| {
-            let other = scope.spawn(|| to.read(db, &keys, Depth::All, hash_key));
+            let other = scope.spawn(|| to.read(db, &keys, Depth::Deliveries, hash_key));
             (
-                from.read(db, &keys, Depth::All, hash_key),
+                from.read(db, &keys, Depth::Deliveries, hash_key),
                 other.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
             )
         });
-        let (soon_ms, mut found) = (jiff::Timestamp::now().as_millisecond() + CLOCK_SLACK_MS, (Vec::new(), Vec::new()));
+        let (soon_ms, mut found) = (jiff::Timestamp::now().as_millisecond() + CLOCK_SLACK_MS, Compared::default());
         for ((key, old), new) in keys.into_iter().zip(old?).zip(new?) {
             let is_expiring = old.expires_ms.or(new.expires_ms).is_some_and(|at_ms| at_ms < soon_ms);
+            let has_groups = old.has_groups;
             if let Some(how) = difference(old, new, 0) {
-                found.0.push(key);
-                found.1.push(is_expiring && matches!(how, Difference::OnlyIn(Which::A | Which::B)));
+                found.differing.push(key);
+                found.written += u64::from(!(is_expiring && matches!(how, Difference::OnlyIn(Which::A | Which::B))));
+            } else if has_groups {
+                found.with_groups.push(key);
             }
         }
         Ok(found)
@@ -133,13 +178,15 @@ impl Pair {
 
     /// Copies those of the keys that differ, and returns how many a write must have changed.
     pub fn repair(&mut self, db: u32, keys: Keys) -> Result<u64, Halt> {
-        let (suspects, _) = self.differing(db, keys)?;
-        if suspects.is_empty() {
+        let first = self.compare(db, keys)?;
+        // No command shows exactly when an entry was delivered, and a claim need change nothing else. So such streams are copied again.
+        self.copy(db, &first.with_groups)?;
+        if first.differing.is_empty() {
             return Ok(0);
         }
         // A key or a field may have expired between the two reads.
-        let (keys, are_expiring) = self.differing(db, suspects)?;
-        self.copy(db, &keys)?;
-        Ok(are_expiring.iter().filter(|is_expiring| !**is_expiring).count() as u64)
+        let second = self.compare(db, first.differing)?;
+        self.copy(db, &[second.differing, second.with_groups].concat())?;
+        Ok(second.written)
     }
 }

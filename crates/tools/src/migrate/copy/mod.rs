@@ -6,6 +6,7 @@
 //!
 //! Only the last step proves anything. So a key that changes while it is copied, a lost notification and an interruption cost time, but no data.
 
+mod capacity;
 mod events;
 #[cfg(any(test, feature = "fuzz"))]
 mod fuzz;
@@ -62,10 +63,20 @@ pub fn run(options: &Options, from: &Node, to: &Node) -> Result<(), Halt> {
     let (old, new) = (release(pair.from.report()), release(pair.to.report()));
     say(&format!("From {from} ({old}) to {to} ({new}), key by key."));
     let mut marker = check(&mut pair, from)?;
+    capacity::check_rights(&mut pair)?;
+    let lack = capacity::lack_of_memory(&pair.from, &pair.to);
     if options.check {
         check_types(&mut pair.from)?;
+        capacity::check_payloads(&mut pair)?;
     }
-    say("Checked: nothing stands in the way.");
+    match lack {
+        Some(lack) if options.check => {
+            return Err(Halt::Refused(format!("{lack}. Raise it, or TO would evict keys or refuse them")));
+        }
+        // Products need different amounts for the same data, and a copy that does not fit loses nothing.
+        Some(lack) => say(&format!("Warning: {lack}. The copy fails if TO evicts keys or refuses them.")),
+        None => say("Checked: nothing stands in the way."),
+    }
     if options.check {
         return Ok(());
     }
@@ -82,6 +93,7 @@ pub fn run(options: &Options, from: &Node, to: &Node) -> Result<(), Halt> {
     if !options.yes {
         follow(&mut pair, &events, from)?;
     }
+    pair.copy_postponed()?;
     for _ in 0..PASSES_MAX {
         // A failover, a moved slot or a new database may have hidden keys from the pass.
         let mut pair = open()?;
@@ -177,7 +189,7 @@ fn copy_all(pair: &mut Pair, marker: &Marker, events: &Events) -> Result<(), Hal
 
 fn copy_changed(pair: &mut Pair, events: &Events) -> Result<(), Halt> {
     for (db, keys) in events.take() {
-        pair.copy(db, &keys)?;
+        pair.copy_changed(db, keys)?;
     }
     Ok(())
 }
@@ -185,7 +197,7 @@ fn copy_changed(pair: &mut Pair, events: &Events) -> Result<(), Halt> {
 /// Copies the keys that change, until the user says that the writers have stopped.
 fn follow(pair: &mut Pair, events: &Events, from: &Node) -> Result<(), Halt> {
     say(if events.has_heard() {
-        "Following: keys that change are copied again."
+        "Following: keys that change are copied again. Big ones wait until the writers have stopped."
     } else {
         "Following: no keyspace notification has come yet. With notify-keyspace-events EA on FROM, the last pass has less to repair."
     });

@@ -57,6 +57,19 @@ impl Shard {
         self.slots.iter().next().expect("a shard has slots")
     }
 
+    /// Which part of its slots another shard has too, from 0 to 1.
+    pub fn overlap_with(&self, other: &Self) -> f64 {
+        self.slots.iter().filter(|slot| other.slots.contains(*slot)).count() as f64 / self.slots.len() as f64
+    }
+
+    /// Runs one command, and returns the error with which the server answers, if it does.
+    pub fn try_call(&mut self, command: &'static str, args: &[&[u8]]) -> Result<Result<Value, Refusal>, Halt> {
+        let words: Vec<&[u8]> = command.split('|').map(str::as_bytes).chain(args.iter().copied()).collect();
+        let mut request = Vec::new();
+        resp::encode_command(&mut request, words.into_iter());
+        self.with(|side| Ok(Refusal::check(command, side.exchange(&request, 1)?.remove(0))))
+    }
+
     /// Uses its connection, and names the server in an error.
     pub fn with<T>(&mut self, work: impl FnOnce(&mut Side) -> Result<T, Failure>) -> Result<T, Halt> {
         work(&mut self.side).map_err(|failure| Halt::Failed(self.node.blame(&failure)))
@@ -64,10 +77,7 @@ impl Shard {
 
     /// Runs one command. `command` is its name in ACL rules.
     pub fn call(&mut self, command: &'static str, args: &[&[u8]]) -> Result<Value, Halt> {
-        let words: Vec<&[u8]> = command.split('|').map(str::as_bytes).chain(args.iter().copied()).collect();
-        let mut request = Vec::new();
-        resp::encode_command(&mut request, words.into_iter());
-        self.with(|side| Ok(Refusal::check(command, side.exchange(&request, 1)?.remove(0))?))
+        self.try_call(command, args)?.map_err(|refusal| Halt::Failed(self.node.blame(&refusal.into())))
     }
 }
 
