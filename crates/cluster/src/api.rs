@@ -232,6 +232,11 @@ pub enum GroupOrder {
         /// How long writers may wait.
         timeout_ms: u64,
     },
+    /// Hand the role to the next voter of the group's list, so that each voter gets a turn.
+    PassOn {
+        /// How long writers may wait.
+        timeout_ms: u64,
+    },
     /// Leave the group. [`Action::Follow`] or [`Action::Promote`] comes next.
     Leave {
         /// The node becomes a primary, and is to serve only in a group.

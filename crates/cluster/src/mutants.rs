@@ -83,6 +83,10 @@ pub enum Mutant {
     ReadsAfterGrant,
     /// A target in a commit quorum takes the keys of a `MIGRATE` that has missed its turn.
     TakesLateKeys,
+    /// A winner that cannot save hands over at once, however often it has done so.
+    HandsOverWithoutPause,
+    /// A winner that cannot save always hands over to the voter with the best priority.
+    HandsOverByPriorityOnly,
 }
 
 base::mutant_switch!(Mutant);

@@ -64,6 +64,28 @@ fn each_kind_of_manual_failover_is_an_election_of_the_voters() {
 }
 
 #[test]
+fn a_shard_that_cannot_save_its_files_pauses_between_elections_and_recovers() {
+    let nodes = one_shard(&[]);
+    wait_for(&nodes[0], "SET k v", "OK");
+    // No file can replace a folder.
+    let files = [0, 1, 2].map(|at| nodes[at].folder.file("nodes.conf"));
+    for file in &files {
+        wait_until(PATIENCE, || std::fs::remove_file(file).is_ok() && std::fs::create_dir(file).is_ok());
+    }
+    let began = std::time::Instant::now();
+    ok(&nodes[1], "CLUSTER FAILOVER FORCE");
+    let handovers = || nodes.running().map(|node| node.log().matches("Handing the shard over").count()).sum::<usize>();
+    wait_until(PATIENCE, || handovers() >= 5);
+    // Only the first handover of each of the three nodes needs no pause of a second or more.
+    assert!(handovers() as u64 <= 3 + began.elapsed().as_secs(), "{}", nodes[1].log());
+    for file in &files {
+        std::fs::remove_dir(file).unwrap();
+    }
+    let get = |node: &crate::support::Server| node.client().try_call(&["GET", "k"]).ok();
+    wait_until(PATIENCE, || nodes.running().any(|node| get(node).is_some_and(|reply| reply.as_bytes() == Some(b"v"))));
+}
+
+#[test]
 #[ignore = "runs in .ci/nightly"]
 fn a_lone_voter_takes_nothing_over_until_it_is_forced_and_has_replicas() {
     let mut nodes = one_shard(&[]);

@@ -6,6 +6,7 @@
 
 mod copies;
 mod ownership;
+mod refusals;
 mod term;
 
 #[cfg(any(test, feature = "fuzz"))]
@@ -25,6 +26,7 @@ use alloc::boxed::Box;
 use alloc::format;
 use base::slots::SlotSet;
 use ownership::SlotOwnership;
+use refusals::Refusals;
 use term::Term;
 
 #[derive(Debug, Default)]
@@ -60,6 +62,7 @@ pub struct Group {
     state: RoleState,
     /// The last ownership record in the data.
     ownership: Option<SlotOwnership>,
+    refusals: Refusals,
 }
 
 impl Group {

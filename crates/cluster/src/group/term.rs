@@ -80,7 +80,7 @@ impl Term {
             committed: 0,
             challenge: None,
             defends_at: 0,
-            hands_over_at: 0,
+            hands_over_at: cx.now() + cx.group.refusals.pause_ms(cx.now()),
             seen_revision: 0,
         };
         term.write(cx);
@@ -276,7 +276,13 @@ impl Term {
         if cx.is_due(self.hands_over_at) {
             cx.warn(format!("Handing the shard over, because {why}."));
             let timeout_ms = cx.manual_failover_timeout();
-            cx.actions.push_back(Action::Group(GroupOrder::HandOver { to: None, timeout_ms }));
+            // The priorities alone could keep the role between two voters that both cannot serve.
+            let order = if cx.group.refusals.count(cx.now()) && !breaks(Mutant::HandsOverByPriorityOnly) {
+                GroupOrder::PassOn { timeout_ms }
+            } else {
+                GroupOrder::HandOver { to: None, timeout_ms }
+            };
+            cx.actions.push_back(Action::Group(order));
             self.hands_over_at = cx.now() + timeout_ms + cx.node_timeout();
             cx.is_due(self.hands_over_at);
         }

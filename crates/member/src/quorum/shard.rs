@@ -3,7 +3,7 @@
 use super::config_entry::ConfigEntry;
 use super::election::Order;
 use super::role::{Intent, Role, RoleState};
-use crate::api::Now;
+use crate::api::{HostPort, Now};
 use crate::context::Context;
 use repl::{ClusterOrder, FailoverRequest};
 
@@ -39,6 +39,11 @@ pub enum ShardOrder {
     HandOver {
         /// The names and the port of the successor; otherwise the priorities decide.
         to: Option<(Vec<String>, u16)>,
+        /// How long writers may wait.
+        timeout_ms: u64,
+    },
+    /// Hand the role to the next voter of the list that can take it.
+    PassOn {
         /// How long writers may wait.
         timeout_ms: u64,
     },
@@ -102,14 +107,10 @@ pub(crate) fn carry_out(role_state: &mut RoleState, now: Now, order: ShardOrder,
             }
         }
         ShardOrder::HandOver { to, timeout_ms } => {
-            let target = to.map(|(hosts, port)| (host_of_replica(&hosts, port, cx), i64::from(port)));
-            let request = FailoverRequest { target, timeout_ms: Some(timeout_ms as i64), force: false };
-            if let Err(error) = cx.node.request_failover(now.ms, request) {
-                cx.warn(format!(
-                    "Commit quorum: the role is not handed over: {error}. CLUSTER FAILOVER FORCE is safe here"
-                ));
-            }
+            let target = to.map(|(hosts, port)| (host_of_replica(&hosts, port, cx), port));
+            hand_over(now, target, timeout_ms, cx);
         }
+        ShardOrder::PassOn { timeout_ms } => hand_over(now, next_voter(role_state, now, cx), timeout_ms, cx),
         ShardOrder::Leave { founds_anew } => {
             let size = role_state.size;
             role_state.force_out(now, cx);
@@ -119,6 +120,30 @@ pub(crate) fn carry_out(role_state: &mut RoleState, now: Now, order: ShardOrder,
             }
         }
     }
+}
+
+fn hand_over(now: Now, target: Option<HostPort>, timeout_ms: u64, cx: &mut Context) {
+    let target = target.map(|(host, port)| (host, i64::from(port)));
+    let request = FailoverRequest { target, timeout_ms: Some(timeout_ms as i64), force: false };
+    if let Err(error) = cx.node.request_failover(now.ms, request) {
+        cx.warn(format!("Commit quorum: the role is not handed over: {error}. CLUSTER FAILOVER FORCE is safe here"));
+    }
+}
+
+/// The first voter after this primary in the list that is up and has a priority. The list wraps around.
+fn next_voter(role_state: &RoleState, now: Now, cx: &Context) -> Option<HostPort> {
+    let (Role::Leader(leader), local) = (&role_state.role, &role_state.local) else { return None };
+    let (voters, replicas) = (&local.affiliation.config()?.voters, cx.node.replicas());
+    let own_place = voters.iter().position(|voter| voter.id == local.id())?;
+    for voter in voters[own_place + 1..].iter().chain(&voters[..own_place]) {
+        let mut contacts = replicas.iter().filter_map(|(id, _)| replicas.contact(id));
+        let contact = contacts.find(|contact| (contact.ip(), contact.port) == (&voter.address.0, voter.address.1));
+        let has_priority = contact.is_some_and(|contact| contact.priority() > 0);
+        if has_priority && leader.is_up(now.fresh(), voter.id) && !local.peers.has_lost(voter) {
+            return Some(voter.address.clone());
+        }
+    }
+    None
 }
 
 /// A replica may announce another address to its primary than on the bus. Then its port identifies it, if no other has the same.

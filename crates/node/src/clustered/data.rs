@@ -67,6 +67,7 @@ fn shard_order(order: GroupOrder) -> ShardOrder {
         GroupOrder::HandOver { to, timeout_ms } => {
             ShardOrder::HandOver { to: to.map(|successor| (successor.hosts, successor.port)), timeout_ms }
         }
+        GroupOrder::PassOn { timeout_ms } => ShardOrder::PassOn { timeout_ms },
         GroupOrder::Leave { founds_anew } => ShardOrder::Leave { founds_anew },
     }
 }

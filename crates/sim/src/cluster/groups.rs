@@ -94,7 +94,7 @@ pub fn obey(world: &mut World, at: usize, order: GroupOrder) {
                 voter.campaigns_at = 0;
             }
         }
-        GroupOrder::HandOver { .. } => {
+        GroupOrder::HandOver { .. } | GroupOrder::PassOn { .. } => {
             let successor = siblings(world, at).find(|other| reaches(world, at, *other));
             if let Some(other) = successor {
                 world.machines[other].voter.campaigns_at = 0;

@@ -95,6 +95,8 @@ pub enum FaultKind {
     Freeze(Point, Clocks),
     /// Its disk fails.
     Disk(disk::Fault),
+    /// It cannot save `nodes.conf`, while its other files work.
+    UnwritableNodeFile,
     /// Each job of its disk takes this many milliseconds.
     SlowDisk(u64),
     /// It crashes, and starts again when the fault ends.
@@ -272,6 +274,10 @@ impl World {
             }
             FaultKind::Disk(fault) => {
                 server.machine.set_disk_fault(fault);
+                self.wire.after(ms, Happening::Mend(Mend::Disk(s)));
+            }
+            FaultKind::UnwritableNodeFile => {
+                server.machine.refuses_node_file = true;
                 self.wire.after(ms, Happening::Mend(Mend::Disk(s)));
             }
             FaultKind::SlowDisk(job_ms) => {

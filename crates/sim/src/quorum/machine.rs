@@ -37,6 +37,8 @@ pub struct Machine {
     /// The process has tried to change its voter file and could not, or has had no time for it.
     pub is_claim_stuck: bool,
     pub slow_job_ms: Option<u64>,
+    /// Each save of `nodes.conf` fails.
+    pub refuses_node_file: bool,
     /// Counts the starts of its kernel.
     pub boots: u32,
     /// Counts the starts of its process.
@@ -96,6 +98,7 @@ impl Machine {
             disk_fault: disk::Fault::None,
             is_claim_stuck: false,
             slow_job_ms: None,
+            refuses_node_file: false,
             boots: 0,
             runs: 0,
             is_off: false,
@@ -155,6 +158,7 @@ impl Machine {
     pub fn mend_disk(&mut self) {
         self.set_disk_fault(disk::Fault::None);
         self.slow_job_ms = None;
+        self.refuses_node_file = false;
     }
 
     /// Whether a small file is replaced, and whether that is known to have worked. An I/O error may come after the change.

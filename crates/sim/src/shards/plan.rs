@@ -264,7 +264,24 @@ impl Plan {
         if rng.below(5) == 0 {
             plan.draw_script(rng);
         }
+        if plan.stage.voters > 0 && rng.below(4) == 0 {
+            plan.draw_unwritable_files(rng);
+        }
         plan
+    }
+
+    /// Some voters of the first shard cannot save `nodes.conf` from one of the faults on.
+    fn draw_unwritable_files(&mut self, rng: &mut Rng) {
+        let (fault, kind) = (pick(rng, &self.faults), Kind::Strike(FaultKind::UnwritableNodeFile));
+        for s in (0..3).filter(|_| rng.below(4) > 0) {
+            self.faults.push(Fault {
+                waits_for: None,
+                ms: 3 * self.node_timeout,
+                target: Target::Any(s),
+                kind,
+                ..fault
+            });
+        }
     }
 
     /// Adds a long script that begins shortly before one of the faults.

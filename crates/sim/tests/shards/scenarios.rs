@@ -200,3 +200,31 @@ fn a_primary_that_is_replaced_during_a_script_closes_its_client() {
     let counts = count_with_script(plan, Target::Any(1), Kind::Failover("FORCE"));
     assert!(counts.abandoned_scripts == 1 && counts.finished_scripts == 0, "{counts:?}");
 }
+
+/// The first voters cannot save `nodes.conf` for 20 s, and server 1 is told to take over.
+fn count_with_unwritable_files(plan: Plan, count_unwritable: usize) -> Result<Counts, Violation> {
+    let unwritable = |s| Fault { ms: 20_000, ..fault(0, Target::Any(s), Kind::Strike(FaultKind::UnwritableNodeFile)) };
+    let mut faults: Vec<Fault> = (0..count_unwritable).map(unwritable).collect();
+    faults.push(fault(50, Target::Any(1), Kind::Failover("FORCE")));
+    count(plan, &faults)
+}
+
+/// Each of three voters hands over once at once, and then after 1, 2, 4 and 8 s: 20 s have room for 12 elections.
+pub fn a_shard_that_cannot_save_holds_few_elections() -> Verdict {
+    let elections = count_with_unwritable_files(Plan::quiet(&[3], 3), 3)?.elections;
+    if elections <= 12 { Ok(()) } else { Err(Violation { at: 0, what: format!("too many elections: {elections}") }) }
+}
+
+/// The two voters with the best priority cannot save.
+pub fn the_role_reaches_the_only_voter_that_can_save() -> Verdict {
+    let mut plan = Plan::quiet(&[3], 3);
+    plan.stage.servers[2].priority = 200;
+    let elections = count_with_unwritable_files(plan, 2)?.elections;
+    if elections <= 5 { Ok(()) } else { Err(Violation { at: 0, what: format!("too many elections: {elections}") }) }
+}
+
+#[test]
+fn voters_that_cannot_save_take_turns_with_pauses() {
+    a_shard_that_cannot_save_holds_few_elections().unwrap();
+    the_role_reaches_the_only_voter_that_can_save().unwrap();
+}

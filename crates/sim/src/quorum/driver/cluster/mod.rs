@@ -194,7 +194,8 @@ impl Driver<'_> {
 
     /// Returns whether the file is known to be synced.
     fn finish_save(&mut self) -> bool {
-        let (is_changed, is_stored) = self.machine.try_write(&mut self.wire.rng);
+        let (is_changed, is_stored) =
+            if self.machine.refuses_node_file { (false, false) } else { self.machine.try_write(&mut self.wire.rng) };
         let has_crashed = self.has_crashed();
         let disk = self.machine.node.as_mut().expect("the server is in a cluster");
         disk.end_save(is_changed && !has_crashed);
