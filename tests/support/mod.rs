@@ -11,6 +11,7 @@ pub mod sentinel;
 pub mod session;
 pub mod shell;
 pub mod system;
+pub mod throttle;
 pub mod waiting;
 pub mod watchdog;
 

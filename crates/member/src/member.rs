@@ -434,8 +434,8 @@ impl Member {
 
     /// Bytes of the primary's stream have arrived.
     #[inline]
-    pub fn heard_primary(&mut self, now_ms: i64) {
-        self.cx.node.heard(now_ms);
+    pub fn heard_primary(&mut self, now_ms: i64, bytes: u64) {
+        self.cx.node.stream_arrived(now_ms, bytes);
     }
 
     /// Takes note of this round's changes: those in the log, and the `local` ones, which it drains. If they are not committed yet, the

@@ -638,7 +638,7 @@ options! {
     /// The commit quorum that the server belongs to, which `CONFIG REWRITE` records. A server that starts with it and without data founds
     /// no group, and joins no other.
     quorum_group: QuorumGroup = QuorumGroup(None), "quorum-group", Fixed, Works(Quorum), marks [Own];
-    /// How long a reply may wait for a majority of the voters. Then its connection is closed, and the write may still commit.
+    /// How long a reply may wait for the voters without progress. Then its connection is closed, and the write may still commit.
     quorum_timeout: Int<100, 3_600_000> = Int(5000), "quorum-timeout", Live, Works(Quorum), unit "milliseconds", marks [Own];
     /// How a primary knows that no other has replaced it when it answers a read. `lease` trusts the rates of clocks for half a second;
     /// `confirm` trusts no clock and costs a round trip to the voters.

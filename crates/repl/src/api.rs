@@ -150,6 +150,8 @@ pub enum Action {
     CloseLink,
     /// Tell the primary how far we are.
     Acknowledge,
+    /// Acknowledge, and add that the stream has arrived up to this offset.
+    ReportArrival(u64),
     /// Close a replica's connection.
     CloseReplica(ReplicaId),
     /// Close a replica's connection, since it is further behind than the output limits allow.

@@ -22,6 +22,7 @@ extern crate alloc;
 
 mod api;
 mod archivers;
+mod arrival;
 mod backpressure;
 mod breakage;
 mod clustered;

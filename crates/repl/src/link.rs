@@ -10,6 +10,7 @@
 //!
 //! Limits: a line of the handshake has 4 KiB at most; a primary that does not read what it is asked may send 64 KiB meanwhile.
 
+use crate::arrival::Arrival;
 use crate::breakage::Breakage;
 use crate::handshake::Handshake;
 use crate::heartbeat::Heartbeats;
@@ -124,6 +125,7 @@ pub struct Link {
     pub(crate) state: LinkState,
     /// When anything was last heard.
     pub(crate) heard_ms: i64,
+    pub(crate) arrival: Arrival,
     /// Since when no stream flows, whoever sent the last one; nothing if none ever did.
     pub(crate) down_since_ms: Option<i64>,
     /// The server has started as this primary's replica, with data that most likely came from it.
@@ -156,6 +158,7 @@ impl Link {
             from_start: false,
             state: LinkState::Idle,
             heard_ms: 0,
+            arrival: Arrival::default(),
             down_since_ms,
             up_since_ms: None,
             heartbeats: Heartbeats::default(),
@@ -262,6 +265,7 @@ impl Link {
     pub(crate) fn come_up(&mut self, now_ms: i64) {
         self.state = LinkState::Up;
         self.heard_ms = now_ms;
+        self.arrival = Arrival::default();
         self.up_since_ms = Some(now_ms);
         self.shorter_since_ms = None;
         self.broken_receptions = 0;

@@ -208,6 +208,12 @@ pub enum Mutant {
     QuorumAcksBeforeBase,
     /// A primary whose disk fails steps down although nobody else could do better.
     QuorumLeavesForNobody,
+    /// A primary sees no progress while a big write arrives at its voters.
+    QuorumIgnoresArrivingBytes,
+    /// A candidate sees no progress while it fetches a big write.
+    QuorumFetchIgnoresArrivingBytes,
+    /// A reply is given up after `quorum-timeout` although its commit comes closer.
+    QuorumGivesUpDespiteProgress,
 }
 
 base::mutant_switch!(Mutant);

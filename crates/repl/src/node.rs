@@ -246,6 +246,7 @@ impl Node {
         match event {
             Event::Tick => {
                 self.link_tick(now_ms);
+                self.report_arrival();
                 self.advance_failover(now_ms);
                 self.schedule_full_syncs(now_ms);
                 if now_ms - self.second_ms >= 1000 {

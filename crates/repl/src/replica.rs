@@ -114,6 +114,28 @@ impl Node {
         }
     }
 
+    /// Bytes of the primary's stream have arrived, and have not run yet.
+    #[inline]
+    pub fn stream_arrived(&mut self, now_ms: i64, bytes: u64) {
+        if let Some(link) = &mut self.link {
+            link.heard_ms = now_ms;
+            link.arrival.add(self.lineage.offset(), bytes);
+        }
+    }
+
+    /// The offset up to which the stream has arrived. It is beyond [`Node::offset`] while a command is incomplete.
+    pub fn arrived_offset(&self) -> u64 {
+        self.link.as_ref().filter(|link| link.is_up()).map_or(0, |link| link.arrival.end()).max(self.offset())
+    }
+
+    /// Each tick: a member of a commit quorum tells its primary that a big command is still arriving.
+    pub(crate) fn report_arrival(&mut self) {
+        let Some(link) = self.link.as_mut().filter(|link| link.is_up() && self.is_elective) else { return };
+        if let Some(offset) = link.arrival.take_report(self.lineage.offset()) {
+            self.actions.push_back(Action::ReportArrival(offset));
+        }
+    }
+
     /// A heartbeat of the primary is run that was written `age_ms` ago.
     pub fn heartbeat(&mut self, now_ms: i64, age_ms: i64) {
         if let Some(link) = self.link.as_mut().filter(|link| link.is_up()) {

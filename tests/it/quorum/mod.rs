@@ -7,6 +7,7 @@ mod identity;
 mod messages;
 mod replies;
 mod roles;
+mod slow_work;
 mod upgrades;
 
 use crate::support::{PATIENCE, Product, Server, holds_within};

@@ -102,6 +102,13 @@ pub enum Event {
         /// The last epoch that it has promised.
         epoch: u64,
     },
+    /// A replica's acknowledgement says that a command is still arriving.
+    Arriving {
+        /// The replica.
+        replica: ReplicaId,
+        /// The end of the bytes that it has received. They count for no commit.
+        offset: u64,
+    },
     /// A peer has answered the oldest open request of a link.
     Answered {
         /// The link.

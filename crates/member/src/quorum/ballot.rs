@@ -25,7 +25,7 @@ pub enum Outcome {
 #[derive(Debug)]
 pub struct Fetch {
     pub source: HostPort,
-    /// The offset when it last changed, and that time.
+    /// How far the stream had arrived when that last changed, and that time.
     moved: (u64, FreshTime),
 }
 
@@ -38,8 +38,10 @@ impl Fetch {
 
     /// Whether data has stopped coming. A full sync watches the time itself.
     pub fn is_stalled(&mut self, now_ms: FreshTime, cx: &Context) -> bool {
-        if cx.node.offset() != self.moved.0 || cx.node.link().and_then(Link::receiving).is_some() {
-            self.moved = (cx.node.offset(), now_ms);
+        let arrived =
+            if breaks(Mutant::QuorumFetchIgnoresArrivingBytes) { cx.node.offset() } else { cx.node.arrived_offset() };
+        if arrived != self.moved.0 || cx.node.link().and_then(Link::receiving).is_some() {
+            self.moved = (arrived, now_ms);
         }
         now_ms - self.moved.1 > Timer::FetchStall.ms()
     }

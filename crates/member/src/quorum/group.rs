@@ -243,6 +243,13 @@ impl Quorum {
                     return;
                 }
             }
+            Event::Arriving { replica, offset } => {
+                let RoleState { role: Role::Leader(leader), local, .. } = &mut self.role_state else { return };
+                let voter = self.voters.id_of(replica).zip(local.affiliation.config());
+                if voter.is_some_and(|(id, config)| config.lists(id)) {
+                    leader.note_arrival(now_ms, offset);
+                }
+            }
             Event::Answered { link, line } => {
                 let Some(exchange) = self.role_state.local.peers.answered(cx, link, &line) else { return };
                 self.hear_answer(now, exchange, cx);
@@ -643,7 +650,7 @@ impl Quorum {
         let (now_ms, after_ms) = (now.fresh(), cx.settings.quorum.failover_after_ms);
         leader.retain(|id| config.lists(id) || self.voters.is_connected(id));
         if self.voters.is_copying(config, &cx.node) {
-            leader.note_progress(now_ms);
+            leader.note_full_sync(now_ms);
         }
         // Stepping down for the disk's sake would only end the reads too, unless another voter can do better.
         let local = &self.role_state.local;

@@ -47,6 +47,8 @@ pub struct Leader {
     pub probes: Probes,
     /// An offset that is not committed yet, and when a voter last came closer to it.
     behind: Option<(u64, FreshTime)>,
+    /// When the stream last brought a voter closer to that offset. A full sync does not count here: no reply should wait for one.
+    streamed_ms: FreshTime,
     /// The primary has timed out, and serves again when this offset and this probe are through.
     stall: Option<CommitPoint>,
     /// It has made no progress for `quorum-timeout`, and has not committed yet.
@@ -79,6 +81,7 @@ impl Leader {
             acknowledged: BTreeMap::new(),
             probes: Probes::default(),
             behind: None,
+            streamed_ms: now_ms,
             stall: None,
             is_overdue: false,
             counted: None,
@@ -205,13 +208,28 @@ impl Leader {
             && last.offset < offset.min(*target)
         {
             *since_ms = now_ms.max(*since_ms);
+            self.streamed_ms = now_ms;
         }
         *last = Acknowledged { offset: offset.max(last.offset), at_ms: now_ms };
         self.counted = None;
     }
 
+    /// More of the stream has arrived at a voter, up to `offset`. Bytes beyond the awaited offset are no progress: the voter has all that
+    /// the commit needs, and something else holds its acknowledgement back, such as a hung disk.
+    pub fn note_arrival(&mut self, now_ms: FreshTime, offset: u64) {
+        if breaks(Mutant::QuorumIgnoresArrivingBytes) {
+            return;
+        }
+        if let Some((target, since_ms)) = &mut self.behind
+            && offset < *target
+        {
+            *since_ms = now_ms.max(*since_ms);
+            self.streamed_ms = now_ms;
+        }
+    }
+
     /// A voter is getting a full sync, which the commit may have to wait for.
-    pub fn note_progress(&mut self, now_ms: FreshTime) {
+    pub fn note_full_sync(&mut self, now_ms: FreshTime) {
         if let Some((_, since_ms)) = &mut self.behind {
             *since_ms = now_ms.max(*since_ms);
         }
@@ -327,12 +345,21 @@ impl Leader {
             .min()
     }
 
-    /// Stops serving if the primary or a reply has waited for `quorum-timeout`. Returns whether the held replies are to be given up.
+    /// Since when a reply that was held at `held_ms` has waited without progress.
+    fn reply_stuck_since(&self, held_ms: FreshTime) -> FreshTime {
+        // While the primary does not serve, nothing else checks that the progress is of use to the reply.
+        if !self.serves() || breaks(Mutant::QuorumGivesUpDespiteProgress) {
+            return held_ms;
+        }
+        held_ms.max(self.streamed_ms)
+    }
+
+    /// Stops serving if the primary or a reply has made no progress for `quorum-timeout`. Returns whether the held replies are to be given up.
     pub fn time_out(&mut self, now_ms: FreshTime, held: Held, local: &mut LocalVoter, cx: &mut Context) -> bool {
         let timeout_ms = cx.settings.quorum.timeout_ms;
         self.is_overdue =
             self.commit.is_none() && self.stuck().is_some_and(|(since_ms, _)| now_ms - since_ms >= timeout_ms);
-        let reply = held.since_ms.map(|since_ms| (since_ms, "a reply has waited for its commit"));
+        let reply = held.since_ms.map(|held_ms| (self.reply_stuck_since(held_ms), "a reply has waited for its commit"));
         let late = self.stuck().filter(|_| self.serves()).into_iter().chain(reply);
         let Some((_, why)) = late.filter(|&(since_ms, _)| now_ms - since_ms >= timeout_ms).min() else { return false };
         if self.serves() {

@@ -299,6 +299,11 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                         && let Some(offset) = number.and_then(|number| u64::try_from(number).ok())
                     {
                         services.membership.handle(e, Event::ArchiverStored(current(e), offset));
+                    } else if is(&a[at], "received")
+                        && let Some(offset) = number.and_then(|number| u64::try_from(number).ok())
+                    {
+                        let event = member::quorum::Event::Arriving { replica: current(e), offset };
+                        services.membership.handle(e, Event::Quorum(event));
                     }
                 }
                 return Ok(());

@@ -287,8 +287,8 @@ impl Membership {
 
     /// Bytes of the primary's stream have arrived.
     #[inline]
-    pub fn heard_primary(&mut self, engine: &Engine) {
-        self.node.member_mut().heard_primary(engine.steady_ms());
+    pub fn heard_primary(&mut self, engine: &Engine, bytes: u64) {
+        self.node.member_mut().heard_primary(engine.steady_ms(), bytes);
     }
 
     /// A command of our primary has run: its bytes go into the log as they came. Those of a transaction wait for its end, so that a

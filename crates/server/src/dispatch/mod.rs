@@ -112,7 +112,7 @@ impl Dispatcher {
         cx.engine.stats_mut().reads += 1;
         if is_primary {
             cx.engine.stats_mut().repl_in += len;
-            cx.membership.heard_primary(cx.engine);
+            cx.membership.heard_primary(cx.engine, len);
         } else {
             cx.engine.stats_mut().net_in += len;
         }

@@ -16,6 +16,7 @@
 
 use super::history::{End, History};
 use super::revocations::Revocations;
+use super::slow_work::Cost;
 use super::store::{Command, KEYS, Store, Value, Version};
 use crate::erasure::Replaced;
 use crate::replication::Tree;
@@ -51,6 +52,8 @@ pub struct Counts {
     pub unknown_writes: u64,
     /// Runs in which the group had to serve again.
     pub recoveries: u64,
+    /// Slow commands that a healthy group had to finish.
+    pub trials: u64,
     /// Deletions of shared users that were acknowledged under the promise.
     pub deletions: u64,
     /// Runs that ended with the same shared entries on all servers, and with at least one.
@@ -89,6 +92,7 @@ impl std::ops::AddAssign for Counts {
         self.held_reads += other.held_reads;
         self.unknown_writes += other.unknown_writes;
         self.recoveries += other.recoveries;
+        self.trials += other.trials;
         self.deletions += other.deletions;
         self.equal_tables += other.equal_tables;
         self.promotions += other.promotions;
@@ -162,6 +166,8 @@ struct Voter {
 /// The invariants of a commit quorum, judged from what all servers report.
 #[derive(Debug, Default)]
 pub struct Checker {
+    /// The calls that are slow work, by their numbers.
+    pub costs: BTreeMap<u32, Cost>,
     pub now: Time,
     pub tree: Tree,
     pub tables: Tables,

@@ -4,6 +4,7 @@
 
 use super::driver::{Input, Order, Point};
 use super::plan::{Plan, SERVERS_MAX, Sentinels, between, pick};
+use super::slow_work::Cost;
 use super::wire::{FIRST_SENTINEL, Happening, NODES};
 use super::world::World;
 use crate::{Time, disk};
@@ -89,6 +90,10 @@ pub enum FaultKind {
     Cut(usize, Way),
     /// Its stream stands still, or those of its replicas do, while all else flows.
     Lag,
+    /// Each of its connections carries only this many bytes in a millisecond.
+    SlowLink(u64),
+    /// Its next write has this cost.
+    CostlyWrite(Cost),
     /// Its connections are reset.
     Reset,
     /// Its process does not run.
@@ -131,6 +136,8 @@ pub struct Fault {
 pub enum Mend {
     /// Messages flow again from the nodes of one mask to those of the other.
     Cut(u32, u32),
+    /// This server's connections have their full bandwidth again.
+    Link(usize),
     /// This server's disk works again.
     Disk(usize),
     /// This server starts.
@@ -266,6 +273,15 @@ impl World {
                     }
                 }
             }
+            FaultKind::SlowLink(bytes_per_ms) => {
+                self.wire.bandwidths[s] = Some(bytes_per_ms);
+                self.wire.after(ms, Happening::Mend(Mend::Link(s)));
+            }
+            FaultKind::CostlyWrite(cost) => {
+                if let Some(process) = &mut server.process {
+                    process.next_write_cost = Some(cost);
+                }
+            }
             FaultKind::Reset => self.wire.sockets(s).into_iter().for_each(|socket| self.wire.break_connection(socket)),
             FaultKind::Freeze(point, clocks) => {
                 if let Some(process) = &mut server.process {
@@ -325,6 +341,7 @@ impl World {
                 self.wire.net.cut(from, to, true);
                 self.wire.flush();
             }
+            Mend::Link(s) => self.wire.bandwidths[s] = None,
             Mend::Disk(s) => self.servers[s].machine.mend_disk(),
             Mend::Start(s) => self.start(s),
             Mend::Replace(s) => self.replace(s),

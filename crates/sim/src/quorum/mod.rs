@@ -13,6 +13,7 @@
 //! | file | job |
 //! |---|---|
 //! | `plan.rs`, `faults.rs` | what a seed means; what each fault does |
+//! | `slow_work.rs` | big writes on slow links, as faults and as a last trial of the healed group |
 //! | `world.rs`, `wire.rs` | who is told what happens; time and connections |
 //! | `machine.rs`, `store.rs` | what outlives a process; the keys and their commands |
 //! | `driver/` | the host of a server's `node::DataNode`: its clients, links, files and local reads |
@@ -34,6 +35,7 @@ mod phases;
 pub(crate) mod plan;
 mod revocations;
 mod sentinels;
+pub(crate) mod slow_work;
 pub(crate) mod store;
 pub(crate) mod wire;
 pub(crate) mod world;
@@ -43,5 +45,6 @@ pub use driver::{Order, Point};
 pub use faults::{Clocks, Fault, FaultKind, Loss, Moment, Target, Way};
 pub use phases::{NO_RECOVERY, SELF_FAILOVER_BOUND_MS, SENTINEL_BOUND_MS, run};
 pub use plan::{Persistence, Plan, Sentinels};
+pub use slow_work::{Cost, SLOW_WORK_FAILS, Trial};
 pub use store::Command;
 pub use world::World;

@@ -54,7 +54,7 @@ impl World {
     }
 
     /// Whether the group has to serve again.
-    fn can_recover(&self) -> bool {
+    pub(super) fn can_recover(&self) -> bool {
         let Some(group) = self.check.groups.len().checked_sub(1) else { return false };
         // The promise begins when the founding is committed, and a closing record ends it. Only an operator can join two groups.
         self.check.groups[group].has_answered()
@@ -81,7 +81,7 @@ impl World {
             && (self.plan.has_follow() || self.processes().filter(may_stand).count() <= 1)
     }
 
-    fn leader(&self) -> Option<usize> {
+    pub(super) fn leader(&self) -> Option<usize> {
         Some(self.check.last_winner).filter(|s| self.is(*s, State::Leading))
     }
 
@@ -102,7 +102,7 @@ impl World {
     }
 
     /// Whether the list has as many live voters as it should, or as there are.
-    fn is_list_full(&self) -> bool {
+    pub(super) fn is_list_full(&self) -> bool {
         let Some(process) = self.leader().and_then(|s| self.servers[s].process.as_ref()) else { return false };
         let size = process.store.record.map_or(0, |record| self.check.records[record].size);
         let willing = self.processes().filter(|(s, _)| self.servers[*s].machine.options.votes).count();
@@ -113,7 +113,7 @@ impl World {
     /// Ends the faults, and waits for the group. Returns how long it took to acknowledge a write, if it had to.
     fn recover(&mut self) -> Option<Time> {
         self.heal_network();
-        self.servers.iter_mut().filter_map(|server| server.process.as_mut()).for_each(|p| p.crashes_at_store = None);
+        self.servers.iter_mut().filter_map(|server| server.process.as_mut()).for_each(|p| p.disarm_faults());
         // A primary that has missed the founding serves outside the promise, until it reads the option from its file.
         for s in self.processes().filter(|(_, process)| process.serves_outside()).map(|(s, _)| s).collect::<Vec<_>>() {
             self.crash(s, Loss::Process, 0);
@@ -169,6 +169,9 @@ impl World {
             });
         } else if self.plan.shares {
             self.compare_tables(bound_ms + REFILL_BOUND_MS);
+        }
+        if let Some(trial) = self.plan.trial {
+            self.try_when_calm(trial);
         }
         Some(took_ms)
     }
@@ -232,6 +235,7 @@ impl Explored for Plan {
         |plan| plan.lost_per_mille = 0,
         |plan| plan.expires_one_in = 0,
         |plan| plan.shares = false,
+        |plan| plan.trial = None,
         |plan| plan.delay_ms = (1, 1),
         |plan| plan.servers.iter_mut().for_each(|server| server.clock_rate = 1000),
     ];

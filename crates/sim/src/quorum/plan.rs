@@ -3,6 +3,7 @@
 use super::clients::Habits;
 use super::driver::Order;
 use super::faults::{Fault, FaultKind, draw_faults};
+use super::slow_work::{self, Trial};
 use crate::Time;
 use crate::sharing::Planted;
 use base::rng::Rng;
@@ -104,6 +105,8 @@ pub struct Plan {
     pub faults: Vec<Fault>,
     /// When the faults end.
     pub heal_at: Time,
+    /// The slow work that the group must survive once it has recovered.
+    pub trial: Option<Trial>,
 }
 
 impl Plan {
@@ -136,6 +139,7 @@ impl Plan {
             planted: None,
             faults: Vec::new(),
             heal_at: Time::MAX,
+            trial: None,
         }
     }
 
@@ -183,6 +187,7 @@ impl Plan {
         plan.clients = [70, 50, 0].map(|write_percent| draw_habits(rng, write_percent)).into();
         plan.heal_at = between(rng, 2500, 5500);
         plan.faults = draw_faults(rng, &plan);
+        slow_work::mix_in(rng, &mut plan);
         plan
     }
 

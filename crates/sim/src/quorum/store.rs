@@ -51,8 +51,8 @@ impl Command {
         !matches!(self, Self::Get(_))
     }
 
-    /// The command with this `number` as the stream has it.
-    pub(super) fn encode(self, number: u32, out: &mut Vec<u8>) {
+    /// The command with this `number` as the stream has it. A further argument of `padding` bytes makes it big.
+    pub(super) fn encode(self, number: u32, padding: usize, out: &mut Vec<u8>) {
         let name: &[u8] = match self {
             Self::Set(_) | Self::SetIfAbsent(_) => b"SET",
             Self::Increment(_) => b"INCR",
@@ -66,7 +66,8 @@ impl Command {
             Self::Get(_) => unreachable!("a read changes nothing"),
         };
         let key = [self.key().unwrap_or(0) as u8];
-        resp::encode_command(out, [name, &key, &number.to_le_bytes()].into_iter());
+        let words = [name, &key, &number.to_le_bytes(), &vec![b'x'; padding]];
+        resp::encode_command(out, words.into_iter().take(if padding > 0 { 4 } else { 3 }));
     }
 
     /// The reverse, for a command that changes data.

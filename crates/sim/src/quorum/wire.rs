@@ -19,6 +19,9 @@ pub const FIRST_CLIENT: NodeId = 19;
 /// How many nodes there can be.
 pub const NODES: usize = 24;
 
+/// A slow link delivers the stream in pieces that take this long, milliseconds.
+const PIECE_MS: u64 = 40;
+
 /// A host name is this, followed by the number of the node.
 pub const NAME_PREFIX: &str = "machine-";
 
@@ -60,7 +63,7 @@ pub enum Parcel {
     /// Between servers: the handshake, the stream, and the answers of peers.
     Bytes(Vec<u8>),
     /// `REPLCONF ACK`.
-    Ack { offset: u64, epoch: Option<u64>, priority: u32 },
+    Ack { offset: u64, epoch: Option<u64>, priority: u32, received: Option<u64> },
     /// The data of a full sync.
     Snapshot(Box<Snapshot>),
     /// A `QUORUM` command.
@@ -138,6 +141,8 @@ pub struct Wire {
     places: [usize; NODES],
     /// The node that each node's name leads to.
     pub named: [NodeId; NODES],
+    /// The bytes that each connection of a node carries in a millisecond, if that is limited.
+    pub bandwidths: [Option<u64>; NODES],
     /// Print what happens.
     pub verbose: bool,
 }
@@ -154,6 +159,7 @@ impl Wire {
             moves: [0; NODES],
             places,
             named,
+            bandwidths: [None; NODES],
             verbose,
         }
     }
@@ -280,12 +286,23 @@ impl Wire {
         self.transmit(from, Parcel::End);
     }
 
+    fn bandwidth(&self, socket: Socket) -> Option<u64> {
+        [socket, socket.peer()].into_iter().filter_map(|end| self.bandwidths[self.node(end)]).min()
+    }
+
+    /// The most bytes of a stream that arrive together on this connection.
+    pub fn piece_bytes(&self, socket: Socket) -> usize {
+        self.bandwidth(socket).map_or(usize::MAX, |bytes_per_ms| (bytes_per_ms * PIECE_MS) as usize)
+    }
+
     fn transmit(&mut self, from: Socket, parcel: Parcel) {
+        let bytes = if let Parcel::Bytes(bytes) = &parcel { bytes.len() as u64 } else { 0 };
+        let sending_ms = self.bandwidth(from).map_or(0, |bytes_per_ms| bytes / bytes_per_ms);
         let (sender, to) = (self.node(from), &mut self.ends[from.peer().0]);
         if !self.net.reaches(sender, to.node) || !to.stalled.is_empty() {
             return to.stalled.push(parcel);
         }
-        to.last_at = to.last_at.max(self.now + self.net.delay(&mut self.rng));
+        to.last_at = to.last_at.max(self.now + self.net.delay(&mut self.rng)) + sending_ms;
         self.agenda.add(to.last_at, Happening::Arrive(from.peer(), parcel));
     }
 

@@ -371,6 +371,7 @@ impl World {
     pub fn heal_network(&mut self) {
         self.wire.tell(|| "the network is HEALED".into());
         self.wire.net.heal();
+        self.wire.bandwidths.fill(None);
         self.wire.flush();
     }
 

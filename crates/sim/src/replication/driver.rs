@@ -237,6 +237,7 @@ impl World {
             Action::CloseReplica(id) | Action::CutOff(id) => self.close_client(server, id.number as ConnId),
             Action::Transfer => self.begin_transfers(server),
             Action::Append(signal) => self.append(server, signal),
+            Action::ReportArrival(_) => unreachable!("no server of this world is in a commit quorum"),
             Action::AskToTakeOver(..) => unreachable!("no server of this world is in a cluster"),
             Action::ReleaseTransfer(_) => unreachable!("this world has no archiver"),
             Action::SaveRole => self.save_role(server),

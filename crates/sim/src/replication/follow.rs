@@ -264,7 +264,8 @@ impl World {
             return;
         };
         let member = node.member_mut();
-        member.heard_primary(now_ms);
+        // Only a member of a commit quorum reports how many bytes have arrived.
+        member.heard_primary(now_ms, 0);
         let (mut at, mut asked) = (0, false);
         while let Parsed::Item(item, len) = parse(&stream.input[at..]) {
             let bytes = &stream.input[at..at + len];

@@ -143,7 +143,7 @@ fn tidy_up(world: &mut World) -> Result<(), Violation> {
 fn recover(world: &mut World) -> Result<(), Violation> {
     let (aftermath_ms, agreement_ms) = (aftermath_ms(&world.plan), agreement_ms(&world.plan));
     world.stage.heal_network();
-    world.stage.servers.iter_mut().filter_map(|server| server.process.as_mut()).for_each(|p| p.crashes_at_store = None);
+    world.stage.servers.iter_mut().filter_map(|server| server.process.as_mut()).for_each(|p| p.disarm_faults());
     wait(world, aftermath_ms, unsettled)?;
     if is_stranded(world) {
         return world.run_for(world.plan.node_timeout);

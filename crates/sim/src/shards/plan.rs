@@ -267,6 +267,9 @@ impl Plan {
         if plan.stage.voters > 0 && rng.below(4) == 0 {
             plan.draw_unwritable_files(rng);
         }
+        if plan.stage.voters > 0 && rng.below(3) == 0 {
+            plan.draw_slow_work(rng);
+        }
         plan
     }
 
@@ -281,6 +284,15 @@ impl Plan {
                 kind,
                 ..fault
             });
+        }
+    }
+
+    /// Adds slow work that begins shortly before one of the faults.
+    fn draw_slow_work(&mut self, rng: &mut Rng) {
+        let fault = pick(rng, &self.faults);
+        let (at, ms) = (fault.at - rng.below(100), 2 * self.node_timeout);
+        for kind in quorum::Trial::draw(rng).faults().map(Kind::Strike) {
+            self.faults.push(Fault { at, waits_for: None, ms, target: Target::Owner, kind, ..fault });
         }
     }
 

@@ -7,6 +7,7 @@ mod mutants;
 mod operations;
 mod procedures;
 mod scenarios;
+mod slow_work;
 mod stage;
 
 use sim::explore;
@@ -36,6 +37,7 @@ fn the_worlds_elect_write_change_voters_and_recover() {
     eprintln!("{all:?}");
     assert!(all.foundings >= 150 && all.elections >= 100 && all.recoveries >= 100, "{all:?}");
     assert!(all.writes >= 4000 && all.reads >= 4000 && all.unknown_writes >= 100, "{all:?}");
+    assert!(all.trials >= 30, "{all:?}");
     assert!(all.deletions >= 200 && all.equal_tables >= 100, "{all:?}");
     assert!(all.list_changes >= 50 && all.full_syncs >= 20 && all.resumed_ids >= 20 && all.closings >= 1, "{all:?}");
 }

@@ -1,7 +1,7 @@
 //! The worlds can fail: whichever rule is broken, a scenario or a seed shows it.
 
 use super::stage::Verdict;
-use super::{addresses, disks, operations, scenarios};
+use super::{addresses, disks, operations, scenarios, slow_work};
 use repl::mutants::{self, Mutant};
 use sim::quorum::{NO_RECOVERY, Plan, run};
 
@@ -28,6 +28,8 @@ const BY_SEED: &[(Mutant, u64)] = &[
     (Mutant::QuorumMessageNotHeld, 1),
     (Mutant::QuorumErrorInsteadOfClose, 11),
     (Mutant::QuorumReleasesAtStepDown, 3),
+    (Mutant::QuorumIgnoresArrivingBytes, 1),
+    (Mutant::QuorumGivesUpDespiteProgress, 1),
     (Mutant::GateIgnoresRemovals, 1),
     (Mutant::GateLetsReadsPass, 1),
 ];
@@ -93,6 +95,11 @@ const BY_SCENARIO: &[Directed] = &[
         "nobody takes over",
     ),
     (Mutant::QuorumLeavesForNobody, disks::reads_continue_when_all_disks_are_full, "nobody serves"),
+    (
+        Mutant::QuorumFetchIgnoresArrivingBytes,
+        slow_work::a_candidate_fetches_a_big_write_over_a_slow_link,
+        "nobody is elected",
+    ),
 ];
 
 #[test]

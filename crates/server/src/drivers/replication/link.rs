@@ -299,6 +299,11 @@ impl PrimaryLink {
 
     /// Reports our offsets to the primary.
     pub fn acknowledge(&self, cx: &mut Context) {
+        self.send_acknowledgement(cx, None);
+    }
+
+    /// `received` is the end of the bytes that have arrived, if the primary is to know it.
+    pub(super) fn send_acknowledgement(&self, cx: &mut Context, received: Option<u64>) {
         let (Some(id), Some(key)) = (self.conn, cx.membership.stream_client()) else {
             return;
         };
@@ -310,9 +315,10 @@ impl PrimaryLink {
             ("FACK", cx.membership.synced_offset().map(|offset| offset as i64)),
             ("PRIORITY", (priority != repl::PRIORITY).then_some(priority.into())),
             ("EPOCH", epoch.map(|epoch| epoch as i64)),
+            ("RECEIVED", received.map(|offset| offset as i64)),
         ];
         // A voter acknowledges each batch, so this allocates nothing.
-        let (mut digits, mut words, mut len) = ([[0; 20]; 4], [&b"REPLCONF"[..]; 9], 1);
+        let (mut digits, mut words, mut len) = ([[0; 20]; 5], [&b"REPLCONF"[..]; 11], 1);
         for ((name, value), digits) in options.into_iter().zip(&mut digits) {
             if let Some(value) = value {
                 (words[len], words[len + 1]) = (name.as_bytes(), base::num::format_i64(value, digits));

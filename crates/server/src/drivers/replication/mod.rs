@@ -111,6 +111,7 @@ impl Replication {
             Action::Stream { attempt, rest } => self.link.stream_follows(cx, attempt, rest),
             Action::CloseLink => self.link.close(cx),
             Action::Acknowledge => self.link.acknowledge(cx),
+            Action::ReportArrival(offset) => self.link.send_acknowledgement(cx, Some(offset)),
             Action::CloseReplica(replica) => {
                 if let Some(id) = conn_of(cx, replica) {
                     cx.close(id);

@@ -89,7 +89,8 @@ impl Driver<'_> {
                     self.wire.close(link.socket);
                 }
             }
-            Action::Acknowledge => self.acknowledge(),
+            Action::Acknowledge => self.acknowledge(None),
+            Action::ReportArrival(offset) => self.acknowledge(Some(offset)),
             Action::CloseReplica(id) | Action::CutOff(id) => self.close_replica(id),
             Action::Transfer => self.begin_transfers(),
             Action::Append(signal) => self.record(&signal.encode(1_700_000_000_000)),
@@ -114,7 +115,10 @@ impl Driver<'_> {
             (Parcel::Bytes(bytes), Reader::Handshake) => self.give(repl::Event::LinkData { attempt, bytes }),
             (Parcel::Bytes(bytes), reader) => {
                 link.input.extend_from_slice(&bytes);
-                return reader == Reader::Stream;
+                if reader == Reader::Stream {
+                    self.p.node.member_mut().heard_primary(self.p.now_ms, bytes.len() as u64);
+                    return true;
+                }
             }
             (Parcel::Snapshot(snapshot), _) => link.snapshot = Some(snapshot),
             (Parcel::Cluster(Note::OpenSlots(list)), _) => link.open_slots = list,
@@ -207,7 +211,6 @@ impl Driver<'_> {
         }
         let (mut input, has_ended) = (std::mem::take(&mut link.input), link.has_ended);
         let (mut parser, mut at, mut is_asked) = (std::mem::take(&mut self.p.parser), 0, false);
-        self.p.node.member_mut().heard_primary(self.p.now_ms);
         let (start, mut changed_keys) = (self.p.member().offset(), Vec::new());
         while self.p.member().attempt() == attempt
             && let Some(args) = parser.first(&input[at..])
@@ -240,18 +243,18 @@ impl Driver<'_> {
         if has_ended {
             self.give(repl::Event::LinkClosed { attempt, error: None });
         } else if is_asked {
-            self.acknowledge();
+            self.acknowledge(None);
         }
     }
 
-    fn acknowledge(&mut self) {
+    fn acknowledge(&mut self, received: Option<u64>) {
         let attempt = self.p.member().attempt();
         let Some(socket) = self.link_of(attempt).filter(|link| link.reader == Reader::Stream).map(|link| link.socket)
         else {
             return;
         };
         let (offset, epoch) = self.p.member().acknowledgement();
-        self.p.outbox.push((socket, Parcel::Ack { offset, epoch, priority: self.machine.options.priority }));
+        self.p.outbox.push((socket, Parcel::Ack { offset, epoch, priority: self.machine.options.priority, received }));
         if let Some(epoch) = epoch.filter(|_| !self.has_crashed()) {
             self.check.supports(&self.p.store, self.id(), epoch, Some(offset));
         }

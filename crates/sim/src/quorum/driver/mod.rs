@@ -18,6 +18,7 @@ use super::check::{Author, Checker};
 use super::faults::{Clocks, Loss, Moment};
 use super::machine::Machine;
 use super::plan::{Persistence, Plan};
+use super::slow_work::Cost;
 use super::store::{Parser, Store, record_in};
 use super::wire::{Happening, Parcel, Socket, Wire};
 use crate::Time;
@@ -152,6 +153,8 @@ pub struct Process {
     freeze: Option<Freeze>,
     /// It is to crash in this way, and for so long, when it next stores its voter file.
     pub crashes_at_store: Option<(Loss, u64)>,
+    /// What the next write of a client costs.
+    pub next_write_cost: Option<Cost>,
     pub exit: Option<Exit>,
     link: Option<Link>,
     peers: Vec<(u64, Socket)>,
@@ -186,6 +189,11 @@ impl Process {
     /// The process stops when it next reaches this point, and continues at `until`.
     pub fn freeze(&mut self, point: Point, clocks: Clocks, until: Time) {
         self.freeze.get_or_insert(Freeze { point, clocks, since: None, until });
+    }
+
+    /// The faults that wait for an action of this process never strike.
+    pub fn disarm_faults(&mut self) {
+        (self.crashes_at_store, self.next_write_cost) = (None, None);
     }
 
     /// When a round can begin at the earliest.
@@ -314,6 +322,7 @@ impl Process {
             next_tick_ms: now_ms + wire.rng.below(TICK_MS as u64) as i64,
             freeze: None,
             crashes_at_store: None,
+            next_write_cost: None,
             exit: None,
             link: None,
             peers: Vec::new(),

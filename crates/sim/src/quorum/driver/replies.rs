@@ -162,6 +162,9 @@ impl Driver<'_> {
         if let Some(group) = self.group().filter(|_| is_covered && self.plan.shares) {
             self.check.revocations.runs(number, group, &self.check.tables.users(self.p.store.table));
         }
+        if let Some(cost) = self.p.next_write_cost.take_if(|_| command.is_write()) {
+            self.check.costs.insert(number, cost);
+        }
         let answer = self.run(command, number, is_covered);
         if let Some(key) = command.key().filter(|_| command.is_write()) {
             self.export_write(key);
@@ -224,7 +227,7 @@ impl Driver<'_> {
             if let Command::Share(edit) = command {
                 self.p.store.table = self.check.tables.edit(self.p.store.table, edit, number, &mut bytes);
             } else {
-                command.encode(number, &mut bytes);
+                command.encode(number, self.check.costs.get(&number).map_or(0, |cost| cost.bytes), &mut bytes);
             }
             self.record(&bytes);
             bytes.clear();

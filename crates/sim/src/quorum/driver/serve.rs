@@ -63,7 +63,7 @@ impl Driver<'_> {
             Parcel::Cluster(note) => self.serve_note(slot, note),
             Parcel::Local(note) => self.serve_local(slot, note),
             Parcel::Peer(words) => self.answer_peer(slot, &words),
-            Parcel::Ack { offset, epoch, priority } => {
+            Parcel::Ack { offset, epoch, priority, received } => {
                 let replica = self.session(slot).id(slot);
                 self.handle(Event::ReplicaAcknowledged(replica, offset as i64));
                 if priority != repl::PRIORITY {
@@ -72,6 +72,9 @@ impl Driver<'_> {
                 }
                 if let Some(epoch) = epoch {
                     self.handle(Event::Quorum(quorum::Event::Acknowledged { replica, offset, epoch }));
+                }
+                if let Some(offset) = received {
+                    self.handle(Event::Quorum(quorum::Event::Arriving { replica, offset }));
                 }
             }
             Parcel::Bytes(bytes) => {
@@ -241,7 +244,9 @@ impl Driver<'_> {
                     Feed::Nothing | Feed::LetGo => break,
                     Feed::Stored { .. } => unreachable!("this world keeps the log in memory"),
                     Feed::Bytes { more, .. } => {
-                        self.send(socket, Parcel::Bytes(bytes));
+                        for piece in bytes.chunks(self.wire.piece_bytes(socket)) {
+                            self.send(socket, Parcel::Bytes(piece.to_vec()));
+                        }
                         if !more {
                             break;
                         }
