@@ -101,6 +101,11 @@ impl Connection {
     pub fn to_address(addr: SocketAddr, timeout: Option<Duration>) -> io::Result<Self> {
         let stream =
             timeout.map_or_else(|| TcpStream::connect(addr), |timeout| TcpStream::connect_timeout(&addr, timeout))?;
+        Self::over(stream)
+    }
+
+    /// Takes over a connected socket.
+    pub fn over(stream: TcpStream) -> io::Result<Self> {
         stream.set_nodelay(true)?;
         Ok(Self { socket: Socket::Tcp(stream), input: Vec::new(), at: 0, may_need_tls: false })
     }

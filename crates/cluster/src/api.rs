@@ -220,10 +220,14 @@ pub enum GroupOrder {
         /// The ownership record: one word.
         ownership: String,
     },
-    /// Campaign.
-    Campaign {
-        /// The epoch of the group whose primary has failed on the bus. Without one, an operator asks.
-        against: Option<u64>,
+    /// Campaign, since an operator asks for it.
+    Campaign,
+    /// Campaign, since the primary has failed on the bus.
+    Verdict {
+        /// The primary's epoch in the group.
+        epoch: u64,
+        /// For how long it has been marked as failed.
+        age_ms: u64,
     },
     /// Hand the role over.
     HandOver {

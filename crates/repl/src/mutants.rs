@@ -214,6 +214,16 @@ pub enum Mutant {
     QuorumFetchIgnoresArrivingBytes,
     /// A reply is given up after `quorum-timeout` although its commit comes closer.
     QuorumGivesUpDespiteProgress,
+    /// The voters replace a primary that is busy with a slow command.
+    QuorumIgnoresBusyPrimary,
+    /// A primary steps down while its voters replay a slow command.
+    QuorumIgnoresBusyVoter,
+    /// A voter takes the time of its own slow command for silence of the primary.
+    QuorumBlamesPrimaryForOwnStall,
+    /// The notices of a busy server postpone timeouts without a limit.
+    QuorumWaitsForBusyForEver,
+    /// A voter campaigns when other shards mark its busy primary as failed.
+    QuorumObeysVerdictOnBusyPrimary,
 }
 
 base::mutant_switch!(Mutant);

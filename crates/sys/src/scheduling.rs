@@ -1,6 +1,7 @@
 //! How the kernel shares the processors among threads.
 
 use std::io;
+use std::time::Duration;
 
 /// Marks the calling thread as one that computes (`SCHED_BATCH`): it gets its part of the processors, but does not take one from a thread
 /// that is at work when it wakes up.
@@ -37,9 +38,49 @@ pub fn preemption_point() {
     unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) };
 }
 
+/// The processor time of one thread, which any thread of the process can read.
+#[derive(Clone, Copy, Debug)]
+pub struct CpuClock(libc::clockid_t);
+
+impl CpuClock {
+    /// The clock of the calling thread.
+    ///
+    /// # Errors
+    /// If the system has no such clocks.
+    pub fn of_this_thread() -> io::Result<Self> {
+        let mut clock = 0;
+        // SAFETY: the calling thread is alive, and the call writes the integer, which lives until it returns.
+        match unsafe { libc::pthread_getcpuclockid(libc::pthread_self(), &raw mut clock) } {
+            0 => Ok(Self(clock)),
+            code => Err(io::Error::from_raw_os_error(code)),
+        }
+    }
+
+    /// How long the thread has run so far.
+    ///
+    /// # Errors
+    /// If the thread has ended.
+    pub fn read(self) -> io::Result<Duration> {
+        let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+        // SAFETY: the call writes the structure, which lives until it returns. An unknown clock is only an error.
+        if unsafe { libc::clock_gettime(self.0, &raw mut time) } != 0 {
+            return Err(io::Error::last_os_error());
+        }
+        Ok(Duration::new(time.tv_sec as u64, time.tv_nsec as u32))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn another_thread_sees_that_a_thread_computes() {
+        let clock = CpuClock::of_this_thread().unwrap();
+        let goal = clock.read().unwrap() + Duration::from_millis(20);
+        while clock.read().unwrap() < goal {}
+        assert!(std::thread::spawn(move || clock.read().unwrap()).join().unwrap() >= goal);
+    }
 
     #[test]
     fn only_the_calling_thread_is_marked() {

@@ -3,6 +3,7 @@
 use super::Voters;
 use crate::support::throttle::Throttle;
 use crate::support::{Product, Server};
+use resp::Value;
 
 /// Long enough for a loaded machine to run each server's timers.
 const FAILOVER_AFTER_MS: usize = 2000;
@@ -40,4 +41,48 @@ fn a_write_that_takes_long_to_cross_the_link_commits() {
     group.0[0].ok(&["SET", "big", &"x".repeat(len)]);
     group.wait(|| group.0.iter().all(|server| server.int(&["STRLEN", "big"]) == len as i64));
     assert_undisturbed(&group);
+}
+
+/// Runs `ZUNIONSTORE` over more and more mentions of one set, until a single command has taken longer than the voters wait.
+#[test]
+fn a_write_that_takes_long_to_run_commits() {
+    const MEMBERS: usize = 10_000;
+    let group = Voters::start(&["--requirepass", "secret", "--masterauth", "secret"]);
+    let mut client = group.0[0].client();
+    let members: Vec<String> = (0..2 * MEMBERS).map(|word| (word / 2).to_string()).collect();
+    client.call(&["ZADD", "set"].into_iter().chain(members.iter().map(String::as_str)).collect::<Vec<_>>());
+    arm(&group);
+    let (limit_ms, mut mentions) = (FAILOVER_AFTER_MS * 5 / 4, 2);
+    loop {
+        group.0[0].ok(&["SLOWLOG", "RESET"]);
+        let count = mentions.to_string();
+        let command = [&["ZUNIONSTORE", "union", &count][..], &vec!["set"; mentions]].concat();
+        assert_eq!(client.call(&command), Value::Int(MEMBERS as i64), "{}", group.0[0].log());
+        let took_ms = slowest_command_ms(&group.0[0]);
+        if took_ms > limit_ms {
+            break;
+        }
+        mentions = mentions * (limit_ms * 5 / 4) / took_ms.max(limit_ms / 10);
+    }
+    assert_undisturbed(&group);
+}
+
+fn slowest_command_ms(server: &Server) -> usize {
+    let Value::Array(entries) = server.call(&["SLOWLOG", "GET"]) else { panic!("SLOWLOG GET returns an array") };
+    let microseconds = |entry: &Value| match entry {
+        Value::Array(fields) if let Value::Int(microseconds) = fields[2] => microseconds as usize,
+        other => panic!("{other:?} is no entry"),
+    };
+    entries.iter().map(microseconds).max().unwrap_or(0) / 1000
+}
+
+/// An event loop that waits for a hung disk uses no processor time either.
+#[test]
+fn a_primary_whose_event_loop_hangs_is_replaced() {
+    let group = Voters::start(&["--enable-debug-command", "yes"]);
+    arm(&group);
+    // Notices would postpone the election until after the sleep.
+    let mut sleeper = group.0[0].client();
+    sleeper.send(&["DEBUG", "SLEEP", "25"]);
+    group.wait(|| group.0[1..].iter().any(|server| super::state(server) == "leading"));
 }

@@ -18,7 +18,7 @@ use crate::claims;
 use crate::context::Context;
 use crate::election::{self, Mode};
 use crate::mutants::{Mutant, breaks};
-use crate::node::Node;
+use crate::node::Health;
 use crate::sets::{difference, intersection};
 use crate::view::{Open, View};
 use crate::wire::{Body, NodeId};
@@ -28,6 +28,9 @@ use base::slots::SlotSet;
 use ownership::SlotOwnership;
 use refusals::Refusals;
 use term::Term;
+
+/// The period with which a voter repeats [`GroupOrder::Verdict`], milliseconds. The group ignores the order while its primary is busy.
+const VERDICT_MS: u64 = 1000;
 
 #[derive(Debug, Default)]
 enum RoleState {
@@ -259,7 +262,7 @@ pub fn start_failover(cx: &mut Context, mode: Mode) {
         }
         Mode::Force | Mode::Takeover => {
             cx.notice("Forced failover user request accepted: standing for election in the commit quorum.");
-            cx.actions.push_back(Action::Group(GroupOrder::Campaign { against: None }));
+            cx.actions.push_back(Action::Group(GroupOrder::Campaign));
         }
     }
 }
@@ -280,8 +283,8 @@ pub fn update_role(cx: &mut Context) {
     let RoleState::Follower(campaigns_at) = cx.group.state else { return };
     let ownership = cx.group.ownership.as_ref().filter(|ownership| ownership.holder != cx.view.me());
     let holder = ownership.and_then(|ownership| Some((ownership.epoch, cx.view.member(ownership.holder)?)));
-    let Some((epoch, holder, is_failed)) =
-        holder.filter(|(_, node)| node.is_primary()).map(|(epoch, node)| (epoch, node.id, Node::is_failed(node)))
+    let Some((epoch, holder, health)) =
+        holder.filter(|(_, node)| node.is_primary()).map(|(epoch, node)| (epoch, node.id, node.health))
     else {
         return cx.group.state = RoleState::Follower(None);
     };
@@ -292,14 +295,15 @@ pub fn update_role(cx: &mut Context) {
     }
     // Voters that miss their primary elect another by themselves, and get time for that. This is for a primary that only the other
     // shards miss.
-    let mut campaigns_at =
-        is_failed.then(|| campaigns_at.unwrap_or_else(|| cx.now() + election::turn_after_others(cx, holder)));
-    if let Some(at) = campaigns_at.as_mut().filter(|at| cx.is_due(**at)) {
-        cx.actions.push_back(Action::Group(GroupOrder::Campaign { against: Some(epoch) }));
-        *at = cx.now() + 2 * cx.node_timeout();
-        cx.is_due(*at);
+    let Health::Failed(failed_at) = health else { return cx.group.state = RoleState::Follower(None) };
+    let mut campaigns_at = campaigns_at.unwrap_or_else(|| cx.now() + election::turn_after_others(cx, holder));
+    if cx.is_due(campaigns_at) {
+        let age_ms = cx.now().saturating_sub(failed_at);
+        cx.actions.push_back(Action::Group(GroupOrder::Verdict { epoch, age_ms }));
+        campaigns_at = cx.now() + VERDICT_MS;
+        cx.is_due(campaigns_at);
     }
-    cx.group.state = RoleState::Follower(campaigns_at);
+    cx.group.state = RoleState::Follower(Some(campaigns_at));
 }
 
 /// Writes what the other parts have changed into an ownership record, and answers challenges.

@@ -1,6 +1,7 @@
 //! Everything of a commit quorum that goes into a [`Member`](crate::Member) and comes out of it.
 
 use super::shard::ShardOrder;
+use super::timers::Timer;
 use super::voter_file::{Durability, VoterFile};
 use crate::api::HostPort;
 use repl::ReplicaId;
@@ -163,6 +164,22 @@ pub enum Action {
     Store(Option<String>),
     /// Close all clients but peers, after the output that may leave. They took this server for the primary.
     CloseClients,
+    /// From now on send this notice, or none, while the event loop is busy.
+    NotifyWhenBusy(Option<BusyNotice>),
+}
+
+/// What another thread sends while the event loop stays in one round and keeps using the processor. The replies are of no interest.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BusyNotice {
+    /// The command.
+    pub words: Vec<String>,
+    /// Who gets it, with the credentials and the encryption of the replication link.
+    pub voters: Vec<HostPort>,
+}
+
+impl BusyNotice {
+    /// The time between two notices, milliseconds.
+    pub const PERIOD_MS: u64 = Timer::Notice.ms() as u64;
 }
 
 /// `REPLCONF quorum <state>` of a client.

@@ -99,7 +99,7 @@ impl Ballot {
             asked: BTreeMap::new(),
             promises: BTreeMap::new(),
             alive,
-            not_before_ms: local.probed_ms + Timer::LeaseWait.ms(),
+            not_before_ms: local.silence.probed_ms() + Timer::LeaseWait.ms(),
             refused_ms: None,
             able_ms: None,
             fetch: None,

@@ -197,7 +197,7 @@ impl Election {
         if self.order.is_some() || cx.node.primary().is_none() || !local.is_listed() {
             Some(self.next_ms)
         } else {
-            (after_ms > 0).then(|| self.next_ms.max(local.probed_ms + after_ms))
+            (after_ms > 0).then(|| self.next_ms.max(local.silence.reaches_at(after_ms)))
         }
     }
 

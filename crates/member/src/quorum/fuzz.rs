@@ -95,7 +95,7 @@ impl Server {
                 Action::Avoid { .. } => {}
                 Action::Close { link } => _ = self.links.remove(&link),
                 Action::Store(text) => self.store(text),
-                Action::CloseClients => {}
+                Action::CloseClients | Action::NotifyWhenBusy(_) => {}
             }
         }
     }

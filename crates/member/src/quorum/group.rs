@@ -4,6 +4,7 @@
 
 use super::affiliation::Affiliation;
 use super::api::{Action, Event, Introduction, PeerAnswer, PeerError, PeerRequest, Report, Start};
+use super::busy::Notifier;
 use super::complaints::Complaints;
 use super::config_entry::{ConfigEntry, Id, Position, Voter, is_address};
 use super::election::{Election, ElectionInputs};
@@ -55,6 +56,7 @@ pub(crate) struct Quorum {
     complaints: Complaints,
     life: Life,
     upstream: Upstream,
+    notifier: Notifier,
     /// The last round, and the end of the last stall.
     round_ms: FreshTime,
     awake_ms: FreshTime,
@@ -70,6 +72,7 @@ impl Quorum {
             complaints: Complaints::default(),
             life: Life::Loading,
             upstream: Upstream::default(),
+            notifier: Notifier::default(),
             round_ms: FreshTime::default(),
             awake_ms: FreshTime::default(),
             boot_ms: BootTime::default(),
@@ -123,7 +126,7 @@ impl Quorum {
     /// Returns whether the last run was in a group.
     pub fn start(&mut self, now: Now, start: Start) -> bool {
         self.role_state.size = start.voters;
-        self.role_state.local.probed_ms = now.fresh();
+        self.role_state.local.silence.note_probe(now.fresh());
         self.role_state.intent = if start.voters > 0 { Intent::AwaitGroup } else { Intent::Serve };
         let has_file = start.voter_file.is_some();
         let remembered = Id::parse(&start.group).filter(|_| start.voters > 0);
@@ -408,7 +411,9 @@ impl Quorum {
         }
         let parsed = if request.has_right { Request::parse(request.words) } else { Err(PeerError::NoRight) };
         let is_handover = matches!(parsed, Ok(Request::Stand { .. }));
-        match parsed.and_then(|parsed| requests::serve(now, parsed, request.seen_ip, &mut self.role_state, cx)) {
+        match parsed
+            .and_then(|parsed| requests::serve(now, parsed, request.seen_ip, &mut self.role_state, &self.voters, cx))
+        {
             Ok(answer) => answer,
             Err(PeerError::OtherGroup) if !is_handover => {
                 // A first probe may overtake the first entry, and a last one the closing entry.
@@ -466,6 +471,7 @@ impl Quorum {
         self.role_state.has_news = false;
         if now_ms - std::mem::replace(&mut self.round_ms, now_ms) > Timer::Stall.ms() {
             self.awake_ms = now_ms;
+            local.silence.note_own_stall(now_ms);
         }
         local.affiliation.raise_floor(&cx.node);
         let has_position = local.position(cx).is_some();
@@ -492,6 +498,7 @@ impl Quorum {
         } else if self.role_state.is_bound() {
             self.advance_follower(now, process, cx);
         }
+        self.notifier.follow_role(now.fresh(), self.role_state.leads(), &self.role_state.local, cx);
     }
 
     /// A primary probes (rule 16), times out (rule 17), ends its group (rule 12) or hands over (rule 11).
@@ -575,6 +582,7 @@ impl Quorum {
         } else {
             self.tick_follower(now, &state, cx);
         }
+        self.notifier.update(now_ms, self.role_state.leads(), &self.role_state.local, cx);
     }
 
     fn tick_follower(&mut self, now: Now, state: &PeerState, cx: &mut Context) {

@@ -1,6 +1,7 @@
 //! A primary of one epoch: what is committed (rule 6), and whether it can commit at all (rules 17 and 18).
 
 use super::affiliation::Affiliation;
+use super::busy::postponed;
 use super::config_entry::{ConfigEntry, Id};
 use super::local::LocalVoter;
 use super::probes::{Probe, Probes};
@@ -30,6 +31,17 @@ pub struct Acknowledged {
     pub at_ms: FreshTime,
 }
 
+/// What a primary knows of busy voters (rule 32).
+#[derive(Debug, Default)]
+struct BusyVoters {
+    /// When each voter last said that it was busy.
+    noticed_ms: BTreeMap<Id, FreshTime>,
+    /// When a majority for the overdue probe last lacked only busy voters.
+    probe_ms: Option<FreshTime>,
+    /// When a majority for the awaited offset last lacked only busy voters.
+    stream_ms: Option<FreshTime>,
+}
+
 /// The state of one epoch's primary: each voter's progress, and the commit offset.
 #[derive(Debug)]
 pub struct Leader {
@@ -44,6 +56,9 @@ pub struct Leader {
     /// What a majority has. That is more than is committed while a founding waits for all voters.
     majority_has: u64,
     acknowledged: BTreeMap<Id, Acknowledged>,
+    /// What this server has as a voter.
+    own_offset: Option<u64>,
+    busy: BusyVoters,
     pub probes: Probes,
     /// An offset that is not committed yet, and when a voter last came closer to it.
     behind: Option<(u64, FreshTime)>,
@@ -79,6 +94,8 @@ impl Leader {
             commit: None,
             majority_has: 0,
             acknowledged: BTreeMap::new(),
+            own_offset: None,
+            busy: BusyVoters::default(),
             probes: Probes::default(),
             behind: None,
             streamed_ms: now_ms,
@@ -235,6 +252,29 @@ impl Leader {
         }
     }
 
+    /// A voter is busy with a command. That explains a wait only if the busy voters would complete a majority. Otherwise the cause is
+    /// elsewhere, as in this server's disk.
+    pub fn note_busy_voter(&mut self, now_ms: FreshTime, sender: Id, local: &LocalVoter) {
+        if breaks(Mutant::QuorumIgnoresBusyVoter) {
+            return;
+        }
+        let config = local.affiliation.config().expect("a primary has its entry");
+        self.busy.noticed_ms.insert(sender, now_ms);
+        self.busy.noticed_ms.retain(|id, at_ms| config.lists(*id) && now_ms - *at_ms < Timer::Stall.ms());
+        let is_busy = |id| self.busy.noticed_ms.contains_key(&id);
+        let offset_of = |id| if id == local.id() { self.own_offset } else { self.acknowledged(id).map(|at| at.offset) };
+        let target = self.behind.map(|(target, _)| target);
+        let explains_probe =
+            config.has_majority(|id| id == local.id() || is_busy(id) || self.probes.has_answered_overdue(id));
+        let explains_stream = config.has_majority(|id| is_busy(id) || offset_of(id) >= target);
+        if explains_probe && self.probes.overdue_since_ms().is_some() {
+            self.busy.probe_ms = Some(now_ms);
+        }
+        if explains_stream && target.is_some() {
+            self.busy.stream_ms = Some(now_ms);
+        }
+    }
+
     /// Forgets the servers that no longer matter.
     pub fn retain(&mut self, matters: impl Fn(Id) -> bool) {
         self.acknowledged.retain(|id, _| matters(*id));
@@ -259,6 +299,7 @@ impl Leader {
             return;
         }
         self.counted = Some((end, own_offset));
+        self.own_offset = own_offset;
         let config = local.affiliation.config().expect("a primary has its entry");
         let needed = self.needed_voters(config);
         let offset_of = |id| if id == local.id() { own_offset } else { self.acknowledged(id).map(|last| last.offset) };
@@ -338,11 +379,10 @@ impl Leader {
 
     /// Since when the primary has made no progress, and why.
     pub fn stuck(&self) -> Option<(FreshTime, &'static str)> {
-        let probes = self.probes.overdue_since_ms().map(|since_ms| (since_ms, "no majority answers its probes"));
-        probes
-            .into_iter()
-            .chain(self.behind.map(|(_, since_ms)| (since_ms, "no majority acknowledges its stream")))
-            .min()
+        let probes = self.probes.overdue_since_ms().map(|since_ms| postponed(since_ms, self.busy.probe_ms));
+        let stream = self.behind.map(|(_, since_ms)| postponed(since_ms, self.busy.stream_ms));
+        let probes = probes.map(|since_ms| (since_ms, "no majority answers its probes"));
+        probes.into_iter().chain(stream.map(|since_ms| (since_ms, "no majority acknowledges its stream"))).min()
     }
 
     /// Since when a reply that was held at `held_ms` has waited without progress.
@@ -351,7 +391,7 @@ impl Leader {
         if !self.serves() || breaks(Mutant::QuorumGivesUpDespiteProgress) {
             return held_ms;
         }
-        held_ms.max(self.streamed_ms)
+        postponed(held_ms.max(self.streamed_ms), self.busy.probe_ms.max(self.busy.stream_ms))
     }
 
     /// Stops serving if the primary or a reply has made no progress for `quorum-timeout`. Returns whether the held replies are to be given up.

@@ -2,6 +2,7 @@
 
 use super::affiliation::Affiliation;
 use super::api::{Action, Counts};
+use super::busy::Silence;
 use super::config_entry::{Id, Position, Voter, is_address};
 use super::directory::{Directory, Survey};
 use super::identity::Identity;
@@ -26,8 +27,7 @@ pub struct LocalVoter {
     pub counts: Counts,
     /// The announced address. Its host may be empty.
     pub announced: HostPort,
-    /// When the server last answered a probe, or started.
-    pub probed_ms: FreshTime,
+    pub silence: Silence,
     /// Since when its append-only file fails.
     pub aof_failed_ms: Option<FreshTime>,
     rng: Rng,
@@ -44,7 +44,7 @@ impl LocalVoter {
             directory: Directory::default(),
             counts: Counts::default(),
             announced: (String::new(), 0),
-            probed_ms: FreshTime::default(),
+            silence: Silence::default(),
             aof_failed_ms: None,
             rng,
         }
@@ -164,7 +164,7 @@ impl LocalVoter {
             votes: settings.votes && settings.is_exact,
             // A primary without its append-only file refuses writes.
             priority: if self.aof_failed_ms.is_some() { 0 } else { settings.priority },
-            silent_ms: (now_ms - self.probed_ms).max(0) as u64,
+            silent_ms: self.silence.ms(now_ms),
         }
     }
 

@@ -11,6 +11,7 @@
 //! | `leader.rs`, `probes.rs`, `voters.rs` | a primary: the commit offset, leases, the list |
 //! | `follower.rs`, `upstream.rs` | a replica: its acknowledgements; what it accepts from its primary |
 //! | `election.rs`, `poll.rs`, `ballot.rs` | when a replica campaigns; the pre-vote; one candidacy |
+//! | `busy.rs` | the notices of a server that runs a slow command, and what they postpone |
 //! | `role.rs` | the changes between these roles |
 //! | `directory.rs` | where the other members are now, and which of them reach each other |
 //! | `force.rs` | what `FORCE` knows of the other members |
@@ -21,6 +22,7 @@
 mod affiliation;
 mod api;
 mod ballot;
+mod busy;
 mod complaints;
 mod config_entry;
 mod directory;
@@ -47,8 +49,8 @@ mod voters;
 mod wire;
 
 pub use api::{
-    Action, CommandError, Counts, Event, Introduction, PeerAnswer, PeerError, PeerRequest, Reads, Report, Settings,
-    Start, State,
+    Action, BusyNotice, CommandError, Counts, Event, Introduction, PeerAnswer, PeerError, PeerRequest, Reads, Report,
+    Settings, Start, State,
 };
 pub use force::{Finding, Force, Sighting};
 pub(crate) use group::{Process, Quorum};

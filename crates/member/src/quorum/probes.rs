@@ -59,6 +59,11 @@ impl Probes {
         self.overdue.map(|(_, since_ms)| since_ms)
     }
 
+    /// Whether a voter has answered the probe that a majority still lacks, if there is one.
+    pub fn has_answered_overdue(&self, id: Id) -> bool {
+        self.overdue.is_none_or(|(overdue, _)| self.answers.get(&id).is_some_and(|(number, _)| *number >= overdue))
+    }
+
     pub fn answered_ms(&self, id: Id) -> Option<FreshTime> {
         self.answers.get(&id).map(|(_, at_ms)| *at_ms)
     }

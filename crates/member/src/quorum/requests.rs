@@ -4,6 +4,7 @@ use super::api::{PeerAnswer, PeerError};
 use super::config_entry::{Id, Voter, is_address};
 use super::election::Order;
 use super::role::{Intent, Role, RoleState};
+use super::voters::Voters;
 use super::wire::{Reply, Request, SEEN_HOST};
 use crate::api::Now;
 use crate::context::Context;
@@ -24,6 +25,7 @@ pub fn serve(
     request: Request,
     seen_ip: &str,
     role_state: &mut RoleState,
+    voters: &Voters,
     cx: &mut Context,
 ) -> Result<PeerAnswer, PeerError> {
     match request {
@@ -50,6 +52,33 @@ pub fn serve(
             accept_handover(now, epoch, role_state, cx)?;
             Ok(line(Reply::Ok))
         }
+        Request::Busy { group, epoch, sender, leads } => {
+            check_group(group, role_state)?;
+            if epoch == role_state.local.identity.promised() {
+                hear_busy_notice(now, sender, leads, role_state, voters, cx);
+            }
+            Ok(line(Reply::Ok))
+        }
+    }
+}
+
+/// Rule 32. The notice also keeps the replication link open, whose loss would soon make the primary step down.
+fn hear_busy_notice(now: Now, sender: Id, leads: bool, role_state: &mut RoleState, voters: &Voters, cx: &mut Context) {
+    let RoleState { role, local, .. } = role_state;
+    match role {
+        Role::Follower(..) if leads => {
+            local.silence.note_busy_primary(now.fresh());
+            if cx.node.is_linked() {
+                cx.node.heard(now.ms);
+            }
+        }
+        Role::Leader(leader) if !leads => {
+            leader.note_busy_voter(now.fresh(), sender, local);
+            if let Some(replica) = voters.replica_of(sender) {
+                cx.node.hear_replica(now.ms, replica);
+            }
+        }
+        Role::Follower(..) | Role::Leader(_) => {}
     }
 }
 

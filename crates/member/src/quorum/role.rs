@@ -344,7 +344,7 @@ impl RoleState {
         }
         if local.affiliation.config().is_none() {
             // The first probe is still to come, and silence counts from here.
-            local.probed_ms = now.fresh();
+            local.silence.note_probe(now.fresh());
         }
         if local.affiliation.config().is_none() || local.is_listed() != config.lists(local.id()) {
             let role = if config.lists(local.id()) { "a voter" } else { "a member that does not vote" };
@@ -381,7 +381,10 @@ impl RoleState {
             }
         }
         if self.local.identity.is_vote_safe() {
-            return Some(PeerAnswer::Line(Reply::Promise(self.peer_state(now.fresh(), cx)).to_string()));
+            // The winner waits for the lease that the last probe has given.
+            let silent_ms = (now.fresh() - self.local.silence.probed_ms()).max(0) as u64;
+            let state = PeerState { silent_ms, ..self.peer_state(now.fresh(), cx) };
+            return Some(PeerAnswer::Line(Reply::Promise(state).to_string()));
         }
         let file = self.local.file(self.local.identity.durability());
         let may_store = self.local.identity.must_store(now.fresh(), &file);
@@ -399,7 +402,7 @@ impl RoleState {
         self.observe_epoch(now, epoch, &format!("the primary {}:{}", primary.0, primary.1), cx);
         let Role::Follower(follower, election) = &mut self.role else { return false };
         self.local.identity.observe_primary(epoch);
-        self.local.probed_ms = now.fresh();
+        self.local.silence.note_probe(now.fresh());
         follower.note_commit(epoch, commit);
         election.observe_primary(epoch, cx);
         let is_free = cx.node.is_replica() && !election.is_ordered() && is_address(&primary);

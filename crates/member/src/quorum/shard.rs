@@ -2,9 +2,12 @@
 
 use super::config_entry::ConfigEntry;
 use super::election::Order;
+use super::local::LocalVoter;
 use super::role::{Intent, Role, RoleState};
+use super::timers::Timer;
 use crate::api::{HostPort, Now};
 use crate::context::Context;
+use repl::mutants::{Mutant, breaks};
 use repl::{ClusterOrder, FailoverRequest};
 
 /// A server's place in the group of its shard.
@@ -33,8 +36,15 @@ pub enum ShardOrder {
         /// One word, which the group keeps unread.
         ownership: String,
     },
-    /// Campaign. With an epoch, the order holds only while that is the latest, and only for a voter with a priority.
-    Campaign(Option<u64>),
+    /// Campaign, since an operator asks for it.
+    Campaign,
+    /// Campaign, since the other shards have marked the primary as failed. Only a voter with a priority does so.
+    Verdict {
+        /// The primary's epoch. The order holds only while that is the latest.
+        epoch: u64,
+        /// For how long the primary has been marked.
+        age_ms: u64,
+    },
     /// Hand the role over, as `FAILOVER` does.
     HandOver {
         /// The names and the port of the successor; otherwise the priorities decide.
@@ -91,17 +101,18 @@ pub(crate) fn carry_out(role_state: &mut RoleState, now: Now, order: ShardOrder,
                 leader.note_ownership(number);
             }
         }
-        ShardOrder::Campaign(None) => {
+        ShardOrder::Campaign => {
             if let Err(error) = role_state.campaign(now, None, cx) {
                 cx.warn(format!("Commit quorum: no candidate, since {error}"));
             }
         }
-        ShardOrder::Campaign(Some(epoch)) => {
+        ShardOrder::Verdict { epoch, age_ms } => {
             let local = &role_state.local;
             let is_fit = local.is_listed() && local.has_data(cx) && cx.settings.quorum.priority > 0;
             if let Role::Follower(_, election) = &mut role_state.role
                 && is_fit
                 && local.identity.promised() == epoch
+                && !is_verdict_on_busy_primary(now, age_ms as i64, local)
             {
                 election.order(now.fresh(), now.round(), Order::Verdict, local, cx);
             }
@@ -120,6 +131,14 @@ pub(crate) fn carry_out(role_state: &mut RoleState, now: Now, order: ShardOrder,
             }
         }
     }
+}
+
+/// Rule 32: a busy primary answers no ping of the bus, and its mark outlasts the command.
+fn is_verdict_on_busy_primary(now: Now, age_ms: i64, local: &LocalVoter) -> bool {
+    if breaks(Mutant::QuorumObeysVerdictOnBusyPrimary) {
+        return false;
+    }
+    age_ms < Timer::Busy.ms() && local.silence.was_busy_since(now.fresh() + -(age_ms + Timer::PrimaryAlive.ms()))
 }
 
 fn hand_over(now: Now, target: Option<HostPort>, timeout_ms: u64, cx: &mut Context) {

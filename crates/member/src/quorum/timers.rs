@@ -58,6 +58,10 @@ pub enum Timer {
     // The server.
     /// After a gap this long between two rounds, answers may be waiting unread. Timeouts then wait as long.
     Stall,
+    /// The period of a busy server's notices.
+    Notice,
+    /// The longest time for which those notices postpone a timeout.
+    Busy,
     /// Too many held replies stop data commands once one of them has waited this long.
     Congestion,
     /// The pause after the voter file could not be changed.
@@ -98,6 +102,8 @@ impl Timer {
             Self::YoungHandshake => 200,
             Self::Chained => 2000,
             Self::Stall => 250,
+            Self::Notice => 100,
+            Self::Busy => 30_000,
             Self::Congestion => 100,
             Self::StoreRetry => 1000,
             Self::WriteSpread => 200,
@@ -118,6 +124,9 @@ const _: () = {
     // A few lost probes neither end a lease nor make a voter doubt its primary.
     assert!(Timer::Lease.outlasts(Timer::Probe, 4));
     assert!(Timer::PrimaryAlive.outlasts(Timer::Probe, 4));
+    // A server that has stalled gets a probe or a notice before its timeouts count again.
+    assert!(Timer::Stall.outlasts(Timer::Probe, 2));
+    assert!(Timer::Stall.outlasts(Timer::Notice, 2));
     // A link is opened anew before its voter counts as down.
     assert!(Timer::VoterUp.outlasts(Timer::Answer, 1));
     // A poll ends before the links of its unanswered requests are closed, and the next poll may open them again.

@@ -66,8 +66,13 @@ impl Voters {
         self.introduced.get(&client).map(|replica| replica.state.id)
     }
 
+    /// The newest connection of a server. An older one may be dead.
+    pub fn replica_of(&self, id: Id) -> Option<ReplicaId> {
+        self.introduced.iter().rev().find(|(_, replica)| replica.state.id == id).map(|(client, _)| *client)
+    }
+
     pub fn is_connected(&self, id: Id) -> bool {
-        self.introduced.values().any(|replica| replica.state.id == id)
+        self.replica_of(id).is_some()
     }
 
     /// The replicas that have introduced themselves, the newest first: an older connection of the same server may be dead.

@@ -6,6 +6,7 @@
 //!   QUORUM ELECT <group> <epoch> <id>                              +PROMISE <ms since last probe> <state> | +REFUSED <state>
 //!   QUORUM PROBE <group> <epoch> <number> <host> <port> [<commit>] +ALIVE <number> <id> | +REFUSED <state>
 //!   QUORUM STAND <group> <epoch>                                   +OK
+//!   QUORUM BUSY <group> <epoch> <id> <primary|follower>            +OK
 //!   QUORUM PEERS <group> <id> <host> <port>                        +PEERS <count> <id>@<host>:<port> … <state> | +REFUSED <state>
 //!
 //!   <state>  <group|-> <id> <promised> <epoch> <offset> <role> <votes> <priority> <ms since last probe>
@@ -50,7 +51,7 @@ pub struct PeerState {
     pub role: PeerRole,
     pub votes: bool,
     pub priority: u32,
-    /// Since it last answered a probe, or started.
+    /// Since it last heard from a primary, or started. In a promise only probes count.
     pub silent_ms: u64,
 }
 
@@ -95,6 +96,7 @@ pub enum Request {
     Probe { group: Id, epoch: u64, number: u64, primary: HostPort, commit: u64 },
     Stand { group: Id, epoch: u64 },
     Peers { group: Id, sender: Voter },
+    Busy { group: Id, epoch: u64, sender: Id, leads: bool },
 }
 
 impl Request {
@@ -114,6 +116,10 @@ impl Request {
             let sender = Voter { id: id(2)?, address: parse_host_port(text(3)?, text(4)?)? };
             has(&[5]).and(Some(Self::Peers { group: id(1)?, sender }))
         };
+        let busy = || {
+            let leads = text(4).filter(|role| ["primary", "follower"].contains(role))? == "primary";
+            has(&[5]).and(Some(Self::Busy { group: id(1)?, epoch: number(2)?, sender: id(3)?, leads }))
+        };
         let (request, form) = if is("status") {
             (has(&[1]).map(|()| Self::Status), "QUORUM STATUS")
         } else if is("elect") {
@@ -124,8 +130,10 @@ impl Request {
             (campaign(), "QUORUM STAND <group> <epoch>")
         } else if is("peers") {
             (peers(), "QUORUM PEERS <group> <id> <host> <port>")
+        } else if is("busy") {
+            (busy(), "QUORUM BUSY <group> <epoch> <id> <primary|follower>")
         } else {
-            (None, "QUORUM STATUS, ELECT, PROBE, STAND, PEERS or FOUND")
+            (None, "QUORUM STATUS, ELECT, PROBE, STAND, PEERS, BUSY or FOUND")
         };
         request.ok_or(PeerError::Malformed(form))
     }
@@ -142,6 +150,9 @@ impl Request {
             Self::Peers { group, sender: Voter { id, address: (host, port) } } => {
                 format!("QUORUM PEERS {group} {id} {host} {port}")
             }
+            Self::Busy { group, epoch, sender, leads } => {
+                format!("QUORUM BUSY {group} {epoch} {sender} {}", if *leads { "primary" } else { "follower" })
+            }
         };
         text.split(' ').map(str::to_owned).collect()
     }
@@ -152,7 +163,7 @@ impl Request {
         let state = |text: &str| PeerState::parse(text.as_bytes());
         match (self, text.split_once(' ')) {
             (Self::Status, _) => state(text).map(Reply::State),
-            (Self::Stand { .. }, _) => (text == "OK").then_some(Reply::Ok),
+            (Self::Stand { .. } | Self::Busy { .. }, _) => (text == "OK").then_some(Reply::Ok),
             (Self::Elect { .. } | Self::Probe { .. } | Self::Peers { .. }, Some(("REFUSED", rest))) => {
                 state(rest).map(Reply::Refused)
             }

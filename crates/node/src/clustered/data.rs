@@ -63,7 +63,8 @@ pub fn order_event(order: ClusterOrder) -> Event {
 fn shard_order(order: GroupOrder) -> ShardOrder {
     match order {
         GroupOrder::Record { epoch, number, ownership } => ShardOrder::Record { epoch, number, ownership },
-        GroupOrder::Campaign { against } => ShardOrder::Campaign(against),
+        GroupOrder::Campaign => ShardOrder::Campaign,
+        GroupOrder::Verdict { epoch, age_ms } => ShardOrder::Verdict { epoch, age_ms },
         GroupOrder::HandOver { to, timeout_ms } => {
             ShardOrder::HandOver { to: to.map(|successor| (successor.hosts, successor.port)), timeout_ms }
         }

@@ -33,7 +33,7 @@ fn found(services: &mut Services, e: &mut Engine) -> Result {
     Ok(())
 }
 
-/// QUORUM FOUND | STATUS | ELECT … | PROBE … | STAND … | PEERS …
+/// QUORUM FOUND | STATUS | ELECT … | PROBE … | STAND … | PEERS … | BUSY …
 pub fn quorum(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if a.len() == 2 && a[1].eq_ignore_ascii_case(b"found") {
         return found(services, e);

@@ -287,6 +287,11 @@ pub fn round() {
     ROUNDS.fetch_add(1, Ordering::Relaxed);
 }
 
+/// How many rounds the event loop has begun.
+pub fn rounds() -> u64 {
+    ROUNDS.load(Ordering::Relaxed)
+}
+
 /// `watchdog-period`: a separate thread logs a warning if the event loop stalls for this long.
 pub fn set_watchdog(period_ms: i64) {
     let period_ms = u64::try_from(period_ms).unwrap_or(0);

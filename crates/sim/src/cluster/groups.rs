@@ -88,9 +88,10 @@ pub fn obey(world: &mut World, at: usize, order: GroupOrder) {
                 world.machines[at].voter.written = number;
             }
         }
-        GroupOrder::Campaign { against } => {
+        GroupOrder::Campaign => world.machines[at].voter.campaigns_at = 0,
+        GroupOrder::Verdict { epoch, .. } => {
             let voter = &mut world.machines[at].voter;
-            if against.is_none_or(|epoch| epoch == voter.promised) {
+            if epoch == voter.promised {
                 voter.campaigns_at = 0;
             }
         }

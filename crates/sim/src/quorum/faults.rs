@@ -94,6 +94,8 @@ pub enum FaultKind {
     SlowLink(u64),
     /// Its next write has this cost.
     CostlyWrite(Cost),
+    /// It runs a slow read until the fault ends.
+    SlowRead,
     /// Its connections are reset.
     Reset,
     /// Its process does not run.
@@ -280,6 +282,11 @@ impl World {
             FaultKind::CostlyWrite(cost) => {
                 if let Some(process) = &mut server.process {
                     process.next_write_cost = Some(cost);
+                }
+            }
+            FaultKind::SlowRead => {
+                if let Some(process) = &mut server.process {
+                    process.compute_for(ms);
                 }
             }
             FaultKind::Reset => self.wire.sockets(s).into_iter().for_each(|socket| self.wire.break_connection(socket)),

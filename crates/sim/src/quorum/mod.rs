@@ -13,7 +13,7 @@
 //! | file | job |
 //! |---|---|
 //! | `plan.rs`, `faults.rs` | what a seed means; what each fault does |
-//! | `slow_work.rs` | big writes on slow links, as faults and as a last trial of the healed group |
+//! | `slow_work.rs` | big writes on slow links and slow commands, as faults and as a last trial of the healed group |
 //! | `world.rs`, `wire.rs` | who is told what happens; time and connections |
 //! | `machine.rs`, `store.rs` | what outlives a process; the keys and their commands |
 //! | `driver/` | the host of a server's `node::DataNode`: its clients, links, files and local reads |
@@ -23,7 +23,7 @@
 //!
 //! The world of [`crate::shards`] runs on the same stage, with a node of a cluster in each server (`driver/cluster/`).
 //!
-//! Limits: there are no transactions or evictions, only the world of shards has scripts, socket buffers never fill, and a round takes no time unless it is frozen.
+//! Limits: there are no transactions or evictions, only the world of shards has scripts, socket buffers never fill, and a round takes no time unless it is frozen or has a slow command.
 
 pub(crate) mod check;
 mod clients;

@@ -1,4 +1,4 @@
-//! Work that is slow and steady: a big write on a slow link.
+//! Work that is slow and steady: a big write on a slow link, or a command that takes long to run.
 //!
 //! It is mixed into the other faults, where only safety is checked. After the recovery a [`Trial`] repeats it without any fault. The group
 //! must then finish the work under the same primary.
@@ -26,6 +26,8 @@ const CLIENT: usize = 0;
 pub struct Cost {
     /// Its additional size in the stream.
     pub bytes: usize,
+    /// How long each server takes to run it.
+    pub ms: u64,
 }
 
 /// One slow command that a healthy group must finish.
@@ -43,16 +45,22 @@ impl Trial {
     /// The work takes longer than any `quorum-failover-after` of a random plan.
     pub(crate) fn draw(rng: &mut Rng) -> Self {
         let (ms, bytes_per_ms) = (between(rng, 1000, 2500), pick(rng, &[5, 10]));
-        Self { command: Command::Set(0), cost: Cost { bytes: (ms * bytes_per_ms) as usize }, bytes_per_ms }
+        let (big, slow) = (Cost { bytes: (ms * bytes_per_ms) as usize, ms: 0 }, Cost { bytes: 0, ms });
+        let both = Cost { bytes: big.bytes / 2, ms: ms / 2 };
+        let (write, read) = (Command::Set(0), Command::Get(0));
+        let (command, cost) = pick(rng, &[(write, big), (write, big), (write, slow), (write, both), (read, slow)]);
+        Self { command, cost, bytes_per_ms }
     }
 
     /// The same work as faults of one server.
     pub(crate) fn faults(self) -> [FaultKind; 2] {
-        [FaultKind::SlowLink(self.bytes_per_ms), FaultKind::CostlyWrite(self.cost)]
+        let work = if self.command.is_write() { FaultKind::CostlyWrite(self.cost) } else { FaultKind::SlowRead };
+        [FaultKind::SlowLink(self.bytes_per_ms), work]
     }
 
     fn duration_ms(self) -> u64 {
-        self.cost.bytes as u64 / self.bytes_per_ms
+        // The primary runs the command, and then the replicas do.
+        self.cost.bytes as u64 / self.bytes_per_ms + 2 * self.cost.ms
     }
 }
 

@@ -95,6 +95,8 @@ pub enum Happening {
     Arrive(Socket, Parcel),
     /// A server's event loop wakes.
     Round(usize),
+    /// A thread checks whether a server's event loop is still busy.
+    BusyCheck(usize),
     /// A thread reports to this run of a server.
     Report { server: usize, run: u32, input: Input },
     /// A sentinel's deadline has come.

@@ -135,6 +135,11 @@ impl World {
         match what {
             Happening::Arrive(socket, parcel) => self.arrive(socket, parcel),
             Happening::Round(s) => self.round(s),
+            Happening::BusyCheck(s) => {
+                if let Some(process) = &self.servers[s].process {
+                    process.notify_if_busy(s, &mut self.wire);
+                }
+            }
             Happening::Report { server, run, input } => {
                 if self.servers[server].machine.runs == run {
                     self.give(server, input);

@@ -143,6 +143,7 @@ impl World {
             Happening::Reached(moment, s) => self.reached(moment, s),
             Happening::Arrive(..)
             | Happening::Round(_)
+            | Happening::BusyCheck(_)
             | Happening::Report { .. }
             | Happening::SentinelDue(_)
             | Happening::SentinelSaved(..)

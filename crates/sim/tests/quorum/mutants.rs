@@ -30,6 +30,8 @@ const BY_SEED: &[(Mutant, u64)] = &[
     (Mutant::QuorumReleasesAtStepDown, 3),
     (Mutant::QuorumIgnoresArrivingBytes, 1),
     (Mutant::QuorumGivesUpDespiteProgress, 1),
+    (Mutant::QuorumIgnoresBusyPrimary, 1),
+    (Mutant::QuorumIgnoresBusyVoter, 1),
     (Mutant::GateIgnoresRemovals, 1),
     (Mutant::GateLetsReadsPass, 1),
 ];
@@ -100,6 +102,17 @@ const BY_SCENARIO: &[Directed] = &[
         slow_work::a_candidate_fetches_a_big_write_over_a_slow_link,
         "nobody is elected",
     ),
+    (
+        Mutant::QuorumWaitsForBusyForEver,
+        slow_work::a_primary_that_stays_busy_is_replaced_after_30_s,
+        "nobody is elected",
+    ),
+    (
+        Mutant::QuorumBlamesPrimaryForOwnStall,
+        slow_work::replicas_read_their_links_before_they_blame_the_primary,
+        "is deposed",
+    ),
+    (Mutant::QuorumObeysVerdictOnBusyPrimary, crate::shards::scenarios::a_busy_primary_keeps_its_shard, "is deposed"),
 ];
 
 #[test]

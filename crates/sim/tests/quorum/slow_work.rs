@@ -2,7 +2,7 @@
 
 use super::stage::{ALWAYS, FOR_EVER, Stage, Verdict};
 use member::quorum::State;
-use sim::quorum::{Command, Cost, FaultKind, Loss, Persistence, Plan, Trial};
+use sim::quorum::{Clocks, Command, Cost, FaultKind, Loss, Persistence, Plan, Point, Trial};
 
 /// A group of three with `quorum-failover-after 1000`.
 fn group(persistence: Persistence) -> Verdict<Stage> {
@@ -53,4 +53,84 @@ fn bytes_of_later_writes_do_not_excuse_the_hung_disks_of_the_replicas() -> Verdi
     stage.send(0, Command::Set(2))?;
     assert!(stage.run_until(1200, 10, |world| !world.is(0, State::Leading)));
     stage.end()
+}
+
+/// Each command takes longer than `quorum-timeout` and `repl-timeout`.
+#[test]
+fn a_slow_read_and_a_slow_write_are_answered() -> Verdict {
+    for command in [Command::Get(0), Command::Set(0)] {
+        let mut stage = group(ALWAYS)?;
+        stage.try_slow_work(Trial { command, cost: Cost { bytes: 0, ms: 20_000 }, bytes_per_ms: 1000 });
+        stage.end()?;
+    }
+    Ok(())
+}
+
+fn has_other_leader(world: &sim::quorum::World) -> bool {
+    world.is(1, State::Leading) || world.is(2, State::Leading)
+}
+
+pub fn a_primary_that_stays_busy_is_replaced_after_30_s() -> Verdict {
+    let mut stage = group(ALWAYS)?;
+    stage.strike(0, FaultKind::SlowRead, FOR_EVER);
+    stage.run_for(30_000);
+    assert!(!has_other_leader(&stage));
+    stage.run_for(1500);
+    stage.expect(has_other_leader(&stage), "nobody is elected")?;
+    stage.end()
+}
+
+#[test]
+fn notices_postpone_an_election_and_a_step_down_by_30_s() -> Verdict {
+    a_primary_that_stays_busy_is_replaced_after_30_s()?;
+    let mut stage = group(ALWAYS)?;
+    for replica in [1, 2] {
+        stage.strike(replica, FaultKind::SlowRead, FOR_EVER);
+    }
+    stage.run_for(1000);
+    let calls = [stage.send(0, Command::Get(1))?, stage.call(0, Command::Set(0)).unwrap()];
+    stage.run_for(29_000);
+    assert!(stage.is(0, State::Leading));
+    assert_eq!(calls.map(|number| stage.answer(number)), [None; 2], "a notice is no lease and no acknowledgement");
+    stage.run_for(1500);
+    assert!(!stage.is(0, State::Leading));
+    stage.end()
+}
+
+#[test]
+fn a_busy_primary_that_dies_is_replaced_in_the_usual_time() -> Verdict {
+    let mut stage = group(ALWAYS)?;
+    stage.strike(0, FaultKind::SlowRead, FOR_EVER);
+    stage.run_for(5000);
+    stage.kill(0, Loss::Power);
+    assert!(stage.run_until(1200, 10, |world| has_other_leader(world)));
+    stage.end()
+}
+
+#[test]
+fn a_busy_voter_does_not_excuse_the_hung_disk_of_the_primary() -> Verdict {
+    let mut stage = group(ALWAYS)?;
+    stage.strike(1, FaultKind::SlowRead, FOR_EVER);
+    stage.strike(0, FaultKind::SlowDisk(FOR_EVER), FOR_EVER);
+    stage.send(0, Command::Set(1))?;
+    assert!(stage.run_until(1200, 10, |world| !world.is(0, State::Leading)));
+    stage.end()
+}
+
+/// Both replicas end a slow read, and hear the primary only a moment later, as when its new link needs a TLS handshake.
+pub fn replicas_read_their_links_before_they_blame_the_primary() -> Verdict {
+    let mut stage = group(ALWAYS)?;
+    for replica in [1, 2] {
+        stage.strike(replica, FaultKind::SlowRead, 1500);
+    }
+    stage.strike(0, FaultKind::Freeze(Point::BetweenRounds, Clocks::All), 1730);
+    stage.run_for(4000);
+    let epoch = stage.report(1).map(|report| report.promised_epoch);
+    stage.expect(epoch == Some(1), "the primary is deposed")?;
+    stage.end()
+}
+
+#[test]
+fn a_replica_s_own_slow_command_is_no_silence_of_the_primary() {
+    replicas_read_their_links_before_they_blame_the_primary().unwrap();
 }

@@ -228,3 +228,16 @@ fn voters_that_cannot_save_take_turns_with_pauses() {
     a_shard_that_cannot_save_holds_few_elections().unwrap();
     the_role_reaches_the_only_voter_that_can_save().unwrap();
 }
+
+/// The other two shards mark the primary as failed while it runs a slow read.
+pub fn a_busy_primary_keeps_its_shard() -> Verdict {
+    let plan = Plan::quiet(&[3, 3, 3], 3);
+    let busy = Fault { ms: 4000, ..fault(0, Target::Owner, Kind::Strike(FaultKind::SlowRead)) };
+    let elections = count(plan, &[busy])?.elections;
+    if elections == 0 { Ok(()) } else { Err(Violation { at: 0, what: "the primary is deposed".into() }) }
+}
+
+#[test]
+fn a_slow_command_causes_no_election_in_a_shard() {
+    a_busy_primary_keeps_its_shard().unwrap();
+}

@@ -1,5 +1,7 @@
-//! The driver of the commit quorum: `links.rs` has the connections to other members, and `file.rs` the voter file.
+//! The driver of the commit quorum: `links.rs` has the connections to other members, `file.rs` the voter file, and `busy.rs` the notices
+//! of slow commands.
 
+mod busy;
 mod file;
 mod links;
 
@@ -18,12 +20,13 @@ pub struct Quorum {
     pub links: Links,
     /// The voter file.
     pub file: VoterFile,
+    busy: busy::Watcher,
 }
 
 impl Quorum {
     /// No connection yet. The voter file keeps the name that the options of the start give it.
     pub fn new(config: &Config, threads: LoopHandle<Resolved>) -> Self {
-        Self { links: Links::new(threads), file: VoterFile::new(config) }
+        Self { links: Links::new(threads), file: VoterFile::new(config), busy: busy::Watcher::default() }
     }
 
     /// Does what the member asks for.
@@ -38,6 +41,7 @@ impl Quorum {
                 cx.handle(member::Event::Quorum(Event::Stored { is_stored }));
             }
             Action::CloseClients => close_clients(cx),
+            Action::NotifyWhenBusy(notice) => self.busy.set(cx, notice),
         }
     }
 }

@@ -228,6 +228,7 @@ impl Driver<'_> {
             } else if &args[0] == b"CLUSTER" {
                 self.obey_stream(&args);
             } else if let Some((command, number)) = Command::decode(&args) {
+                self.charge(number);
                 self.p.store.run(&mut self.check.tree, command, number);
             }
             is_asked |= &args[0] == b"REPLCONF";

@@ -5,6 +5,7 @@
 //!                   └ a freeze may come here                 └ or here
 //! ```
 
+mod busy;
 mod cluster;
 mod follow;
 mod local_reads;
@@ -108,6 +109,8 @@ struct Freeze {
     /// When the process reached that point.
     since: Option<Time>,
     until: Time,
+    /// Only the event loop stands still, in a slow command.
+    is_busy: bool,
 }
 
 /// The end of a process.
@@ -151,6 +154,7 @@ pub struct Process {
     now_ns: u64,
     next_tick_ms: i64,
     freeze: Option<Freeze>,
+    busy: busy::Busy,
     /// It is to crash in this way, and for so long, when it next stores its voter file.
     pub crashes_at_store: Option<(Loss, u64)>,
     /// What the next write of a client costs.
@@ -188,7 +192,7 @@ impl Process {
 
     /// The process stops when it next reaches this point, and continues at `until`.
     pub fn freeze(&mut self, point: Point, clocks: Clocks, until: Time) {
-        self.freeze.get_or_insert(Freeze { point, clocks, since: None, until });
+        self.freeze.get_or_insert(Freeze { point, clocks, since: None, until, is_busy: false });
     }
 
     /// The faults that wait for an action of this process never strike.
@@ -321,6 +325,7 @@ impl Process {
             now_ns: machine.steady_ns(wire.now),
             next_tick_ms: now_ms + wire.rng.below(TICK_MS as u64) as i64,
             freeze: None,
+            busy: busy::Busy::default(),
             crashes_at_store: None,
             next_write_cost: None,
             exit: None,
@@ -365,7 +370,7 @@ impl Driver<'_> {
         if point != Point::BeforeCommit {
             self.run_batch();
             round::end_batch(self);
-            if !self.p.changes.is_empty() && self.freezes_at(Point::BeforeCommit) {
+            if self.spends_time() || !self.p.changes.is_empty() && self.freezes_at(Point::BeforeCommit) {
                 return 0;
             }
         }
@@ -569,6 +574,7 @@ impl Driver<'_> {
             }
             quorum::Action::Store(text) => self.store_voter_file(text),
             quorum::Action::CloseClients => self.close_clients(),
+            quorum::Action::NotifyWhenBusy(notice) => self.p.set_busy_notice(notice),
         }
     }
 

@@ -165,6 +165,7 @@ impl Driver<'_> {
         if let Some(cost) = self.p.next_write_cost.take_if(|_| command.is_write()) {
             self.check.costs.insert(number, cost);
         }
+        self.charge(number);
         let answer = self.run(command, number, is_covered);
         if let Some(key) = command.key().filter(|_| command.is_write()) {
             self.export_write(key);

@@ -118,7 +118,7 @@ impl Driver<'_> {
                 PeerAnswer::AfterStore(text) => self.store_voter_file(Some(text)),
             }
         };
-        if !line.starts_with("+ALIVE") && !line.starts_with("+PEERS") {
+        if !line.starts_with("+ALIVE") && !line.starts_with("+PEERS") && words[1] != "BUSY" {
             self.tell(|| format!("to {seen_ip}: {} -> {line}", words.join(" ")));
         }
         if !self.has_crashed() {

@@ -1,0 +1,133 @@
+//! Servers that are busy with a slow command (rule 32).
+//!
+//! A server whose event loop runs one command for seconds sends no probe, answer or acknowledgement. Another thread of it sends
+//! `QUORUM BUSY` instead. That notice postpones timeouts, by at most [`Timer::Busy`]. It confirms no reply, commits nothing, and changes
+//! no epoch, so a false or late notice cannot break safety.
+
+use super::api::{Action, BusyNotice};
+use super::local::LocalVoter;
+use super::timers::Timer;
+use super::wire::Request;
+use crate::api::{self, HostPort};
+use crate::clocks::FreshTime;
+use crate::context::Context;
+use repl::mutants::{Mutant, breaks};
+
+/// The time from which a timeout counts, if the wait began at `since_ms` and a notice last explained it at `noticed_ms`.
+pub fn postponed(since_ms: FreshTime, noticed_ms: Option<FreshTime>) -> FreshTime {
+    let Some(noticed_ms) = noticed_ms else { return since_ms };
+    if breaks(Mutant::QuorumWaitsForBusyForEver) {
+        return since_ms.max(noticed_ms);
+    }
+    noticed_ms.clamp(since_ms, since_ms + Timer::Busy.ms())
+}
+
+/// How long a server has not heard from its primary.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Silence {
+    /// When the server last answered a probe, or started.
+    probed_ms: FreshTime,
+    /// When the primary last said that it was busy.
+    noticed_ms: Option<FreshTime>,
+    /// The end of this server's first stall since it last heard from the primary.
+    woke_ms: Option<FreshTime>,
+}
+
+impl Silence {
+    pub fn note_probe(&mut self, now_ms: FreshTime) {
+        self.probed_ms = now_ms;
+        self.woke_ms = None;
+    }
+
+    pub fn note_busy_primary(&mut self, now_ms: FreshTime) {
+        if breaks(Mutant::QuorumIgnoresBusyPrimary) {
+            return;
+        }
+        self.noticed_ms = Some(now_ms);
+        if self.heard_ms() == now_ms {
+            self.woke_ms = None;
+        }
+    }
+
+    /// This server has stalled, so a probe may be waiting unread. Only the first stall counts: a server that stalls all the time must
+    /// still notice a dead primary.
+    pub fn note_own_stall(&mut self, now_ms: FreshTime) {
+        if breaks(Mutant::QuorumBlamesPrimaryForOwnStall) {
+            return;
+        }
+        self.woke_ms.get_or_insert(now_ms);
+    }
+
+    /// A lease can only have begun with a probe, so notices do not count here (rule 16).
+    pub fn probed_ms(&self) -> FreshTime {
+        self.probed_ms
+    }
+
+    /// Whether the primary has been busy at this time or later.
+    pub fn was_busy_since(&self, time_ms: FreshTime) -> bool {
+        self.noticed_ms >= Some(time_ms)
+    }
+
+    fn heard_ms(&self) -> FreshTime {
+        postponed(self.probed_ms, self.noticed_ms)
+    }
+
+    /// The milliseconds of silence that count for an election.
+    pub fn ms(&self, now_ms: FreshTime) -> u64 {
+        let is_reading = self.woke_ms.is_some_and(|woke_ms| now_ms - woke_ms < Timer::Stall.ms());
+        if is_reading { 0 } else { (now_ms - self.heard_ms()).max(0) as u64 }
+    }
+
+    /// When [`Silence::ms`] reaches `limit_ms`, unless the primary is heard before.
+    pub fn reaches_at(&self, limit_ms: i64) -> FreshTime {
+        let at_ms = self.heard_ms() + limit_ms;
+        self.woke_ms.map_or(at_ms, |woke_ms| at_ms.max(woke_ms + Timer::Stall.ms()))
+    }
+}
+
+/// Keeps the driver supplied with the notice to send, since the member cannot be asked while the server is busy.
+#[derive(Debug, Default)]
+pub struct Notifier {
+    /// The epoch, and whether the server led it, at the last update.
+    role: (u64, bool),
+    /// The notice that the driver has, and when it got that.
+    given: Option<(BusyNotice, FreshTime)>,
+}
+
+impl Notifier {
+    /// Each round: a slow command may follow at once on a change of the role.
+    #[inline]
+    pub fn follow_role(&mut self, now_ms: FreshTime, leads: bool, local: &LocalVoter, cx: &mut Context) {
+        if self.role != (local.identity.promised(), leads) {
+            self.update(now_ms, leads, local, cx);
+        }
+    }
+
+    /// Each tick. An unchanged notice is repeated, so that the driver takes up a new login or certificate.
+    pub fn update(&mut self, now_ms: FreshTime, leads: bool, local: &LocalVoter, cx: &mut Context) {
+        let epoch = local.identity.promised();
+        self.role = (epoch, leads);
+        let notice = local.affiliation.group().filter(|_| leads || local.is_listed()).map(|group| BusyNotice {
+            words: Request::Busy { group, epoch, sender: local.id(), leads }.words(),
+            voters: receivers(local, cx),
+        });
+        let is_current = match (&self.given, &notice) {
+            (Some((given, at_ms)), Some(notice)) => given == notice && now_ms - *at_ms < Timer::Survey.ms(),
+            (None, None) => true,
+            (Some(_), None) | (None, Some(_)) => false,
+        };
+        if !is_current {
+            self.given = notice.clone().map(|notice| (notice, now_ms));
+            cx.push(api::Action::Quorum(Action::NotifyWhenBusy(notice)));
+        }
+    }
+}
+
+/// The other voters, and the primary, which need not be one of them.
+fn receivers(local: &LocalVoter, cx: &Context) -> Vec<HostPort> {
+    let mut addresses = local.voter_addresses();
+    if let Some(primary) = cx.node.primary().filter(|primary| !addresses.contains(primary)) {
+        addresses.push(primary.clone());
+    }
+    addresses
+}
