@@ -48,6 +48,7 @@ const ONLY_OURS: &[&str] = &[
     "evicted_scripts",
     "server_name",
     "repl_backpressure_ms",
+    "repl_write_bytes_per_sec",
     "started_as_primary_ms_ago",
     "repl_log_spilled_bytes",
     "replicas_waiting_psync",

@@ -2,6 +2,7 @@
 
 use crate::support::client::{Client, texts};
 use crate::support::data::assert_same;
+use crate::support::throttle::Throttle;
 use crate::support::{Folder, PATIENCE, Server, ours, redis, wait_until};
 use resp::Value;
 use std::time::{Duration, Instant};
@@ -91,6 +92,75 @@ fn a_slow_replica_leaves_room_on_the_disk_for_saving() {
     replica.signal("CONT");
     replica.wait_for_offset_of(&primary);
     assert_same(&primary, &replica);
+    primary.ok(&["CONFIG", "SET", "dir", &primary.folder.path().display().to_string()]);
+}
+
+/// A primary with 15 MB of data that does not compress and an output limit of 1 MB, and an empty replica behind a link of 5 MB/s.
+fn sync_over_slow_link(options: &[&str]) -> (Server, Server, Throttle) {
+    let limits = ["--client-output-buffer-limit", "replica 1mb 0 0", "--repl-backlog-size", "1mb"];
+    let (primary, replica) = (ours(&[&limits, options, &["--rdbcompression", "no"]].concat()), ours(&[]));
+    for number in 0..15 {
+        primary.ok(&["SET", &format!("big:{number}"), &"x".repeat(1_000_000)]);
+    }
+    let link = Throttle::before(primary.port, 5_000_000);
+    replica.ok(&["REPLICAOF", "127.0.0.1", &link.port().to_string()]);
+    (primary, replica, link)
+}
+
+/// Writes at most 2 MB/s until the condition holds.
+#[track_caller]
+fn write_until(primary: &Server, mut condition: impl FnMut() -> bool) {
+    let has_held = crate::support::holds_within(3 * PATIENCE, || {
+        write_much(primary, 1);
+        std::thread::sleep(Duration::from_millis(50));
+        condition()
+    });
+    assert!(has_held, "{}", primary.log());
+}
+
+#[test]
+fn one_full_sync_suffices_when_the_writes_fit_the_link() {
+    let (primary, replica, _link) = sync_over_slow_link(&[]);
+    let mut link_rate = 0;
+    write_until(&primary, || {
+        let line = primary.info_lines("replication").into_iter().find(|(name, _)| name == "slave0");
+        let rate = line.and_then(|(_, line)| line.rsplit_once("link_bytes_per_sec=")?.1.parse().ok());
+        link_rate = link_rate.max(rate.unwrap_or(0));
+        replica.info("master_link_status") == "up"
+            && primary.number("master_repl_offset") - replica.number("master_repl_offset") < 500_000
+    });
+    assert!(link_rate > 0 && primary.number("repl_write_bytes_per_sec") > 0);
+    replica.wait_for_offset_of(&primary);
+    assert_same(&primary, &replica);
+    assert_eq!(primary.number("sync_full"), 1, "{}", primary.log());
+}
+
+#[test]
+fn a_snapshot_is_finished_although_the_log_behind_it_outgrows_its_size_on_disk() {
+    let (primary, replica, _link) = sync_over_slow_link(&["--repl-backlog-disk-size", "1mb"]);
+    write_until(&primary, || primary.log().contains("The replica gets the snapshot, and then needs another full sync"));
+    wait_until(3 * PATIENCE, || primary.number("sync_full") >= 2);
+    assert!(replica.log().contains("Finished with success"), "{}", replica.log());
+    replica.wait_for_link();
+    replica.wait_for_offset_of(&primary);
+    assert_same(&primary, &replica);
+}
+
+#[test]
+fn the_log_of_a_reading_replica_gives_way_before_the_disk_fills() {
+    let Some(disk) = SmallDisk::of_megabytes(48) else { return };
+    let (primary, replica) = (ours(&["--enable-protected-configs", "yes", "--repl-backlog-size", "1mb"]), ours(&[]));
+    let path = disk.0.path().display().to_string();
+    primary.ok(&["CONFIG", "SET", "client-output-buffer-limit", "replica 1mb 0 0", "dir", &path]);
+    let link = Throttle::before(primary.port, 1_000_000);
+    replica.ok(&["REPLICAOF", "127.0.0.1", &link.port().to_string()]);
+    replica.wait_for_link();
+    wait_until(3 * PATIENCE, || {
+        write_much(&primary, 10);
+        assert!(primary.number("repl_log_spilled_bytes") <= 24 << 20, "the log takes more than half of the disk");
+        primary.number("client_output_buffer_limit_disconnections") > 0
+    });
+    assert!(primary.log().contains("The replication log cannot be kept on the disk"), "{}", primary.log());
     primary.ok(&["CONFIG", "SET", "dir", &primary.folder.path().display().to_string()]);
 }
 

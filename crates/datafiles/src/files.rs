@@ -43,7 +43,7 @@ pub fn create_nameless(dir: &Path, purpose: &str) -> io::Result<Handle> {
 pub fn check_room(file: &Handle, len: usize, reserve: u64) -> io::Result<()> {
     let left = file.space()?;
     if left < reserve.saturating_add(len as u64) {
-        let text = format!("the disk has {left} bytes left, and saving the data may take {reserve}");
+        let text = format!("the disk has {left} bytes left, and {reserve} must stay free for saving the data");
         return Err(io::Error::new(io::ErrorKind::StorageFull, text));
     }
     Ok(())

@@ -61,6 +61,11 @@ impl Feeder<'_> {
         self.node.stored(position);
     }
 
+    /// Whether the driver can write the log to a file.
+    pub fn set_can_spill(&mut self, can_spill: bool) {
+        self.node.set_can_spill(can_spill);
+    }
+
     /// The log.
     pub fn log(&self) -> &Log {
         self.node.log()

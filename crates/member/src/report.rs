@@ -23,6 +23,8 @@ pub struct ReplicationReport {
     pub transaction_bytes: u64,
     /// The bytes of the stream that only the disk keeps for replicas.
     pub stored_bytes: u64,
+    /// How fast the stream has grown in the last few seconds, bytes per second.
+    pub written_bytes_per_s: u64,
     /// How far the archive is behind, if the server has had an archiver.
     pub archive_lag: Option<repl::ArchiveLag>,
 }
@@ -39,6 +41,7 @@ impl ReplicationReport {
             started_as_primary_ms_ago: node.started_as_primary_ms_ago(now_ms),
             transaction_bytes: node.lineage().transaction_len() as u64,
             stored_bytes: node.stored_bytes(),
+            written_bytes_per_s: node.written_bytes_per_s(),
             archive_lag: node.archive_lag(now_ms),
         }
     }

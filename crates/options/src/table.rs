@@ -343,7 +343,7 @@ options! {
     /// The memory that the interpreter of scripts may use, and separately that of all function libraries together; `maxmemory` counts neither.
     /// Beyond it a script fails with `not enough memory`.
     lua_memory_limit: Bytes<{ 4 * MB }, { 1 << 40 }> = Bytes(512 * MB), "lua-memory-limit", Live, Works(Scripts), marks [Own, Shared];
-    /// The share of time that writes may wait for a replica which has used over half of its `client-output-buffer-limit`, so that it is not cut
+    /// The share of time that writes may wait for a replica which has used over half of the lag that it may have, so that it is not cut
     /// off; 0 for none. A replica that has read nothing for a second is not waited for.
     repl_backpressure: Int<0, 90> = Int(50), "repl-backpressure", Live, Works(Replication), unit "percent", marks [Own];
     /// How long eviction may run before clients are served again: half a millisecond at 10, 15 % more for each step above, and without limit at
@@ -524,7 +524,7 @@ options! {
     active_defrag_max_scan_fields: Int<1, { i64::MAX }> = Int(1000), "active-defrag-max-scan-fields", Live, NoEffect(AlwaysInSteps), unit "elements";
     /// The longest argument that a client may send, and the longest string that its commands may build. It does not apply to a primary's stream.
     proto_max_bulk_len: Bytes<MB, { i64::MAX }> = Bytes(512 * MB), "proto-max-bulk-len", Live, Works(Clients), marks [Shared];
-    /// How much of the replication stream rewrites keep on disk under `repl-backlog-disk yes`.
+    /// How far a replica that keeps reading may lag while the log is on the disk, and how much of the stream rewrites keep for `repl-backlog-disk`.
     repl_backlog_disk_size: Bytes<1, { i64::MAX }> = Bytes(1024 * MB), "repl-backlog-disk-size", Live, Works(Replication), marks [Own];
     /// How much of the replication stream is kept in memory, so that a replica can resume without a full sync. Values below 16kb count as 16kb.
     repl_backlog_size: Bytes<1, { i64::MAX }> = Bytes(MB), "repl-backlog-size", Live, Works(Replication), marks [Shared];
@@ -581,7 +581,8 @@ options! {
     /// `""` turns them off, and with them the save at shutdown.
     save: SavePoints = SavePoints(vec![(3600, 1), (300, 100), (60, 10000)]), "save", Live, Works(Snapshots);
     /// How much output a client of the class `normal`, `replica` or `pubsub` may leave unread: it is closed above HARD bytes, or after SECONDS
-    /// above SOFT bytes. 0 means no limit, and a replica's limits are at least `repl-backlog-size`.
+    /// above SOFT bytes. 0 means no limit, and a replica's limits are at least `repl-backlog-size`, or while it keeps reading
+    /// `repl-backlog-disk-size`.
     client_output_buffer_limit: OutputLimits = OutputLimits([
         OutputLimit { hard_bytes: 0, soft_bytes: 0, soft_seconds: 0 },
         OutputLimit { hard_bytes: 256 * MB, soft_bytes: 64 * MB, soft_seconds: 60 },

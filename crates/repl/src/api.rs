@@ -92,6 +92,13 @@ pub enum Event {
         /// The replica that gets it.
         replica: ReplicaId,
     },
+    /// The socket of a replica has taken more of its snapshot.
+    TransferFlows {
+        /// The replica that gets it.
+        replica: ReplicaId,
+        /// The bytes since the last such event.
+        bytes: u64,
+    },
     /// A full sync to a replica has ended.
     TransferEnded {
         /// The replica that got it.

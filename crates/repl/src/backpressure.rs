@@ -3,6 +3,7 @@
 //! A replica that is cut off for being too far behind may need a full sync, falls behind while that goes on, and is cut off again. So from half of
 //! what `client-output-buffer-limit replica` allows, writes wait for a part of each period, the longer the closer the replica is to its limit. One that
 //! takes the stream, only slower than it is written, catches up. One that takes nothing for a second is not waited for: it is cut off at its limit.
+//! While the log is on the disk, the limit is `repl-backlog-disk-size` (`lag.rs`).
 //!
 //! ```text
 //!   writes wait for   ┤            ╭────────  repl-backpressure, in percent of the time

@@ -29,6 +29,12 @@ impl Node {
         self.is_elective = is_elective;
     }
 
+    /// Whether the server is in a commit quorum.
+    #[inline]
+    pub fn is_elective(&self) -> bool {
+        self.is_elective
+    }
+
     /// The server is a replica of nobody from now on. A fail-over ends, unless it has a `successor`: then it lasts until the server
     /// follows again.
     pub fn resign(&mut self, now_ms: i64, successor: Option<(String, u16)>) {

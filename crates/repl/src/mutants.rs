@@ -80,6 +80,12 @@ pub enum Mutant {
     NoSignsOfLife,
     /// What comes from an attempt that was given up counts.
     OldAttemptCounts,
+    /// A replica that keeps reading is cut off at its output limit, although the log is on the disk.
+    CutsOffReadingReplica,
+    /// A full sync is broken off when the log outgrows its size on disk.
+    CutsOffFlowingSnapshot,
+    /// Full syncs that were in vain are repeated without a pause.
+    FullSyncsRepeatAtOnce,
     /// The append-only file counts as synced without a sync.
     AofNoSync,
     /// The directory is not synced after the manifest changes.

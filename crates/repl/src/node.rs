@@ -248,6 +248,7 @@ impl Node {
                 self.link_tick(now_ms);
                 self.report_arrival();
                 self.advance_failover(now_ms);
+                self.tick_lag(now_ms);
                 self.schedule_full_syncs(now_ms);
                 if now_ms - self.second_ms >= 1000 {
                     self.second_ms = now_ms;
@@ -283,6 +284,7 @@ impl Node {
                 }
             }
             Event::TransferSending { replica } => self.transfer_sending(replica),
+            Event::TransferFlows { replica, bytes } => self.transfer_flows(replica, bytes),
             Event::TransferEnded { replica, result } => self.transfer_ended(now_ms, replica, result),
         }
         self.check_role();

@@ -4,6 +4,7 @@ use crate::api::{Action, ReplicaId, Signal, TransferError};
 use crate::archivers::{Archive, Committed};
 use crate::failover::Stage;
 use crate::history::{Decision, History, Refusal};
+use crate::lag::Verdict;
 use crate::log::Needs;
 use crate::mutants::{Mutant, breaks};
 use crate::node::Node;
@@ -235,12 +236,19 @@ impl Node {
     }
 
     /// A replica says how far it is.
-    pub fn acknowledge(&mut self, now_ms: i64, replica: ReplicaId, offset: i64) {
-        self.confirm_format(replica);
+    pub fn acknowledge(&mut self, now_ms: i64, id: ReplicaId, offset: i64) {
+        self.confirm_format(id);
         let end = self.offset();
         let Replicas { table, timeline, .. } = &mut self.replicas;
-        if let Some(replica) = table.get_mut(&replica) {
-            replica.acknowledge(offset, end, now_ms, timeline);
+        let Some(replica) = table.get_mut(&id) else { return };
+        let is_first = !replica.has_all(0);
+        replica.acknowledge(offset, end, now_ms, timeline);
+        // Closing the link any earlier could discard the end of the snapshot.
+        if replica.has_lost_log() && replica.is_online() {
+            if is_first {
+                self.note_overrun(now_ms, id);
+            }
+            self.actions.push_back(Action::CutOff(id));
         }
     }
 
@@ -281,6 +289,7 @@ impl Node {
         for (id, replica) in &self.replicas.table {
             if let crate::ReplicaState::Waiting { since_ms, .. } = replica.state()
                 && (!is_backing_off || self.is_diskless(*id))
+                && !self.is_full_sync_paused(now_ms, *id)
             {
                 if replica.is_archiver() {
                     has_archiver = true;
@@ -342,6 +351,12 @@ impl Node {
         }
     }
 
+    pub(crate) fn transfer_flows(&mut self, replica: ReplicaId, bytes: u64) {
+        if let Some(replica) = self.replicas.table.get_mut(&replica) {
+            replica.transfer_flows(bytes);
+        }
+    }
+
     pub(crate) fn transfer_ended(&mut self, now_ms: i64, id: ReplicaId, result: Result<u64, TransferError>) {
         let name = self.replicas.name(id);
         let Some(replica) = self.replicas.table.get_mut(&id).filter(|replica| replica.is_transferring()) else {
@@ -388,12 +403,18 @@ impl Node {
         }
         self.replicas.timeline.mark(now_ms, end);
         let (limit, archivable) = (self.lag_limit(), self.archivable());
+        // Further replicas that are too far behind get their verdict in the next rounds.
+        let mut laggard = None;
         for (id, replica) in &mut self.replicas.table {
-            if replica.is_over(&limit, end, now_ms) {
-                self.actions.push_back(Action::CutOff(*id));
+            let verdict = replica.judge_lag(&limit, &self.replicas.lag.room, end, now_ms);
+            if verdict != Verdict::Stays {
+                laggard = Some((*id, verdict));
             } else if replica.release_snapshot(archivable) {
                 self.actions.push_back(Action::ReleaseTransfer(*id));
             }
+        }
+        if let Some((id, verdict)) = laggard {
+            self.limit_lag(now_ms, id, verdict);
         }
         if self.is_elective {
             // Replies wait for these bytes.
@@ -405,7 +426,7 @@ impl Node {
     }
 
     /// How far replicas may be behind.
-    fn lag_limit(&self) -> LagLimit {
+    pub(crate) fn lag_limit(&self) -> LagLimit {
         let mut limit = self.settings.lag_limit;
         // Lower ones would cut off those who have just been granted a partial resync.
         for bytes in [&mut limit.hard_bytes, &mut limit.soft_bytes] {
@@ -422,9 +443,9 @@ impl Node {
         if self.replicas.is_empty() || self.is_replica() {
             return false;
         }
-        let (end, limit) = (self.offset(), self.lag_limit());
+        let (end, limit, room) = (self.offset(), self.lag_limit(), &self.replicas.lag.room);
         let pressure =
-            self.replicas.iter().map(|(_, replica)| replica.pressure(&limit, end, now_ms)).max().unwrap_or(0);
+            self.replicas.iter().map(|(_, replica)| replica.pressure(&limit, room, end, now_ms)).max().unwrap_or(0);
         self.replicas.backpressure.throttle(now_ms, pressure, self.settings.backpressure_percent)
     }
 
@@ -503,7 +524,7 @@ impl Node {
 
     /// Bytes of the stream that are kept for replicas on the disk only: spilled from the log, or still to be read from the append-only file.
     pub fn stored_bytes(&self) -> u64 {
-        let readers = self.replicas.table.values().filter(|replica| !replica.is_waiting());
+        let readers = self.replicas.table.values().filter(|replica| !replica.is_waiting() && !replica.has_lost_log());
         self.log().held() - readers.map(Progress::cursor).fold(self.log().first(), u64::min)
     }
 

@@ -8,6 +8,7 @@
 //! A full sync whose end is told by a mark is followed by the stream only after the replica's first acknowledgement, since it would
 //! take what follows for data until it has seen the mark.
 
+use crate::lag::{Intake, Room, Verdict};
 use crate::log::Needs;
 use crate::mutants::{Mutant, breaks};
 use crate::settings::LagLimit;
@@ -43,6 +44,16 @@ pub enum ReplicaState {
 
 /// Who takes nothing for so long is taken for standing still, milliseconds.
 const STALL_MS: i64 = 1000;
+
+/// Whether a replica has reached the present since its full sync.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum CatchUp {
+    Pending,
+    /// It has, or it needed no full sync.
+    Done,
+    /// It cannot: the log after its snapshot was dropped. It gets no stream.
+    LostLog,
+}
 
 /// What only an archiver has.
 #[derive(Clone, Copy, Debug, Default)]
@@ -80,6 +91,8 @@ pub struct Progress {
     over_soft_limit_since_ms: Option<i64>,
     /// The cursor when the limit was last looked at, and when that had moved.
     moved: (u64, i64),
+    intake: Intake,
+    catch_up: CatchUp,
     archiving: Option<Archiving>,
 }
 
@@ -98,6 +111,8 @@ impl Progress {
             lag_ms: 0,
             over_soft_limit_since_ms: None,
             moved: (position, now_ms),
+            intake: Intake::default(),
+            catch_up: if state == ReplicaState::Streaming { CatchUp::Done } else { CatchUp::Pending },
             archiving: None,
         }
     }
@@ -232,7 +247,7 @@ impl Progress {
         if breaks(Mutant::TrimPastReplica) {
             return Needs::Nothing;
         }
-        if self.is_waiting() { Needs::Nothing } else { Needs::From(self.cursor) }
+        if self.is_waiting() || self.has_lost_log() { Needs::Nothing } else { Needs::From(self.cursor) }
     }
 
     /// Its full sync begins: it will have everything up to `end`. Says whether it had used the old `SYNC`.
@@ -255,12 +270,18 @@ impl Progress {
         }
     }
 
+    /// Its socket has taken more of the snapshot.
+    pub(crate) fn transfer_flows(&mut self, bytes: u64) {
+        self.intake.add_sent(bytes);
+    }
+
     /// It has been sent everything. Says how long that took, milliseconds.
     pub(crate) fn end_transfer(&mut self, now_ms: i64) -> i64 {
         let ReplicaState::Transferring { since_ms, by_mark, .. } = self.state else {
             panic!("only a transfer that has begun can end")
         };
         self.state = Self::state_after_transfer(by_mark);
+        self.intake.note_progress();
         self.acknowledged_ms = now_ms;
         self.heard_ms = now_ms;
         now_ms - since_ms
@@ -276,6 +297,7 @@ impl Progress {
 
     /// It lives, but says nothing about what it has: it is loading.
     pub(crate) fn hear(&mut self, now_ms: i64) {
+        self.intake.note_progress();
         self.heard_ms = now_ms;
     }
 
@@ -286,7 +308,11 @@ impl Progress {
 
     /// It says that it has everything up to `offset`. What lies beyond `end` cannot be true, and is read as `end`.
     pub(crate) fn acknowledge(&mut self, offset: i64, end: u64, now_ms: i64, timeline: &Timeline) {
-        self.acknowledged = self.acknowledged.max(Some(u64::try_from(offset).unwrap_or(0).min(end)));
+        let offset = u64::try_from(offset).unwrap_or(0).min(end);
+        if Some(offset) > self.acknowledged || offset == end {
+            self.acknowledged = Some(offset);
+            self.intake.note_progress();
+        }
         self.acknowledged_ms = now_ms;
         self.heard_ms = now_ms;
         self.lag_ms = timeline.age_ms(now_ms, self.acknowledged());
@@ -298,13 +324,16 @@ impl Progress {
     /// Whether it is to be sent something, given the log's end and whether what is kept back is to go.
     #[inline]
     pub(crate) fn is_due(&self, end: u64, may_flush: bool) -> bool {
-        self.state == ReplicaState::Streaming && (self.cursor < end || (may_flush && self.is_corked))
+        self.state == ReplicaState::Streaming
+            && (self.cursor < end || (may_flush && self.is_corked))
+            && !self.has_lost_log()
     }
 
     /// It gets the next `bytes` of the log.
     #[inline]
     pub(crate) fn take(&mut self, bytes: usize) {
         self.cursor += bytes as u64;
+        self.intake.add_sent(bytes as u64);
     }
 
     /// What it was given goes to the kernel now. Says whether the kernel may keep the last of it back.
@@ -324,15 +353,73 @@ impl Progress {
         may_flush && core::mem::take(&mut self.is_corked)
     }
 
-    /// Whether it is further behind `end` than the limit allows.
-    pub(crate) fn is_over(&mut self, limit: &LagLimit, end: u64, now_ms: i64) -> bool {
+    /// How fast it was sent its snapshot or the stream in the last few seconds, bytes per second.
+    pub fn sent_bytes_per_s(&self) -> u64 {
+        self.intake.bytes_per_s()
+    }
+
+    pub(crate) fn tick(&mut self, now_ms: i64, elapsed_ms: i64) {
+        // It has nothing to read while it waits, or while the file of its snapshot is being written.
+        if self.is_waiting() || matches!(self.state, ReplicaState::Transferring { by_mark: false, sending: false, .. })
+        {
+            self.intake.note_progress();
+        }
+        self.intake.tick(now_ms, elapsed_ms);
+    }
+
+    /// Whether it has had a full sync, and has not reached the present since.
+    pub(crate) fn is_catching_up(&self) -> bool {
+        self.catch_up != CatchUp::Done
+    }
+
+    /// Returns whether it has just caught up after its full sync, which it has once it is sent the stream up to `offset`.
+    pub(crate) fn take_caught_up(&mut self, offset: u64) -> bool {
+        let has_caught_up = self.catch_up == CatchUp::Pending && self.has_all(0) && self.cursor >= offset;
+        if has_caught_up {
+            self.catch_up = CatchUp::Done;
+        }
+        has_caught_up
+    }
+
+    #[inline]
+    pub(crate) fn has_lost_log(&self) -> bool {
+        self.catch_up == CatchUp::LostLog
+    }
+
+    pub(crate) fn lose_log(&mut self) {
+        self.catch_up = CatchUp::LostLog;
+    }
+
+    fn lag_bytes(&self, end: u64) -> u64 {
+        end.saturating_sub(self.cursor.max(self.lag_from))
+    }
+
+    /// What becomes of it, given the log's end. `lag.rs` has the rules.
+    #[inline]
+    pub(crate) fn judge_lag(&mut self, limit: &LagLimit, room: &Room, end: u64, now_ms: i64) -> Verdict {
+        if !self.is_over(limit, end, now_ms) || self.has_lost_log() {
+            return Verdict::Stays;
+        }
+        if !self.intake.is_reading() || breaks(Mutant::CutsOffReadingReplica) {
+            return Verdict::IsCutOff;
+        }
+        if self.lag_bytes(end) < room.disk_bytes {
+            return Verdict::Stays;
+        }
+        // Its first acknowledgement shows that it has loaded the snapshot.
+        let needs_snapshot = self.is_transferring() || self.acknowledged.is_none();
+        if needs_snapshot && !breaks(Mutant::CutsOffFlowingSnapshot) { Verdict::LosesLog } else { Verdict::IsCutOff }
+    }
+
+    /// Whether it is further behind `end` than the output limit allows.
+    fn is_over(&mut self, limit: &LagLimit, end: u64, now_ms: i64) -> bool {
         if self.is_waiting() {
             return false;
         }
         if self.moved.0 != self.cursor || self.is_transferring() {
             self.moved = (self.cursor, now_ms);
         }
-        let lag = end.saturating_sub(self.cursor.max(self.lag_from)) as i64;
+        let lag = self.lag_bytes(end) as i64;
         if limit.soft_bytes == 0 || lag < limit.soft_bytes {
             self.over_soft_limit_since_ms = None;
         } else {
@@ -344,16 +431,23 @@ impl Progress {
 
     /// How much it has used up of the second half of what the limit allows, percent. Nothing if it has taken nothing for a while: it does not catch up
     /// however long others wait.
-    pub(crate) fn pressure(&self, limit: &LagLimit, end: u64, now_ms: i64) -> i64 {
-        if self.is_waiting() || now_ms - self.moved.1 > STALL_MS {
+    pub(crate) fn pressure(&self, limit: &LagLimit, room: &Room, end: u64, now_ms: i64) -> i64 {
+        if self.is_waiting() || self.has_lost_log() || now_ms - self.moved.1 > STALL_MS {
             return 0;
         }
         let part = |used: i64, allowed: i64| match allowed - allowed / 2 {
             0 => 0,
             half => (used - allowed / 2).clamp(0, half).saturating_mul(100) / half,
         };
-        let lag = part(end.saturating_sub(self.cursor.max(self.lag_from)) as i64, limit.hard_bytes);
-        self.over_soft_limit_since_ms.map_or(lag, |since| lag.max(part(now_ms - since, limit.soft_ms)))
+        let lag_bytes = self.lag_bytes(end) as i64;
+        let soft = self.over_soft_limit_since_ms.map_or(0, |since| part(now_ms - since, limit.soft_ms));
+        let on_output_limit = part(lag_bytes, limit.hard_bytes).max(soft);
+        if on_output_limit == 0 || room.disk_bytes == 0 {
+            return on_output_limit;
+        }
+        // The output limit cuts it off only once it has outgrown the disk's room, or the disk does not keep up.
+        let on_disk = part(lag_bytes, room.disk_bytes as i64).max(part(room.unspilled_bytes as i64, limit.hard_bytes));
+        on_output_limit.min(on_disk)
     }
 }
 
@@ -443,7 +537,7 @@ mod tests {
         let mut replica = Progress::streaming(0, 0, false);
         let mut pressure = |end, now_ms| {
             assert!(!replica.is_over(&limit, end, now_ms));
-            replica.pressure(&limit, end, now_ms)
+            replica.pressure(&limit, &Room::default(), end, now_ms)
         };
         assert_eq!(
             [(200, 0), (500, 0), (750, 10), (999, 20)].map(|(end, now_ms)| pressure(end, now_ms)),
@@ -453,11 +547,13 @@ mod tests {
         replica.take(600);
         assert!(!replica.is_over(&limit, 999, 1500));
         assert_eq!(
-            replica.pressure(&limit, 999, 1500),
+            replica.pressure(&limit, &Room::default(), 999, 1500),
             50,
             "it has been over the soft limit for three quarters of the time"
         );
-        assert_eq!(replica.pressure(&LagLimit::default(), 999, 1500), 0, "there is no limit");
+        assert_eq!(replica.pressure(&LagLimit::default(), &Room::default(), 999, 1500), 0, "there is no limit");
+        let room = Room { disk_bytes: 1000, unspilled_bytes: 0 };
+        assert_eq!(replica.pressure(&limit, &room, 999, 1500), 0, "it has used less than half of the room on the disk");
     }
 
     #[test]

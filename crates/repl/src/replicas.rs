@@ -5,6 +5,7 @@ use crate::archivers::Archive;
 use crate::backpressure::Backpressure;
 use crate::formats::{FieldFormat, Unconfirmed};
 use crate::handshake::Capabilities;
+use crate::lag::Lag;
 use crate::pace::Pace;
 use crate::progress::{ACK_PERIOD_MS, Progress};
 use crate::timeline::Timeline;
@@ -94,6 +95,7 @@ pub struct Replicas {
     pub(crate) unconfirmed: Unconfirmed,
     pub(crate) pace: Pace,
     pub(crate) backpressure: Backpressure,
+    pub(crate) lag: Lag,
     pub(crate) timeline: Timeline,
     pub(crate) archive: Option<Archive>,
 }

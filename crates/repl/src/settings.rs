@@ -43,6 +43,8 @@ pub struct Settings {
     pub sync_replicas_max: usize,
     /// When a replica that is behind is cut off.
     pub lag_limit: LagLimit,
+    /// How far a replica that keeps reading may lag beyond that limit while the log is on the disk; `repl-backlog-disk-size`.
+    pub disk_bytes: u64,
     /// For how much of the time writes may wait for a replica that is near that limit, percent; `repl-backpressure`.
     pub backpressure_percent: i64,
     /// Whether TCP merges small segments to replicas; `repl-disable-tcp-nodelay`.
@@ -64,6 +66,7 @@ impl Default for Settings {
             sync_delay_ms: 0,
             sync_replicas_max: 0,
             lag_limit: LagLimit { hard_bytes: 256 << 20, soft_bytes: 64 << 20, soft_ms: 60_000 },
+            disk_bytes: 1 << 30,
             backpressure_percent: 50,
             tcp_merges: false,
             data_policy: DataPolicy::Disabled,

@@ -2,7 +2,7 @@
 
 use repl::mutants::{self, Mutant};
 use sim::explore;
-use sim::replication::{Judged, Plan, run};
+use sim::replication::{Judged, Plan, Trial, TrialOutcome, World, run};
 use std::sync::Mutex;
 
 /// How many seeds a plain `cargo test` runs; CI runs 20,000.
@@ -11,7 +11,7 @@ const SEEDS: u64 = 500;
 const SEEDS_FOR_A_MUTANT: u64 = 10_000;
 
 /// Every rule that can be broken.
-const MUTANTS: [Mutant; 38] = [
+const MUTANTS: [Mutant; 39] = [
     Mutant::AskOneByteTooFar,
     Mutant::AdoptOneByteTooMuch,
     Mutant::SecondIdForEver,
@@ -48,6 +48,7 @@ const MUTANTS: [Mutant; 38] = [
     Mutant::NoHeartbeats,
     Mutant::NoSignsOfLife,
     Mutant::OldAttemptCounts,
+    Mutant::CutsOffReadingReplica,
     Mutant::AofReplyBeforeSync,
     Mutant::SnapshotBeatsAof,
 ];
@@ -107,9 +108,30 @@ fn each_property_is_put_to_the_test() {
         all.failovers += judged.failovers;
         all.stops += judged.stops;
         all.recoveries += judged.recoveries;
+        all.trials += judged.trials;
     }
     eprintln!("{all:?}");
-    let Judged { positions, partial_syncs, full_syncs, waits, failovers, stops, recoveries } = all;
+    let Judged { positions, partial_syncs, full_syncs, waits, failovers, stops, recoveries, trials, .. } = all;
     assert!(positions > 10_000 && partial_syncs > 200 && full_syncs > 200 && waits > 1000, "{all:?}");
-    assert!(failovers > 10 && stops > 10 && recoveries > 5, "{all:?}");
+    assert!(failovers > 10 && stops > 10 && recoveries > 5 && trials > 20, "{all:?}");
+}
+
+/// A minute in which twice as much is written as the link carries. A snapshot takes 2 s, and the lag passes its bound after 0.6 s.
+/// Returns the outcome, and how many full syncs the primary has begun.
+fn overload_link() -> (TrialOutcome, u64) {
+    let mut world = World::new(Plan::quiet(vec![None, Some(0)]));
+    world.run_until(2000);
+    let before = world.checker.judged.transfers;
+    let outcome = world.sync_over_slow_link(Trial { data_bytes: 100_000, load_percent: 200, disk_bytes: 60_000 });
+    assert!(world.checker.violations.is_empty(), "{:?}", world.checker.violations);
+    (outcome, world.checker.judged.transfers - before)
+}
+
+/// Pauses of 0, 2, 4, 8, 16 and 32 s leave room for six full syncs in a minute.
+#[test]
+fn a_replica_behind_a_link_that_is_too_slow_gets_each_snapshot_after_growing_pauses() {
+    let (outcome, begun) = overload_link();
+    assert!(!outcome.has_caught_up && (5..=6).contains(&begun) && outcome.loaded == begun, "{outcome:?} of {begun}");
+    assert_eq!(mutants::with(Mutant::CutsOffFlowingSnapshot, overload_link).0.loaded, 0);
+    assert!(mutants::with(Mutant::FullSyncsRepeatAtOnce, overload_link).1 > 15);
 }

@@ -88,6 +88,7 @@ fn replication(config: &Config) -> repl::Settings {
             soft_bytes: limit.soft_bytes,
             soft_ms: limit.soft_seconds.saturating_mul(1000),
         },
+        disk_bytes: config.repl_backlog_disk_size.get() as u64,
         backpressure_percent: config.repl_backpressure.get(),
         tcp_merges: config.repl_disable_tcp_nodelay,
         keeps_replaced,

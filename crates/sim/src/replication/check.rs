@@ -53,6 +53,10 @@ pub struct Judged {
     pub stops: u64,
     /// Restarts that had to keep acknowledged writes.
     pub recoveries: u64,
+    /// Full syncs that a primary has begun.
+    pub transfers: u64,
+    /// Catch-ups over a slow link that had to succeed.
+    pub trials: u64,
 }
 
 /// What a server says of itself.

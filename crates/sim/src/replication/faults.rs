@@ -49,6 +49,18 @@ pub enum FaultKind {
         /// Which.
         server: usize,
     },
+    /// Its connections have little bandwidth.
+    SlowLink {
+        /// Which.
+        server: usize,
+        /// What each carries in a millisecond.
+        bytes_per_ms: u64,
+    },
+    /// It reports that it cannot move its log to the disk.
+    SpillFails {
+        /// Which.
+        server: usize,
+    },
     /// Servers with a bit in the mask cannot reach those without; one way only, or both.
     Partition {
         /// One bit for each server.

@@ -36,6 +36,7 @@ mod phases;
 mod plan;
 mod serve;
 mod server;
+mod slow_links;
 mod stranger;
 mod world;
 
@@ -46,4 +47,5 @@ pub use faults::{Disk, Fault, FaultKind};
 pub use phases::run;
 pub use plan::{Plan, draw_aof};
 pub use server::{DataFile, PORT, address, server_at};
+pub use slow_links::{Trial, TrialOutcome};
 pub use world::{Question, World};

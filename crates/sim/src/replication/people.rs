@@ -201,7 +201,7 @@ impl World {
     }
 
     /// A write, or a transaction of several.
-    fn write(&mut self, s: usize, writes: u64, filler: u16) {
+    pub(super) fn write(&mut self, s: usize, writes: u64, filler: u16) {
         let mut bytes = std::mem::take(&mut self.spare);
         let server = &mut self.servers[s];
         if writes > 1 {
@@ -279,6 +279,10 @@ impl World {
                     self.cancel_stop(server);
                 }
             }
+            FaultKind::SlowLink { server, bytes_per_ms } => {
+                self.servers[server].bandwidth = (!ends).then_some(bytes_per_ms);
+            }
+            FaultKind::SpillFails { server } => self.servers[server].spill_fails = !ends,
             FaultKind::Crash { server, .. } if ends => self.start(server),
             _ if ends => {}
             FaultKind::Crash { server, reset, disk } => {
@@ -321,12 +325,15 @@ impl World {
                 let mode = StopMode { save: true, now: !wait, failover: hand_over, ..StopMode::default() };
                 self.stop(server, mode, timeout_ms, Some(fault.ms));
             }
-            FaultKind::Configure { server, settings } => {
-                self.servers[server].settings = settings;
-                self.report(server, Event::Configure(Box::new(self.settings(server))));
-                self.give(server, repl::Event::LinkSettingsChanged);
-            }
+            FaultKind::Configure { server, settings } => self.configure(server, settings),
         }
+    }
+
+    /// `CONFIG SET`.
+    pub(super) fn configure(&mut self, server: usize, settings: repl::Settings) {
+        self.servers[server].settings = settings;
+        self.report(server, Event::Configure(Box::new(self.settings(server))));
+        self.give(server, repl::Event::LinkSettingsChanged);
     }
 
     /// `FAILOVER`.
@@ -443,6 +450,7 @@ impl World {
         for s in 0..self.servers.len() {
             let server = &mut self.servers[s];
             (server.slow_until, server.refuses_data) = (0, None);
+            (server.bandwidth, server.spill_fails) = (None, false);
             self.cancel_stop(s);
             if self.servers[s].member().is_some_and(|member| member.failover_stage() == Stage::WaitForSync) {
                 self.abort_fail_over(s);

@@ -83,6 +83,10 @@ fn drive(world: &mut World) -> Result<Outcome, Violation> {
             if world.plan.rests {
                 rest(world)?;
             }
+            if let Some(trial) = world.plan.trial {
+                world.try_slow_link(trial);
+                wrong(world)?;
+            }
             return Ok(Outcome { trace: world.trace, steps: world.steps, agreed_after_ms });
         }
     }
@@ -121,6 +125,7 @@ impl Explored for Plan {
         |p| p.watched = false,
         |p| p.aof = None,
         |p| p.shares = false,
+        |p| p.trial = None,
         Self::heal_early,
         Self::set_plainly,
     ];

@@ -1,6 +1,7 @@
 //! What a seed means: servers, their settings, the network, and what befalls them, all drawn before the run.
 
 use super::faults::{Fault, FaultKind, draw_faults};
+use super::slow_links::{self, Trial};
 use crate::Time;
 use crate::sharing::Planted;
 use aof::Fsync;
@@ -59,6 +60,8 @@ pub struct Plan {
     pub heal_at: Time,
     /// Once all agree nothing happens for a while, and nothing may change.
     pub rests: bool,
+    /// A last full sync over a slow link, after which the replica must catch up.
+    pub trial: Option<Trial>,
 }
 
 /// Settings with which everything is as usual.
@@ -71,6 +74,7 @@ const PLAIN: Settings = Settings {
     sync_delay_ms: 0,
     sync_replicas_max: 0,
     lag_limit: LagLimit { hard_bytes: 0, soft_bytes: 0, soft_ms: 0 },
+    disk_bytes: 0,
     backpressure_percent: 0,
     tcp_merges: false,
     data_policy: DataPolicy::Disabled,
@@ -108,6 +112,7 @@ impl Plan {
             faults: Vec::new(),
             heal_at: 3000,
             rests: false,
+            trial: None,
         }
     }
 
@@ -147,6 +152,7 @@ impl Plan {
         plan.faults = draw_faults(&mut rng, &plan);
         plan.aof = draw_aof(&mut rng);
         plan.sync_ms = rng.below(40);
+        slow_links::mix_in(&mut rng, &mut plan);
         plan
     }
 
@@ -206,6 +212,7 @@ pub(super) fn draw_settings(rng: &mut Rng) -> Settings {
         sync_delay_ms: one_of(&[0, 0, 0, 300, 1500, 4500]),
         sync_replicas_max: one_of(&[0, 1, 2]) as usize,
         lag_limit: LagLimit { hard_bytes, soft_bytes: one_of(&[0, 0, 20_000]), soft_ms: one_of(&[500, 3000]) },
+        disk_bytes: 0,
         backpressure_percent: one_of(&[0, 50, 90]),
         tcp_merges: one_of(&[0, 0, 1]) == 1,
         keeps_replaced: true,

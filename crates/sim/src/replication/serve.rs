@@ -17,6 +17,8 @@ pub const MARK_BYTES: usize = 40;
 /// The data, and its position as the file says it.
 pub const POSITION_BYTES: usize = 4 + 40 + 8;
 
+/// The most bytes of a full sync that are sent at once, and of the stream that wait for a slow link.
+const PIECE_BYTES_MAX: usize = 10_000;
 /// The longest time that the kernel holds bytes back.
 const KERNEL_MS: u64 = 200;
 
@@ -168,11 +170,12 @@ impl World {
                 content.resize(content.len() + MARK_BYTES, b'm');
             }
             let mut pieces = VecDeque::from([begun.line.into_bytes()]);
-            pieces.extend(content.chunks(content.len().div_ceil(4)).map(<[u8]>::to_vec));
+            pieces.extend(content.chunks(content.len().div_ceil(4).min(PIECE_BYTES_MAX)).map(<[u8]>::to_vec));
             let ready_at = if begun.by_mark { self.now } else { self.now + save_ms };
             let transfer = Transfer { pieces, ready_at, by_file: !begun.by_mark, sent: 0, taken: self.now };
             let conn = id.number as ConnId;
             server.clients.entry(conn).or_default().transfer = Some(transfer);
+            self.checker.judged.transfers += 1;
             begun_now.push(conn);
         }
         for conn in begun_now {
@@ -204,7 +207,9 @@ impl World {
             transfer.taken = now;
             transfer.sent += piece.len() as u64;
             let is_first = std::mem::take(&mut transfer.by_file);
+            let bytes = piece.len() as u64;
             self.send(conn, 1, Parcel::Bytes(piece));
+            self.report(s, member::Event::Replication(Event::TransferFlows { replica, bytes }));
             self.plan_inside(s, piece_ms, Inside::Transfer { conn });
             if is_first {
                 self.give(s, Event::TransferSending { replica });
@@ -262,7 +267,10 @@ impl World {
                         self.plan_at(self.now + KERNEL_MS, super::world::Happening::KernelLetsGo { conn });
                     }
                     self.conns[conn].kept_back.append(&mut buf);
-                    if !keep_back {
+                    // A slow link would otherwise deliver a whole backlog at once, after a long silence.
+                    if !keep_back
+                        || self.bandwidth(conn).is_some() && self.conns[conn].kept_back.len() >= PIECE_BYTES_MAX
+                    {
                         self.let_go(conn);
                     }
                     if !more {
@@ -298,8 +306,9 @@ impl World {
 
     /// Drops what nobody needs of the log, and moves what lies far back to the disk.
     pub(super) fn move_log_out(&mut self, s: usize) {
-        let Server { node: Some(node), spill, .. } = &mut self.servers[s] else { return };
+        let Server { node: Some(node), spill, spill_fails, .. } = &mut self.servers[s] else { return };
         let mut feeder = node.member_mut().feeder();
+        feeder.set_can_spill(!*spill_fails);
         let Some(window) = feeder.trim() else { return };
         let log = feeder.log();
         let mut next = spill.base + spill.bytes.len() as u64;

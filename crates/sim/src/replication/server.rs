@@ -187,6 +187,10 @@ pub struct Server {
     pub hung_until: Time,
     /// It reads little at a time until then.
     pub slow_until: Time,
+    /// What each of its connections carries in a millisecond, if that is limited.
+    pub bandwidth: Option<u64>,
+    /// It reports that it cannot move its log to the disk.
+    pub spill_fails: bool,
     /// Its machine is gone, not only the process: nobody is told.
     pub is_gone: bool,
     /// The connection to its primary.

@@ -322,18 +322,25 @@ impl World {
 
     // Connections.
 
+    /// What a connection carries in a millisecond, if that is limited.
+    pub(super) fn bandwidth(&self, conn: ConnId) -> Option<u64> {
+        self.conns[conn].ends.iter().filter_map(|end| self.servers[end.server].bandwidth).min()
+    }
+
     /// Sends from one end to the other.
     pub(super) fn send(&mut self, conn: ConnId, from: usize, parcel: Parcel) {
-        let ends = &mut self.conns[conn].ends;
+        let (bandwidth, ends) = (self.bandwidth(conn), &mut self.conns[conn].ends);
+        let mut sending_ms = 0;
         if let Parcel::Bytes(bytes) = &parcel {
             ends[from].unread += bytes.len();
+            sending_ms = bandwidth.map_or(0, |bytes_per_ms| bytes.len() as u64 / bytes_per_ms);
         }
         let (sender, to) = (ends[from].server, &mut ends[1 - from]);
         if !self.net.reaches(sender, to.server) || !to.stalled.is_empty() {
             to.stalled.push_back(parcel);
             return;
         }
-        to.last_at = to.last_at.max(self.now + self.net.delay(&mut self.rng));
+        to.last_at = to.last_at.max(self.now + self.net.delay(&mut self.rng)) + sending_ms;
         let at = to.last_at;
         self.plan_at(at, Happening::Arrive { conn, end: 1 - from, parcel });
     }

@@ -175,6 +175,8 @@ impl Replication {
         self.link.skip_silent_address(cx);
         self.kept.tick(cx.engine, &self.threads);
         self.spill.close_unused(cx.membership.log());
+        cx.membership.feeder().set_can_spill(self.spill.works());
+        self.transfers.report_flow(cx);
     }
 
     /// Sends each replica what the log holds for it.

@@ -15,8 +15,9 @@
 //! for recently written data, so they come from the page cache.
 //!
 //! Limits: disk space that the slowest replica has passed is freed at once if the file system supports that, and
-//! otherwise when that replica reaches the end of the file. If the file cannot be written, or would take the room that
-//! saving the data needs, the log stays in memory.
+//! otherwise when that replica reaches the end of the file. The file takes at most half of the room that the disk has
+//! beyond what saving the data needs. If it would take more, or cannot be written, the log stays in memory, where the
+//! replicas' output limits bound it.
 
 use crate::os::log::log;
 use datafiles::files;
@@ -40,6 +41,8 @@ const QUEUE_BLOCKS: usize = 256;
 struct Progress {
     /// The log's position up to which the file is written.
     written: AtomicU64,
+    /// Bytes at the start of the file whose disk space has been freed.
+    freed: AtomicU64,
     failed: AtomicBool,
 }
 
@@ -52,8 +55,8 @@ struct Open {
     base: u64,
     /// The position of the next block for the thread.
     next: u64,
-    /// Bytes at the start of the file whose disk space has been freed.
-    freed: u64,
+    /// The start of the file up to here has been passed to `discard`.
+    discarded: u64,
     progress: Arc<Progress>,
     blocks: SyncSender<(u64, Arc<Vec<u8>>)>,
     /// The blocks that the thread has still to write, by position. The event loop frees them, so `maxmemory` knows how long they live.
@@ -82,12 +85,18 @@ impl Open {
     fn new(dir: &Path, log: &Log, reserve: u64) -> io::Result<Open> {
         let base = log.held();
         let file = files::create_nameless(dir, "temp-log")?;
-        let progress = Arc::new(Progress { written: AtomicU64::new(base), failed: AtomicBool::new(false) });
+        let progress = Arc::new(Progress {
+            written: AtomicU64::new(base),
+            freed: AtomicU64::new(0),
+            failed: AtomicBool::new(false),
+        });
         let (blocks, receiver) = sync_channel::<(u64, Arc<Vec<u8>>)>(QUEUE_BLOCKS);
         let (there, target) = (progress.clone(), file.clone());
         let write = move || {
             for (position, block) in receiver {
-                let room = files::check_room(&target, block.len(), reserve);
+                // The other files need room to grow too, above all the append-only file.
+                let taken = (position - base).saturating_sub(there.freed.load(Ordering::Relaxed));
+                let room = files::check_room(&target, block.len(), reserve.saturating_add(taken));
                 if let Err(error) = room.and_then(|()| target.write_at(&block, position - base)) {
                     log!(Warning, "The replication log cannot be kept on the disk and stays in memory: {error}");
                     there.failed.store(true, Ordering::Release);
@@ -100,7 +109,16 @@ impl Open {
         };
         let panicking = progress.clone();
         crate::os::worker::run("rk-spill", write, move || panicking.failed.store(true, Ordering::Release))?;
-        Ok(Open { file, restarts: log.restarts(), base, next: base, freed: 0, progress, blocks, lent: VecDeque::new() })
+        Ok(Open {
+            file,
+            restarts: log.restarts(),
+            base,
+            next: base,
+            discarded: 0,
+            progress,
+            blocks,
+            lent: VecDeque::new(),
+        })
     }
 }
 
@@ -108,6 +126,11 @@ impl Spill {
     /// Bytes of the log that are on the disk only.
     pub fn bytes(log: &Log) -> u64 {
         log.held() - log.first()
+    }
+
+    /// Whether the log moves to the disk when it gets long.
+    pub fn works(&self) -> bool {
+        !self.refused && self.open.as_ref().is_none_or(|open| !open.progress.failed.load(Ordering::Acquire))
     }
 
     /// The memory of blocks that the log has dropped and that the thread has still to write, bytes.
@@ -183,10 +206,12 @@ impl Spill {
         }
         if let Some(open) = &mut self.open {
             let passed = log.first().saturating_sub(open.base);
-            if passed >= open.freed + FREED_BYTES {
+            if passed >= open.discarded + FREED_BYTES {
                 // If the file system cannot punch holes, the file keeps growing until it is closed.
-                let _ = open.file.discard(passed);
-                open.freed = passed;
+                if open.file.discard(passed).is_ok() {
+                    open.progress.freed.store(passed, Ordering::Relaxed);
+                }
+                open.discarded = passed;
             }
         }
     }

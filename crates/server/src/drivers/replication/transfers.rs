@@ -26,10 +26,13 @@ use repl::{FieldFormat, Parts, ReplicaId, TransferError};
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+
+/// The most bytes that go to a socket between two counts of its progress.
+const PIECE_BYTES: usize = 64 << 10;
 
 /// The full syncs that are under way.
 pub struct Transfers {
@@ -68,6 +71,8 @@ struct Running {
     has_begun: Arc<Mutex<bool>>,
     /// Makes the thread drop this replica from the transfer.
     cancel: Arc<AtomicBool>,
+    /// The bytes that the replica's socket has taken since the member was last told.
+    sent: Arc<AtomicU64>,
     group: Arc<Group>,
     /// Lets a snapshot go that waits to be committed. Dropping it ends the thread instead.
     release: Option<Sender<()>>,
@@ -187,10 +192,17 @@ impl Transfers {
             planned.entry(Kind { by_mark, parts, for_valkey, backlen, archiver }).or_insert(first);
         group.left.fetch_add(1, Ordering::Relaxed);
         let has_begun = Arc::new(Mutex::new(by_mark && !is_held));
-        let running = Running { has_begun: has_begun.clone(), cancel: cancel.clone(), group: group.clone(), release };
+        let sent = Arc::<AtomicU64>::default();
+        let running = Running {
+            has_begun: has_begun.clone(),
+            cancel: cancel.clone(),
+            sent: sent.clone(),
+            group: group.clone(),
+            release,
+        };
         self.running.insert(id, running);
         let writer = BlockingWriter::new(connection, self.stall.clone(), cancel);
-        targets.push(Target { id, has_begun, line, socket: Ok((writer, for_socket)) });
+        targets.push(Target { id, has_begun, line, sent, socket: Ok((writer, for_socket)) });
         Ok(())
     }
 
@@ -278,6 +290,16 @@ impl Transfers {
         }
     }
 
+    /// Each tick: tells the member whose snapshot flows.
+    pub(super) fn report_flow(&self, cx: &mut Context) {
+        for (&replica, running) in &self.running {
+            let bytes = running.sent.swap(0, Ordering::Relaxed);
+            if bytes > 0 {
+                cx.handle(member::Event::Replication(repl::Event::TransferFlows { replica, bytes }));
+            }
+        }
+    }
+
     /// Applies `repl-timeout`, also to running transfers.
     pub fn set_timeout(&self, config: &Config) {
         let seconds = config.repl_timeout.get().max(1) as u64;
@@ -305,6 +327,7 @@ struct Target {
     id: ReplicaId,
     has_begun: Arc<Mutex<bool>>,
     line: String,
+    sent: Arc<AtomicU64>,
     /// The replica's socket, or why the replica was dropped. Dropping it frees its descriptor at once, however long the
     /// others take.
     socket: Result<(BlockingWriter, Lease), TransferError>,
@@ -312,10 +335,13 @@ struct Target {
 
 impl Target {
     fn write_all(&mut self, bytes: &[u8]) {
-        if let Ok((writer, _)) = &mut self.socket
-            && let Err(error) = writer.write_all(bytes)
-        {
-            self.socket = Err(failure(&error));
+        // A big value takes long on a slow link, so progress is counted within it.
+        for piece in bytes.chunks(PIECE_BYTES) {
+            let Ok((writer, _)) = &mut self.socket else { return };
+            match writer.write_all(piece) {
+                Ok(()) => _ = self.sent.fetch_add(piece.len() as u64, Ordering::Relaxed),
+                Err(error) => self.socket = Err(failure(&error)),
+            }
         }
     }
 }

@@ -91,6 +91,8 @@ pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut
                     Gauge "rekindle_replica_lag_milliseconds" by REPLICA: "Age of a replica's data.";
                 "offset_lag" => services.membership.offset().saturating_sub(replica.acknowledged()),
                     Gauge "rekindle_replica_lag_bytes" by REPLICA: "Bytes that a replica has not acknowledged.";
+                "link_bytes_per_sec" => replica.sent_bytes_per_s(),
+                    Gauge "rekindle_replica_link_bytes_per_second" by REPLICA: "Rate at which a replica is sent its snapshot or the stream.";
             );
         });
     }
@@ -119,6 +121,7 @@ pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut
             Gauge "rekindle_log_spilled_bytes": "Replication log kept on disk for slow replicas.";
         "repl_backpressure_ms" => services.membership.replicas().backpressure_ms(),
             Counter "rekindle_backpressure_seconds_total" / 1e3: "Time for which writers waited for a slow replica.";
+        "repl_write_bytes_per_sec" => report.written_bytes_per_s;
     );
     if let Some(ms) = report.started_as_primary_ms_ago {
         rows!(out, "started_as_primary_ms_ago" => ms;);

@@ -28,6 +28,7 @@ pub(super) fn examine(facts: &Facts, found: &mut Findings) {
             if server.node.role == Role::Replica {
                 replica(facts, *server, rate, found);
             }
+            slow_links(*server, found);
             if tree.len() > 1 || server.node.link.is_some() {
                 backlog(*server, rate, found);
                 password(*server, &tree, found);
@@ -88,6 +89,32 @@ fn replica(facts: &Facts, server: Server, rate: u64, found: &mut Findings) {
             let cure =
                 "Read the cause in the replica's log. Check masterauth, masteruser, tls-replication and the network.";
             found.add(Critical, "link-down", at, &reason, cure);
+        }
+    }
+}
+
+/// The link of a replica that lags or syncs is in full use, so its rate is the most that the link and the replica can take.
+fn slow_links(server: Server, found: &mut Findings) {
+    let (info, written) = (&server.report.info, server.report.count("repl_write_bytes_per_sec"));
+    for (_, replica) in info.numbered("slave") {
+        let number = |name| info.part(replica, name).parse::<u64>().unwrap_or(0);
+        let is_behind = info.part(replica, "state") != "online" || number("lag_ms") >= LAG_S * 1000;
+        let carried = number("link_bytes_per_sec");
+        if is_behind && (1..written).contains(&carried) {
+            let reason = format!(
+                "The server writes {}/s, and its replica {}:{} takes only {}/s. At these rates the replica never catches up.",
+                size(written),
+                info.part(replica, "ip").escape_debug(),
+                number("port"),
+                size(carried)
+            );
+            found.add(
+                Warning,
+                "link-too-slow",
+                &[server.at],
+                &reason,
+                "Write less, or speed the link or the replica up.",
+            );
         }
     }
 }

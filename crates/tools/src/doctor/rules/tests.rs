@@ -70,6 +70,20 @@ fn a_primary_and_a_replica_have_the_findings_of_the_table() {
     }
 }
 
+#[test]
+fn a_link_that_carries_less_than_is_written_is_reported_while_its_replica_is_behind() {
+    for (parts, is_reported) in [
+        ("state=wait_bgsave,link_bytes_per_sec=999", true),
+        ("state=online,lag_ms=10000,link_bytes_per_sec=999", true),
+        ("state=online,lag_ms=10000,link_bytes_per_sec=1000", false),
+        ("state=online,lag_ms=5,link_bytes_per_sec=999", false),
+        ("state=wait_bgsave,link_bytes_per_sec=0", false),
+    ] {
+        let primary = format!("role:master repl_write_bytes_per_sec:1000 slave0:ip=b,port=1,{parts}");
+        assert_eq!(found(&[&primary, REPLICA]).contains(&"warning link-too-slow".to_owned()), is_reported, "{parts}");
+    }
+}
+
 /// The fields of a server that shares users and options, at a standstill.
 const SHARING: &str = "replicate_acl:1 replicate_config:1 shared_acl:1 shared_config:1 shared_digest:aa shared_cluster_digest:aa \
     master_repl_offset:50 later_offset:50";
