@@ -164,6 +164,26 @@ fn the_log_of_a_reading_replica_gives_way_before_the_disk_fills() {
     primary.ok(&["CONFIG", "SET", "dir", &primary.folder.path().display().to_string()]);
 }
 
+/// 200 MB of writes pass through a disk of 128 MB.
+#[test]
+fn old_append_only_files_give_way_before_the_disk_fills() {
+    let Some(disk) = SmallDisk::of_megabytes(128) else { return };
+    let path = disk.0.path().display().to_string();
+    let primary = ours(&["--dir", &path, "--appendonly", "yes", "--repl-backlog-disk", "yes"]);
+    // The files hold the stream only once the server has had a replica.
+    ours(&[]).follow(&primary);
+    for _ in 0..20 {
+        write_much(&primary, 100);
+        let rewrites = primary.number("aof_rewrites");
+        primary.call(&["BGREWRITEAOF"]);
+        wait_until(PATIENCE, || {
+            primary.number("aof_rewrites") > rewrites && primary.info("aof_rewrite_in_progress") == "0"
+        });
+    }
+    assert!(primary.log().contains("keeps for replicas are deleted"), "{}", primary.log());
+    assert_eq!(primary.info("aof_last_write_status"), "ok");
+}
+
 #[test]
 fn a_link_that_broke_meanwhile_goes_on_from_the_disk() {
     let (primary, replica, slow) = (ours(&[]), ours(&[]), ours(&[]));

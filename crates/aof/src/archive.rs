@@ -94,6 +94,12 @@ impl Archive {
         Some(self.stretches.front()?.offsets.start..self.stretches.back()?.offsets.end)
     }
 
+    /// The bytes of the stream that lie in other files than `current`.
+    pub(crate) fn bytes_before(&self, current: Option<&Path>) -> u64 {
+        let count = self.stretches.partition_point(|stretch| Some(&*stretch.path) != current);
+        count.checked_sub(1).map_or(0, |last| self.stretches[last].offsets.end - self.stretches[0].offsets.start)
+    }
+
     /// Forgets the stream before its last `bytes`, except in the file `current`, and returns the files that are still needed.
     pub(crate) fn trim(&mut self, bytes: u64, current: Option<&Path>) -> Vec<PathBuf> {
         let first = self.offsets().map_or(0, |offsets| offsets.end.saturating_sub(bytes));

@@ -25,6 +25,7 @@ mod manifest;
 mod reader;
 mod record;
 mod recovery;
+mod retention;
 mod rewrite;
 mod tail;
 mod writer;

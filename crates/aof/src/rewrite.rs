@@ -246,7 +246,9 @@ impl Aof {
     }
 
     pub(crate) fn kept_history(&mut self) -> Keep {
-        let needed = self.archive.trim(self.settings.archive_bytes, self.tail.as_ref().map(Tail::path));
+        let needed = self.archive.trim(self.retention.bytes(&self.settings), self.tail.as_ref().map(Tail::path));
+        // The next measurement decides anew.
+        self.retention.is_disk_short = false;
         if self.settings.keeps_history { Keep::All } else { Keep::Only(needed) }
     }
 }

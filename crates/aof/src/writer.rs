@@ -16,6 +16,7 @@ use crate::archive::Archive;
 use crate::error::AofError;
 use crate::record::Position;
 use crate::recovery::Opened;
+use crate::retention::Retention;
 use crate::rewrite::Rewrites;
 use crate::tail::{Batch, Tail};
 use repl::mutants::{Mutant, breaks};
@@ -67,6 +68,7 @@ pub struct Aof {
     pub(crate) state: State,
     pub(crate) tail: Option<Tail>,
     pub(crate) archive: Archive,
+    pub(crate) retention: Retention,
     pub(crate) rewrites: Rewrites,
     /// The size of the files before the tail, bytes.
     pub(crate) closed_bytes: u64,
@@ -123,13 +125,14 @@ impl Aof {
             aof.log(Level::Warning, "The append only files do not join at the offsets in their manifest: no partial resync continues from them".into());
             aof.request_rewrite();
         }
+        aof.retention.is_in_quorum = node.is_elective();
         aof.register(node, context);
         aof
     }
 
     /// Takes new settings. They apply from the next [`Aof::observe`].
     pub fn configure(&mut self, settings: Settings) {
-        let retention = |settings: &Settings| (settings.keeps_history, settings.archive_bytes);
+        let retention = |settings: &Settings| (settings.keeps_history, self.retention.bytes(settings));
         self.needs_cleanup |= retention(&settings) != retention(&self.settings);
         if self.settings.enabled && !settings.enabled {
             self.cancel_request();
@@ -190,6 +193,9 @@ impl Aof {
             self.actions.push_back(Action::Run(Job(work)));
         }
         self.release_replies(context);
+        if std::mem::replace(&mut self.retention.is_in_quorum, node.is_elective()) && !node.is_elective() {
+            self.needs_cleanup |= self.state != State::Off;
+        }
         self.register(node, context);
         assert!(self.synced.seq <= self.written.seq && self.written.seq <= self.seen.seq);
         assert!(self.state != State::On || self.tail.is_some(), "a complete append-only file has a tail");
@@ -330,6 +336,25 @@ impl Aof {
     /// The part of the stream that the files hold.
     pub fn archive(&mut self) -> &mut Archive {
         &mut self.archive
+    }
+
+    /// The bytes of the stream that old files hold for replicas.
+    pub fn retained_bytes(&self) -> u64 {
+        if !self.retention.is_on(&self.settings) {
+            return 0;
+        }
+        self.archive.bytes_before(self.tail.as_ref().map(Tail::path))
+    }
+
+    /// The disk has this much more free space than a rewrite needs. Report it regularly while [`Aof::retained_bytes`] is above 0.
+    pub fn note_disk_room(&mut self, spare_bytes: u64) {
+        let was_short = self.retention.is_disk_short;
+        self.retention.measure_disk(spare_bytes, self.retained_bytes());
+        if self.retention.is_disk_short && !was_short {
+            self.needs_cleanup = true;
+            let text = "The disk is short of room, so the old append-only files that repl-backlog-disk keeps for replicas are deleted";
+            self.log(Level::Warning, text.into());
+        }
     }
 
     fn next_job(&mut self, node: &Node, context: &Context) -> Option<Work> {
@@ -493,7 +518,7 @@ impl Aof {
         let archived = self
             .archive
             .offsets()
-            .filter(|offsets| self.settings.archive_bytes > 0 && offsets.end >= node.log().first());
+            .filter(|offsets| self.retention.is_on(&self.settings) && offsets.end >= node.log().first());
         let reader = AofReader {
             unwritten: self.follows_log().then_some(self.written.offset),
             released: self.feed_limit(context),

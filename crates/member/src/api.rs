@@ -223,6 +223,8 @@ pub enum Event {
     },
     /// The base of the rewrite with this number has been written.
     BaseWritten(u64, Result<(), persist::SinkError>),
+    /// The disk of the append-only file has this many more bytes free than a rewrite needs.
+    DiskRoom(u64),
     /// `BGREWRITEAOF`.
     Rewrite,
     /// `CONFIG RESETSTAT`.

@@ -184,6 +184,7 @@ impl Member {
             Event::BaseWritten(rewrite, result) => {
                 committer.aof.base_written(rewrite, result, &aof_context(now, cx, false));
             }
+            Event::DiskRoom(spare_bytes) => committer.aof.note_disk_room(spare_bytes),
             Event::Rewrite => committer.aof.request_rewrite(),
             Event::ResetStats => {
                 committer.aof.reset_stats();

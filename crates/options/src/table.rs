@@ -106,8 +106,8 @@ options! {
     /// the base first.
     appendonly: bool = false, "appendonly", Live, Works(AppendOnly), hook AppendOnly, marks [NotWhileLoading];
     /// Whether replicas can also resume from the append-only file when the backlog in memory does not reach back far enough. It needs `appendonly
-    /// yes`.
-    repl_backlog_disk: bool = false, "repl-backlog-disk", Live, Works(Replication), marks [Own];
+    /// yes`, and `auto` means `yes` on the members of a commit quorum.
+    repl_backlog_disk: BacklogDisk = BacklogDisk::Auto, "repl-backlog-disk", Live, Works(Replication), marks [Own];
     /// Whether a node serves reads while its cluster is down.
     cluster_allow_reads_when_down: bool = false, "cluster-allow-reads-when-down", Live, Works(Cluster), hook Cluster, marks [Shared];
     /// Whether a node serves sharded Pub/Sub while its cluster is down.

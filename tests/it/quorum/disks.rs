@@ -44,3 +44,22 @@ fn reads_continue_when_no_voter_can_write_its_files() {
     group.wait(|| reads(&group.0[0]));
     assert!(!holds_within(Duration::from_secs(6), || !reads(&group.0[0])), "the primary has stopped serving reads");
 }
+
+#[test]
+fn a_voter_that_lags_beyond_the_backlog_resumes_from_the_files_of_the_next_primary() {
+    let mut group = Voters::start(&["--appendonly", "yes", "--repl-backlog-size", "16kb"]);
+    group.wait(|| group.0.iter().all(|server| server.info("aof_rewrite_in_progress") == "0"));
+    group.0[2].shutdown(&[]);
+    for number in 0..20 {
+        group.0[0].ok(&["SET", &format!("key:{number}"), &"x".repeat(50_000)]);
+    }
+    let rewrites = group.0[1].number("aof_rewrites");
+    group.0[1].call(&["BGREWRITEAOF"]);
+    group.wait(|| group.0[1].number("aof_rewrites") > rewrites && group.0[1].info("aof_rewrite_in_progress") == "0");
+    group.0[1].ok(&["REPLICAOF", "NO", "ONE"]);
+    group.wait_for(1, "leading");
+    group.0[2].restart();
+    assert_eq!(group.settle(3), 1);
+    group.wait(|| group.0[2].int(&["DBSIZE"]) == 20);
+    assert!(!group.0[2].log().contains(&format!("Full resync from master: {}", group.0[1].info("master_replid"))));
+}

@@ -3,7 +3,7 @@
 use aof::Fsync;
 use member::{Settings, StopMode, quorum};
 use options::Config;
-use options::values::{AppendFsync, DisklessLoad, KeepReplaced, QuorumReads, ShutdownMode};
+use options::values::{AppendFsync, BacklogDisk, DisklessLoad, KeepReplaced, QuorumReads, ShutdownMode};
 use repl::{DataPolicy, LagLimit};
 
 /// The options that the member acts on.
@@ -116,6 +116,10 @@ fn aof(config: &Config) -> aof::Settings {
         rewrite_percent: config.auto_aof_rewrite_percentage.get() as u64,
         rewrite_min_bytes: config.auto_aof_rewrite_min_size.get() as u64,
         keeps_history: config.aof_disable_auto_gc,
-        archive_bytes: if config.repl_backlog_disk { config.repl_backlog_disk_size.get() as u64 } else { 0 },
+        archive_bytes: match config.repl_backlog_disk {
+            BacklogDisk::Auto | BacklogDisk::Yes => config.repl_backlog_disk_size.get() as u64,
+            BacklogDisk::No => 0,
+        },
+        archives_only_in_quorum: config.repl_backlog_disk == BacklogDisk::Auto,
     }
 }

@@ -23,6 +23,7 @@ use engine::rdb::{LoadOptions, Loaded, Position, Threads};
 use member::Event;
 use member::files::{SnapshotHeader, Source};
 use options::Config;
+use options::values::BacklogDisk;
 use persist::RdbError;
 use persist::disk::{Cursor, Disk, Mode, found};
 use std::path::{Path, PathBuf};
@@ -168,7 +169,11 @@ fn load_aof(
             cuts_torn_end: config.aof_load_truncated,
             cuts_to_mark,
             backlog_bytes,
-            reads_history: config.repl_backlog_disk,
+            reads_history: match config.repl_backlog_disk {
+                BacklogDisk::Auto => config.quorum_voters.get() > 0 || cuts_to_mark,
+                BacklogDisk::Yes => true,
+                BacklogDisk::No => false,
+            },
         };
         aof::recover(&mut directory, options, &mut rebuild)
     } else {

@@ -27,12 +27,14 @@ use crate::io::Peer;
 use crate::os::freer::Freer;
 use crate::os::log::{self, log};
 use crate::os::worker::LoopHandle;
+use datafiles::disk::RealDisk;
 use engine::clients::ClientKey;
 use engine::engine::Engine;
 use kept_files::KeptFiles;
 use link::PrimaryLink;
 use member::Event;
 use net::ConnId;
+use persist::disk::{Disk, Mode};
 use repl::{Action, ReplicaId, TransferError};
 use spill::Spill;
 use std::io;
@@ -177,6 +179,7 @@ impl Replication {
         self.spill.close_unused(cx.membership.log());
         cx.membership.feeder().set_can_spill(self.spill.works());
         self.transfers.report_flow(cx);
+        report_disk_room(cx);
     }
 
     /// Sends each replica what the log holds for it.
@@ -217,6 +220,18 @@ pub fn replica_attached(cx: &mut Context, key: ClientKey) {
         log!(Verbose, "Can't turn TCP_NODELAY off for a replica: {error}");
     }
     cx.connections.touch(id);
+}
+
+/// Old append-only files that are kept for replicas must give way before the disk fills.
+fn report_disk_room(cx: &mut Context) {
+    if cx.membership.aof().retained_bytes() == 0 {
+        return;
+    }
+    let folder = RealDisk.open(cx.engine.config().appenddirname.0.as_ref(), Mode::Read);
+    // A disk that cannot be measured counts as full.
+    let free_bytes = folder.and_then(|folder| folder.space()).unwrap_or(0);
+    // A data file is smaller than the data in memory.
+    cx.handle(Event::DiskRoom(free_bytes.saturating_sub(cx.engine.store().meter.used() as u64)));
 }
 
 fn conn_of(cx: &Context, replica: ReplicaId) -> Option<ConnId> {

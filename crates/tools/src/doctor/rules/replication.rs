@@ -121,7 +121,10 @@ fn slow_links(server: Server, found: &mut Findings) {
 
 /// A replica's backlog counts as well, because it serves the other replicas after a failover.
 fn backlog(server: Server, rate: u64, found: &mut Findings) {
-    let is_on_disk = server.setting("repl-backlog-disk") == Some("yes") && server.field("aof_enabled") == "1";
+    let is_member = !matches!(server.field("quorum_state"), "" | "off");
+    let is_wanted =
+        server.setting("repl-backlog-disk").is_some_and(|word| word == "yes" || word == "auto" && is_member);
+    let is_on_disk = is_wanted && server.field("aof_enabled") == "1";
     let on_disk = server.setting("repl-backlog-disk-size").filter(|_| is_on_disk).and_then(|bytes| bytes.parse().ok());
     let (bytes, needed) =
         (server.report.count("repl_backlog_size").max(on_disk.unwrap_or(0)), rate.saturating_mul(OUTAGE_S));
