@@ -126,6 +126,8 @@ pub struct Link {
     /// When anything was last heard.
     pub(crate) heard_ms: i64,
     pub(crate) arrival: Arrival,
+    /// The empty lines that the primary has sent while it prepared a full sync.
+    pub(crate) keepalives: u64,
     /// Since when no stream flows, whoever sent the last one; nothing if none ever did.
     pub(crate) down_since_ms: Option<i64>,
     /// The server has started as this primary's replica, with data that most likely came from it.
@@ -159,6 +161,7 @@ impl Link {
             state: LinkState::Idle,
             heard_ms: 0,
             arrival: Arrival::default(),
+            keepalives: 0,
             down_since_ms,
             up_since_ms: None,
             heartbeats: Heartbeats::default(),
@@ -220,6 +223,11 @@ impl Link {
     /// How old our data is, milliseconds; nothing while the primary has not told the time. It does so every `period_ms` as a rule.
     pub fn data_age_ms(&self, now_ms: i64, period_ms: i64) -> Option<i64> {
         self.heartbeats.age_ms(now_ms, period_ms)
+    }
+
+    /// How often the primary has said that it is still preparing a full sync.
+    pub fn keepalives(&self) -> u64 {
+        self.keepalives
     }
 
     /// Whether the stream flows.

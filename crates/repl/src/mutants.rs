@@ -230,6 +230,12 @@ pub enum Mutant {
     QuorumWaitsForBusyForEver,
     /// A voter campaigns when other shards mark its busy primary as failed.
     QuorumObeysVerdictOnBusyPrimary,
+    /// The voters replace a primary whose probes wait in the network behind its stream.
+    QuorumTakesCongestionForSilence,
+    /// A primary steps down while its probes wait in the network behind its stream.
+    QuorumStepsDownUnderCongestion,
+    /// A candidate gives up a fetch while its source prepares the full sync.
+    QuorumFetchIgnoresKeepalives,
 }
 
 base::mutant_switch!(Mutant);

@@ -287,8 +287,8 @@ impl Node {
     /// Reads the primary's answers, one for each step of the handshake. A primary may answer before it is asked, so no answer is read
     /// while our last words are still on their way.
     fn read_answers(&mut self, now_ms: i64) {
-        while let Some(LinkState::Handshake { exchange, input, sending }) =
-            self.link.as_mut().map(|link| &mut link.state)
+        while let Some(Link { state: LinkState::Handshake { exchange, input, sending }, keepalives, .. }) =
+            &mut self.link
         {
             if *sending || exchange.source().is_some() {
                 if input.len() > EARLY_BYTES_MAX {
@@ -305,6 +305,7 @@ impl Node {
                 return;
             };
             let line: Vec<u8> = input.drain(..=end).collect();
+            *keepalives += u64::from(line == b"\n");
             let warning = exchange.warning_about(line.trim_ascii_end());
             match exchange.handle_line(line.trim_ascii_end()) {
                 Ok(Step::Wait) => {

@@ -27,20 +27,25 @@ pub struct Fetch {
     pub source: HostPort,
     /// How far the stream had arrived when that last changed, and that time.
     moved: (u64, FreshTime),
+    /// The source's keepalives so far. It sends them while it writes the file of a full sync, or waits for `repl-diskless-sync-delay`.
+    keepalives: u64,
 }
 
 impl Fetch {
     pub fn begin(now_ms: FreshTime, round: RoundTime, source: HostPort, cx: &mut Context) -> Self {
         cx.notice(format!("Commit quorum: fetching from {}:{}, whose data is the furthest", source.0, source.1));
         cx.node.follow(round.ms(), source.0.clone(), source.1);
-        Self { source, moved: (cx.node.offset(), now_ms) }
+        Self { source, moved: (cx.node.offset(), now_ms), keepalives: 0 }
     }
 
     /// Whether data has stopped coming. A full sync watches the time itself.
     pub fn is_stalled(&mut self, now_ms: FreshTime, cx: &Context) -> bool {
         let arrived =
             if breaks(Mutant::QuorumFetchIgnoresArrivingBytes) { cx.node.offset() } else { cx.node.arrived_offset() };
-        if arrived != self.moved.0 || cx.node.link().and_then(Link::receiving).is_some() {
+        let keepalives = cx.node.link().map_or(0, Link::keepalives);
+        let is_being_prepared = std::mem::replace(&mut self.keepalives, keepalives) != keepalives
+            && !breaks(Mutant::QuorumFetchIgnoresKeepalives);
+        if arrived != self.moved.0 || is_being_prepared || cx.node.link().and_then(Link::receiving).is_some() {
             self.moved = (arrived, now_ms);
         }
         now_ms - self.moved.1 > Timer::FetchStall.ms()

@@ -27,7 +27,7 @@ pub fn postponed(since_ms: FreshTime, noticed_ms: Option<FreshTime>) -> FreshTim
 pub struct Silence {
     /// When the server last answered a probe, or started.
     probed_ms: FreshTime,
-    /// When the primary last said that it was busy.
+    /// When the primary last said that it was busy, or its stream arrived although its probe was late.
     noticed_ms: Option<FreshTime>,
     /// The end of this server's first stall since it last heard from the primary.
     woke_ms: Option<FreshTime>,
@@ -40,13 +40,21 @@ impl Silence {
     }
 
     pub fn note_busy_primary(&mut self, now_ms: FreshTime) {
-        if breaks(Mutant::QuorumIgnoresBusyPrimary) {
-            return;
+        self.postpone(now_ms);
+    }
+
+    /// Bytes of the stream last arrived at this time. On a full link a probe waits in the same queues as the stream (rule 31). Bytes
+    /// count only once the probe is late, so the last writes of a dead primary do not delay its replacement.
+    pub fn note_stream(&mut self, arrived_ms: FreshTime) {
+        if arrived_ms - self.probed_ms >= Timer::Late.ms() && !breaks(Mutant::QuorumTakesCongestionForSilence) {
+            self.postpone(arrived_ms);
         }
-        self.noticed_ms = Some(now_ms);
-        if self.heard_ms() == now_ms {
-            self.woke_ms = None;
-        }
+    }
+
+    fn postpone(&mut self, at_ms: FreshTime) {
+        self.noticed_ms = self.noticed_ms.max(Some(at_ms));
+        let heard_ms = self.heard_ms();
+        self.woke_ms.take_if(|woke_ms| *woke_ms <= heard_ms);
     }
 
     /// This server has stalled, so a probe may be waiting unread. Only the first stall counts: a server that stalls all the time must

@@ -248,6 +248,9 @@ impl Election {
                 self.end_candidacy(at, epoch, outcome, local, cx)
             }
             Phase::Forcing(fetch, target, _) => {
+                if let Some(ordered) = &mut self.order {
+                    ordered.progress_ms = fetch.moved_ms();
+                }
                 if local.position(cx) >= Some(*target) && !cx.engine.script_suspended {
                     return self.finish_force(at, local, cx);
                 }

@@ -580,15 +580,19 @@ impl Quorum {
         if self.role_state.leads() {
             self.tick_leader(now, is_awake, cx);
         } else {
-            self.tick_follower(now, &state, cx);
+            self.tick_follower(now, &state, is_awake, cx);
         }
         self.notifier.update(now_ms, self.role_state.leads(), &self.role_state.local, cx);
     }
 
-    fn tick_follower(&mut self, now: Now, state: &PeerState, cx: &mut Context) {
+    fn tick_follower(&mut self, now: Now, state: &PeerState, is_awake: bool, cx: &mut Context) {
         let now_ms = now.fresh();
         let is_bound = self.role_state.is_bound();
-        let Role::Follower(follower, _) = &mut self.role_state.role else { unreachable!("the server follows") };
+        let Role::Follower(follower, election) = &mut self.role_state.role else { unreachable!("the server follows") };
+        // After a stall the round's clock is behind, so the bytes would seem too young. A candidate's bytes come from no primary.
+        if let Some(link) = cx.node.link().filter(|link| link.is_up() && is_awake && !election.is_candidate()) {
+            self.role_state.local.silence.note_stream(now_ms + (link.heard_ms() - now.ms));
+        }
         if self.role_state.farewell_until_ms.take_if(|until_ms| now_ms >= *until_ms).is_some() {
             follower.acknowledge(None, &self.role_state.local, cx);
         }

@@ -31,12 +31,21 @@ pub struct Acknowledged {
     pub at_ms: FreshTime,
 }
 
+/// The offset that a primary waits for: the end of the stream when its last wait ended.
+#[derive(Clone, Copy, Debug)]
+struct Behind {
+    target: u64,
+    began_ms: FreshTime,
+    /// When a voter last came closer to the offset.
+    moved_ms: FreshTime,
+}
+
 /// What a primary knows of busy voters (rule 32).
 #[derive(Debug, Default)]
 struct BusyVoters {
     /// When each voter last said that it was busy.
     noticed_ms: BTreeMap<Id, FreshTime>,
-    /// When a majority for the overdue probe last lacked only busy voters.
+    /// When a majority for the overdue probe last lacked only busy voters, or the link was last seen to be full.
     probe_ms: Option<FreshTime>,
     /// When a majority for the awaited offset last lacked only busy voters.
     stream_ms: Option<FreshTime>,
@@ -60,9 +69,8 @@ pub struct Leader {
     own_offset: Option<u64>,
     busy: BusyVoters,
     pub probes: Probes,
-    /// An offset that is not committed yet, and when a voter last came closer to it.
-    behind: Option<(u64, FreshTime)>,
-    /// When the stream last brought a voter closer to that offset. A full sync does not count here: no reply should wait for one.
+    behind: Option<Behind>,
+    /// When the stream last brought a voter closer to the awaited offset. A full sync does not count here: no reply should wait for one.
     streamed_ms: FreshTime,
     /// The primary has timed out, and serves again when this offset and this probe are through.
     stall: Option<CommitPoint>,
@@ -220,15 +228,12 @@ impl Leader {
     /// A server has acknowledged an offset in this epoch.
     pub fn acknowledge(&mut self, now_ms: FreshTime, id: Id, offset: u64, is_listed: bool) {
         let last = self.acknowledged.entry(id).or_insert(Acknowledged { offset: 0, at_ms: now_ms });
-        if let Some((target, since_ms)) = &mut self.behind
-            && is_listed
-            && last.offset < offset.min(*target)
-        {
-            *since_ms = now_ms.max(*since_ms);
-            self.streamed_ms = now_ms;
-        }
+        let is_closer = is_listed && self.behind.is_some_and(|behind| last.offset < offset.min(behind.target));
         *last = Acknowledged { offset: offset.max(last.offset), at_ms: now_ms };
         self.counted = None;
+        if is_closer {
+            self.note_stream(now_ms);
+        }
     }
 
     /// More of the stream has arrived at a voter, up to `offset`. Bytes beyond the awaited offset are no progress: the voter has all that
@@ -237,18 +242,26 @@ impl Leader {
         if breaks(Mutant::QuorumIgnoresArrivingBytes) {
             return;
         }
-        if let Some((target, since_ms)) = &mut self.behind
-            && offset < *target
-        {
-            *since_ms = now_ms.max(*since_ms);
-            self.streamed_ms = now_ms;
+        if self.behind.is_some_and(|behind| offset < behind.target) {
+            self.note_stream(now_ms);
+        }
+    }
+
+    /// The stream has brought a voter closer to the awaited offset. If that takes long, the link is full and probes are late too.
+    #[inline]
+    fn note_stream(&mut self, now_ms: FreshTime) {
+        let Some(behind) = &mut self.behind else { return };
+        behind.moved_ms = now_ms.max(behind.moved_ms);
+        self.streamed_ms = now_ms;
+        if now_ms - behind.began_ms >= Timer::Late.ms() && !breaks(Mutant::QuorumStepsDownUnderCongestion) {
+            self.busy.probe_ms = Some(now_ms);
         }
     }
 
     /// A voter is getting a full sync, which the commit may have to wait for.
     pub fn note_full_sync(&mut self, now_ms: FreshTime) {
-        if let Some((_, since_ms)) = &mut self.behind {
-            *since_ms = now_ms.max(*since_ms);
+        if let Some(behind) = &mut self.behind {
+            behind.moved_ms = now_ms.max(behind.moved_ms);
         }
     }
 
@@ -263,7 +276,7 @@ impl Leader {
         self.busy.noticed_ms.retain(|id, at_ms| config.lists(*id) && now_ms - *at_ms < Timer::Stall.ms());
         let is_busy = |id| self.busy.noticed_ms.contains_key(&id);
         let offset_of = |id| if id == local.id() { self.own_offset } else { self.acknowledged(id).map(|at| at.offset) };
-        let target = self.behind.map(|(target, _)| target);
+        let target = self.behind.map(|behind| behind.target);
         let explains_probe =
             config.has_majority(|id| id == local.id() || is_busy(id) || self.probes.has_answered_overdue(id));
         let explains_stream = config.has_majority(|id| is_busy(id) || offset_of(id) >= target);
@@ -343,8 +356,8 @@ impl Leader {
     #[inline]
     fn watch_progress(&mut self, now_ms: FreshTime, end: u64, cx: &mut Context) {
         let commit = self.commit.unwrap_or(0);
-        if self.behind.is_none_or(|(target, _)| commit >= target) {
-            self.behind = (commit < end).then_some((end, now_ms));
+        if self.behind.is_none_or(|behind| commit >= behind.target) {
+            self.behind = (commit < end).then_some(Behind { target: end, began_ms: now_ms, moved_ms: now_ms });
         }
         let commit_point = self.commit_point();
         if self.stall.take_if(|needed| commit_point.covers(*needed)).is_some() {
@@ -380,7 +393,7 @@ impl Leader {
     /// Since when the primary has made no progress, and why.
     pub fn stuck(&self) -> Option<(FreshTime, &'static str)> {
         let probes = self.probes.overdue_since_ms().map(|since_ms| postponed(since_ms, self.busy.probe_ms));
-        let stream = self.behind.map(|(_, since_ms)| postponed(since_ms, self.busy.stream_ms));
+        let stream = self.behind.map(|behind| postponed(behind.moved_ms, self.busy.stream_ms));
         let probes = probes.map(|since_ms| (since_ms, "no majority answers its probes"));
         probes.into_iter().chain(stream.map(|since_ms| (since_ms, "no majority acknowledges its stream"))).min()
     }

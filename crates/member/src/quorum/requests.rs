@@ -66,7 +66,7 @@ pub fn serve(
 fn hear_busy_notice(now: Now, sender: Id, leads: bool, role_state: &mut RoleState, voters: &Voters, cx: &mut Context) {
     let RoleState { role, local, .. } = role_state;
     match role {
-        Role::Follower(..) if leads => {
+        Role::Follower(..) if leads && !breaks(Mutant::QuorumIgnoresBusyPrimary) => {
             local.silence.note_busy_primary(now.fresh());
             if cx.node.is_linked() {
                 cx.node.heard(now.ms);

@@ -58,9 +58,11 @@ pub enum Timer {
     // The server.
     /// After a gap this long between two rounds, answers may be waiting unread. Timeouts then wait as long.
     Stall,
+    /// A probe or a commit that takes this long may be waiting on a full link.
+    Late,
     /// The period of a busy server's notices.
     Notice,
-    /// The longest time for which those notices postpone a timeout.
+    /// The longest time for which those notices, or a full link, postpone a timeout.
     Busy,
     /// Too many held replies stop data commands once one of them has waited this long.
     Congestion,
@@ -102,6 +104,7 @@ impl Timer {
             Self::YoungHandshake => 200,
             Self::Chained => 2000,
             Self::Stall => 250,
+            Self::Late => 250,
             Self::Notice => 100,
             Self::Busy => 30_000,
             Self::Congestion => 100,
@@ -127,6 +130,8 @@ const _: () = {
     // A server that has stalled gets a probe or a notice before its timeouts count again.
     assert!(Timer::Stall.outlasts(Timer::Probe, 2));
     assert!(Timer::Stall.outlasts(Timer::Notice, 2));
+    // The last write of a healthy primary does not find its probe late.
+    assert!(Timer::Late.outlasts(Timer::Probe, 2));
     // A link is opened anew before its voter counts as down.
     assert!(Timer::VoterUp.outlasts(Timer::Answer, 1));
     // A poll ends before the links of its unanswered requests are closed, and the next poll may open them again.

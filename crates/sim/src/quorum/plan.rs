@@ -77,6 +77,8 @@ pub struct Plan {
     pub down_after_ms: u64,
     /// `repl-timeout`.
     pub replication_timeout_ms: u64,
+    /// `repl-diskless-sync-delay`.
+    pub sync_delay_ms: u64,
     /// `repl-backlog-size`, bytes.
     pub backlog_bytes: u64,
     /// `repl-diskless-load`.
@@ -85,6 +87,8 @@ pub struct Plan {
     pub saves_role: bool,
     /// How long a message takes, at least and at most.
     pub delay_ms: (u64, u64),
+    /// How long a message waits at most behind the stream of its sender, on a slow link.
+    pub queue_ms: u64,
     /// How many messages of a thousand are lost, and come late.
     pub lost_per_mille: u64,
     /// How long a job of the append-only file takes.
@@ -125,10 +129,12 @@ impl Plan {
             sentinels: Sentinels::None,
             down_after_ms: 500,
             replication_timeout_ms: 2500,
+            sync_delay_ms: 0,
             backlog_bytes: 1 << 20,
             data_policy: DataPolicy::Disabled,
             saves_role: true,
             delay_ms: (1, 1),
+            queue_ms: 0,
             lost_per_mille: 0,
             sync_ms: 2,
             snapshot_ms: 10,

@@ -18,6 +18,8 @@ const CALM_MS: u64 = 1500;
 const SLACK_MS: u64 = 3000;
 /// With a shorter `quorum-timeout` a reply may be given up before the first report of progress arrives, milliseconds.
 const TIMEOUT_MS_MIN: u64 = 700;
+/// A queue in the network that is shorter than any `quorum-failover-after`, milliseconds.
+const SHORT_QUEUE_MS: u64 = 100;
 /// The client that runs trials.
 const CLIENT: usize = 0;
 
@@ -72,6 +74,7 @@ pub(super) fn mix_in(rng: &mut Rng, plan: &mut Plan) {
         let faults = Trial::draw(rng).faults().map(|kind| Fault { at, waits_for: None, ms, target, kind });
         plan.faults.extend(faults);
     }
+    plan.queue_ms = pick(rng, &[0, SHORT_QUEUE_MS, 1500]);
     // Sentinels have a timeout of their own.
     if plan.sentinels == Sentinels::None && rng.below(2) == 0 {
         plan.trial = Some(Trial::draw(rng));
@@ -86,6 +89,11 @@ impl World {
 
     /// Runs a trial, unless the faults have left the group without a full list, or an election is still to come.
     pub(super) fn try_when_calm(&mut self, trial: Trial) {
+        // A slow command can make a spare fetch the write later than the voters. Behind a long queue the voters would then get neither
+        // bytes nor probes, which no rule can tell from a cut.
+        if trial.cost.ms > 0 {
+            self.wire.queue_ms = self.wire.queue_ms.min(SHORT_QUEUE_MS);
+        }
         let reign = self.reign();
         self.run_for(CALM_MS);
         let is_busy = self.processes().any(|(_, process)| {

@@ -145,6 +145,10 @@ pub struct Wire {
     pub named: [NodeId; NODES],
     /// The bytes that each connection of a node carries in a millisecond, if that is limited.
     pub bandwidths: [Option<u64>; NODES],
+    /// How long a parcel waits at most behind those of its sender's other connections.
+    pub queue_ms: u64,
+    /// Until when each node's streams fill its link.
+    full_until: [Time; NODES],
     /// Print what happens.
     pub verbose: bool,
 }
@@ -162,6 +166,8 @@ impl Wire {
             places,
             named,
             bandwidths: [None; NODES],
+            queue_ms: 0,
+            full_until: [0; NODES],
             verbose,
         }
     }
@@ -279,32 +285,45 @@ impl Wire {
     /// Sends a parcel from this end, unless it is closed.
     pub fn send(&mut self, from: Socket, parcel: Parcel) {
         if self.is_open(from) {
-            self.transmit(from, parcel);
+            self.transmit(from, parcel, self.queued_ms(from));
         }
     }
 
     /// Answers a parcel that came to a closed end.
     pub fn reset(&mut self, from: Socket) {
-        self.transmit(from, Parcel::End);
+        self.transmit(from, Parcel::End, self.queued_ms(from));
     }
 
     fn bandwidth(&self, socket: Socket) -> Option<u64> {
         [socket, socket.peer()].into_iter().filter_map(|end| self.bandwidths[self.node(end)]).min()
     }
 
-    /// The most bytes of a stream that arrive together on this connection.
-    pub fn piece_bytes(&self, socket: Socket) -> usize {
-        self.bandwidth(socket).map_or(usize::MAX, |bytes_per_ms| (bytes_per_ms * PIECE_MS) as usize)
+    /// Sends bytes of a replication stream, in as many pieces as the link needs.
+    pub fn send_stream(&mut self, from: Socket, bytes: &[u8]) {
+        let piece_bytes = self.bandwidth(from).map_or(usize::MAX, |bytes_per_ms| (bytes_per_ms * PIECE_MS) as usize);
+        if self.is_open(from) {
+            for piece in bytes.chunks(piece_bytes) {
+                self.transmit(from, Parcel::Bytes(piece.to_vec()), 0);
+            }
+        }
     }
 
-    fn transmit(&mut self, from: Socket, parcel: Parcel) {
+    /// How long any other parcel from this end waits behind those streams.
+    fn queued_ms(&self, from: Socket) -> u64 {
+        self.full_until[self.node(from)].saturating_sub(self.now).min(self.queue_ms)
+    }
+
+    fn transmit(&mut self, from: Socket, parcel: Parcel, queued_ms: u64) {
         let bytes = if let Parcel::Bytes(bytes) = &parcel { bytes.len() as u64 } else { 0 };
         let sending_ms = self.bandwidth(from).map_or(0, |bytes_per_ms| bytes / bytes_per_ms);
         let (sender, to) = (self.node(from), &mut self.ends[from.peer().0]);
         if !self.net.reaches(sender, to.node) || !to.stalled.is_empty() {
             return to.stalled.push(parcel);
         }
-        to.last_at = to.last_at.max(self.now + self.net.delay(&mut self.rng)) + sending_ms;
+        to.last_at = to.last_at.max(self.now + queued_ms + self.net.delay(&mut self.rng)) + sending_ms;
+        if sending_ms >= PIECE_MS {
+            self.full_until[sender] = self.full_until[sender].max(to.last_at);
+        }
         self.agenda.add(to.last_at, Happening::Arrive(from.peer(), parcel));
     }
 

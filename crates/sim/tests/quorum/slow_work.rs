@@ -10,7 +10,7 @@ fn group(persistence: Persistence) -> Verdict<Stage> {
 }
 
 /// The write takes 12 s to cross the link, which is longer than `quorum-timeout` and `repl-timeout` too.
-pub fn a_big_write_on_a_slow_link_is_answered() -> Verdict {
+fn a_big_write_on_a_slow_link_is_answered() -> Verdict {
     let mut stage = group(ALWAYS)?;
     stage.try_slow_work(Trial {
         command: Command::Set(1),
@@ -33,6 +33,26 @@ pub fn a_candidate_fetches_a_big_write_over_a_slow_link() -> Verdict {
     stage.expect_soon(|world| world.is(2, State::Leading), "nobody is elected")?;
     assert_eq!(stage.value(2, 1), value);
     stage.end()
+}
+
+/// The candidate needs a full sync from the only voter with the last write, which delays it by 5 s.
+pub fn a_candidate_waits_for_a_full_sync_that_is_being_prepared() -> Verdict {
+    let mut plan =
+        Plan { failover_after_ms: 1000, backlog_bytes: 300, sync_delay_ms: 5000, ..Plan::quiet(3, 3, ALWAYS) };
+    plan.servers[1].priority = 0;
+    let mut stage = Stage::new(plan)?;
+    stage.split(&[0], &[2]);
+    stage.strike(0, FaultKind::CostlyWrite(Cost { bytes: 60_000, ..Cost::default() }), 0);
+    stage.write(0, 1)?;
+    stage.kill(0, Loss::Power);
+    stage.expect_soon(|world| world.is(2, State::Leading), "nobody is elected")?;
+    assert_eq!(stage.finish()?.full_syncs, 1);
+    Ok(())
+}
+
+#[test]
+fn a_source_that_prepares_a_full_sync_makes_progress() {
+    a_candidate_waits_for_a_full_sync_that_is_being_prepared().unwrap();
 }
 
 #[test]

@@ -97,7 +97,7 @@ impl Driver<'_> {
             Action::AskToTakeOver(host, _) => self.ask_successor(&host),
             Action::SaveRole => self.rewrite_configuration(),
             Action::ReleaseTransfer(_) => unreachable!("this world has no archiver"),
-            Action::KeepAlive(_) => {}
+            Action::KeepAlive(id) => self.keep_alive(id),
         }
     }
 

@@ -229,6 +229,7 @@ fn settings(plan: &Plan, machine: &Machine) -> member::Settings {
         replication: repl::Settings {
             timeout_ms: plan.replication_timeout_ms as i64,
             heartbeat_s: 1,
+            sync_delay_ms: plan.sync_delay_ms as i64,
             backlog_bytes: plan.backlog_bytes,
             data_policy: plan.data_policy,
             ..repl::Settings::default()

@@ -209,6 +209,13 @@ impl Driver<'_> {
         }
     }
 
+    pub(super) fn keep_alive(&mut self, replica: ReplicaId) {
+        let is_waiting = self.p.member().replicas().get(replica).is_some_and(repl::Progress::is_waiting);
+        if let Some(socket) = self.socket_of(replica).filter(|_| is_waiting) {
+            self.send(socket, Parcel::Bytes(b"\n".to_vec()));
+        }
+    }
+
     pub(super) fn begin_transfers(&mut self) {
         let replicas = self.p.member().replicas().iter();
         for replica in replicas.filter(|(_, progress)| progress.is_waiting()).map(|(id, _)| id).collect::<Vec<_>>() {
@@ -244,8 +251,8 @@ impl Driver<'_> {
                     Feed::Nothing | Feed::LetGo => break,
                     Feed::Stored { .. } => unreachable!("this world keeps the log in memory"),
                     Feed::Bytes { more, .. } => {
-                        for piece in bytes.chunks(self.wire.piece_bytes(socket)) {
-                            self.send(socket, Parcel::Bytes(piece.to_vec()));
+                        if !self.has_crashed() {
+                            self.wire.send_stream(socket, &bytes);
                         }
                         if !more {
                             break;
