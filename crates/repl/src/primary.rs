@@ -403,17 +403,16 @@ impl Node {
         }
         self.replicas.timeline.mark(now_ms, end);
         let (limit, archivable) = (self.lag_limit(), self.archivable());
-        // Further replicas that are too far behind get their verdict in the next rounds.
-        let mut laggard = None;
+        let mut laggards = Vec::new();
         for (id, replica) in &mut self.replicas.table {
             let verdict = replica.judge_lag(&limit, &self.replicas.lag.room, end, now_ms);
             if verdict != Verdict::Stays {
-                laggard = Some((*id, verdict));
+                laggards.push((*id, verdict));
             } else if replica.release_snapshot(archivable) {
                 self.actions.push_back(Action::ReleaseTransfer(*id));
             }
         }
-        if let Some((id, verdict)) = laggard {
+        for (id, verdict) in laggards {
             self.limit_lag(now_ms, id, verdict);
         }
         if self.is_elective {
