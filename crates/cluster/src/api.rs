@@ -172,6 +172,8 @@ pub struct Data {
     pub link: PrimaryLink,
     /// The node's place in a commit quorum, if it is in one.
     pub group_role: Option<GroupRole>,
+    /// Ownership records of earlier epochs than this are from before a `FORCE` that the node has heard of.
+    pub forced_since: u64,
     /// What the data consists of.
     pub contents: Contents,
 }

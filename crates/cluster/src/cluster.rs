@@ -507,6 +507,7 @@ impl Cluster {
     fn take_data(&mut self, data: Data) -> bool {
         let cx = &mut self.cx;
         cx.data = data.contents;
+        cx.group.forced_since = data.forced_since;
         let has_new_role = core::mem::replace(&mut self.group_role, data.group_role) != data.group_role;
         if has_new_role {
             // A group can end while the bus takes one of its replicas for the primary.

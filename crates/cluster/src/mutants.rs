@@ -87,6 +87,8 @@ pub enum Mutant {
     HandsOverWithoutPause,
     /// A winner that cannot save always hands over to the voter with the best priority.
     HandsOverByPriorityOnly,
+    /// A member follows the holder of an ownership record from before a `FORCE`.
+    FollowsAbandonedPrimary,
 }
 
 base::mutant_switch!(Mutant);

@@ -24,6 +24,7 @@ mod context;
 mod discovery;
 mod feeder;
 pub mod files;
+mod founder;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 pub mod kept;
@@ -43,6 +44,7 @@ pub use clocks::{BootTime, FreshTime};
 pub use commit::{Access, Gate, Output, Refused, ReplyBarrier};
 pub use discovery::Answer;
 pub use feeder::Feeder;
+pub use founder::Founder;
 pub use member::Member;
 pub use report::ReplicationReport;
 pub use sentinels::{KnownSentinels, Recalled};

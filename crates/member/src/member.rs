@@ -9,6 +9,7 @@ use crate::context::Context;
 use crate::discovery::{Discovery, Verdict};
 use crate::feeder::Feeder;
 use crate::files::{self, StartFile};
+use crate::founder::Founder;
 use crate::quorum::{self, CommandError, Introduction, PeerAnswer, PeerError, PeerRequest, Quorum, ShardRole, shard};
 use crate::report::ReplicationReport;
 use crate::restart::{LastRun, Restart};
@@ -376,6 +377,12 @@ impl Member {
         (shard::seat_of(role_state), role_state.local.affiliation.config().and_then(|config| config.ownership.as_ref()))
     }
 
+    /// Slot ownerships of earlier epochs than this are from before a `FORCE` that the server has heard of.
+    #[inline]
+    pub fn forced_since(&self) -> u64 {
+        shard::forced_since(&self.quorum.role_state)
+    }
+
     /// Whether the server is to campaign, or does. It may have left the primary that it names.
     pub fn is_candidate(&self) -> bool {
         self.quorum.role_state.is_campaigning()
@@ -491,28 +498,14 @@ impl Member {
         Ok(())
     }
 
-    /// `REPLICAOF NO ONE FORCE`: the server founds its commit quorum again, with the furthest data that it can reach.
-    ///
-    /// # Errors
-    /// If it knows of no group, has dropped its data, or might overlook a member's data.
-    pub fn force(&mut self, now: Now, force: quorum::Force) -> Result<(), CommandError> {
-        self.quorum.role_state.campaign(now, Some(force), &mut self.cx)
+    /// An operator's commands that found a commit quorum, or found it again.
+    pub fn founder(&mut self) -> Founder<'_> {
+        Founder { quorum: &mut self.quorum, cx: &mut self.cx }
     }
 
-    /// `REPLICAOF NO ONE FORCE PREVIEW`: the other members that the server knows of, and what each has.
-    ///
-    /// # Errors
-    /// If it knows of no group.
-    pub fn preview_force(&self) -> Result<Vec<quorum::Sighting>, CommandError> {
-        if self.quorum.role_state.is_bound() { Ok(self.quorum.sightings()) } else { Err(CommandError::NoGroup) }
-    }
-
-    /// `QUORUM FOUND`.
-    ///
-    /// # Errors
-    /// If the server has a group, is a replica, or lacks `quorum-voters`.
-    pub fn found(&mut self) -> Result<(), CommandError> {
-        self.quorum.role_state.order_founding(&mut self.cx)
+    /// The replicas that offer to vote, and whose user may not. They introduce themselves only when they connect.
+    pub fn replicas_without_right(&self) -> impl Iterator<Item = ReplicaId> {
+        self.quorum.replicas_without_right()
     }
 
     /// `REPLICAOF host port FORCE`: the server leaves its commit quorum, and takes whatever data that primary has.
@@ -745,13 +738,17 @@ impl Member {
     }
 
     fn end_tick(&mut self, now: Now) {
-        let Self { cx, restart, sentinels, .. } = self;
-        let files = stop::Files { aof: &self.committer.aof, awaits_data: Loading::of(cx, restart).awaits_data() };
-        self.stop.tick(now.ms, cx, files);
+        self.advance_stop(now);
         // A write in the background could overtake the record of a clean stop.
         if !self.stop.is_closing() {
-            sentinels.store_changes(cx);
+            self.sentinels.store_changes(&mut self.cx);
         }
+    }
+
+    fn advance_stop(&mut self, now: Now) {
+        self.quorum.tick_departure(now, self.stop.is_leaving(), &mut self.cx);
+        let files = stop::Files::of(&self.committer.aof, self.loading(), &self.quorum);
+        self.stop.tick(now.ms, &mut self.cx, files);
     }
 
     /// Tells the node what archivers may get.
@@ -775,8 +772,12 @@ impl Member {
     }
 
     fn handle_stop(&mut self, now: Now, event: StopEvent) {
-        let files = stop::Files { aof: &self.committer.aof, awaits_data: self.loading().awaits_data() };
-        let Some(exit) = self.stop.handle(now.ms, &mut self.cx, files, event) else { return };
+        let files = stop::Files::of(&self.committer.aof, self.loading(), &self.quorum);
+        let Some(exit) = self.stop.handle(now.ms, &mut self.cx, files, event) else {
+            return if self.stop.is_leaving() {
+                self.advance_stop(now)
+            };
+        };
         if exit.is_clean {
             let offset = self.cx.node.lineage().position().map_or(0, |(_, offset)| offset);
             self.sentinels.note_clean_stop(&mut self.cx, offset);

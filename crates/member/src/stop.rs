@@ -1,8 +1,8 @@
 //! Stopping: handing over, waiting for replicas, and leaving files that hold everything.
 //!
 //! ```text
-//!   request ─► hand over ─► wait for replicas ─► CancelSave ─► FlushAof ─► Save ─► Exit
-//!              └─ both within `shutdown-timeout` ┘                └─ an error ┴─► Failed: the server serves again
+//!   request ─► let a spare vote ─► hand over ─► wait for replicas ─► CancelSave ─► FlushAof ─► Save ─► Exit
+//!              └────────── all within `shutdown-timeout` ─────────┘                └─ an error ┴─► Failed: the server serves again
 //! ```
 //! Writes wait during a handover and while replicas catch up, so none is acknowledged and then lost. [`repl::Node`] decides these two steps.
 //!
@@ -12,6 +12,8 @@
 use crate::api::Action;
 use crate::context::Context;
 use crate::files;
+use crate::quorum::Quorum;
+use crate::status::Loading;
 use aof::Aof;
 use repl::{Progress, Stage, StopAdvice, StopPlan};
 
@@ -85,6 +87,8 @@ pub enum StopAction {
 enum Phase {
     /// The next tick begins the stop.
     Due,
+    /// It waits until a spare of its commit quorum has taken its place as a voter. A handover would scatter the spares, so it comes later.
+    Leaving,
     /// It hands over, or waits for replicas, a script or a save.
     Begun,
     /// Only the base of the append-only file is missing. Writes wait, so the replicas stay in sync.
@@ -111,15 +115,21 @@ struct Pending {
 #[derive(Debug, Default)]
 pub(crate) struct Stop(Option<Pending>);
 
-/// What a stop needs to know about the files.
+/// What a stop needs to know about the files and the commit quorum.
 #[derive(Clone, Copy)]
 pub(crate) struct Files<'a> {
     pub aof: &'a Aof,
     /// The databases are empty because their data is still to come.
     pub awaits_data: bool,
+    /// The server is a voter whose replacement may be under way.
+    pub awaits_replacement: bool,
 }
 
-impl Files<'_> {
+impl<'a> Files<'a> {
+    pub fn of(aof: &'a Aof, loading: Loading, quorum: &Quorum) -> Self {
+        Self { aof, awaits_data: loading.awaits_data(), awaits_replacement: quorum.holds_stop() }
+    }
+
     /// Whether the append-only file needs a base, and is going to get one.
     fn is_writing_base(self, cx: &Context) -> bool {
         self.aof.lacks_base() && self.aof.failure().is_none() && !self.awaits_data && !cx.engine.script_suspended
@@ -141,6 +151,10 @@ impl Stop {
 
     pub fn is_closing(&self) -> bool {
         self.0.is_some_and(|pending| pending.is_closing)
+    }
+
+    pub fn is_leaving(&self) -> bool {
+        self.0.is_some_and(|pending| pending.phase == Phase::Leaving)
     }
 
     pub fn is_exiting(&self) -> bool {
@@ -202,6 +216,7 @@ impl Stop {
         match phase {
             Phase::Deferred if files.is_writing_base(cx) => {}
             Phase::Due | Phase::Deferred => self.request(now_ms, cx, files, mode, false),
+            Phase::Leaving => self.begin(now_ms, cx, files),
             Phase::AwaitsBase => self.close_files(now_ms, cx, files),
             Phase::Begun => {
                 let advice = cx.node.advance_stop(now_ms);
@@ -218,7 +233,7 @@ impl Stop {
             pending.is_signalled |= is_signalled;
             is_signalled = pending.is_signalled;
             pending.mode.force |= mode.force && pending.phase == Phase::AwaitsBase;
-            if matches!(pending.phase, Phase::Begun | Phase::AwaitsBase) {
+            if matches!(pending.phase, Phase::Begun | Phase::Leaving | Phase::AwaitsBase) {
                 let abandons_script = mode.nosave && !pending.mode.nosave && cx.engine.script_suspended;
                 if !abandons_script || cx.node.failover_stage() != Stage::None {
                     return;
@@ -229,8 +244,18 @@ impl Stop {
             }
         }
         cx.notice("User requested shutdown...");
-        self.0 = Some(Pending { mode, deadline_ms, phase: Phase::Begun, is_signalled, is_closing: false });
+        self.0 = Some(Pending { mode, deadline_ms, phase: Phase::Leaving, is_signalled, is_closing: false });
         cx.push(Action::Stop(StopAction::Begun));
+        self.begin(now_ms, cx, files);
+    }
+
+    /// Hands over and waits for the replicas, unless this voter is still being replaced.
+    fn begin(&mut self, now_ms: i64, cx: &mut Context, files: Files) {
+        let Some(pending @ Pending { mode, deadline_ms, .. }) = self.0 else { return };
+        if files.awaits_replacement && !mode.now && !cx.engine.script_suspended && now_ms < deadline_ms {
+            return;
+        }
+        self.0 = Some(Pending { phase: Phase::Begun, ..pending });
         let hand_over = mode.failover && !cx.engine.is_paused_by_sentinel;
         let plan = StopPlan { deadline_ms, hand_over, wait: !mode.now, abandons_change: mode.nosave };
         let advice = cx.node.begin_stop(now_ms, plan);

@@ -236,6 +236,16 @@ pub enum Mutant {
     QuorumStepsDownUnderCongestion,
     /// A candidate gives up a fetch while its source prepares the full sync.
     QuorumFetchIgnoresKeepalives,
+    /// `FORCE` is obeyed although a primary with a majority answers.
+    QuorumForcesHealthyGroup,
+    /// The voters that `FORCE` has left behind campaign in the epoch after it.
+    QuorumUndoesForce,
+    /// A forced group stops calling the abandoned voters once its list is full.
+    QuorumForgetsAbandonedVoters,
+    /// A voter stops at once although a spare is ready.
+    QuorumStopsBeforeReplacement,
+    /// A list that is too long loses a running voter, because one that has just stopped still counts as up.
+    QuorumDropsRunningVoter,
 }
 
 base::mutant_switch!(Mutant);

@@ -66,11 +66,18 @@ pub struct Group {
     /// The last ownership record in the data.
     ownership: Option<SlotOwnership>,
     refusals: Refusals,
+    /// See [`Data::forced_since`](crate::Data::forced_since).
+    pub forced_since: u64,
 }
 
 impl Group {
     pub fn is_member(&self) -> bool {
         !matches!(self.state, RoleState::Outside)
+    }
+
+    /// Whether `FORCE` has founded the group again since this ownership record was written.
+    fn is_overruled(&self, ownership: &SlotOwnership) -> bool {
+        ownership.epoch < self.forced_since
     }
 
     fn term(&self) -> Option<&Term> {
@@ -282,6 +289,9 @@ pub fn update_role(cx: &mut Context) {
     with_term(cx, Term::begin_term);
     let RoleState::Follower(campaigns_at) = cx.group.state else { return };
     let ownership = cx.group.ownership.as_ref().filter(|ownership| ownership.holder != cx.view.me());
+    // The bus may take the holder from before a `FORCE` for a primary for ever, and following it would leave the forced one alone.
+    let ownership =
+        ownership.filter(|ownership| !cx.group.is_overruled(ownership) || breaks(Mutant::FollowsAbandonedPrimary));
     let holder = ownership.and_then(|ownership| Some((ownership.epoch, cx.view.member(ownership.holder)?)));
     let Some((epoch, holder, health)) =
         holder.filter(|(_, node)| node.is_primary()).map(|(epoch, node)| (epoch, node.id, node.health))

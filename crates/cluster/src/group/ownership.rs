@@ -8,7 +8,7 @@
 //! `copies.rs`. `<slots>` is like `0-5,9`, or empty. The text is one word of the group's record, so it is a stored format.
 
 use crate::commands;
-use crate::sets::{insert_range, union};
+use crate::sets::{difference, insert_range, union};
 use crate::view::{Open, View};
 use crate::wire::NodeId;
 use alloc::boxed::Box;
@@ -97,6 +97,18 @@ impl SlotOwnership {
             open,
             intents: BTreeMap::new(),
             copied: BTreeSet::new(),
+        }
+    }
+
+    /// `FORCE` may have lost later ownership records. Then the bus knows of whole moves that this one lacks, and a claim on another
+    /// shard's slot could make that shard delete its keys. A move that this record shows as under way is settled as after an election.
+    pub fn catch_up_with(&mut self, view: &View) {
+        let moving =
+            self.intents.values().fold(self.open.keys().copied().collect(), |all, intent| union(&all, &intent.slots));
+        for node in view.voters() {
+            let slots = difference(&node.owned.claimed(), &moving);
+            *self.slots =
+                if node.shard == self.shard { union(&self.slots, &slots) } else { difference(&self.slots, &slots) };
         }
     }
 

@@ -24,7 +24,7 @@ const DEFENCE_MS: u64 = 1000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Elected,
-    /// The data has no ownership record, as after `FORCE`. The node shows its claim before any commit, since its voters may have yet to join it.
+    /// `FORCE` has founded the group again. The node shows its claim before any commit, since its voters may have yet to join it.
     Forced,
     Saving {
         config_epoch: u64,
@@ -64,13 +64,17 @@ impl Term {
         let own = SlotOwnership::of(&cx.view, epoch);
         let inherited = Self::binding_record(inherited);
         let stage = match inherited {
+            Some(ownership) if cx.group.is_overruled(ownership) => Stage::Forced,
             Some(_) => Stage::Elected,
             // The founder keeps serving, with the claim that it has shown so far.
             None if cx.view.myself().is_primary() && epoch == 1 => Stage::Serving,
             None => Stage::Forced,
         };
-        let ownership =
+        let mut ownership =
             inherited.map_or(own, |ownership| SlotOwnership { epoch, holder: cx.view.me(), ..ownership.clone() });
+        if stage == Stage::Forced && inherited.is_some() {
+            ownership.catch_up_with(&cx.view);
+        }
         let mut term = Self {
             stage,
             committed_slots: Box::new(difference(&ownership.slots, &ownership.slots_with_intent(Step::Granted))),

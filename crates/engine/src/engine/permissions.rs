@@ -99,16 +99,23 @@ impl Engine {
 
     /// Whether the running client may name another primary for this server.
     pub fn may_replace_primary(&self) -> bool {
-        ["replicaof", "slaveof"].iter().any(|name| self.may_run(&[name, "NO", "ONE"]))
+        self.client_may_replace_primary(self.clients.current)
+    }
+
+    /// The same for any client.
+    pub fn client_may_replace_primary(&self, client: ClientKey) -> bool {
+        ["replicaof", "slaveof"].iter().any(|name| self.client_may_run(client, &[name, "NO", "ONE"]))
     }
 
     /// Whether the running client may run this request, whatever `rename-command` calls it.
     pub fn may_run(&self, words: &[&str]) -> bool {
+        self.client_may_run(self.clients.current, words)
+    }
+
+    fn client_may_run(&self, client: ClientKey, words: &[&str]) -> bool {
         let request = Kept::of_words(words.iter().map(|word| word.as_bytes()));
         let args = request.args();
-        self.table
-            .resolve(&args)
-            .is_ok_and(|command| self.check_rights(self.clients.current, &Request::new(command, &args)).is_ok())
+        self.table.resolve(&args).is_ok_and(|command| self.check_rights(client, &Request::new(command, &args)).is_ok())
     }
 
     /// Notes that a request of the running client, or of its script, is refused, and gives the error for it.

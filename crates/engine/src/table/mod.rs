@@ -264,7 +264,8 @@ fn fits<'a>(command: &'a Command, args: &Args) -> std::result::Result<&'a Comman
 /// `FORCE` and the word behind it are Rekindle's own. The facts keep Redis's arity, so any other further word gets Redis's error.
 fn is_forced_replicaof(command: &Command, args: &Args) -> bool {
     let is = |at: usize, word: &str| args.get(at).is_some_and(|arg| arg.eq_ignore_ascii_case(word.as_bytes()));
-    let has_mode = args.len() == 5 && is(1, "no") && is(2, "one") && (is(4, "preview") || is(4, "anyway"));
+    let has_mode =
+        args.len() == 5 && is(1, "no") && is(2, "one") && ["preview", "anyway", "alone"].iter().any(|mode| is(4, mode));
     command.flags.has(Flags::TAKES_FORCE) && is(3, "force") && (args.len() == 4 || has_mode)
 }
 

@@ -257,6 +257,10 @@ pub enum CommandError {
     NoData,
     /// `FORCE` might overlook the data of a member that does not answer.
     SilentMember,
+    /// `FORCE` would lose the writes that a primary with a majority is committing.
+    HasPrimary,
+    /// The server has heard of a `FORCE`, and its data is from before that.
+    Abandoned,
     /// `QUORUM FOUND` is given to a server that belongs to a group.
     HasGroup,
     /// `QUORUM FOUND` is given to a replica, or without `quorum-voters`.
@@ -271,6 +275,12 @@ impl fmt::Display for CommandError {
             Self::NoData => "this server does not have the data of its commit quorum: choose one that has",
             Self::SilentMember => {
                 "a member that does not answer, or that this server does not know of yet, may have more data, which all servers would lose. REPLICAOF NO ONE FORCE PREVIEW shows who answers. Start that member, or give its data up with REPLICAOF NO ONE FORCE ANYWAY"
+            }
+            Self::HasPrimary => {
+                "a majority of the voters has a primary, and FORCE would lose writes that it acknowledges. To change the primary, use FAILOVER or leave FORCE out. To give those voters up, stop them first"
+            }
+            Self::Abandoned => {
+                "FORCE has founded this commit quorum again without this server's data, and an election would undo that. Point this server at the new primary"
             }
             Self::HasGroup => "this server belongs to a commit quorum already: see quorum_group in INFO replication",
             Self::CannotFound => "only a primary with quorum-voters 3 or 5 can found a commit quorum",
@@ -363,6 +373,8 @@ pub struct Report {
     pub survives_primary_loss: bool,
     /// The list has this server's id.
     pub is_voter: bool,
+    /// The addresses of members that `FORCE` has left behind, which this server keeps calling.
+    pub abandoned: Vec<HostPort>,
     /// `REPLICAOF NO ONE` would make it a candidate.
     pub can_stand: bool,
     /// Another server may be restarted: this one is in the committed list, or that list does not need it.

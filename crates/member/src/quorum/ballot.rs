@@ -124,7 +124,7 @@ impl Ballot {
                 self.refused_ms.get_or_insert(now_ms);
             }
             Reply::State(_) => self.alive.push(address),
-            Reply::Promise(_) | Reply::Refused(_) | Reply::Alive(..) | Reply::Peers(..) | Reply::Ok => {}
+            Reply::Promise(_) | Reply::Refused(_) | Reply::Alive(..) | Reply::Peers(..) | Reply::Wait | Reply::Ok => {}
         }
     }
 

@@ -3,8 +3,8 @@
 //! ```text
 //!   quorum <group> <epoch> <size> <id>@<host>:<port> … [deed=<word>]
 //! ```
-//! The size is `quorum-voters`. A size of 0 ends the group. An empty list, which `FORCE` writes, can neither commit nor elect. Only a shard
-//! of a cluster has `deed=`, its ownership of slots, which each record inherits until the cluster changes it.
+//! The size is `quorum-voters`. A size of 0 ends the group. An empty list, which `FORCE` writes, can neither commit nor elect. A list of one
+//! comes from `FORCE ALONE`. Only a shard of a cluster has `deed=`, its ownership of slots, which each record inherits until the cluster changes it.
 
 use crate::api::HostPort;
 use std::fmt;
@@ -117,15 +117,13 @@ impl ConfigEntry {
                 Voter::parse(word).filter(|voter| !config.lists(voter.id) && config.voters.len() < VOTERS_MAX)?;
             config.voters.push(voter);
         }
-        // A lone voter would be its own majority.
-        (config.voters.len() != 1).then_some(config)
+        Some(config)
     }
 
     /// The same limits as those of [`ConfigEntry::parse`], so that every other member accepts the entry.
     pub fn check_invariants(&self) {
         assert!(self.epoch > 0, "epochs count from 1");
         assert!(self.voters.len() <= VOTERS_MAX, "a list has at most {VOTERS_MAX} voters");
-        assert!(self.voters.len() != 1, "no voter is its own majority");
         for (at, voter) in self.voters.iter().enumerate() {
             assert!(self.voters[..at].iter().all(|earlier| earlier.id != voter.id), "a list names each voter once");
         }

@@ -9,7 +9,7 @@
 use super::config_entry::{ConfigEntry, Id, VOTERS_MAX, Voter};
 use super::peers::{Contact, Peers};
 use super::timers::Timer;
-use super::wire::Request;
+use super::wire::{Request, SEEN_HOST};
 use crate::api::HostPort;
 use crate::clocks::FreshTime;
 use crate::context::Context;
@@ -34,6 +34,8 @@ pub struct Survey<'a> {
     pub config: Option<&'a ConfigEntry>,
     /// The addresses of the record, or of the voter file.
     pub listed: Vec<HostPort>,
+    /// The members that `FORCE` has left behind.
+    pub abandoned: &'a [HostPort],
     /// The address at which it takes itself to be.
     pub own_address: Option<HostPort>,
     pub request: Request,
@@ -134,6 +136,8 @@ impl Directory {
             addresses.extend(others().map(|voter| peers.locate(voter).clone()));
             addresses.extend(self.hinted_addresses().chain(cx.node.primary()).cloned());
         }
+        addresses.extend_from_slice(survey.abandoned);
+        addresses.retain(|(host, _)| host != SEEN_HOST);
         addresses.sort();
         addresses.dedup();
         addresses

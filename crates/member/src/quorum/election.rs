@@ -8,8 +8,7 @@
 
 use super::ballot::{Ballot, Fetch, Outcome};
 use super::config_entry::{ConfigEntry, Position};
-use super::force::{self, Finding, Force};
-use super::identity::FORCE_EPOCHS;
+use super::force::{self, Finding, Force, Health};
 use super::local::LocalVoter;
 use super::peers::Exchange;
 use super::poll::Poll;
@@ -87,9 +86,8 @@ pub enum Decision {
         epoch: u64,
         not_before_ms: FreshTime,
     },
-    Found {
-        epoch: u64,
-    },
+    /// Found the group again.
+    Found(Force),
 }
 
 /// What an election needs to know about the server.
@@ -142,7 +140,11 @@ impl Election {
 
     /// Whether the server asks for its source's data in order to found the group again.
     pub fn is_forced(&self) -> bool {
-        self.order.is_some_and(|ordered| ordered.order.is_force())
+        self.force().is_some()
+    }
+
+    fn force(&self) -> Option<Force> {
+        if let Order::Force(force) = self.order?.order { Some(force) } else { None }
     }
 
     pub fn order(&mut self, now_ms: FreshTime, round: RoundTime, order: Order, local: &LocalVoter, cx: &mut Context) {
@@ -342,7 +344,7 @@ impl Election {
         // Rule 7: a candidacy needs a majority that answers, and does not disturb another one.
         let promised = local.identity.promised();
         let has_rival = poll.states().any(|state| state.role == PeerRole::Candidate && state.promised == promised);
-        if !local.has_data(cx) || !poll.has_majority(local, |_| true) || has_rival {
+        if !local.has_data(cx) || local.is_abandoned() || !poll.has_majority(local, |_| true) || has_rival {
             return None;
         }
         let config = local.affiliation.config().expect("a server with data has an entry").clone();
@@ -418,13 +420,13 @@ impl Election {
         local: &mut LocalVoter,
         cx: &mut Context,
     ) -> Option<Decision> {
-        if self.must_wait_to_force(at.now_ms, poll, local) {
+        if !self.is_leaderless(at, local, cx) || self.must_wait_to_force(at.now_ms, poll, local) {
             return None;
         }
         let promised = local.identity.promised();
         let Some((target, source)) = poll.furthest().filter(|(position, _)| Some(*position) > local.position(cx))
         else {
-            return Some(Decision::Found { epoch: promised + FORCE_EPOCHS });
+            return self.force().map(Decision::Found);
         };
         // The promise makes the source serve this server, although it has no primary.
         let request = Request::Elect { group: local.affiliation.group()?, epoch: promised + 1, candidate: local.id() };
@@ -436,6 +438,10 @@ impl Election {
 
     /// Rule 14: the fetch has ended.
     fn finish_force(&mut self, at: ElectionInputs, local: &LocalVoter, cx: &mut Context) -> Option<Decision> {
+        if !self.is_leaderless(at, local, cx) {
+            self.abort_candidacy(at.round, cx);
+            return None;
+        }
         if self.must_poll_again(local, cx) {
             cx.warn(
                 "Commit quorum: FORCE waits until the members that the fetched data names have answered. \
@@ -444,7 +450,17 @@ impl Election {
             self.abort_candidacy(at.round, cx);
             return None;
         }
-        Some(Decision::Found { epoch: local.identity.promised() + FORCE_EPOCHS })
+        self.force().map(Decision::Found)
+    }
+
+    /// Rule 14: whether `FORCE` may continue. It ends if the group has found a primary since the command.
+    fn is_leaderless(&mut self, at: ElectionInputs, local: &LocalVoter, cx: &mut Context) -> bool {
+        let health = force::health(at.now_ms, local);
+        if health == Health::Led {
+            cx.warn("Commit quorum: FORCE is called off, since a primary with a majority answers");
+            self.order = None;
+        }
+        health == Health::Leaderless
     }
 
     /// Rule 14: whether the fetched data names members that may have more.
@@ -452,8 +468,7 @@ impl Election {
         if breaks(Mutant::QuorumForcesPastLoading) {
             return false;
         }
-        let Some(Ordered { order: Order::Force(force), .. }) = self.order else { return false };
-        force::must_look_again(force, local, local.position(cx))
+        self.force().is_some_and(|force| force::must_look_again(force, local, local.position(cx)))
     }
 
     /// Whether a known member may have more data than the answers of this poll show (rule 14).
@@ -562,6 +577,11 @@ fn obstacle(poll: &Poll, is_ordered: bool, local: &LocalVoter, cx: &Context) -> 
     if !local.has_data(cx) && poll.states().any(|state| state.position.is_some()) {
         // Those that have data will report it.
         return None;
+    }
+    if local.is_abandoned() {
+        return Some(
+            "FORCE has founded the group again without this server's data. Point this server at the new primary with REPLICAOF. If there is none, run FORCE again",
+        );
     }
     if !local.has_data(cx) || !poll.has_majority(local, |_| true) {
         return Some(

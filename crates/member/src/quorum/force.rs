@@ -2,9 +2,14 @@
 //! must not overlook a server that has more.
 
 use super::config_entry::Position;
+use super::identity::{FORCE_EPOCHS, FREE_EPOCHS};
 use super::local::LocalVoter;
 use super::peers::Contact;
-use crate::api::HostPort;
+use super::timers::Timer;
+use super::wire::{PeerRole, PeerState};
+use crate::api::{HostPort, Now};
+use crate::clocks::FreshTime;
+use repl::mutants::{Mutant, breaks};
 use std::fmt;
 
 /// What `FORCE` does about a known member that does not answer.
@@ -14,6 +19,8 @@ pub enum Force {
     IfAllAnswer,
     /// `ANYWAY`: the operator gives that member's data up.
     Anyway,
+    /// `ALONE`: the same, and the server continues as the only voter until spares arrive.
+    Alone,
 }
 
 /// What is at an address.
@@ -98,4 +105,60 @@ pub(super) fn must_look_again(force: Force, local: &LocalVoter, position: Option
         Finding::NoData => false,
         Finding::Data { epoch, offset } => Some(Position { epoch, offset }) > position,
     })
+}
+
+/// Whether the group still has a primary, as far as a follower can tell.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Health {
+    /// A primary answers, and so does a majority that hears it.
+    Led,
+    /// A majority says that it has heard a primary, which does not answer this server. A voter that has just started says so too.
+    Unsure,
+    Leaderless,
+}
+
+/// A primary with a majority commits while `FORCE` is under way, and those writes would be lost.
+pub(super) fn health(now_ms: FreshTime, local: &LocalVoter) -> Health {
+    if breaks(Mutant::QuorumForcesHealthyGroup) {
+        return Health::Leaderless;
+    }
+    let since_ms = now_ms + -(Timer::Survey.ms() + Timer::Poll.ms());
+    let mut states: Vec<PeerState> = Vec::new();
+    for Sighting { address, .. } in sightings(local) {
+        let state = local.peers.live_state_since(since_ms, &address);
+        states.extend(state.filter(|state| state.open_group() == local.affiliation.group()));
+    }
+    let epoch = states.iter().map(|state| state.promised).fold(local.identity.promised(), u64::max);
+    states.retain(|state| state.promised == epoch && state.position.is_some());
+    let has_primary = states.iter().any(|state| state.role == PeerRole::Primary);
+    let Some(config) = local.affiliation.config() else {
+        // Without the list the server cannot count. It gets the list by following that primary.
+        return if has_primary { Health::Led } else { Health::Leaderless };
+    };
+    let is_recent = |silent_ms: u64| silent_ms < Timer::PrimaryAlive.ms() as u64;
+    let is_led = |state: &PeerState| state.role == PeerRole::Primary || is_recent(state.silent_ms);
+    let counts_itself = local.identity.promised() == epoch && is_recent(local.silence.ms(now_ms));
+    let counts = |id| id == local.id() && counts_itself || states.iter().any(|state| state.id == id && is_led(state));
+    match (config.has_majority(counts), has_primary) {
+        (true, true) => Health::Led,
+        (true, false) => Health::Unsure,
+        (false, _) => Health::Leaderless,
+    }
+}
+
+/// How many more servers a group of this size needs than answer now.
+pub(super) fn missing_servers(size: u8, local: &LocalVoter) -> usize {
+    let may_vote = |sighting: &Sighting| match local.peers.contact(&sighting.address) {
+        Contact::Answers(state) => state.votes,
+        Contact::Loading => true,
+        Contact::Silent => false,
+    };
+    usize::from(size).saturating_sub(1 + sightings(local).into_iter().filter(may_vote).count())
+}
+
+/// The epoch of a `FORCE`: far beyond all that the server knows. The time of day lets it also end an earlier `FORCE` that the server has
+/// not heard of, and the random part separates two at the same time.
+pub(super) fn next_epoch(now: Now, local: &mut LocalVoter) -> u64 {
+    let by_clock = u64::try_from(now.unix_s).unwrap_or(0).saturating_mul(FORCE_EPOCHS).min(FREE_EPOCHS / 2);
+    by_clock.max(local.identity.promised() + FORCE_EPOCHS) + local.random_ms(FORCE_EPOCHS as i64 / 4) as u64
 }

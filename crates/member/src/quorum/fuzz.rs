@@ -1,8 +1,9 @@
 //! What the fuzz targets of the commit quorum run: `quorum_messages`, `quorum_record` and `voter_file`.
 
 use super::config_entry::ConfigEntry;
+use super::identity::is_forced_since;
 use super::voter_file::VoterFile;
-use super::{Action, Event, Introduction, PeerAnswer, PeerRequest, State};
+use super::{Action, Event, Force, Introduction, PeerAnswer, PeerRequest, State};
 use crate::{Loaded, Member, Now, Settings, Start};
 use base::group_name::{self, GroupName};
 use repl::{ReplicaId, ReplicationId};
@@ -20,7 +21,7 @@ pub fn fuzz_record(data: &[u8]) {
     assert!(
         config.without_ownership().to_string().len() <= 4096 && config.encode().ends_with(&[data, b"\r\n"].concat())
     );
-    assert!(config.voters.is_empty() || config.majority() >= 2);
+    config.check_invariants();
 }
 
 /// A voter file that is read is written back the same, and no longer read once a byte has changed.
@@ -130,7 +131,14 @@ impl Server {
     /// Whether the server becomes the primary when it is told to, and both other voters are behind it and agree.
     fn can_win(&mut self) -> bool {
         for _ in 0..100 {
-            self.member.promote(self.now(), false).expect("it has its data");
+            // After the epoch of a `FORCE` only another one helps.
+            let now = self.now();
+            let report = self.member.quorum_report(now);
+            if is_forced_since(report.epoch, report.promised_epoch) {
+                _ = self.member.founder().force(now, Force::Anyway);
+            } else {
+                self.member.promote(self.now(), false).expect("it has its data");
+            }
             self.pass(100);
             if !self.member.is_replica() {
                 return true;
@@ -181,7 +189,7 @@ pub fn fuzz_messages(data: &[u8]) {
                 server.handle(crate::Event::Quorum(Event::Acknowledged { replica: client, offset: 100, epoch }));
             }
             b'g' => compare_names(line),
-            b's' => server.member.promote(server.now(), false).expect("it has its data"),
+            b's' => _ = server.member.promote(server.now(), false),
             b'w' => assert!(server.can_win()),
             _ => server.pass(line.len() as i64 * 100),
         }

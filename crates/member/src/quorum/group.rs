@@ -3,17 +3,19 @@
 //! Outside a group the node decides its role as it does without the option, and nothing here runs in a round.
 
 use super::affiliation::Affiliation;
-use super::api::{Action, Event, Introduction, PeerAnswer, PeerError, PeerRequest, Report, Start};
+use super::api::{Action, CommandError, Event, Introduction, PeerAnswer, PeerError, PeerRequest, Report, Start};
 use super::busy::Notifier;
 use super::complaints::Complaints;
 use super::config_entry::{ConfigEntry, Id, Position, Voter, is_address};
+use super::departure::Departure;
 use super::election::{Election, ElectionInputs};
 use super::follower::Follower;
-use super::force::{self, Sighting};
+use super::force::{self, Force, Sighting};
 use super::identity::Found;
 use super::leader::Origin;
 use super::peers::Exchange;
 use super::role::{Intent, Role, RoleState};
+use super::shortfall::Shortfall;
 use super::timers::Timer;
 use super::upstream::{self, Upstream};
 use super::voter_file::Durability;
@@ -57,6 +59,7 @@ pub(crate) struct Quorum {
     life: Life,
     upstream: Upstream,
     notifier: Notifier,
+    departure: Departure,
     /// The last round, and the end of the last stall.
     round_ms: FreshTime,
     awake_ms: FreshTime,
@@ -73,6 +76,7 @@ impl Quorum {
             life: Life::Loading,
             upstream: Upstream::default(),
             notifier: Notifier::default(),
+            departure: Departure::default(),
             round_ms: FreshTime::default(),
             awake_ms: FreshTime::default(),
             boot_ms: BootTime::default(),
@@ -109,8 +113,51 @@ impl Quorum {
     }
 
     /// The other members that `FORCE` would ask, and what they have answered last.
-    pub fn sightings(&self) -> Vec<Sighting> {
-        force::sightings(&self.role_state.local)
+    pub fn sightings(&self) -> Result<Vec<Sighting>, CommandError> {
+        if self.role_state.is_bound() {
+            Ok(force::sightings(&self.role_state.local))
+        } else {
+            Err(CommandError::NoGroup)
+        }
+    }
+
+    /// `REPLICAOF NO ONE FORCE`.
+    pub fn force(&mut self, now: Now, force: Force, cx: &mut Context) -> Result<Option<Shortfall>, CommandError> {
+        self.role_state.campaign(now, Some(force), cx)?;
+        let servers = force::missing_servers(self.role_state.size.max(3), &self.role_state.local);
+        let waits = servers > 0 && force != Force::Alone && !self.role_state.leads();
+        Ok(waits.then(|| Shortfall { servers, ..Shortfall::default() }))
+    }
+
+    /// `QUORUM FOUND`.
+    pub fn order_founding(&mut self, cx: &mut Context) -> Result<Option<Shortfall>, CommandError> {
+        self.role_state.order_founding(cx)?;
+        Ok(self.voters.shortfall(self.role_state.size, &self.role_state.local, &cx.node))
+    }
+
+    pub fn replicas_without_right(&self) -> impl Iterator<Item = ReplicaId> {
+        self.voters.without_right()
+    }
+
+    /// Rule 33: whether a stop has to wait until a spare has replaced this voter.
+    pub fn holds_stop(&self) -> bool {
+        self.life == Life::Running && self.departure.holds_stop(&self.role_state.local)
+    }
+
+    /// Each tick: `is_leaving` says whether a stop is waiting for [`Quorum::holds_stop`].
+    pub fn tick_departure(&mut self, now: Now, is_leaving: bool, cx: &mut Context) {
+        if !is_leaving {
+            return self.departure = Departure::Staying;
+        }
+        if !self.holds_stop() {
+            return;
+        }
+        if self.role_state.leads() {
+            let reply = requests::answer_leave(now, self.role_state.local.id(), &self.role_state, &mut self.voters, cx);
+            self.departure.hear(&reply, cx);
+        } else {
+            self.departure.ask_primary(now.fresh(), &mut self.role_state.local, cx);
+        }
     }
 
     pub fn report(&self, now: Now, held_bytes: usize, cx: &Context) -> Report {
@@ -132,6 +179,7 @@ impl Quorum {
         let remembered = Id::parse(&start.group).filter(|_| start.voters > 0);
         if let Some(file) = self.role_state.local.identity.start(start) {
             self.role_state.local.affiliation = Affiliation::Joining { group: file.group, peers: file.peers.clone() };
+            self.role_state.local.abandoned.add(file.abandoned.clone());
         } else if let Some(group) = remembered {
             self.role_state.local.affiliation = Affiliation::Joining { group, peers: Vec::new() };
         } else if has_file {
@@ -165,6 +213,7 @@ impl Quorum {
         let local = &mut self.role_state.local;
         if local.affiliation.group() != Some(config.group) {
             local.identity.forget_epochs();
+            local.abandoned = Default::default();
         }
         local.affiliation = if config.is_closing() {
             Affiliation::Closed(config)
@@ -303,6 +352,9 @@ impl Quorum {
             (_, _, Reply::Peers(state, found)) => {
                 local.directory.hear(now_ms, state.id, found.clone(), local.affiliation.config());
             }
+            (_, Request::Leave { .. }, reply) if matches!(self.departure, Departure::Asked(_)) => {
+                self.departure.hear(reply, cx);
+            }
             (Role::Leader(leader), &Request::Probe { group, epoch, .. }, &Reply::Alive(number, id)) => {
                 let config = local.affiliation.config().expect("a primary has its entry");
                 if group == config.group && epoch == config.epoch {
@@ -370,6 +422,9 @@ impl Quorum {
                 self.complaints.log(cx, from.seen_ip, error.to_string(), &[b"REPLCONF quorum", from.state]);
             }
             self.voters.forget(client);
+            if error == PeerError::NoRight && state.votes {
+                self.voters.note_missing_right(client);
+            }
         } else {
             if let Some(group) = state.open_group() {
                 requests::observe_replica_of(now, group, from.seen_ip, &mut self.role_state, cx);
@@ -411,9 +466,9 @@ impl Quorum {
         }
         let parsed = if request.has_right { Request::parse(request.words) } else { Err(PeerError::NoRight) };
         let is_handover = matches!(parsed, Ok(Request::Stand { .. }));
-        match parsed
-            .and_then(|parsed| requests::serve(now, parsed, request.seen_ip, &mut self.role_state, &self.voters, cx))
-        {
+        match parsed.and_then(|parsed| {
+            requests::serve(now, parsed, request.seen_ip, &mut self.role_state, &mut self.voters, cx)
+        }) {
             Ok(answer) => answer,
             Err(PeerError::OtherGroup) if !is_handover => {
                 // A first probe may overtake the first entry, and a last one the closing entry.
@@ -505,10 +560,15 @@ impl Quorum {
     #[inline]
     fn advance_leader(&mut self, now: Now, held: Held, cx: &mut Context) {
         let now_ms = now.fresh();
-        let RoleState { role: Role::Leader(leader), local, is_congested, gives_up, .. } = &mut self.role_state else {
+        let RoleState { role: Role::Leader(leader), local, is_congested, gives_up, has_news, .. } =
+            &mut self.role_state
+        else {
             unreachable!("the server leads")
         };
+        let confirmed = leader.probes.confirmed();
         leader.probe(now_ms, self.boot_ms, held, local, cx);
+        // A lone voter confirms its own probe, and no answer brings the round that releases the replies.
+        *has_news |= leader.probes.confirmed() > confirmed;
         let has_waited = held.since_ms.is_some_and(|at_ms| now_ms - at_ms >= Timer::Congestion.ms());
         *is_congested = held.bytes > HELD_BYTES_MAX && has_waited;
         *gives_up = now_ms - self.awake_ms >= Timer::Stall.ms() && leader.time_out(now_ms, held, local, cx);
@@ -521,7 +581,8 @@ impl Quorum {
             let closing = config.clone();
             self.role_state.close(closing, cx);
         } else if is_handing_over {
-            self.role_state.hand_over(now, has_committed_all && has_answered, cx);
+            let leaving = self.voters.leaving_addresses(&cx.node);
+            self.role_state.hand_over(now, has_committed_all && has_answered, leaving, cx);
         }
     }
 
@@ -607,12 +668,22 @@ impl Quorum {
             if stage == Stage::InProgress && now_ms - self.role_state.stepped_down_ms > Timer::Handover.ms() {
                 cx.node.abort_failover(now.ms, "the target has not won in time");
             }
-        } else if !cx.node.is_replica()
-            && stage == Stage::None
-            && !self.role_state.gives_up
-            && self.role_state.may_found(cx)
-        {
-            self.found(now, cx);
+        } else if !cx.node.is_replica() && self.role_state.size > 0 {
+            self.call_offers(now_ms, cx);
+            if stage == Stage::None && !self.role_state.gives_up && self.role_state.may_found(cx) {
+                self.found(now, cx);
+            }
+        }
+    }
+
+    /// Rule 13: asks the replicas that offer to vote for their states. It does so before `QUORUM FOUND`, whose reply names those that refuse.
+    fn call_offers(&mut self, now_ms: FreshTime, cx: &mut Context) {
+        let local = &mut self.role_state.local;
+        for Voter { id, address } in self.voters.streaming_offers(local, &cx.node) {
+            if !local.peers.is_at(id, &address) && !local.peers.awaits(&address, |request| *request == Request::Status)
+            {
+                local.peers.ask(now_ms, cx, &address, Request::Status);
+            }
         }
     }
 
@@ -623,16 +694,7 @@ impl Quorum {
             return;
         };
         // Without answers to its probes, a primary that has founded a group would stop serving.
-        let peers = &mut self.role_state.local.peers;
-        let is_unproven =
-            |voter: &&Voter| peers.id_at(&voter.address) != Some(voter.id) || peers.is_failing(&voter.address);
-        let unproven: Vec<&Voter> = voters[1..].iter().filter(is_unproven).collect();
-        for Voter { address, .. } in &unproven {
-            if !peers.awaits(address, |request| *request == Request::Status) {
-                peers.ask(now_ms, cx, address, Request::Status);
-            }
-        }
-        if !unproven.is_empty() {
+        if !voters[1..].iter().all(|voter| self.role_state.local.peers.is_at(voter.id, &voter.address)) {
             return;
         }
         let config = ConfigEntry {

@@ -16,7 +16,12 @@ use repl::mutants::{Mutant, breaks};
 /// How far `FORCE` goes beyond all epochs that it knows.
 pub const FORCE_EPOCHS: u64 = 1 << 20;
 /// Any epoch up to here is believed. Beyond it only small steps are, so that no message can use the numbers up.
-const FREE_EPOCHS: u64 = 1 << 61;
+pub const FREE_EPOCHS: u64 = 1 << 61;
+
+/// Whether `FORCE` lies between two epochs of a group. No run of elections covers half of its step.
+pub fn is_forced_since(earlier: u64, later: u64) -> bool {
+    later.saturating_sub(earlier) > FORCE_EPOCHS / 2
+}
 
 /// What the files of the start hold.
 #[derive(Clone, Copy, Debug)]
@@ -329,8 +334,9 @@ impl Identity {
     // The file.
 
     /// The file for a server of this group.
-    pub fn file(&self, durability: Durability, group: Id, peers: Vec<HostPort>) -> VoterFile {
-        VoterFile { owner: self.owner.clone(), id: self.id, promised: self.promised, durability, group, peers }
+    pub fn file(&self, durability: Durability, group: Id, peers: Vec<HostPort>, abandoned: Vec<HostPort>) -> VoterFile {
+        let (owner, id, promised) = (self.owner.clone(), self.id, self.promised);
+        VoterFile { owner, id, promised, durability, group, peers, abandoned }
     }
 
     /// Whether there is no file, and it is time to write one. Without it a restart would know nothing of the group.
@@ -347,9 +353,13 @@ impl Identity {
     }
 
     /// Whether the disk is to be changed to this. Epochs that were only met need no write: the data holds those that matter.
+    /// The epoch of a `FORCE` is an exception, or an abandoned voter would take writes again after a restart.
     pub fn must_store(&self, now_ms: FreshTime, wanted: &Option<VoterFile>) -> bool {
         let is_same = |known: &Option<VoterFile>| match (known, wanted) {
-            (Some(known), Some(wanted)) => *known == VoterFile { promised: known.promised, ..wanted.clone() },
+            (Some(known), Some(wanted)) => {
+                *known == VoterFile { promised: known.promised, ..wanted.clone() }
+                    && !is_forced_since(known.promised, wanted.promised)
+            }
             (known, wanted) => known.is_none() && wanted.is_none(),
         };
         let is_current = self.disk.known.as_ref().is_some_and(is_same) && self.is_vote_safe();

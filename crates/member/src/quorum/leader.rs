@@ -4,9 +4,8 @@ use super::affiliation::Affiliation;
 use super::busy::postponed;
 use super::config_entry::{ConfigEntry, Id};
 use super::local::LocalVoter;
-use super::probes::{Probe, Probes};
+use super::probes::Probes;
 use super::timers::Timer;
-use crate::api::HostPort;
 use crate::clocks::{BootTime, FreshTime};
 use crate::commit::{CommitPoint, Held};
 use crate::context::Context;
@@ -14,14 +13,14 @@ use repl::mutants::{Mutant, breaks};
 use std::collections::BTreeMap;
 
 /// How a server has become the primary.
-#[derive(Clone, Debug)]
+#[derive(Clone, Copy, Debug)]
 pub enum Origin {
     /// It has won an election. An earlier primary may hold a lease until this time.
     Elected { not_before_ms: FreshTime },
     /// It has founded the group. If it was serving clients, their replies wait for the first record.
     Founded { was_serving: bool },
-    /// `FORCE`. The servers at these addresses are to follow it.
-    Forced { peers: Vec<HostPort> },
+    /// `FORCE`.
+    Forced,
 }
 
 /// What a server has acknowledged in this epoch.
@@ -58,6 +57,8 @@ pub struct Leader {
     since_ms: FreshTime,
     /// The end of the last record. Nothing before it is committed without it: only a voter that has the record knows that it counts.
     config_end: u64,
+    /// The first probe that left after the last record.
+    config_probe: u64,
     /// The end of its first record.
     first_end: u64,
     /// Nothing, until the first record is committed.
@@ -98,6 +99,7 @@ impl Leader {
             origin,
             since_ms: now_ms,
             config_end: 0,
+            config_probe: 0,
             first_end: 0,
             commit: None,
             majority_has: 0,
@@ -126,6 +128,7 @@ impl Leader {
         config.check_invariants();
         cx.node.record(&config.encode());
         self.config_end = cx.node.offset();
+        self.config_probe = self.probes.next_number();
         self.counted = None;
         self.probes.count(now_ms, &config, local.id());
         self.probes.retry();
@@ -223,6 +226,19 @@ impl Leader {
     pub fn is_up(&self, now_ms: FreshTime, id: Id) -> bool {
         let times = [self.acknowledged(id).map(|last| last.at_ms), self.probes.answered_ms(id)];
         times.iter().all(|at_ms| at_ms.is_some_and(|at_ms| now_ms - at_ms < Timer::VoterUp.ms()))
+    }
+
+    /// Whether a voter has shown that it runs since the last record was appended.
+    pub fn has_answered_since_record(&self, id: Id) -> bool {
+        self.probes.has_answered(id, self.config_probe)
+    }
+
+    /// Whether a majority has answered a probe within the time of a lease, and has not been lost since.
+    pub fn has_live_majority(&self, now_ms: FreshTime, local: &LocalVoter) -> bool {
+        let config = local.affiliation.config().expect("a primary has its entry");
+        let is_lost = |id| config.voters.iter().any(|voter| voter.id == id && local.peers.has_lost(voter));
+        let has_answered = |id| self.probes.answered_ms(id).is_some_and(|at_ms| now_ms - at_ms < Timer::Lease.ms());
+        config.has_majority(|id| id == local.id() || has_answered(id) && !is_lost(id))
     }
 
     /// A server has acknowledged an offset in this epoch.
@@ -375,11 +391,7 @@ impl Leader {
         local: &mut LocalVoter,
         cx: &mut Context,
     ) {
-        let also = match &self.origin {
-            Origin::Forced { peers } if self.commit.is_none() => &peers[..],
-            Origin::Forced { .. } | Origin::Elected { .. } | Origin::Founded { .. } => &[],
-        };
-        self.probes.advance(now_ms, boot_ms, held.probe, Probe { commit: self.commit.unwrap_or(0), also }, local, cx);
+        self.probes.advance(now_ms, boot_ms, held.probe, self.commit.unwrap_or(0), local, cx);
     }
 
     /// Whether a `FAILOVER` waits, and the replies from before it have left. Stepping down would close their clients. Later replies do not

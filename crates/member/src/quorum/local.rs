@@ -1,11 +1,12 @@
 //! What the roles of a member share: who it is, its group, its peers, and its clock.
 
+use super::abandoned::Abandoned;
 use super::affiliation::Affiliation;
 use super::api::{Action, Counts};
 use super::busy::Silence;
 use super::config_entry::{Id, Position, Voter, is_address};
 use super::directory::{Directory, Survey};
-use super::identity::Identity;
+use super::identity::{Identity, is_forced_since};
 use super::peers::Peers;
 use super::timers::Timer;
 use super::voter_file::{Durability, VoterFile};
@@ -24,6 +25,7 @@ pub struct LocalVoter {
     pub affiliation: Affiliation,
     pub peers: Peers,
     pub directory: Directory,
+    pub abandoned: Abandoned,
     pub counts: Counts,
     /// The announced address. Its host may be empty.
     pub announced: HostPort,
@@ -42,6 +44,7 @@ impl LocalVoter {
             affiliation: Affiliation::default(),
             peers: Peers::default(),
             directory: Directory::default(),
+            abandoned: Abandoned::default(),
             counts: Counts::default(),
             announced: (String::new(), 0),
             silence: Silence::default(),
@@ -76,6 +79,14 @@ impl LocalVoter {
         self.affiliation.config().is_some() && self.position(cx).is_some()
     }
 
+    /// Rule 14: whether the server has heard of a `FORCE`, and its data is from before that. An election could undo the `FORCE`.
+    pub fn is_abandoned(&self) -> bool {
+        if breaks(Mutant::QuorumUndoesForce) {
+            return false;
+        }
+        self.affiliation.config().is_some_and(|config| is_forced_since(config.epoch, self.identity.promised()))
+    }
+
     /// Where others reach this server, if it knows.
     pub fn address(&self) -> Option<HostPort> {
         if is_address(&self.announced) {
@@ -83,6 +94,8 @@ impl LocalVoter {
         }
         let id = self.id();
         let listed = self.voters().iter().find(|voter| voter.id == id).map(|voter| &voter.address);
+        // A lone voter may have had to write its record before it knew its address.
+        let listed = listed.filter(|(host, _)| host != SEEN_HOST);
         if listed.is_some_and(|listed| self.directory.reported_addresses(id).any(|address| address == listed)) {
             return listed.cloned();
         }
@@ -106,6 +119,7 @@ impl LocalVoter {
         if let Some(own) = self.address().filter(|own| self.peers.id_at(own).is_none_or(|id| id == self.id())) {
             addresses.retain(|address| *address != own);
         }
+        addresses.retain(|(host, _)| host != SEEN_HOST);
         addresses.sort();
         addresses.dedup();
         addresses
@@ -142,10 +156,18 @@ impl LocalVoter {
             own_id: self.id(),
             config: self.affiliation.config(),
             listed: self.affiliation.addresses(),
+            abandoned: self.abandoned.addresses(),
             own_address: self.address(),
             request: if is_address(&sender.address) { Request::Peers { group, sender } } else { Request::Status },
         };
         self.directory.survey(now_ms, survey, &mut self.peers, cx);
+        self.review_abandoned();
+    }
+
+    pub fn review_abandoned(&mut self) {
+        if let Some(config) = self.affiliation.config() {
+            self.abandoned.review(config, &self.peers);
+        }
     }
 
     /// What the server tells its peers.
@@ -170,7 +192,8 @@ impl LocalVoter {
 
     /// The voter file with this claim. A server outside a group has none.
     pub fn file(&self, durability: Durability) -> Option<VoterFile> {
-        Some(self.identity.file(durability, self.affiliation.group()?, self.affiliation.addresses()))
+        let abandoned = self.abandoned.addresses().to_vec();
+        Some(self.identity.file(durability, self.affiliation.group()?, self.affiliation.addresses(), abandoned))
     }
 
     /// Brings the voter file up to date.

@@ -14,17 +14,21 @@
 //! | `busy.rs` | the notices of a server that runs a slow command, and what they postpone |
 //! | `role.rs` | the changes between these roles |
 //! | `directory.rs` | where the other members are now, and which of them reach each other |
-//! | `force.rs` | what `FORCE` knows of the other members |
+//! | `force.rs`, `abandoned.rs` | what `FORCE` knows of the other members; those that it has left behind |
+//! | `shortfall.rs` | what a founding still lacks |
+//! | `departure.rs` | a voter that lets a spare replace it before it stops |
 //! | `shard.rs` | what a cluster asks of the group of one of its shards |
 //! | `peers.rs`, `requests.rs` | the links to other members; what they ask of this one |
 //! | `group.rs`, `report.rs` | the start, events and the steps of a round; what `INFO` shows |
 
+mod abandoned;
 mod affiliation;
 mod api;
 mod ballot;
 mod busy;
 mod complaints;
 mod config_entry;
+mod departure;
 mod directory;
 mod election;
 mod follower;
@@ -42,6 +46,7 @@ mod report;
 mod requests;
 mod role;
 pub(crate) mod shard;
+mod shortfall;
 mod timers;
 mod upstream;
 mod voter_file;
@@ -55,4 +60,5 @@ pub use api::{
 pub use force::{Finding, Force, Sighting};
 pub(crate) use group::{Process, Quorum};
 pub use shard::{ShardOrder, ShardRole};
+pub use shortfall::Shortfall;
 pub use voter_file::StoredVoter;

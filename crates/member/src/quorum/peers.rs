@@ -37,6 +37,8 @@ struct Peer {
     asked_ms: FreshTime,
     /// The server on the present link is of a release that does not know `PEERS`.
     is_earlier_release: bool,
+    /// It has refused this server's login or rights, and has not answered since.
+    denies_right: bool,
     /// Its trouble is in the log, and it has not answered since.
     is_reported: bool,
 }
@@ -126,6 +128,16 @@ impl Peers {
         if let Contact::Answers(state) = peer.contact { Some(state) } else { None }
     }
 
+    /// The same, unless the link has ended since, as it does at once when the server's process ends.
+    pub fn live_state_since(&self, time_ms: FreshTime, address: &HostPort) -> Option<PeerState> {
+        self.state_since(time_ms, address).filter(|_| self.all[address].link.is_some())
+    }
+
+    /// Whether the server at this address has refused this server's login or rights.
+    pub fn denies_right(&self, address: &HostPort) -> bool {
+        self.all.get(address).is_some_and(|peer| peer.denies_right)
+    }
+
     /// Whether the server at this address may know the request `PEERS`.
     pub fn knows_peers(&self, address: &HostPort) -> bool {
         self.all.get(address).is_none_or(|peer| !peer.is_earlier_release)
@@ -189,17 +201,21 @@ impl Peers {
                 peer.contact = Contact::Loading;
             } else if matches!(request, Request::Peers { .. }) && line.starts_with(b"-ERR expected") {
                 peer.is_earlier_release = true;
+            } else if matches!(request, Request::Leave { .. }) && line.starts_with(b"-ERR expected") {
+                // An earlier release replaces no voter before its stop.
             } else {
                 let hint = if lacks_right { " (check masterauth and masteruser)" } else { "" };
                 let what = format!("was to answer QUORUM {}, and said '{}'{hint}", request.words()[1], shown());
                 peer.report(cx, address, &what);
             }
+            peer.denies_right = lacks_right;
             if lacks_right {
                 // The next link logs in with the credentials of its own time.
                 peer.close(cx);
             }
             return None;
         };
+        peer.denies_right = false;
         if std::mem::take(&mut peer.is_reported) {
             cx.notice(format!("Commit quorum: {}:{} answers again", address.0, address.1));
         }

@@ -61,7 +61,12 @@ impl Probes {
 
     /// Whether a voter has answered the probe that a majority still lacks, if there is one.
     pub fn has_answered_overdue(&self, id: Id) -> bool {
-        self.overdue.is_none_or(|(overdue, _)| self.answers.get(&id).is_some_and(|(number, _)| *number >= overdue))
+        self.overdue.is_none_or(|(overdue, _)| self.has_answered(id, overdue))
+    }
+
+    /// Whether a voter has answered the probe with this number, or a later one.
+    pub fn has_answered(&self, id: Id, number: u64) -> bool {
+        self.answers.get(&id).is_some_and(|(answered, _)| *answered >= number)
     }
 
     pub fn answered_ms(&self, id: Id) -> Option<FreshTime> {
@@ -93,7 +98,7 @@ impl Probes {
         now_ms: FreshTime,
         boot_ms: BootTime,
         wanted: u64,
-        probe: Probe,
+        commit: u64,
         local: &mut LocalVoter,
         cx: &mut Context,
     ) {
@@ -105,9 +110,13 @@ impl Probes {
             if cx.settings.quorum.reads == Reads::Lease {
                 self.recent.push_back((self.number, boot_ms));
             }
+            if let Some(config) = local.affiliation.config().filter(|config| config.voters.len() == 1) {
+                // A lone voter gets no answer that would make it count.
+                self.count(now_ms, config, local.id());
+            }
         }
         if !self.is_sent {
-            self.send(now_ms, probe, local, cx);
+            self.send(now_ms, commit, local, cx);
         }
     }
 
@@ -116,28 +125,21 @@ impl Probes {
         self.is_sent = false;
     }
 
-    fn send(&mut self, now_ms: FreshTime, probe: Probe, local: &mut LocalVoter, cx: &mut Context) {
+    fn send(&mut self, now_ms: FreshTime, commit: u64, local: &mut LocalVoter, cx: &mut Context) {
         self.is_sent = true;
         let Some(&ConfigEntry { group, epoch, .. }) = local.affiliation.config() else { return };
         let (own_address, mut addresses) = (local.address(), local.voter_addresses());
-        addresses.extend(probe.also.iter().filter(|address| Some(*address) != own_address.as_ref()).cloned());
+        let abandoned = local.abandoned.reachable().iter();
+        addresses.extend(abandoned.filter(|address| local.peers.id_at(address) != Some(local.id())).cloned());
         self.sent.retain(|address, _| addresses.contains(address));
         let primary = own_address.unwrap_or_else(|| (SEEN_HOST.into(), local.announced.1));
         for address in addresses {
             let is_due = self.sent.get(&address).is_none_or(|number| *number < self.number)
                 && !local.peers.awaits(&address, |request| matches!(request, Request::Probe { .. }));
-            let request =
-                || Request::Probe { group, epoch, number: self.number, primary: primary.clone(), commit: probe.commit };
+            let request = || Request::Probe { group, epoch, number: self.number, primary: primary.clone(), commit };
             if is_due && local.peers.ask(now_ms, cx, &address, request()) {
                 self.sent.insert(address, self.number);
             }
         }
     }
-}
-
-/// What a probe tells, and who gets it besides the list.
-#[derive(Clone, Copy, Debug)]
-pub struct Probe<'a> {
-    pub commit: u64,
-    pub also: &'a [HostPort],
 }

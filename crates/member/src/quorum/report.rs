@@ -28,7 +28,8 @@ pub fn report(role_state: &RoleState, now: Now, held_bytes: usize, cx: &Context)
             let is_up = |voter: &&Voter| {
                 voter.id == local.id() || leader.is_up(now.fresh(), voter.id) && !local.peers.has_lost(voter)
             };
-            (of_leader(leader, local, cx), voters.iter().filter(is_up).count())
+            let voters_up = voters.iter().filter(is_up).count();
+            (of_leader(leader, voters_up >= role_state.size.into(), local, cx), voters_up)
         }
         Role::Follower(follower, election) => (of_follower(role_state, follower, election, cx), 0),
     };
@@ -44,14 +45,15 @@ pub fn report(role_state: &RoleState, now: Now, held_bytes: usize, cx: &Context)
         voters_up,
         survives_primary_loss: role_state.leads() && config.is_some_and(survives),
         is_voter: local.is_listed(),
-        can_stand: local.has_data(cx),
+        abandoned: local.abandoned.addresses().to_vec(),
+        can_stand: local.has_data(cx) && !local.is_abandoned(),
         is_settled: progress.is_settled,
         held_bytes,
         counts: local.counts,
     }
 }
 
-fn of_leader(leader: &Leader, local: &LocalVoter, cx: &Context) -> Progress {
+fn of_leader(leader: &Leader, is_list_full: bool, local: &LocalVoter, cx: &Context) -> Progress {
     let state = if local.affiliation.config().is_some_and(ConfigEntry::is_closing) {
         State::Closing
     } else if leader.is_founding() {
@@ -61,7 +63,8 @@ fn of_leader(leader: &Leader, local: &LocalVoter, cx: &Context) -> Progress {
     } else {
         State::NoQuorum
     };
-    let is_settled = leader.serves() && leader.is_settled() && (local.is_listed() || !cx.settings.quorum.votes);
+    let has_its_place = local.is_listed() || !cx.settings.quorum.votes || is_list_full;
+    let is_settled = leader.serves() && leader.is_settled() && has_its_place;
     Progress { state, commit_offset: leader.commit().unwrap_or(0), is_settled }
 }
 

@@ -25,7 +25,7 @@ pub fn serve(
     request: Request,
     seen_ip: &str,
     role_state: &mut RoleState,
-    voters: &Voters,
+    voters: &mut Voters,
     cx: &mut Context,
 ) -> Result<PeerAnswer, PeerError> {
     match request {
@@ -59,7 +59,20 @@ pub fn serve(
             }
             Ok(line(Reply::Ok))
         }
+        Request::Leave { group, sender } => {
+            check_group(group, role_state)?;
+            Ok(line(answer_leave(now, sender, role_state, voters, cx)))
+        }
     }
+}
+
+/// Rule 33: a voter is about to stop.
+pub fn answer_leave(now: Now, sender: Id, role_state: &RoleState, voters: &mut Voters, cx: &Context) -> Reply {
+    let Role::Leader(leader) = &role_state.role else { return Reply::Ok };
+    if breaks(Mutant::QuorumStopsBeforeReplacement) {
+        return Reply::Ok;
+    }
+    if voters.replaces(now.fresh(), sender, leader, &role_state.local, cx) { Reply::Wait } else { Reply::Ok }
 }
 
 /// Rule 32. The notice also keeps the replication link open, whose loss would soon make the primary step down.

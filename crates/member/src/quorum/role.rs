@@ -8,15 +8,15 @@
 
 use super::affiliation::Affiliation;
 use super::api::{Action, CommandError, PeerAnswer};
-use super::config_entry::{ConfigEntry, Id, is_address};
+use super::config_entry::{ConfigEntry, Id, Voter, is_address};
 use super::election::{Decision, Election, Order};
 use super::follower::Follower;
-use super::force::{self, Force};
-use super::identity::FORCE_EPOCHS;
+use super::force::{self, Force, Health};
+use super::identity::is_forced_since;
 use super::leader::{Leader, Origin};
 use super::local::LocalVoter;
 use super::timers::Timer;
-use super::wire::{PeerRole, PeerState, Reply, Request};
+use super::wire::{PeerRole, PeerState, Reply, Request, SEEN_HOST};
 use crate::api::{self, HostPort, Now};
 use crate::clocks::FreshTime;
 use crate::commit::CommitPoint;
@@ -219,6 +219,12 @@ impl RoleState {
         }
     }
 
+    /// Whether the server is a primary that serves nothing because it has yet to found its group.
+    pub fn awaits_founding(&self, cx: &Context) -> bool {
+        let is_waiting = self.intent == Intent::AwaitGroup && self.size > 0 && self.founding != Founding::Barred;
+        is_waiting && !self.is_bound() && !cx.node.is_replica()
+    }
+
     /// `QUORUM FOUND`.
     pub fn order_founding(&mut self, cx: &mut Context) -> Result<(), CommandError> {
         if self.is_bound() {
@@ -322,6 +328,7 @@ impl RoleState {
         self.local.store(cx, None);
         self.local.peers.close_all(cx);
         self.local.directory = Default::default();
+        self.local.abandoned = Default::default();
         self.founding = Founding::ByOption;
         cx.node.set_elective(false);
     }
@@ -354,6 +361,9 @@ impl RoleState {
                 config.group,
                 config.epoch
             ));
+        }
+        if local.affiliation.config().is_some_and(|old| is_forced_since(old.epoch, config.epoch)) {
+            local.abandoned.add(local.voter_addresses());
         }
         self.size = config.size;
         self.farewell_until_ms = None;
@@ -449,12 +459,18 @@ impl RoleState {
         if !self.is_bound() {
             return Err(CommandError::NoGroup);
         }
-        let (is_forced, serves) = (force.is_some(), matches!(&self.role, Role::Leader(leader) if leader.serves()));
-        if force == Some(Force::IfAllAnswer) && !serves && has_silent_member(&self.local) {
-            return Err(CommandError::SilentMember);
-        }
-        if is_forced && !serves {
+        let is_forced = force.is_some();
+        if let Some(force) = force {
+            if self.is_led(now.fresh()) {
+                let serves = matches!(&self.role, Role::Leader(leader) if leader.serves());
+                return if serves { Ok(()) } else { Err(CommandError::HasPrimary) };
+            }
+            if force == Force::IfAllAnswer && has_silent_member(&self.local) {
+                return Err(CommandError::SilentMember);
+            }
             self.step_down(now, "it was told REPLICAOF NO ONE FORCE", None, cx);
+        } else if self.local.is_abandoned() {
+            return Err(CommandError::Abandoned);
         }
         let Role::Follower(_, election) = &mut self.role else { return Ok(()) };
         if cx.node.lineage().is_missing() || !is_forced && !self.local.has_data(cx) || !cx.settings.quorum.is_exact {
@@ -462,6 +478,15 @@ impl RoleState {
         }
         election.order(now.fresh(), now.round(), force.map_or(Order::Command, Order::Force), &self.local, cx);
         Ok(())
+    }
+
+    /// Rule 14: whether a majority has a primary, which may be this server. A founding that waits for its voters does not count.
+    fn is_led(&self, now_ms: FreshTime) -> bool {
+        match &self.role {
+            Role::Leader(leader) if leader.is_founding() && !leader.serves() => false,
+            Role::Leader(leader) => leader.has_live_majority(now_ms, &self.local),
+            Role::Follower(..) => force::health(now_ms, &self.local) != Health::Leaderless,
+        }
     }
 
     /// Whether the link is not what `REPLICAOF` with the same address would make it.
@@ -532,15 +557,15 @@ impl RoleState {
         std::mem::replace(&mut self.gives_up, is_changing)
     }
 
-    /// Rule 11.
-    pub fn hand_over(&mut self, now: Now, has_all: bool, cx: &mut Context) {
+    /// Rule 11. The replicas at the addresses `leaving` are about to stop.
+    pub fn hand_over(&mut self, now: Now, has_all: bool, leaving: Vec<HostPort>, cx: &mut Context) {
         if cx.node.failover_stage() != repl::Stage::WaitForSync {
             return;
         }
         // Nobody leads from the step down until the successor has got STAND, so it must be known to answer.
         let voters = self.local.affiliation.config().map_or(&[][..], |config| &config.voters[..]);
         let lost = voters.iter().filter(|voter| voter.id != self.local.id() && self.local.peers.has_lost(voter));
-        cx.node.pass_over(now.ms, lost.map(|voter| voter.address.clone()).collect());
+        cx.node.pass_over(now.ms, lost.map(|voter| voter.address.clone()).chain(leaving).collect());
         let Some(successor) = cx.node.choose_successor(now.ms, has_all) else { return };
         let voter = voters.iter().find(|voter| voter.address == successor);
         let located = voter.map_or(&successor, |voter| self.local.peers.locate(voter)).clone();
@@ -584,24 +609,33 @@ impl RoleState {
                     ConfigEntry { epoch, ..local.affiliation.config().expect("a candidate has one").clone() },
                 )
             }
-            Decision::Found { .. } if cx.node.lineage().is_missing() => return,
-            Decision::Found { epoch } => {
-                // Two servers that are forced at once must not share an epoch.
-                let epoch = epoch + local.random_ms(FORCE_EPOCHS as i64 / 2) as u64;
-                let group = local.affiliation.group().expect("FORCE needs a group");
-                cx.warn(format!(
-                    "Commit quorum: founding the group {group} again in epoch {epoch}, by FORCE. Writes may be lost"
-                ));
-                self.size = self.size.max(3);
-                (
-                    Origin::Forced { peers: force::sightings(local).into_iter().map(|found| found.address).collect() },
-                    ConfigEntry { group, epoch, size: self.size, voters: Vec::new(), ownership: None },
-                )
-            }
+            Decision::Found(_) if cx.node.lineage().is_missing() => return,
+            Decision::Found(force) => (Origin::Forced, self.forced_config(now, force, cx)),
         };
         cx.node.promote(now.ms);
         cx.push(api::Action::Replication(repl::Action::SaveRole));
         self.lead(now_ms, origin, config, cx);
+        self.local.review_abandoned();
+    }
+
+    /// Rule 14: the first record after `FORCE`. It keeps the slot ownership, so that an interrupted move of slots is settled.
+    fn forced_config(&mut self, now: Now, force: Force, cx: &mut Context) -> ConfigEntry {
+        let local = &mut self.local;
+        let (group, epoch) = (local.affiliation.group().expect("FORCE needs a group"), force::next_epoch(now, local));
+        cx.warn(format!(
+            "Commit quorum: founding the group {group} again in epoch {epoch}, by FORCE. Writes may be lost"
+        ));
+        local.abandoned.add(force::sightings(local).into_iter().map(|found| found.address).collect());
+        let mut voters = Vec::new();
+        if force == Force::Alone {
+            cx.warn("Commit quorum: this server is the only voter. Until spares join, each write has one copy");
+            // The first replica that connects shows the missing host. A server without a port has no replicas.
+            let address = local.address().unwrap_or_else(|| (SEEN_HOST.into(), local.announced.1.max(1)));
+            voters.push(Voter { id: local.id(), address });
+        }
+        self.size = self.size.max(3);
+        let ownership = local.affiliation.config().and_then(|config| config.ownership.clone());
+        ConfigEntry { group, epoch, size: self.size, voters, ownership }
     }
 
     pub fn lead(&mut self, now_ms: FreshTime, origin: Origin, config: ConfigEntry, cx: &mut Context) {
@@ -639,7 +673,7 @@ mod tests {
         cx.node.restore(repl::ReplicationId::from_random([1; 20]), 100);
         let mut role_state = RoleState::new([7; 20]);
         let config = ConfigEntry { group: Id(1), epoch: 1, size: 3, voters: Vec::new(), ownership: None };
-        role_state.lead(FreshTime::default(), Origin::Forced { peers: Vec::new() }, config, &mut cx);
+        role_state.lead(FreshTime::default(), Origin::Forced, config, &mut cx);
         role_state.check_invariants(&cx);
         role_state.local.identity.observe_epoch(2);
         role_state.check_invariants(&cx);

@@ -2,6 +2,7 @@
 
 use super::config_entry::ConfigEntry;
 use super::election::Order;
+use super::identity::FORCE_EPOCHS;
 use super::local::LocalVoter;
 use super::role::{Intent, Role, RoleState};
 use super::timers::Timer;
@@ -72,6 +73,11 @@ pub(crate) fn seat_of(role_state: &RoleState) -> Option<ShardRole> {
         }
         (Role::Leader(_) | Role::Follower(..), _) => ShardRole::Follows,
     })
+}
+
+/// Rule 22: the slot ownerships of earlier epochs than this are from before a `FORCE` that the server has heard of.
+pub(crate) fn forced_since(role_state: &RoleState) -> u64 {
+    role_state.local.identity.promised().saturating_sub(FORCE_EPOCHS / 2)
 }
 
 /// Whether an order of the bus applies. A voter finds its primary by the group's rules. Other members get no probes, and would stay

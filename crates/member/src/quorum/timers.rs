@@ -74,6 +74,8 @@ pub enum Timer {
     CaughtUp,
     /// A server still acknowledges as a voter after the closing entry.
     Farewell,
+    /// A voter counts as leaving after its last `LEAVE`. Its stop may have been aborted.
+    Leaving,
 }
 
 impl Timer {
@@ -112,6 +114,7 @@ impl Timer {
             Self::WriteSpread => 200,
             Self::CaughtUp => 500,
             Self::Farewell => 10_000,
+            Self::Leaving => 2500,
         }
     }
 
@@ -132,6 +135,8 @@ const _: () = {
     assert!(Timer::Stall.outlasts(Timer::Notice, 2));
     // The last write of a healthy primary does not find its probe late.
     assert!(Timer::Late.outlasts(Timer::Probe, 2));
+    // A voter that waits for an answer to its `LEAVE` does not become a spare meanwhile.
+    assert!(Timer::Leaving.outlasts(Timer::Answer, 1));
     // A link is opened anew before its voter counts as down.
     assert!(Timer::VoterUp.outlasts(Timer::Answer, 1));
     // A poll ends before the links of its unanswered requests are closed, and the next poll may open them again.

@@ -7,9 +7,11 @@
 //!   promised 7
 //!   claim synced | boot <id> | stopped <epoch> <offset> | nothing
 //!   group 3a9d…c4 <host>:<port> …        where to ask for the primary if the data is gone
+//!   abandoned <host>:<port> …            only while FORCE has left members behind
 //!   checksum <CRC-64 of all before this line>
 //! ```
 
+use super::abandoned::ABANDONED_MAX;
 use super::config_entry::{Id, Position, VOTERS_MAX, parse_address, parse_number};
 use super::wire::PeerState;
 use crate::api::HostPort;
@@ -45,6 +47,7 @@ pub struct VoterFile {
     pub durability: Durability,
     pub group: Id,
     pub peers: Vec<HostPort>,
+    pub abandoned: Vec<HostPort>,
 }
 
 /// The voter that a voter file describes, for a start that looks whether this voter runs elsewhere.
@@ -86,6 +89,12 @@ impl VoterFile {
         for (host, port) in &self.peers {
             let _ = write!(body, " {host}:{port}");
         }
+        if !self.abandoned.is_empty() {
+            body.push_str("\nabandoned");
+        }
+        for (host, port) in &self.abandoned {
+            let _ = write!(body, " {host}:{port}");
+        }
         body.push('\n');
         let checksum = checksum_line(&body);
         body + &checksum
@@ -116,14 +125,15 @@ impl VoterFile {
         let mut words = field("group")?.split(' ');
         let group = Id::parse(words.next()?)?;
         let peers = words.by_ref().take(VOTERS_MAX).map(parse_address).collect::<Option<_>>()?;
-        (words.next().is_none() && lines.next().is_none()).then_some(Self {
-            owner,
-            id,
-            promised,
-            durability,
-            group,
-            peers,
-        })
+        let abandoned: Vec<HostPort> = match lines.next() {
+            Some(line) => {
+                let words = line.strip_prefix("abandoned ")?.split(' ').take(ABANDONED_MAX + 1);
+                words.map(parse_address).collect::<Option<_>>()?
+            }
+            None => Vec::new(),
+        };
+        let is_whole = words.next().is_none() && lines.next().is_none() && abandoned.len() <= ABANDONED_MAX;
+        is_whole.then_some(Self { owner, id, promised, durability, group, peers, abandoned })
     }
 }
 
@@ -151,16 +161,16 @@ mod tests {
             std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/released")).unwrap();
         let mut claims = Vec::new();
         for release in releases.map(|entry| entry.unwrap().path()) {
-            for name in ["nothing", "boot", "synced", "stopped"] {
+            for name in ["nothing", "boot", "synced", "stopped", "abandoned"] {
                 let Ok(text) = std::fs::read_to_string(release.join(format!("{name}.voter"))) else { continue };
                 let file = VoterFile::parse(text.as_bytes()).expect(&text);
                 assert_eq!(file.write(), text);
                 claims.push(file.durability);
             }
         }
-        assert!(matches!(
-            claims[..],
-            [Durability::Nothing, Durability::Boot(_), Durability::Synced, Durability::Stopped(_), ..]
-        ));
+        assert!(claims.windows(4).any(|claims| matches!(
+            claims,
+            [Durability::Nothing, Durability::Boot(_), Durability::Synced, Durability::Stopped(_)]
+        )));
     }
 }

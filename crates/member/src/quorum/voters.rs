@@ -3,14 +3,15 @@
 use super::config_entry::{ConfigEntry, Id, Voter, is_address};
 use super::leader::Leader;
 use super::local::LocalVoter;
+use super::shortfall::Shortfall;
 use super::timers::Timer;
 use super::wire::PeerState;
-use crate::api::Now;
+use crate::api::{HostPort, Now};
 use crate::clocks::FreshTime;
 use crate::context::Context;
 use repl::mutants::{Mutant, breaks};
 use repl::{Node, Progress, ReplicaId, ReplicaState};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 /// A reason to remove a voter (rule 12).
@@ -20,12 +21,14 @@ enum Removal {
     Silent,
     Resigned,
     SurplusAndDown,
+    Leaving,
     Surplus,
 }
 
 impl Removal {
     /// The most urgent first.
-    const ALL: [Self; 5] = [Self::Replaced, Self::Silent, Self::Resigned, Self::SurplusAndDown, Self::Surplus];
+    const ALL: [Self; 6] =
+        [Self::Replaced, Self::Silent, Self::Resigned, Self::SurplusAndDown, Self::Leaving, Self::Surplus];
 
     fn words(self) -> &'static str {
         match self {
@@ -33,6 +36,7 @@ impl Removal {
             Self::Silent => "it has been silent for repl-timeout",
             Self::Resigned => "it no longer offers to vote",
             Self::SurplusAndDown => "the list is too long, and it is down",
+            Self::Leaving => "it is about to stop",
             Self::Surplus => "the list is too long",
         }
     }
@@ -49,17 +53,68 @@ struct Introduced {
 #[derive(Debug, Default)]
 pub struct Voters {
     introduced: BTreeMap<ReplicaId, Introduced>,
+    /// The clients that offer to vote, and whose user may not.
+    without_right: BTreeSet<ReplicaId>,
+    /// When each server that is about to stop has last said so.
+    leaving: BTreeMap<Id, FreshTime>,
     /// The commit offset at the last tick. Under load a spare never has the present one.
     mark: u64,
 }
 
 impl Voters {
     pub fn introduce(&mut self, client: ReplicaId, state: PeerState, own_ip: &str) {
+        self.without_right.remove(&client);
+        // A server that has restarted is no longer stopping. One that still is says so again.
+        self.leaving.remove(&state.id);
         self.introduced.insert(client, Introduced { state, own_ip: own_ip.to_owned() });
     }
 
     pub fn forget(&mut self, client: ReplicaId) {
         self.introduced.remove(&client);
+        self.without_right.remove(&client);
+    }
+
+    pub fn note_missing_right(&mut self, client: ReplicaId) {
+        self.without_right.insert(client);
+    }
+
+    pub fn without_right(&self) -> impl Iterator<Item = ReplicaId> {
+        self.without_right.iter().copied()
+    }
+
+    /// What a founding with `size` voters lacks, apart from time for the replicas to catch up.
+    pub fn shortfall(&self, size: u8, local: &LocalVoter, node: &Node) -> Option<Shortfall> {
+        let offers = self.replicas(node).filter(|(state, ..)| state.votes);
+        let addresses: BTreeSet<HostPort> = offers.map(|(.., voter)| voter.address).collect();
+        let (refusing, fit): (Vec<_>, Vec<_>) =
+            addresses.into_iter().partition(|address| local.peers.denies_right(address));
+        let contacts = self.without_right().filter_map(|client| node.replicas().contact(client));
+        let without_right =
+            contacts.map(|contact| (contact.ip().to_owned(), contact.port)).filter(is_address).collect();
+        let servers = usize::from(size).saturating_sub(1 + fit.len());
+        (servers > 0).then_some(Shortfall { servers, without_right, refusing })
+    }
+
+    pub fn leaving_addresses(&self, node: &Node) -> Vec<HostPort> {
+        let leaving = self.replicas(node).filter(|(state, ..)| self.leaving.contains_key(&state.id));
+        leaving.map(|(.., voter)| voter.address).collect()
+    }
+
+    /// Rule 33: a server is about to stop. Returns whether it should wait, because the list is changing or can do without it.
+    pub fn replaces(&mut self, now_ms: FreshTime, id: Id, leader: &Leader, local: &LocalVoter, cx: &Context) -> bool {
+        let config = local.affiliation.config().expect("a primary has its entry");
+        if !config.lists(id) && !self.leaving.contains_key(&id) {
+            return false;
+        }
+        self.leaving.insert(id, now_ms);
+        if !leader.serves() || leader.is_founding() || config.is_closing() {
+            return false;
+        }
+        let review = self.review(now_ms, self.mark, leader, local, cx);
+        if !leader.is_settled() || review.add_voter().is_some() {
+            return true;
+        }
+        config.voters.iter().any(|voter| voter.id == id && review.makes_room() && review.without(voter).is_some())
     }
 
     pub fn id_of(&self, client: ReplicaId) -> Option<Id> {
@@ -115,6 +170,11 @@ impl Voters {
         offers.into_iter().map(|(_, voter)| voter).collect()
     }
 
+    /// The replicas that offer to vote and get the stream.
+    pub fn streaming_offers(&self, local: &LocalVoter, node: &Node) -> Vec<Voter> {
+        self.offers(local, node, |_, _| true)
+    }
+
     /// The first list of a group with `size` voters, or how many replicas are ready so far.
     pub fn first_list(&self, now: Now, size: u8, local: &LocalVoter, node: &Node) -> Result<Vec<Voter>, usize> {
         let offers =
@@ -134,6 +194,7 @@ impl Voters {
         cx: &Context,
     ) -> Option<(ConfigEntry, String)> {
         let config = local.affiliation.config()?;
+        self.leaving.retain(|_, at_ms| now.fresh() - *at_ms < Timer::Leaving.ms());
         let commit = leader.commit().unwrap_or(0);
         let mark = std::mem::replace(&mut self.mark, commit).min(commit);
         if config.voters.is_empty() {
@@ -147,11 +208,24 @@ impl Voters {
         if size != config.size {
             return Some((ConfigEntry { size, ..config.clone() }, format!("quorum-voters is now {size}")));
         }
-        let has_mark = |id, _: &Progress| leader.acknowledged(id).is_some_and(|last| last.offset >= mark);
-        let own_offer = self.own_entry(local).filter(|_| cx.settings.quorum.votes);
-        let offers = own_offer.into_iter().chain(self.offers(local, &cx.node, has_mark)).collect();
-        let review = Review { now_ms: now.fresh(), config, offers, voters: self, leader, local, cx };
+        let review = self.review(now.fresh(), mark, leader, local, cx);
         review.change_address().or_else(|| review.remove_voter()).or_else(|| review.add_voter())
+    }
+
+    /// A spare is ready if it has acknowledged `mark`.
+    fn review<'a>(
+        &'a self,
+        now_ms: FreshTime,
+        mark: u64,
+        leader: &'a Leader,
+        local: &'a LocalVoter,
+        cx: &'a Context,
+    ) -> Review<'a> {
+        let config = local.affiliation.config().expect("a primary has its entry");
+        let has_mark = |id, _: &Progress| leader.acknowledged(id).is_some_and(|last| last.offset >= mark);
+        let own_offer = self.own_entry(local).filter(|_| cx.settings.quorum.votes || local.is_listed());
+        let offers = own_offer.into_iter().chain(self.offers(local, &cx.node, has_mark)).collect();
+        Review { now_ms, config, offers, voters: self, leader, local, cx }
     }
 }
 
@@ -173,7 +247,7 @@ impl Review<'_> {
     }
 
     fn spare(&self) -> Option<&Voter> {
-        self.offers.iter().find(|offer| !self.config.lists(offer.id))
+        self.offers.iter().find(|offer| !self.config.lists(offer.id) && !self.is_leaving(offer.id))
     }
 
     fn is_full(&self) -> bool {
@@ -184,8 +258,33 @@ impl Review<'_> {
         self.config.voters.len() > self.config.size.into()
     }
 
+    fn is_leaving(&self, id: Id) -> bool {
+        self.voters.leaving.contains_key(&id)
+    }
+
+    fn makes_room(&self) -> bool {
+        self.is_too_long() || self.is_full() && self.spare().is_some()
+    }
+
+    /// A voter that has stopped counts as down as soon as its connection has closed.
     fn is_up(&self, id: Id) -> bool {
-        id == self.local.id() || self.leader.is_up(self.now_ms, id)
+        let is_connected = self.voters.is_connected(id) || breaks(Mutant::QuorumDropsRunningVoter);
+        id == self.local.id() || is_connected && self.leader.is_up(self.now_ms, id)
+    }
+
+    /// Whether each voter is known to be running or down. One whose machine has just failed still looks up.
+    fn knows_who_runs(&self) -> bool {
+        if breaks(Mutant::QuorumDropsRunningVoter) {
+            return true;
+        }
+        let mut others = self.config.voters.iter().filter(|voter| voter.id != self.local.id());
+        others.all(|voter| self.leader.has_answered_since_record(voter.id) || !self.is_up(voter.id))
+    }
+
+    /// The list without a voter, if a majority of the rest is up. Only `FORCE ALONE` makes a list of one.
+    fn without(&self, voter: &Voter) -> Option<ConfigEntry> {
+        let rest = self.with(self.config.voters.iter().filter(|other| other.id != voter.id).cloned().collect());
+        (rest.voters.len() >= 2 && rest.has_majority(|id| self.is_up(id))).then_some(rest)
     }
 
     fn change_address(&self) -> Option<(ConfigEntry, String)> {
@@ -199,14 +298,10 @@ impl Review<'_> {
     fn remove_voter(&self) -> Option<(ConfigEntry, String)> {
         for removal in Removal::ALL {
             for voter in self.config.voters.iter().rev() {
-                if voter.id == self.local.id() || !self.applies(removal, voter) {
+                if !self.applies(removal, voter) {
                     continue;
                 }
-                let mut rest =
-                    self.with(self.config.voters.iter().filter(|other| other.id != voter.id).cloned().collect());
-                if rest.voters.len() < 2 || !rest.has_majority(|id| self.is_up(id)) {
-                    continue;
-                }
+                let Some(mut rest) = self.without(voter) else { continue };
                 if breaks(Mutant::QuorumSwapsVoter) && !self.is_too_long() {
                     rest.voters.extend(self.spare().cloned());
                 }
@@ -218,14 +313,19 @@ impl Review<'_> {
 
     /// A voter leaves only a list that is too long, or for a spare that is ready.
     fn applies(&self, removal: Removal, voter: &Voter) -> bool {
-        let has_spare = self.spare().is_some();
-        let makes_room = self.is_too_long() || self.is_full() && has_spare;
+        let (has_spare, makes_room) = (self.spare().is_some(), self.makes_room());
         match removal {
+            Removal::Leaving => makes_room && self.is_leaving(voter.id) && self.knows_who_runs(),
+            Removal::Replaced | Removal::Silent | Removal::Resigned | Removal::SurplusAndDown | Removal::Surplus
+                if voter.id == self.local.id() =>
+            {
+                false
+            }
             Removal::Replaced => (self.is_too_long() || has_spare) && self.is_replaced(voter),
             Removal::Silent => makes_room && self.is_silent(voter),
             Removal::Resigned => makes_room && self.has_resigned(voter),
             Removal::SurplusAndDown => self.is_too_long() && !self.is_up(voter.id),
-            Removal::Surplus => self.is_too_long(),
+            Removal::Surplus => self.is_too_long() && self.knows_who_runs(),
         }
     }
 

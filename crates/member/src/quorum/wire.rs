@@ -7,6 +7,7 @@
 //!   QUORUM PROBE <group> <epoch> <number> <host> <port> [<commit>] +ALIVE <number> <id> | +REFUSED <state>
 //!   QUORUM STAND <group> <epoch>                                   +OK
 //!   QUORUM BUSY <group> <epoch> <id> <primary|follower>            +OK
+//!   QUORUM LEAVE <group> <id>                                      +WAIT | +OK
 //!   QUORUM PEERS <group> <id> <host> <port>                        +PEERS <count> <id>@<host>:<port> … <state> | +REFUSED <state>
 //!
 //!   <state>  <group|-> <id> <promised> <epoch> <offset> <role> <votes> <priority> <ms since last probe>
@@ -97,6 +98,7 @@ pub enum Request {
     Stand { group: Id, epoch: u64 },
     Peers { group: Id, sender: Voter },
     Busy { group: Id, epoch: u64, sender: Id, leads: bool },
+    Leave { group: Id, sender: Id },
 }
 
 impl Request {
@@ -120,6 +122,7 @@ impl Request {
             let leads = text(4).filter(|role| ["primary", "follower"].contains(role))? == "primary";
             has(&[5]).and(Some(Self::Busy { group: id(1)?, epoch: number(2)?, sender: id(3)?, leads }))
         };
+        let leave = || has(&[3]).and(Some(Self::Leave { group: id(1)?, sender: id(2)? }));
         let (request, form) = if is("status") {
             (has(&[1]).map(|()| Self::Status), "QUORUM STATUS")
         } else if is("elect") {
@@ -132,8 +135,10 @@ impl Request {
             (peers(), "QUORUM PEERS <group> <id> <host> <port>")
         } else if is("busy") {
             (busy(), "QUORUM BUSY <group> <epoch> <id> <primary|follower>")
+        } else if is("leave") {
+            (leave(), "QUORUM LEAVE <group> <id>")
         } else {
-            (None, "QUORUM STATUS, ELECT, PROBE, STAND, PEERS, BUSY or FOUND")
+            (None, "QUORUM STATUS, ELECT, PROBE, STAND, PEERS, BUSY, LEAVE, FOUND or FORGET")
         };
         request.ok_or(PeerError::Malformed(form))
     }
@@ -150,6 +155,7 @@ impl Request {
             Self::Peers { group, sender: Voter { id, address: (host, port) } } => {
                 format!("QUORUM PEERS {group} {id} {host} {port}")
             }
+            Self::Leave { group, sender } => format!("QUORUM LEAVE {group} {sender}"),
             Self::Busy { group, epoch, sender, leads } => {
                 format!("QUORUM BUSY {group} {epoch} {sender} {}", if *leads { "primary" } else { "follower" })
             }
@@ -163,7 +169,9 @@ impl Request {
         let state = |text: &str| PeerState::parse(text.as_bytes());
         match (self, text.split_once(' ')) {
             (Self::Status, _) => state(text).map(Reply::State),
-            (Self::Stand { .. } | Self::Busy { .. }, _) => (text == "OK").then_some(Reply::Ok),
+            (Self::Leave { .. }, _) if text == "WAIT" => Some(Reply::Wait),
+            (Self::Leave { .. }, Some(("REFUSED", rest))) => state(rest).map(Reply::Refused),
+            (Self::Stand { .. } | Self::Busy { .. } | Self::Leave { .. }, _) => (text == "OK").then_some(Reply::Ok),
             (Self::Elect { .. } | Self::Probe { .. } | Self::Peers { .. }, Some(("REFUSED", rest))) => {
                 state(rest).map(Reply::Refused)
             }
@@ -198,6 +206,8 @@ pub enum Reply {
     Alive(u64, Id),
     /// Who answers, and the voters that it reaches.
     Peers(PeerState, Vec<Voter>),
+    /// The primary is replacing the voter that has sent `LEAVE`.
+    Wait,
     Ok,
 }
 
@@ -205,7 +215,7 @@ impl Reply {
     pub fn state(&self) -> Option<&PeerState> {
         match self {
             Self::State(state) | Self::Promise(state) | Self::Refused(state) | Self::Peers(state, _) => Some(state),
-            Self::Alive(..) | Self::Ok => None,
+            Self::Alive(..) | Self::Wait | Self::Ok => None,
         }
     }
 }
@@ -224,6 +234,7 @@ impl fmt::Display for Reply {
                 }
                 write!(f, " {state}")
             }
+            Self::Wait => f.write_str("WAIT"),
             Self::Ok => f.write_str("OK"),
         }
     }

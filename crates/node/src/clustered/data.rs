@@ -20,11 +20,11 @@ pub fn of(member: &Member, has_data: impl FnOnce() -> bool) -> Data {
     let group_role = group_role(member);
     let is_empty_replica = member.is_replica() && !has_data();
     let contents = Contents { may_be_old: member.may_have_old_data(), is_empty_replica };
-    let without_link = Data { group_role, contents, ..Data::default() };
+    let without_link = Data { group_role, contents, forced_since: member.forced_since(), ..Data::default() };
     let Some(link) = member.link() else { return Data { offset: member.offset(), ..without_link } };
     let Some((_, offset)) = member.position() else { return without_link };
     let down = || link.down_since_ms().map_or(PrimaryLink::NeverUp, |ms| PrimaryLink::DownSince(moment(ms)));
-    Data { offset, link: if link.is_up() { PrimaryLink::Up } else { down() }, group_role, contents }
+    Data { offset, link: if link.is_up() { PrimaryLink::Up } else { down() }, ..without_link }
 }
 
 /// The member's part of an action of the core, if it has one.

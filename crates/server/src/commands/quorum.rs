@@ -7,7 +7,7 @@ use engine::clients::ClientFlags;
 use engine::engine::Engine;
 use engine::error::{self, Error, Result};
 use member::Event;
-use member::quorum::{self, Finding, Force, Introduction, PeerAnswer, PeerError, PeerRequest, Sighting};
+use member::quorum::{self, Finding, Force, Introduction, PeerAnswer, PeerError, PeerRequest, Shortfall, Sighting};
 use resp::Args;
 
 /// No request of a member has more words, so more are not looked at.
@@ -20,23 +20,39 @@ fn has_right(e: &mut Engine) -> bool {
     has_right
 }
 
-/// QUORUM FOUND, which an operator sends.
-fn found(services: &mut Services, e: &mut Engine) -> Result {
+fn refused(error: quorum::CommandError) -> Error {
+    Error::new(format!("ERR {error}"))
+}
+
+/// The check of the subcommands that an operator sends.
+fn admit_operator(services: &Services, e: &Engine) -> Result {
     if !e.may_replace_primary() {
         return Err(Error::new(PeerError::NoRight.to_string()));
     }
-    if services.membership.is_starting() {
-        return Err(error::LOADING);
+    if services.membership.is_starting() { Err(error::LOADING) } else { Ok(()) }
+}
+
+/// The command holds, and the reply says what it still waits for.
+fn accept(e: &mut Engine, shortfall: Option<Shortfall>, advice: &str) -> Result {
+    match shortfall {
+        Some(shortfall) => e.out().simple(&format!("OK but {shortfall}{advice}")),
+        None => e.out().ok(),
     }
-    services.membership.change(e, |member, _| member.found()).map_err(|error| Error::new(format!("ERR {error}")))?;
-    e.out().ok();
     Ok(())
 }
 
-/// QUORUM FOUND | STATUS | ELECT … | PROBE … | STAND … | PEERS … | BUSY …
+/// QUORUM FOUND | FORGET | STATUS | ELECT … | PROBE … | STAND … | PEERS … | BUSY … | LEAVE …
 pub fn quorum(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if a.len() == 2 && a[1].eq_ignore_ascii_case(b"found") {
-        return found(services, e);
+        admit_operator(services, e)?;
+        let shortfall = services.membership.change(e, |member, _| member.founder().found()).map_err(refused)?;
+        return accept(e, shortfall, "");
+    }
+    if a.len() == 2 && a[1].eq_ignore_ascii_case(b"forget") {
+        admit_operator(services, e)?;
+        let count = services.membership.change(e, |member, _| member.founder().forget_abandoned());
+        e.out().int(count as i64);
+        return Ok(());
     }
     let (words, seen_ip) = (a.iter_from(1).take(WORDS_MAX).collect::<Vec<_>>(), seen_ip(e));
     let request = PeerRequest { words: &words, seen_ip: &seen_ip, has_right: has_right(e) };
@@ -64,11 +80,10 @@ pub fn introduce(services: &mut Services, e: &mut Engine, state: &[u8]) -> Resul
     Ok(())
 }
 
-/// REPLICAOF NO ONE FORCE [PREVIEW | ANYWAY]. `word` is the last of those.
+/// REPLICAOF NO ONE FORCE [PREVIEW | ANYWAY | ALONE]. `word` is the last of those.
 pub fn force(services: &mut Services, e: &mut Engine, word: Option<&[u8]>) -> Result {
-    let refused = |error: quorum::CommandError| Error::new(format!("ERR {error}"));
     if word.is_some_and(|word| word.eq_ignore_ascii_case(b"preview")) {
-        let sightings = services.membership.preview_force().map_err(refused)?;
+        let sightings = services.membership.change(e, |member, _| member.founder().preview_force()).map_err(refused)?;
         let report = services.membership.quorum_report(crate::dispatch::membership::now(e));
         let data = Finding::Data { epoch: report.epoch, offset: services.membership.offset() };
         e.out().array(1 + sightings.len());
@@ -78,9 +93,16 @@ pub fn force(services: &mut Services, e: &mut Engine, word: Option<&[u8]>) -> Re
         }
         return Ok(());
     }
-    let (force, suffix) = if word.is_some() { (Force::Anyway, " ANYWAY") } else { (Force::IfAllAnswer, "") };
-    services.membership.change(e, |member, now| member.force(now, force)).map_err(refused)?;
+    let (force, suffix) = match word {
+        Some(word) if word.eq_ignore_ascii_case(b"alone") => (Force::Alone, " ALONE"),
+        Some(_) => (Force::Anyway, " ANYWAY"),
+        None => (Force::IfAllAnswer, ""),
+    };
+    let shortfall = services.membership.change(e, |member, now| member.founder().force(now, force)).map_err(refused)?;
     log!(Warning, "REPLICAOF NO ONE FORCE{suffix} (user request from '{}')", e.client().addr);
-    e.out().ok();
-    Ok(())
+    accept(
+        e,
+        shortfall,
+        ". Start them as replicas of this one, or serve from one copy with REPLICAOF NO ONE FORCE ALONE",
+    )
 }

@@ -18,7 +18,7 @@ use resp::Args;
 /// Servers of another group keep trying, so a refusal is logged only this often, milliseconds.
 const STRANGER_LOG_MS: i64 = 60_000;
 
-/// `REPLICAOF host port [FORCE] | NO ONE [FORCE [PREVIEW | ANYWAY]]`.
+/// `REPLICAOF host port [FORCE] | NO ONE [FORCE [PREVIEW | ANYWAY | ALONE]]`.
 pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let is_forced = a.len() >= 4;
     if e.client().flags.any(ClientFlags::REPLICA) {

@@ -6,6 +6,7 @@
 //! | a primary has all that was answered before its epoch | that record, and every reply |
 //! | no two replies show histories that diverge | every reply |
 //! | a majority has had what a reply shows, and the epoch's record; all voters have had a founding | every reply |
+//! | no server wins an epoch after a `FORCE` with data from before it | the first record of the epoch |
 //! | a list changes by one id, when a majority has had the record before | every record |
 //! | no group is founded by a server that has met one | `REPLCONF quorum`, and the record |
 //! | an id gives an epoch to one candidate, and is silent for earlier epochs afterwards | `PROMISE`, `ACK`, `ALIVE` |
@@ -25,11 +26,20 @@ use crate::sharing::Tables;
 use crate::{Time, Violation};
 use std::collections::BTreeMap;
 
+/// Only `FORCE` raises the epoch by more than this.
+const FORCE_STEP: u64 = 1 << 19;
+
 /// How often things happened in a run. A world in which nothing happens proves nothing.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counts {
     /// Groups that were founded.
     pub foundings: u64,
+    /// Those of them that `FORCE` has founded.
+    pub forces: u64,
+    /// Full syncs that brought a forced group's data to an abandoned member.
+    pub abandoned_returns: u64,
+    /// Healthy groups that had to retire two servers.
+    pub retirements: u64,
     /// Elections that were won.
     pub elections: u64,
     /// Voters that were added or removed.
@@ -42,6 +52,8 @@ pub struct Counts {
     pub resumed_ids: u64,
     /// Writes that were acknowledged under the promise.
     pub writes: u64,
+    /// Those of them that a forced group has acknowledged.
+    pub forced_writes: u64,
     /// Reads that were.
     pub reads: u64,
     /// Those of them that a replica has answered from its own data.
@@ -81,12 +93,16 @@ pub struct Counts {
 impl std::ops::AddAssign for Counts {
     fn add_assign(&mut self, other: Self) {
         self.foundings += other.foundings;
+        self.forces += other.forces;
+        self.abandoned_returns += other.abandoned_returns;
+        self.retirements += other.retirements;
         self.elections += other.elections;
         self.list_changes += other.list_changes;
         self.closings += other.closings;
         self.full_syncs += other.full_syncs;
         self.resumed_ids += other.resumed_ids;
         self.writes += other.writes;
+        self.forced_writes += other.forced_writes;
         self.reads += other.reads;
         self.local_reads += other.local_reads;
         self.held_reads += other.held_reads;
@@ -141,6 +157,8 @@ pub struct Group {
     inherited: [Value; KEYS],
     /// The epoch of its first record.
     first_epoch: u64,
+    /// It has begun with one voter.
+    is_alone: bool,
     /// The most that a reply has shown, and the epoch of that reply.
     answered: (Version, u64),
     /// The first record of its latest epoch.
@@ -233,9 +251,24 @@ impl Checker {
         store.record.map(|record| &self.records[record]).filter(|record| record.size > 0).map(|record| record.group)
     }
 
+    /// Whether `FORCE` has founded this group in place of the one with that record.
+    pub fn overrules(&self, group: usize, record: &Record) -> bool {
+        let (forced, old) = (&self.groups[group], &self.groups[record.group]);
+        forced.name == old.name && forced.first_epoch > record.epoch + FORCE_STEP
+    }
+
+    /// Whether `FORCE` has founded another group in place of this one.
+    pub fn is_overruled(&self, group: usize) -> bool {
+        (0..self.groups.len()).any(|forced| self.overrules(forced, &self.records[self.groups[group].latest_win]))
+    }
+
     /// A full sync has brought `new` to a server whose data belonged to this group.
     pub fn judge_full_sync(&mut self, server: usize, old: Replaced, group: Option<usize>, new: &Store) {
         let new_group = new.record.map(|record| self.records[record].group);
+        if let (Some(group), Some(new_group)) = (group, new_group) {
+            let last = &self.records[self.groups[group].latest_win];
+            self.counts.abandoned_returns += u64::from(self.overrules(new_group, last));
+        }
         let answered = group.filter(|_| group == new_group).map(|group| self.groups[group].answered.0);
         if let Some(what) = old.judge(&self.tree, server, new.version, answered) {
             self.fail(what);
@@ -255,7 +288,9 @@ impl Checker {
         };
         let voters: Vec<_> = words[4..].iter().take_while(|word| !word.starts_with("deed=")).map(voter).collect();
         let before = store.record.filter(|before| self.groups[self.records[*before].group].name == name);
-        let before = before.filter(|_| !voters.is_empty() || size == 0);
+        let is_step = epoch > before.map_or(0, |before| self.records[before].epoch) + FORCE_STEP;
+        let is_forced = is_step && voters.len() <= 1 || voters.is_empty() && size > 0 && is_winner;
+        let before = before.filter(|_| !is_forced);
         // A list can return to an earlier one, and replicas know a record by its text alone.
         let known = self.records.iter().position(|record| record.text == text);
         let (number, group) = (known.unwrap_or(self.records.len()), before.map(|before| self.records[before].group));
@@ -275,11 +310,13 @@ impl Checker {
         }
         match before.zip(before_version) {
             None => {
-                if has_met_group && !self.records[number].voters.is_empty() {
+                if has_met_group && !is_forced {
                     self.fail(format!("server {server} founds a group although it has met one"));
                 }
                 let (name, inherited, answered) = (name.to_owned(), store.values, (Version::EMPTY, 0));
-                self.groups.push(Group { name, inherited, first_epoch: epoch, answered, latest_win: number });
+                let is_alone = self.records[number].voters.len() == 1;
+                self.groups.push(Group { name, inherited, first_epoch: epoch, is_alone, answered, latest_win: number });
+                self.counts.forces += u64::from(is_forced);
                 (self.counts.foundings, self.last_winner) = (self.counts.foundings + 1, server);
             }
             Some((before, _)) if self.records[before].voters.is_empty() => {}
@@ -299,8 +336,17 @@ impl Checker {
         if epoch < self.records[before].epoch {
             self.fail(format!("server {server} wins epoch {epoch} with the data of a later one"));
         }
+        let mut forced =
+            (0..self.groups.len()).filter(|forced| self.overrules(*forced, &self.records[before])).peekable();
+        let is_abandoned = forced.peek().is_some();
+        if forced.any(|forced| self.groups[forced].first_epoch < epoch) {
+            self.fail(format!("server {server} undoes FORCE: it wins epoch {epoch} with the data from before"));
+        }
         if epoch > self.records[latest_win].epoch {
-            (self.groups[group].latest_win, self.last_winner) = (number, server);
+            self.groups[group].latest_win = number;
+            if !is_abandoned {
+                self.last_winner = server;
+            }
         }
     }
 
@@ -324,9 +370,9 @@ impl Checker {
     /// A reply leaves that shows this version. `record` was the last one when its command ran.
     pub fn reply_leaves(&mut self, server: usize, record: usize, shown: Version) {
         let Record { group, epoch, ref voters, .. } = self.records[record];
-        let Group { answered: (answered, answered_in), first_epoch, latest_win, .. } = self.groups[group];
+        let Group { answered: (answered, answered_in), first_epoch, is_alone, latest_win, .. } = self.groups[group];
         // A change that was committed under a shorter list may have one copy less than a majority of this one.
-        let needed = voters.len().div_ceil(2).max(2);
+        let needed = voters.len().div_ceil(2).max(if is_alone { 1 } else { 2 });
         let won = &self.records[latest_win];
         let is_committed = |(number, record): (usize, &Record)| {
             let needed = if epoch == first_epoch { record.voters.len().max(1) } else { record.voters.len() / 2 + 1 };
@@ -374,6 +420,8 @@ impl Checker {
             Command::Get(key) => (self.counts.reads, self.last_reads[key]) = (self.counts.reads + 1, Some(number)),
             Command::Set(_) | Command::Increment(_) => {
                 (self.counts.writes, self.last_write) = (self.counts.writes + 1, Some(number));
+                let is_forced = call.group.is_some_and(|group| self.groups[group].first_epoch > FORCE_STEP);
+                self.counts.forced_writes += u64::from(is_forced);
             }
             Command::SetIfAbsent(_)
             | Command::Expire(_)

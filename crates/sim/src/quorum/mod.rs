@@ -14,6 +14,7 @@
 //! |---|---|
 //! | `plan.rs`, `faults.rs` | what a seed means; what each fault does |
 //! | `slow_work.rs` | big writes on slow links and slow commands, as faults and as a last trial of the healed group |
+//! | `procedures.rs` | `FORCE` with a majority that returns, and the retirement of voters |
 //! | `world.rs`, `wire.rs` | who is told what happens; time and connections |
 //! | `machine.rs`, `store.rs` | what outlives a process; the keys and their commands |
 //! | `driver/` | the host of a server's `node::DataNode`: its clients, links, files and local reads |
@@ -33,6 +34,7 @@ pub(crate) mod history;
 pub(crate) mod machine;
 mod phases;
 pub(crate) mod plan;
+mod procedures;
 mod revocations;
 mod sentinels;
 pub(crate) mod slow_work;
@@ -45,6 +47,7 @@ pub use driver::{Order, Point};
 pub use faults::{Clocks, Fault, FaultKind, Loss, Moment, Target, Way};
 pub use phases::{NO_RECOVERY, SELF_FAILOVER_BOUND_MS, SENTINEL_BOUND_MS, run};
 pub use plan::{Persistence, Plan, Sentinels};
+pub use procedures::{RETIREMENT_FAILS, Retirement};
 pub use slow_work::{Cost, SLOW_WORK_FAILS, Trial};
 pub use store::Command;
 pub use world::World;

@@ -59,7 +59,7 @@ impl World {
         // The promise begins when the founding is committed, and a closing record ends it. Only an operator can join two groups.
         self.check.groups[group].has_answered()
             && !self.check.records.iter().any(|record| record.group == group && record.size == 0)
-            && self.held_records().all(|record| record.group == group)
+            && self.held_records().all(|record| record.group == group || self.check.overrules(group, record))
             && self.processes().all(|(_, p)| ["-", &self.check.groups[group].name].contains(&&*p.report().group))
             && self.has_majority(group)
     }
@@ -92,6 +92,7 @@ impl World {
         let was_meddled_with = self.plan.sentinels != Sentinels::None
             || self.plan.failover_after_ms == 0
             || self.plan.has_follow()
+            || self.check.counts.forces > 0
             || self.report(leader).is_some_and(|report| !report.is_voter);
         for s in (0..self.servers.len()).filter(|s| *s != leader) {
             let is_new = self.servers[s].process.as_ref().is_some_and(|process| process.store.record.is_none());
@@ -170,8 +171,11 @@ impl World {
         } else if self.plan.shares {
             self.compare_tables(bound_ms + REFILL_BOUND_MS);
         }
-        if let Some(trial) = self.plan.trial {
-            self.try_when_calm(trial);
+        if let Some(retirement) = self.plan.retirement.filter(|_| self.is_calm()) {
+            self.try_retirement(retirement);
+        }
+        if let Some(trial) = self.plan.trial.filter(|_| self.is_calm()) {
+            self.try_slow_work(trial);
         }
         Some(took_ms)
     }
@@ -236,6 +240,7 @@ impl Explored for Plan {
         |plan| plan.expires_one_in = 0,
         |plan| plan.shares = false,
         |plan| plan.trial = None,
+        |plan| plan.retirement = None,
         |plan| plan.delay_ms = (1, 1),
         |plan| plan.servers.iter_mut().for_each(|server| server.clock_rate = 1000),
     ];

@@ -3,6 +3,7 @@
 use super::clients::Habits;
 use super::driver::Order;
 use super::faults::{Fault, FaultKind, draw_faults};
+use super::procedures::{self, Retirement};
 use super::slow_work::{self, Trial};
 use crate::Time;
 use crate::sharing::Planted;
@@ -111,6 +112,8 @@ pub struct Plan {
     pub heal_at: Time,
     /// The slow work that the group must survive once it has recovered.
     pub trial: Option<Trial>,
+    /// The retirement of two servers that it must survive then.
+    pub retirement: Option<Retirement>,
 }
 
 impl Plan {
@@ -146,11 +149,19 @@ impl Plan {
             faults: Vec::new(),
             heal_at: Time::MAX,
             trial: None,
+            retirement: None,
         }
     }
 
     /// The plan of a seed.
     pub fn from_seed(seed: u64) -> Self {
+        let mut plan = Self::without_procedures(seed);
+        procedures::mix_in(&mut Rng::new(seed ^ 0xF0_4CE), &mut plan);
+        plan
+    }
+
+    /// The same without disasters and retirements. Such a run is shorter, which suits a search for a broken rule.
+    pub fn without_procedures(seed: u64) -> Self {
         let rng = &mut Rng::new(seed ^ 0x0051_0A11_0F35);
         let voters = pick(rng, &[3, 3, 5]);
         let spares = pick(rng, if voters == 3 { &[0, 0, 0, 1, 1, 2] } else { &[0, 0, 1] });

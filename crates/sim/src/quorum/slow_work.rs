@@ -94,14 +94,19 @@ impl World {
         if trial.cost.ms > 0 {
             self.wire.queue_ms = self.wire.queue_ms.min(SHORT_QUEUE_MS);
         }
+        if self.is_calm() {
+            self.try_slow_work(trial);
+        }
+    }
+
+    /// Waits a while. Returns whether a trial may begin: the faults have left the group with a full list, and no election is to come.
+    pub(super) fn is_calm(&mut self) -> bool {
         let reign = self.reign();
         self.run_for(CALM_MS);
         let is_busy = self.processes().any(|(_, process)| {
             process.member().is_candidate() || process.member().failover_stage() != repl::Stage::None
         });
-        if reign.is_some() && reign == self.reign() && !is_busy && self.can_recover() && self.is_list_full() {
-            self.try_slow_work(trial);
-        }
+        reign.is_some() && reign == self.reign() && !is_busy && self.can_recover() && self.is_list_full()
     }
 
     /// A client sends the primary a slow command. The command must commit and get its reply, and no election may begin.

@@ -93,9 +93,10 @@ fn misplacement(world: &World) -> Option<String> {
 
 /// Whether a shard has lost the majority of its voters for good. Only an operator who gives up writes could revive it.
 fn is_stranded(world: &World) -> bool {
-    let groups = world.stage.check.groups.len();
-    groups > world.plan.shards.len()
-        || (unsettled(world).is_none() && (0..groups).any(|group| !world.stage.has_majority(group)))
+    let check = &world.stage.check;
+    let groups: Vec<usize> = (0..check.groups.len()).filter(|group| !check.is_overruled(*group)).collect();
+    groups.len() > world.plan.shards.len()
+        || (unsettled(world).is_none() && groups.iter().any(|group| !world.stage.has_majority(*group)))
 }
 
 /// A primary of the bus that is not the primary of its group, or the other way round.

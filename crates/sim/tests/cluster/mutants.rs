@@ -94,6 +94,7 @@ const WITH_CLIENTS: &[Directed] = &[
     (Mutant::TrustsViewOverOwnership, whole::a_winner_goes_on_with_the_move_of_its_predecessor, "has lost write"),
     (Mutant::YieldsOwnedSlots, whole::a_winner_keeps_its_slots_against_a_greater_epoch, NO_AGREEMENT),
     (Mutant::TakesLateKeys, whole::keys_that_come_late_overwrite_nothing, "has lost write"),
+    (Mutant::FollowsAbandonedPrimary, whole::a_forced_shard_serves_and_the_old_side_joins_it, "does not serve"),
     (Mutant::HandsOverWithoutPause, whole::a_shard_that_cannot_save_holds_few_elections, "too many elections"),
     (Mutant::HandsOverByPriorityOnly, whole::the_role_reaches_the_only_voter_that_can_save, "too many elections"),
     (Mutant::FailsOverBehind, whole::a_manual_failover_waits_for_a_lagging_replica, "has lost write"),

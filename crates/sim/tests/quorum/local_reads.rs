@@ -62,7 +62,7 @@ fn replicas_answer_reads_and_hold_some() {
 /// it last.
 #[track_caller]
 fn assert_found(fault: Mutant, first: u64) {
-    let verdict = |seed| run(&LocalPlan::from_seed(seed).0, false);
+    let verdict = |seed| run(&Plan::without_procedures(seed).with_local_reads(), false);
     let shows = |seed: &u64| with(fault, || verdict(*seed)).is_err_and(|found| found.what.contains("not linearizable"));
     let seed = (first..first + SEEDS_MAX).find(shows).unwrap_or_else(|| panic!("no seed finds {fault:?}"));
     eprintln!("{fault:?}: seed {seed}");

@@ -1,7 +1,7 @@
 //! The worlds can fail: whichever rule is broken, a scenario or a seed shows it.
 
 use super::stage::Verdict;
-use super::{addresses, disks, operations, scenarios, slow_work};
+use super::{addresses, disks, last_resorts, operations, scenarios, slow_work};
 use repl::mutants::{self, Mutant};
 use sim::quorum::{NO_RECOVERY, Plan, run};
 
@@ -37,6 +37,10 @@ const BY_SEED: &[(Mutant, u64)] = &[
     (Mutant::GateIgnoresRemovals, 1),
     (Mutant::GateLetsReadsPass, 1),
 ];
+
+/// The same for the rules that only disasters and retirements need.
+const BY_PROCEDURE: &[(Mutant, u64)] =
+    &[(Mutant::QuorumUndoesForce, 1), (Mutant::QuorumStopsBeforeReplacement, 1), (Mutant::QuorumDropsRunningVoter, 1)];
 
 /// A rule, the scenario that needs it, and words of the violation.
 type Directed = (Mutant, fn() -> Verdict, &'static str);
@@ -98,6 +102,12 @@ const BY_SCENARIO: &[Directed] = &[
         addresses::a_stopping_primary_passes_over_a_voter_whose_name_leads_nowhere,
         "nobody takes over",
     ),
+    (Mutant::QuorumForcesHealthyGroup, last_resorts::force_is_refused_while_a_majority_has_a_primary, "is obeyed"),
+    (
+        Mutant::QuorumForgetsAbandonedVoters,
+        last_resorts::a_forced_spare_keeps_calling_the_abandoned_voters,
+        "still leads",
+    ),
     (Mutant::QuorumLeavesForNobody, disks::reads_continue_when_all_disks_are_full, "nobody serves"),
     (
         Mutant::QuorumFetchIgnoresArrivingBytes,
@@ -124,10 +134,15 @@ const BY_SCENARIO: &[Directed] = &[
 
 #[test]
 fn random_worlds_find_broken_rules() {
-    for &(rule, first) in BY_SEED {
+    search(BY_SEED, Plan::without_procedures);
+    search(BY_PROCEDURE, Plan::from_seed);
+}
+
+fn search(rules: &[(Mutant, u64)], plan_of: fn(u64) -> Plan) {
+    for &(rule, first) in rules {
         let find = |seed| {
             // These rules are about the log, and the seeds above are those of clients that only use keys.
-            let plan = Plan { shares: false, ..Plan::from_seed(seed) };
+            let plan = Plan { shares: false, ..plan_of(seed) };
             // A group that only fails to recover shows nothing about a rule of safety.
             let violation =
                 mutants::with(rule, || run(&plan, false).err()).filter(|found| !found.what.starts_with(NO_RECOVERY))?;
@@ -150,7 +165,8 @@ fn scenarios_find_broken_rules() {
 #[test]
 fn no_broken_rule_is_left_out() {
     let all = include_str!("../../../repl/src/mutants.rs").lines().filter_map(|line| line.trim().strip_suffix(','));
-    let rules = BY_SEED.iter().map(|(rule, _)| rule).chain(BY_SCENARIO.iter().map(|(rule, ..)| rule));
+    let rules =
+        BY_SEED.iter().chain(BY_PROCEDURE).map(|(rule, _)| rule).chain(BY_SCENARIO.iter().map(|(rule, ..)| rule));
     let mut found: Vec<String> =
         rules.map(|rule| format!("{rule:?}")).filter(|name| name.starts_with("Quorum")).collect();
     let mut all: Vec<&str> = all.filter(|name| name.starts_with("Quorum")).collect();

@@ -1,4 +1,4 @@
-//! What an operator does when the group cannot help itself. Random worlds leave `FORCE` out, because it ends the promise.
+//! What an operator does when the group cannot help itself.
 
 use super::stage::{ALWAYS, Stage, Verdict};
 use member::quorum::{Reads, State};
@@ -61,6 +61,7 @@ fn a_primary_that_returns_after_force_gives_way() -> Verdict {
     let mut stage = Stage::new(Plan::quiet(3, 4, ALWAYS))?;
     stage.split(&[0], &[1, 2, 3]);
     stage.send(0, Command::Set(1))?;
+    stage.run_for(2500);
     stage.order(1, Order::ForceAnyway);
     stage.wait(|world| world.is(1, State::Founding))?;
     stage.order(3, Order::Follow(1));
@@ -227,10 +228,9 @@ pub fn a_voter_that_force_has_overlooked_keeps_a_copy_of_its_data() -> Verdict {
     stage.kill(1, Loss::Process);
     stage.order(2, Order::ForceAnyway);
     stage.run_for(5000);
-    stage.heal_network();
     stage.start(1);
     stage.wait(|world| world.value(1, 1) == value)?;
-    stage.order(1, Order::Follow(2));
+    stage.heal_network();
     stage.wait(|world| world.value(1, 1) == 0 && world.value(1, 0) != 0)?;
     stage.end()
 }

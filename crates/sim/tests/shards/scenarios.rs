@@ -241,3 +241,22 @@ pub fn a_busy_primary_keeps_its_shard() -> Verdict {
 fn a_slow_command_causes_no_election_in_a_shard() {
     a_busy_primary_keeps_its_shard().unwrap();
 }
+
+/// Server 2 is forced with the spares 3 and 4, while the other two voters of its shard are cut off and keep running.
+pub fn a_forced_shard_serves_and_the_old_side_joins_it() -> Verdict {
+    [Order::ForceAnyway, Order::ForceAlone].into_iter().try_for_each(|order| {
+        let mut plan = Plan { promise: Promise::Nothing, ..Plan::quiet(&[5, 3], 3) };
+        plan.stage.servers[3..5].iter_mut().for_each(|spare| spare.priority = 200);
+        let cut = Fault { ms: 9000, ..fault(0, Target::Any(0), Kind::Strike(FaultKind::Isolate(1 << 1, Way::Both))) };
+        let counts = count(plan, &[cut, fault(3000, Target::Any(2), Kind::Strike(FaultKind::Order(order)))])?;
+        if counts.forces == 1 && counts.abandoned_returns >= 1 && counts.recoveries == 1 && counts.forced_writes > 0 {
+            return Ok(());
+        }
+        Err(Violation { at: 0, what: format!("the forced shard does not serve: {counts:?}") })
+    })
+}
+
+#[test]
+fn force_is_final_in_a_cluster() {
+    a_forced_shard_serves_and_the_old_side_joins_it().unwrap();
+}

@@ -180,6 +180,7 @@ impl Replication {
         cx.membership.feeder().set_can_spill(self.spill.works());
         self.transfers.report_flow(cx);
         report_disk_room(cx);
+        reconnect_new_voters(cx);
     }
 
     /// Sends each replica what the log holds for it.
@@ -220,6 +221,17 @@ pub fn replica_attached(cx: &mut Context, key: ClientKey) {
         log!(Verbose, "Can't turn TCP_NODELAY off for a replica: {error}");
     }
     cx.connections.touch(id);
+}
+
+/// A replica offers its vote only in its handshake, so one whose user has just got the right to vote connects again.
+fn reconnect_new_voters(cx: &mut Context) {
+    let clients = cx.membership.replicas_without_right().filter_map(|replica| client_of(cx.engine, replica));
+    let allowed: Vec<ClientKey> = clients.filter(|key| cx.engine.client_may_replace_primary(*key)).collect();
+    for key in allowed {
+        if let Some(id) = cx.conn_of(key) {
+            cx.close(id);
+        }
+    }
 }
 
 /// Old append-only files that are kept for replicas must give way before the disk fills.

@@ -39,6 +39,8 @@ pub(super) fn quorum(Source { e, .. }: Source, report: Report, out: &mut Snapsho
             Gauge "rekindle_quorum_voters_wanted": "The option quorum-voters.";
         "quorum_is_voter" => report.is_voter,
             Gauge "rekindle_quorum_is_voter": "1 if the list has this server's id.";
+        "quorum_abandoned" => report.abandoned.len(),
+            Gauge "rekindle_quorum_abandoned": "Members that FORCE has left behind, which this server keeps calling.";
         "quorum_can_stand" => report.can_stand;
         "quorum_elections" => report.counts.elections,
             Counter "rekindle_quorum_elections_total": "Epochs that this server has stood for.";

@@ -666,7 +666,7 @@ impl Host for Driver<'_> {
 
 impl RoundHost for Driver<'_> {
     fn now(&self) -> Now {
-        Now { ms: self.p.now_ms, ns: self.p.now_ns, unix_s: 1_700_000_000 }
+        Now { ms: self.p.now_ms, ns: self.p.now_ns, unix_s: 1_700_000_000 + self.wire.now as i64 / 1000 }
     }
 
     fn carry_out(&mut self, action: Action) {

@@ -19,6 +19,8 @@ pub enum Order {
     Force,
     /// The same with `ANYWAY`.
     ForceAnyway,
+    /// The same with `ALONE`.
+    ForceAlone,
     /// `QUORUM FOUND`.
     Found,
     /// `REPLICAOF` this server.
@@ -57,15 +59,21 @@ impl Driver<'_> {
     fn try_order(&mut self, order: Order, by_sentinel: bool) -> bool {
         let member = self.p.member();
         match order {
-            Order::Promote | Order::Force | Order::ForceAnyway | Order::Follow(_) | Order::Leave(_)
+            Order::Promote
+            | Order::Force
+            | Order::ForceAnyway
+            | Order::ForceAlone
+            | Order::Follow(_)
+            | Order::Leave(_)
                 if member.failover_stage() != Stage::None =>
             {
                 return false;
             }
             Order::Promote => return self.change(|member, now| member.promote(now, by_sentinel)).is_ok(),
-            Order::Force => return self.change(|member, now| member.force(now, Force::IfAllAnswer)).is_ok(),
-            Order::ForceAnyway => return self.change(|member, now| member.force(now, Force::Anyway)).is_ok(),
-            Order::Found => return self.change(|member, _| member.found()).is_ok(),
+            Order::Force => return self.force(Force::IfAllAnswer),
+            Order::ForceAnyway => return self.force(Force::Anyway),
+            Order::ForceAlone => return self.force(Force::Alone),
+            Order::Found => return self.change(|member, _| member.founder().found()).is_ok(),
             Order::Follow(primary) if primary == self.s => return false,
             Order::Follow(primary)
                 if member.primary() == Some(&(self.wire.host_of(primary), PORT)) && !self.p.member().is_candidate() => {
@@ -103,6 +111,10 @@ impl Driver<'_> {
             Order::Rewrite => return false,
         }
         true
+    }
+
+    fn force(&mut self, force: Force) -> bool {
+        self.change(|member, now| member.founder().force(now, force)).is_ok()
     }
 
     fn note_chooser(&mut self, is_sentinel: bool) {

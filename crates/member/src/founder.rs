@@ -1,0 +1,43 @@
+//! An operator's commands that found a commit quorum, or found it again.
+
+use crate::api::Now;
+use crate::context::Context;
+use crate::quorum::{CommandError, Force, Quorum, Shortfall, Sighting};
+
+/// The parts of a [`Member`](crate::Member) that these commands change. A [`Shortfall`] says what the accepted command still waits for.
+#[derive(Debug)]
+pub struct Founder<'a> {
+    pub(crate) quorum: &'a mut Quorum,
+    pub(crate) cx: &'a mut Context,
+}
+
+impl Founder<'_> {
+    /// `QUORUM FOUND`.
+    ///
+    /// # Errors
+    /// If the server has a group, is a replica, or lacks `quorum-voters`.
+    pub fn found(self) -> Result<Option<Shortfall>, CommandError> {
+        self.quorum.order_founding(self.cx)
+    }
+
+    /// `REPLICAOF NO ONE FORCE`: the server founds its group again, with the furthest data that it can reach.
+    ///
+    /// # Errors
+    /// If it knows of no group, has dropped its data, might overlook a member's data, or the group has a primary.
+    pub fn force(self, now: Now, force: Force) -> Result<Option<Shortfall>, CommandError> {
+        self.quorum.force(now, force, self.cx)
+    }
+
+    /// `REPLICAOF NO ONE FORCE PREVIEW`: the other members that the server knows of, and what each has.
+    ///
+    /// # Errors
+    /// If it knows of no group.
+    pub fn preview_force(self) -> Result<Vec<Sighting>, CommandError> {
+        self.quorum.sightings()
+    }
+
+    /// `QUORUM FORGET`: the server stops calling the members that `FORCE` has left behind. Returns their number.
+    pub fn forget_abandoned(self) -> usize {
+        std::mem::take(&mut self.quorum.role_state.local.abandoned).addresses().len()
+    }
+}

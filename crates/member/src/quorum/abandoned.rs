@@ -1,0 +1,65 @@
+//! The members that `FORCE` has left behind (rule 14).
+//!
+//! They may be running behind a broken link, and a majority of them keeps taking writes until it hears of the new epoch. So the members
+//! of the forced group remember their addresses, and the primary sends a probe to each that answers.
+
+use super::config_entry::{ConfigEntry, VOTERS_MAX};
+use super::identity::is_forced_since;
+use super::peers::{Contact, Peers};
+use super::wire::PeerState;
+use crate::api::HostPort;
+use repl::mutants::{Mutant, breaks};
+
+/// The most addresses that are remembered: a list, and the other members that `FORCE` knows of.
+pub const ABANDONED_MAX: usize = 3 * VOTERS_MAX;
+
+/// The addresses of members that may not have heard of a `FORCE`.
+#[derive(Debug, Default)]
+pub struct Abandoned {
+    /// The newest first.
+    addresses: Vec<HostPort>,
+    /// Those at which a server answers that the group may claim.
+    reachable: Vec<HostPort>,
+}
+
+impl Abandoned {
+    pub fn add(&mut self, mut addresses: Vec<HostPort>) {
+        addresses.retain(|address| !self.addresses.contains(address));
+        addresses.append(&mut self.addresses);
+        addresses.truncate(ABANDONED_MAX);
+        self.addresses = addresses;
+    }
+
+    pub fn addresses(&self) -> &[HostPort] {
+        &self.addresses
+    }
+
+    /// The addresses that a primary probes besides its voters.
+    pub fn reachable(&self) -> &[HostPort] {
+        &self.reachable
+    }
+
+    /// Looks at the last answers. While the list is short, a server outside any group may be the replacement of a voter, so it is claimed
+    /// (rule 27). Afterwards an address is forgotten once it shows the forced group's data, or a stranger.
+    pub fn review(&mut self, config: &ConfigEntry, peers: &Peers) {
+        let is_short = config.voters.len() < config.size.into();
+        let is_ours = |state: &PeerState| state.open_group() == Some(config.group);
+        let has_joined = |state: &PeerState| state.position.is_some_and(|at| !is_forced_since(at.epoch, config.epoch));
+        if !is_short && breaks(Mutant::QuorumForgetsAbandonedVoters) {
+            self.addresses.clear();
+        }
+        self.reachable.clear();
+        self.addresses.retain(|address| {
+            let Contact::Answers(state) = peers.contact(address) else { return true };
+            let is_wanted = if is_short {
+                is_ours(&state) || state.open_group().is_none()
+            } else {
+                is_ours(&state) && !has_joined(&state)
+            };
+            if is_wanted {
+                self.reachable.push(address.clone());
+            }
+            is_wanted
+        });
+    }
+}
