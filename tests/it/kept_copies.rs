@@ -187,7 +187,7 @@ fn a_voter_that_force_has_overlooked_keeps_its_acknowledged_writes() {
     group.0[0].kill();
     group.0[1].kill();
     group.0[2].restart();
-    group.0[2].ok(&["REPLICAOF", "NO", "ONE", "FORCE", "ANYWAY"]);
+    assert!(group.0[2].text(&["REPLICAOF", "NO", "ONE", "FORCE", "ANYWAY"]).starts_with("OK"));
     wait_for_line(&group.0[2], "by FORCE");
     group.0[1].restart();
     group.0[1].call(&["REPLICAOF", "127.0.0.1", &group.0[2].port.to_string()]);

@@ -11,6 +11,8 @@ pub(crate) struct Context {
     pub settings: Settings,
     pub engine: EngineState,
     pub saving: SaveState,
+    /// The offset after the last change that the engine has recorded in this epoch. Only records and heartbeats follow it.
+    pub changes_end: u64,
     /// Actions that precede those still queued in the node.
     actions: VecDeque<Action>,
 }
@@ -18,7 +20,8 @@ pub(crate) struct Context {
 impl Context {
     pub fn new(entropy: [u8; 20], settings: Settings) -> Self {
         let node = Node::new(entropy, settings.replication);
-        Self { node, settings, engine: EngineState::default(), saving: SaveState::default(), actions: VecDeque::new() }
+        let (engine, saving) = (EngineState::default(), SaveState::default());
+        Self { node, settings, engine, saving, changes_end: 0, actions: VecDeque::new() }
     }
 
     /// Queues an action behind everything that the node has asked for so far.

@@ -393,12 +393,10 @@ impl Member {
         self.quorum.role_state.local.is_listed()
     }
 
-    /// The offset that [`repl::Action::Acknowledge`] reports, and the epoch if it counts for a commit quorum.
-    pub fn acknowledgement(&self) -> (u64, Option<u64>) {
-        self.quorum
-            .role_state
-            .acknowledgement(&self.cx)
-            .map_or((self.cx.node.offset(), None), |(offset, epoch)| (offset, Some(epoch)))
+    /// What [`repl::Action::Acknowledge`] reports, and the epoch if it counts for a commit quorum.
+    pub fn acknowledgement(&self) -> (quorum::Holding, Option<u64>) {
+        let plain = (quorum::Holding { offset: self.cx.node.offset(), is_stored: true }, None);
+        self.quorum.role_state.acknowledgement(&self.cx).map_or(plain, |(holding, epoch)| (holding, Some(epoch)))
     }
 
     // The hot path.
@@ -432,6 +430,7 @@ impl Member {
     #[inline]
     pub fn record(&mut self, bytes: &[u8]) {
         self.cx.node.record(bytes);
+        self.cx.changes_end = self.cx.node.offset();
     }
 
     /// A command of the primary has run, or waits in its transaction.

@@ -24,6 +24,8 @@ pub struct Status {
     pub aof_is_complete: bool,
     /// Replies wait for a commit quorum, so the gate wants to know of expiry and eviction.
     pub leads_quorum: bool,
+    /// The server has yet to found its commit quorum. It takes changes of users, since its voters may need them.
+    pub awaits_founding: bool,
     /// Sentinels may take this server for the primary, and are to count it as down.
     pub fails_sentinel_pings: bool,
     /// `quorum-voters`, which follows the group's record.
@@ -113,6 +115,8 @@ pub enum Reason {
     SaveFailed,
     /// The server has restarted or stalled, and a replica may have more data or its role.
     Fenced,
+    /// The server leads a commit quorum in which no majority can store writes. Nothing expires.
+    NoStorage,
     /// Fewer replicas are in step than `min-replicas-to-write`.
     TooFewReplicas,
     /// The server is handing its role over.
@@ -126,7 +130,7 @@ pub enum Reason {
 }
 
 impl Reason {
-    const REFUSING: [Self; 8] = [
+    const REFUSING: [Self; 9] = [
         Self::Loading,
         Self::NoQuorum,
         Self::ReadOnly,
@@ -134,6 +138,7 @@ impl Reason {
         Self::AofFailed,
         Self::SaveFailed,
         Self::Fenced,
+        Self::NoStorage,
         Self::TooFewReplicas,
     ];
     const HOLDING: [Self; 4] = [Self::Handover, Self::LeadershipCheck, Self::Shutdown, Self::Backpressure];
@@ -165,6 +170,7 @@ impl Status {
             | Reason::AofFailed.bit_if(aof.failure().is_some())
             | Reason::SaveFailed.bit_if(save_blocks)
             | Reason::Fenced.bit_if(!is_replica && restart.is_fenced())
+            | Reason::NoStorage.bit_if(quorum.role_state.lacks_storage())
             | Reason::TooFewReplicas.bit_if(!is_replica && settings.min_replicas > 0 && has_too_few())
             | Reason::Handover.bit_if(node.failover_stage() != Stage::None || node.is_paused_by_cluster())
             | Reason::LeadershipCheck.bit_if(restart.checks_leadership())
@@ -178,6 +184,7 @@ impl Status {
             appends: aof.is_on(),
             aof_is_complete: aof.is_healthy(),
             leads_quorum: quorum.role_state.leads(),
+            awaits_founding: quorum.role_state.awaits_founding(cx),
             fails_sentinel_pings: lacks_quorum && node.primary().is_none() && !quorum.role_state.is_warming_up(),
             quorum_voters: quorum.role_state.size(),
             quorum_group: quorum.role_state.local.affiliation.group().map(|group| group.0),

@@ -372,9 +372,11 @@ impl Handshake {
     }
 }
 
-/// Whether a reply to `PING` comes from a Redis server. A demand for a password proves that too.
+/// Whether a reply to `PING` comes from a Redis server. A demand for a password proves that too. So does the complaint of a server
+/// whose disk fails, which still serves its data, and may be the only one that has all of it.
 fn is_redis_reply(line: &[u8]) -> bool {
-    line.starts_with(b"+") || is_denied(line) || line.starts_with(b"-ERR operation not permitted")
+    let has_failing_disk = line.starts_with(b"-MISCONF") && !breaks(Mutant::QuorumFetchStopsAtFullDisk);
+    line.starts_with(b"+") || has_failing_disk || is_denied(line) || line.starts_with(b"-ERR operation not permitted")
 }
 
 /// Classifies a reply to `PSYNC` that starts no sync.

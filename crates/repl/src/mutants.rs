@@ -246,6 +246,14 @@ pub enum Mutant {
     QuorumStopsBeforeReplacement,
     /// A list that is too long loses a running voter, because one that has just stopped still counts as up.
     QuorumDropsRunningVoter,
+    /// What a voter with a full disk holds in memory counts for the replies to writes.
+    QuorumRepliesFromMemory,
+    /// A handshake fails if the source's disk does.
+    QuorumFetchStopsAtFullDisk,
+    /// Under `everysec` a voter gives up its claim until it has written the base of a full sync.
+    QuorumLosesIdInFullSync,
+    /// A member trusts every winner of an election to have the writes that it knows to be committed.
+    QuorumDiscardsCommittedWrites,
 }
 
 base::mutant_switch!(Mutant);

@@ -60,8 +60,10 @@ pub enum AtRisk {
 pub(crate) struct Guard {
     /// An operator has named this primary, and its stream has not flowed since.
     has_consent: bool,
-    /// The attempt whose primary has all that our commit quorum has acknowledged.
+    /// The attempt whose primary should have all that our commit quorum has acknowledged.
     vouched_attempt: Option<u64>,
+    /// Our data up to this offset is known to be committed.
+    committed: Option<u64>,
     /// The offer for which the data was last dropped.
     dropped_for: Option<Offer>,
 }
@@ -79,12 +81,23 @@ impl Guard {
         self.dropped_for = Some(offer);
     }
 
+    /// Whether the offer has all that is known to be committed. `None` if its replication IDs do not reach back far enough to tell.
+    fn has_committed(&self, own: &Lineage, offer: &Offer) -> Option<bool> {
+        let Some(committed) = self.committed.filter(|_| own.position().is_some()) else { return Some(true) };
+        let History { id, second_id, second_offset } = *own.history();
+        let mut ids = [id].into_iter().chain((i128::from(committed) < i128::from(second_offset)).then_some(second_id));
+        if ids.clone().any(|id| offer.reaches(id, committed)) {
+            return Some(true);
+        }
+        (offer.offset < committed || ids.any(|id| id == offer.history.second_id)).then_some(false)
+    }
+
     /// The rule: what the full sync of this attempt could erase for good.
     fn at_risk(&self, attempt: u64, own: &Lineage, is_empty: bool, offer: &Offer) -> Option<AtRisk> {
         if breaks(Mutant::SyncKeepsNothing) {
             return None;
         }
-        if self.has_consent || self.vouched_attempt == Some(attempt) {
+        if self.has_consent || self.vouched_attempt == Some(attempt) && self.has_committed(own, offer) == Some(true) {
             return None;
         }
         if own.is_missing() {
@@ -103,13 +116,23 @@ impl Node {
     }
 
     /// The primary of the present attempt has every write that our commit quorum has acknowledged. The rest was promised to nobody.
-    pub fn vouch_for_source(&mut self) {
+    /// Old files under a voter can break that rule, so its offer must also reach the offset that is known to be `committed`.
+    pub fn vouch_for_source(&mut self, committed: Option<u64>) {
+        self.guard.committed = committed;
         self.guard.vouched_attempt = Some(self.attempt);
     }
 
     /// What must be kept before this offer replaces the data.
     pub(crate) fn data_to_keep(&mut self, offer: &Offer, is_empty: bool) -> Option<AtRisk> {
         let at_risk = self.guard.at_risk(self.attempt, &self.lineage, is_empty, offer)?;
+        let is_vouched = self.guard.vouched_attempt == Some(self.attempt);
+        if is_vouched && self.guard.has_committed(&self.lineage, offer) == Some(false) {
+            self.warn(
+                "ERROR: the commit quorum has lost acknowledged writes. This server knew them to be committed, and its new primary lacks \
+                 them. Most likely a voter was started from an old copy of its folder"
+                    .into(),
+            );
+        }
         if !self.settings.keeps_replaced {
             self.notice("The primary may lack some of the data that its full sync replaces. No copy is kept: see repl-keep-replaced".into());
             return None;
@@ -175,6 +198,7 @@ mod tests {
         let plain = Guard::default();
         let ordered = Guard { has_consent: true, ..plain };
         let vouched = |attempt| Guard { vouched_attempt: Some(attempt), ..plain };
+        let committed = |offset| Guard { committed: Some(offset), ..vouched(7) };
         let dropped = Guard { dropped_for: Some(offer(1, 700)), ..plain };
         let known = replica(|_| ());
         let missing = replica(Lineage::drop_data);
@@ -191,6 +215,10 @@ mod tests {
             ("former primary with a write", plain, &former_primary(b"w"), false, fork(600), memory),
             ("operator", ordered, &known, false, offer(2, 0), None),
             ("unacknowledged tail", vouched(7), &known, false, fork(499), None),
+            ("tail after the commit", committed(499), &known, false, fork(499), None),
+            ("committed tail", committed(500), &known, false, fork(499), memory),
+            ("committed before a restart", committed(500), &former_primary(b"w"), false, fork(500), None),
+            ("committed, two failovers ago", committed(400), &known, false, offer(3, 900), memory),
             ("another attempt was vouched for", vouched(6), &known, false, fork(499), memory),
             ("unfinished sync is repeated", dropped, &missing, true, offer(1, 700), None),
             ("unfinished sync had more", dropped, &missing, true, fork(600), Some(AtRisk::DataFile)),

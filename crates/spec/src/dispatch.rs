@@ -132,6 +132,13 @@ pub enum Shares {
     Entries,
 }
 
+impl Shares {
+    /// Whether the command changes users, and nothing else.
+    pub fn is_about_users(self) -> bool {
+        matches!(self, Self::FirstUser | Self::Users | Self::AllUsers)
+    }
+}
+
 /// Which arguments are channels that need a permission. Unsubscribing needs none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChannelArgs {

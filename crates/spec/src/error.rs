@@ -195,6 +195,8 @@ texts! {
     NO_CLUSTER = "ERR This instance has cluster support disabled";
     /// Too few good replicas for a write.
     NO_REPLICAS = "NOREPLICAS Not enough good replicas to write.";
+    /// The disks of too many voters fail.
+    NO_STORAGE = "NOREPLICAS No majority of the voters can store writes, as on full disks: the command did not run";
     /// WAITAOF waits for a local file, and there is none.
     AOF_DISABLED = "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.";
     /// Saving failed and writes are refused until it works again.

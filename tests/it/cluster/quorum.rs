@@ -96,7 +96,7 @@ fn a_lone_voter_takes_nothing_over_until_it_is_forced_and_has_replicas() {
     wait_until(PATIENCE, || nodes[2].log().contains("no majority of the voters answers"));
     assert!(run(&nodes[2], "SET k other").starts_with("MOVED"));
     assert!(run(&nodes[2], "REPLICAOF NO ONE").contains("not allowed in cluster mode"));
-    ok(&nodes[2], "REPLICAOF NO ONE FORCE ANYWAY");
+    wait_for(&nodes[2], "REPLICAOF NO ONE FORCE ANYWAY", "OK but");
     nodes.wait_for_primary(2);
     // One old node has only its place in the cluster left, and a new machine replaces the other.
     let voter_file = nodes[0].folder.file(&format!("quorum-{}.voter", nodes[0].port));
@@ -323,4 +323,27 @@ fn a_rolling_restart_of_quorums_under_load_loses_no_write() {
         nodes.settle();
     }
     load.finish(&nodes);
+}
+
+#[test]
+fn a_forced_shard_serves_with_its_spares_and_the_old_side_joins_it() {
+    let mut nodes = one_shard(&[]);
+    for _ in 0..2 {
+        let spare = nodes.add(&[]);
+        ok(&nodes[spare], &format!("CLUSTER MEET 127.0.0.1 {}", nodes[0].port));
+        wait_for(&nodes[spare], &format!("CLUSTER REPLICATE {}", nodes.ids[0]), "OK");
+        wait_for(&nodes[spare], "INFO replication", "quorum_state:following");
+    }
+    nodes.settle();
+    wait_for(&nodes[0], "SET k before", "OK");
+    [0, 1].into_iter().for_each(|at| nodes[at].signal("STOP"));
+    for spare in [3, 4] {
+        wait_for(&nodes[2], "REPLICAOF NO ONE FORCE PREVIEW", &format!(":{} has the data", nodes[spare].port));
+    }
+    wait_for(&nodes[2], "REPLICAOF NO ONE FORCE ANYWAY", "OK");
+    wait_for(&nodes[2], "SET k forced", "OK");
+    [0, 1].into_iter().for_each(|at| nodes[at].signal("CONT"));
+    [0, 1].into_iter().for_each(|at| nodes.wait_for_replica(at, 2));
+    nodes.settle();
+    wait_for(&nodes[2], "GET k", "forced");
 }

@@ -101,7 +101,7 @@ fn force_anyway_gives_up_the_data_of_a_silent_member() {
     group.wait(|| silent()[1..].iter().all(|line| line.ends_with("does not answer")));
     assert!(group.0[2].text(&["REPLICAOF", "NO", "ONE", "FORCE"]).contains("FORCE ANYWAY"));
     assert!(group.0[2].text(&["REPLICAOF", "NO", "ONE", "FORCE", "NOW"]).contains("wrong number of arguments"));
-    group.0[2].ok(&["REPLICAOF", "NO", "ONE", "FORCE", "ANYWAY"]);
+    assert!(group.0[2].text(&["REPLICAOF", "NO", "ONE", "FORCE", "ANYWAY"]).starts_with("OK but"));
     group.0.drain(..2);
     (0..2).for_each(|_| group.add(&[]));
     assert_eq!((group.settle(3), group.0[0].text(&["GET", "k"]).as_str()), (0, "v"));

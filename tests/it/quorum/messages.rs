@@ -33,13 +33,16 @@ fn a_malformed_foreign_or_unauthorized_message_changes_nothing_and_is_logged_onc
 }
 
 #[test]
-fn the_latest_epoch_that_a_message_can_name_leaves_room_for_elections() {
+fn the_latest_epoch_that_a_message_can_name_leaves_room_for_force() {
     let group = Voters::start(&[]);
     let (name, epoch) = (group.0[0].info("quorum_group"), 1i64 << 61);
     group.0[0].ok(&["SET", "k", "v"]);
     assert!(
         group.0[1].text(&["QUORUM", "ELECT", &name, &epoch.to_string(), "0123456789abcdef"]).starts_with("PROMISE")
     );
+    // To the members it looks like the epoch of a FORCE, which no election may undo.
+    group.wait(|| group.0[0].info("quorum_state") == "no-quorum" && group.0[0].info("quorum_can_stand") == "0");
+    group.wait(|| group.0[1].text(&["REPLICAOF", "NO", "ONE", "FORCE"]).starts_with("OK"));
     group.wait(|| group.0[1].number("quorum_epoch") > epoch);
     let primary = group.settle(3);
     assert_eq!(group.0[primary].client().text(&["GET", "k"]), "v");

@@ -4,6 +4,7 @@ mod addresses;
 mod disks;
 mod founding;
 mod identity;
+mod last_resorts;
 mod messages;
 mod replies;
 mod roles;

@@ -164,7 +164,7 @@ fn unable_to_write(writes: bool, own: Flags, request_flags: RequestFlags, now: &
         return Some(now.disk_error.clone());
     }
     if writes && now.conditions.any(Conditions::FEW_REPLICAS) {
-        return Some(error::NO_REPLICAS);
+        return Some(now.conditions.too_few_replicas());
     }
     (writes && now.conditions.any(Conditions::READ_ONLY)).then_some(error::READ_ONLY)
 }

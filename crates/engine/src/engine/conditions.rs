@@ -39,6 +39,10 @@ conditions! {
     SCRIPT = 11;
     /// We belong to a commit quorum and cannot commit: clients get no data, and nothing expires or is evicted.
     NO_QUORUM = 12;
+    /// With `FEW_REPLICAS`: no majority of our commit quorum can store writes, and nothing expires or is evicted.
+    NO_STORAGE = 15;
+    /// With `NO_QUORUM`: we have yet to found our commit quorum, and take changes of shared users.
+    FOUNDING = 16;
     /// We are a node of a cluster: requests for the slots of others are redirected.
     CLUSTER = 13;
     /// The writers of some slots wait for a slot migration.
@@ -60,8 +64,15 @@ impl Conditions {
             | Self::ASYNC_LOADING.0
             | Self::ASKING.0
             | Self::RECEIVING.0
+            | Self::NO_STORAGE.0
+            | Self::FOUNDING.0
             | Self::NO_QUORUM.0,
     );
+
+    /// The error for a write under [`Self::FEW_REPLICAS`].
+    pub(crate) fn too_few_replicas(self) -> crate::error::Error {
+        if self.any(Self::NO_STORAGE) { crate::error::NO_STORAGE } else { crate::error::NO_REPLICAS }
+    }
 
     /// Of the conditions in `among`, exactly those in `holding` hold from now on.
     pub(crate) fn replace(&mut self, among: Self, holding: Self) {

@@ -52,7 +52,7 @@ impl Engine {
     /// Whether the server may remove keys and hash fields unasked, by eviction or active expiry. Both are writes.
     pub fn may_remove_keys(&self) -> bool {
         !self.pause.holds_writes(self.clock.steady_ms)
-            && !self.conditions.any(crate::engine::conditions::Conditions::NO_QUORUM)
+            && !self.conditions.any(super::Conditions::NO_QUORUM | super::Conditions::NO_STORAGE)
     }
 
     /// Evicts until memory in use is below `maxmemory`; whether what needs memory may run.

@@ -434,6 +434,10 @@ impl Engine {
             // The tools give a new node the cluster's functions before it has the replicas to found its group.
             conditions.set(Conditions::NO_QUORUM, !command.flags.has(Flags::BEFORE_QUORUM));
         }
+        if conditions.any(Conditions::FOUNDING) && command.spec.shares.is_some_and(spec::Shares::is_about_users) {
+            // The voters may need these users to found the group at all.
+            conditions.set(Conditions::NO_QUORUM, false);
+        }
         let now = Context {
             conditions,
             client,

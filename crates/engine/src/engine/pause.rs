@@ -30,6 +30,7 @@ impl Engine {
     /// A transaction or script that began before the pause may keep writing.
     pub(crate) fn freeze_while_paused(&mut self) {
         let may_still_write = !self.store.frozen && self.store.propagation.is_in_transaction();
-        self.store.frozen = self.pause.holds_writes(self.clock.steady_ms) && !may_still_write;
+        let is_closed = self.pause.holds_writes(self.clock.steady_ms) || self.conditions.any(Conditions::NO_STORAGE);
+        self.store.frozen = is_closed && !may_still_write;
     }
 }

@@ -99,6 +99,7 @@ impl Engine {
             }
         }
         self.conditions.replace(Conditions::OF_STATUS, status.conditions);
+        self.freeze_while_paused();
         self.status = status;
     }
 

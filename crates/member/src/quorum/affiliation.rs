@@ -114,10 +114,11 @@ impl Affiliation {
     }
 
     /// Whether a server with this state has every acknowledged write of this member. Elections guarantee that for any later position.
-    /// `FORCE` does not, and an epoch shows only that it was used, not when.
+    /// `FORCE` does not, and an epoch shows only that it was used, not when. A source that has only heard of a `FORCE`
+    /// may take the forced group's data before its full sync begins.
     pub fn is_covered_by(&self, source: &PeerState) -> bool {
         let (Self::Member { floor, .. }, Some(position)) = (self, source.position) else { return false };
-        source.open_group() == self.group() && position >= *floor && !may_follow_force(position)
+        source.open_group() == self.group() && position >= *floor && !may_follow_force(source.promised)
     }
 
     /// Whether the server takes data from one with this state. `None` stands for another product.
@@ -156,10 +157,10 @@ fn reaches_floor(position: Position, floor: Position) -> bool {
     position >= floor
 }
 
-/// Whether `FORCE` may have founded the group again before this position.
-fn may_follow_force(position: Position) -> bool {
+/// Whether `FORCE` may have founded the group again before this epoch.
+fn may_follow_force(epoch: u64) -> bool {
     if breaks(Mutant::QuorumVouchesAfterForce) {
         return false;
     }
-    position.epoch >= FORCE_EPOCHS
+    epoch >= FORCE_EPOCHS
 }

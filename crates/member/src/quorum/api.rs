@@ -1,6 +1,7 @@
 //! Everything of a commit quorum that goes into a [`Member`](crate::Member) and comes out of it.
 
 use super::shard::ShardOrder;
+use super::storage::Holding;
 use super::timers::Timer;
 use super::voter_file::{Durability, VoterFile};
 use crate::api::HostPort;
@@ -60,6 +61,8 @@ pub struct Start {
     pub group: String,
     /// The voter file, if there is one. An unreadable one is empty.
     pub voter_file: Option<Vec<u8>>,
+    /// The commit note, or nothing.
+    pub commit_note: Vec<u8>,
     /// One word that tells this server's voter file from that of another server in the same folder.
     pub owner: String,
     /// The words that earlier releases may have written for that.
@@ -99,7 +102,7 @@ pub enum Event {
         /// The replica.
         replica: ReplicaId,
         /// What it has, as safely as its voter file claims.
-        offset: u64,
+        holding: Holding,
         /// The last epoch that it has promised.
         epoch: u64,
     },
@@ -162,6 +165,13 @@ pub enum Action {
     },
     /// Replace the voter file with this text, or remove it. Sync that before the next action, and report [`Event::Stored`].
     Store(Option<String>),
+    /// Overwrite the commit note, without a sync. A failure does no harm.
+    NoteCommit {
+        /// All notes have the same length.
+        text: String,
+        /// The process is about to end. Otherwise nothing may wait for the disk.
+        at_once: bool,
+    },
     /// Close all clients but peers, after the output that may leave. They took this server for the primary.
     CloseClients,
     /// From now on send this notice, or none, while the event loop is busy.
@@ -230,6 +240,8 @@ pub enum PeerError {
     Epoch,
     /// The server has not loaded its data yet.
     Loading,
+    /// Another running server has its sender's voter ID.
+    DuplicateId,
 }
 
 impl fmt::Display for PeerError {
@@ -239,6 +251,10 @@ impl fmt::Display for PeerError {
             Self::NoRight => f.write_str("NOPERM this user may not run 'replicaof', as a voter has to"),
             Self::OtherGroup => f.write_str("ERR this server is not a member of that group"),
             Self::Epoch => f.write_str("ERR this server does not accept that epoch"),
+            // Members of all releases try again soon after an error that begins with BUSY.
+            Self::DuplicateId => f.write_str(
+                "BUSYID another running server has this voter ID. If this server's folder is a copy, stop it and delete its voter file",
+            ),
             Self::Loading => f.write_str("LOADING Redis is loading the dataset in memory"),
         }
     }
@@ -367,10 +383,14 @@ pub struct Report {
     pub commit_offset: u64,
     /// The ids and addresses of the list.
     pub voters: Vec<(String, HostPort)>,
-    /// On the primary, the voters that acknowledge and answer its probes, itself included.
+    /// On the primary, the voters that store, acknowledge and answer its probes, itself included.
     pub voters_up: usize,
     /// On the primary, whether the other voters could elect one of themselves now.
     pub survives_primary_loss: bool,
+    /// On the primary, whether writes are refused because no majority can store them.
+    pub lacks_storage: bool,
+    /// On the primary, the last server that it has refused for having another's voter ID, while that one keeps trying.
+    pub duplicate: Option<HostPort>,
     /// The list has this server's id.
     pub is_voter: bool,
     /// The addresses of members that `FORCE` has left behind, which this server keeps calling.

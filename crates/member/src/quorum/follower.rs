@@ -2,6 +2,7 @@
 
 use super::config_entry::Id;
 use super::local::LocalVoter;
+use super::storage::Holding;
 use super::timers::Timer;
 use super::wire::{PeerRole, PeerState};
 use crate::api::{Action, HostPort};
@@ -24,8 +25,8 @@ struct Handshake {
 #[derive(Debug, Default)]
 pub struct Follower {
     handshake: Option<Handshake>,
-    /// The attempt and the offset of the acknowledgement.
-    acknowledged: Option<(u64, u64)>,
+    /// The attempt and the content of the acknowledgement.
+    acknowledged: Option<(u64, Holding)>,
     /// The latest epoch whose primary the server has followed, or has been told to leave.
     followed_epoch: u64,
     /// The epoch and the commit offset of the last probe.
@@ -152,23 +153,23 @@ impl Follower {
         if self.commit.0 == epoch { self.commit.1 } else { 0 }
     }
 
-    /// Acknowledges `offset` unasked if it is new. Without one, acknowledgements name no epoch.
+    /// Acknowledges `holding` unasked if it is new. Without one, acknowledgements name no epoch.
     #[inline]
-    pub fn acknowledge(&mut self, offset: Option<u64>, local: &LocalVoter, cx: &mut Context) {
+    pub fn acknowledge(&mut self, holding: Option<Holding>, local: &LocalVoter, cx: &mut Context) {
         let is_known = self.present(cx).is_some_and(|handshake| handshake.offer.0 == local.id());
-        let new = offset.filter(|_| is_known).map(|offset| (cx.node.attempt(), offset));
+        let new = holding.filter(|_| is_known).map(|holding| (cx.node.attempt(), holding));
         if std::mem::replace(&mut self.acknowledged, new) != new && new.is_some() {
             cx.push(Action::Replication(repl::Action::Acknowledge));
         }
     }
 
-    /// The offset and the epoch that an acknowledgement names now.
-    pub fn acknowledgement(&self, local: &LocalVoter, cx: &Context) -> Option<(u64, u64)> {
-        let (_, offset) = self.acknowledged.filter(|(attempt, _)| *attempt == cx.node.attempt())?;
+    /// What an acknowledgement says now, and its epoch.
+    pub fn acknowledgement(&self, local: &LocalVoter, cx: &Context) -> Option<(Holding, u64)> {
+        let (_, holding) = self.acknowledged.filter(|(attempt, _)| *attempt == cx.node.attempt())?;
         let data_epoch = local.affiliation.last_config().map(|config| config.epoch)?;
         if breaks(Mutant::QuorumAcksOldEpoch) {
-            return Some((offset, data_epoch));
+            return Some((holding, data_epoch));
         }
-        Some((offset, local.identity.promised()))
+        Some((holding, local.identity.promised()))
     }
 }

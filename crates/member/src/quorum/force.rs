@@ -117,15 +117,19 @@ pub(super) enum Health {
     Leaderless,
 }
 
+/// The state of a server that has answered the last survey, and whose process has not ended since.
+fn recent_state(now_ms: FreshTime, address: &HostPort, local: &LocalVoter) -> Option<PeerState> {
+    local.peers.live_state_since(now_ms + -(Timer::Survey.ms() + Timer::Poll.ms()), address)
+}
+
 /// A primary with a majority commits while `FORCE` is under way, and those writes would be lost.
 pub(super) fn health(now_ms: FreshTime, local: &LocalVoter) -> Health {
     if breaks(Mutant::QuorumForcesHealthyGroup) {
         return Health::Leaderless;
     }
-    let since_ms = now_ms + -(Timer::Survey.ms() + Timer::Poll.ms());
     let mut states: Vec<PeerState> = Vec::new();
     for Sighting { address, .. } in sightings(local) {
-        let state = local.peers.live_state_since(since_ms, &address);
+        let state = recent_state(now_ms, &address, local);
         states.extend(state.filter(|state| state.open_group() == local.affiliation.group()));
     }
     let epoch = states.iter().map(|state| state.promised).fold(local.identity.promised(), u64::max);
@@ -147,9 +151,9 @@ pub(super) fn health(now_ms: FreshTime, local: &LocalVoter) -> Health {
 }
 
 /// How many more servers a group of this size needs than answer now.
-pub(super) fn missing_servers(size: u8, local: &LocalVoter) -> usize {
+pub(super) fn missing_servers(now_ms: FreshTime, size: u8, local: &LocalVoter) -> usize {
     let may_vote = |sighting: &Sighting| match local.peers.contact(&sighting.address) {
-        Contact::Answers(state) => state.votes,
+        Contact::Answers(_) => recent_state(now_ms, &sighting.address, local).is_some_and(|state| state.votes),
         Contact::Loading => true,
         Contact::Silent => false,
     };

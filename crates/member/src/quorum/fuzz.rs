@@ -3,7 +3,7 @@
 use super::config_entry::ConfigEntry;
 use super::identity::is_forced_since;
 use super::voter_file::VoterFile;
-use super::{Action, Event, Force, Introduction, PeerAnswer, PeerRequest, State};
+use super::{Action, Event, Force, Holding, Introduction, PeerAnswer, PeerRequest, State};
 use crate::{Loaded, Member, Now, Settings, Start};
 use base::group_name::{self, GroupName};
 use repl::{ReplicaId, ReplicationId};
@@ -29,6 +29,8 @@ pub fn fuzz_record(data: &[u8]) {
 /// # Panics
 /// If not.
 pub fn fuzz_voter_file(data: &[u8]) {
+    // The commit note lies beside it.
+    _ = super::known_commit::parse_note(data);
     if let Some(file) = VoterFile::parse(data) {
         assert_eq!(VoterFile::parse(file.write().as_bytes()), Some(file));
     }
@@ -96,7 +98,7 @@ impl Server {
                 Action::Avoid { .. } => {}
                 Action::Close { link } => _ = self.links.remove(&link),
                 Action::Store(text) => self.store(text),
-                Action::CloseClients | Action::NotifyWhenBusy(_) => {}
+                Action::CloseClients | Action::NotifyWhenBusy(_) | Action::NoteCommit { .. } => {}
             }
         }
     }
@@ -186,7 +188,11 @@ pub fn fuzz_messages(data: &[u8]) {
             }
             b'a' => {
                 let epoch = base::num::parse_i64(line).map_or(0, i64::unsigned_abs);
-                server.handle(crate::Event::Quorum(Event::Acknowledged { replica: client, offset: 100, epoch }));
+                server.handle(crate::Event::Quorum(Event::Acknowledged {
+                    replica: client,
+                    holding: Holding { offset: 100, is_stored: true },
+                    epoch,
+                }));
             }
             b'g' => compare_names(line),
             b's' => _ = server.member.promote(server.now(), false),

@@ -12,10 +12,12 @@ use super::election::{Election, ElectionInputs};
 use super::follower::Follower;
 use super::force::{self, Force, Sighting};
 use super::identity::Found;
+use super::known_commit::KnownCommit;
 use super::leader::Origin;
 use super::peers::Exchange;
 use super::role::{Intent, Role, RoleState};
 use super::shortfall::Shortfall;
+use super::storage::Holding;
 use super::timers::Timer;
 use super::upstream::{self, Upstream};
 use super::voter_file::Durability;
@@ -60,6 +62,8 @@ pub(crate) struct Quorum {
     upstream: Upstream,
     notifier: Notifier,
     departure: Departure,
+    /// The commit note of the last run, until the data is loaded.
+    commit_note: Vec<u8>,
     /// The last round, and the end of the last stall.
     round_ms: FreshTime,
     awake_ms: FreshTime,
@@ -77,6 +81,7 @@ impl Quorum {
             upstream: Upstream::default(),
             notifier: Notifier::default(),
             departure: Departure::default(),
+            commit_note: Vec::new(),
             round_ms: FreshTime::default(),
             awake_ms: FreshTime::default(),
             boot_ms: BootTime::default(),
@@ -124,7 +129,7 @@ impl Quorum {
     /// `REPLICAOF NO ONE FORCE`.
     pub fn force(&mut self, now: Now, force: Force, cx: &mut Context) -> Result<Option<Shortfall>, CommandError> {
         self.role_state.campaign(now, Some(force), cx)?;
-        let servers = force::missing_servers(self.role_state.size.max(3), &self.role_state.local);
+        let servers = force::missing_servers(now.fresh(), self.role_state.size.max(3), &self.role_state.local);
         let waits = servers > 0 && force != Force::Alone && !self.role_state.leads();
         Ok(waits.then(|| Shortfall { servers, ..Shortfall::default() }))
     }
@@ -161,7 +166,7 @@ impl Quorum {
     }
 
     pub fn report(&self, now: Now, held_bytes: usize, cx: &Context) -> Report {
-        report::report(&self.role_state, now, held_bytes, cx)
+        report::report(&self.role_state, &self.voters, now, held_bytes, cx)
     }
 
     pub fn reset_stats(&mut self) {
@@ -171,7 +176,8 @@ impl Quorum {
     // The start and the stop.
 
     /// Returns whether the last run was in a group.
-    pub fn start(&mut self, now: Now, start: Start) -> bool {
+    pub fn start(&mut self, now: Now, mut start: Start) -> bool {
+        self.commit_note = std::mem::take(&mut start.commit_note);
         self.role_state.size = start.voters;
         self.role_state.local.silence.note_probe(now.fresh());
         self.role_state.intent = if start.voters > 0 { Intent::AwaitGroup } else { Intent::Serve };
@@ -196,7 +202,10 @@ impl Quorum {
             text.and_then(|text| upstream::read_config(text, "the data file", local, &mut self.complaints, cx));
         let mut data = None;
         if let (Some(config), Some(offset)) = (config, offset) {
-            data = Some((config.group, Position { epoch: config.epoch, offset }));
+            let (group, position) = (config.group, Position { epoch: config.epoch, offset });
+            data = Some((group, position));
+            self.role_state.local.known_commit =
+                KnownCommit::recall(&std::mem::take(&mut self.commit_note), group, position);
             self.restore_config(config, offset, cx);
         }
         if !cx.settings.quorum.is_exact && cx.node.is_replica() {
@@ -269,7 +278,9 @@ impl Quorum {
     /// The process is about to end. If it `is_clean`, its files hold all data.
     pub fn stop(&mut self, is_clean: bool, cx: &mut Context) {
         let was_running = std::mem::replace(&mut self.life, Life::Stopped) == Life::Running;
+        self.role_state.note_commit(cx);
         let local = &mut self.role_state.local;
+        local.store_commit_note(true, cx);
         if is_clean
             && was_running
             && local.affiliation.is_bound()
@@ -290,8 +301,8 @@ impl Quorum {
                     self.upstream.config_arrived(now, config, &mut self.role_state, cx);
                 }
             }
-            Event::Acknowledged { replica, offset, epoch } => {
-                if !self.hear_acknowledgement(now, replica, offset, epoch, cx) {
+            Event::Acknowledged { replica, holding, epoch } => {
+                if !self.hear_acknowledgement(now, replica, holding, epoch, cx) {
                     return;
                 }
             }
@@ -323,20 +334,21 @@ impl Quorum {
         &mut self,
         now: Now,
         replica: ReplicaId,
-        offset: u64,
+        holding: Holding,
         epoch: u64,
         cx: &mut Context,
     ) -> bool {
+        let Holding { offset, .. } = holding;
         if !matches!(&self.role_state.role, Role::Leader(leader) if !leader.predates_group(offset)) {
             return false;
         }
-        let Some(id) = self.voters.id_of(replica) else { return false };
+        let Some(id) = self.voters.note_acknowledgement(replica) else { return false };
         self.role_state.observe_epoch(now, epoch, "a replica", cx);
         let RoleState { role: Role::Leader(leader), local, .. } = &mut self.role_state else { return false };
         let config = local.affiliation.config().expect("a primary has its entry");
         if epoch == config.epoch && offset <= cx.node.offset() && cx.node.replicas().get(replica).is_some() {
             cx.node.contact_mut(replica, "").is_member = true;
-            leader.acknowledge(now.fresh(), id, offset, config.lists(id));
+            leader.acknowledge(now.fresh(), id, holding, config.lists(id));
         }
         true
     }
@@ -425,6 +437,12 @@ impl Quorum {
             if error == PeerError::NoRight && state.votes {
                 self.voters.note_missing_right(client);
             }
+        } else if self.role_state.leads()
+            && self.voters.is_duplicate(now, client, state.id, &self.role_state.local, &cx.node)
+        {
+            let error = PeerError::DuplicateId;
+            self.complaints.log(cx, from.seen_ip, error.to_string(), &[b"REPLCONF quorum", from.state]);
+            return Err(error);
         } else {
             if let Some(group) = state.open_group() {
                 requests::observe_replica_of(now, group, from.seen_ip, &mut self.role_state, cx);
@@ -535,10 +553,10 @@ impl Quorum {
             local.store_changes(now_ms, aof, cx);
         }
         let is_counted = has_position && (cx.node.is_linked() || matches!(self.role_state.role, Role::Leader(_)));
-        let offset = is_counted.then(|| local.identity.acknowledge(aof, &cx.settings.aof, &cx.node)).flatten();
+        let holding = is_counted.then(|| local.identity.acknowledge(aof, &cx.settings.aof, &cx.node)).flatten();
         match &mut self.role_state.role {
-            Role::Leader(leader) => leader.count(now_ms, offset, local, cx),
-            Role::Follower(follower, _) => follower.acknowledge(offset, local, cx),
+            Role::Leader(leader) => leader.count(now_ms, holding, local, cx),
+            Role::Follower(follower, _) => follower.acknowledge(holding, local, cx),
         }
     }
 
@@ -572,6 +590,7 @@ impl Quorum {
         let has_waited = held.since_ms.is_some_and(|at_ms| now_ms - at_ms >= Timer::Congestion.ms());
         *is_congested = held.bytes > HELD_BYTES_MAX && has_waited;
         *gives_up = now_ms - self.awake_ms >= Timer::Stall.ms() && leader.time_out(now_ms, held, local, cx);
+        *gives_up |= leader.review_storage(now_ms, local, cx);
 
         let is_handing_over = cx.node.failover_stage() == Stage::WaitForSync;
         let has_answered = leader.has_answered_for_handover(now_ms, is_handing_over, held);
@@ -627,6 +646,8 @@ impl Quorum {
         }
         let now_ms = now.fresh();
         let state = self.role_state.peer_state(now_ms, cx);
+        self.role_state.note_commit(cx);
+        self.role_state.local.store_commit_note(false, cx);
         let is_awake = now_ms - self.awake_ms >= Timer::Stall.ms() && now_ms - self.round_ms <= Timer::Stall.ms();
         let local = &mut self.role_state.local;
         // A damaged voter file is all that keeps the next start from serving outside its group, so it stays.

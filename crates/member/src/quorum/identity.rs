@@ -5,6 +5,7 @@
 
 use super::api::Start;
 use super::config_entry::{Id, Position};
+use super::storage::Holding;
 use super::timers::Timer;
 use super::voter_file::{self, Durability, VoterFile};
 use crate::api::HostPort;
@@ -68,6 +69,8 @@ pub struct Identity {
     acknowledged: u64,
     /// A full sync has replaced the data, and the append-only file may not have the new data yet.
     awaits_base: bool,
+    /// The append-only file has failed, and is not complete again.
+    has_failed: bool,
     disk: OnDisk,
 }
 
@@ -89,6 +92,7 @@ impl Identity {
             with_primary: 0,
             acknowledged: 0,
             awaits_base: false,
+            has_failed: false,
             disk,
         }
     }
@@ -247,21 +251,27 @@ impl Identity {
     fn possible_durability(&self, aof: &Aof, settings: &aof::Settings) -> Durability {
         match self.boot_id {
             Some(_) if !aof.is_healthy() || !settings.enabled => Durability::Nothing,
-            Some(_) if settings.fsync == Fsync::Always && !settings.no_fsync_on_rewrite => Durability::Synced,
+            Some(_) if syncs_always(settings) => Durability::Synced,
             Some(boot_id) => Durability::Boot(boot_id),
             None => Durability::Nothing,
         }
     }
 
     /// How much of the data the server may acknowledge now, which it takes as done.
-    pub fn acknowledge(&mut self, aof: &Aof, settings: &aof::Settings, node: &Node) -> Option<u64> {
+    pub fn acknowledge(&mut self, aof: &Aof, settings: &aof::Settings, node: &Node) -> Option<Holding> {
         self.awaits_base = self.is_writing_base(aof, settings, node);
+        self.has_failed = settings.enabled && !aof.is_healthy() && (self.has_failed || is_failing(aof));
         if self.withholds_acknowledgements() {
             return None;
         }
         let offset = self.durable_offset(aof, settings, node)?;
         self.acknowledged = self.acknowledged.max(offset);
-        Some(offset)
+        Some(Holding { offset, is_stored: !self.has_failed })
+    }
+
+    /// Rule 34: whether the server stores what it gets, as its options promise.
+    pub fn can_store(&self) -> bool {
+        !self.has_failed && !self.awaits_base
     }
 
     /// Rule 4: the data of a full sync does not count before the append-only file has it.
@@ -277,8 +287,9 @@ impl Identity {
         if breaks(Mutant::QuorumAcksBeforeAppend) {
             return self.claimed_offset(aof, node).and(Some(node.offset()));
         }
-        // Keeping within the possible durability lets the voter file catch up with it.
-        let possible = covered(self.possible_durability(aof, settings), aof, node).unwrap_or(node.offset());
+        // Keeping within what the options promise also lets the voter file catch up with them.
+        let promised = if syncs_always(settings) { aof.synced_offset_in(node) } else { aof.written_offset_in(node) };
+        let possible = promised.filter(|_| aof.is_healthy() && settings.enabled).unwrap_or(node.offset());
         Some(possible.min(self.claimed_offset(aof, node)?))
     }
 
@@ -297,23 +308,27 @@ impl Identity {
     }
 
     /// Whether the data of a full sync is on its way into the append-only file. An acknowledgement from memory would count as a copy that
-    /// survives a kill. A disk that fails is another matter: the voter gives up its claim, and the group continues.
+    /// survives a kill. A disk that fails is another matter: the voter gives up its claim, and acknowledges what it holds.
     fn is_writing_base(&self, aof: &Aof, settings: &aof::Settings, node: &Node) -> bool {
-        let is_failing = aof.failure().is_some() || aof.stats().failed_rewrites > 0;
         (self.awaits_base || node.lineage().is_missing())
             && settings.enabled
             && self.boot_id.is_some()
             && aof.synced_offset_in(node).is_none()
-            && !is_failing
+            && !is_failing(aof)
     }
 
-    /// Whether the claim stays during a full sync. The synced files of the old data remain until the new base replaces them, and they hold
+    /// Whether the claim stays during a full sync. The files of the old data remain until the new base replaces them, and they hold
     /// all that the server has acknowledged.
     pub fn keeps_durability(&self, aof: &Aof, settings: &aof::Settings, node: &Node) -> bool {
         if breaks(Mutant::QuorumAcksBeforeBase) {
             return false;
         }
-        self.disk.durability == Durability::Synced && self.is_writing_base(aof, settings, node)
+        let is_kept = match self.disk.durability {
+            Durability::Synced => true,
+            Durability::Boot(_) => !breaks(Mutant::QuorumLosesIdInFullSync),
+            Durability::Nothing | Durability::Stopped(_) => false,
+        };
+        is_kept && self.is_writing_base(aof, settings, node)
     }
 
     /// The claim that the file is to make while the server runs. It grows only when it covers all that was acknowledged.
@@ -391,6 +406,14 @@ impl Identity {
         self.disk.known = Some(file);
         false
     }
+}
+
+fn syncs_always(settings: &aof::Settings) -> bool {
+    settings.fsync == Fsync::Always && !settings.no_fsync_on_rewrite
+}
+
+fn is_failing(aof: &Aof) -> bool {
+    aof.failure().is_some() || aof.stats().failed_rewrites > 0
 }
 
 /// How much of the data a claim covers.

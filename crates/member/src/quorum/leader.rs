@@ -5,12 +5,15 @@ use super::busy::postponed;
 use super::config_entry::{ConfigEntry, Id};
 use super::local::LocalVoter;
 use super::probes::Probes;
+use super::storage::{Holding, Storage};
 use super::timers::Timer;
 use crate::clocks::{BootTime, FreshTime};
 use crate::commit::{CommitPoint, Held};
 use crate::context::Context;
 use repl::mutants::{Mutant, breaks};
 use std::collections::BTreeMap;
+
+const REPLY_IS_LATE: &str = "a reply has waited for its commit";
 
 /// How a server has become the primary.
 #[derive(Clone, Copy, Debug)]
@@ -63,6 +66,9 @@ pub struct Leader {
     first_end: u64,
     /// Nothing, until the first record is committed.
     commit: Option<u64>,
+    /// Replies may leave up to here: a majority has stored all changes of this epoch before it (rule 34).
+    stored_commit: u64,
+    pub storage: Storage,
     /// What a majority has. That is more than is committed while a founding waits for all voters.
     majority_has: u64,
     acknowledged: BTreeMap<Id, Acknowledged>,
@@ -78,7 +84,7 @@ pub struct Leader {
     /// It has made no progress for `quorum-timeout`, and has not committed yet.
     is_overdue: bool,
     /// What [`Leader::count`] has last seen, unless an acknowledgement has come since.
-    counted: Option<(u64, Option<u64>)>,
+    counted: Option<(u64, Option<Holding>)>,
     /// The numbers of the last slot ownership that was appended, and of the last one that is committed.
     appended_ownership: u64,
     committed_ownership: u64,
@@ -102,6 +108,8 @@ impl Leader {
             config_probe: 0,
             first_end: 0,
             commit: None,
+            stored_commit: 0,
+            storage: Storage::default(),
             majority_has: 0,
             acknowledged: BTreeMap::new(),
             own_offset: None,
@@ -119,6 +127,7 @@ impl Leader {
         local.identity.observe_primary(config.epoch);
         leader.append(now_ms, config, local, cx);
         leader.first_end = leader.config_end;
+        cx.changes_end = 0;
         leader
     }
 
@@ -142,6 +151,7 @@ impl Leader {
         if let Some(commit) = self.commit {
             assert!(self.first_end <= commit, "nothing commits before the first entry of the epoch");
             assert!(commit <= end, "only what was written commits");
+            assert!(self.stored_commit <= commit, "only what a majority holds is answered");
         }
         assert!(self.probes.confirmed() < self.probes.next_number(), "only a probe that has left is confirmed");
     }
@@ -202,7 +212,8 @@ impl Leader {
     /// The replies that may leave.
     #[inline]
     pub fn commit_point(&self) -> CommitPoint {
-        self.commit.map_or(CommitPoint::NOTHING, |offset| CommitPoint { offset, probe: self.confirmed_probe() })
+        let stored = CommitPoint { offset: self.stored_commit, probe: self.confirmed_probe() };
+        if self.commit.is_some() { stored } else { CommitPoint::NOTHING }
     }
 
     /// Rule 16.
@@ -242,8 +253,10 @@ impl Leader {
     }
 
     /// A server has acknowledged an offset in this epoch.
-    pub fn acknowledge(&mut self, now_ms: FreshTime, id: Id, offset: u64, is_listed: bool) {
+    pub fn acknowledge(&mut self, now_ms: FreshTime, id: Id, holding: Holding, is_listed: bool) {
+        let Holding { offset, .. } = holding;
         let last = self.acknowledged.entry(id).or_insert(Acknowledged { offset: 0, at_ms: now_ms });
+        self.storage.acknowledge(now_ms, id, last.offset, holding);
         let is_closer = is_listed && self.behind.is_some_and(|behind| last.offset < offset.min(behind.target));
         *last = Acknowledged { offset: offset.max(last.offset), at_ms: now_ms };
         self.counted = None;
@@ -307,6 +320,7 @@ impl Leader {
     /// Forgets the servers that no longer matter.
     pub fn retain(&mut self, matters: impl Fn(Id) -> bool) {
         self.acknowledged.retain(|id, _| matters(*id));
+        self.storage.retain(matters);
     }
 
     /// Until when a lease of an earlier primary holds the first commit back.
@@ -318,25 +332,36 @@ impl Leader {
         self.commit.is_none().then_some(not_before_ms)
     }
 
-    /// Commits what a majority has. This server has the data up to `own_offset`.
+    /// Commits what a majority has. `own` is this server's acknowledgement.
     #[inline]
-    pub fn count(&mut self, now_ms: FreshTime, own_offset: Option<u64>, local: &LocalVoter, cx: &mut Context) {
+    pub fn count(&mut self, now_ms: FreshTime, own: Option<Holding>, local: &LocalVoter, cx: &mut Context) {
         let end = cx.node.offset();
-        let is_unchanged = self.counted == Some((end, own_offset)) && self.stall.is_none();
+        let is_unchanged = self.counted == Some((end, own)) && self.stall.is_none();
         let awaits_lease = self.not_before_ms().is_some_and(|at_ms| now_ms < at_ms);
         if is_unchanged || awaits_lease {
             return;
         }
-        self.counted = Some((end, own_offset));
+        self.counted = Some((end, own));
+        if let Some(own) = own {
+            self.storage.acknowledge(now_ms, local.id(), self.own_offset.unwrap_or(0), own);
+        }
+        let own_offset = own.map(|own| own.offset);
         self.own_offset = own_offset;
         let config = local.affiliation.config().expect("a primary has its entry");
         let needed = self.needed_voters(config);
         let offset_of = |id| if id == local.id() { own_offset } else { self.acknowledged(id).map(|last| last.offset) };
         let reached_by = |count| config.reached_by(count, |id| offset_of(id).unwrap_or(0));
         let reached = reached_by(needed);
-        self.majority_has = if needed > config.majority() { reached_by(config.majority()) } else { reached };
+        let majority_has = if needed > config.majority() { reached_by(config.majority()) } else { reached };
         assert!(reached <= end, "only what was written commits");
+        let stored = if self.storage.is_complete() {
+            reached
+        } else {
+            config.reached_by(config.majority(), |id| self.storage.stored(id, offset_of(id).unwrap_or(0)))
+        };
+        self.majority_has = majority_has;
         self.commit_up_to(reached, config.epoch, cx);
+        self.release_stored(stored, cx);
         self.watch_progress(now_ms, end, cx);
     }
 
@@ -365,7 +390,39 @@ impl Leader {
             cx.notice(format!("Commit quorum: leading epoch {epoch}, since its first record is committed"));
         }
         self.commit = self.commit.max(Some(reached));
-        self.committed_ownership = self.appended_ownership;
+    }
+
+    /// Rule 34: a majority has stored the stream up to `stored`. Records, heartbeats and inherited data only have to be held, so reads
+    /// continue on full disks. A slot ownership stands for all writes before it, so it waits for them.
+    #[inline]
+    fn release_stored(&mut self, stored: u64, cx: &Context) {
+        let Some(commit) = self.commit else { return };
+        let stored = stored.max(self.first_end);
+        let due = if stored >= cx.changes_end { commit } else { stored.min(commit) };
+        self.stored_commit = self.stored_commit.max(due);
+        if self.stored_commit >= self.config_end {
+            self.committed_ownership = self.appended_ownership;
+        }
+    }
+
+    /// Rule 34: begins or ceases to refuse writes. Returns whether the held replies are to be given up, as they may never be stored.
+    #[inline]
+    pub fn review_storage(&mut self, now_ms: FreshTime, local: &LocalVoter, cx: &mut Context) -> bool {
+        if self.storage.is_complete() && !self.storage.lacks_majority() || self.commit.is_none() {
+            return false;
+        }
+        let config = local.affiliation.config().expect("a primary has its entry");
+        let mut storage = std::mem::take(&mut self.storage);
+        let can_store = storage.review(config, |id| id == local.id() || self.is_up(now_ms, id));
+        self.storage = storage;
+        match can_store {
+            Some(true) => cx.notice("Commit quorum: writes are taken again, since a majority of the voters can store them"),
+            Some(false) => cx.warn(
+                "Commit quorum: writes are refused, since no majority of the voters can store them. See aof_last_write_status on each voter",
+            ),
+            None => {}
+        }
+        can_store == Some(false) && self.stored_commit < cx.changes_end
     }
 
     /// Rules 17 and 18: times how long the commit lags behind `end`, and ends a stall that it has overcome.
@@ -375,7 +432,7 @@ impl Leader {
         if self.behind.is_none_or(|behind| commit >= behind.target) {
             self.behind = (commit < end).then_some(Behind { target: end, began_ms: now_ms, moved_ms: now_ms });
         }
-        let commit_point = self.commit_point();
+        let commit_point = CommitPoint { offset: commit, ..self.commit_point() };
         if self.stall.take_if(|needed| commit_point.covers(*needed)).is_some() {
             cx.notice("Commit quorum: leading again, since a majority has caught up");
         }
@@ -424,10 +481,12 @@ impl Leader {
         let timeout_ms = cx.settings.quorum.timeout_ms;
         self.is_overdue =
             self.commit.is_none() && self.stuck().is_some_and(|(since_ms, _)| now_ms - since_ms >= timeout_ms);
-        let reply = held.since_ms.map(|held_ms| (self.reply_stuck_since(held_ms), "a reply has waited for its commit"));
+        let reply = held.since_ms.map(|held_ms| (self.reply_stuck_since(held_ms), REPLY_IS_LATE));
         let late = self.stuck().filter(|_| self.serves()).into_iter().chain(reply);
         let Some((_, why)) = late.filter(|&(since_ms, _)| now_ms - since_ms >= timeout_ms).min() else { return false };
-        if self.serves() {
+        // A reply that waits only for the disks is no reason to stop the reads of other keys.
+        let waits_for_disks = self.commit > Some(self.stored_commit) && why == REPLY_IS_LATE;
+        if self.serves() && !waits_for_disks {
             local.counts.timeouts += 1;
             self.stall = Some(CommitPoint { offset: cx.node.offset(), probe: self.probes.next_number() });
             cx.warn(format!(

@@ -7,6 +7,7 @@ use super::busy::Silence;
 use super::config_entry::{Id, Position, Voter, is_address};
 use super::directory::{Directory, Survey};
 use super::identity::{Identity, is_forced_since};
+use super::known_commit::KnownCommit;
 use super::peers::Peers;
 use super::timers::Timer;
 use super::voter_file::{Durability, VoterFile};
@@ -26,6 +27,7 @@ pub struct LocalVoter {
     pub peers: Peers,
     pub directory: Directory,
     pub abandoned: Abandoned,
+    pub known_commit: KnownCommit,
     pub counts: Counts,
     /// The announced address. Its host may be empty.
     pub announced: HostPort,
@@ -45,6 +47,7 @@ impl LocalVoter {
             peers: Peers::default(),
             directory: Directory::default(),
             abandoned: Abandoned::default(),
+            known_commit: KnownCommit::default(),
             counts: Counts::default(),
             announced: (String::new(), 0),
             silence: Silence::default(),
@@ -208,6 +211,14 @@ impl LocalVoter {
         let file = self.file(durability);
         if self.identity.must_store(now_ms, &file) {
             self.store(cx, file);
+        }
+    }
+
+    /// Brings the commit note up to date, if a restart would find any data.
+    pub fn store_commit_note(&mut self, at_once: bool, cx: &mut Context) {
+        let group = self.affiliation.group().filter(|_| cx.settings.aof.enabled || cx.settings.has_save_points);
+        if let Some(text) = group.and_then(|group| self.known_commit.take_note(group)) {
+            cx.push(api::Action::Quorum(Action::NoteCommit { text, at_once }));
         }
     }
 

@@ -15,6 +15,8 @@
 //! | `role.rs` | the changes between these roles |
 //! | `directory.rs` | where the other members are now, and which of them reach each other |
 //! | `force.rs`, `abandoned.rs` | what `FORCE` knows of the other members; those that it has left behind |
+//! | `storage.rs` | the voters whose disks fail |
+//! | `known_commit.rs` | how much of its data a member knows to be committed |
 //! | `shortfall.rs` | what a founding still lacks |
 //! | `departure.rs` | a voter that lets a spare replace it before it stops |
 //! | `shard.rs` | what a cluster asks of the group of one of its shards |
@@ -37,6 +39,7 @@ mod force;
 pub mod fuzz;
 mod group;
 mod identity;
+mod known_commit;
 mod leader;
 mod local;
 mod peers;
@@ -47,6 +50,7 @@ mod requests;
 mod role;
 pub(crate) mod shard;
 mod shortfall;
+mod storage;
 mod timers;
 mod upstream;
 mod voter_file;
@@ -61,4 +65,5 @@ pub use force::{Finding, Force, Sighting};
 pub(crate) use group::{Process, Quorum};
 pub use shard::{ShardOrder, ShardRole};
 pub use shortfall::Shortfall;
+pub use storage::Holding;
 pub use voter_file::StoredVoter;

@@ -8,6 +8,7 @@ use super::follower::Follower;
 use super::leader::Leader;
 use super::local::LocalVoter;
 use super::role::{Intent, Role, RoleState};
+use super::voters::Voters;
 use crate::api::Now;
 use crate::context::Context;
 
@@ -19,21 +20,29 @@ struct Progress {
     is_settled: bool,
 }
 
-pub fn report(role_state: &RoleState, now: Now, held_bytes: usize, cx: &Context) -> Report {
+pub fn report(role_state: &RoleState, replicas: &Voters, now: Now, held_bytes: usize, cx: &Context) -> Report {
     let local = &role_state.local;
     let config = local.affiliation.config();
     let voters = config.map_or(&[][..], |config| &config.voters);
     let (progress, voters_up) = match &role_state.role {
         Role::Leader(leader) => {
             let is_up = |voter: &&Voter| {
-                voter.id == local.id() || leader.is_up(now.fresh(), voter.id) && !local.peers.has_lost(voter)
+                if voter.id == local.id() {
+                    return local.identity.can_store();
+                }
+                let stores = replicas.acknowledges(voter.id) && leader.storage.failing_since(voter.id).is_none();
+                stores && leader.is_up(now.fresh(), voter.id) && !local.peers.has_lost(voter)
             };
             let voters_up = voters.iter().filter(is_up).count();
             (of_leader(leader, voters_up >= role_state.size.into(), local, cx), voters_up)
         }
         Role::Follower(follower, election) => (of_follower(role_state, follower, election, cx), 0),
     };
-    let survives = |config| local.directory.survives_loss_of(local.id(), config, &local.peers);
+    let survives = |config: &ConfigEntry| {
+        let Role::Leader(leader) = &role_state.role else { return false };
+        config.has_majority(|id| id != local.id() && leader.storage.failing_since(id).is_none())
+            && local.directory.survives_loss_of(local.id(), config, &local.peers)
+    };
     Report {
         state: progress.state,
         group: local.affiliation.group().map_or("-".into(), |group| group.to_string()),
@@ -43,11 +52,13 @@ pub fn report(role_state: &RoleState, now: Now, held_bytes: usize, cx: &Context)
         commit_offset: progress.commit_offset,
         voters: voters.iter().map(|voter| (voter.id.to_string(), voter.address.clone())).collect(),
         voters_up,
-        survives_primary_loss: role_state.leads() && config.is_some_and(survives),
+        survives_primary_loss: config.is_some_and(survives),
+        lacks_storage: role_state.lacks_storage(),
+        duplicate: replicas.duplicate(now.fresh()),
         is_voter: local.is_listed(),
         abandoned: local.abandoned.addresses().to_vec(),
         can_stand: local.has_data(cx) && !local.is_abandoned(),
-        is_settled: progress.is_settled,
+        is_settled: progress.is_settled && (config.is_none() || local.identity.can_store()),
         held_bytes,
         counts: local.counts,
     }

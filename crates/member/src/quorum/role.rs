@@ -15,6 +15,7 @@ use super::force::{self, Force, Health};
 use super::identity::is_forced_since;
 use super::leader::{Leader, Origin};
 use super::local::LocalVoter;
+use super::storage::Holding;
 use super::timers::Timer;
 use super::wire::{PeerRole, PeerState, Reply, Request, SEEN_HOST};
 use crate::api::{self, HostPort, Now};
@@ -120,6 +121,22 @@ impl RoleState {
         }
     }
 
+    /// Rule 34: whether the server is a primary that refuses writes, because no majority can store them.
+    #[inline]
+    pub fn lacks_storage(&self) -> bool {
+        matches!(&self.role, Role::Leader(leader) if leader.storage.lacks_majority())
+    }
+
+    /// Rule 35: takes note of what is committed now.
+    pub fn note_commit(&mut self, cx: &Context) {
+        let Some(data) = self.local.position(cx).filter(|_| self.is_bound()) else { return };
+        let commit = match &self.role {
+            Role::Leader(leader) => leader.commit().unwrap_or(0),
+            Role::Follower(follower, _) => follower.commit_in(data.epoch),
+        };
+        self.local.known_commit.raise(data, commit);
+    }
+
     /// See [`Leader::is_warming_up`].
     #[inline]
     pub fn is_warming_up(&self) -> bool {
@@ -136,7 +153,7 @@ impl RoleState {
         self.local.affiliation.last_config().map(ConfigEntry::to_string)
     }
 
-    pub fn acknowledgement(&self, cx: &Context) -> Option<(u64, u64)> {
+    pub fn acknowledgement(&self, cx: &Context) -> Option<(Holding, u64)> {
         if let Role::Follower(follower, _) = &self.role { follower.acknowledgement(&self.local, cx) } else { None }
     }
 
@@ -262,6 +279,7 @@ impl RoleState {
     pub fn step_down(&mut self, now: Now, why: &str, successor: Option<HostPort>, cx: &mut Context) {
         let Some(config) = self.local.affiliation.config().filter(|_| self.leads()).cloned() else { return };
         cx.warn(format!("Commit quorum: no longer leading epoch {}, since {why}", config.epoch));
+        self.note_commit(cx);
         self.stepped_down_ms = now.fresh();
         let mut election = Election::default();
         election.cancel(self.stepped_down_ms + Timer::PrimaryAlive.ms().max(cx.settings.quorum.failover_after_ms));
@@ -329,6 +347,7 @@ impl RoleState {
         self.local.peers.close_all(cx);
         self.local.directory = Default::default();
         self.local.abandoned = Default::default();
+        self.local.known_commit = Default::default();
         self.founding = Founding::ByOption;
         cx.node.set_elective(false);
     }

@@ -76,6 +76,8 @@ pub enum Timer {
     Farewell,
     /// A voter counts as leaving after its last `LEAVE`. Its stop may have been aborted.
     Leaving,
+    /// A server with another's voter ID is reported for this long after its last attempt.
+    Duplicate,
 }
 
 impl Timer {
@@ -115,6 +117,7 @@ impl Timer {
             Self::CaughtUp => 500,
             Self::Farewell => 10_000,
             Self::Leaving => 2500,
+            Self::Duplicate => 10_000,
         }
     }
 

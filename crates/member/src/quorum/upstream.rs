@@ -54,6 +54,7 @@ impl Upstream {
             role_state.leave("the data of the full sync does not continue its own", cx);
         }
         role_state.local.identity.data_replaced();
+        role_state.local.known_commit = Default::default();
         role_state.has_keys = true;
         self.may_differ = false;
         if let Some(config) = config {
@@ -157,10 +158,12 @@ fn judge_as_member(now: Now, source: Option<PeerState>, role_state: &mut RoleSta
             role_state.local.identity.observe_primary(position.epoch);
         }
     }
+    role_state.note_commit(cx);
+    let committed = role_state.local.known_commit.offset().filter(|_| !breaks(Mutant::QuorumDiscardsCommittedWrites));
     let affiliation = &mut role_state.local.affiliation;
     affiliation.raise_floor(&cx.node);
     if source.is_some_and(|source| affiliation.is_covered_by(&source)) {
-        cx.node.vouch_for_source();
+        cx.node.vouch_for_source(committed);
     }
     affiliation.judge(source.as_ref())
 }

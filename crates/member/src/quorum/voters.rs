@@ -20,6 +20,7 @@ enum Removal {
     Replaced,
     Silent,
     Resigned,
+    CannotStore,
     SurplusAndDown,
     Leaving,
     Surplus,
@@ -27,8 +28,15 @@ enum Removal {
 
 impl Removal {
     /// The most urgent first.
-    const ALL: [Self; 6] =
-        [Self::Replaced, Self::Silent, Self::Resigned, Self::SurplusAndDown, Self::Leaving, Self::Surplus];
+    const ALL: [Self; 7] = [
+        Self::Replaced,
+        Self::Silent,
+        Self::Resigned,
+        Self::SurplusAndDown,
+        Self::CannotStore,
+        Self::Leaving,
+        Self::Surplus,
+    ];
 
     fn words(self) -> &'static str {
         match self {
@@ -36,6 +44,7 @@ impl Removal {
             Self::Silent => "it has been silent for repl-timeout",
             Self::Resigned => "it no longer offers to vote",
             Self::SurplusAndDown => "the list is too long, and it is down",
+            Self::CannotStore => "it cannot store writes",
             Self::Leaving => "it is about to stop",
             Self::Surplus => "the list is too long",
         }
@@ -47,6 +56,8 @@ struct Introduced {
     state: PeerState,
     /// The address at which it has reached this server.
     own_ip: String,
+    /// It has acknowledged as a member on this connection. After a full sync that waits for its append-only file.
+    has_acknowledged: bool,
 }
 
 /// The clients that have introduced themselves in a handshake, and have the right to vote.
@@ -57,6 +68,8 @@ pub struct Voters {
     without_right: BTreeSet<ReplicaId>,
     /// When each server that is about to stop has last said so.
     leaving: BTreeMap<Id, FreshTime>,
+    /// The last server that was refused for having another's ID, and when.
+    duplicate: Option<(HostPort, FreshTime)>,
     /// The commit offset at the last tick. Under load a spare never has the present one.
     mark: u64,
 }
@@ -66,7 +79,7 @@ impl Voters {
         self.without_right.remove(&client);
         // A server that has restarted is no longer stopping. One that still is says so again.
         self.leaving.remove(&state.id);
-        self.introduced.insert(client, Introduced { state, own_ip: own_ip.to_owned() });
+        self.introduced.insert(client, Introduced { state, own_ip: own_ip.to_owned(), has_acknowledged: false });
     }
 
     pub fn forget(&mut self, client: ReplicaId) {
@@ -115,6 +128,41 @@ impl Voters {
             return true;
         }
         config.voters.iter().any(|voter| voter.id == id && review.makes_room() && review.without(voter).is_some())
+    }
+
+    /// Rule 36: whether a client that introduces itself has the ID of this server, or of a replica that still answers at another address.
+    pub fn is_duplicate(&mut self, now: Now, client: ReplicaId, id: Id, local: &LocalVoter, node: &Node) -> bool {
+        let Some(contact) = node.replicas().contact(client) else { return false };
+        let address = (contact.ip().to_owned(), contact.port);
+        let is_twin = |(state, progress, voter): (&PeerState, &Progress, Voter)| {
+            state.id == id && voter.address != address && now.ms - progress.acknowledged_ms() < Timer::VoterUp.ms()
+        };
+        let is_duplicate = id == local.id() || self.replicas(node).any(is_twin);
+        if is_duplicate && is_address(&address) {
+            self.duplicate = Some((address, now.fresh()));
+        } else {
+            // It was one server that has moved, and its old connection is gone now.
+            self.duplicate.take_if(|(refused, _)| *refused == address);
+        }
+        is_duplicate
+    }
+
+    pub fn duplicate(&self, now_ms: FreshTime) -> Option<HostPort> {
+        let recent = self.duplicate.as_ref().filter(|(_, at_ms)| now_ms - *at_ms < Timer::Duplicate.ms());
+        recent.map(|(address, _)| address.clone())
+    }
+
+    /// A client acknowledges as a member. Returns its ID.
+    #[inline]
+    pub fn note_acknowledgement(&mut self, client: ReplicaId) -> Option<Id> {
+        let replica = self.introduced.get_mut(&client)?;
+        replica.has_acknowledged = true;
+        Some(replica.state.id)
+    }
+
+    /// Whether a server has acknowledged on its newest connection.
+    pub fn acknowledges(&self, id: Id) -> bool {
+        self.replica_of(id).is_some_and(|client| self.introduced[&client].has_acknowledged)
     }
 
     pub fn id_of(&self, client: ReplicaId) -> Option<Id> {
@@ -222,8 +270,11 @@ impl Voters {
         cx: &'a Context,
     ) -> Review<'a> {
         let config = local.affiliation.config().expect("a primary has its entry");
-        let has_mark = |id, _: &Progress| leader.acknowledged(id).is_some_and(|last| last.offset >= mark);
-        let own_offer = self.own_entry(local).filter(|_| cx.settings.quorum.votes || local.is_listed());
+        let can_store = |id| leader.storage.failing_since(id).is_none();
+        let has_mark =
+            |id, _: &Progress| can_store(id) && leader.acknowledged(id).is_some_and(|last| last.offset >= mark);
+        let own_offer =
+            self.own_entry(local).filter(|_| cx.settings.quorum.votes && can_store(local.id()) || local.is_listed());
         let offers = own_offer.into_iter().chain(self.offers(local, &cx.node, has_mark)).collect();
         Review { now_ms, config, offers, voters: self, leader, local, cx }
     }
@@ -316,7 +367,12 @@ impl Review<'_> {
         let (has_spare, makes_room) = (self.spare().is_some(), self.makes_room());
         match removal {
             Removal::Leaving => makes_room && self.is_leaving(voter.id) && self.knows_who_runs(),
-            Removal::Replaced | Removal::Silent | Removal::Resigned | Removal::SurplusAndDown | Removal::Surplus
+            Removal::Replaced
+            | Removal::Silent
+            | Removal::Resigned
+            | Removal::CannotStore
+            | Removal::SurplusAndDown
+            | Removal::Surplus
                 if voter.id == self.local.id() =>
             {
                 false
@@ -324,6 +380,10 @@ impl Review<'_> {
             Removal::Replaced => (self.is_too_long() || has_spare) && self.is_replaced(voter),
             Removal::Silent => makes_room && self.is_silent(voter),
             Removal::Resigned => makes_room && self.has_resigned(voter),
+            Removal::CannotStore => {
+                let failing_ms = self.leader.storage.failing_since(voter.id);
+                makes_room && failing_ms.is_some_and(|at_ms| self.now_ms - at_ms >= Timer::VoterUp.ms())
+            }
             Removal::SurplusAndDown => self.is_too_long() && !self.is_up(voter.id),
             Removal::Surplus => self.is_too_long() && self.knows_who_runs(),
         }

@@ -279,16 +279,21 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             () if is(option, "ack") => {
                 let offset = number()?;
                 acknowledged(services, e, offset);
+                let mut is_stored = true;
                 for at in (i + 2..a.len()).step_by(2) {
                     let number = base::num::parse_i64(&a[at + 1]);
                     if is(&a[at], "priority") {
                         // Only Rekindle replicas send this option, and only if the priority is not the default.
                         contact(services, e).priority =
                             Some(number.and_then(|number| u32::try_from(number).ok()).ok_or(error::NOT_INTEGER)?);
+                    } else if is(&a[at], "unstored") {
+                        // A voter sends this before EPOCH.
+                        is_stored = false;
                     } else if is(&a[at], "epoch")
                         && let (Ok(offset), Some(Ok(epoch))) = (u64::try_from(offset), number.map(u64::try_from))
                     {
-                        let event = member::quorum::Event::Acknowledged { replica: current(e), offset, epoch };
+                        let holding = member::quorum::Holding { offset, is_stored };
+                        let event = member::quorum::Event::Acknowledged { replica: current(e), holding, epoch };
                         services.membership.handle(e, Event::Quorum(event));
                     } else if is(&a[at], "fack")
                         && let Some(offset) = number.and_then(|number| u64::try_from(number).ok())

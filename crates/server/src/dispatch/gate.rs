@@ -47,6 +47,19 @@ fn access(command: Command, hash: u64) -> Access {
     }
 }
 
+/// The same while writes are refused. A refusal must not wait for the disks, nor make the reads of its key wait.
+#[cold]
+fn access_without_writes(command: Command, hash: u64) -> Access {
+    let access = access(command, hash);
+    if command.is_some_and(|command| command.flags.has(Flags::WRITE)) {
+        Access::Nothing
+    } else if matches!(access, Access::Write(_)) {
+        Access::Read(None)
+    } else {
+        access
+    }
+}
+
 /// The hashes of the keys that the primary's stream may have changed in a batch. `None` stands for any key, or a user.
 pub fn changes_by_stream<'a>(
     batch: &'a Batch<Command>,
@@ -79,7 +92,13 @@ fn replies(batch: &Batch<Command>, part: &Part) -> usize {
 /// Holds the new replies that depend on uncommitted changes. `batch` is the one that has run since the last call, if any.
 ///
 /// The connections in `unprompted` have output that answers no request of the batch: a served `BLMOVE`, a slow script, a message.
-pub fn hold_replies(cx: &mut Context, batch: Option<&Batch<Command>>, unprompted: &[ConnId], had_script: bool) {
+pub fn hold_replies(
+    cx: &mut Context,
+    batch: Option<&Batch<Command>>,
+    unprompted: &[ConnId],
+    had_script: bool,
+    was_unwritable: bool,
+) {
     let Context { engine, membership, connections, .. } = cx;
     let told_offset = membership.take_told_offset();
     let Some(mut gate) = membership.commit(engine) else { return engine.store_mut().removals.clear() };
@@ -104,8 +123,10 @@ pub fn hold_replies(cx: &mut Context, batch: Option<&Batch<Command>>, unprompted
             }
             None => false,
         };
-        let tickets =
-            part.requests.clone().map(|at| gate.request(access(batch.requests[at].command, batch.hashes[at])));
+        let tickets = part.requests.clone().map(|at| {
+            let (command, hash) = (batch.requests[at].command, batch.hashes[at]);
+            gate.request(if was_unwritable { access_without_writes(command, hash) } else { access(command, hash) })
+        });
         let mut barrier = tickets.max().unwrap_or_default();
         // Any request can evict, and its own client is told of that among its replies.
         if has_removals && is_told_of_removals(engine, connections, part.conn) {

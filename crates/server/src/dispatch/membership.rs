@@ -209,7 +209,12 @@ impl Membership {
             (Conditions::NO_QUORUM, status.has(Reason::NoQuorum)),
             (Conditions::STALE, status.has(Reason::StaleData)),
             (Conditions::MISCONF, status.has(Reason::AofFailed) || status.has(Reason::SaveFailed)),
-            (Conditions::FEW_REPLICAS, status.has(Reason::Fenced) || status.has(Reason::TooFewReplicas)),
+            (
+                Conditions::FEW_REPLICAS,
+                [Reason::Fenced, Reason::NoStorage, Reason::TooFewReplicas].iter().any(|reason| status.has(*reason)),
+            ),
+            (Conditions::NO_STORAGE, status.has(Reason::NoStorage)),
+            (Conditions::FOUNDING, status.awaits_founding),
             (Conditions::LOADING, status.has(Reason::Loading)),
             (Conditions::ASKING, status.loading == Loading::AwaitingSentinels),
             (Conditions::RECEIVING, matches!(status.loading, Loading::FullSync(_) | Loading::Missing)),

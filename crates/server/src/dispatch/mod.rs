@@ -73,6 +73,8 @@ pub struct Dispatcher {
     has_new_replies: bool,
     /// For lack of a commit quorum no request of the batch could use data.
     was_refused: bool,
+    /// No request of the batch could write, because no majority of the voters can store.
+    was_unwritable: bool,
     /// A script was suspended when the commit gate last looked.
     had_script: bool,
     /// The connections that got output outside their own requests since the commit gate last looked.
@@ -207,6 +209,7 @@ impl Dispatcher {
             engine.add_uncounted(self.measure(connections));
         }
         self.was_refused = engine.conditions().any(Conditions::NO_QUORUM);
+        self.was_unwritable = engine.conditions().any(Conditions::NO_STORAGE);
         let (total, mut next, mut open) = (self.batch.requests.len(), 0, None);
         while next < total {
             let window_end = (next + WINDOW).min(total);
@@ -235,6 +238,7 @@ impl Dispatcher {
             engine.end();
         }
         self.was_refused &= engine.conditions().any(Conditions::NO_QUORUM);
+        self.was_unwritable &= engine.conditions().any(Conditions::NO_STORAGE);
         self.has_new_replies = true;
     }
 
@@ -353,7 +357,7 @@ impl Dispatcher {
         let batch = batch.filter(|_| !self.was_refused);
         // The client of a script may be gone when it ends, so no reply shows that it has changed the data.
         let had_script = std::mem::replace(&mut self.had_script, cx.engine.script_suspended());
-        gate::hold_replies(cx, batch, &self.unprompted, had_script);
+        gate::hold_replies(cx, batch, &self.unprompted, had_script, self.was_unwritable);
         for id in self.unprompted.drain(..) {
             if let Some(conn) = cx.connections.get_mut(id) {
                 conn.has_unprompted_output = false;

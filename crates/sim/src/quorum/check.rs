@@ -7,6 +7,7 @@
 //! | no two replies show histories that diverge | every reply |
 //! | a majority has had what a reply shows, and the epoch's record; all voters have had a founding | every reply |
 //! | no server wins an epoch after a `FORCE` with data from before it | the first record of the epoch |
+//! | no write is acknowledged while the disks of a majority have been full since before it ran | every reply |
 //! | a list changes by one id, when a majority has had the record before | every record |
 //! | no group is founded by a server that has met one | `REPLCONF quorum`, and the record |
 //! | an id gives an epoch to one candidate, and is silent for earlier epochs afterwards | `PROMISE`, `ACK`, `ALIVE` |
@@ -40,6 +41,8 @@ pub struct Counts {
     pub abandoned_returns: u64,
     /// Healthy groups that had to retire two servers.
     pub retirements: u64,
+    /// Healthy groups that had to elect a primary beside a full disk.
+    pub full_disk_trials: u64,
     /// Elections that were won.
     pub elections: u64,
     /// Voters that were added or removed.
@@ -52,7 +55,7 @@ pub struct Counts {
     pub resumed_ids: u64,
     /// Writes that were acknowledged under the promise.
     pub writes: u64,
-    /// Those of them that a forced group has acknowledged.
+    /// Replies of forced groups that have shown new data.
     pub forced_writes: u64,
     /// Reads that were.
     pub reads: u64,
@@ -96,6 +99,7 @@ impl std::ops::AddAssign for Counts {
         self.forces += other.forces;
         self.abandoned_returns += other.abandoned_returns;
         self.retirements += other.retirements;
+        self.full_disk_trials += other.full_disk_trials;
         self.elections += other.elections;
         self.list_changes += other.list_changes;
         self.closings += other.closings;
@@ -199,6 +203,8 @@ pub struct Checker {
     voters: BTreeMap<(usize, u64), Voter>,
     /// The server that has each id.
     pub homes: BTreeMap<u64, usize>,
+    /// The servers whose append-only files take nothing, each with the number of the first call since.
+    pub full_disks: BTreeMap<usize, u32>,
     /// The server that has won the latest epoch.
     pub last_winner: usize,
     /// The number of the last write that was acknowledged.
@@ -209,13 +215,17 @@ pub struct Checker {
     pub called_off: Vec<u32>,
     /// What is checked only in a cluster.
     pub nodes: NodeChecker,
+    /// An operator has broken the promise, and only the invariant of full syncs still holds.
+    pub judges_only_erasure: bool,
     pub counts: Counts,
     pub violations: Vec<Violation>,
 }
 
 impl Checker {
     pub fn fail(&mut self, what: String) {
-        self.violations.push(Violation { at: self.now, what });
+        if !self.judges_only_erasure {
+            self.violations.push(Violation { at: self.now, what });
+        }
     }
 
     /// A server has this data. Unless it `is_replaced`, it continues what the server had.
@@ -271,7 +281,7 @@ impl Checker {
         }
         let answered = group.filter(|_| group == new_group).map(|group| self.groups[group].answered.0);
         if let Some(what) = old.judge(&self.tree, server, new.version, answered) {
-            self.fail(what);
+            self.violations.push(Violation { at: self.now, what });
         }
     }
 
@@ -390,9 +400,23 @@ impl Checker {
             "with data that the winner of a later epoch lacks"
         } else {
             self.groups[group].answered = (shown, epoch);
+            self.counts.forced_writes += u64::from(first_epoch > FORCE_STEP);
             return;
         };
         self.fail(format!("server {server} answers in epoch {epoch} {what}"));
+    }
+
+    /// The reply to a call leaves. `record` was the last one when it ran, and a later one may have committed it.
+    pub fn judge_storage(&mut self, server: usize, record: usize, number: u32) {
+        if self.full_disks.is_empty() || !matches!(self.history.calls[number as usize].command, Command::Set(_)) {
+            return;
+        }
+        let Record { group, epoch, .. } = self.records[record];
+        let may_store = |(_, voter): &&(String, usize)| self.full_disks.get(voter).is_none_or(|first| *first > number);
+        let mut lists = self.records.iter().filter(|record| (record.group, record.epoch) == (group, epoch));
+        if !lists.any(|record| record.voters.iter().filter(may_store).count() > record.voters.len() / 2) {
+            self.fail(format!("server {server} acknowledges call {number}, which no majority can have stored"));
+        }
     }
 
     /// A reply leaves whose command ran after its server had appended this closing record.
@@ -420,8 +444,6 @@ impl Checker {
             Command::Get(key) => (self.counts.reads, self.last_reads[key]) = (self.counts.reads + 1, Some(number)),
             Command::Set(_) | Command::Increment(_) => {
                 (self.counts.writes, self.last_write) = (self.counts.writes + 1, Some(number));
-                let is_forced = call.group.is_some_and(|group| self.groups[group].first_epoch > FORCE_STEP);
-                self.counts.forced_writes += u64::from(is_forced);
             }
             Command::SetIfAbsent(_)
             | Command::Expire(_)

@@ -297,6 +297,11 @@ impl World {
             }
             FaultKind::Disk(fault) => {
                 server.machine.set_disk_fault(fault);
+                let appends = server.process.as_ref().is_some_and(|process| process.member().aof().is_healthy());
+                self.check.full_disks.remove(&s);
+                if appends && fault == disk::Fault::Full {
+                    self.check.full_disks.insert(s, self.check.history.calls.len() as u32);
+                }
                 self.wire.after(ms, Happening::Mend(Mend::Disk(s)));
             }
             FaultKind::UnwritableNodeFile => {
@@ -349,7 +354,10 @@ impl World {
                 self.wire.flush();
             }
             Mend::Link(s) => self.wire.bandwidths[s] = None,
-            Mend::Disk(s) => self.servers[s].machine.mend_disk(),
+            Mend::Disk(s) => {
+                self.check.full_disks.remove(&s);
+                self.servers[s].machine.mend_disk();
+            }
             Mend::Start(s) => self.start(s),
             Mend::Replace(s) => self.replace(s),
         }

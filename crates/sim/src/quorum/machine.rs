@@ -30,6 +30,7 @@ pub struct Machine {
     pub aof: AofFiles,
     rdb: Option<(Snapshot, SnapshotHeader)>,
     pub voter_file: Option<String>,
+    pub commit_note: String,
     pub sentinels_file: Option<String>,
     /// It is a node of a cluster. No loss takes this away, so that a node can come back with its id and without its data.
     pub node: Option<NodeDisk>,
@@ -93,6 +94,7 @@ impl Machine {
             aof: AofFiles::default(),
             rdb: None,
             voter_file: None,
+            commit_note: String::new(),
             sentinels_file: None,
             node: None,
             disk_fault: disk::Fault::None,
@@ -213,6 +215,7 @@ impl Machine {
                 (self.aof, self.rdb, self.voter_file, self.sentinels_file) = (AofFiles::default(), None, None, None);
             }
         }
+        self.commit_note.clear();
         (self.boots, self.is_off) = (self.boots + 1, true);
         self.is_retired |= loss == Loss::Machine;
     }

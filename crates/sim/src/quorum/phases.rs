@@ -177,6 +177,9 @@ impl World {
         if let Some(trial) = self.plan.trial.filter(|_| self.is_calm()) {
             self.try_slow_work(trial);
         }
+        if self.plan.tries_full_disk && self.is_calm() {
+            self.try_full_disk();
+        }
         Some(took_ms)
     }
 
@@ -241,6 +244,7 @@ impl Explored for Plan {
         |plan| plan.shares = false,
         |plan| plan.trial = None,
         |plan| plan.retirement = None,
+        |plan| plan.tries_full_disk = false,
         |plan| plan.delay_ms = (1, 1),
         |plan| plan.servers.iter_mut().for_each(|server| server.clock_rate = 1000),
     ];

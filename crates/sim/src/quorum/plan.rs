@@ -114,6 +114,8 @@ pub struct Plan {
     pub trial: Option<Trial>,
     /// The retirement of two servers that it must survive then.
     pub retirement: Option<Retirement>,
+    /// At the very end its primary dies while a voter's disk is full.
+    pub tries_full_disk: bool,
 }
 
 impl Plan {
@@ -150,6 +152,7 @@ impl Plan {
             heal_at: Time::MAX,
             trial: None,
             retirement: None,
+            tries_full_disk: false,
         }
     }
 

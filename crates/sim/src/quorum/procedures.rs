@@ -1,18 +1,21 @@
-//! What an operator does in an emergency, and to retire servers.
+//! Emergencies, and what an operator does in them or to retire servers.
 //!
 //! A *disaster* cuts some servers off and forces one of them. The others keep running, and return when the faults end. A [`Retirement`]
 //! takes two servers out of a group that can spare them. It is mixed into the faults, and repeated as a trial once the group has recovered.
+//! Several disks may fill at once, and in another trial the primary dies while the furthest voter's disk is full.
 
 use super::driver::Order;
 use super::faults::{Fault, FaultKind, Loss, Target, Way};
-use super::plan::{Plan, Sentinels, between, pick};
+use super::plan::{Persistence, Plan, Sentinels, between, pick};
 use super::world::World;
-use crate::Time;
+use crate::{Time, disk};
 use base::rng::Rng;
 use member::StopMode;
 
 /// How the violation of a failed retirement begins.
 pub const RETIREMENT_FAILS: &str = "retiring two servers stops the group";
+/// The same for the trial with a full disk.
+pub const FULL_DISK_FAILS: &str = "a full disk and a dead primary leave no primary";
 /// The time for a retirement, milliseconds: a voter counts as up for 2.5 s, and a few records follow.
 const RETIREMENT_MS: u64 = 6000;
 /// A retired server does not return within a run.
@@ -50,6 +53,15 @@ pub(super) fn mix_in(rng: &mut Rng, plan: &mut Plan) {
     }
     if rng.below(5) == 0 {
         add_disaster(rng, plan);
+    }
+    if plan.servers.iter().all(|server| matches!(server.persistence, Persistence::Aof(_))) && rng.below(3) == 0 {
+        let (at, first) = (between(rng, 800, plan.heal_at - 300), rng.below(2) as usize);
+        for place in first..first + between(rng, 2, count as u64) as usize {
+            let (at, ms) = (at + pick(rng, &[0, 0, 30, 300]), between(rng, 500, 4000));
+            let kind = FaultKind::Disk(disk::Fault::Full);
+            plan.faults.push(Fault { at, waits_for: None, ms, target: Target::Other(place), kind });
+        }
+        plan.tries_full_disk = count == 3 && plan.sentinels == Sentinels::None && plan.failover_after_ms > 0;
     }
 }
 
@@ -115,6 +127,28 @@ impl World {
             self.check.fail(format!("{RETIREMENT_FAILS}: {retirement:?}"));
         }
         self.check.counts.retirements += 1;
+    }
+
+    /// One replica of three voters has a full disk, and the other lags when the primary dies. The one that lags must take over.
+    pub fn try_full_disk(&mut self) {
+        let primary = self.leader().expect("a trial needs a primary");
+        let others: Vec<usize> = self.processes().map(|(s, _)| s).filter(|s| *s != primary).collect();
+        let [full, lagging] = others[..] else { return };
+        if self.servers[lagging].machine.options.priority == 0
+            || self.report(primary).is_none_or(|report| report.voters_up != 3)
+        {
+            return;
+        }
+        self.lurking.clear();
+        self.plan.heal_at = Time::MAX;
+        self.cut_off(&[primary], &[lagging]);
+        self.strike(full, FaultKind::Disk(disk::Fault::Full), RETIRED_MS);
+        self.run_for(300);
+        self.strike(primary, FaultKind::Crash(Loss::Power), RETIRED_MS);
+        if !self.run_until(super::SELF_FAILOVER_BOUND_MS, 50, |world| world.leader().is_some()) {
+            self.check.fail(FULL_DISK_FAILS.into());
+        }
+        self.check.counts.full_disk_trials += 1;
     }
 
     /// Whether a server is the primary, or gets the stream directly from it.

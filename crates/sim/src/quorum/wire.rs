@@ -63,7 +63,7 @@ pub enum Parcel {
     /// Between servers: the handshake, the stream, and the answers of peers.
     Bytes(Vec<u8>),
     /// `REPLCONF ACK`.
-    Ack { offset: u64, epoch: Option<u64>, priority: u32, received: Option<u64> },
+    Ack { holding: member::quorum::Holding, epoch: Option<u64>, priority: u32, received: Option<u64> },
     /// The data of a full sync.
     Snapshot(Box<Snapshot>),
     /// A `QUORUM` command.

@@ -25,6 +25,10 @@ pub(crate) struct Server {
     pub process: Option<Box<Process>>,
 }
 
+/// The append-only files, the voter file and the commit note of a server.
+#[derive(Debug)]
+pub struct Backup(crate::disk::Image, Option<String>, String);
+
 /// Everything.
 #[derive(Debug)]
 pub struct World {
@@ -261,6 +265,7 @@ impl World {
             format!("server {s}: STARTS, to follow {:?} with quorum-voters {}", machine.follows, machine.voters)
         });
         machine.mend_disk();
+        self.check.full_disks.remove(&s);
         (machine.runs, machine.is_off) = (machine.runs + 1, false);
         let cluster = ClusterIo::open(s, machine, &mut self.wire, &mut self.check.nodes);
         match machine.load(&self.plan, &mut self.check) {
@@ -285,6 +290,7 @@ impl World {
         let was_frozen = self.servers[s].process.take().is_some_and(|process| process.thaws_at() > 0);
         self.servers[s].machine.is_claim_stuck |= was_frozen;
         self.servers[s].machine.lose(loss, &mut self.wire.rng);
+        self.check.full_disks.remove(&s);
         for socket in self.wire.sockets(s) {
             if loss == Loss::Process { self.wire.close(socket) } else { self.wire.abandon(socket) }
         }
@@ -342,6 +348,20 @@ impl World {
         let voter_file = machine.voter_file.take();
         machine.lose(Loss::Disk, &mut self.wire.rng);
         machine.voter_file = voter_file;
+    }
+
+    /// Puts older files under a stopped server, as a restored snapshot of its volume does. That is outside the promise, so only
+    /// full syncs are judged from here on.
+    pub fn restore_files(&mut self, s: usize, backup: Backup) {
+        let machine = &mut self.servers[s].machine;
+        (machine.aof.disk, machine.voter_file, machine.commit_note) = (backup.0.resume(), backup.1, backup.2);
+        self.check.judges_only_erasure = true;
+    }
+
+    /// A copy of a stopped server's files.
+    pub fn back_up(&self, s: usize) -> Backup {
+        let machine = &self.servers[s].machine;
+        Backup(machine.aof.disk.image(), machine.voter_file.clone(), machine.commit_note.clone())
     }
 
     /// From now on the name of server `s` leads to server `to`.

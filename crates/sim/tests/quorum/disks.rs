@@ -3,7 +3,7 @@
 use super::stage::{ALWAYS, FOR_EVER, Stage, Verdict};
 use member::quorum::{Reads, State};
 use sim::disk;
-use sim::quorum::{Command, FaultKind, Loss, Plan, World};
+use sim::quorum::{Command, FaultKind, Loss, Persistence, Plan, World};
 
 fn leader(world: &World) -> Option<usize> {
     (0..3).find(|s| world.is(*s, State::Leading))
@@ -92,4 +92,90 @@ fn under_confirm_a_key_whose_last_sync_has_failed_can_be_read() -> Verdict {
     assert_eq!(stage.answer(write), None);
     assert_eq!(stage.ask(0, Command::Get(1))?, stage.value(0, 1));
     stage.end()
+}
+
+#[test]
+fn while_no_majority_can_store_writes_are_refused_and_other_keys_are_read() -> Verdict {
+    for fsync in [aof::Fsync::Always, aof::Fsync::EverySec] {
+        let mut stage = Stage::new(Plan { timeout_ms: 1000, ..Plan::quiet(3, 3, Persistence::Aof(fsync)) })?;
+        let value = stage.write(0, 1)?;
+        (1..3).for_each(|s| stage.strike(s, FaultKind::Disk(disk::Fault::Full), 6000));
+        let unstored = stage.send(0, Command::Set(2))?;
+        stage.wait(|world| world.report(0).is_some_and(|report| report.lacks_storage && report.voters_up == 1))?;
+        assert!((1..3).all(|s| stage.report(s).is_some_and(|report| !report.is_settled)));
+        let waiting = stage.send(0, Command::Get(2))?;
+        stage.run_for(1500);
+        stage.send(0, Command::Set(1))?;
+        assert_eq!(stage.ask(0, Command::Get(1))?, value);
+        assert_eq!([stage.answer(unstored), stage.answer(waiting)], [None, None]);
+        stage.wait(|world| world.report(0).is_some_and(|report| report.voters_up == 3))?;
+        assert_eq!(stage.ask(0, Command::Get(2))?, stage.value(0, 2));
+        stage.write(0, 1)?;
+        stage.end()?;
+    }
+    Ok(())
+}
+
+#[test]
+fn spares_take_the_places_of_voters_that_cannot_store() -> Verdict {
+    let mut plan = Plan::quiet(3, 5, ALWAYS);
+    plan.servers[3..].iter_mut().for_each(|spare| spare.priority = 200);
+    let mut stage = Stage::new(plan)?;
+    (1..3).for_each(|s| stage.strike(s, FaultKind::Disk(disk::Fault::Full), FOR_EVER));
+    stage.send(0, Command::Set(2))?;
+    stage.wait(|world| (3..5).all(|s| world.report(s).is_some_and(|report| report.is_voter)))?;
+    stage.write(0, 1)?;
+    stage.end()
+}
+
+#[test]
+pub fn under_everysec_a_voter_keeps_its_id_at_any_moment_of_a_full_sync() -> Verdict {
+    for killed_after_ms in (0..2000).step_by(100) {
+        let every_second = Persistence::Aof(aof::Fsync::EverySec);
+        let mut stage = Stage::new(Plan { backlog_bytes: 300, snapshot_ms: 400, ..Plan::quiet(3, 3, every_second) })?;
+        stage.run_for(1000);
+        stage.write(0, 1)?;
+        let id = stage.report(2).map(|report| report.id);
+        stage.kill(2, Loss::Process);
+        (0..1500).for_each(|_| _ = stage.call(0, Command::Set(2)));
+        stage.run_for(300);
+        stage.start(2);
+        stage.run_for(400 + killed_after_ms);
+        stage.restart(2, Loss::Process);
+        stage.wait(|world| world.report(2).is_some())?;
+        stage.expect(stage.report(2).map(|report| report.id) == id, "the voter has a new ID")?;
+        assert!(stage.finish()?.full_syncs >= 1 || killed_after_ms < 900, "the scenario needs a full sync");
+    }
+    Ok(())
+}
+
+/// Servers 0 and 1 acknowledge a write. Server 1 gets older files, and elects a primary with server 2, which has lagged.
+#[test]
+pub fn a_voter_keeps_a_copy_of_committed_writes_that_old_files_have_undone() -> Verdict {
+    for is_restarted in [false, true] {
+        let mut stage = Stage::new(Plan::quiet(3, 3, ALWAYS))?;
+        stage.run_for(100);
+        stage.kill(2, Loss::Process);
+        stage.kill(1, Loss::Process);
+        let backup = stage.back_up(1);
+        stage.start(1);
+        let value = stage.write(0, 1)?;
+        stage.run_for(200);
+        stage.split(&[0], &[1, 2]);
+        if is_restarted {
+            stage.restart(0, Loss::Process);
+        }
+        stage.kill(1, Loss::Process);
+        stage.restore_files(1, backup);
+        (1..3).for_each(|s| stage.start(s));
+        stage.run_for(200);
+        stage.elect(2)?;
+        // The new history grows beyond the old one.
+        (0..5).try_for_each(|_| stage.write(2, 2).map(drop))?;
+        assert_eq!(stage.value(0, 1), value);
+        stage.heal_network();
+        stage.wait(|world| world.value(0, 1) != value)?;
+        stage.end()?;
+    }
+    Ok(())
 }

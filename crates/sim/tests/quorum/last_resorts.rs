@@ -91,7 +91,9 @@ pub fn a_forced_spare_keeps_calling_the_abandoned_voters() -> Verdict {
     stage.wait(|world| far.iter().any(|s| world.is(*s, State::Leading)))?;
     assert!(stage.is(0, State::Leading));
     stage.heal_network();
-    let is_fenced = stage.run_until(3000, 10, |world| home.iter().all(|s| world.report(*s).is_some_and(|report| report.epoch > 1 << 20)));
+    let is_fenced = stage.run_until(3000, 10, |world| {
+        home.iter().all(|s| world.report(*s).is_some_and(|report| report.epoch > 1 << 20))
+    });
     stage.expect(is_fenced, "the abandoned primary still leads")?;
     stage.wait(|world| far.iter().all(|s| world.report(*s).is_some_and(|report| report.abandoned.is_empty())))?;
     stage.end()

@@ -38,9 +38,14 @@ const BY_SEED: &[(Mutant, u64)] = &[
     (Mutant::GateLetsReadsPass, 1),
 ];
 
-/// The same for the rules that only disasters and retirements need.
-const BY_PROCEDURE: &[(Mutant, u64)] =
-    &[(Mutant::QuorumUndoesForce, 1), (Mutant::QuorumStopsBeforeReplacement, 1), (Mutant::QuorumDropsRunningVoter, 1)];
+/// The same for the rules that only disasters, retirements and full disks need.
+const BY_PROCEDURE: &[(Mutant, u64)] = &[
+    (Mutant::QuorumUndoesForce, 1),
+    (Mutant::QuorumStopsBeforeReplacement, 1),
+    (Mutant::QuorumDropsRunningVoter, 1),
+    (Mutant::QuorumRepliesFromMemory, 1),
+    (Mutant::QuorumFetchStopsAtFullDisk, 1),
+];
 
 /// A rule, the scenario that needs it, and words of the violation.
 type Directed = (Mutant, fn() -> Verdict, &'static str);
@@ -107,6 +112,16 @@ const BY_SCENARIO: &[Directed] = &[
         Mutant::QuorumForgetsAbandonedVoters,
         last_resorts::a_forced_spare_keeps_calling_the_abandoned_voters,
         "still leads",
+    ),
+    (
+        Mutant::QuorumLosesIdInFullSync,
+        disks::under_everysec_a_voter_keeps_its_id_at_any_moment_of_a_full_sync,
+        "new ID",
+    ),
+    (
+        Mutant::QuorumDiscardsCommittedWrites,
+        disks::a_voter_keeps_a_copy_of_committed_writes_that_old_files_have_undone,
+        "without a copy",
     ),
     (Mutant::QuorumLeavesForNobody, disks::reads_continue_when_all_disks_are_full, "nobody serves"),
     (

@@ -226,6 +226,7 @@ pub fn a_voter_that_force_has_overlooked_keeps_a_copy_of_its_data() -> Verdict {
     let value = stage.write(0, 1)?;
     stage.kill(0, Loss::Disk);
     stage.kill(1, Loss::Process);
+    stage.run_for(2000);
     stage.order(2, Order::ForceAnyway);
     stage.run_for(5000);
     stage.start(1);

@@ -384,7 +384,7 @@ impl Engine {
             for (gate, error) in [
                 (Conditions::READ_ONLY, error::READ_ONLY),
                 (Conditions::MISCONF, self.status.disk_error.clone()),
-                (Conditions::FEW_REPLICAS, error::NO_REPLICAS),
+                (Conditions::FEW_REPLICAS, self.conditions.too_few_replicas()),
             ] {
                 if self.conditions.any(gate) {
                     return refuse(error);

@@ -3,6 +3,7 @@
 //!
 //! Servers of one folder may have the same port on different addresses. Only the one that has locked `quorum-PORT.lock` uses the file.
 
+use super::commit_note::CommitNote;
 use crate::os::log::log;
 use datafiles::disk::{self, RealDisk};
 use member::quorum::{Start, StoredVoter};
@@ -17,6 +18,7 @@ const FILE_BYTES_MAX: u64 = 1 << 14;
 /// Reads and writes the voter file.
 pub struct VoterFile {
     path: PathBuf,
+    pub(super) commit_note: CommitNote,
     lock: Option<Handle>,
     /// `aof-require-lock`: without it, the operator vouches that a folder without locks has one server.
     requires_lock: bool,
@@ -27,7 +29,13 @@ pub struct VoterFile {
 impl VoterFile {
     pub(super) fn new(config: &Config) -> Self {
         let path = datafiles::voter::path(Path::new(config.dir.get()), config.any_port());
-        Self { path, lock: None, requires_lock: config.aof_require_lock, reported: None }
+        Self {
+            commit_note: CommitNote::new(&path),
+            path,
+            lock: None,
+            requires_lock: config.aof_require_lock,
+            reported: None,
+        }
     }
 
     /// Whether an earlier run may have been in a group.
@@ -88,6 +96,7 @@ impl VoterFile {
         Start {
             voters: config.quorum_voters.get() as u8,
             group: config.quorum_group.to_string(),
+            commit_note: if voter_file.is_some() { self.commit_note.read() } else { Vec::new() },
             voter_file,
             owner,
             former_owners: bound.map(|host| format!("{}:{}", host.escape_default(), config.any_port())).collect(),

@@ -1,7 +1,8 @@
-//! The driver of the commit quorum: `links.rs` has the connections to other members, `file.rs` the voter file, and `busy.rs` the notices
-//! of slow commands.
+//! The driver of the commit quorum: `links.rs` has the connections to other members, `file.rs` the voter file, `commit_note.rs` the commit
+//! note, and `busy.rs` the notices of slow commands.
 
 mod busy;
+mod commit_note;
 mod file;
 mod links;
 
@@ -40,6 +41,7 @@ impl Quorum {
                 let is_stored = self.file.store(text.as_deref());
                 cx.handle(member::Event::Quorum(Event::Stored { is_stored }));
             }
+            Action::NoteCommit { text, at_once } => self.file.commit_note.write(text, at_once),
             Action::CloseClients => close_clients(cx),
             Action::NotifyWhenBusy(notice) => self.busy.set(cx, notice),
         }

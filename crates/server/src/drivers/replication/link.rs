@@ -307,18 +307,19 @@ impl PrimaryLink {
         let (Some(id), Some(key)) = (self.conn, cx.membership.stream_client()) else {
             return;
         };
-        let ((offset, epoch), priority) =
+        let ((member::quorum::Holding { offset, is_stored }, epoch), priority) =
             (cx.membership.acknowledgement(), crate::config::member::priority(cx.engine.config()));
         // Primaries of other products read no further than FACK.
         let options = [
             ("ACK", Some(offset as i64)),
             ("FACK", cx.membership.synced_offset().map(|offset| offset as i64)),
             ("PRIORITY", (priority != repl::PRIORITY).then_some(priority.into())),
+            ("UNSTORED", (!is_stored).then_some(1)),
             ("EPOCH", epoch.map(|epoch| epoch as i64)),
             ("RECEIVED", received.map(|offset| offset as i64)),
         ];
         // A voter acknowledges each batch, so this allocates nothing.
-        let (mut digits, mut words, mut len) = ([[0; 20]; 5], [&b"REPLCONF"[..]; 11], 1);
+        let (mut digits, mut words, mut len) = ([[0; 20]; 6], [&b"REPLCONF"[..]; 13], 1);
         for ((name, value), digits) in options.into_iter().zip(&mut digits) {
             if let Some(value) = value {
                 (words[len], words[len + 1]) = (name.as_bytes(), base::num::format_i64(value, digits));

@@ -56,7 +56,10 @@ pub(super) fn quorum(Source { e, .. }: Source, report: Report, out: &mut Snapsho
     if is_primary {
         rows!(out,
             "_" => report.voters_up,
-                Gauge "rekindle_quorum_voters_up": "On the primary, the voters that acknowledge and answer its probes, itself included.";
+                Gauge "rekindle_quorum_voters_up": "On the primary, the voters that store, acknowledge and answer its probes, itself included.";
+            "quorum_can_store" => !report.lacks_storage,
+                Gauge "rekindle_quorum_can_store": "On the primary, 0 while writes are refused because no majority of the voters can store them.";
+            "quorum_duplicate_voter" => report.duplicate.as_ref().map_or("-".into(), |(host, port)| format!("{host}:{port}"));
             "quorum_survives_primary_loss" => report.survives_primary_loss,
                 Gauge "rekindle_quorum_survives_primary_loss": "On the primary, 1 if the other voters could elect one of themselves now.";
         );

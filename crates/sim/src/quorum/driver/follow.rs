@@ -254,10 +254,10 @@ impl Driver<'_> {
         else {
             return;
         };
-        let (offset, epoch) = self.p.member().acknowledgement();
-        self.p.outbox.push((socket, Parcel::Ack { offset, epoch, priority: self.machine.options.priority, received }));
+        let (holding, epoch) = self.p.member().acknowledgement();
+        self.p.outbox.push((socket, Parcel::Ack { holding, epoch, priority: self.machine.options.priority, received }));
         if let Some(epoch) = epoch.filter(|_| !self.has_crashed()) {
-            self.check.supports(&self.p.store, self.id(), epoch, Some(offset));
+            self.check.supports(&self.p.store, self.id(), epoch, Some(holding.offset));
         }
     }
 }

@@ -293,6 +293,7 @@ impl Process {
                 .map_or_else(Default::default, member::Recalled::Known),
             quorum: quorum::Start {
                 voters: machine.voters,
+                commit_note: machine.commit_note.clone().into_bytes(),
                 voter_file: machine.voter_file.clone().map(String::into_bytes),
                 group: machine.group.clone(),
                 owner: format!("files-{s}"),
@@ -573,6 +574,7 @@ impl Driver<'_> {
                     self.wire.close(socket);
                 }
             }
+            quorum::Action::NoteCommit { text, .. } => self.machine.commit_note = text,
             quorum::Action::Store(text) => self.store_voter_file(text),
             quorum::Action::CloseClients => self.close_clients(),
             quorum::Action::NotifyWhenBusy(notice) => self.p.set_busy_notice(notice),

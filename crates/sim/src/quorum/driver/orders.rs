@@ -103,6 +103,7 @@ impl Driver<'_> {
                 self.change(|member, now| member.set_voters(now, voters));
             }
             Order::SetFsync(fsync) => {
+                self.check.full_disks.remove(&self.s);
                 self.machine.options.persistence = fsync.map_or(Persistence::Snapshots, Persistence::Aof);
                 self.handle(Event::Configure(Box::new(settings(self.plan, self.machine))));
             }

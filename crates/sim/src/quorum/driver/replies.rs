@@ -253,7 +253,11 @@ impl Driver<'_> {
     /// Any key's time may be up at any moment.
     fn may_expire(&mut self, key: usize) {
         let is_due = self.plan.expires_one_in > 0 && self.wire.rng.below(self.plan.expires_one_in) == 0;
-        let may = || self.p.is_primary() && !self.is_paused() && !self.status().has(Reason::NoQuorum);
+        let may = || {
+            self.p.is_primary()
+                && !self.is_paused()
+                && ![Reason::NoQuorum, Reason::NoStorage].iter().any(|reason| self.status().has(*reason))
+        };
         if is_due && self.p.store.values[key] != 0 && may() {
             let number = self.check.history.begin(Command::Expire(key));
             self.tell(|| format!("key {key} expires as call {number}"));
@@ -356,6 +360,9 @@ impl Driver<'_> {
                 Shows::Data(record, version) => {
                     self.p.has_answered = true;
                     self.check.reply_leaves(self.s, record, version);
+                    if let Parcel::Answer(number, _) = parcel {
+                        self.check.judge_storage(self.s, record, number);
+                    }
                 }
                 Shows::Closed(record) => self.check.closed_reply_leaves(self.s, record),
             }

@@ -63,15 +63,15 @@ impl Driver<'_> {
             Parcel::Cluster(note) => self.serve_note(slot, note),
             Parcel::Local(note) => self.serve_local(slot, note),
             Parcel::Peer(words) => self.answer_peer(slot, &words),
-            Parcel::Ack { offset, epoch, priority, received } => {
+            Parcel::Ack { holding, epoch, priority, received } => {
                 let replica = self.session(slot).id(slot);
-                self.handle(Event::ReplicaAcknowledged(replica, offset as i64));
+                self.handle(Event::ReplicaAcknowledged(replica, holding.offset as i64));
                 if priority != repl::PRIORITY {
                     let ip = self.seen_ip(slot);
                     self.p.node.member_mut().contact_mut(replica, &ip).priority = Some(priority);
                 }
                 if let Some(epoch) = epoch {
-                    self.handle(Event::Quorum(quorum::Event::Acknowledged { replica, offset, epoch }));
+                    self.handle(Event::Quorum(quorum::Event::Acknowledged { replica, holding, epoch }));
                 }
                 if let Some(offset) = received {
                     self.handle(Event::Quorum(quorum::Event::Arriving { replica, offset }));
@@ -150,6 +150,7 @@ impl Driver<'_> {
         let (client, seen_ip) = (self.session(slot).id(slot), &self.seen_ip(slot));
         Some(match words {
             ["PING" | "PSYNC", ..] if self.p.member().loading().hides_data() => "-LOADING the data is not there".into(),
+            ["PING"] if self.status().has(member::Reason::AofFailed) => "-MISCONF the disk fails".into(),
             ["PING"] => "+PONG".into(),
             ["CLUSTER", "MYID"] => format!("$40\r\n{}", self.p.node.cluster()?.myself().id()),
             ["PSYNC", ..] if self.p.node.cluster().is_some_and(|core| !core.serves_replicas()) => {

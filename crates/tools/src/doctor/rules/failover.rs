@@ -160,7 +160,21 @@ fn quorum(facts: &Facts, members: &[Server], found: &mut Findings) {
     };
     let (listed, up) = (leader.report.count("quorum_voters"), leader.report.count("quorum_voters_up"));
     let wanted = leader.setting("quorum-voters").and_then(|count| count.parse().ok()).unwrap_or(0).max(listed);
-    if up < wanted {
+    let duplicate = leader.field("quorum_duplicate_voter");
+    if !["", "-"].contains(&duplicate) {
+        let reason = format!(
+            "The server {} has the voter ID of another running server, and is refused.",
+            base::text::as_line(duplicate)
+        );
+        let cure = "One of the two runs on a copy of the other's folder. Stop it, delete its file quorum-PORT.voter, and start it again.";
+        found.add(Critical, "duplicate-voter", &[leader.at], &reason, cure);
+    }
+    if leader.field("quorum_can_store") == "0" {
+        let reason = "No majority of the voters can store writes, so the primary refuses them.";
+        let cure =
+            "Free space on the voters whose aof_last_write_status is err, or add replicas that take their places.";
+        found.add(Critical, "quorum-cannot-store", &[leader.at], reason, cure);
+    } else if up < wanted {
         let reason = format!(
             "Only {up} of {wanted} voters are up, so the commit quorum survives fewer failures than it should."
         );

@@ -24,6 +24,8 @@ fn a_commit_quorum_that_could_elect_no_successor_is_reported() {
         ("quorum_voters_up:3 quorum_survives_primary_loss:0", &["critical no-election-possible"]),
         ("quorum_voters_up:2 quorum_survives_primary_loss:0", &["warning quorum-degraded"]),
         // An earlier release.
+        ("quorum_voters_up:1 quorum_can_store:0 quorum_duplicate_voter:-", &["critical quorum-cannot-store"]),
+        ("quorum_voters_up:3 quorum_can_store:1 quorum_duplicate_voter:10.0.0.9:6379", &["critical duplicate-voter"]),
         ("quorum_voters_up:3", &[]),
     ] {
         assert_eq!(found(&[&format!("{leader} {fields}")]), want, "{fields}");
