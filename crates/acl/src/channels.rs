@@ -45,6 +45,19 @@ impl Channels {
         matches!(self, Self::These(patterns) if patterns.contains(pattern))
     }
 
+    /// Whether these have each pattern of `other`.
+    pub(crate) fn covers(&self, other: &Self) -> bool {
+        *self == Self::All || *other != Self::All && other.patterns().all(|pattern| self.has(pattern))
+    }
+
+    /// Keeps what `other` allows too.
+    pub(crate) fn intersect(&mut self, other: &Self) {
+        match self {
+            Self::All => self.clone_from(other),
+            Self::These(patterns) => patterns.retain(|pattern| other.allow(pattern, true)),
+        }
+    }
+
     /// Whether a channel may be used. A subscription to a pattern needs exactly that pattern in the list.
     pub fn allow(&self, name: &[u8], is_pattern: bool) -> bool {
         match self {

@@ -102,6 +102,42 @@ impl CommandSet {
         self.bits == [u64::MAX; WORDS]
     }
 
+    /// Whether no command is allowed.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.bits == [0; WORDS] && self.first_args.is_empty()
+    }
+
+    /// Whether this set allows a command with all first arguments with which `other` allows it.
+    fn covers_command(&self, other: &Self, index: u16) -> bool {
+        let has_args = |theirs: &BTreeSet<_>| self.first_args.get(&index).is_some_and(|own| own.is_superset(theirs));
+        has_bit(&self.bits, index) || !has_bit(&other.bits, index) && other.first_args.get(&index).is_none_or(has_args)
+    }
+
+    /// Whether this set allows all that `other` allows.
+    pub(crate) fn covers(&self, other: &Self) -> bool {
+        SPECS.iter().all(|spec| self.covers_command(other, spec.index))
+    }
+
+    /// Denies what `other` does not allow.
+    pub(crate) fn intersect(&mut self, other: &Self) {
+        if self.covers(other) {
+            return self.clone_from(other);
+        }
+        let before = self.clone();
+        let commands = || SPECS.iter().filter(|spec| spec.belongs(false));
+        for spec in commands().filter(|spec| !other.covers_command(&before, spec.index)) {
+            self.set(family(spec), Sign::Minus);
+            self.note(Sign::Minus, spec.name);
+        }
+        // Denying a container has denied all its subcommands.
+        for spec in commands().filter(|spec| spec.container.is_some()) {
+            if [&before, other].iter().all(|set| has_bit(&set.bits, spec.index)) && !has_bit(&self.bits, spec.index) {
+                self.set(family(spec), Sign::Plus);
+                self.note(Sign::Plus, spec.name);
+            }
+        }
+    }
+
     /// Allows or denies these commands.
     fn set(&mut self, commands: &Mask, sign: Sign) {
         for (word, bits) in self.bits.iter_mut().zip(commands) {

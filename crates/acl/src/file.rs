@@ -88,6 +88,11 @@ pub fn parse(name: &str, text: &[u8], default: User, terms: Terms) -> Result<Use
     if errors.is_empty() { Ok(users) } else { Err(FileErrors { name: name.into(), lines: errors }) }
 }
 
+/// Whether a file has a line for this user.
+pub fn defines(text: &[u8], user: &[u8]) -> bool {
+    Text::new(text).lines().any(|line| user_words(&line.unquoted_words().words).is_some_and(|(name, _)| name == user))
+}
+
 /// The name and the rules in a line's words.
 fn user_words(words: &[Vec<u8>]) -> Option<(&[u8], &[Vec<u8>])> {
     let [keyword, name, rules @ ..] = words else { return None };

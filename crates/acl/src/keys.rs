@@ -78,6 +78,36 @@ impl Keys {
         }
     }
 
+    /// What may be done through exactly this pattern, or through `*`.
+    fn access_to(&self, pattern: &[u8]) -> Access {
+        let Self::These(patterns) = self else { return Access::BOTH };
+        let given = [pattern, b"*"].map(|pattern| patterns.get(pattern));
+        let has = |flag: fn(&Access) -> bool| given.into_iter().flatten().any(flag);
+        Access { read: has(|access| access.read), write: has(|access| access.write) }
+    }
+
+    /// Whether these allow each pattern of `other`.
+    pub(crate) fn covers(&self, other: &Self) -> bool {
+        match other {
+            Self::All => self.access_to(b"*") == Access::BOTH,
+            Self::These(patterns) => {
+                patterns.iter().all(|(pattern, access)| self.access_to(pattern).covers(access.read, access.write))
+            }
+        }
+    }
+
+    /// Keeps what `other` allows too.
+    pub(crate) fn intersect(&mut self, other: &Self) {
+        match self {
+            Self::All => self.clone_from(other),
+            Self::These(patterns) => patterns.retain(|pattern, access| {
+                let allowed = other.access_to(pattern);
+                *access = Access { read: access.read && allowed.read, write: access.write && allowed.write };
+                access.read || access.write
+            }),
+        }
+    }
+
     /// Whether no key is allowed.
     pub fn is_none(&self) -> bool {
         matches!(self, Self::These(patterns) if patterns.is_empty())

@@ -21,6 +21,7 @@ mod foreign;
 mod keys;
 pub mod log;
 mod passwords;
+mod rights;
 pub mod rules;
 mod selector;
 mod user;
@@ -28,6 +29,7 @@ mod users;
 
 pub use commands::CommandSet;
 pub use passwords::{Hash as PasswordHash, hash_of as hash_password};
+pub use rights::Right;
 pub use selector::Selector;
 pub use user::User;
 pub use users::{DEFAULT_NAME, UserId, Users};

@@ -17,8 +17,14 @@ pub fn hash_of(password: &[u8]) -> Hash {
     Sha256::digest(password).into()
 }
 
+/// A hash in hexadecimal.
+pub fn hex(hash: &Hash) -> String {
+    let digits = |byte: &u8| [byte >> 4, byte & 15].map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)]));
+    hash.iter().flat_map(digits).collect()
+}
+
 /// Parses the hash in a rule: 64 lower-case hexadecimal digits.
-fn parse_hash(hex: &[u8]) -> Result<Hash, RuleError> {
+pub fn parse_hash(hex: &[u8]) -> Result<Hash, RuleError> {
     let digit = |b: u8| match b {
         b'0'..=b'9' => Ok(b - b'0'),
         b'a'..=b'f' => Ok(b - b'a' + 10),
@@ -76,8 +82,16 @@ impl Passwords {
 
     /// The hashes, in hexadecimal.
     pub fn hashes(&self) -> impl ExactSizeIterator<Item = String> {
-        let digits =
-            |byte: &u8| [byte >> 4, byte & 15].map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)]));
-        self.0.iter().map(move |hash| hash.iter().flat_map(digits).collect())
+        self.0.iter().map(hex)
+    }
+
+    /// The hashes.
+    pub fn iter(&self) -> impl Iterator<Item = &Hash> {
+        self.0.iter()
+    }
+
+    /// Removes the passwords for whose hashes `keeps` is false.
+    pub fn retain(&mut self, keeps: impl FnMut(&Hash) -> bool) {
+        self.0.retain(keeps);
     }
 }

@@ -63,6 +63,21 @@ impl Selector {
         self.commands.is_all() && self.keys == Keys::All && self.channels == Channels::All
     }
 
+    /// Whether it allows all that `other` allows.
+    pub(crate) fn covers(&self, other: &Self) -> bool {
+        other.commands.is_empty()
+            || self.commands.covers(&other.commands)
+                && self.keys.covers(&other.keys)
+                && self.channels.covers(&other.channels)
+    }
+
+    /// Denies what `other` does not allow.
+    pub(crate) fn intersect(&mut self, other: &Self) {
+        self.commands.intersect(&other.commands);
+        self.keys.intersect(&other.keys);
+        self.channels.intersect(&other.channels);
+    }
+
     /// Checks a request, and returns the first thing that the selector denies.
     pub fn check(&self, request: &Request) -> Result<(), Denial> {
         let &Request { spec, args, keys } = request;

@@ -11,14 +11,14 @@ use spec::error::up_to_zero;
 /// One user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
-    enabled: bool,
+    pub(crate) enabled: bool,
     /// `nopass`: any password is accepted, and none is needed.
-    open: bool,
-    passwords: Passwords,
+    pub(crate) open: bool,
+    pub(crate) passwords: Passwords,
     /// `skip-sanitize-payload`. It has no effect: what is restored is always checked.
     unchecked_payloads: bool,
-    root: Selector,
-    selectors: Vec<Selector>,
+    pub(crate) root: Selector,
+    pub(crate) selectors: Vec<Selector>,
 }
 
 impl User {
