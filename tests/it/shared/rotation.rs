@@ -367,3 +367,12 @@ fn config_rewrite_writes_the_path_and_not_the_password() {
     let written = fs::read_to_string(&file).unwrap();
     assert!(written.matches(&secret.path).count() == 2 && !written.contains(OLD), "{written}");
 }
+
+#[test]
+fn a_password_file_may_end_in_cr_lf() {
+    let (primary, folder) = (ours(&["--requirepass", "secret"]), Folder::new());
+    fs::write(folder.file("password"), "secret\r\n").unwrap();
+    let replica = ours(&["--masterauth-file", &folder.file("password")]);
+    replica.follow(&primary);
+    replica.wait_for_link();
+}
