@@ -6,6 +6,7 @@
 //! | reads one key | the last write, expiry or eviction that may have touched that key |
 //! | reads other data | the last write, expiry or eviction |
 //! | asks for the commit offset | no change |
+//! | shows users | the last change of shared users, and nothing once that is committed |
 //! | uses no data | nothing |
 //!
 //! So no client sees data that a power loss can take back. A client's replies keep their order:
@@ -35,6 +36,8 @@ pub enum Access {
     Read(Option<u64>),
     /// It asks for the commit offset, which only the present primary knows.
     Offset,
+    /// It shows users.
+    Users,
     /// It uses no data.
     Nothing,
 }
@@ -140,6 +143,8 @@ pub(crate) struct CommitGate {
     /// The last change that may have touched any key.
     any_key: Change,
     last_change: Change,
+    /// The last change of shared users.
+    users: Change,
     /// The pending replies of each client, by its slot, oldest first. The queues keep their memory.
     pending: Vec<VecDeque<Pending>>,
     /// The slots whose queues are not empty.
@@ -276,7 +281,7 @@ impl CommitGate {
 
     /// The server no longer leads a commit quorum. The next time that it does, offsets may count another history.
     pub fn forget_offsets(&mut self) {
-        let others = [&mut self.oldest_key, &mut self.any_key, &mut self.last_change];
+        let others = [&mut self.oldest_key, &mut self.any_key, &mut self.last_change, &mut self.users];
         for change in self.keys.values_mut().chain(others) {
             change.offset = 0;
         }
@@ -319,6 +324,11 @@ impl Gate<'_> {
         self.request(Access::Write(key));
     }
 
+    /// Shared users have changed.
+    pub fn users_changed(&mut self) {
+        self.state.users = self.latest.change;
+    }
+
     /// There is output that answers no request of the batch: a message, or the reply to a command that had to wait. Nothing shows what
     /// it has changed or depends on. Returns what it waits for.
     pub fn unprompted(&mut self) -> ReplyBarrier {
@@ -344,6 +354,15 @@ impl Gate<'_> {
             Access::Read(None) => state.last_change,
             Access::Offset if breaks(Mutant::QuorumOffsetWithoutProbe) => return ReplyBarrier::default(),
             Access::Offset => Change::default(),
+            // An operator must be able to look at the users without a majority, so only an uncommitted change is waited for.
+            Access::Users => {
+                let is_committed = self.aof.verdict(state.users.seq) != Verdict::Wait
+                    && self.commit_point.covers(CommitPoint { offset: state.users.offset, probe: 0 });
+                if is_committed {
+                    return ReplyBarrier::default();
+                }
+                state.users
+            }
             Access::Nothing => return ReplyBarrier::default(),
         };
         ReplyBarrier { change, probe: self.latest.probe }

@@ -138,11 +138,17 @@ pub(super) struct Rewriting<'a> {
     config: &'a Config,
     users: &'a Users,
     done: BTreeSet<Vec<u8>>,
+    /// Whether no line is to be written for a user.
+    is_left_out: &'a dyn Fn(&[u8]) -> bool,
 }
 
 impl<'a> Rewriting<'a> {
     pub fn new(config: &'a Config, users: &'a Users) -> Self {
-        Self { config, users, done: BTreeSet::new() }
+        Self { config, users, done: BTreeSet::new(), is_left_out: &|_| false }
+    }
+
+    pub fn without(self, is_left_out: &'a dyn Fn(&[u8]) -> bool) -> Self {
+        Self { is_left_out, ..self }
     }
 
     /// The replacement for a line, or `None` if it is not a `user` line.
@@ -154,6 +160,7 @@ impl<'a> Rewriting<'a> {
         let user = self.users.find(name).map(|id| self.users.get(id));
         let user = user.filter(|_| self.config.aclfile.get().is_empty() && self.done.insert(name.clone()));
         Some(user.and_then(|user| match read(rules, self.config) {
+            _ if (self.is_left_out)(name) => Some(line.bytes.to_vec()),
             Ok(said) if said == *user => Some(line.bytes.to_vec()),
             Ok(_) | Err(_) => self.needed(name, user).map(|new| with_comment(new, split.comment)),
         }))
@@ -173,7 +180,7 @@ impl<'a> Rewriting<'a> {
     /// A user's line, unless `requirepass` fully describes the user.
     fn needed(&self, name: &[u8], user: &User) -> Option<String> {
         let plain = name == DEFAULT_NAME && *user == self.config.plain_default_user();
-        (!plain).then(|| {
+        (!plain && !(self.is_left_out)(name)).then(|| {
             let words = user.rules();
             let words = words.iter().map(|rule| word(rule));
             ["user".to_owned(), word(name)].into_iter().chain(words).collect::<Vec<_>>().join(" ")

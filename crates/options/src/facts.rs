@@ -158,6 +158,8 @@ pub enum Mark {
     Protected,
     /// `CONFIG SET` is refused while data is loaded or received.
     NotWhileLoading,
+    /// It is part of a replica's login, so a shared user may set it during a full sync.
+    PrimaryLogin,
     /// It names a file whose content may have changed, so its hook also runs when it is set to the value that it has.
     NamesFile,
     /// It describes the service, so under `replicate-config` a change on the primary reaches the whole group. An option without this mark

@@ -326,7 +326,16 @@ impl<'a> Replacement<'a> {
 
 /// The text with which `CONFIG REWRITE` replaces `old`. Other lines than options stay byte for byte: comments may use any encoding.
 pub fn rewrite(old: &[u8], config: &Config, users: &Users, all: bool) -> Vec<u8> {
-    let (old, mut user_lines) = (Text::new(old), Rewriting::new(config, users));
+    rewrite_with(old, config, Rewriting::new(config, users), all)
+}
+
+/// The same for a failover, which writes no user for which `is_shared` holds. Such a user's line stays as it is, unless the user is deleted.
+pub fn rewrite_role(old: &[u8], config: &Config, users: &Users, is_shared: &dyn Fn(&[u8]) -> bool) -> Vec<u8> {
+    rewrite_with(old, config, Rewriting::new(config, users).without(is_shared), false)
+}
+
+fn rewrite_with(old: &[u8], config: &Config, mut user_lines: Rewriting, all: bool) -> Vec<u8> {
+    let old = Text::new(old);
     let lines: Vec<(Line, Words)> = old.lines().map(|line| (line, words_of(line).unwrap_or_default())).collect();
     let is_include = |split: &Words| split.words.first().is_some_and(|word| word.eq_ignore_ascii_case(b"include"));
     let last_include = lines.iter().rposition(|(_, split)| is_include(split));

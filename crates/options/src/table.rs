@@ -11,7 +11,7 @@ use super::addresses::{AnnouncedHost, SourceAddress};
 use super::facts::{Hook, Mark, NoEffect, Support, Topic};
 use super::file_stem::FileStem;
 use super::missing::Missing;
-use super::names::Names;
+use super::names::{Names, OptionNames};
 use super::row::options;
 use super::values::*;
 use super::{Mutability, OptionSpec};
@@ -175,11 +175,11 @@ options! {
     /// connection.
     replica_announce_ip: Text = "".into(), "replica-announce-ip" | "slave-announce-ip", Live, Works(Replication);
     /// The ACL user that a replica logs in as on its primary; empty for the default user.
-    primaryuser: Text = "".into(), "masteruser" | "primaryuser", Secret, Works(Replication), hook PrimaryLink;
+    primaryuser: Text = "".into(), "masteruser" | "primaryuser", Secret, Works(Replication), hook PrimaryLink, marks [PrimaryLogin];
     /// The password that a replica gives to its primary. Set it on primaries too, since a failover turns them into replicas.
-    primaryauth: Text = "".into(), "masterauth" | "primaryauth", Secret, Works(Replication), hook PrimaryLink;
+    primaryauth: Text = "".into(), "masterauth" | "primaryauth", Secret, Works(Replication), hook PrimaryLink, marks [PrimaryLogin];
     /// A file that holds the password in place of `masterauth`. It is read at each login, and open links log in again when it changes.
-    primaryauth_file: Text = "".into(), "masterauth-file" | "primaryauth-file", Live, Works(Replication), hook PrimaryLink, marks [Own, Protected];
+    primaryauth_file: Text = "".into(), "masterauth-file" | "primaryauth-file", Live, Works(Replication), hook PrimaryLink, marks [Own, Protected, PrimaryLogin];
     /// The address that a node announces to its cluster: an IP address, or a host name of at most 45 characters.
     cluster_announce_ip: Text = "".into(), "cluster-announce-ip", Live, Works(Cluster), hook Cluster;
     /// The host name that a node announces to its cluster.
@@ -233,6 +233,8 @@ options! {
     replicate_acl_local: Names = Names(Vec::new()), "replicate-acl-local", Live, Works(Access), marks [Own];
     /// Whether the group shares the options that describe the service: `CONFIG SET` on the primary reaches every replica that has this option, and wins over its file.
     replicate_config: bool = false, "replicate-config", Live, Works(Replication), marks [Own];
+    /// The options that belong to this server alone under `replicate-config`, such as `maxmemory` of a shard of another size. They are never sent or overwritten.
+    replicate_config_local: OptionNames = OptionNames(Vec::new()), "replicate-config-local", Live, Works(Replication), marks [Own];
     /// Whether the shards of a cluster share their libraries of functions: a change on one primary reaches every primary that has this option.
     replicate_functions: bool = false, "replicate-functions", Live, Works(Cluster), marks [Own];
     /// The locale by which strings are sorted.

@@ -295,6 +295,7 @@ impl EventLoop {
         self.timers.defragment(&mut self.engine, defragmenter);
         housekeeping::expire_stream_state(&mut self.engine);
         self.engine.tend_sharing();
+        crate::config::saved_users::tend(&mut self.engine);
         // A stream that has expired or was evicted wakes its blocked consumers.
         if self.engine.store().has_ready() {
             self.engine.serve_blocked(&mut self.services);
@@ -313,6 +314,7 @@ impl EventLoop {
         }
         self.services.relay.each_second(context!(self));
         self.renew_logins();
+        self.services.replication.link.ask_product(context!(self));
         self.services.migration.targets.close_idle(self.engine.steady_ms());
         process::reap_orphans();
     }

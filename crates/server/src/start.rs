@@ -230,8 +230,11 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
     let mut engine = Engine::new(config, word(4), clock::stopwatch_ns);
     engine.set_clocks(clock::unix_us(), clock::steady_ms());
     if !engine.config().aclfile.get().is_empty() {
-        let users = crate::commands::acl::read(&engine);
-        engine.replace_users(users.map_err(|e| format!("Aborting Redis startup because of ACL errors: {e}"))?);
+        crate::commands::acl::start(&mut engine)
+            .map_err(|e| format!("Aborting Redis startup because of ACL errors: {e}"))?;
+    }
+    if !engine.config().sentinel {
+        crate::config::saved_users::read(&mut engine)?;
     }
     let freer = Freer::start(engine.config().bio_cpulist.get()).map_err(|e| format!("Can't start a thread: {e}"))?;
     let (sender, workers) = channel();

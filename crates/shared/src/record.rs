@@ -181,9 +181,14 @@ pub fn fuzz_record(data: &[u8]) {
         let Ok(record) = Record::parse(&bytes) else { continue };
         assert_eq!(record.encode(), bytes);
         let (mut table, mut copy) = (crate::Table::default(), crate::Table::default());
-        table.apply(record);
+        table.apply(record.clone());
         copy.apply(Record::parse(&table.whole().encode()).expect("a table's own record is read"));
         assert_eq!(table, copy);
+        for mut receiver in [crate::Table::default(), table] {
+            if let Ok(merged) = receiver.merge(record.clone(), false, |conflict| conflict.base.into()) {
+                receiver.apply(Record::parse(&merged.encode()).expect("the record of a merge is read"));
+            }
+        }
     }
 }
 

@@ -9,7 +9,10 @@
 //!
 //! No reply waits for a failing primary. So one that has started, stalled or been cut off may lack changes, until each reachable primary has
 //! had its digest.
+//!
+//! A primary forgets the deleted users when all other shards have answered with its own digest.
 
+use crate::mutants::{Mutant, breaks};
 use crate::record::{Key, Record};
 use crate::table::Table;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -26,6 +29,19 @@ const RETRY_MS: std::ops::RangeInclusive<i64> = 100..=5000;
 const EXCHANGES_MAX: usize = 16;
 /// Passing trouble is reported after this many failures in a row.
 const QUIET_FAILURES: u32 = 6;
+/// Forgetting sends all entries to all primaries, so deletions are collected for this long first.
+const COLLECT_MS: i64 = 2000;
+/// Deletions are not collected beyond this size, so that they cannot fill the table meanwhile.
+const COLLECTED_BYTES_MAX: usize = crate::TABLE_BYTES_MAX / 16;
+
+/// A primary's answer to a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Answer {
+    /// Its cluster digest after the merge.
+    pub digest: u64,
+    /// It can forget deletions. An earlier release cannot, and would keep sending them.
+    pub forgets: bool,
+}
 
 /// Another primary, as the cluster's bus shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,8 +107,8 @@ pub enum Event<Id, Waiter> {
         from: Id,
         /// The number of the exchange.
         exchange: u64,
-        /// Its cluster digest after the merge.
-        answer: Result<u64, Trouble>,
+        /// Its outcome.
+        answer: Result<Answer, Trouble>,
     },
     /// Time has passed.
     Tick,
@@ -107,11 +123,16 @@ pub enum Action<Id, Waiter> {
         to: Id,
         /// The number for [`Event::Answered`].
         exchange: u64,
-        /// The entries. With none, only the digest is asked for.
+        /// The entries, for [`Table::sealed`]. With none, only the digest is asked for.
         record: Record,
     },
     /// Answer the client of a change.
     Release(Waiter, Result<(), Shortfall<Id>>),
+    /// Every shard has confirmed the table's deletions: apply [`Table::forgetting`], before any other change.
+    Forget {
+        /// Whether the cluster has another shard.
+        has_other_shards: bool,
+    },
     /// Log that a primary has new trouble, or none any more.
     Report(Id, Option<Trouble>),
 }
@@ -155,6 +176,8 @@ struct Peer {
     differs: bool,
     /// Its last digest.
     digest: Option<u64>,
+    /// See [`Answer::forgets`].
+    forgets: bool,
     /// It has no change that this node has missed while it was away, or it will not send one.
     is_level: bool,
     /// What it gets when no change waits for it, and from when.
@@ -177,6 +200,7 @@ impl Peer {
             trouble: None,
             differs: false,
             digest: None,
+            forgets: false,
             is_level: false,
             repair: Some((Content::Nothing, now_ms)),
             exchange: None,
@@ -204,6 +228,11 @@ impl Peer {
     /// A primary that has restarted serves its slots for a while before its flag is cleared, and must not keep a deleted user so long.
     fn is_worth_trying(&self) -> bool {
         !self.is_failing || self.has_slots
+    }
+
+    /// Whether deletions are kept until it has confirmed them. A failing primary without slots is one that its shard has replaced.
+    fn must_confirm(&self) -> bool {
+        self.is_worth_trying() && !matches!(self.trouble, Some(Trouble::Unsupported(_)))
     }
 
     fn merged(&mut self, now_ms: i64, exchange: Exchange, differs: bool) {
@@ -257,12 +286,22 @@ pub struct Spreader<Id, Waiter> {
     next_turn_ms: i64,
     /// See [`Spreader::is_current`].
     is_current: bool,
+    /// When the deletions that the table has now may be forgotten.
+    forget_ms: Option<i64>,
 }
 
 impl<Id, Waiter> Default for Spreader<Id, Waiter> {
     fn default() -> Self {
-        let (peers, changes) = (BTreeMap::new(), VecDeque::new());
-        Self { peers, changes, last_change: 0, last_exchange: 0, turn: None, next_turn_ms: 0, is_current: false }
+        Self {
+            peers: BTreeMap::new(),
+            changes: VecDeque::new(),
+            last_change: 0,
+            last_exchange: 0,
+            turn: None,
+            next_turn_ms: 0,
+            is_current: false,
+            forget_ms: None,
+        }
     }
 }
 
@@ -300,7 +339,29 @@ impl<Id: Copy + Ord, Waiter> Spreader<Id, Waiter> {
         self.review(now_ms, table);
         self.release(now_ms, &mut actions);
         self.send(now_ms, table, &mut actions);
+        actions.extend(self.forget(now_ms, table));
         actions
+    }
+
+    fn forget(&mut self, now_ms: i64, table: &Table) -> Option<Action<Id, Waiter>> {
+        if self.turn.is_none() || table.forgettable_bytes() == 0 {
+            self.forget_ms = None;
+            return None;
+        }
+        let due_ms = *self.forget_ms.get_or_insert(now_ms + COLLECT_MS);
+        let has_confirmed = |peer: &Peer| peer.forgets && peer.digest == Some(table.cluster_digest());
+        if (now_ms < due_ms && table.forgettable_bytes() < COLLECTED_BYTES_MAX)
+            || !(self.peers.values().filter(|peer| peer.must_confirm()).all(has_confirmed)
+                || breaks(Mutant::ForgetsUnconfirmed))
+        {
+            return None;
+        }
+        self.forget_ms = None;
+        for peer in self.peers.values_mut() {
+            peer.digest = None;
+            peer.repair.get_or_insert((Content::Nothing, now_ms));
+        }
+        Some(Action::Forget { has_other_shards: !self.peers.is_empty() })
     }
 
     /// Whether this node has each change that the other shards have acknowledged. An edit of an older entry would undo such a change.
@@ -359,13 +420,13 @@ impl<Id: Copy + Ord, Waiter> Spreader<Id, Waiter> {
         table: &Table,
         from: Id,
         number: u64,
-        answer: Result<u64, Trouble>,
+        answer: Result<Answer, Trouble>,
     ) -> Option<Action<Id, Waiter>> {
         let peer = self.peers.get_mut(&from)?;
         let exchange = peer.exchange.take_if(|exchange| exchange.number == number)?;
         match answer {
-            Ok(digest) => {
-                peer.digest = Some(digest);
+            Ok(Answer { digest, forgets }) => {
+                (peer.digest, peer.forgets) = (Some(digest), forgets);
                 peer.merged(now_ms, exchange, digest != table.cluster_digest());
                 peer.reported.take().map(|_| Action::Report(from, None))
             }
@@ -446,7 +507,12 @@ impl<Id: Copy + Ord, Waiter> Spreader<Id, Waiter> {
 fn entries_after<Waiter>(changes: &VecDeque<Change<Waiter>>, confirmed: u64, table: &Table) -> Record {
     let mut keys = BTreeSet::new();
     for change in changes.iter().rev().take_while(|change| change.number > confirmed) {
-        keys.extend(&change.keys);
+        for key in &change.keys {
+            keys.insert(key);
+            if key.is_user() {
+                keys.extend(table.losses(&key.name).map(|note| &note.key));
+            }
+        }
     }
     Record { is_whole: false, entries: keys.into_iter().filter_map(|key| table.get(key).cloned()).collect() }
 }

@@ -13,7 +13,7 @@ pub const TABLE_BYTES_MAX: usize = 16 << 20;
 pub enum Reach {
     /// To the replicas. The change gets version 0, and a deleted entry is forgotten.
     Group,
-    /// To the other shards too. A deleted entry is kept, or a shard that has missed the deletion would bring it back.
+    /// To the other shards too. A deleted entry is kept until every shard has confirmed the deletion.
     Cluster,
 }
 
@@ -46,6 +46,10 @@ impl Row {
         self.entry.value.is_some() && self.entry.key.kind != Kind::Sharing
     }
 
+    fn forgettable_bytes(&self) -> usize {
+        if self.entry.is_forgettable() { self.bytes } else { 0 }
+    }
+
     fn cluster_hash(&self) -> u64 {
         if self.entry.version > 0 { self.hash } else { 0 }
     }
@@ -55,8 +59,11 @@ impl Row {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Table {
     rows: BTreeMap<Key, Row>,
+    /// How many entries have each version.
+    versions: BTreeMap<u64, usize>,
     values: usize,
     bytes: usize,
+    forgettable_bytes: usize,
     digest: u64,
     cluster_digest: u64,
 }
@@ -84,6 +91,30 @@ impl Table {
     /// All entries, by kind and name.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Entry> {
         self.rows.values().map(|row| &row.entry)
+    }
+
+    /// The entries from this key on.
+    pub(crate) fn iter_from(&self, key: &Key) -> impl Iterator<Item = &Entry> + use<'_> {
+        self.rows.range(key.clone()..).map(|(_, row)| &row.entry)
+    }
+
+    /// The highest version of its entries.
+    pub fn newest(&self) -> u64 {
+        self.versions.last_key_value().map_or(0, |(version, _)| *version)
+    }
+
+    pub(crate) fn has_version(&self, version: u64) -> bool {
+        self.versions.contains_key(&version)
+    }
+
+    /// The version of a change at this time. It wins against all entries of the table, whatever the clocks of their primaries said.
+    pub fn next_version(&self, now_ms: i64) -> u64 {
+        (now_ms.max(0) as u64).max(self.newest() + 1).min(i64::MAX as u64)
+    }
+
+    /// The length of the entries that [`Table::forgetting`] removes.
+    pub fn forgettable_bytes(&self) -> usize {
+        self.forgettable_bytes
     }
 
     /// Whether the primary shares this kind.
@@ -131,15 +162,11 @@ impl Table {
         reach: Reach,
         changes: impl IntoIterator<Item = (Key, Value)>,
     ) -> Result<Record, TooLarge> {
-        let mut entries = Vec::new();
-        for (key, value) in changes {
-            let version = match reach {
-                Reach::Group => 0,
-                // A change must win against the entry that it replaces, whatever the clock of that entry's primary said.
-                Reach::Cluster => (now_ms.max(0) as u64).max(self.get(&key).map_or(0, |old| old.version) + 1),
-            };
-            entries.push(Entry { key, version: version.min(i64::MAX as u64), value });
-        }
+        let version = match reach {
+            Reach::Group => 0,
+            Reach::Cluster => self.next_version(now_ms),
+        };
+        let entries = changes.into_iter().map(|(key, value)| Entry { key, version, value }).collect();
         let record = Record { is_whole: false, entries };
         // Deletions always pass, so that a full table can be emptied.
         let only_deletes = record.entries.iter().all(|entry| entry.value.is_none());
@@ -164,7 +191,7 @@ impl Table {
     }
 
     /// A table that is too large already may still shrink.
-    fn check_size(&self, record: &Record, bytes_max: usize) -> Result<(), TooLarge> {
+    pub(crate) fn check_size(&self, record: &Record, bytes_max: usize) -> Result<(), TooLarge> {
         let (mut added, mut replaced) = (0, BTreeMap::new());
         for entry in &record.entries {
             added += if is_forgotten(entry) { 0 } else { Row::new(entry.clone()).bytes };
@@ -189,6 +216,8 @@ impl Table {
                 let row = Row::new(entry);
                 self.values += usize::from(row.is_value());
                 self.bytes += row.bytes;
+                self.forgettable_bytes += row.forgettable_bytes();
+                *self.versions.entry(row.entry.version).or_default() += 1;
                 self.digest ^= row.hash;
                 self.cluster_digest ^= row.cluster_hash();
                 self.rows.insert(row.entry.key.clone(), row);
@@ -205,6 +234,12 @@ impl Table {
         if let Some(row) = self.rows.remove(key) {
             self.values -= usize::from(row.is_value());
             self.bytes -= row.bytes;
+            self.forgettable_bytes -= row.forgettable_bytes();
+            let count = self.versions.get_mut(&row.entry.version).expect("each row is counted");
+            *count -= 1;
+            if *count == 0 {
+                self.versions.remove(&row.entry.version);
+            }
             self.digest ^= row.hash;
             self.cluster_digest ^= row.cluster_hash();
         }

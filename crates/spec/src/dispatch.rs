@@ -59,6 +59,12 @@ impl Flags {
     pub const AT_THE_BACK: Self = Self(1 << 48);
     /// Servers send the command to each other. `COMMAND DOCS` shows it as `syscmd`.
     pub const SYSTEM: Self = Self(1 << 49);
+    /// The command changes the server. Under `replicate-acl` only local users may run it while data loads.
+    pub const CHANGES_SERVER: Self = Self(1 << 56);
+    /// The same, but any user may run it during a full sync, because a failover or a repair needs it.
+    pub const STEERS_SERVER: Self = Self(1 << 57);
+    /// The reply shows users, so it waits for their uncommitted changes.
+    pub const SHOWS_USERS: Self = Self(1 << 58);
 
     /// These flags with `others` cleared.
     #[inline]

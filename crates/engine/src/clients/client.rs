@@ -238,6 +238,8 @@ pub struct Client {
     pub user: UserId,
     /// The hash of the password with which it has logged in.
     pub(crate) password_hash: Option<acl::PasswordHash>,
+    /// When it has logged in, in Unix milliseconds.
+    pub(crate) login_ms: i64,
     /// It has sent `SHARED FORCE`, and no change of users since.
     pub(crate) forces_change: bool,
     /// Replies waiting to be sent.
@@ -324,6 +326,7 @@ impl Client {
             authenticated: true,
             user: UserId::DEFAULT,
             password_hash: None,
+            login_ms: 0,
             forces_change: false,
             out: Out::default(),
             takes_shared: false,

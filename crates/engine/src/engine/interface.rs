@@ -132,8 +132,7 @@ impl Engine {
         let mut options = SaveOptions::new(&self.config, &self.store, &self.scripts.functions, used_memory);
         options.is_appended = self.status.aof_is_complete && self.config.appendonly;
         options.replication = replication;
-        let table = self.sharing.table();
-        options.shared = (!table.is_empty()).then(|| table.whole().encode().into());
+        options.shared = self.shared_for_snapshot().map(|record| record.encode().into());
         options
     }
 

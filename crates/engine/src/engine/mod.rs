@@ -133,6 +133,7 @@ impl Engine {
     /// An engine with empty databases.
     pub fn new(config: Config, seed: u64, monotonic_ns: fn() -> u64) -> Self {
         let handlers = if config.sentinel { Handlers::of_sentinel() } else { Handlers::of_server() };
+        let acl = Acl::new(&config);
         let mut engine = Self {
             store: Store::new(config.database_count(), config.key_order(), seed),
             out: Out::default(),
@@ -144,8 +145,8 @@ impl Engine {
             conditions: Conditions::default(),
             status: Status::at_start(&config),
             config_entry: None,
-            acl: Acl::new(&config),
-            sharing: Sharing::default(),
+            sharing: Sharing::new(&acl.users, &config),
+            acl,
             routing: Routing::default(),
             cluster: Cluster::default(),
             pubsub: PubSub::default(),
@@ -414,6 +415,9 @@ impl Engine {
         } else {
             RequestFlags::of(command.flags)
         };
+        if let Some(error) = self.refusal_while_loading(request_flags.any) {
+            return Some(self.refuse(Some(command), error));
+        }
         if self.is_cluster()
             && !obeyed
             && let Some(error) = self.redirect_for(request, request_flags.any)

@@ -198,6 +198,7 @@ impl Engine {
         client.user = user;
         client.logged_in = logged_in;
         client.password_hash = None;
+        client.login_ms = self.store.now_ms;
         self.update_rights(key);
     }
 
@@ -310,7 +311,7 @@ impl Engine {
     }
 
     /// Closes a client; the running one still gets its reply.
-    fn cut_off(&mut self, key: ClientKey) {
+    pub(super) fn cut_off(&mut self, key: ClientKey) {
         if key == self.clients.current { self.clients.close_after_reply(key) } else { self.close(key) }
     }
 

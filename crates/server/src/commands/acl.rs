@@ -2,15 +2,13 @@
 
 use crate::os::fill_random;
 use crate::os::log::log;
-use acl::Users;
-use acl::file::{self, FileErrors};
+use acl::file;
 use datafiles::disk::RealDisk;
 use engine::engine::Engine;
 use engine::error::{Error, Result};
 use persist::Disk;
 use resp::Args;
 use std::path::Path;
-use std::{fmt, io};
 
 /// The maximum number of bits that GENPASS generates.
 const BITS_MAX: i64 = 4096;
@@ -34,33 +32,19 @@ pub fn genpass(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-/// Why the ACL file cannot be loaded.
-#[derive(Debug)]
-pub enum AclFileError {
-    /// This file cannot be read.
-    Unreadable(String, io::Error),
-    /// Some of its lines are wrong.
-    Lines(FileErrors),
+/// The text of the ACL file. The error matches that of Redis.
+fn read(e: &Engine) -> std::result::Result<Vec<u8>, String> {
+    let name = e.config().aclfile.get();
+    RealDisk.read(name.as_ref()).map_err(|error| format!("Error loading ACLs, opening file '{name}': {error}"))
 }
 
-/// The messages match those of Redis.
-impl fmt::Display for AclFileError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unreadable(name, error) => write!(f, "Error loading ACLs, opening file '{name}': {error}"),
-            Self::Lines(errors) => errors.fmt(f),
-        }
-    }
-}
-
-/// The users of the ACL file.
+/// Gives the engine the users of the ACL file at the start.
 ///
 /// # Errors
-/// The file cannot be read, or some of its lines are invalid.
-pub fn read(e: &Engine) -> std::result::Result<Users, AclFileError> {
-    let name = e.config().aclfile.get();
-    let text = RealDisk.read(name.as_ref()).map_err(|error| AclFileError::Unreadable(name.into(), error))?;
-    file::parse(name, &text, e.config().plain_default_user(), e.config().terms()).map_err(AclFileError::Lines)
+/// A message for the operator: the file cannot be read, or some of its lines are invalid.
+pub fn start(e: &mut Engine) -> std::result::Result<(), String> {
+    let text = read(e)?;
+    e.start_with_acl_file(&text).map_err(|errors| errors.to_string())
 }
 
 fn check_file(e: &Engine) -> Result {
@@ -75,8 +59,8 @@ fn check_file(e: &Engine) -> Result {
 /// ACL LOAD.
 pub fn load(e: &mut Engine) -> Result {
     check_file(e)?;
-    let users = read(e).map_err(|error| Error::new(format!("ERR {error}")))?;
-    e.load_users(users)?;
+    let text = read(e).map_err(|error| Error::new(format!("ERR {error}")))?;
+    e.load_acl_file(&text)?;
     e.out().ok();
     Ok(())
 }
@@ -93,6 +77,8 @@ pub fn save(e: &mut Engine) -> Result {
             "ERR There was an error trying to save the ACLs. Please check the server logs for more information",
         ));
     }
+    e.note_acl_file_saved();
+    crate::config::saved_users::save(e).map_err(|why| Error::new(format!("ERR The ACL file is saved. {why}")))?;
     e.out().ok();
     Ok(())
 }

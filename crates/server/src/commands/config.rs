@@ -24,7 +24,9 @@ pub fn get(e: &mut Engine, a: &Args) -> Result {
                 if matches && (exact || !option.mutability.is_hidden()) {
                     // An option requested by its exact name is returned in the client's spelling.
                     let spelling = if exact { pattern } else { name.as_bytes() };
-                    found.entry(name).or_insert_with(|| (spelling, option.show(e.config())));
+                    let is_void = option.hook == Hook::Password && e.is_requirepass_void();
+                    let value = || if is_void { String::new() } else { option.show(e.config()) };
+                    found.entry(name).or_insert_with(|| (spelling, value()));
                 }
             }
         }

@@ -11,6 +11,8 @@ use spec::Flags;
 
 /// In place of the key's hash of a request that the engine has to resolve: it uses no data.
 const NO_DATA: u64 = 1;
+/// The same for a request that uses no data, but shows users.
+const SHOWS_USERS: u64 = 2;
 /// Each sentinel that watches a server subscribes to this channel.
 pub const HELLO_CHANNEL: &[u8] = b"__sentinel__:hello";
 
@@ -27,16 +29,23 @@ pub fn mark_requests_without_data(
             let request = &batch.requests[at];
             let uses_data = |command: &engine::table::Command| command.flags.any(Flags::USES_DATA | Flags::RUNS_QUEUED);
             if request.command.is_none()
-                && engine.resolve(&batch.args(bytes, request)).is_ok_and(|command| !uses_data(command))
+                && let Ok(command) = engine.resolve(&batch.args(bytes, request))
+                && !uses_data(command)
             {
-                batch.hashes[at] = NO_DATA;
+                batch.hashes[at] = if command.flags.has(Flags::SHOWS_USERS) { SHOWS_USERS } else { NO_DATA };
             }
         }
     }
 }
 
 fn access(command: Command, hash: u64) -> Access {
-    let Some(command) = command else { return if hash == NO_DATA { Access::Nothing } else { Access::Write(None) } };
+    let Some(command) = command else {
+        return match hash {
+            NO_DATA => Access::Nothing,
+            SHOWS_USERS => Access::Users,
+            _ => Access::Write(None),
+        };
+    };
     let key = command.spec.has_single_key().then_some(hash);
     if command.flags.any(Flags::WRITE | Flags::RUNS_QUEUED) || command.program.is_some() {
         Access::Write(key)
@@ -69,7 +78,7 @@ pub fn changes_by_stream<'a>(
     let requests = batch.parts.iter().filter(is_stream).flat_map(|part| part.requests.clone());
     requests.map(|at| match access(batch.requests[at].command, batch.hashes[at]) {
         Access::Write(key) => key,
-        Access::Read(_) | Access::Offset | Access::Nothing => None,
+        Access::Read(_) | Access::Offset | Access::Users | Access::Nothing => None,
     })
 }
 
@@ -101,7 +110,11 @@ pub fn hold_replies(
 ) {
     let Context { engine, membership, connections, .. } = cx;
     let told_offset = membership.take_told_offset();
+    let has_changed_users = engine.sharing_mut().take_change_of_users();
     let Some(mut gate) = membership.commit(engine) else { return engine.store_mut().removals.clear() };
+    if has_changed_users {
+        gate.users_changed();
+    }
     let mut has_removals = false;
     engine.store_mut().removals.drain(|key| {
         has_removals = true;

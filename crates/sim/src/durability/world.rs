@@ -447,7 +447,9 @@ impl World<'_> {
             Batch::Request(Access::Write(_)) => self.model.versions.len() - 1,
             Batch::Request(Access::Read(Some(key))) => process.changed[key as usize],
             Batch::Request(Access::Read(None)) => process.changed[0].max(process.changed[1]),
-            Batch::Request(Access::Offset | Access::Nothing) | Batch::Empty | Batch::Eviction(_) => return,
+            Batch::Request(Access::Offset | Access::Users | Access::Nothing) | Batch::Empty | Batch::Eviction(_) => {
+                return;
+            }
         };
         if is_complete {
             let is_write = matches!(batch, Batch::Request(Access::Write(_)));

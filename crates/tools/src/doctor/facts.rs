@@ -27,7 +27,7 @@ pub const SHARED_BY_REPLICAS: [&str; 13] = [
 /// Settings that all nodes of a cluster should agree on.
 pub const SHARED_BY_CLUSTER: [&str; 2] = ["cluster-node-timeout", "cluster-require-full-coverage"];
 /// Further settings that rules read.
-const OTHERS: [&str; 12] = [
+const OTHERS: [&str; 13] = [
     "bind",
     "masteruser",
     "sentinel-hint-user",
@@ -37,6 +37,7 @@ const OTHERS: [&str; 12] = [
     "repl-backlog-disk",
     "repl-backlog-disk-size",
     "replicate-acl-local",
+    "replicate-config-local",
     "save",
     "tls-auth-clients",
     "tls-auth-clients-user",

@@ -4,13 +4,14 @@ use crate::commands::options::{int, is};
 use crate::engine::Engine;
 use crate::engine::handlers::Run;
 use crate::engine::permissions;
+use crate::engine::sharing::Manner;
 use crate::error::{Error, Result};
 use crate::table::request::Request;
 use acl::Selector;
 use acl::log::Entry;
 use acl::rules::is_user_name;
 use resp::{Args, Out};
-use spec::Categories;
+use spec::{Categories, Flags};
 use std::collections::BTreeSet;
 
 /// The handlers of this family. Those that need files or random bytes are in [`super::outside`].
@@ -55,10 +56,11 @@ fn setuser(e: &mut Engine, a: &Args) -> Result {
     }
     let rules: Vec<&[u8]> = a.iter_from(3).collect();
     let user = e.user_after(&a[2], &rules).map_err(|error| Error::new([b"ERR ", &error.in_command()[..]].concat()))?;
-    if !rules.iter().any(|rule| rule.eq_ignore_ascii_case(b"reset")) {
+    let resets = rules.iter().any(|rule| rule.eq_ignore_ascii_case(b"reset"));
+    if !resets {
         e.check_edit(&a[2])?;
     }
-    e.change_users(vec![(a[2].into(), Some(user))])?;
+    e.change_users(vec![(a[2].into(), Some(user))], if resets { Manner::Replace } else { Manner::Edit })?;
     e.out.ok();
     Ok(())
 }
@@ -69,7 +71,7 @@ fn deluser(e: &mut Engine, a: &Args) -> Result {
     }
     let names: BTreeSet<&[u8]> = a.iter_from(2).collect();
     let deleted = names.iter().filter(|name| e.acl.users.find(name).is_some()).count();
-    e.change_users(names.into_iter().map(|name| (name.into(), None)).collect())?;
+    e.change_users(names.into_iter().map(|name| (name.into(), None)).collect(), Manner::Replace)?;
     e.out.int(deleted as i64);
     Ok(())
 }
@@ -157,6 +159,9 @@ fn log(e: &mut Engine, a: &Args) -> Result {
     let count = match a.len() {
         2 => 10,
         3 if is(&a[2], "RESET") => {
+            if let Some(error) = e.refusal_while_loading(Flags::CHANGES_SERVER) {
+                return Err(error);
+            }
             e.acl.log.clear();
             e.out.ok();
             return Ok(());

@@ -2,10 +2,12 @@
 
 use crate::engine::Engine;
 use crate::engine::handlers::Run;
-use crate::engine::sharing::EntryState;
+use crate::engine::sharing::{EntryState, FORGETS, Use};
 use crate::error::Result;
-use ::shared::Kind;
+use ::shared::spread::Answer;
+use ::shared::{Kind, Record};
 use resp::{Args, Out};
+use std::collections::BTreeSet;
 
 /// The handlers of this family.
 pub(super) const COMMANDS: super::Family = &[
@@ -24,6 +26,10 @@ fn force(e: &mut Engine, _: &Args) -> Result {
 
 /// The values are left out, since those of users hold hashes.
 fn list(e: &mut Engine, _: &Args) -> Result {
+    let listed = e.sharing.table().iter().filter(|entry| entry.value.is_some() && entry.key.kind != Kind::Sharing);
+    for kind in listed.map(|entry| &entry.key.kind).collect::<BTreeSet<_>>() {
+        e.check_use(Use::List, kind, &Record::default())?;
+    }
     let Engine { sharing, out, .. } = e;
     out.counted(Out::array, |out| {
         let mut count = 0;
@@ -44,8 +50,8 @@ fn list(e: &mut Engine, _: &Args) -> Result {
 }
 
 fn merge(e: &mut Engine, a: &Args) -> Result {
-    let digest = e.merge_entries(&a[2], &a[3])?;
-    e.out.bulk(format!("{digest:016x}").as_bytes());
+    let Answer { digest, forgets } = e.merge_entries(&a[2], &a[3])?;
+    e.out.bulk(if forgets { format!("{digest:016x} {FORGETS}") } else { format!("{digest:016x}") }.as_bytes());
     Ok(())
 }
 

@@ -32,13 +32,19 @@ const OF_SENTINELS: &[&str] = &[
 ];
 
 /// What a client is to the group, and the requests that it needs.
-fn role_of(client: &Client) -> Option<(&'static str, &'static [&'static str])> {
+fn role_of(
+    table: &'static CommandTable,
+    client: &Client,
+    user: &User,
+) -> Option<(&'static str, &'static [&'static str])> {
     if client.class() == Class::Replica {
         Some(("replica", OF_REPLICAS))
     } else if client.flags.any(ClientFlags::VOTER) {
         Some(("voter", OF_VOTERS))
     } else if client.is_sentinel() {
-        Some(("sentinel", OF_SENTINELS))
+        // Any client can give itself a sentinel's name, and would then keep its user from being deleted.
+        let may_fail_over = ["REPLICAOF NO ONE", "SLAVEOF NO ONE"].iter().any(|line| may_run(table, user, line));
+        may_fail_over.then_some(("sentinel", OF_SENTINELS))
     } else {
         None
     }
@@ -79,7 +85,8 @@ fn loss(
 /// Fails with the first replica or sentinel that the changes would lock out.
 pub(super) fn check(clients: &Clients, users: &Users, table: &'static CommandTable, changes: &[UserChange]) -> Result {
     for (_, client) in clients.iter() {
-        let (Some((role, needs)), name) = (role_of(client), users.name(client.user)) else { continue };
+        let Some((role, needs)) = role_of(table, client, users.get(client.user)) else { continue };
+        let name = users.name(client.user);
         let Some((_, new)) = changes.iter().find(|(changed, _)| **changed == *name) else { continue };
         if let Some(loss) = loss(table, client, needs, users.get(client.user), new.as_ref()) {
             let after = format!(

@@ -7,16 +7,24 @@
 //! Every server keeps the table, as a part of its data, so that it can pass it on. Only a server with the option follows it. The primary
 //! follows its own records as a replica does, so both end the same.
 
+mod conflicts;
+mod files;
 mod libraries;
 mod lockout;
+mod logins;
+mod rights;
+mod saved;
 mod settings;
 mod shards;
 mod users;
 mod withdrawal;
 
+pub use files::{Disagreement, Rewrite};
 pub(super) use libraries::Deleted;
+pub(super) use rights::Use;
 pub use settings::SharedSettings;
-pub use shards::{ClusterChange, HeldReply, NOT_SHARING, Place};
+pub use shards::{ClusterChange, FORGETS, HeldReply, NOT_SHARING, Place};
+pub(super) use users::Manner;
 
 use super::{Action, Conditions, Engine};
 use crate::error::{self, Error, Result};
@@ -24,7 +32,7 @@ use crate::table::Command;
 use base::private::Private;
 use options::Config;
 use resp::Args;
-use shared::{Key, Kind, Reach, Record, Table, Value};
+use shared::{Entry, Key, Kind, Reach, Record, Table, Value};
 use spec::Shares;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -45,7 +53,15 @@ pub struct Sharing {
     overruled: BTreeSet<Key>,
     /// The libraries of functions have to be compared with their entries, when this server is a primary.
     libraries_may_differ: bool,
+    /// The table may have users from before this server became a primary that does not share them.
+    may_have_leftovers: bool,
+    /// This replica's primary is another product, which takes no change for the group.
+    follows_other_product: bool,
+    /// This primary has changed users since the commit gate last asked.
+    has_changed_users: bool,
     shards: shards::Shards,
+    files: files::Files,
+    saved: saved::Saved,
 }
 
 /// The options that say which entries a server follows.
@@ -55,6 +71,7 @@ struct Switches {
     options: bool,
     libraries: bool,
     local_users: Vec<String>,
+    local_options: Vec<&'static str>,
 }
 
 impl Switches {
@@ -64,6 +81,7 @@ impl Switches {
             options: config.replicate_config && !config.sentinel,
             libraries: config.replicate_functions && config.is_cluster(),
             local_users: config.replicate_acl_local.0.clone(),
+            local_options: config.replicate_config_local.0.clone(),
         }
     }
 }
@@ -84,13 +102,18 @@ enum Destination {
 pub enum EntryState<'a> {
     /// It is in force.
     Applied,
-    /// The option for its kind is off, or it is about a local user.
+    /// The option for its kind is off, or it is about a local user or option.
     Ignored,
     /// It cannot be applied, for this reason. A user is then off.
     Failed(&'a str),
 }
 
 impl Sharing {
+    /// The state of a server that has these users from this configuration.
+    pub(super) fn new(users: &acl::Users, config: &Config) -> Self {
+        Self { files: files::Files::of_config(users, config), ..Self::default() }
+    }
+
     /// The entries.
     pub fn table(&self) -> &Table {
         &self.table
@@ -110,9 +133,20 @@ impl Sharing {
         }
     }
 
-    /// `CONFIG REWRITE` has written the values in force, so they are now the file's too.
-    pub fn forget_own_values(&mut self) {
-        self.own_values.clear();
+    /// How this server's files differ from the group's users.
+    pub fn disagreement(&self) -> Disagreement {
+        self.files.disagreement()
+    }
+
+    /// Tells whether this replica's primary is another product. It may have taken over from one that shared, without a full sync.
+    pub fn set_follows_other_product(&mut self, is_other: bool) {
+        self.follows_other_product = is_other;
+    }
+
+    /// Whether this primary has changed users since the last call.
+    #[inline]
+    pub fn take_change_of_users(&mut self) -> bool {
+        std::mem::take(&mut self.has_changed_users)
     }
 
     /// Whether all users but the local ones are as the table has them.
@@ -121,6 +155,7 @@ impl Sharing {
         self.switches.users
             && self.table.get(&MARKER).is_some_and(|marker| marker.value.is_some())
             && self.adopted.is_empty()
+            && !self.saved.is_ahead()
             && self.unapplied.keys().all(|key| matches!(key.kind, Kind::Option | Kind::Library))
     }
 
@@ -143,7 +178,30 @@ impl Sharing {
     }
 
     fn follows(&self, key: &Key) -> bool {
-        self.is_on(&key.kind) && !(key.kind == Kind::User && self.is_local(&key.name))
+        let is_local = match key.kind {
+            Kind::User => self.is_local(&key.name),
+            Kind::Option => self.switches.local_options.iter().any(|local| *local.as_bytes() == *key.name),
+            Kind::Sharing | Kind::Library | Kind::Unknown(_) => false,
+        };
+        self.is_on(&key.kind) && !is_local
+    }
+
+    /// Whether this is the key of a user that is not local.
+    fn may_share(&self, key: &Key) -> bool {
+        key.is_user() && !self.is_local(&key.name)
+    }
+
+    /// Whether the group decides about the user of this name.
+    fn is_group_user(&self, name: &[u8]) -> bool {
+        static MARKER: LazyLock<Key> = LazyLock::new(|| Key::marker(&Kind::User));
+        self.switches.users && !self.is_local(name) && self.table.get(&MARKER).is_some() && !self.saved.voids_users()
+    }
+
+    /// A replica whose primary shares nothing has changed a user or option itself. The entry would undo that change at the next start.
+    fn disown(&mut self, key: &Key) {
+        self.table.detach();
+        self.table.forget(key);
+        self.table.forget(&Key::horizon());
     }
 
     /// The kinds that this server shares as a primary, and whose markers the table lacks.
@@ -183,6 +241,10 @@ impl Engine {
         if !self.sharing.follows(key) {
             return Ok(Destination::Server);
         }
+        self.destination_if_followed(key, value)
+    }
+
+    fn destination_if_followed(&self, key: &Key, value: &Value) -> Result<Destination> {
         // The data that is coming has a table of its own, which would undo the change.
         if self.conditions.any(Conditions::LOADING | Conditions::RECEIVING) {
             return Err(error::LOADING);
@@ -197,6 +259,9 @@ impl Engine {
         if self.sharing.table.get(key).and_then(|entry| entry.value.as_ref()) == value.as_ref() {
             return Ok(Destination::Nowhere);
         }
+        if self.sharing.follows_other_product {
+            return Ok(Destination::Server);
+        }
         let primary = match &self.status.primary {
             Some((host, port)) => format!("the primary, {host}:{port}"),
             None => "the primary, once the group has one".into(),
@@ -208,7 +273,17 @@ impl Engine {
     /// The record of a change on this primary.
     fn record_of(&mut self, changes: Vec<(Key, Value)>) -> Result<Record> {
         self.announce()?;
-        self.sharing.table.change(self.store.now_ms, self.reach(), changes).map_err(too_large)
+        let mut record = self.sharing.table.change(self.store.now_ms, self.reach(), changes).map_err(too_large)?;
+        self.stamp(&mut record);
+        Ok(record)
+    }
+
+    /// Outside a cluster users have no versions, so a record that changes them notes the time.
+    fn stamp(&self, record: &mut Record) {
+        if !self.is_cluster() && record.entries.iter().any(|entry| entry.key.is_user()) {
+            let version = self.sharing.table.next_version(self.store.now_ms).max(self.sharing.saved.next_version());
+            record.entries.push(Entry { key: Key::clock(), version: version.min(i64::MAX as u64), value: None });
+        }
     }
 
     /// Puts a client's change into force, here, on the replicas and in the other shards.
@@ -233,20 +308,26 @@ impl Engine {
     fn send_and_follow(&mut self, record: Record) {
         // Other products and earlier releases ignore the argument of `PING`.
         self.tell_replicas(&[b"PING", &record.encode()]);
+        self.sharing.has_changed_users |= record.entries.iter().any(|entry| entry.key.is_user());
         self.follow(record);
     }
 
     /// A primary that begins to share says so, and sends the whole table. Its users become the group's, and stay within its shard until they
     /// are changed: those of a new node must not replace a cluster's.
     fn announce(&mut self) -> Result {
+        self.publish_saved_users();
         self.demote_foreign_entries();
         let kinds: Vec<Kind> = self.sharing.unannounced().collect();
         if kinds.is_empty() && self.sharing.adopted.is_empty() {
             return Ok(());
         }
+        if kinds.contains(&Kind::User) {
+            self.withdraw_leftovers();
+        }
         let mut changes: Vec<(Key, Value)> = kinds.iter().map(|kind| (Key::marker(kind), Some([].into()))).collect();
         changes.extend(self.unshared_users(kinds.contains(&Kind::User)));
-        let added = self.sharing.table.change(self.store.now_ms, Reach::Group, changes).map_err(too_large)?;
+        let mut added = self.sharing.table.change(self.store.now_ms, Reach::Group, changes).map_err(too_large)?;
+        self.stamp(&mut added);
         let mut record = self.sharing.table.whole();
         record.entries.extend(added.entries);
         self.sharing.adopted.clear();
@@ -265,6 +346,7 @@ impl Engine {
         if self.store.is_replica {
             self.sharing.adopted.clear();
             self.sharing.overruled.clear();
+            self.sharing.may_have_leftovers = true;
         } else if self.sharing.is_on(&Kind::Sharing) && self.may_write_by_itself() {
             let marker = Key::marker(&Kind::User);
             if !self.sharing.unapplied.contains_key(&marker)
@@ -274,6 +356,7 @@ impl Engine {
             }
             self.follow_libraries();
         }
+        self.compare_files();
     }
 
     /// The primary's stream has brought a record.
@@ -284,7 +367,17 @@ impl Engine {
                 // A failover may come between an entry and the `FUNCTION` command that follows it.
                 self.sharing.libraries_may_differ = true;
                 self.stats.note_changes(1);
+                // An earlier release does not note when it changes users. Nor does a shard that only forgets deleted ones.
+                let is_live = |key: &Key| self.sharing.table.get(key).is_some_and(|old| old.value.is_some());
+                let is_undated = time_of_user_change(&record) == Some(0)
+                    && record.entries.iter().any(|new| new.key.is_user() && (new.value.is_some() || is_live(&new.key)));
+                if is_undated {
+                    self.sharing.saved.give_up();
+                }
                 self.follow(record);
+                if is_undated && self.sharing.table.shares(&Kind::User) {
+                    self.close_outdated_logins(i64::MIN);
+                }
             }
             // It may hold a deletion, so nothing after it may run.
             Err(malformed) => self.clients.break_stream(malformed.to_string()),
@@ -309,25 +402,34 @@ impl Engine {
         self.sharing.libraries_may_differ = true;
         // The table does not show that a user was removed and made again.
         self.acl.removals += 1;
+        self.sharing.may_have_leftovers = true;
+        self.sharing.shards.note_new_table();
         if table.is_empty() {
             self.sharing.table.detach();
-            return;
+            self.follow(Record::default());
+        } else {
+            self.follow(table.whole());
+            self.close_outdated_logins(i64::MIN);
+            self.report_older_data();
         }
-        let had_own_users = !self.sharing.table.shares(&Kind::User);
-        self.follow(table.whole());
-        if had_own_users && self.sharing.table.shares(&Kind::User) && self.shares_users() {
-            self.close_outdated_logins();
-        }
+        self.compare_files_with_data();
     }
 
     /// Takes a record into the table, and puts its entries into force.
     fn follow(&mut self, record: Record) {
-        let is_whole = record.is_whole;
-        let keys = self.sharing.table.apply(record);
+        let (mut is_whole, changed_ms) = (record.is_whole, time_of_user_change(&record));
+        let mut keys = self.sharing.table.apply(record);
+        let (is_cluster, was_ahead) = (self.is_cluster(), self.sharing.saved.is_ahead());
+        keys.extend(self.sharing.saved.compare(&self.sharing.table, is_cluster));
+        is_whole |= was_ahead && !self.sharing.saved.is_ahead();
         self.apply_entries(&keys, is_whole);
+        // The change may reach this server long after it was made: a replica has been down, or a shard has been cut off.
+        if let Some(changed_ms @ 1..) = changed_ms {
+            self.close_outdated_logins(changed_ms);
+        }
     }
 
-    /// Follows a change of `replicate-acl`, `replicate-acl-local`, `replicate-config` or `replicate-functions`.
+    /// Follows a change of `replicate-acl`, `replicate-config`, their lists of local names, or `replicate-functions`.
     pub(super) fn apply_sharing_config(&mut self) {
         let switches = Switches::of(&self.config);
         if switches == self.sharing.switches {
@@ -351,6 +453,9 @@ impl Engine {
                 old.local_users.into_iter().filter(|name| !self.sharing.is_local(name.as_bytes())).collect();
             self.sharing.adopted.extend(adopted);
         }
+        // An option that becomes local keeps the value in force.
+        let Sharing { own_values, switches, .. } = &mut self.sharing;
+        own_values.retain(|name, _| !switches.local_options.contains(name));
         self.sharing.unapplied.clear();
         self.sharing.libraries_may_differ = true;
         let keys: Vec<Key> = self.sharing.table.iter().map(|entry| entry.key.clone()).collect();
@@ -366,6 +471,7 @@ impl Engine {
                 _ if !self.sharing.follows(key) => {}
                 // The primary does not share this kind, so the lack of an entry says nothing.
                 _ if !self.sharing.table.shares(&key.kind) && self.sharing.table.get(key).is_none() => {}
+                Kind::User if key.is_note() || self.sharing.saved.voids_users() || self.is_leftover(key) => {}
                 Kind::User => users.push(key),
                 Kind::Option => options.push(key),
                 Kind::Unknown(_) if self.sharing.table.get(key).is_some_and(|entry| entry.value.is_some()) => {
@@ -376,6 +482,7 @@ impl Engine {
         }
         self.apply_shared_users(&users, is_whole);
         self.apply_shared_options(&options);
+        self.sharing.files.note_change();
     }
 
     fn report_unapplied(&mut self, key: Key, why: String) {
@@ -388,6 +495,15 @@ impl Engine {
         self.defer(Action::Warn(format!("The shared {kind} {name} is kept and passed on, but not applied: {why}")));
         self.sharing.unapplied.insert(key, why);
     }
+}
+
+/// When the earliest change of a user in a record was made, in Unix milliseconds, or 0 if the record does not tell. `None` if it changes no user.
+fn time_of_user_change(record: &Record) -> Option<i64> {
+    let users = || record.entries.iter().filter(|entry| entry.key.is_user());
+    users().next()?;
+    let clock = record.entries.iter().rfind(|entry| entry.key == Key::clock());
+    let version = clock.or(users().filter(|entry| entry.version > 0).min_by_key(|entry| entry.version));
+    Some(version.map_or(0, |entry| entry.version as i64))
 }
 
 fn too_large(error: shared::TooLarge) -> Error {

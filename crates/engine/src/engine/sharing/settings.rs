@@ -1,6 +1,8 @@
 //! Shared options: `CONFIG SET` for the whole group, and giving an option back to each server's file.
 
-use super::users::UserChanges;
+use super::logins::UNCONFIRMED;
+use super::rights::Use;
+use super::users::{Manner, UserChanges};
 use super::{Destination, Engine, Sharing};
 use crate::clients::action::Action;
 use crate::error::{Error, Result};
@@ -14,6 +16,8 @@ pub struct SharedSettings {
     record: Record,
     /// The default user, if the command sets `requirepass`.
     users: UserChanges,
+    /// The options that this replica changes itself, because its primary shares none.
+    disowned: Vec<Key>,
 }
 
 /// The entry that a change of this option changes.
@@ -54,40 +58,52 @@ impl Engine {
     /// # Errors
     /// This server cannot change one of them for the group, or `requirepass` would lock out a replica or sentinel.
     pub fn prepare_shared_settings(&mut self, chosen: &[&'static OptionSpec], next: &Config) -> Result<SharedSettings> {
-        let (mut changes, mut users) = (Vec::new(), UserChanges::default());
+        let (mut changes, mut users, mut disowned) = (Vec::new(), UserChanges::default(), Vec::new());
         for option in chosen {
+            // Tools set the same values on all servers.
+            let is_in_force = option.hook != Hook::Password && option.show(next) == option.show(&self.config);
+            if is_in_force && self.store.is_replica && option.is(Mark::Shared) {
+                continue;
+            }
+            // Without its login a replica could not finish the sync.
+            if self.is_caller_unconfirmed() && !(self.store.is_replica && option.is(Mark::PrimaryLogin)) {
+                return Err(UNCONFIRMED);
+            }
+            if next.replicate_config_local.0.contains(&option.name) {
+                continue;
+            }
             if option.hook == Hook::Password && self.shares_users() {
                 self.check_edit(DEFAULT_NAME)?;
                 let mut user = self.acl.users.default_user().clone();
                 user.set_password(next.requirepass.get().as_bytes());
-                users = self.check_user_changes(vec![(DEFAULT_NAME.into(), Some(user))])?;
+                users = self.check_user_changes(vec![(DEFAULT_NAME.into(), Some(user))], Manner::Edit)?;
                 changes.append(&mut users.shared);
-            } else if let Some(key) = self.sharing.key_of(option) {
+            } else if let Some(key) = entry_of(option).filter(|key| self.sharing.is_on(&key.kind)) {
                 let value = Some(option.show(next).as_bytes().into());
-                if self.destination(&key, &value)? == Destination::Group {
-                    changes.push((key, value));
+                match self.destination_if_followed(&key, &value)? {
+                    Destination::Group => changes.push((key, value)),
+                    Destination::Server => disowned.push(key),
+                    Destination::Nowhere => {}
                 }
             }
         }
         let record = if changes.is_empty() { Record::default() } else { self.record_of(changes)? };
-        Ok(SharedSettings { record, users })
+        Ok(SharedSettings { record, users, disowned })
     }
 
     /// Sets the options `chosen` to their values in `next`, and passes the shared ones on.
     pub fn set_options(&mut self, chosen: &[&'static OptionSpec], next: &Config, shared: SharedSettings) {
         self.change_local_users(shared.users);
         self.publish_change(shared.record);
+        for key in &shared.disowned {
+            self.sharing.disown(key);
+        }
         for option in chosen {
             if let Some(key) = entry_of(option) {
                 self.overrule(key);
             }
-            if let Some(key) = self
-                .sharing
-                .key_of(option)
-                .filter(|key| key.kind == Kind::Option && !self.sharing.table.shares(&key.kind))
-            {
-                // The primary shares nothing, and an entry from before would undo the change at the next start.
-                self.sharing.table.forget(&key);
+            if option.hook == Hook::Password {
+                self.sharing.files.set_requirepass_outdated(false);
             }
             if self.sharing.key_of(option).is_none_or(|key| self.sharing.table.get(&key).is_none()) {
                 self.sharing.own_values.remove(option.name);
@@ -115,6 +131,7 @@ impl Engine {
         &mut self,
         names: impl Iterator<Item = &'a [u8]>,
     ) -> Result<usize> {
+        self.check_use(Use::Reset, &Kind::Option, &Record::default())?;
         let mut changes: Vec<(Key, Value)> = Vec::new();
         for name in names {
             // An option of a later release can be reset too.
@@ -123,7 +140,7 @@ impl Engine {
             if !is_shared && !options::find(name).is_some_and(|option| option.is(Mark::Shared)) {
                 return Err(Error::quoting("ERR '", name, "' is not an option that a group can share"));
             }
-            if self.destination(&key, &None)? != Destination::Group {
+            if !self.sharing.is_on(&key.kind) || self.destination_if_followed(&key, &None)? != Destination::Group {
                 return Err(Error::fixed("ERR SHARED RESET needs a primary with replicate-config yes"));
             }
             if is_shared && changes.iter().all(|(other, _)| *other != key) {

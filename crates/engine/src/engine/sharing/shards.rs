@@ -2,14 +2,17 @@
 //!
 //! [`shared::spread`] has the rules for whom to send what.
 
-use super::{Conditions, Engine, too_large};
+use super::{Action, Conditions, Engine, Use, conflicts, too_large};
 use crate::clients::{ClientFlags, ClientKey};
 use crate::error::{Error, Result};
 use resp::Args;
+use shared::spread::Answer;
 use shared::{Entry, Key, Kind, Reach, Record};
 
 /// The error code of `SHARED MERGE` on a server that shares nothing.
 pub const NOT_SHARING: &str = "NOTSHARING";
+/// The word after the digest in the reply to a sealed record: this node can forget deletions.
+pub const FORGETS: &str = "forgets";
 
 /// What a node is to its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,22 +52,18 @@ pub(super) struct Shards {
     has_foreign_versions: bool,
     /// Until this time of the steady clock, the table has each change that another shard has acknowledged.
     current_until_ms: i64,
+    /// The table has had another shard's digest since it was loaded.
+    was_level: bool,
     /// The keys that the running command has changed.
     pub changed: Vec<Key>,
     /// The changes that the server has not taken yet.
     changes: Vec<ClusterChange>,
 }
 
-/// The commands that a user must be allowed to run in order to merge an entry of a kind.
-fn rights_for(kind: &Kind) -> &'static [&'static [&'static str]] {
-    const USER: &[&str] = &["ACL", "SETUSER", "name"];
-    const OPTION: &[&str] = &["CONFIG", "SET", "name", "value"];
-    const LIBRARY: &[&str] = &["FUNCTION", "LOAD", "code"];
-    match kind {
-        Kind::User => &[USER],
-        Kind::Option => &[OPTION],
-        Kind::Library => &[LIBRARY],
-        Kind::Sharing | Kind::Unknown(_) => &[USER, OPTION, LIBRARY],
+impl Shards {
+    /// The table has been replaced by that of a file or a primary.
+    pub fn note_new_table(&mut self) {
+        self.was_level = false;
     }
 }
 
@@ -115,6 +114,8 @@ impl Engine {
         if !std::mem::take(&mut self.sharing.shards.has_foreign_versions) {
             return;
         }
+        self.sharing.saved.outdate();
+        self.sharing.shards.note_new_table();
         let mut record = self.sharing.table.for_cluster();
         for Entry { key, version, value } in &mut record.entries {
             *version = 0;
@@ -126,6 +127,10 @@ impl Engine {
 
     /// The running command makes this change.
     pub(super) fn note_for_shards(&mut self, record: &Record) {
+        // Outside a cluster only the note of the last change has a version.
+        if !self.is_cluster() {
+            return;
+        }
         let versioned = record.entries.iter().filter(|entry| entry.version > 0);
         self.sharing.shards.changed.extend(versioned.map(|entry| entry.key.clone()));
     }
@@ -175,8 +180,8 @@ impl Engine {
         }
     }
 
-    /// `SHARED MERGE`: takes the entries of another shard that win against this one's. Returns the cluster digest.
-    pub(in crate::engine) fn merge_entries(&mut self, node: &[u8], record: &[u8]) -> Result<u64> {
+    /// `SHARED MERGE`: takes the entries of another shard that win against this one's.
+    pub(in crate::engine) fn merge_entries(&mut self, node: &[u8], record: &[u8]) -> Result<Answer> {
         let Some((id, place)) = self.sharing.shards.node.as_ref() else {
             return Err(Error::fixed("ERR This instance has cluster support disabled"));
         };
@@ -193,23 +198,42 @@ impl Engine {
             return Err(Error::fixed("TRYAGAIN This node is a replica, and gets shared entries from its primary"));
         }
         let theirs = Record::parse(record).map_err(|malformed| Error::new(format!("ERR {malformed}")))?;
+        let about_sender = theirs.entries.iter().filter(|entry| entry.key.kind == Kind::Sharing).cloned().collect();
+        let about_sender = Record { is_whole: false, entries: about_sender };
         self.announce()?;
-        let newer = self.sharing.table.newer(theirs).map_err(too_large)?;
+        let table = &self.sharing.table;
+        let newer = table.merge(theirs, self.sharing.shards.was_level, conflicts::combine).map_err(too_large)?;
         // The entries are sorted by kind.
         for same_kind in newer.entries.chunk_by(|a, b| a.key.kind == b.key.kind) {
-            let kind = &same_kind[0].key.kind;
-            if let Some(words) = rights_for(kind).iter().find(|words| !self.may_run(words)) {
-                return Err(Error::new(format!(
-                    "NOPERM Only a user who may run {} {} can merge a shared {}",
-                    words[0],
-                    words[1],
-                    kind.word()
-                )));
-            }
+            self.check_use(Use::Merge, &same_kind[0].key.kind, &about_sender)?;
+        }
+        let is_live = |key: &Key| table.get(key).is_some_and(|old| old.value.is_some());
+        let removed = newer.entries.iter().filter(|entry| entry.version == 0 && is_live(&entry.key)).count();
+        if removed > 0 {
+            self.defer(Action::Warn(format!(
+                "The cluster has forgotten deletions that this shard has not confirmed, so the users that the cluster lacks are removed: {removed} in all. To keep a user, create it again"
+            )));
         }
         self.sharing.libraries_may_differ |= newer.entries.iter().any(|entry| entry.key.kind == Kind::Library);
         self.publish_in_shard(newer);
         self.follow_libraries();
-        Ok(self.sharing.table.cluster_digest())
+        let digest = self.sharing.table.cluster_digest();
+        self.sharing.shards.was_level |= digest != 0 && about_sender.senders_digest() == Some(digest);
+        Ok(Answer { digest, forgets: about_sender.is_sealed() })
+    }
+
+    /// A record of this node's entries, as another primary's `SHARED MERGE` needs it.
+    pub fn sealed(&self, record: Record) -> Record {
+        let proofs = if record.entries.is_empty() { Vec::new() } else { self.proofs_of_names() };
+        let mut record = self.sharing.table.sealed(record);
+        record.entries.extend(proofs);
+        record
+    }
+
+    /// Every shard has confirmed this table, so its deleted users can go.
+    pub fn forget_deleted_users(&mut self, has_other_shards: bool) {
+        if self.may_write_by_itself() && !self.sharing.saved.is_ahead() {
+            self.publish_in_shard(self.sharing.table.forgetting(has_other_shards));
+        }
     }
 }

@@ -1,17 +1,24 @@
 //! Shared users: their entries, and changes that go to the group or stay on this server.
 
-use super::lockout::could_log_in;
-use super::{Destination, Engine};
-use crate::clients::ClientFlags;
+use super::{Destination, Engine, conflicts};
 use crate::clients::action::Action;
 use crate::error::{Error, Result};
 use acl::rules::{Terms, is_user_name};
 use acl::{DEFAULT_NAME, User, Users};
 use base::private::Private;
-use shared::{Key, Kind, Reach, Record, Value};
+use shared::{ALL_RIGHTS, Key, Kind, Reach, Record, Value};
 
 /// A user's name, and what it becomes. `None` deletes it.
 pub(in crate::engine) type UserChange = (Box<[u8]>, Option<User>);
+
+/// How a command arrives at a user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::engine) enum Manner {
+    /// It builds on the present user, so it must not undo a revocation that this shard has missed.
+    Edit,
+    /// It states the whole user, or deletes it.
+    Replace,
+}
 
 /// A change of users that has passed all checks.
 #[derive(Debug, Default)]
@@ -22,7 +29,7 @@ pub(super) struct UserChanges {
 }
 
 /// The rules of a user, each in quotes. They have only the hashes of its passwords.
-fn encode(user: &User) -> Value {
+pub(super) fn encode(user: &User) -> Value {
     let mut text = Vec::new();
     for rule in user.rules() {
         base::text::quote(&rule, &mut text);
@@ -33,7 +40,7 @@ fn encode(user: &User) -> Value {
 }
 
 /// The error names no rule, because a rule may be a hash.
-fn decode(name: &[u8], value: &[u8]) -> std::result::Result<User, &'static str> {
+pub(super) fn decode(name: &[u8], value: &[u8]) -> std::result::Result<User, &'static str> {
     let rules = resp::split_args(value)
         .ok()
         .filter(|_| is_user_name(name))
@@ -51,7 +58,7 @@ impl Engine {
     }
 
     /// Changes users: all of them or none.
-    pub(in crate::engine) fn change_users(&mut self, changes: Vec<UserChange>) -> Result {
+    pub(in crate::engine) fn change_users(&mut self, changes: Vec<UserChange>, manner: Manner) -> Result {
         if !self.shares_users() {
             for (name, _) in &changes {
                 self.overrule(Key::new(Kind::User, name));
@@ -59,7 +66,7 @@ impl Engine {
             self.put_users(changes);
             return Ok(());
         }
-        let mut checked = self.check_user_changes(changes)?;
+        let mut checked = self.check_user_changes(changes, manner)?;
         let shared = std::mem::take(&mut checked.shared);
         let record = if shared.is_empty() { Record::default() } else { self.record_of(shared)? };
         self.change_local_users(checked);
@@ -89,11 +96,11 @@ impl Engine {
         Ok(())
     }
 
-    /// `ACL LOAD`: these become all users.
-    ///
-    /// # Errors
-    /// Under `replicate-acl`, if a shared user would change on a replica, or a replica or sentinel would be locked out.
-    pub fn load_users(&mut self, users: Users) -> Result {
+    /// `ACL LOAD`: these become all users. With `keeps_default` the default user stays as it is.
+    pub(super) fn load_users(&mut self, mut users: Users, keeps_default: bool) -> Result {
+        if keeps_default {
+            users.set(DEFAULT_NAME, self.acl.users.default_user().clone());
+        }
         if !self.shares_users() {
             self.overrule_all(&Kind::User);
             self.replace_users(users);
@@ -117,16 +124,29 @@ impl Engine {
             }
         }
         changes.extend(olds.map(|(gone, _)| (gone.into(), None)));
-        self.change_users(changes)
+        changes.retain(|(name, _)| !keeps_default || **name != *DEFAULT_NAME);
+        self.change_users(changes, Manner::Replace)
     }
 
-    pub(super) fn check_user_changes(&mut self, changes: Vec<UserChange>) -> Result<UserChanges> {
+    pub(super) fn check_user_changes(&mut self, changes: Vec<UserChange>, manner: Manner) -> Result<UserChanges> {
         let is_forced = self.clients.caller_mut().is_some_and(|client| std::mem::take(&mut client.forces_change));
         let mut checked = UserChanges::default();
         for (name, user) in &changes {
             let (key, value) = (Key::new(Kind::User, name), user.as_ref().and_then(encode));
             match self.destination(&key, &value)? {
-                Destination::Group => checked.shared.push((key, value)),
+                Destination::Group => {
+                    if self.reach() == Reach::Cluster {
+                        let old = self.acl.users.find(name).filter(|_| manner == Manner::Edit);
+                        let notes = match (old, user, &value) {
+                            (Some(old), Some(new), Some(value)) => {
+                                conflicts::losses(name, self.acl.users.get(old), new, value)
+                            }
+                            _ => vec![Key::loss(name, ALL_RIGHTS)],
+                        };
+                        checked.shared.extend(notes.into_iter().map(|note| (note, None)));
+                    }
+                    checked.shared.push((key, value));
+                }
                 Destination::Server => checked.local.push((name.clone(), user.clone())),
                 Destination::Nowhere => {}
             }
@@ -140,9 +160,9 @@ impl Engine {
     pub(super) fn change_local_users(&mut self, checked: UserChanges) {
         for (name, _) in &checked.local {
             let key = Key::new(Kind::User, name);
-            // The primary shares nothing, and an entry from before would undo the change at the next start.
             if !self.sharing.is_local(name) {
-                self.sharing.table.forget(&key);
+                self.sharing.disown(&key);
+                self.sharing.files.note_change();
             } else if !self.store.is_replica && self.sharing.table.get(&key).is_some_and(|entry| entry.value.is_some())
             {
                 self.defer(Action::Warn(format!(
@@ -173,9 +193,9 @@ impl Engine {
     /// Makes these users what the table says. With `is_whole`, the table has all users that are not local.
     pub(super) fn apply_shared_users(&mut self, keys: &[&Key], is_whole: bool) {
         let mut changes: Vec<UserChange> = Vec::new();
-        let has_all = is_whole && self.sharing.table.shares(&Kind::User);
+        let has_all = is_whole && self.sharing.table.shares(&Kind::User) && !self.sharing.saved.voids_users();
         for &key in keys {
-            let value = self.sharing.table.get(key).and_then(|entry| entry.value.clone());
+            let value = self.sharing.user_value(key).cloned().flatten();
             let user = value.map(|value| {
                 decode(&key.name, &value).unwrap_or_else(|why| {
                     // The unknown rule may be one that denies something.
@@ -183,6 +203,9 @@ impl Engine {
                     User::new(Terms::default())
                 })
             });
+            if let Some(user) = user.as_ref().filter(|_| *key.name == *DEFAULT_NAME) {
+                self.sharing.files.set_requirepass_outdated(*user != self.config.plain_default_user());
+            }
             if is_user_name(&key.name) {
                 changes.push(((*key.name).into(), user));
             }
@@ -193,27 +216,11 @@ impl Engine {
         self.put_users(changes);
     }
 
-    /// The group's users have replaced those of the files. A login that only the files allowed ends, because the group may have taken that
-    /// password away long ago.
-    pub(super) fn close_outdated_logins(&mut self) {
-        let mut outdated = Vec::new();
-        for (key, client) in self.clients.iter() {
-            let is_user = client.logged_in && !client.flags.any(ClientFlags::PRIMARY);
-            let is_shared = !self.sharing.is_local(self.acl.users.name(client.user));
-            if is_user && is_shared && !could_log_in(client, self.acl.users.get(client.user)) {
-                outdated.push(key);
-            }
-        }
-        for key in outdated {
-            self.close(key);
-        }
-    }
-
     /// The users that this server has only from its own files, and logs that they go.
     fn users_outside_table(&mut self) -> Vec<Box<[u8]>> {
         let is_outside = |name: &[u8]| {
             let is_kept = name == DEFAULT_NAME || self.sharing.is_local(name) || self.is_adopted(name);
-            !is_kept && self.sharing.table.get(&Key::new(Kind::User, name)).is_none()
+            !is_kept && self.sharing.user_value(&Key::new(Kind::User, name)).is_none()
         };
         let names: Vec<Box<[u8]>> =
             self.acl.users.iter().map(|(name, _)| name).filter(|name| is_outside(name)).map(Into::into).collect();

@@ -4,7 +4,11 @@
 //! The record removes entries together with their kind's marker, so it changes no user or option that is in force.
 
 use super::Engine;
+use super::users::decode;
+use crate::clients::action::Action;
+use shared::mutants::{Mutant, breaks};
 use shared::{Entry, Key, Kind, Record};
+use std::collections::BTreeSet;
 
 impl Engine {
     /// This server has changed a user or option by itself. If it is a primary that does not share that kind, the entry is out of date.
@@ -23,21 +27,80 @@ impl Engine {
         }
     }
 
+    /// Whether an entry would give a user something that it does not have on this server, or changes nothing.
+    ///
+    /// While nobody shares users, nothing shows whether an entry or a server's own user is the newer. So an entry may only take rights away.
+    fn yields_to_own_user(&self, entry: &Entry) -> bool {
+        let Some(value) = entry.value.as_deref().filter(|_| self.sharing.may_share(&entry.key)) else { return false };
+        let own = self.acl.users.find(&entry.key.name).map(|id| self.acl.users.get(id));
+        let narrows = |own: &acl::User| {
+            decode(&entry.key.name, value).is_ok_and(|theirs| own.covers(&theirs) && !theirs.covers(own))
+        };
+        !own.is_some_and(narrows) && !breaks(Mutant::LeftoverEntriesWin)
+    }
+
+    /// Whether this is a user's entry from an earlier time of sharing, which this primary withdraws before it begins to share.
+    pub(super) fn is_leftover(&self, key: &Key) -> bool {
+        let table = &self.sharing.table;
+        !self.store.is_replica
+            && !table.shares(&Kind::User)
+            // An entry with a version is the cluster's, and the other shards would send it again.
+            && table.get(key).is_some_and(|entry| entry.version == 0 && self.yields_to_own_user(entry))
+    }
+
+    /// Removes the entries for which [`Engine::is_leftover`] holds.
+    pub(super) fn withdraw_leftovers(&mut self) {
+        let keys = self.sharing.table.iter().map(|entry| &entry.key).filter(|key| self.is_leftover(key));
+        let keys: BTreeSet<Key> = keys.cloned().collect();
+        self.report_withdrawn(&keys);
+        self.remove_entries(keys);
+    }
+
+    fn report_withdrawn(&mut self, keys: &BTreeSet<Key>) {
+        let is_same = |key: &&Key| {
+            let own = self.acl.users.find(&key.name).map(|id| super::users::encode(self.acl.users.get(id)));
+            self.sharing.table.get(key).map(|entry| &entry.value) == own.as_ref()
+        };
+        let count = keys.len() - keys.iter().filter(is_same).count();
+        if count > 0 {
+            self.defer(Action::Warn(format!(
+                "The data has users from an earlier time of replicate-acl that disagree with this primary's own. The primary's users win, and those entries are removed: {count} in all"
+            )));
+        }
+    }
+
     /// Removes the overruled entries, and the markers of the kinds that this primary does not share. It does so only while it takes writes.
     pub(super) fn withdraw_entries(&mut self) {
-        if self.sharing.table.is_empty() || !self.may_write_by_itself() {
+        if !self.may_write_by_itself() || self.sharing.table.is_empty() {
             return;
         }
         let mut keys = std::mem::take(&mut self.sharing.overruled);
+        if !self.shares_users() && std::mem::take(&mut self.sharing.may_have_leftovers) {
+            self.publish_saved_users();
+            let yielding = self.sharing.table.iter().filter(|entry| self.yields_to_own_user(entry));
+            let yielding: BTreeSet<Key> = yielding.map(|entry| entry.key.clone()).collect();
+            self.report_withdrawn(&yielding);
+            keys.extend(yielding);
+        }
         for kind in [Kind::User, Kind::Option] {
             if !self.sharing.is_on(&kind) && self.sharing.table.shares(&kind) {
                 keys.insert(Key::marker(&kind));
             }
         }
+        if keys.contains(&Key::marker(&Kind::User)) {
+            self.sharing.saved.note_withdrawal();
+        }
+        self.remove_entries(keys);
+    }
+
+    fn remove_entries(&mut self, mut keys: BTreeSet<Key>) {
+        // The notes describe the entries that go, and the horizon would say that those users were deleted.
+        if keys.iter().any(Key::is_user) {
+            keys.extend(self.sharing.table.iter().map(|entry| &entry.key).filter(|key| key.is_note()).cloned());
+        }
         if !keys.is_empty() {
-            let entries = keys.into_iter().map(|key| Entry { key, version: 0, value: None }).collect();
             self.stats.note_changes(1);
-            self.send_and_follow(Record { is_whole: false, entries });
+            self.send_and_follow(Record { is_whole: false, entries: keys.into_iter().map(Entry::removal).collect() });
         }
     }
 }

@@ -7,6 +7,7 @@
 
 use super::candidates::Candidates;
 use super::keeping::Keeping;
+use super::product::{Finding, Product};
 use super::receive::{self, Arrival, Failure, Reception};
 use super::renewal::{Renewal, Trial, Way};
 use super::{Received, WorkerEvent, start_file};
@@ -46,6 +47,7 @@ pub struct PrimaryLink {
     /// Whether the attempt's connection is encrypted.
     is_encrypted: bool,
     renewal: Renewal,
+    product: Product,
     /// The primary is about to send its data. Reception begins after this round's events, because some of them may hold its first bytes.
     is_announced: bool,
     /// The thread that receives the data.
@@ -128,6 +130,7 @@ impl PrimaryLink {
             unproven: None,
             is_encrypted: false,
             renewal: Renewal::default(),
+            product: Product::default(),
             is_announced: false,
             reception: None,
             last_sync: None,
@@ -295,6 +298,17 @@ impl PrimaryLink {
         (client.logged_in, client.authenticated) = (true, true);
         cx.membership.attach_stream(cx.engine, key, self.attempt, db);
         cx.connections.attach_client(id, key.0, rest);
+        self.product.reset(cx, db.is_none());
+        self.ask_product(cx);
+    }
+
+    /// Asks whether the primary is another product, unless that is known or does not matter.
+    pub fn ask_product(&mut self, cx: &mut Context) {
+        self.product.ask(cx, &self.threads, &self.renewal);
+    }
+
+    pub(super) fn product_found(&mut self, cx: &mut Context, finding: Finding) {
+        self.product.found(cx, finding);
     }
 
     /// Reports our offsets to the primary.
@@ -495,6 +509,7 @@ impl PrimaryLink {
         cx.engine.note_synced_slots(loaded.open_slots().into());
         let imports = loaded.aux.iter().filter(|(name, _)| name == persist::format::AUX_SLOT_IMPORT);
         cx.engine.note_imports(imports.map(|(_, import)| import.as_str()).collect::<Vec<_>>().join(" "));
+        cx.engine.expect_primarys_table();
         dataset::replace_data(cx.engine, loaded, "the primary");
         let id = cx.connections.adopt(connection, Peer::Primary);
         self.conn = Some(id);

@@ -13,6 +13,7 @@ mod feeding;
 mod keeping;
 mod kept_files;
 pub mod link;
+mod product;
 mod receive;
 mod renewal;
 pub mod spill;
@@ -56,6 +57,8 @@ pub enum WorkerEvent {
     SyncLoaded(u64, Result<Box<receive::Received>, receive::Failure>),
     /// A new login has been tried on the primary.
     LoginTried(renewal::Trial),
+    /// The primary has been asked whether it is another product.
+    ProductFound(product::Finding),
     /// A replica does not take over, for this reason.
     SuccessorRefused(String),
     /// The file for a replica's full sync is written, and is being sent.
@@ -159,6 +162,7 @@ impl Replication {
         match event {
             WorkerEvent::Resolved(attempt, result) => self.link.resolved(cx, attempt, result),
             WorkerEvent::LoginTried(trial) => self.link.login_tried(cx, trial),
+            WorkerEvent::ProductFound(finding) => self.link.product_found(cx, finding),
             WorkerEvent::SuccessorRefused(why) => cx.handle(Event::Replication(repl::Event::SuccessorRefused(why))),
             WorkerEvent::CopiesSeen(summary) => self.kept.seen(cx.engine.steady_ms(), summary),
             WorkerEvent::StartFileKept => cx.handle(Event::StartFileKept),

@@ -91,7 +91,8 @@ impl Renewal {
     }
 }
 
-fn try_login(address: SocketAddr, connector: Option<tls::Connector>, login: &[u8]) -> io::Result<Way> {
+/// Logs in on a new connection with the request `login`, which may be empty, and asks how a link could do so.
+pub(super) fn try_login(address: SocketAddr, connector: Option<tls::Connector>, login: &[u8]) -> io::Result<Way> {
     let mut primary = Connection::to_address(address, Some(STEP))?;
     primary.set_timeout(STEP)?;
     if let Some(connector) = &connector {
@@ -103,7 +104,9 @@ fn try_login(address: SocketAddr, connector: Option<tls::Connector>, login: &[u8
     let refusal = |text: &[u8]| {
         io::Error::other(base::private::reply_of_peer(&text[..text.len().min(200)]).escape_debug().to_string())
     };
-    if let Value::Error(text) = primary.reply_by(Instant::now() + STEP, REPLY_BYTES_MAX)? {
+    if !login.is_empty()
+        && let Value::Error(text) = primary.reply_by(Instant::now() + STEP, REPLY_BYTES_MAX)?
+    {
         return Err(refusal(&text));
     }
     let Value::Error(text) = primary.reply_by(Instant::now() + STEP, REPLY_BYTES_MAX)? else { return Ok(Way::OnLink) };

@@ -30,6 +30,10 @@ pub(super) fn sharing(Source { e, .. }: Source, out: &mut Snapshot) {
             Gauge "rekindle_shared_cluster_digest": "Checksum of the entries that all shards of a cluster have in the end.";
         "shared_unapplied" => e.sharing().unapplied(),
             Gauge "rekindle_shared_unapplied": "Shared entries that this server should apply and cannot.";
+        "shared_files_granting" => e.sharing().disagreement().granting,
+            Gauge "rekindle_shared_files_granting": "Shared users to which this server's files give a password or a right that the group does not.";
+        "shared_files_lacking" => e.sharing().disagreement().lacking,
+            Gauge "rekindle_shared_files_lacking": "Shared users that this server's files lack, or lack a right of.";
         "shared_local_users" => config.replicate_acl_local.0.len(),
             Gauge "rekindle_shared_local_users": "Names in replicate-acl-local.";
     );

@@ -37,7 +37,8 @@ fn settings(facts: &Facts, servers: &[Server], names: &[&str], drifting: &[usize
         };
         if let Some((nodes, words)) = disagreement(facts, servers.iter().filter_map(value).collect()) {
             let can_share = options::find(name.as_bytes()).is_some_and(|option| option.is(Mark::Shared))
-                && servers.iter().all(|server| !server.field("replicate_config").is_empty());
+                && servers.iter().all(|server| !server.field("replicate_config").is_empty())
+                && !servers.iter().any(|server| is_listed(*server, "replicate-config-local", name));
             let cure = if !can_share {
                 format!("Give these servers the same {name}, in their files too, so that a failover changes nothing.")
             } else if servers.iter().any(|server| server.field("replicate_config") != "1") {
@@ -69,7 +70,11 @@ fn is_judged_by_digests(one: Server, other: Server) -> bool {
 }
 
 fn is_local(server: Server, name: &str) -> bool {
-    server.setting("replicate-acl-local").is_some_and(|names| names.split(' ').any(|local| local == name))
+    is_listed(server, "replicate-acl-local", name)
+}
+
+fn is_listed(server: Server, option: &str, name: &str) -> bool {
+    server.setting(option).is_some_and(|names| names.split(' ').any(|listed| listed == name))
 }
 
 /// Compares each server with the first one, a primary, and with the first one of its own release.

@@ -37,6 +37,9 @@ pub(super) fn examine(facts: &Facts, found: &mut Findings) {
         }
     }
     let servers = facts.servers();
+    for server in &servers {
+        files(*server, found);
+    }
     for (option, field) in SHARING_OPTIONS {
         if servers.iter().any(|server| server.field(field) == "1") {
             for server in servers.iter().filter(|server| server.field(field).is_empty()) {
@@ -46,6 +49,22 @@ pub(super) fn examine(facts: &Facts, found: &mut Findings) {
                 found.add(Note, "sharing-off", &[server.at], &reason, cure);
             }
         }
+    }
+}
+
+fn files(server: Server, found: &mut Findings) {
+    let save = "ACL SAVE, or without an aclfile CONFIG REWRITE";
+    if server.report.count("shared_files_granting") > 0 {
+        let reason = "The server's files give a user a password or a right that the group's shared users do not have. The group's users win, \
+            but a start without data would grant it.";
+        let cure = format!(
+            "The log names a user. To keep the group's, run {save}. If the files are right, run ACL LOAD, ACL SETUSER or CONFIG SET requirepass on the primary."
+        );
+        found.add(Warning, "shared-files-differ", &[server.at], reason, &cure);
+    } else if server.report.count("shared_files_lacking") > 0 {
+        let reason = "The group's shared users have users or rights that the server's files lack. Removing them from a file does not revoke them.";
+        let cure = format!("To keep them, run {save}. To revoke them, run ACL DELUSER or ACL SETUSER on the primary.");
+        found.add(Note, "shared-files-differ", &[server.at], reason, &cure);
     }
 }
 

@@ -5,10 +5,10 @@ use crate::os::dialer::{self, Age};
 use crate::os::worker::{self, LoopHandle};
 use client::Connection;
 use cluster::wire::NodeId;
-use engine::engine::sharing::NOT_SHARING;
+use engine::engine::sharing::{FORGETS, NOT_SHARING};
 use resp::Value;
 use shared::Record;
-use shared::spread::Trouble;
+use shared::spread::{Answer, Trouble};
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -27,7 +27,7 @@ const PASSING: &[&str] = &["BUSY", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "READ
 pub struct Answered {
     pub(super) from: NodeId,
     pub(super) exchange: u64,
-    pub(super) answer: Result<u64, Trouble>,
+    pub(super) answer: Result<Answer, Trouble>,
 }
 
 /// What to send, to whom and how.
@@ -36,7 +36,9 @@ pub(super) struct Exchange {
     pub address: Option<(String, u16)>,
     pub connector: Option<tls::Connector>,
     pub login: Option<Login>,
-    pub record: Record,
+    /// The record without entries, which only asks for the digest.
+    pub probe: Record,
+    pub record: Option<Record>,
 }
 
 fn silent(error: io::Error) -> Trouble {
@@ -50,10 +52,12 @@ fn quoted(error: &[u8]) -> String {
 }
 
 /// The digest in a reply to `SHARED MERGE`.
-fn read_answer(reply: &Value) -> Result<u64, Trouble> {
+fn read_answer(reply: &Value) -> Result<Answer, Trouble> {
     let Value::Error(error) = reply else {
-        let digest = reply.as_bytes().and_then(|bytes| u64::from_str_radix(str::from_utf8(bytes).ok()?, 16).ok());
-        return digest.ok_or_else(|| Trouble::Refused("its reply to SHARED MERGE is no digest".into()));
+        let mut words = reply.as_bytes().and_then(|bytes| str::from_utf8(bytes).ok()).unwrap_or_default().split(' ');
+        let digest = words.next().and_then(|word| u64::from_str_radix(word, 16).ok());
+        let answer = digest.map(|digest| Answer { digest, forgets: words.any(|word| word == FORGETS) });
+        return answer.ok_or_else(|| Trouble::Refused("its reply to SHARED MERGE is no digest".into()));
     };
     let text = quoted(error);
     let code = text.split(' ').next().unwrap_or_default();
@@ -84,7 +88,7 @@ impl Exchange {
         worker::start("rk-share", threads, work, failed);
     }
 
-    fn run(&self) -> Result<u64, Trouble> {
+    fn run(&self) -> Result<Answer, Trouble> {
         let mut connection = self.connect().map_err(silent)?;
         let mut login_error = None;
         if let Some(login) = &self.login {
@@ -103,8 +107,8 @@ impl Exchange {
         };
         // The empty record goes first, so that hashes reach only the right node. Also, a server closes a connection that sends a long
         // request without a login, and would not say why.
-        let digest = merge(&Record::default())?;
-        if self.record.entries.is_empty() { Ok(digest) } else { merge(&self.record) }
+        let answer = merge(&self.probe)?;
+        self.record.as_ref().map_or(Ok(answer), merge)
     }
 
     fn connect(&self) -> io::Result<Connection> {
@@ -140,7 +144,9 @@ mod tests {
 
     #[test]
     fn only_a_digest_confirms_a_record() {
-        assert_eq!(read_answer(&Value::Bulk("00000000000000ff".into())), Ok(255));
+        for (reply, forgets) in [("00000000000000ff", false), ("00000000000000ff forgets", true)] {
+            assert_eq!(read_answer(&Value::Bulk(reply.into())), Ok(Answer { digest: 255, forgets }));
+        }
         for reply in [Value::Simple("OK".into()), Value::Null, Value::Int(1), Value::Bulk(vec![b'f'; 17])] {
             assert!(matches!(read_answer(&reply), Err(Trouble::Refused(_))), "{reply:?}");
         }

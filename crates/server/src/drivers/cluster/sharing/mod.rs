@@ -16,6 +16,7 @@ use engine::engine::sharing::{ClusterChange, HeldReply, Place};
 use engine::error::Error;
 use exchange::Exchange;
 use options::Config;
+use shared::Record;
 use shared::spread::{Action, Event, Primary, Shortfall, Spreader, Standing, Trouble};
 
 /// The spreader's timers run at most this often.
@@ -169,8 +170,11 @@ impl Sharing {
             Action::Send { to, exchange, record } => {
                 let (address, connector) = (address_of(core, config, to), encryption.connector(config));
                 let login = crate::config::login(config);
-                Exchange { to, address, connector, login, record }.start(self.threads.clone(), exchange);
+                let probe = engine.sealed(Record::default());
+                let record = (!record.entries.is_empty()).then(|| engine.sealed(record));
+                Exchange { to, address, connector, login, probe, record }.start(self.threads.clone(), exchange);
             }
+            Action::Forget { has_other_shards } => engine.forget_deleted_users(has_other_shards),
             Action::Release(Some(reply), outcome) => {
                 let outcome = outcome.map_err(|shortfall| error_for(core, config, shortfall));
                 engine.release_reply(&reply, outcome);

@@ -1,0 +1,211 @@
+//! The copy of the shared users that `ACL SAVE` and `CONFIG REWRITE` leave beside the data, so that older data cannot undo what they saved.
+//!
+//! Neither the ACL file nor the configuration file says whether it is newer than a snapshot. The copy has versions, so it does.
+//!
+//! ```text
+//!   start ─► the copy is read ─► the data is loaded ─► the entries that the data lacks are in force, but not in the table
+//!                                                        ├─ a primary publishes them when it takes writes
+//!                                                        └─ a replica drops them when its primary's stream has caught up
+//! ```
+//! A copy without the marker of users says that sharing has ended since, so the users of older data do not count.
+
+use super::{Engine, Sharing};
+use crate::clients::action::Action;
+use shared::mutants::{Mutant, breaks};
+use shared::{Entry, Key, Kind, Record, Table, Value};
+use std::collections::BTreeMap;
+
+/// What the copy on the disk says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Stamp {
+    version: u64,
+    shares_users: bool,
+}
+
+impl Stamp {
+    fn of(table: &Table) -> Self {
+        Self { version: table.newest(), shares_users: table.shares(&Kind::User) }
+    }
+}
+
+/// A server's knowledge of its copy.
+#[derive(Debug, Default)]
+pub(super) struct Saved {
+    on_disk: Option<Stamp>,
+    /// The copy of the start, until the table has caught up with it.
+    ahead: Option<Table>,
+    /// The entries that would bring the table up to `ahead`.
+    missing: BTreeMap<Key, Entry>,
+    /// The highest version of the copy, and of any table with users. `None` if there has been neither.
+    newest: Option<u64>,
+    /// The table no longer continues the one of the copy or of the snapshot.
+    is_due: bool,
+}
+
+fn has_users(table: &Table) -> bool {
+    table.iter().any(|entry| entry.key.is_user())
+}
+
+impl Saved {
+    /// Whether the table lacks something that was saved.
+    pub fn is_ahead(&self) -> bool {
+        !self.missing.is_empty()
+    }
+
+    /// Whether sharing has ended after the table's time, so that its users do not count.
+    pub fn voids_users(&self) -> bool {
+        self.is_ahead() && self.ahead.as_ref().is_some_and(|copy| !copy.shares(&Kind::User))
+    }
+
+    /// The lowest version that a further change may have.
+    pub fn next_version(&self) -> u64 {
+        self.newest.map_or(0, |newest| newest + 1)
+    }
+
+    /// The table begins another history, whose versions cannot be compared with those of the copy.
+    pub fn outdate(&mut self) {
+        self.is_due |= self.on_disk.is_some();
+    }
+
+    /// This primary has stopped sharing users. Its snapshot may still say that it does.
+    pub fn note_withdrawal(&mut self) {
+        self.is_due = true;
+    }
+
+    fn lacking_in(&self, table: &Table, is_cluster: bool) -> Vec<Entry> {
+        let Some(copy) = self.ahead.as_ref().filter(|_| !breaks(Mutant::OldSnapshotWins)) else { return Vec::new() };
+        let (marker, is_newer) = (Key::marker(&Kind::User), copy.newest() > table.newest());
+        let users = table.iter().filter(|entry| entry.key.kind == Kind::User);
+        let removal = |entry: &Entry| Entry::removal(entry.key.clone());
+        if !copy.shares(&Kind::User) {
+            return if is_newer { users.map(removal).chain([Entry::removal(marker)]).collect() } else { Vec::new() };
+        }
+        if !table.shares(&Kind::User) || !(is_cluster || is_newer) {
+            return Vec::new();
+        }
+        if is_cluster {
+            let merged = table.merge(copy.sealed(copy.for_cluster()), false, super::conflicts::combine);
+            return merged.map_or(Vec::new(), |record| record.entries);
+        }
+        let changed = copy.iter().filter(|entry| table.get(&entry.key) != Some(entry)).cloned();
+        users.filter(|entry| copy.get(&entry.key).is_none()).map(removal).chain(changed).collect()
+    }
+
+    /// The table has changed. Returns the users whose saved entries begin or cease to count.
+    pub fn compare(&mut self, table: &Table, is_cluster: bool) -> Vec<Key> {
+        if table.shares(&Kind::User) {
+            self.newest = self.newest.max(Some(table.newest()));
+        }
+        if self.ahead.is_none() && self.missing.is_empty() {
+            return Vec::new();
+        }
+        let lacking = if has_users(table) { self.lacking_in(table, is_cluster) } else { Vec::new() };
+        let old = std::mem::replace(&mut self.missing, lacking.into_iter().map(|e| (e.key.clone(), e)).collect());
+        if self.missing.is_empty() && has_users(table) {
+            self.ahead = None;
+        }
+        let keys = old.keys().chain(self.missing.keys()).filter(|key| old.get(key) != self.missing.get(key));
+        keys.filter(|key| key.is_user()).cloned().collect()
+    }
+
+    /// The primary's table decides from now on, whatever the copy says. [`Saved::compare`] must follow.
+    pub fn give_up(&mut self) {
+        if self.ahead.take().is_some() {
+            self.outdate();
+        }
+    }
+}
+
+impl Sharing {
+    /// The value of a user that is to be in force. The outer `None`: the group has no entry for it.
+    pub(super) fn user_value(&self, key: &Key) -> Option<&Value> {
+        self.saved.missing.get(key).or(self.table.get(key)).map(|entry| &entry.value)
+    }
+}
+
+impl Engine {
+    /// Takes the copy that the server has found at its start, before the data and after the ACL file.
+    pub fn start_with_saved_users(&mut self, mut record: Record) {
+        for note in record.entries.extract_if(.., |entry| entry.key.kind == Kind::Option) {
+            self.follow_password_note(note);
+        }
+        let mut copy = Table::default();
+        copy.apply(record);
+        let saved = &mut self.sharing.saved;
+        (saved.on_disk, saved.newest) = (Some(Stamp::of(&copy)), Some(copy.newest()));
+        saved.ahead = Some(copy);
+    }
+
+    /// The copy that the server must write after `ACL SAVE` or an operator's `CONFIG REWRITE`, if any.
+    pub fn users_to_save(&mut self) -> Option<Record> {
+        let Sharing { table, saved, .. } = &self.sharing;
+        let is_relevant = if table.shares(&Kind::User) { self.shares_users() } else { saved.newest.is_some() };
+        (is_relevant && saved.ahead.is_none()).then(|| self.copy_of_users())
+    }
+
+    /// The copy that has to replace one that would mislead the next start, if any. The server asks at each tick.
+    pub fn users_to_save_again(&mut self) -> Option<Record> {
+        let (saved, now) = (&self.sharing.saved, Stamp::of(&self.sharing.table));
+        let misleads =
+            |old: Stamp| old.shares_users != now.shares_users || now.shares_users && old.version > now.version;
+        (saved.ahead.is_none() && (saved.is_due || saved.on_disk.is_some_and(misleads))).then(|| self.copy_of_users())
+    }
+
+    fn copy_of_users(&mut self) -> Record {
+        let Sharing { table, saved, files, .. } = &mut self.sharing;
+        let shares_users = table.shares(&Kind::User);
+        let mut entries: Vec<Entry> = if shares_users {
+            let marker = Key::marker(&Kind::User);
+            table.iter().filter(|entry| entry.key.kind == Kind::User || entry.key == marker).cloned().collect()
+        } else {
+            let version = saved.next_version().max(table.next_version(0)).min(i64::MAX as u64);
+            vec![Entry { key: Key::clock(), version, value: None }]
+        };
+        let version = entries.iter().map(|entry| entry.version).max().unwrap_or(0);
+        (saved.on_disk, saved.is_due) = (Some(Stamp { version, shares_users }), false);
+        saved.newest = saved.newest.max(Some(version));
+        entries.extend(files.password_note().cloned());
+        Record { is_whole: true, entries }
+    }
+
+    /// A full sync is about to replace the data.
+    pub fn expect_primarys_table(&mut self) {
+        self.sharing.saved.give_up();
+        self.sharing.saved.outdate();
+    }
+
+    /// Logs that the data which was just loaded is older than the copy.
+    pub(super) fn report_older_data(&mut self) {
+        let saved = &self.sharing.saved;
+        let count = saved.missing.keys().filter(|key| key.is_user()).count();
+        if count == 0 || !self.shares_users() {
+            return;
+        }
+        self.defer(Action::Warn(if saved.voids_users() {
+            "The data is from before this server stopped sharing users, so its users are ignored".into()
+        } else {
+            format!(
+                "The data is older than the last ACL SAVE or CONFIG REWRITE, so the saved users win over those of the data. Users that differ: {count}"
+            )
+        }));
+    }
+
+    /// A primary that takes writes makes what was saved the group's.
+    pub(super) fn publish_saved_users(&mut self) {
+        let missing = std::mem::take(&mut self.sharing.saved.missing);
+        self.sharing.saved.give_up();
+        if self.shares_users() {
+            self.publish_in_shard(Record { is_whole: false, entries: missing.into_values().collect() });
+        }
+    }
+
+    /// The record of the table for a snapshot. A primary may serve a full sync before it may publish the saved users, so it adds them.
+    pub(in crate::engine) fn shared_for_snapshot(&self) -> Option<Record> {
+        let Sharing { table, saved, .. } = &self.sharing;
+        let mut record = table.whole();
+        if self.shares_users() && !self.store.is_replica {
+            record.entries.extend(saved.missing.values().cloned());
+        }
+        (!table.is_empty()).then_some(record)
+    }
+}

@@ -1,0 +1,22 @@
+//! Faults that are put into the rules of sharing on purpose, one at a time, to show that the simulator would find them.
+//!
+//! [`breaks`] is the constant `false` unless the feature `mutants` is on, which only the tests of `crates/sim` ask for.
+
+/// A rule that is broken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mutant {
+    /// `ACL LOAD` of a file without a `default` line makes the shared default user from this server's `requirepass`.
+    LoadUsesOwnRequirepass,
+    /// A snapshot wins over the users that were saved after it.
+    OldSnapshotWins,
+    /// The entries from before sharing was turned off win when it is turned on again.
+    LeftoverEntriesWin,
+    /// Of two concurrent changes of a user the later one wins as a whole.
+    LaterEditWins,
+    /// A primary forgets deletions without waiting for the other shards.
+    ForgetsUnconfirmed,
+    /// A forgotten deletion leaves no horizon.
+    ForgetsWithoutHorizon,
+}
+
+base::mutant_switch!(Mutant);

@@ -1,0 +1,331 @@
+//! Keeps a revocation final between the shards of a cluster, and forgets a deleted user once every shard has confirmed the deletion.
+//!
+//! The rules use *notes*: deleted entries of the kind `user` whose names begin with a space. No user has such a name, so earlier releases
+//! store and merge notes without acting on them.
+//!
+//! | note | its version is |
+//! |---|---|
+//! | ` lost USER RIGHT` | when a change took that right from the user. `USER` is a hash of the name |
+//! | ` lost USER all` | when the user was created, replaced or deleted |
+//! | ` forgotten` | the *horizon*: the table has every user up to this version, so one that it lacks was deleted |
+//! | ` clock` | outside a cluster, when users last changed |
+//!
+//! A user's entry always travels with its notes. So a note that one side of a merge lacks is a revocation that its entry has missed.
+
+use crate::mutants::{Mutant, breaks};
+use crate::record::{Entry, Key, Kind, Record};
+use crate::table::{Table, TooLarge};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The right that a user loses when it is created, replaced or deleted: all that it had before.
+pub const ALL_RIGHTS: &[u8] = b"all";
+/// The user that every server has.
+const DEFAULT_USER: &[u8] = b"default";
+/// The name of the entry by which a sender says that it knows notes. Its version is the sender's horizon, and its value the sender's
+/// cluster digest. It has the kind `sharing`, which no release merges.
+const SEAL: &[u8] = b"notes";
+
+impl Key {
+    /// The note that a user has lost a right.
+    pub fn loss(user: &[u8], right: &[u8]) -> Self {
+        let prefix = format!(" lost {:016x} ", xxhash_rust::xxh3::xxh3_64(user));
+        Self::new(Kind::User, &[prefix.as_bytes(), right].concat())
+    }
+
+    /// The note of the horizon. A table that loses a user in another way than by its deletion must lose this note too.
+    pub fn horizon() -> Self {
+        Self::new(Kind::User, b" forgotten")
+    }
+
+    /// The note of the last change of users outside a cluster.
+    pub fn clock() -> Self {
+        Self::new(Kind::User, b" clock")
+    }
+
+    /// Whether this is the key of a note.
+    pub fn is_note(&self) -> bool {
+        self.kind == Kind::User && self.name.starts_with(b" ")
+    }
+
+    /// Whether this is the key of a user.
+    pub fn is_user(&self) -> bool {
+        self.kind == Kind::User && !self.is_note()
+    }
+}
+
+impl Entry {
+    /// The entry that removes a key from a table without a trace.
+    pub fn removal(key: Key) -> Self {
+        Self { key, version: 0, value: None }
+    }
+
+    /// Whether this is a deleted user or a note that can go once every shard has it.
+    pub(crate) fn is_forgettable(&self) -> bool {
+        self.key.kind == Kind::User && self.value.is_none() && self.key != Key::horizon()
+    }
+}
+
+impl Record {
+    fn seal(&self) -> Option<&Entry> {
+        self.entries.iter().find(|entry| entry.key.kind == Kind::Sharing && *entry.key.name == *SEAL)
+    }
+
+    /// Whether [`Table::sealed`] has made it, so that its sender knows notes.
+    pub fn is_sealed(&self) -> bool {
+        self.seal().is_some()
+    }
+
+    /// The cluster digest of a sealed record's sender.
+    pub fn senders_digest(&self) -> Option<u64> {
+        u64::from_str_radix(str::from_utf8(self.seal()?.value.as_deref()?).ok()?, 16).ok()
+    }
+}
+
+/// Two entries of one user, of which `base` has missed a revocation.
+#[derive(Debug)]
+pub struct Conflict<'a> {
+    /// The user's name.
+    pub name: &'a [u8],
+    /// The value that wins, but for the rights that `other` has lost.
+    pub base: &'a [u8],
+    /// The rights that `base` has lost and `other` has missed. They may include [`ALL_RIGHTS`].
+    pub base_lost: Vec<&'a [u8]>,
+    /// The other value.
+    pub other: &'a [u8],
+    /// The rights that `other` has lost and `base` has missed.
+    pub other_lost: Vec<&'a [u8]>,
+}
+
+/// One side of a merge.
+#[derive(Clone, Copy)]
+struct Side<'a> {
+    table: &'a Table,
+    /// It has had all notes up to this version.
+    horizon: u64,
+}
+
+impl<'a> Side<'a> {
+    /// The rights that a user has lost on this side and that `other` knows nothing of, each with its version.
+    fn losses_missed_by(self, other: Self, user: &[u8]) -> Vec<(&'a [u8], u64)> {
+        let prefix_len = Key::loss(user, b"").name.len();
+        let is_missed = |note: &&Entry| note.version > other.table.version_of(&note.key).max(other.horizon);
+        self.table.losses(user).filter(is_missed).map(|note| (&note.key.name[prefix_len..], note.version)).collect()
+    }
+}
+
+impl Table {
+    fn version_of(&self, key: &Key) -> u64 {
+        self.get(key).map_or(0, |entry| entry.version)
+    }
+
+    fn horizon(&self) -> u64 {
+        self.version_of(&Key::horizon())
+    }
+
+    /// The notes of the rights that a user has lost.
+    pub(crate) fn losses(&self, user: &[u8]) -> impl Iterator<Item = &Entry> + use<'_> {
+        let prefix = Key::loss(user, b"");
+        self.iter_from(&prefix).take_while(move |note| note.key.is_note() && note.key.name.starts_with(&prefix.name))
+    }
+
+    /// A record of this table for another shard, with what [`Table::merge`] has to know about its sender.
+    pub fn sealed(&self, mut record: Record) -> Record {
+        if record.entries.iter().any(|entry| entry.key == Key::horizon()) {
+            // The receiver removes the users that this table lacks, so it needs the names of those that stay within this shard too.
+            let own = self.iter().filter(|entry| entry.version == 0 && entry.key.is_user());
+            record.entries.extend(own.map(|entry| Entry { value: Some([].into()), ..entry.clone() }));
+        }
+        let value = Some(format!("{:016x}", self.cluster_digest()).as_bytes().into());
+        record.entries.push(Entry { key: Key::new(Kind::Sharing, SEAL), version: self.horizon(), value });
+        record
+    }
+
+    /// The record that forgets the deleted users and the notes. Every shard must have had this table's cluster digest.
+    ///
+    /// A cluster's only shard sets no horizon. If it joined others later, their older users would count as deleted.
+    pub fn forgetting(&self, has_other_shards: bool) -> Record {
+        let forgettable = self.iter().filter(|entry| entry.is_forgettable());
+        let mut entries: Vec<Entry> = forgettable.map(|entry| Entry::removal(entry.key.clone())).collect();
+        if has_other_shards && !entries.is_empty() && !breaks(Mutant::ForgetsWithoutHorizon) {
+            entries.push(Entry { key: Key::horizon(), version: self.newest(), value: None });
+        }
+        Record { is_whole: false, entries }
+    }
+
+    /// The record that takes another shard's record into this table. Beyond [`Table::newer`], no revocation of either side is undone.
+    ///
+    /// `was_level`: this table has had another shard's digest since it was loaded. `combine` makes one user of a conflict.
+    ///
+    /// # Errors
+    /// The table would no longer fit into a record.
+    pub fn merge(
+        &self,
+        record: Record,
+        was_level: bool,
+        combine: impl Fn(Conflict) -> Arc<[u8]>,
+    ) -> Result<Record, TooLarge> {
+        let sealed_horizon = record.seal().map(|seal| seal.version);
+        let mut theirs = Table::default();
+        let users = record.entries.iter().filter(|entry| entry.key.kind == Kind::User).cloned().collect();
+        theirs.apply(Record { is_whole: false, entries: users });
+        let mut changes: BTreeMap<Key, Entry> =
+            self.newer(record)?.entries.into_iter().map(|entry| (entry.key.clone(), entry)).collect();
+
+        // Only a record of all entries has the horizon among them.
+        let (horizon, their_horizon) = (self.horizon(), theirs.horizon());
+        let is_forgotten = |entry: &Entry| {
+            entry.key.kind == Kind::User && entry.version <= horizon && self.version_of(&entry.key) == 0
+        };
+        if sealed_horizon.is_none() && their_horizon >= horizon {
+            // An earlier release keeps what lies below its horizon, until it gets a newer deletion.
+            for entry in changes.values_mut().filter(|entry| is_forgotten(entry)) {
+                (entry.version, entry.value) = (horizon.saturating_add(1).min(i64::MAX as u64), None);
+            }
+        }
+        changes.retain(|_, entry| !is_forgotten(entry));
+
+        if their_horizon > horizon {
+            // A shard that has not confirmed the forgotten deletions cannot tell whether they concern the users that it began with.
+            let has_confirmed = self.has_version(their_horizon) || (was_level && self.newest() >= their_horizon);
+            let doubts_own = sealed_horizon.is_some() && !has_confirmed;
+            for Entry { key, version, .. } in self.iter().filter(|entry| entry.key.kind == Kind::User) {
+                let is_covered = if *version == 0 { doubts_own } else { *version <= their_horizon };
+                if is_covered && theirs.get(key).is_none() && *key.name != *DEFAULT_USER {
+                    changes.insert(key.clone(), Entry::removal(key.clone()));
+                }
+            }
+        }
+
+        if let Some(their_horizon) = sealed_horizon.filter(|_| !breaks(Mutant::LaterEditWins)) {
+            let (own, other) = (Side { table: self, horizon }, Side { table: &theirs, horizon: their_horizon });
+            for entry in theirs.iter().filter(|entry| entry.version > 0 && entry.key.is_user()) {
+                let Some(own_entry) = self.get(&entry.key).filter(|own| own.version > 0) else { continue };
+                let sides = [(own, own_entry), (other, entry)];
+                let [winner, loser] = if changes.contains_key(&entry.key) { [sides[1], sides[0]] } else { sides };
+                if let Some(resolved) = resolve(winner, loser, &combine) {
+                    changes.insert(entry.key.clone(), resolved);
+                }
+            }
+        }
+        let record = Record { is_whole: false, entries: changes.into_values().collect() };
+        self.check_size(&record, crate::RECORD_BYTES_MAX)?;
+        Ok(record)
+    }
+}
+
+/// The entry that replaces the winner by version, if the winner has missed a revocation.
+fn resolve(winner: (Side, &Entry), loser: (Side, &Entry), combine: &impl Fn(Conflict) -> Arc<[u8]>) -> Option<Entry> {
+    if winner.1.value == loser.1.value {
+        return None;
+    }
+    let name = &*winner.1.key.name;
+    let mut base = (winner.1, winner.0.losses_missed_by(loser.0, name));
+    let mut other = (loser.1, loser.0.losses_missed_by(winner.0, name));
+    let replaced_at = |lost: &[(&[u8], u64)]| lost.iter().find(|(right, _)| *right == ALL_RIGHTS).map(|(_, at)| *at);
+    if replaced_at(&other.1).is_some() {
+        std::mem::swap(&mut base, &mut other);
+    }
+    // Whoever replaces a user states all its rights, so earlier losses do not count.
+    let since = replaced_at(&base.1).unwrap_or(0);
+    other.1.retain(|(_, at)| *at >= since);
+    let value = match (&base.0.value, &other.0.value) {
+        (Some(base_value), Some(other_value)) if !other.1.is_empty() => Some(combine(Conflict {
+            name,
+            base: base_value,
+            base_lost: base.1.iter().map(|(right, _)| *right).collect(),
+            other: other_value,
+            other_lost: other.1.iter().map(|(right, _)| *right).collect(),
+        })),
+        (value, _) => value.clone(),
+    };
+    let version = winner.1.version.saturating_add(1).min(i64::MAX as u64);
+    (value != winner.1.value).then(|| Entry { key: winner.1.key.clone(), version, value })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Reach;
+
+    fn user(name: &str) -> Key {
+        Key::new(Kind::User, name.as_bytes())
+    }
+
+    fn set(table: &mut Table, now_ms: i64, name: &str, value: Option<&str>, lost: &[&[u8]]) {
+        let notes = lost.iter().map(|right| (Key::loss(name.as_bytes(), right), None));
+        let changes = notes.chain([(user(name), value.map(|value| value.as_bytes().into()))]);
+        table.apply(table.change(now_ms, Reach::Cluster, changes).unwrap());
+    }
+
+    fn merge(table: &mut Table, record: Record) {
+        let combine = |conflict: Conflict| [conflict.base, b"-", &conflict.other_lost.concat()].concat().into();
+        table.apply(table.merge(record, false, combine).unwrap());
+    }
+
+    fn push(from: &Table, to: &mut Table) {
+        merge(to, from.sealed(from.for_cluster()));
+    }
+
+    fn value(table: &Table, name: &str) -> Option<String> {
+        table.get(&user(name))?.value.as_deref().map(|value| String::from_utf8_lossy(value).into())
+    }
+
+    /// Two shards that have the user `app`.
+    fn pair() -> [Table; 2] {
+        let mut table = Table::default();
+        set(&mut table, 10, "app", Some("first"), &[ALL_RIGHTS]);
+        [table.clone(), table]
+    }
+
+    #[test]
+    fn a_later_change_keeps_the_revocation_that_it_has_missed() {
+        type Change<'a> = (Option<&'a str>, &'a [&'a [u8]]);
+        let cases: [(Change, Change, Option<&str>); 6] = [
+            ((None, &[ALL_RIGHTS]), (Some("edited"), &[]), None),
+            ((None, &[ALL_RIGHTS]), (Some("narrowed"), &[b"keys"]), None),
+            ((None, &[ALL_RIGHTS]), (Some("created"), &[ALL_RIGHTS]), Some("created")),
+            ((Some("off"), &[b"login"]), (Some("edited"), &[]), Some("edited-login")),
+            ((Some("off"), &[b"login"]), (Some("replaced"), &[ALL_RIGHTS]), Some("replaced")),
+            ((Some("replaced"), &[ALL_RIGHTS]), (Some("off"), &[b"login"]), Some("replaced-login")),
+        ];
+        for ((earlier, later, expected), first) in cases.into_iter().flat_map(|case| [(case, 0), (case, 1)]) {
+            let mut shards = pair();
+            set(&mut shards[0], 20, "app", earlier.0, earlier.1);
+            set(&mut shards[1], 30, "app", later.0, later.1);
+            for from in [first, 1 - first] {
+                push(&shards[from].clone(), &mut shards[1 - from]);
+            }
+            assert_eq!((value(&shards[0], "app").as_deref(), &shards[0]), (expected, &shards[1]), "{later:?}");
+        }
+    }
+
+    #[test]
+    fn a_shard_with_old_data_brings_no_forgotten_user_back() {
+        let [mut table, mut stale] = pair();
+        let own = |name: &str| (user(name), Some(b"own"[..].into()));
+        table.apply(table.change(0, Reach::Group, [own("kept")]).unwrap());
+        stale.apply(stale.change(0, Reach::Group, [own("kept"), own("from-file")]).unwrap());
+        for name in ["app", "from-file"] {
+            set(&mut table, 20, name, None, &[ALL_RIGHTS]);
+        }
+        table.apply(table.forgetting(true));
+        assert_eq!(table.forgettable_bytes(), 0);
+        push(&stale, &mut table);
+        assert_eq!(value(&table, "app"), None);
+        push(&table, &mut stale);
+        assert_eq!(stale, table);
+    }
+
+    #[test]
+    fn an_earlier_release_ends_with_the_same_table_after_the_others_have_forgotten() {
+        let [mut table, mut earlier] = pair();
+        set(&mut table, 20, "app", None, &[ALL_RIGHTS]);
+        table.apply(table.forgetting(true));
+        for _ in 0..2 {
+            merge(&mut table, earlier.for_cluster());
+            earlier.apply(earlier.newer(table.sealed(table.for_cluster())).unwrap());
+        }
+        assert_eq!((value(&earlier, "app"), &earlier), (None, &table));
+    }
+}
