@@ -6,7 +6,11 @@
 //! ```
 //! A world keeps each distinct table once, so a server's data holds only a [`TableId`], and equal tables have the same one.
 //!
-//! Limits: the engine is not simulated, so no entry is put into force, and data without a table leaves none behind.
+//! Limits: those worlds have no engine, so no entry is put into force, and data without a table leaves none behind. The world of
+//! [`revocations`] runs real engines.
+
+pub mod revocations;
+mod server;
 
 use base::rng::Rng;
 use shared::{Key, Kind, MAGIC, Reach, Record, Table};

@@ -1,6 +1,7 @@
 //! The checks of shared users and options can fail: a seed shows each planted fault. The random worlds themselves run those checks.
 
-use sim::sharing::Planted;
+use shared::mutants::{self, Mutant};
+use sim::sharing::{Planted, revocations};
 use sim::{Violation, quorum, replication};
 
 /// How far the search for a fault goes.
@@ -34,4 +35,38 @@ fn the_world_of_quorum_finds_tables_that_differ_and_deletions_that_are_undone() 
     assert_found(Planted::ReplicaSkipsRecord, DIFFERS, 5, run);
     assert_found(Planted::ReplicaSkipsRecord, UNDONE, 18, run);
     assert_found(Planted::ReplyBeforeCommit, UNDONE, 349, run);
+}
+
+/// `REVOCATION_SEEDS` and `REVOCATION_FIRST` choose other seeds.
+#[test]
+fn older_state_gives_no_revoked_login_back() {
+    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse::<u64>().expect("a number"));
+    let first = number("REVOCATION_FIRST", 0);
+    for seed in first..first + number("REVOCATION_SEEDS", 40) {
+        if let Err(violation) = revocations::run(seed) {
+            panic!("{violation}");
+        }
+    }
+}
+
+#[test]
+fn the_world_of_revocations_finds_each_way_in_which_older_state_would_win() {
+    for (mutant, user, first) in [
+        (Mutant::LoadUsesOwnRequirepass, "default", 0),
+        (Mutant::OldSnapshotWins, "app", 0),
+        (Mutant::OldSnapshotWins, "app", 1),
+        (Mutant::LeftoverEntriesWin, "app", 28),
+        (Mutant::LaterEditWins, "app", 19),
+        (Mutant::ForgetsUnconfirmed, "app", 15),
+        (Mutant::ForgetsWithoutHorizon, "app", 13),
+    ] {
+        let words = format!("the revoked login of {user} is back");
+        let shows =
+            |seed: &u64| mutants::with(mutant, || revocations::run(*seed)).is_err_and(|what| what.contains(&words));
+        // Even seeds are groups, and odd ones clusters.
+        let seed =
+            (first..first + SEEDS_MAX).step_by(2).find(shows).unwrap_or_else(|| panic!("no seed finds {mutant:?}"));
+        eprintln!("{mutant:?}: seed {seed}");
+        assert_eq!(revocations::run(seed), Ok(()), "without {mutant:?}");
+    }
 }
