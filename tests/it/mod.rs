@@ -81,7 +81,7 @@ mod sentinel_replies;
 mod sentinel_upgrades;
 mod sentinels;
 mod settings;
-mod shared;
+pub mod shared;
 mod signals;
 mod stopping;
 mod streams;

@@ -53,6 +53,7 @@ mod partial_jobs;
 mod quorum;
 mod quorum_moves;
 mod restarts;
+mod revocations;
 mod serving;
 mod shared;
 mod successors;

@@ -10,13 +10,14 @@ use std::sync::RwLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
-const ON: [&str; 6] = ["--replicate-acl", "yes", "--replicate-config", "yes", "--replicate-functions", "yes"];
+pub(super) const ON: [&str; 6] =
+    ["--replicate-acl", "yes", "--replicate-config", "yes", "--replicate-functions", "yes"];
 
-fn cluster(primaries: &[usize], more: &[&str]) -> Nodes {
+pub(super) fn cluster(primaries: &[usize], more: &[&str]) -> Nodes {
     Nodes::form(Product::Ours, primaries, &[&ON, more].concat())
 }
 
-fn has_user(server: &Server, name: &str) -> bool {
+pub(super) fn has_user(server: &Server, name: &str) -> bool {
     run(server, &format!("ACL GETUSER {name}")) != "nil"
 }
 
@@ -39,7 +40,7 @@ fn meet(nodes: &Nodes, new: usize) {
 
 /// Waits until the nodes have the same reply to a command, and returns it.
 #[track_caller]
-fn agreed(servers: &[Server], line: &str) -> String {
+pub(super) fn agreed(servers: &[Server], line: &str) -> String {
     wait_until(PATIENCE, || servers.iter().all(|server| run(server, line) == run(&servers[0], line)));
     run(&servers[0], line)
 }

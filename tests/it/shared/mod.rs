@@ -1,6 +1,7 @@
 //! Users and options that are set once for a whole group, with real processes.
 
 mod peers;
+mod revocations;
 mod rotation;
 mod settings;
 mod users;

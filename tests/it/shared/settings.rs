@@ -123,3 +123,29 @@ fn a_replica_acts_on_a_shared_value() {
         || matches!(replica.call(&["GET", "k"]), resp::Value::Error(text) if text.starts_with(b"MASTERDOWN")),
     );
 }
+
+#[test]
+fn a_replica_accepts_the_value_in_force() {
+    let primary = sharing(&[]);
+    let replica = replica_of(&primary, &["--timeout", "500"]);
+    replica.ok(&["CONFIG", "SET", "timeout", "500", "maxmemory", "0"]);
+    assert!(replica.text(&["CONFIG", "SET", "timeout", "501"]).starts_with("READONLY"));
+}
+
+#[test]
+fn a_server_keeps_its_local_options_to_itself() {
+    let primary = sharing(&[]);
+    let replica = replica_of(&primary, &["--replicate-config-local", "MAXMEMORY", "--maxmemory", "200mb"]);
+    primary.ok(&["CONFIG", "SET", "maxmemory", "100mb", "timeout", "500"]);
+    catch_up(&replica, &primary);
+    assert_eq!([option(&replica, "maxmemory"), option(&replica, "timeout")], ["209715200", "500"]);
+    replica.ok(&["CONFIG", "SET", "maxmemory", "300mb"]);
+
+    // An option that joins the list keeps its value, and one that leaves it gets the group's.
+    replica.ok(&["CONFIG", "SET", "replicate-config-local", "timeout"]);
+    assert_eq!([option(&replica, "maxmemory"), option(&replica, "timeout")], ["104857600", "500"]);
+    for name in ["port", "maxmemroy"] {
+        let answer = replica.text(&["CONFIG", "SET", "replicate-config-local", name]);
+        assert!(answer.contains(&format!("\"{name}\" is not an option that a group can share")), "{answer}");
+    }
+}
