@@ -155,6 +155,21 @@ fn files_with_a_deviation_keep_it() {
 }
 
 #[test]
+fn saved_users_win_over_the_older_snapshot_beside_them() {
+    for fixture in fixtures("saved-users") {
+        let mut server = Server::prepare(Product::Ours, &["--replicate-acl", "yes"]);
+        copy_folder(&fixture, server.folder.path());
+        server.restart();
+        wait_until(PATIENCE, || server.info("loading") == "0");
+        assert_eq!(texts(&server.call(&["ACL", "USERS"])), ["app", "default"]);
+        assert_eq!(
+            ["old", "new"].map(|password| server.client().text(&["AUTH", "app", password]) == "OK"),
+            [false, true]
+        );
+    }
+}
+
+#[test]
 fn files_with_shared_users_and_options_bring_them_back() {
     for (name, appendonly) in [("shared.rdb", "no"), ("aof-shared", "yes"), ("aof-shared-commands", "yes")] {
         for fixture in fixtures(name) {

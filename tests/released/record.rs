@@ -18,6 +18,7 @@ fn a_release() {
     skipped_write(&into);
     settings(&into);
     shared_entries(&into);
+    saved_users(&into);
     sentinels(&into);
     let names: String = Offered::start().names().iter().map(|name| format!("{name}\n")).collect();
     fs::write(into.join("names.txt"), names).unwrap();
@@ -113,6 +114,22 @@ fn shared_entries(into: &Path) {
         server.ok(&["SAVE"]);
         fs::copy(server.folder.file("dump.rdb"), into.join("shared.rdb")).unwrap();
         keep_aof(&mut server, &into.join(name));
+    }
+}
+
+fn saved_users(into: &Path) {
+    let mut server = Server::prepare(Product::Ours, &["--replicate-acl", "yes", "--aclfile", "users.acl"]);
+    fs::write(server.folder.file("users.acl"), "").unwrap();
+    server.restart();
+    server.ok(&["ACL", "SETUSER", "app", "on", ">old"]);
+    server.ok(&["ACL", "SETUSER", "gone", "on", "nopass"]);
+    server.ok(&["SAVE"]);
+    server.ok(&["ACL", "SETUSER", "app", "<old", ">new"]);
+    server.int(&["ACL", "DELUSER", "gone"]);
+    server.ok(&["ACL", "SAVE"]);
+    fs::create_dir_all(into.join("saved-users")).unwrap();
+    for name in ["dump.rdb", "dump.rdb.users"] {
+        fs::copy(server.folder.file(name), into.join("saved-users").join(name)).unwrap();
     }
 }
 

@@ -294,8 +294,7 @@ impl EventLoop {
         persistence.saving.tick(&mut self.engine, membership);
         self.timers.defragment(&mut self.engine, defragmenter);
         housekeeping::expire_stream_state(&mut self.engine);
-        self.engine.tend_sharing();
-        crate::config::saved_users::tend(&mut self.engine);
+        crate::config::tend_sharing(&mut self.engine);
         // A stream that has expired or was evicted wakes its blocked consumers.
         if self.engine.store().has_ready() {
             self.engine.serve_blocked(&mut self.services);
@@ -303,7 +302,7 @@ impl EventLoop {
     }
 
     fn each_second(&mut self, seconds: u64) {
-        self.services.replication.transfers.keep_alive(context!(self));
+        self.services.replication.each_second(context!(self));
         housekeeping::each_second(context!(self), &mut self.services.defragmenter);
         if self.services.encryption.tend_certificates(self.engine.config(), seconds, self.engine.store().now_ms / 1000)
         {
@@ -314,7 +313,6 @@ impl EventLoop {
         }
         self.services.relay.each_second(context!(self));
         self.renew_logins();
-        self.services.replication.link.ask_product(context!(self));
         self.services.migration.targets.close_idle(self.engine.steady_ms());
         process::reap_orphans();
     }

@@ -42,18 +42,16 @@ fn the_world_of_quorum_finds_tables_that_differ_and_deletions_that_are_undone() 
 fn older_state_gives_no_revoked_login_back() {
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse::<u64>().expect("a number"));
     let first = number("REVOCATION_FIRST", 0);
-    for seed in first..first + number("REVOCATION_SEEDS", 40) {
-        if let Err(violation) = revocations::run(seed) {
-            panic!("{violation}");
-        }
-    }
+    let seeds = first..first + number("REVOCATION_SEEDS", 40);
+    let violations: Vec<String> = seeds.filter_map(|seed| revocations::run(seed).err()).take(5).collect();
+    assert!(violations.is_empty(), "{}", violations.join("\n\n"));
 }
 
 #[test]
 fn the_world_of_revocations_finds_each_way_in_which_older_state_would_win() {
     for (mutant, user, first) in [
         (Mutant::LoadUsesOwnRequirepass, "default", 0),
-        (Mutant::OldSnapshotWins, "app", 0),
+        (Mutant::OldSnapshotWins, "app", 8),
         (Mutant::OldSnapshotWins, "app", 1),
         (Mutant::LeftoverEntriesWin, "app", 28),
         (Mutant::LaterEditWins, "app", 19),

@@ -144,6 +144,17 @@ fn a_saved_revocation_outlasts_a_restart_from_an_older_snapshot() {
 }
 
 #[test]
+fn a_user_that_acl_load_has_removed_stays_away_after_a_restart_from_an_older_snapshot() {
+    let mut server = Filed::start("", Some(&format!("{ADMIN}{APP}")));
+    server.wait_for_info("shared_acl:1");
+    server.ok("SAVE");
+    server.edit("users.acl", APP, "");
+    server.ok("ACL LOAD");
+    server.crash_and_restart();
+    assert!(!server.accepts("app", "secret"));
+}
+
+#[test]
 fn a_damaged_copy_of_the_saved_users_stops_the_start() {
     let mut server = Filed::start("", Some(ADMIN));
     server.wait_for_info("shared_acl:1");

@@ -61,6 +61,8 @@ pub fn load(e: &mut Engine) -> Result {
     check_file(e)?;
     let text = read(e).map_err(|error| Error::new(format!("ERR {error}")))?;
     e.load_acl_file(&text)?;
+    // The file has the change already, so the operator has no reason to save it.
+    crate::config::saved_users::save(e).map_err(|why| Error::new(format!("ERR The ACL file is loaded. {why}")))?;
     e.out().ok();
     Ok(())
 }

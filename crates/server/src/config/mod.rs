@@ -30,3 +30,9 @@ pub fn rewrite_file(engine: &mut Engine, purpose: Rewrite) -> Result {
     log!(Notice, "CONFIG REWRITE executed with success.");
     Ok(())
 }
+
+/// Lets a primary begin or cease to share, and keeps the file of the saved users true to that. The event loop calls this at each tick.
+pub fn tend_sharing(engine: &mut Engine) {
+    engine.tend_sharing();
+    saved_users::tend(engine);
+}

@@ -1,4 +1,4 @@
-//! The file `dump.rdb.users`: the shared users as `ACL SAVE` or `CONFIG REWRITE` last saved them. `engine/sharing/saved.rs` has the rules.
+//! The file `dump.rdb.users`: the shared users as of the last `ACL SAVE`, `ACL LOAD` or `CONFIG REWRITE`. `engine/sharing/saved.rs` has the rules.
 
 use crate::os::log::log;
 use datafiles::disk::RealDisk;
@@ -58,7 +58,7 @@ pub fn save(engine: &mut Engine) -> Result<(), String> {
 }
 
 /// Writes the file again if it would mislead the next start.
-pub fn tend(engine: &mut Engine) {
+pub(super) fn tend(engine: &mut Engine) {
     if let Some(record) = engine.users_to_save_again().filter(|_| has_older_state(engine.config())) {
         // The log has the failure, and no client waits for the outcome.
         _ = write(engine.config(), &record);

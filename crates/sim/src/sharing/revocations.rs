@@ -7,7 +7,7 @@
 //! |---|---|
 //! | that it has made, or got from its primary | it has the change |
 //! | that another shard knew when both had the same digest | it has confirmed the change |
-//! | after a restart, that it knew at its last snapshot, `ACL SAVE` or `CONFIG REWRITE` | any of them is enough, whichever came last |
+//! | after a restart, that it knew at its last snapshot, `ACL SAVE`, `ACL LOAD` or `CONFIG REWRITE` | any of them is enough, whichever came last |
 //!
 //! Each password is granted once. Only `ACL LOAD` of a file that names it grants it again.
 //!
@@ -35,13 +35,13 @@ struct Knowledge {
     now: Logins,
     /// In the configuration file and the ACL file.
     in_files: Logins,
-    /// In the snapshot, or saved after it. They count only while the server shares.
-    with_data: Logins,
+    /// In the snapshot, or saved after it. `None` unless there is a snapshot from the present time of sharing.
+    with_data: Option<Logins>,
 }
 
 impl Knowledge {
     fn retain(&mut self, keeps: impl Fn(&Login) -> bool) {
-        for logins in [&mut self.now, &mut self.in_files, &mut self.with_data] {
+        for logins in [&mut self.now, &mut self.in_files].into_iter().chain(&mut self.with_data) {
             logins.retain(&keeps);
         }
     }
@@ -270,6 +270,7 @@ impl World {
             known.retain(stays);
         }
         self.change(shard, "ACL LOAD");
+        self.note_saved_with_data(self.shards[shard].primary);
     }
 
     fn save(&mut self, at: usize, line: &str) {
@@ -283,8 +284,12 @@ impl World {
             |user: &str| acl_file.is_none_or(|text| user == "default" && !acl::file::defines(text, acl::DEFAULT_NAME));
         knows.in_files.retain(|(user, _)| !is_saved(user));
         knows.in_files.extend(knows.now.iter().filter(|(user, _)| is_saved(user)).cloned());
-        if self.shares && !knows.with_data.is_empty() {
-            knows.with_data.clone_from(&knows.now);
+        self.note_saved_with_data(at);
+    }
+
+    fn note_saved_with_data(&mut self, at: usize) {
+        if let Knowledge { now, with_data: Some(with_data), .. } = &mut self.nodes[at].knows {
+            with_data.clone_from(now);
         }
     }
 
@@ -294,7 +299,7 @@ impl World {
         node.server.files.snapshot = Some(node.server.snapshot());
         node.snapshot_position = node.position;
         let has_users = self.shares && node.server.engine.sharing().table().shares(&Kind::User);
-        node.knows.with_data = if has_users { node.knows.now.clone() } else { Logins::new() };
+        node.knows.with_data = has_users.then(|| node.knows.now.clone());
     }
 
     /// Turns `replicate-acl` off or on everywhere, beginning with the primary.
@@ -302,7 +307,7 @@ impl World {
         self.shares = !self.shares;
         let Shard { primary, replica, .. } = self.shards[0];
         for at in [primary, replica] {
-            self.nodes[at].knows.with_data.clear();
+            self.nodes[at].knows.with_data = None;
             if by_restart {
                 self.restart(0, at);
             } else {
@@ -322,7 +327,7 @@ impl World {
         let (is_primary, id) = (self.shards[shard].primary == at, self.is_cluster().then_some(at));
         let node = &mut self.nodes[at];
         node.server = Server::start(self.now_ms, node.server.files.clone(), id, self.shares, !is_primary);
-        node.knows.now = node.knows.in_files.union(&node.knows.with_data).cloned().collect();
+        node.knows.now = node.knows.in_files.iter().chain(node.knows.with_data.iter().flatten()).cloned().collect();
         node.position = node.snapshot_position;
         if is_primary {
             self.begin_history(shard);

@@ -41,6 +41,7 @@ impl Host for Files {
         let no_file = || Error::fixed("ERR no ACL file");
         if command == HostCommand::AclLoad {
             engine.load_acl_file(self.acl.as_deref().ok_or_else(no_file)?)?;
+            self.save_users(engine);
         } else if command == HostCommand::AclSave {
             self.acl = Some(acl::file::rewrite(self.acl.as_deref().ok_or_else(no_file)?, &engine.acl().users));
             engine.note_acl_file_saved();

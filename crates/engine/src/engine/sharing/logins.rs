@@ -4,9 +4,14 @@
 
 use super::lockout::could_log_in;
 use super::{Conditions, Engine};
-use crate::clients::ClientFlags;
+use crate::clients::{Class, ClientFlags};
 use crate::error::Error;
+use acl::UserId;
 use spec::Flags;
+use std::ops::Range;
+
+/// For so long after a link begins, its stream may hold what the replica has missed.
+const CATCH_UP_MS: i64 = 10_000;
 
 /// The error for a change by a user who may have been deleted.
 pub(super) const UNCONFIRMED: Error = Error::fixed(
@@ -33,17 +38,36 @@ impl Engine {
         (is_change && self.is_caller_unconfirmed()).then_some(UNCONFIRMED)
     }
 
-    /// Closes the clients that have logged in after this time, in Unix milliseconds, and whose logins the shared users do not allow.
-    ///
-    /// A client that has logged in before its password was removed stays, as in Redis.
-    pub(super) fn close_outdated_logins(&mut self, after_ms: i64) {
-        if after_ms >= self.store.now_ms || !self.shares_users() {
+    /// Ends the logins that the shared users do not allow.
+    pub(super) fn end_outdated_logins(&mut self) {
+        self.end_logins(i64::MIN..i64::MAX);
+    }
+
+    /// The same for those that came after a change of users at this time, in Unix milliseconds. A client that has logged in before its
+    /// password was removed stays, as in Redis.
+    pub(super) fn end_logins_after(&mut self, changed_ms: i64) {
+        if changed_ms < self.store.now_ms {
+            self.end_logins(changed_ms + 1..i64::MAX);
+        }
+    }
+
+    /// The same for a change in the primary's stream that has no time. On a new link it may be one that this replica has missed.
+    pub(super) fn end_logins_before_link(&mut self) {
+        let age_ms = self.clients.caller().map(|link| self.clock.steady_ms - link.created_ms);
+        if let Some(age_ms) = age_ms.filter(|age_ms| *age_ms < CATCH_UP_MS) {
+            self.end_logins(i64::MIN..self.store.now_ms - age_ms);
+        }
+    }
+
+    fn end_logins(&mut self, made_ms: Range<i64>) {
+        if !self.shares_users() {
             return;
         }
         let mut outdated = Vec::new();
         for (key, client) in self.clients.iter() {
-            let is_user = client.logged_in && !client.flags.any(ClientFlags::PRIMARY) && client.login_ms > after_ms;
-            if is_user
+            if client.logged_in
+                && made_ms.contains(&client.login_ms)
+                && !client.flags.any(ClientFlags::PRIMARY)
                 && !could_log_in(client, self.acl.users.get(client.user))
                 && !self.sharing.is_local(self.acl.users.name(client.user))
             {
@@ -51,7 +75,17 @@ impl Engine {
             }
         }
         for key in outdated {
-            self.cut_off(key);
+            let client = &self.clients[key];
+            let is_plain = client.class() == Class::Normal
+                && !client.flags.any(ClientFlags::MONITOR | ClientFlags::BLOCKED | ClientFlags::SESSION);
+            if made_ms.start > i64::MIN && is_plain && client.last_command.is_none() && client.user == UserId::DEFAULT {
+                // It has only just connected, and may be about to give the new password.
+                self.become_default_user(key);
+            } else if is_plain && !client.out.buf.is_empty() {
+                self.clients.close_after_reply(key);
+            } else {
+                self.cut_off(key);
+            }
         }
     }
 }

@@ -347,6 +347,7 @@ impl Engine {
             self.sharing.adopted.clear();
             self.sharing.overruled.clear();
             self.sharing.may_have_leftovers = true;
+            self.forget_unused_users();
         } else if self.sharing.is_on(&Kind::Sharing) && self.may_write_by_itself() {
             let marker = Key::marker(&Kind::User);
             if !self.sharing.unapplied.contains_key(&marker)
@@ -376,7 +377,7 @@ impl Engine {
                 }
                 self.follow(record);
                 if is_undated && self.sharing.table.shares(&Kind::User) {
-                    self.close_outdated_logins(i64::MIN);
+                    self.end_logins_before_link();
                 }
             }
             // It may hold a deletion, so nothing after it may run.
@@ -409,7 +410,7 @@ impl Engine {
             self.follow(Record::default());
         } else {
             self.follow(table.whole());
-            self.close_outdated_logins(i64::MIN);
+            self.end_outdated_logins();
             self.report_older_data();
         }
         self.compare_files_with_data();
@@ -425,7 +426,7 @@ impl Engine {
         self.apply_entries(&keys, is_whole);
         // The change may reach this server long after it was made: a replica has been down, or a shard has been cut off.
         if let Some(changed_ms @ 1..) = changed_ms {
-            self.close_outdated_logins(changed_ms);
+            self.end_logins_after(changed_ms);
         }
     }
 

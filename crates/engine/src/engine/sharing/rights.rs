@@ -71,9 +71,8 @@ impl Engine {
                 return Err(Error::new(text));
             }
             // A new name works like a password. A client that has called `SHARED` by a new name knows such a password too.
-            let is_known = |name: Vec<u8>| {
-                self.secret_name_of("SHARED").is_some() || record.entries.contains(&proof(command, &name))
-            };
+            let has_used_secret = self.secret_name_of("SHARED").is_some();
+            let is_known = |name: Vec<u8>| has_used_secret || record.entries.contains(&proof(command, &name));
             if self.name_of_command(command).is_none() || !self.secret_name_of(command).is_none_or(is_known) {
                 return Err(Error::new(format!(
                     "NOPERM {command} is renamed or disabled (rename-command), so SHARED does not {verb} a shared {kind}"

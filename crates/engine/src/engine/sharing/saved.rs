@@ -1,4 +1,4 @@
-//! The copy of the shared users that `ACL SAVE` and `CONFIG REWRITE` leave beside the data, so that older data cannot undo what they saved.
+//! The copy of the shared users that `ACL SAVE`, `ACL LOAD` and `CONFIG REWRITE` leave beside the data, so that older data cannot undo them.
 //!
 //! Neither the ACL file nor the configuration file says whether it is newer than a snapshot. The copy has versions, so it does.
 //!
@@ -52,9 +52,9 @@ impl Saved {
         !self.missing.is_empty()
     }
 
-    /// Whether sharing has ended after the table's time, so that its users do not count.
+    /// Whether sharing has ended or begun after the table's time, so that the users of the files count and the table's do not.
     pub fn voids_users(&self) -> bool {
-        self.is_ahead() && self.ahead.as_ref().is_some_and(|copy| !copy.shares(&Kind::User))
+        self.is_ahead() && self.missing.contains_key(&Key::marker(&Kind::User))
     }
 
     /// The lowest version that a further change may have.
@@ -77,10 +77,11 @@ impl Saved {
         let (marker, is_newer) = (Key::marker(&Kind::User), copy.newest() > table.newest());
         let users = table.iter().filter(|entry| entry.key.kind == Kind::User);
         let removal = |entry: &Entry| Entry::removal(entry.key.clone());
-        if !copy.shares(&Kind::User) {
-            return if is_newer { users.map(removal).chain([Entry::removal(marker)]).collect() } else { Vec::new() };
+        let is_void = if copy.shares(&Kind::User) { !table.shares(&Kind::User) } else { is_newer };
+        if is_void {
+            return users.map(removal).chain([Entry::removal(marker)]).collect();
         }
-        if !table.shares(&Kind::User) || !(is_cluster || is_newer) {
+        if !copy.shares(&Kind::User) || !(is_cluster || is_newer) {
             return Vec::new();
         }
         if is_cluster {
@@ -136,7 +137,7 @@ impl Engine {
         saved.ahead = Some(copy);
     }
 
-    /// The copy that the server must write after `ACL SAVE` or an operator's `CONFIG REWRITE`, if any.
+    /// The copy that the server must write after `ACL SAVE`, `ACL LOAD` or an operator's `CONFIG REWRITE`, if any.
     pub fn users_to_save(&mut self) -> Option<Record> {
         let Sharing { table, saved, .. } = &self.sharing;
         let is_relevant = if table.shares(&Kind::User) { self.shares_users() } else { saved.newest.is_some() };
@@ -182,10 +183,10 @@ impl Engine {
             return;
         }
         self.defer(Action::Warn(if saved.voids_users() {
-            "The data is from before this server stopped sharing users, so its users are ignored".into()
+            "The data is from before replicate-acl was last turned on or off, so its users are ignored".into()
         } else {
             format!(
-                "The data is older than the last ACL SAVE or CONFIG REWRITE, so the saved users win over those of the data. Users that differ: {count}"
+                "The data is older than the last ACL SAVE, ACL LOAD or CONFIG REWRITE, so the saved users win over those of the data. Users that differ: {count}"
             )
         }));
     }

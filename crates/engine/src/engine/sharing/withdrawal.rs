@@ -56,6 +56,18 @@ impl Engine {
         self.remove_entries(keys);
     }
 
+    /// A replica keeps its entries when its primary shares nothing. Without `replicate-acl` their users are neither in force nor the
+    /// primary's, and would only come back when the option is turned on.
+    pub(super) fn forget_unused_users(&mut self) {
+        let table = &mut self.sharing.table;
+        if self.sharing.switches.users || table.is_empty() || table.shares(&Kind::User) || table.shares(&Kind::Option) {
+            return;
+        }
+        let unused = table.iter().filter(|entry| entry.version == 0 && entry.key.is_user());
+        let entries = unused.map(|entry| Entry::removal(entry.key.clone())).collect();
+        table.apply(Record { is_whole: false, entries });
+    }
+
     fn report_withdrawn(&mut self, keys: &BTreeSet<Key>) {
         let is_same = |key: &&Key| {
             let own = self.acl.users.find(&key.name).map(|id| super::users::encode(self.acl.users.get(id)));

@@ -303,7 +303,7 @@ impl PrimaryLink {
     }
 
     /// Asks whether the primary is another product, unless that is known or does not matter.
-    pub fn ask_product(&mut self, cx: &mut Context) {
+    pub(super) fn ask_product(&mut self, cx: &mut Context) {
         self.product.ask(cx, &self.threads, &self.renewal);
     }
 

@@ -106,6 +106,12 @@ impl Replication {
         }
     }
 
+    /// The timers that run once a second.
+    pub fn each_second(&mut self, cx: &mut Context) {
+        self.transfers.keep_alive(cx);
+        self.link.ask_product(cx);
+    }
+
     /// Does what the member asks for.
     pub fn run(&mut self, cx: &mut Context, action: Action) {
         match action {
