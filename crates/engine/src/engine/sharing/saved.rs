@@ -20,11 +20,13 @@ use std::collections::BTreeMap;
 struct Stamp {
     version: u64,
     shares_users: bool,
+    /// The digest of the table that it was made from.
+    digest: u64,
 }
 
 impl Stamp {
     fn of(table: &Table) -> Self {
-        Self { version: table.newest(), shares_users: table.shares(&Kind::User) }
+        Self { version: table.newest(), shares_users: table.shares(&Kind::User), digest: table.digest() }
     }
 }
 
@@ -86,7 +88,10 @@ impl Saved {
         }
         if is_cluster {
             let merged = table.merge(copy.sealed(copy.for_cluster()), false, super::conflicts::combine);
-            return merged.map_or(Vec::new(), |record| record.entries);
+            // A merge leaves out the users that stay within the shard. The merged entries come last, and so win against them.
+            let differs = |entry: &&Entry| table.get(&entry.key).is_some_and(|own| own.version == 0 && own != *entry);
+            let own = copy.iter().filter(|entry| is_newer && entry.version == 0).filter(differs).cloned();
+            return own.chain(merged.map_or(Vec::new(), |record| record.entries)).collect();
         }
         let changed = copy.iter().filter(|entry| table.get(&entry.key) != Some(entry)).cloned();
         users.filter(|entry| copy.get(&entry.key).is_none()).map(removal).chain(changed).collect()
@@ -100,7 +105,10 @@ impl Saved {
         if self.ahead.is_none() && self.missing.is_empty() {
             return Vec::new();
         }
-        let lacking = if has_users(table) { self.lacking_in(table, is_cluster) } else { Vec::new() };
+        let mut lacking = if has_users(table) { self.lacking_in(table, is_cluster) } else { Vec::new() };
+        if lacking.iter().all(|entry| entry.key == Key::clock()) {
+            lacking.clear();
+        }
         let old = std::mem::replace(&mut self.missing, lacking.into_iter().map(|e| (e.key.clone(), e)).collect());
         if self.missing.is_empty() && has_users(table) {
             self.ahead = None;
@@ -147,23 +155,26 @@ impl Engine {
     /// The copy that has to replace one that would mislead the next start, if any. The server asks at each tick.
     pub fn users_to_save_again(&mut self) -> Option<Record> {
         let (saved, now) = (&self.sharing.saved, Stamp::of(&self.sharing.table));
-        let misleads =
-            |old: Stamp| old.shares_users != now.shares_users || now.shares_users && old.version > now.version;
+        let misleads = |old: Stamp| {
+            let hides_change = now.shares_users && old.version > now.version && old.digest != now.digest;
+            old.shares_users != now.shares_users || hides_change
+        };
         (saved.ahead.is_none() && (saved.is_due || saved.on_disk.is_some_and(misleads))).then(|| self.copy_of_users())
     }
 
     fn copy_of_users(&mut self) -> Record {
+        let is_cluster = self.is_cluster();
         let Sharing { table, saved, files, .. } = &mut self.sharing;
-        let shares_users = table.shares(&Kind::User);
-        let mut entries: Vec<Entry> = if shares_users {
-            let marker = Key::marker(&Kind::User);
-            table.iter().filter(|entry| entry.key.kind == Kind::User || entry.key == marker).cloned().collect()
-        } else {
+        let (shares_users, marker) = (table.shares(&Kind::User), Key::marker(&Kind::User));
+        let is_copied = |entry: &&Entry| shares_users && (entry.key.kind == Kind::User || entry.key == marker);
+        let mut entries: Vec<Entry> = table.iter().filter(is_copied).cloned().collect();
+        // After a full sync the snapshot may be of another history, with a later clock than the table's. The copy must still win.
+        if !shares_users || (!is_cluster && saved.newest > Some(table.newest())) {
             let version = saved.next_version().max(table.next_version(0)).min(i64::MAX as u64);
-            vec![Entry { key: Key::clock(), version, value: None }]
-        };
+            entries.push(Entry { key: Key::clock(), version, value: None });
+        }
         let version = entries.iter().map(|entry| entry.version).max().unwrap_or(0);
-        (saved.on_disk, saved.is_due) = (Some(Stamp { version, shares_users }), false);
+        (saved.on_disk, saved.is_due) = (Some(Stamp { version, ..Stamp::of(table) }), false);
         saved.newest = saved.newest.max(Some(version));
         entries.extend(files.password_note().cloned());
         Record { is_whole: true, entries }
