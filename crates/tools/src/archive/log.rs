@@ -27,7 +27,7 @@ const VALUE_BYTES_MAX: usize = 128;
 pub struct Options {
     #[command(flatten)]
     place: Place,
-    /// Begin at this time: '2026-03-01 12:00:03' in local time, 2026-03-01T12:00:03.250Z, or Unix seconds.
+    /// Begin at this time: '2026-03-01 12:00:03' in local time or with ' UTC', 2026-03-01T12:00:03.250Z, '10 minutes ago', or Unix seconds.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     from: Option<i64>,
     /// End at this time.

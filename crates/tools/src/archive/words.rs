@@ -17,6 +17,18 @@ pub fn duration(ms: i64) -> String {
     }
 }
 
+/// A duration with the whole names of its units, because `6m` could be taken for months.
+pub fn spelled(ms: i64) -> String {
+    let (mut seconds, mut parts) = (ms as usize / 1000, Vec::new());
+    for (unit, noun) in [(86_400, "day"), (3600, "hour"), (60, "minute"), (1, "second")] {
+        if seconds >= unit {
+            parts.push(count(seconds / unit, noun));
+        }
+        seconds %= unit;
+    }
+    parts.join(" ")
+}
+
 /// A count with its noun.
 pub fn count(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })

@@ -18,7 +18,7 @@ mod storing;
 
 use super::error::ArchiveError;
 use super::store::Destination;
-use super::words::{count, parse_duration, time};
+use super::words::{count, parse_duration, spelled, time};
 use super::{Place, now_ms};
 use crate::access::GroupAccess;
 use archive::catalog::Catalog;
@@ -143,6 +143,7 @@ pub fn run(options: &Options, args: &[String]) -> Result<(), ArchiveError> {
         store.identity(),
         spool.path().display()
     ));
+    say(format_args!("Moments stay restorable for {} (--keep)", spelled(options.keep)));
     let newest_ms = catalog.entries().iter().map(|entry| entry.name.period().last_ms).max();
     if let Some(newest_ms) = newest_ms.filter(|newest_ms| *newest_ms > now_ms() + archive::SLACK_MS) {
         say(format_args!(

@@ -30,8 +30,8 @@ pub struct Options {
     /// An archive (a folder or s3://BUCKET/PREFIX), an RDB or AOF file, a data directory, an appendonlydir, a manifest, or the folder of a
     /// cluster's backup.
     source: String,
-    /// The moment to return to: '2026-03-01 12:00:03' in local time, 2026-03-01T12:00:03.250Z, or Unix seconds. An archive stops at
-    /// exactly that time, and an append-only file at the end of that second. The default is the latest moment.
+    /// The moment to return to: '2026-03-01 12:00:03' in local time or with ' UTC', 2026-03-01T12:00:03.250Z, '10 minutes ago', or Unix
+    /// seconds. An archive stops at exactly that time, and an append-only file at the end of that second. The default is the latest moment.
     #[arg(long, value_name = "TIME", value_parser = Time::parse)]
     to: Option<Time>,
     /// The directory to write dump.rdb into, or the redis:// or rediss:// URI of a server, a sentinel or a node of a cluster.
