@@ -280,7 +280,7 @@ impl<R: Read> Reader<R> {
             let shown = String::from_utf8_lossy(&own_name[..own_name.len().min(256)]).into_owned();
             return Err(self.damaged(Damage::Renamed(shown)));
         }
-        if io::copy(&mut self.input.by_ref().take(1), &mut io::sink()).map_err(StoreError::from)? > 0 {
+        if io::copy(&mut self.input.by_ref().take(1), &mut io::sink()).map_err(|error| self.failed(error))? > 0 {
             return Err(self.damaged(Damage::Altered(self.at)));
         }
         self.has_ended = true;
@@ -289,9 +289,18 @@ impl<R: Read> Reader<R> {
 
     /// Appends `len` bytes. The vector grows only with what arrives.
     fn read(&mut self, len: usize, out: &mut Vec<u8>) -> Result<(), Fault> {
-        let read = self.input.by_ref().take(len as u64).read_to_end(out).map_err(StoreError::from)?;
+        let read = self.input.by_ref().take(len as u64).read_to_end(out).map_err(|error| self.failed(error))?;
         self.at += read as u64;
         if read < len { Err(self.damaged(Damage::Truncated(self.at))) } else { Ok(()) }
+    }
+
+    /// A merge can delete an object while a broken download is being resumed.
+    fn failed(&self, error: io::Error) -> Fault {
+        if error.kind() == io::ErrorKind::NotFound {
+            Fault::Missing(Box::new(self.name))
+        } else {
+            StoreError::from(error).into()
+        }
     }
 
     fn damaged(&self, damage: Damage) -> Fault {

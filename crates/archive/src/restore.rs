@@ -12,7 +12,7 @@ use std::cmp::Reverse;
 use std::io::{self, Read};
 use std::ops::ControlFlow;
 
-/// How often the store is listed again because a merge has replaced objects.
+/// How often the store is listed again in vain for an object that has vanished. A listing that shows a merge's output does not count.
 const LISTINGS_MAX: usize = 8;
 
 /// What to restore.
@@ -227,13 +227,13 @@ pub struct View<'a> {
     store: &'a dyn Store,
     catalog: Catalog,
     faults: Vec<Fault>,
-    listings: usize,
+    vain_listings: usize,
 }
 
 impl<'a> View<'a> {
     /// A view of a store that has been listed.
     pub fn new(store: &'a dyn Store, catalog: Catalog) -> Self {
-        Self { store, catalog, faults: Vec::new(), listings: 0 }
+        Self { store, catalog, faults: Vec::new(), vain_listings: 0 }
     }
 
     /// The objects that are not known to be at fault.
@@ -253,11 +253,11 @@ impl<'a> View<'a> {
     pub fn exclude(&mut self, fault: Fault) -> Result<(), Fault> {
         let Some(name) = fault.name() else { return Err(fault) };
         let is_missing = matches!(fault, Fault::Missing(_));
-        if is_missing && self.listings < LISTINGS_MAX {
-            self.listings += 1;
+        if is_missing && self.vain_listings < LISTINGS_MAX {
             self.catalog = Catalog::load(self.store)?;
         }
         if !is_missing || !self.catalog.entries().iter().any(|entry| entry.name.replaces(&name)) {
+            self.vain_listings += usize::from(is_missing);
             self.faults.push(fault);
         }
         let names: Vec<Name> = self.faults.iter().filter_map(Fault::name).chain([name]).collect();

@@ -1,11 +1,13 @@
 //! `rekindle archive` with real servers: what it stores, what it says, and what a restore of it gives.
 
+mod bucket;
 mod clocks;
 mod commands;
 mod faults;
 mod ledger;
 mod minio;
 mod sources;
+mod stores;
 
 use crate::support::{Folder, Killed, PATIENCE, Product, Server, holds_within, program};
 use std::path::PathBuf;

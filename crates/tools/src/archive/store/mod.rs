@@ -1,6 +1,7 @@
 //! The places that can hold an archive: a folder, or a bucket that speaks S3.
 
 mod folder;
+mod patience;
 mod s3;
 mod transport;
 
@@ -48,7 +49,7 @@ impl StoreOptions {
     /// Opens the store without contacting it. A folder is created if the store is to be written.
     pub(super) fn open(&self, place: &str, writes: bool) -> Result<Box<dyn Destination>, ArchiveError> {
         if let Some(path) = place.strip_prefix("s3://") {
-            return Ok(Box::new(s3::Bucket::new(path, self)?));
+            return Ok(Box::new(s3::Bucket::new(path, self, writes)?));
         }
         // The text is not shown, because a URL may have a password.
         if place.is_empty() || place.contains("://") {

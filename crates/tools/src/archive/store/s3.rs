@@ -3,6 +3,7 @@
 //! A long upload is staged in a file, one part at a time, and passes through one of two shared buffers. So the memory does not
 //! depend on the size of the data or on the number of shards.
 
+use super::patience::{Patience, Setback};
 use super::transport::{Hashes, Transport};
 use super::{Destination, StoreOptions};
 use crate::archive::error::ArchiveError;
@@ -12,9 +13,12 @@ use archive::{Name, Store};
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::stream::{self, BoxStream, StreamExt};
 use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path as Key;
-use object_store::{BackoffConfig, MultipartId, ObjectStore, ObjectStoreExt, PutPayload, RetryConfig};
+use object_store::{
+    BackoffConfig, GetOptions, GetRange, GetResult, MultipartId, ObjectStore, ObjectStoreExt, PutPayload, RetryConfig,
+};
 use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -45,6 +49,7 @@ const SECRETS: [&str; 2] = ["AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"];
 pub struct Bucket {
     runtime: Runtime,
     client: AmazonS3,
+    patience: Patience,
     prefix: Key,
     identity: String,
     staging: PathBuf,
@@ -107,7 +112,7 @@ fn endpoint(options: &StoreOptions, bucket: &str) -> Result<Option<String>, Arch
 
 impl Bucket {
     /// `path` is the bucket's name, and then perhaps a prefix.
-    pub fn new(path: &str, options: &StoreOptions) -> Result<Self, ArchiveError> {
+    pub fn new(path: &str, options: &StoreOptions, writes: bool) -> Result<Self, ArchiveError> {
         let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
         let Some(prefix) = Key::parse(prefix).ok().filter(|_| is_plain(bucket, b".-_") && !prefix.contains('@')) else {
             return usage(
@@ -143,7 +148,15 @@ impl Bucket {
             .enable_time()
             .build()
             .map_err(ArchiveError::System)?;
-        Ok(Self { runtime, client, prefix, identity, staging: std::env::temp_dir(), buffers: Default::default() })
+        Ok(Self {
+            runtime,
+            client,
+            patience: Patience::new(!writes),
+            prefix,
+            identity,
+            staging: std::env::temp_dir(),
+            buffers: Default::default(),
+        })
     }
 
     fn key(&self, name: &str) -> Key {
@@ -158,6 +171,16 @@ impl Bucket {
     fn request<T>(&self, work: impl Future<Output = object_store::Result<T>>) -> Result<T, StoreError> {
         self.wait(REQUEST_TIMEOUT, work)?.map_err(explain)
     }
+
+    /// Asks for an object. `None` if there is none, or if it is not the version that the options name.
+    fn fetch(&self, key: &Key, options: GetOptions) -> Result<Option<GetResult>, Setback> {
+        match self.wait(SILENCE, self.client.get_opts(key, options)).map_err(Setback::Silent)? {
+            Ok(answer) => Ok(Some(answer)),
+            Err(object_store::Error::Precondition { .. }) => Ok(None),
+            result @ Err(object_store::Error::NotFound { .. }) => found(result).map_err(Setback::Lasting),
+            Err(error) => Err(setback(error)),
+        }
+    }
 }
 
 /// The text between `<tag>` and its end.
@@ -170,6 +193,16 @@ fn explain(error: object_store::Error) -> StoreError {
     let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |error| error.source());
     let deepest = causes.last().map(ToString::to_string).unwrap_or_default();
     classify(&error.to_string(), &deepest, &SECRETS.map(|name| variable(&[name])))
+}
+
+fn setback(error: object_store::Error) -> Setback {
+    let text = error.to_string();
+    let status = text.split_once("status code: ").and_then(|(_, rest)| rest.get(..3)?.parse::<u16>().ok());
+    match (explain(error), status) {
+        (error @ StoreError::Failed(_), Some(408 | 429 | 500 | 502..)) => Setback::Busy(error),
+        (error @ StoreError::Failed(_), None) => Setback::Silent(error),
+        (error, _) => Setback::Lasting(error),
+    }
 }
 
 fn classify(whole: &str, deepest: &str, secrets: &[Option<String>]) -> StoreError {
@@ -208,20 +241,31 @@ fn found<T>(result: object_store::Result<T>) -> Result<Option<T>, StoreError> {
 
 impl Store for Bucket {
     fn list(&self) -> Result<Vec<Entry>, StoreError> {
-        let (mut listing, mut entries) = (self.client.list(Some(&self.prefix)), Vec::new());
-        while let Some(object) = self.wait(SILENCE, listing.next())?.transpose().map_err(explain)? {
-            let name =
-                object.location.as_ref().strip_prefix(self.prefix.as_ref()).map(|name| name.trim_start_matches('/'));
-            entries.extend(name.and_then(Name::parse).map(|name| Entry { name, bytes: object.size }));
+        let prefix = if self.prefix.as_ref().is_empty() { String::new() } else { format!("{}/", self.prefix) };
+        let (mut entries, mut page_token) = (Vec::new(), None);
+        loop {
+            let page = self.patience.retry(|| {
+                let options = PaginatedListOptions { page_token: page_token.clone(), ..Default::default() };
+                let page = self.client.list_paginated(Some(prefix.as_str()).filter(|text| !text.is_empty()), options);
+                self.wait(SILENCE, page).map_err(Setback::Silent)?.map_err(setback)
+            })?;
+            for object in page.result.objects {
+                let name = object.location.as_ref().strip_prefix(&prefix).and_then(Name::parse);
+                entries.extend(name.map(|name| Entry { name, bytes: object.size }));
+            }
+            page_token = page.page_token.filter(|token| !token.is_empty());
+            if page_token.is_none() {
+                return Ok(entries);
+            }
         }
-        Ok(entries)
     }
 
     fn get(&self, name: &Name) -> Result<Option<Body<'_>>, StoreError> {
-        let answer = found(self.wait(SILENCE, self.client.get(&self.key(&name.to_string())))?)?;
-        Ok(answer.map(|answer| {
-            Box::new(Download { bucket: self, chunks: answer.into_stream(), chunk: Bytes::new() }) as Body
-        }))
+        let key = self.key(&name.to_string());
+        let Some(answer) = self.patience.retry(|| self.fetch(&key, GetOptions::default()))? else { return Ok(None) };
+        let (version, left) = (answer.meta.e_tag.clone(), answer.range.clone());
+        let chunks = Some(answer.into_stream());
+        Ok(Some(Box::new(Download { bucket: self, key, version, left, chunks, chunk: Bytes::new() })))
     }
 
     fn get_all<'a>(
@@ -249,9 +293,8 @@ impl Store for Bucket {
             let bytes = self.wait(SILENCE, fetch).and_then(|joined| found(joined.expect("a fetch is never cancelled")));
             Some(match bytes {
                 Ok(Some(Some(bytes))) => Ok(Some(Box::new(io::Cursor::new(bytes)) as Body)),
-                Ok(Some(None)) => self.get(&entry.name),
                 Ok(None) => Ok(None),
-                Err(error) => Err(error),
+                Ok(Some(None)) | Err(_) => self.get(&entry.name),
             })
         }))
     }
@@ -294,19 +337,45 @@ impl Destination for Bucket {
     }
 }
 
+/// An object's bytes. After a broken connection it asks for the rest.
 struct Download<'a> {
     bucket: &'a Bucket,
-    chunks: BoxStream<'static, object_store::Result<Bytes>>,
+    key: Key,
+    /// The object's `ETag`.
+    version: Option<String>,
+    /// The bytes that have not arrived.
+    left: std::ops::Range<u64>,
+    chunks: Option<BoxStream<'static, object_store::Result<Bytes>>>,
     chunk: Bytes,
+}
+
+impl Download<'_> {
+    /// The next bytes, or `None` if the object has been deleted or replaced.
+    fn next_chunk(&mut self) -> Result<Option<Bytes>, Setback> {
+        let mut chunks = match self.chunks.take() {
+            Some(chunks) => chunks,
+            None => {
+                let range = Some(GetRange::Bounded(self.left.clone()));
+                let options = GetOptions { range, if_match: self.version.clone(), ..GetOptions::default() };
+                let Some(answer) = self.bucket.fetch(&self.key, options)? else { return Ok(None) };
+                answer.into_stream()
+            }
+        };
+        let next = self.bucket.wait(SILENCE, chunks.next()).map_err(Setback::Silent)?;
+        let ended = || Setback::Silent(StoreError::Failed("its answer has ended early".into()));
+        let chunk = next.ok_or_else(ended)?.map_err(|error| Setback::Silent(explain(error)))?;
+        self.left.start += chunk.len() as u64;
+        self.chunks = Some(chunks);
+        Ok(Some(chunk))
+    }
 }
 
 impl Read for Download<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.chunk.is_empty() {
-            let next =
-                self.bucket.wait(SILENCE, self.chunks.next()).and_then(|chunk| chunk.transpose().map_err(explain));
-            let Some(chunk) = next.map_err(|error| io::Error::other(error.into_text()))? else { return Ok(0) };
-            self.chunk = chunk;
+        while self.chunk.is_empty() && !self.left.is_empty() {
+            let patience = &self.bucket.patience;
+            let next = patience.retry(|| self.next_chunk()).map_err(|error| io::Error::other(error.into_text()))?;
+            self.chunk = next.ok_or(io::ErrorKind::NotFound)?;
         }
         let len = buffer.len().min(self.chunk.len());
         self.chunk.copy_to_slice(&mut buffer[..len]);
