@@ -3,7 +3,9 @@
 use super::bucket::{Bucket, Objects, Verdict};
 use super::{Archive, address};
 use crate::support::data::{Random, assert_same};
-use crate::support::{PATIENCE, Server, ours, wait_until};
+use crate::support::{PATIENCE, Server, free_port, ours, wait_until};
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
@@ -83,4 +85,90 @@ fn a_restore_beside_a_long_round_of_merges_finds_no_damage() {
     });
     assert_same(&archive.restored(&[]), &server);
     assert!(merges.load(Ordering::Relaxed) > 8, "{merges:?}");
+}
+
+#[test]
+fn a_bucket_with_object_lock_encryption_foreign_keys_and_no_bulk_deletion_is_archived() {
+    let (bucket, server) = (Bucket::start(), ours(&[]));
+    for key in ["p//report.csv", "p/base//x", "p/stream/../y", "p/bell&#x7;"] {
+        bucket.objects().insert(key.into(), Vec::new());
+    }
+    bucket.set_rule(|request, _| {
+        let header = |name: &str| request.headers.get(name).map_or("", String::as_str);
+        let is_encrypted = header("x-amz-server-side-encryption") == "aws:kms"
+            && header("x-amz-server-side-encryption-aws-kms-key-id") == "alias/backups";
+        match request.method.as_str() {
+            "PUT" if header("content-md5").len() != 24 => Verdict::Refuse(400, "InvalidRequest"),
+            "PUT" if !is_encrypted => Verdict::Refuse(403, "AccessDenied"),
+            "POST" if request.query.contains_key("delete") => Verdict::Refuse(501, "NotImplemented"),
+            _ => Verdict::Serve,
+        }
+    });
+    let mut archive = bucket.archive();
+    archive.start(&address(&server), &["--sse", "AES256"]);
+    assert!(!archive.wait_for_end() && archive.log().contains("AccessDenied"), "{}", archive.log());
+    let options = ["--sse-kms-key-id", "alias/backups", "--base-every", "1s", "--merge-every", "1s", "--keep", "1s"];
+    let mut archive = archive_of(&bucket, &server, &options);
+    let first_base = bucket.keys("base").pop().unwrap();
+    wait_until(PATIENCE, || {
+        std::thread::sleep(Duration::from_millis(100));
+        server.int(&["RPUSH", "list", "x"]);
+        !bucket.objects().contains_key(&first_base)
+    });
+    archive.stop();
+    assert_same(&archive.restored(&[]), &server);
+    assert!(bucket.objects().contains_key("p/base//x"));
+}
+
+#[test]
+fn requests_over_https_go_to_the_proxy_unless_their_host_is_excepted() {
+    let (proxy, store) = (TcpListener::bind(("127.0.0.1", free_port())).unwrap(), format!("127.0.0.1:{}", free_port()));
+    let mut archive = Bucket::start().archive();
+    archive.env[0].1 = format!("https://{store}");
+    archive.env.push(("HTTPS_PROXY", format!("http://Aladdin:open%20sesame@{}", proxy.local_addr().unwrap())));
+    proxy.set_nonblocking(true).unwrap();
+    let heads = |archive: &Archive| {
+        std::thread::scope(|scope| {
+            let (list, mut heads) = (scope.spawn(|| archive.fails("archive list", &[])), String::new());
+            wait_until(PATIENCE, || {
+                if let Ok((mut client, _)) = proxy.accept() {
+                    heads.extend(
+                        BufReader::new(&client).lines().map_while(Result::ok).take_while(|line| !line.is_empty()),
+                    );
+                    let _ = client.write_all(b"HTTP/1.1 502 Bad Gateway\r\n\r\n");
+                }
+                list.is_finished()
+            });
+            assert!(!list.join().unwrap().contains("sesame"));
+            heads
+        })
+    };
+    // The login is the example of RFC 7617.
+    let head = heads(&archive);
+    assert!(head.starts_with(&format!("CONNECT {store} ")) && head.contains("QWxhZGRpbjpvcGVuIHNlc2FtZQ=="), "{head}");
+    archive.env.push(("NO_PROXY", "127.0.0.1".into()));
+    assert_eq!(heads(&archive), "");
+}
+
+#[test]
+#[ignore = "nightly: waits for 17 seconds"]
+fn a_multipart_upload_may_be_completed_in_silence() {
+    let (bucket, server) = (Bucket::start(), ours(&["--rdbcompression", "no"]));
+    let value = noise(1, 4 << 20);
+    (0..6).for_each(|number| server.ok(&["SET", &format!("noise:{number}"), &value]));
+    let completions = Arc::new(AtomicUsize::new(0));
+    let counted = completions.clone();
+    bucket.set_rule(move |request, _| {
+        if request.method == "POST" && request.query.contains_key("uploadId") {
+            counted.fetch_add(1, Ordering::Relaxed);
+            std::thread::sleep(Duration::from_secs(17));
+        }
+        Verdict::Serve
+    });
+    let mut archive = bucket.archive();
+    archive.start(&address(&server), &[]);
+    wait_until(4 * PATIENCE, || archive.log().contains("Stored a base"));
+    assert_eq!(completions.load(Ordering::Relaxed), 1);
+    archive.stop();
+    archive.ok("archive verify", &[]);
 }

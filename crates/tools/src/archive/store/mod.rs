@@ -28,6 +28,12 @@ pub struct StoreOptions {
     /// A CA certificate to trust for the S3 service, beside the system's.
     #[arg(long, value_name = "FILE")]
     store_cacert: Option<PathBuf>,
+    /// Ask the S3 service to encrypt each object that is written.
+    #[arg(long, value_name = "KIND", value_parser = ["AES256", "aws:kms", "aws:kms:dsse"])]
+    sse: Option<String>,
+    /// The KMS key for that encryption. Without --sse it means aws:kms.
+    #[arg(long, value_name = "KEY")]
+    sse_kms_key_id: Option<String>,
     /// Without keys, use the role of the pod, container or machine. That may ask the cloud's metadata address.
     #[arg(long)]
     cloud_credentials: bool,
@@ -57,6 +63,9 @@ impl StoreOptions {
         }
         if self.endpoint.is_some() {
             return Err(ArchiveError::Usage("--endpoint needs an archive of the form s3://BUCKET/PREFIX".into()));
+        }
+        if self.sse.is_some() || self.sse_kms_key_id.is_some() {
+            return Err(ArchiveError::Usage("a folder is not encrypted: --sse needs s3://BUCKET/PREFIX".into()));
         }
         Ok(Box::new(folder::Folder::new(Path::new(place), writes)?))
     }

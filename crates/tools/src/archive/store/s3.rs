@@ -24,6 +24,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::runtime::Runtime;
@@ -49,6 +50,9 @@ const SECRETS: [&str; 2] = ["AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"];
 pub struct Bucket {
     runtime: Runtime,
     client: AmazonS3,
+    /// A client that deletes with one request for each object.
+    single_deleter: AmazonS3,
+    lacks_bulk_deletion: AtomicBool,
     patience: Patience,
     prefix: Key,
     identity: String,
@@ -57,7 +61,8 @@ pub struct Bucket {
     buffers: [Mutex<BytesMut>; 2],
 }
 
-fn variable(names: &[&str]) -> Option<String> {
+/// The first of these environment variables that is set.
+pub fn variable(names: &[&str]) -> Option<String> {
     names.iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
 }
 
@@ -87,6 +92,21 @@ fn credentials(options: &StoreOptions) -> Result<AmazonS3Builder, ArchiveError> 
             "S3 needs keys: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or add --cloud-credentials for the role of this machine",
         ),
     }
+}
+
+fn encryption(mut builder: AmazonS3Builder, options: &StoreOptions) -> Result<AmazonS3Builder, ArchiveError> {
+    if let Some(key) = &options.sse_kms_key_id {
+        if !is_plain(key, b"-_:/") || options.sse.as_deref() == Some("AES256") {
+            return usage(
+                "--sse-kms-key-id takes the ID, alias or ARN of a key, and cannot be combined with --sse AES256",
+            );
+        }
+        builder = builder.with_sse_kms_encryption(key);
+    }
+    if let Some(kind) = &options.sse {
+        builder = builder.with_config("aws_server_side_encryption".parse().map_err(explain)?, kind);
+    }
+    Ok(builder)
 }
 
 fn is_plain(text: &str, others: &[u8]) -> bool {
@@ -129,17 +149,18 @@ impl Bucket {
         }
         let endpoint = endpoint(options, bucket)?;
         let identity = format!("s3://{bucket}/{prefix} at {}", endpoint.as_ref().unwrap_or(&region));
-        let transport = Transport::new(options.store_cacert.as_deref())
-            .map_err(|error| ArchiveError::Usage(format!("--store-cacert cannot be read: {error}")))?;
+        let transport = Transport::new(options.store_cacert.as_deref()).map_err(ArchiveError::Usage)?;
         let backoff = BackoffConfig { max_backoff: Duration::from_secs(1), ..BackoffConfig::default() };
-        let builder = credentials(options)?
+        let builder = encryption(credentials(options)?, options)?
             .with_bucket_name(bucket)
             .with_region(region)
             .with_virtual_hosted_style_request(options.virtual_hosted)
             .with_retry(RetryConfig { backoff, max_retries: 3, retry_timeout: Duration::from_secs(10) })
             .with_http_connector(transport)
             .with_crypto_provider(Arc::new(Hashes));
-        let client = endpoint.into_iter().fold(builder, AmazonS3Builder::with_endpoint).build().map_err(explain)?;
+        let builder = endpoint.into_iter().fold(builder, AmazonS3Builder::with_endpoint);
+        let single_deleter = builder.clone().with_disable_bulk_delete(true).build().map_err(explain)?;
+        let client = builder.build().map_err(explain)?;
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         let runtime = runtime
             .worker_threads(2)
@@ -151,6 +172,8 @@ impl Bucket {
         Ok(Self {
             runtime,
             client,
+            single_deleter,
+            lacks_bulk_deletion: AtomicBool::new(false),
             patience: Patience::new(!writes),
             prefix,
             identity,
@@ -172,6 +195,32 @@ impl Bucket {
         self.wait(REQUEST_TIMEOUT, work)?.map_err(explain)
     }
 
+    fn delete_with(&self, client: &AmazonS3, keys: &[Key]) -> Result<(), Setback> {
+        let keys: Vec<_> = keys.iter().cloned().map(Ok).collect();
+        let mut outcomes = client.delete_stream(stream::iter(keys).boxed());
+        while let Some(outcome) = self.wait(SILENCE, outcomes.next()).map_err(Setback::Silent)? {
+            match outcome {
+                Ok(_) => {}
+                result @ Err(object_store::Error::NotFound { .. }) => _ = found(result).map_err(Setback::Lasting)?,
+                Err(error) => return Err(setback(error)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes in bulk, unless the store has refused that and has taken single deletions.
+    fn delete_keys(&self, keys: &[Key]) -> Result<(), StoreError> {
+        if !self.lacks_bulk_deletion.load(Ordering::Relaxed) {
+            match self.delete_with(&self.client, keys) {
+                Err(Setback::Lasting(_)) => {}
+                outcome => return Ok(outcome?),
+            }
+        }
+        self.delete_with(&self.single_deleter, keys)?;
+        self.lacks_bulk_deletion.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
     /// Asks for an object. `None` if there is none, or if it is not the version that the options name.
     fn fetch(&self, key: &Key, options: GetOptions) -> Result<Option<GetResult>, Setback> {
         match self.wait(SILENCE, self.client.get_opts(key, options)).map_err(Setback::Silent)? {
@@ -184,7 +233,7 @@ impl Bucket {
 }
 
 /// The text between `<tag>` and its end.
-fn element<'a>(text: &'a str, tag: &str) -> Option<&'a str> {
+pub fn element<'a>(text: &'a str, tag: &str) -> Option<&'a str> {
     Some(text.split_once(&format!("<{tag}>"))?.1.split_once('<')?.0)
 }
 
@@ -314,12 +363,7 @@ impl Store for Bucket {
     }
 
     fn delete(&self, names: &[Name]) -> Result<(), StoreError> {
-        let keys: Vec<_> = names.iter().map(|name| Ok(self.key(&name.to_string()))).collect();
-        let mut outcomes = self.client.delete_stream(stream::iter(keys).boxed());
-        while let Some(outcome) = self.wait(SILENCE, outcomes.next())? {
-            found(outcome)?;
-        }
-        Ok(())
+        self.delete_keys(&names.iter().map(|name| self.key(&name.to_string())).collect::<Vec<_>>())
     }
 }
 
