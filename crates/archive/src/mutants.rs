@@ -46,11 +46,13 @@ pub enum Mutant {
     TargetCutFirst,
     /// The source of a moving slot is taken for all of it.
     TargetLeftOut,
+    /// A merge that the store refuses ends the round before retention.
+    FailedMergeEndsRound,
 }
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 21] = [
         Self::MarkInTransaction,
         Self::HalfCommandStays,
         Self::ForkKeepsId,
@@ -71,6 +73,7 @@ impl Mutant {
         Self::CutsAnchorNothing,
         Self::TargetCutFirst,
         Self::TargetLeftOut,
+        Self::FailedMergeEndsRound,
     ];
 }
 

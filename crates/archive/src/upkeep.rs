@@ -7,7 +7,7 @@ use crate::mutants::{Mutant, breaks};
 use crate::name::{Name, Period, Position, Scope, Segment};
 use crate::object::Writer;
 use crate::restore::read_cuts;
-use crate::store::{self, Entry, Fault, Store};
+use crate::store::{self, Entry, Fault, Store, StoreError};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A merge writes no more, because a restore reads whole objects.
@@ -49,6 +49,8 @@ pub struct Report {
     pub expired: usize,
     /// The objects that it could not read.
     pub faults: Vec<Fault>,
+    /// Why it has left merges to the next round.
+    pub merge_failure: Option<StoreError>,
 }
 
 /// One round.
@@ -165,6 +167,15 @@ impl Upkeep {
             Task::PlanRetention => self.plan_retention(store),
             Task::Delete(name) => self.delete(store, &[*name]).map(|()| self.report.expired += 1),
         };
+        if let (Err(Fault::Store(error)), Task::Merge { output, .. }) = (&outcome, &task)
+            && !breaks(Mutant::FailedMergeEndsRound)
+        {
+            // Only retention makes room in a full store. The output may exist although its upload has failed.
+            self.tasks.retain(|task| !matches!(task, Task::Merge { .. }));
+            self.damaged.push(*output);
+            self.report.merge_failure = Some(error.clone());
+            return Ok(true);
+        }
         match outcome {
             Ok(()) => {}
             Err(Fault::Damaged(name, damage)) => {

@@ -172,3 +172,26 @@ fn a_multipart_upload_may_be_completed_in_silence() {
     archive.stop();
     archive.ok("archive verify", &[]);
 }
+
+#[test]
+fn retention_makes_room_in_a_full_store_that_refuses_the_merges() {
+    let (bucket, server) = (Bucket::start(), ours(&[]));
+    let mut archive = archive_of(&bucket, &server, &["--base-every", "1s"]);
+    wait_until(PATIENCE, || {
+        std::thread::sleep(Duration::from_millis(100));
+        server.int(&["RPUSH", "list", "x"]);
+        bucket.keys("stream").len() >= 6 && bucket.keys("base").len() >= 3
+    });
+    archive.stop();
+    let first_base = bucket.keys("base").remove(0);
+    bucket.set_rule(move |request, objects| match request.method.as_str() {
+        "PUT" if objects.lock().unwrap().contains_key(&first_base) => Verdict::Refuse(507, "XMinioStorageFull"),
+        _ => Verdict::Serve,
+    });
+    server.ok(&["SET", "waiting", "1"]);
+    archive.start(&address(&server), &["--merge-every", "3s", "--keep", "1s"]);
+    archive.wait_for_log("unfinished, because the store is full");
+    archive.wait_for_key("waiting");
+    archive.stop();
+    assert_same(&archive.restored(&[]), &server);
+}

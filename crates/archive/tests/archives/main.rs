@@ -25,8 +25,18 @@ fn random_archives_restore_every_moment_that_they_offer() {
         assert!(matches!(outcome, Ok(Ok(()))), "ARCHIVE_FIRST={seed} ARCHIVE_SEEDS=1: {outcome:?}");
     }
     println!("{seen:?}");
-    for what in ["restore", "before", "merged", "expired", "fork", "full sync", "spool full", "ambiguous", "two shares"]
-    {
+    for what in [
+        "restore",
+        "before",
+        "merged",
+        "expired",
+        "fork",
+        "full sync",
+        "spool full",
+        "ambiguous",
+        "two shares",
+        "full store",
+    ] {
         assert!(count < 20 || seen.count(what) > 0, "no world has had this: {what}");
     }
 }
@@ -34,7 +44,7 @@ fn random_archives_restore_every_moment_that_they_offer() {
 #[test]
 fn worlds_that_have_found_faults_in_cuts_and_retention_hold() {
     for seed in [637, 873, 884, 1287, 1383, 1472, 1892, 2908, 3257] {
-        World::new(seed).run(&mut Seen::default()).unwrap();
+        World::plain(seed).run(&mut Seen::default()).unwrap();
     }
 }
 

@@ -210,16 +210,25 @@ impl Process {
         }
     }
 
+    fn plan_round(&mut self, now_ms: i64, policy: Policy, entries: Vec<Entry>) -> Upkeep {
+        Upkeep::new(&Catalog::new(entries), now_ms, policy, self.core.anchors(), &[])
+    }
+
+    /// Whether retention would delete something now, if the round had no merge.
+    pub fn can_make_room(&mut self, now_ms: i64, policy: Policy, store: &Memory) -> bool {
+        let store = store.copy();
+        let mut upkeep = self.plan_round(now_ms, Policy { merge_ms: i64::MAX, ..policy }, store.list().unwrap());
+        while upkeep.report().expired == 0 && upkeep.step(&store) == Ok(true) {}
+        upkeep.report().expired > 0
+    }
+
     /// Takes one step of merges and retention, and returns whether it did.
     pub fn step_upkeep(&mut self, now_ms: i64, policy: Policy, store: &Memory, alters: bool, seen: &mut Seen) -> bool {
         let Some((upkeep, stored)) = &mut self.upkeep else {
             if now_ms >= self.upkeep_ms
                 && let Ok(entries) = store.list()
             {
-                self.upkeep = Some((
-                    Upkeep::new(&Catalog::new(entries), now_ms, policy, self.core.anchors(), &[]),
-                    self.core.stored(),
-                ));
+                self.upkeep = Some((self.plan_round(now_ms, policy, entries), self.core.stored()));
             }
             return false;
         };

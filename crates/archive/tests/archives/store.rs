@@ -14,6 +14,8 @@ pub struct Memory {
     pub failing: Cell<u64>,
     /// The next object is stored with a wrong byte.
     pub alters_next: Cell<bool>,
+    /// It takes no object until one is deleted.
+    pub is_full: Cell<bool>,
 }
 
 /// `ARCHIVE_TRACE=1` prints the changes of the store.
@@ -25,7 +27,13 @@ fn trace(what: &str, name: &Name) {
 
 impl Memory {
     pub fn new(seed: u64) -> Self {
-        Self { objects: RefCell::default(), rng: Rng::new(seed).into(), failing: 0.into(), alters_next: false.into() }
+        Self {
+            objects: RefCell::default(),
+            rng: Rng::new(seed).into(),
+            failing: 0.into(),
+            alters_next: false.into(),
+            is_full: false.into(),
+        }
     }
 
     fn request(&self, change: impl FnOnce()) -> Result<(), StoreError> {
@@ -41,6 +49,9 @@ impl Memory {
     }
 
     pub fn put(&self, name: &Name, mut bytes: Vec<u8>) -> Result<(), StoreError> {
+        if self.is_full.get() {
+            return Err(StoreError::Full("planted".into()));
+        }
         if self.alters_next.take() && !self.objects.borrow().contains_key(name) {
             let at = self.rng.borrow_mut().below(bytes.len() as u64) as usize;
             bytes[at] ^= 4;
@@ -50,6 +61,11 @@ impl Memory {
             trace("put", name);
             self.objects.borrow_mut().insert(*name, bytes.into());
         })
+    }
+
+    /// A store with the same objects that never fails.
+    pub fn copy(&self) -> Self {
+        Self { objects: self.objects.clone(), ..Self::new(0) }
     }
 
     /// Runs `read` while no request fails.
@@ -83,7 +99,9 @@ impl Store for Memory {
         names.iter().try_for_each(|name| {
             self.request(|| {
                 trace("delete", name);
-                self.objects.borrow_mut().remove(name);
+                if self.objects.borrow_mut().remove(name).is_some() {
+                    self.is_full.set(false);
+                }
             })
         })
     }

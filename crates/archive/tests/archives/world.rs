@@ -17,7 +17,7 @@ const CALM_MS: i64 = START_MS + 45_000;
 const SILENT_MS: i64 = CALM_MS + 20_000;
 const END_MS: i64 = SILENT_MS + 10_000;
 /// The pause after failed full syncs grows to a minute. A world in which it runs lasts until this time at most.
-const LATEST_END_MS: i64 = CALM_MS + 75_000;
+const LATEST_END_MS: i64 = CALM_MS + 100_000;
 
 /// How often the worlds have had each kind of event. A test whose worlds lack one shows too little.
 #[derive(Debug, Default)]
@@ -33,6 +33,12 @@ impl Seen {
     }
 }
 
+/// The faults that only some worlds have.
+#[derive(Clone, Copy, Default)]
+struct Hazards {
+    full_store: bool,
+}
+
 enum Slot {
     Running(Box<Process>),
     /// It starts at this time, with these files in its spool.
@@ -41,6 +47,9 @@ enum Slot {
 
 pub struct World {
     rng: Rng,
+    hazards: Hazards,
+    /// The hazards draw from a generator of their own, so that a seed without them gives the same faults as ever.
+    fate: Rng,
     now_ms: i64,
     source: Source,
     store: Memory,
@@ -59,6 +68,14 @@ pub struct World {
 
 impl World {
     pub fn new(seed: u64) -> Self {
+        let mut world = Self::plain(seed);
+        let mut one_in = |count| world.fate.below(count) == 0;
+        world.hazards = Hazards { full_store: one_in(4) };
+        world
+    }
+
+    /// A world without [`Hazards`].
+    pub fn plain(seed: u64) -> Self {
         let mut rng = Rng::new(seed);
         let source = Source::new(rng.below(5) < 2, &mut rng);
         let mut pick = |choices: &[i64]| choices[rng.below(choices.len() as u64) as usize];
@@ -89,6 +106,8 @@ impl World {
             outage_until_ms: 0,
             idle_until_ms: 0,
             promised: Vec::new(),
+            hazards: Hazards::default(),
+            fate: Rng::new(!seed),
             source,
             rng,
         }
@@ -98,6 +117,10 @@ impl World {
         self.rng.below((ms / STEP_MS) as u64) == 0
     }
 
+    fn strikes(&mut self, is_possible: bool, once_in_ms: i64) -> bool {
+        is_possible && self.weather.is_rough && self.fate.below((once_in_ms / STEP_MS) as u64) == 0
+    }
+
     fn soon(&mut self, ms_max: u64) -> i64 {
         self.now_ms + self.rng.below(ms_max) as i64
     }
@@ -105,12 +128,13 @@ impl World {
     pub fn run(mut self, seen: &mut Seen) -> Result<(), Broken> {
         let mut end_ms = END_MS;
         while self.now_ms < end_ms {
-            if self.lacks_a_base() {
+            if self.lacks_a_base() || self.store.is_full.get() {
                 end_ms = (self.now_ms + 10_000).clamp(END_MS, LATEST_END_MS);
             }
             self.now_ms += STEP_MS;
             self.weather.is_rough = self.now_ms < CALM_MS;
             self.step_faults();
+            self.step_room(seen);
             self.step_source();
             let is_changed = self.step_archivers(seen)?;
             if (is_changed && self.rng.below(3) == 0) || self.once_in(1500) {
@@ -151,6 +175,20 @@ impl World {
                 self.archivers[index] =
                     Slot::Down(start_ms, if keeps_files { process.files.clone() } else { Files::new() });
             }
+        }
+    }
+
+    /// Fills the store. Its operator adds room only if retention has nothing to delete.
+    fn step_room(&mut self, seen: &mut Seen) {
+        if self.strikes(self.hazards.full_store, 20_000) {
+            self.store.is_full.set(true);
+        }
+        if self.store.is_full.get()
+            && self.now_ms % 3000 == 0
+            && let Slot::Running(process) = &mut self.archivers[0]
+        {
+            self.store.is_full.set(process.can_make_room(self.now_ms, self.policy, &self.store));
+            seen.note("full store", self.store.is_full.get());
         }
     }
 

@@ -91,7 +91,7 @@ fn round(hub: &Hub, policy: Policy, damaged: &mut Vec<Name>) -> Result<(), Fault
     if hub.with(|core, _| core.handle_listing(&stored, &catalog)).is_some_and(|lost| !lost.is_empty()) {
         say(format_args!("The store has lost objects that the newest writes depend on. A new base follows"));
     }
-    Ok(())
+    report.merge_failure.clone().map_or(Ok(()), |error| Err(error.into()))
 }
 
 pub fn keep_up(hub: &Arc<Hub>, policy: Policy) {
@@ -105,7 +105,7 @@ pub fn keep_up(hub: &Arc<Hub>, policy: Policy) {
             // Another archiver is doing the same work.
             Ok(()) | Err(Fault::Missing(_)) => {}
             Err(fault @ (Fault::Store(_) | Fault::Damaged(..))) => {
-                say(format_args!("Merges and retention have to wait, because {fault}"));
+                say(format_args!("A round of merges and retention is unfinished, because {fault}"));
                 pause_ms = pause_ms.min(RETRY_MS);
             }
         }
