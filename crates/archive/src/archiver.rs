@@ -103,10 +103,8 @@ pub enum Break {
 /// Where a base has come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// A full sync on the shard's link to its primary. The stream continues from it.
-    Primary,
-    /// The same on a link to a replica, whose data may be old.
-    Replica,
+    /// A full sync on the shard's link. The stream continues from it.
+    Link,
     /// A connection of its own, beside the link.
     Renewal,
 }
@@ -248,17 +246,23 @@ impl Archiver {
         self.set_time(self.now_ms + 1)
     }
 
+    /// Names the snapshot at `position` that a server announces at `at_ms`. `primary` is where the primary stood just before or after.
+    ///
+    /// Redis lets a replica join a save that began earlier, and a replica may lag, so the snapshot may be older than its announcement.
+    pub fn name_base(&self, at_ms: i64, position: Position, primary: Option<Position>) -> Base {
+        let is_current = primary.is_some_and(|primary| primary.id == position.id && primary.offset <= position.offset);
+        let is_timely = is_current || breaks(Mutant::OldSnapshotIsTimely);
+        Base { at_ms, scope: self.settings.scope, position, is_timely }
+    }
+
     /// A base of this size is in the store.
     pub fn handle_base(&mut self, now_ms: i64, shard: ShardId, base: &Base, bytes: u64, origin: Origin) {
         let (now_ms, scope) = (self.set_time(now_ms), self.settings.scope);
         let state = self.shard(shard);
         if origin != Origin::Renewal {
             assert!(state.recorder.is_none(), "the old chain has ended");
-            let timeline = if origin == Origin::Primary {
-                Timeline::from_snapshot(base.at_ms.min(now_ms))
-            } else {
-                Timeline::new(now_ms)
-            };
+            let timeline =
+                if base.is_timely { Timeline::from_snapshot(base.at_ms.min(now_ms)) } else { Timeline::new(now_ms) };
             state.recorder = Some(Recorder::new(shard, scope, base.position, timeline));
             state.stored = Some(base.position);
         }

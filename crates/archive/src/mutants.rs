@@ -48,11 +48,13 @@ pub enum Mutant {
     TargetLeftOut,
     /// A merge that the store refuses ends the round before retention.
     FailedMergeEndsRound,
+    /// A snapshot that began before the archiver asked for it is offered as the moment of its arrival.
+    OldSnapshotIsTimely,
 }
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 22] = [
         Self::MarkInTransaction,
         Self::HalfCommandStays,
         Self::ForkKeepsId,
@@ -74,6 +76,7 @@ impl Mutant {
         Self::TargetCutFirst,
         Self::TargetLeftOut,
         Self::FailedMergeEndsRound,
+        Self::OldSnapshotIsTimely,
     ];
 }
 

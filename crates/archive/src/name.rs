@@ -1,7 +1,7 @@
 //! The names of objects. A name has all that the catalog needs, so a listing of the store is its only index.
 //!
 //! ```text
-//!   base/TIME-SCOPE-ID-OFFSET.base
+//!   base/TIME-SCOPE-ID-OFFSET.base|late
 //!   stream/FIRST-LAST-SCOPE-ID-START-END[-PARENT].timely|late
 //!   cuts/FIRST-LAST.timely|late
 //! ```
@@ -57,6 +57,8 @@ pub struct Base {
     pub scope: Scope,
     /// Where it stands in the stream.
     pub position: Position,
+    /// The snapshot is known to have the data of that time. A late one may be older, and only leads to later moments.
+    pub is_timely: bool,
 }
 
 /// The name of a piece of a stream.
@@ -129,6 +131,7 @@ impl Name {
                 at_ms: time(at)?,
                 scope: scope(whose)?,
                 position: Position { id: id(history)?, offset: offset(at_offset)? },
+                is_timely: extension == "base",
             }),
             ("stream", [first, last, whose, history, start, end, parent @ ..]) => {
                 let segment = Segment {
@@ -153,7 +156,7 @@ impl Name {
     /// The time that the object covers.
     pub fn period(&self) -> Period {
         match self {
-            Self::Base(base) => Period { first_ms: base.at_ms, last_ms: base.at_ms, is_timely: true },
+            Self::Base(base) => Period { first_ms: base.at_ms, last_ms: base.at_ms, is_timely: base.is_timely },
             Self::Segment(segment) => segment.period,
             Self::Cuts(period) => *period,
         }
@@ -241,8 +244,9 @@ impl fmt::Display for Position {
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Base(Base { at_ms, scope, position }) => {
-                write!(f, "base/{at_ms:013}-{}-{}-{}.base", scope.word(), position.id, position.offset)
+            Self::Base(Base { at_ms, scope, position, is_timely }) => {
+                let extension = if *is_timely { "base" } else { "late" };
+                write!(f, "base/{at_ms:013}-{}-{}-{}.{extension}", scope.word(), position.id, position.offset)
             }
             Self::Segment(Segment { period, scope, id, start, end, parent }) => {
                 write!(f, "stream/{:013}-{:013}-{}-{id}-{start}-{end}", period.first_ms, period.last_ms, scope.word())?;

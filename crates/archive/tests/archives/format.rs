@@ -22,7 +22,12 @@ fn catalog(names: &[&str]) -> Catalog {
 
 #[test]
 fn only_the_exact_spelling_is_a_name() {
-    for good in ["base/T00-server-A-0.base", "stream/T00-T10-shard-B-5-9-A.late", "cuts/T00-T00.timely"] {
+    for good in [
+        "base/T00-server-A-0.base",
+        "base/T00-server-A-0.late",
+        "stream/T00-T10-shard-B-5-9-A.late",
+        "cuts/T00-T00.timely",
+    ] {
         assert_eq!(name(good).to_string(), text(good));
     }
     for bad in [
@@ -30,6 +35,7 @@ fn only_the_exact_spelling_is_a_name() {
         "base/T00-server-A-+0.base",
         "base/T00-server-A-0.base.bak",
         "base/T00-server-A-0 (1).base",
+        "base/T00-server-A-0.timely",
         "base/T0-server-A-0.base",
         "x/base/T00-server-A-0.base",
         "stream/T10-T00-server-A-5-9.timely",

@@ -42,7 +42,6 @@ struct Link {
 
 pub struct Process {
     pub core: Archiver,
-    settings: Settings,
     drafts: BTreeMap<FileId, Vec<u8>>,
     pub files: Files,
     links: Vec<Link>,
@@ -66,16 +65,7 @@ impl Process {
         }
         let files = left.iter().map(|(file, _)| (*file, files[file].clone())).collect();
         let links = source.primaries.iter().map(|_| Link::default()).collect();
-        Some(Self {
-            core,
-            settings,
-            drafts: BTreeMap::new(),
-            files,
-            links,
-            uploads: Vec::new(),
-            upkeep: None,
-            upkeep_ms: now_ms,
-        })
+        Some(Self { core, drafts: BTreeMap::new(), files, links, uploads: Vec::new(), upkeep: None, upkeep_ms: now_ms })
     }
 
     pub fn spool_bytes(&self) -> u64 {
@@ -130,9 +120,10 @@ impl Process {
 
     fn begin_base(&mut self, now_ms: i64, shard: usize, source: &Source, starts_chain: bool, rng: &mut Rng) {
         let primary = &source.primaries[shard];
-        let (base, mut writer) =
-            (Base { at_ms: now_ms, scope: self.settings.scope, position: primary.position() }, Writer::default());
-        let bytes = [writer.snapshot(&snapshot(primary.data())), writer.finish(&Name::Base(base))].concat();
+        let unit = primary.saved_unit(now_ms - source.save_age_ms);
+        let position = Position { id: primary.id, offset: unit.end };
+        let (base, mut writer) = (self.core.name_base(now_ms, position, Some(primary.position())), Writer::default());
+        let bytes = [writer.snapshot(&snapshot(&unit.data)), writer.finish(&Name::Base(base))].concat();
         self.links[shard].transfer =
             Some(Transfer { base, bytes, starts_chain, done_ms: now_ms + rng.below(1500) as i64 });
     }
@@ -149,7 +140,7 @@ impl Process {
         if store.put(&Name::Base(base), bytes).is_err() {
             return self.core.handle_base_failure(now_ms, id);
         }
-        self.core.handle_base(now_ms, id, &base, len, if starts_chain { Origin::Primary } else { Origin::Renewal });
+        self.core.handle_base(now_ms, id, &base, len, if starts_chain { Origin::Link } else { Origin::Renewal });
         if starts_chain {
             link.sent = Some(base.position);
         }

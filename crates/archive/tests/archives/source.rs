@@ -52,6 +52,7 @@ pub fn snapshot(data: &Data) -> Vec<u8> {
 pub struct Unit {
     pub end: u64,
     pub is_write: bool,
+    pub at_ms: i64,
     /// The shard's data after it.
     pub data: Data,
 }
@@ -64,6 +65,8 @@ pub struct Primary {
     pub stream: Vec<u8>,
     pub units: Vec<Unit>,
     pub down_until_ms: i64,
+    /// The time that new units get.
+    now_ms: i64,
 }
 
 impl Primary {
@@ -75,11 +78,17 @@ impl Primary {
         &self.units.last().unwrap().data
     }
 
+    /// The last unit in a save that began at this time, or at the promotion if that was later.
+    pub fn saved_unit(&self, began_ms: i64) -> &Unit {
+        let promotion = self.second.map_or(0, |second| second.offset);
+        self.units.iter().rfind(|unit| unit.at_ms <= began_ms || unit.end <= promotion).unwrap()
+    }
+
     fn append(&mut self, bytes: &[u8], is_write: bool) {
         let mut data = self.data().clone();
         assert!(apply(&mut data, bytes));
         self.stream.extend_from_slice(bytes);
-        self.units.push(Unit { end: self.stream.len() as u64, is_write, data });
+        self.units.push(Unit { end: self.stream.len() as u64, is_write, at_ms: self.now_ms, data });
     }
 
     fn write(&mut self, key: Key, value: Option<u64>) {
@@ -111,6 +120,8 @@ pub struct Source {
     moving: Option<Move>,
     /// The data that clients saw, from each time on.
     pub truth: Vec<(i64, Data)>,
+    /// A snapshot comes from a save that began this long ago.
+    pub save_age_ms: i64,
     values: u64,
 }
 
@@ -124,19 +135,37 @@ fn keys_of(slot: u8) -> impl Iterator<Item = Key> {
 
 impl Source {
     pub fn new(is_cluster: bool, rng: &mut Rng) -> Self {
-        let units = vec![Unit { end: 0, is_write: false, data: Data::new() }];
-        let primary =
-            |_| Primary { id: new_id(rng), second: None, stream: Vec::new(), units: units.clone(), down_until_ms: 0 };
+        let units = vec![Unit { end: 0, is_write: false, at_ms: 0, data: Data::new() }];
+        let primary = |_| Primary {
+            id: new_id(rng),
+            second: None,
+            stream: Vec::new(),
+            units: units.clone(),
+            down_until_ms: 0,
+            now_ms: 0,
+        };
         let primaries: Vec<Primary> = (0..if is_cluster { 3 } else { 1 }).map(primary).collect();
         let owners = std::array::from_fn(|slot| slot % primaries.len().min(2));
-        let mut source =
-            Self { primaries, former: Vec::new(), is_cluster, owners, moving: None, truth: Vec::new(), values: 0 };
+        let mut source = Self {
+            primaries,
+            former: Vec::new(),
+            is_cluster,
+            owners,
+            moving: None,
+            truth: Vec::new(),
+            save_age_ms: 0,
+            values: 0,
+        };
         for key in (0..SLOTS).flat_map(keys_of) {
             source.values += 1;
             source.primaries[owners[usize::from(key[0])]].write(key, Some(source.values));
         }
         source.record(0);
         source
+    }
+
+    pub fn set_time(&mut self, now_ms: i64) {
+        self.primaries.iter_mut().for_each(|primary| primary.now_ms = now_ms);
     }
 
     pub fn history(&self, id: ReplicationId) -> Option<&Primary> {

@@ -37,6 +37,7 @@ impl Seen {
 #[derive(Clone, Copy, Default)]
 struct Hazards {
     full_store: bool,
+    old_saves: bool,
 }
 
 enum Slot {
@@ -70,7 +71,7 @@ impl World {
     pub fn new(seed: u64) -> Self {
         let mut world = Self::plain(seed);
         let mut one_in = |count| world.fate.below(count) == 0;
-        world.hazards = Hazards { full_store: one_in(4) };
+        world.hazards = Hazards { full_store: one_in(4), old_saves: one_in(4) };
         world
     }
 
@@ -193,6 +194,8 @@ impl World {
     }
 
     fn step_source(&mut self) {
+        self.source.set_time(self.now_ms);
+        self.source.save_age_ms = if self.strikes(self.hazards.old_saves, 2 * STEP_MS) { 4000 } else { 0 };
         if self.weather.is_rough && self.once_in(20_000) {
             self.idle_until_ms = self.soon(15_000).min(CALM_MS);
         }

@@ -4,6 +4,7 @@ use super::hub::{Hub, say};
 use super::link::{Answer, End, Link};
 use super::source::{Post, has_history, replication_info};
 use crate::access::size;
+use crate::archive::now_ms;
 use archive::name::Base;
 use archive::object::{BLOCK_BYTES, Writer};
 use archive::{Name, Origin, Position};
@@ -133,7 +134,9 @@ pub fn renew(hub: &Hub, post: &Post) {
     let server = post.servers().feeder;
     let address = server.address.bracketed();
     let outcome = match hub.store.probe().map_err(End::Store).and_then(|()| Link::open(hub, post, server, None)) {
-        Ok((mut link, Answer::FullSync(base))) => store(&mut link, &base, Origin::Renewal),
+        Ok((mut link, Answer::FullSync(position))) => {
+            link.name_base(now_ms(), position).and_then(|base| store(&mut link, &base, Origin::Renewal))
+        }
         Ok((_, Answer::Continue(_))) => unreachable!("only a known position is continued"),
         Err(end) => {
             hub.with_shard(post.shard, |core, now_ms| core.handle_base_failure(now_ms, post.shard));

@@ -2,9 +2,8 @@
 
 use super::base;
 use super::hub::{Complaint, Hub, lock, say};
-use super::source::{Post, Server, Servers, has_history, replication_info};
+use super::source::{Post, Server, Servers, has_history, position_in, replication_info};
 use crate::archive::error::ArchiveError;
-use crate::archive::now_ms;
 use archive::name::Base;
 use archive::store::StoreError;
 use archive::{Ask, Break, Origin, Position, ReplicationId};
@@ -80,7 +79,8 @@ pub struct Link<'a> {
 /// The answer to `PSYNC`.
 pub enum Answer {
     Continue(Option<ReplicationId>),
-    FullSync(Base),
+    /// A snapshot at this position follows.
+    FullSync(Position),
 }
 
 impl<'a> Link<'a> {
@@ -117,13 +117,23 @@ impl<'a> Link<'a> {
             ["+CONTINUE", id] if after.is_some() => parse_id(id).map(|id| Answer::Continue(Some(id))),
             ["+FULLRESYNC", id, offset, ..] => {
                 let position = parse_id(id).zip(offset.parse().ok().filter(|offset| *offset <= repl::OFFSET_MAX));
-                position.map(|(id, offset)| {
-                    Answer::FullSync(Base { at_ms: now_ms(), scope: hub.scope, position: Position { id, offset } })
-                })
+                position.map(|(id, offset)| Answer::FullSync(Position { id, offset }))
             }
             _ => None,
         };
         Ok((link, answer.ok_or_else(|| Refusal::new("psync", line.trim_start_matches('-').as_bytes()))?))
+    }
+
+    /// Names the snapshot that the server has just announced.
+    pub fn name_base(&self, at_ms: i64, position: Position) -> Result<Base, End> {
+        let primary = if self.info.get("role") == "master" {
+            // Redis takes a new ID for its first replica, and then makes a new snapshot.
+            position_in(&self.info).map(|before| if before.id == position.id { before } else { position })
+        } else {
+            let info = self.post.servers().primary.open().and_then(|mut session| replication_info(&mut session));
+            info.ok().as_ref().and_then(position_in)
+        };
+        self.hub.with(|core, _| core.name_base(at_ms, position, primary)).ok_or(End::Dismissed)
     }
 
     /// Whether its server is the shard's feeder, or the primary on a detour.
@@ -229,7 +239,7 @@ fn connect<'a>(hub: &'a Hub, post: &'a Post, server: Server, after: Option<Posit
                 position.expect("only a known position is continued")
             ));
         }
-        Answer::FullSync(mut base) => {
+        Answer::FullSync(position) => {
             if let Some(after) = after {
                 say(format_args!(
                     "{address} cannot continue from offset {after}. That chain ends, and a new one begins"
@@ -241,10 +251,10 @@ fn connect<'a>(hub: &'a Hub, post: &'a Post, server: Server, after: Option<Posit
                     ));
                 }
             }
-            base.at_ms =
+            let at_ms =
                 hub.with_shard(shard, |core, now_ms| core.handle_full_sync(now_ms, shard)).ok_or(End::Dismissed)?;
-            let origin = if link.info.get("role") == "master" { Origin::Primary } else { Origin::Replica };
-            base::store(&mut link, &base, origin)?;
+            let base = link.name_base(at_ms, position)?;
+            base::store(&mut link, &base, Origin::Link)?;
             say(format_args!("Following {address} from offset {}", base.position));
         }
     }

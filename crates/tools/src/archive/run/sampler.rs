@@ -1,9 +1,9 @@
 //! Asks a shard's primary for its offset and its slots. The answers show how far the archive is behind, and make a cluster's cuts.
 
 use super::hub::{Complaint, Hub, lock};
-use super::source::{Post, Server, Servers, read_info};
+use super::source::{Post, Server, Servers, position_in, read_info};
 use crate::archive::now_ms;
-use archive::{Position, ReplicationId, Sample, Scope, Slots, Tenure};
+use archive::{Sample, Scope, Slots, Tenure};
 use client::listing::Line;
 use client::{Failure, Refusal, Session};
 use std::sync::Arc;
@@ -49,12 +49,10 @@ fn ask(session: &mut Session, server: &Server, scope: Scope, post: &Post) -> Res
     let info = read_info(session)?;
     let slots =
         if is_cluster { slots_between(&before, &read_listing(session)?, server, post) } else { Some(Slots::default()) };
-    let (id, offset) =
-        (ReplicationId::parse(info.get("master_replid").as_bytes()), info.get("master_repl_offset").parse().ok());
-    let (Some(id), Some(offset), Some(slots), "master") = (id, offset, slots, info.get("role")) else {
+    let (Some(position), Some(slots), "master") = (position_in(&info), slots, info.get("role")) else {
         return Ok(None);
     };
-    Ok(Some(Sample { asked_ms, answered_ms: now_ms(), position: Position { id, offset }, slots }))
+    Ok(Some(Sample { asked_ms, answered_ms: now_ms(), position, slots }))
 }
 
 pub fn sample(hub: &Arc<Hub>, post: &Post) {

@@ -57,6 +57,12 @@ pub fn replication_info(session: &mut Session) -> Result<Info, Failure> {
     read_info(session)
 }
 
+/// The end of a server's stream.
+pub fn position_in(info: &Info) -> Option<Position> {
+    let id = ReplicationId::parse(info.get("master_replid").as_bytes())?;
+    Some(Position { id, offset: info.get("master_repl_offset").parse().ok()? })
+}
+
 /// Whether a server's history is, or continues, that of a position.
 pub fn has_history(info: &Info, Position { id, offset }: Position) -> bool {
     let is_second = info.get("master_replid2") == id.as_str() && info.number("second_repl_offset") > offset as i64;
