@@ -3,12 +3,14 @@
  *   NO_LOCKS      flock fails as on NFS without its lock daemon
  *   NO_HUGE_PAGES the process starts with transparent huge pages turned off, as a supervisor can arrange
  *   NO_DIR_SYNC   the sync of a folder fails as on a broken disk
+ *   CLOCK_ERROR   a file with the seconds by which the time of day is wrong
  *   THREADS_MAX   so many threads can be started
  *   ADDRESSES     the IPv4 addresses of the name `many.test`, separated by spaces
  *   HOSTS         a folder with a file for each name that ends in `.group.test`: its address, or `hang`; without a file it is not found */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <netdb.h>
 #include <pthread.h>
 #include <stdio.h>
@@ -17,6 +19,8 @@
 #include <sys/file.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
+#include <time.h>
 #include <unistd.h>
 
 #define REAL(name) ((__typeof__(name) *)dlsym(RTLD_NEXT, #name))
@@ -36,6 +40,18 @@ int fsync(int fd) {
     if (!getenv("NO_DIR_SYNC") || fstat(fd, &file) != 0 || !S_ISDIR(file.st_mode)) return REAL(fsync)(fd);
     errno = EIO;
     return -1;
+}
+
+/* The allocator reads the clock too, so nothing here may allocate. */
+int clock_gettime(clockid_t clock, struct timespec *time) {
+    int result = syscall(SYS_clock_gettime, clock, time);
+    const char *path = clock == CLOCK_REALTIME ? getenv("CLOCK_ERROR") : NULL;
+    int file = path ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+    if (file < 0) return result;
+    char seconds[32] = "";
+    if (read(file, seconds, sizeof seconds - 1) > 0) time->tv_sec += atol(seconds);
+    close(file);
+    return result;
 }
 
 int pthread_create(pthread_t *thread, const pthread_attr_t *attributes, void *(*run)(void *), void *argument) {

@@ -1,4 +1,4 @@
-//! A system that lacks locks or threads, or has a host name with several addresses; see `system.c`.
+//! A system that lacks locks or threads, has a wrong clock, or has a host name with several addresses; see `system.c`.
 
 use super::Folder;
 use std::process::Command;

@@ -4,9 +4,10 @@
 //! Bases do not pass through here: the driver streams them to the store, and reports the outcome.
 
 use crate::catalog::{Catalog, Route};
+use crate::clock::Now;
 use crate::cutter::{Cutter, Sample};
 use crate::mutants::{Mutant, breaks};
-use crate::name::{Base, Name, Position, Scope, TIME_MAX_MS};
+use crate::name::{Base, Name, Position, Scope};
 use crate::object::BLOCK_BYTES;
 use crate::recorder::Recorder;
 use crate::spool::{FileId, Lane, Spool};
@@ -112,6 +113,7 @@ pub enum Origin {
 /// How old a shard's newest base is.
 #[derive(Debug, Default)]
 struct BaseAge {
+    /// When the base was taken, on the steady clock.
     at_ms: i64,
     bytes: u64,
     /// The stream that an earlier run has stored since.
@@ -133,6 +135,7 @@ struct Shard {
     reached_ms: i64,
     base: BaseAge,
     sync_pause_ms: i64,
+    /// The earliest time for the next full sync, on the steady clock.
     sync_at_ms: i64,
 }
 
@@ -140,32 +143,41 @@ struct Shard {
 #[derive(Debug)]
 pub struct Archiver {
     settings: Settings,
-    /// The latest time so far. Names stay in order when the clock is set back.
+    /// The latest time so far, which may be a millisecond ahead of the clock.
     now_ms: i64,
+    /// The last time at which the clocks disagreed. A sample from until then proves no moment.
+    doubted_ms: i64,
     shards: BTreeMap<ShardId, Shard>,
     cutter: Cutter,
     spool: Spool,
+    /// The next seal and the next cut, on the steady clock.
     seal_at_ms: i64,
     cut_at_ms: i64,
     /// The cuts are to be sealed, and wait for a segment that is in the middle of a long command.
     is_sealing_cuts: bool,
 }
 
+/// A time of the past on the steady clock. An archive may have times that the clock has not reached.
+fn steady_time(now: Now, at_ms: i64) -> i64 {
+    now.steady_ms - (now.ms - at_ms).max(0)
+}
+
 impl Archiver {
     /// An archiver without shards. `left` are the whole files that an earlier run has left in the spool, in order.
-    pub fn new(settings: Settings, now_ms: i64, left: &[(FileId, Entry)]) -> Self {
+    pub fn new(settings: Settings, now: Now, left: &[(FileId, Entry)]) -> Self {
         let mut spool = Spool::new(settings.spool_bytes);
         for (file, entry) in left {
             spool.push(*file, entry.name, entry.bytes, Lane::Recovered);
         }
         Self {
             settings,
-            now_ms,
+            now_ms: now.ms,
+            doubted_ms: i64::MIN,
             shards: BTreeMap::new(),
-            cutter: Cutter::new(now_ms),
+            cutter: Cutter::new(now.ms),
             spool,
-            seal_at_ms: now_ms + settings.segment_ms,
-            cut_at_ms: now_ms,
+            seal_at_ms: now.steady_ms + settings.segment_ms,
+            cut_at_ms: now.steady_ms,
             is_sealing_cuts: false,
         }
     }
@@ -175,8 +187,11 @@ impl Archiver {
         self.spool.take_actions()
     }
 
-    fn set_time(&mut self, now_ms: i64) -> i64 {
-        self.now_ms = self.now_ms.max(now_ms.min(TIME_MAX_MS));
+    fn set_time(&mut self, now: Now) -> i64 {
+        self.now_ms = self.now_ms.max(now.ms);
+        if !now.is_true {
+            self.doubted_ms = self.now_ms;
+        }
         self.now_ms
     }
 
@@ -190,27 +205,31 @@ impl Archiver {
     }
 
     /// Adds a shard. It continues at the end of `route` if the archive has its history.
-    pub fn add_shard(&mut self, now_ms: i64, shard: ShardId, route: Option<&Route>) {
-        let (now_ms, mut state) = (self.set_time(now_ms), Shard::default());
+    pub fn add_shard(&mut self, now: Now, shard: ShardId, route: Option<&Route>) {
+        let (now_ms, mut state) = (self.set_time(now), Shard::default());
         if let Some(route) = route {
             state.recorder = Some(Recorder::new(shard, self.settings.scope, route.end(), Timeline::new(now_ms)));
             state.stored = Some(route.end());
             let earlier_bytes = route.bytes() - route.base_bytes;
-            state.base =
-                BaseAge { at_ms: route.base.at_ms, bytes: route.base_bytes, earlier_bytes, ..BaseAge::default() };
+            state.base = BaseAge {
+                at_ms: steady_time(now, route.base.at_ms),
+                bytes: route.base_bytes,
+                earlier_bytes,
+                ..BaseAge::default()
+            };
         }
         assert!(self.shards.insert(shard, state).is_none(), "a shard is added once");
     }
 
     /// The shard has left the cluster, and its link is closed.
-    pub fn remove_shard(&mut self, now_ms: i64, shard: ShardId) {
-        self.end_chain(now_ms, shard);
+    pub fn remove_shard(&mut self, now: Now, shard: ShardId) {
+        self.end_chain(now, shard);
         self.shards.remove(&shard);
         self.cutter.remove(shard);
     }
 
-    fn end_chain(&mut self, now_ms: i64, shard: ShardId) {
-        let now_ms = self.set_time(now_ms);
+    fn end_chain(&mut self, now: Now, shard: ShardId) {
+        let now_ms = self.set_time(now);
         if let Some(mut recorder) = self.shard(shard).recorder.take() {
             recorder.rewind(now_ms, &mut self.spool);
             recorder.seal(now_ms, &mut self.spool);
@@ -219,18 +238,18 @@ impl Archiver {
     }
 
     /// What a shard without a link asks for now.
-    pub fn ask(&self, now_ms: i64, shard: ShardId) -> Ask {
+    pub fn ask(&self, now: Now, shard: ShardId) -> Ask {
         let state = &self.shards[&shard];
         match &state.recorder {
             Some(recorder) if self.spool.has_room() => Ask::Resume(recorder.position()),
-            None if self.spool.has_room() && now_ms >= state.sync_at_ms => Ask::Everything,
+            None if self.spool.has_room() && now.steady_ms >= state.sync_at_ms => Ask::Everything,
             Some(_) | None => Ask::Wait,
         }
     }
 
     /// The server continues with the stream, under this ID if it names one.
-    pub fn handle_continue(&mut self, now_ms: i64, shard: ShardId, id: Option<ReplicationId>) {
-        let now_ms = self.set_time(now_ms);
+    pub fn handle_continue(&mut self, now: Now, shard: ShardId, id: Option<ReplicationId>) {
+        let now_ms = self.set_time(now);
         if let Some(id) = id {
             let (recorder, spool) = self.recorder(shard);
             recorder.fork(now_ms, id, spool);
@@ -241,9 +260,9 @@ impl Archiver {
     /// The server begins a full sync on the shard's link. The old chain ends, and stays restorable.
     ///
     /// Returns the time for the base. It is after the old chain's end, so that the base is the latest data even if no write follows.
-    pub fn handle_full_sync(&mut self, now_ms: i64, shard: ShardId) -> i64 {
-        self.end_chain(now_ms, shard);
-        self.set_time(self.now_ms + 1)
+    pub fn handle_full_sync(&mut self, now: Now, shard: ShardId) -> i64 {
+        self.end_chain(now, shard);
+        self.set_time(Now { ms: self.now_ms + 1, ..now })
     }
 
     /// Names the snapshot at `position` that a server announces at `at_ms`. `primary` is where the primary stood just before or after.
@@ -251,13 +270,13 @@ impl Archiver {
     /// Redis lets a replica join a save that began earlier, and a replica may lag, so the snapshot may be older than its announcement.
     pub fn name_base(&self, at_ms: i64, position: Position, primary: Option<Position>) -> Base {
         let is_current = primary.is_some_and(|primary| primary.id == position.id && primary.offset <= position.offset);
-        let is_timely = is_current || breaks(Mutant::OldSnapshotIsTimely);
+        let is_timely = (is_current && at_ms > self.doubted_ms) || breaks(Mutant::OldSnapshotIsTimely);
         Base { at_ms, scope: self.settings.scope, position, is_timely }
     }
 
     /// A base of this size is in the store.
-    pub fn handle_base(&mut self, now_ms: i64, shard: ShardId, base: &Base, bytes: u64, origin: Origin) {
-        let (now_ms, scope) = (self.set_time(now_ms), self.settings.scope);
+    pub fn handle_base(&mut self, now: Now, shard: ShardId, base: &Base, bytes: u64, origin: Origin) {
+        let (now_ms, scope) = (self.set_time(now), self.settings.scope);
         let state = self.shard(shard);
         if origin != Origin::Renewal {
             assert!(state.recorder.is_none(), "the old chain has ended");
@@ -267,34 +286,34 @@ impl Archiver {
             state.stored = Some(base.position);
         }
         let volume = state.recorder.as_ref().map_or((0, 0), Recorder::volume);
-        state.base = BaseAge { at_ms: base.at_ms, bytes, volume, ..BaseAge::default() };
-        (state.sync_pause_ms, state.sync_at_ms) = (0, now_ms + SYNC_PAUSE_MIN_MS);
+        state.base = BaseAge { at_ms: steady_time(now, base.at_ms), bytes, volume, ..BaseAge::default() };
+        (state.sync_pause_ms, state.sync_at_ms) = (0, now.steady_ms + SYNC_PAUSE_MIN_MS);
         self.match_samples(shard);
     }
 
     /// A base has not reached the store.
-    pub fn handle_base_failure(&mut self, now_ms: i64, shard: ShardId) {
+    pub fn handle_base_failure(&mut self, now: Now, shard: ShardId) {
         let state = self.shard(shard);
         state.sync_pause_ms = (state.sync_pause_ms * 2).clamp(SYNC_PAUSE_MIN_MS, SYNC_PAUSE_MAX_MS);
-        state.sync_at_ms = now_ms + state.sync_pause_ms;
+        state.sync_at_ms = now.steady_ms + state.sync_pause_ms;
     }
 
     /// Whether the driver should fetch a new base now, beside the link.
-    pub fn wants_base(&self, now_ms: i64, shard: ShardId) -> bool {
+    pub fn wants_base(&self, now: Now, shard: ShardId) -> bool {
         let Shard { recorder: Some(recorder), base, sync_at_ms, .. } = &self.shards[&shard] else { return false };
-        let ((bytes, writes), age_ms) = (recorder.volume(), now_ms - base.at_ms);
+        let ((bytes, writes), age_ms) = (recorder.volume(), now.steady_ms - base.at_ms);
         let stream_bytes = base.earlier_bytes + bytes.saturating_sub(base.volume.0);
         let is_outgrown = stream_bytes > base.bytes.max(OUTGROWN_BYTES_MIN) && age_ms >= OUTGROWN_MS_MIN;
         let is_old = age_ms >= self.settings.base_ms && (writes > base.volume.1 || base.earlier_bytes > 0);
-        (base.is_lost || is_outgrown || is_old) && now_ms >= *sync_at_ms && !self.spool.is_failing()
+        (base.is_lost || is_outgrown || is_old) && now.steady_ms >= *sync_at_ms && !self.spool.is_failing()
     }
 
     /// Takes bytes of a shard's stream, and returns whether the primary asks for an acknowledgement.
     ///
     /// # Errors
     /// The driver closes the link, and calls [`Self::handle_link_lost`].
-    pub fn handle_bytes(&mut self, now_ms: i64, shard: ShardId, bytes: &[u8]) -> Result<bool, Break> {
-        let (now_ms, mut wants_ack) = (self.set_time(now_ms), false);
+    pub fn handle_bytes(&mut self, now: Now, shard: ShardId, bytes: &[u8]) -> Result<bool, Break> {
+        let (now_ms, mut wants_ack) = (self.set_time(now), false);
         for chunk in bytes.chunks(BLOCK_BYTES) {
             let (recorder, spool) = self.recorder(shard);
             let outcome = if !spool.is_full() {
@@ -305,8 +324,8 @@ impl Archiver {
                 Err(Break::SpoolFull)
             };
             if matches!(outcome, Err(Break::Malformed | Break::TooLarge)) {
-                self.end_chain(now_ms, shard);
-                self.handle_base_failure(now_ms, shard);
+                self.end_chain(now, shard);
+                self.handle_base_failure(now, shard);
             }
             wants_ack |= outcome?;
         }
@@ -315,16 +334,16 @@ impl Archiver {
     }
 
     /// The shard's link is closed.
-    pub fn handle_link_lost(&mut self, now_ms: i64, shard: ShardId) {
-        let now_ms = self.set_time(now_ms);
+    pub fn handle_link_lost(&mut self, now: Now, shard: ShardId) {
+        let now_ms = self.set_time(now);
         if let Some(recorder) = self.shards.get_mut(&shard).and_then(|state| state.recorder.as_mut()) {
             recorder.rewind(now_ms, &mut self.spool);
         }
     }
 
     /// The shard's primary has told its position.
-    pub fn handle_sample(&mut self, now_ms: i64, shard: ShardId, sample: Sample) {
-        self.set_time(now_ms);
+    pub fn handle_sample(&mut self, now: Now, shard: ShardId, sample: Sample) {
+        self.set_time(now);
         let samples = &mut self.shard(shard).samples;
         if samples.len() == SAMPLES_MAX {
             // The oldest stay, so that a stream that is far behind still reaches some.
@@ -344,7 +363,9 @@ impl Archiver {
             && let Some(sample) = samples.pop_front()
         {
             *reached_ms = sample.asked_ms;
-            recorder.prove(self.now_ms, sample.asked_ms, &mut self.spool);
+            if sample.asked_ms > self.doubted_ms {
+                recorder.prove(self.now_ms, sample.asked_ms, &mut self.spool);
+            }
             if let (Scope::Shard, Some(position)) = (self.settings.scope, recorder.equivalent(sample.position)) {
                 self.cutter.add(shard, Sample { position, ..sample });
             }
@@ -352,15 +373,16 @@ impl Archiver {
     }
 
     /// Call this many times a second.
-    pub fn handle_tick(&mut self, now_ms: i64) {
-        let now_ms = self.set_time(now_ms);
-        let is_due = now_ms >= self.seal_at_ms;
+    pub fn handle_tick(&mut self, now: Now) {
+        let now_ms = self.set_time(now);
+        let is_due = now.steady_ms >= self.seal_at_ms;
         if is_due {
-            self.seal_at_ms = (self.seal_at_ms + self.settings.segment_ms).max(now_ms + self.settings.segment_ms / 2);
+            self.seal_at_ms =
+                (self.seal_at_ms + self.settings.segment_ms).max(now.steady_ms + self.settings.segment_ms / 2);
         }
-        if !self.is_sealing_cuts && !self.cutter.has_turned(now_ms) && (is_due || now_ms >= self.cut_at_ms) {
-            self.cut_at_ms = now_ms + CUT_MS;
-            self.cutter.cut(now_ms, &mut self.spool);
+        if !self.is_sealing_cuts && !self.cutter.has_turned(now_ms) && (is_due || now.steady_ms >= self.cut_at_ms) {
+            self.cut_at_ms = now.steady_ms + CUT_MS;
+            self.cutter.cut(now_ms, self.doubted_ms, &mut self.spool);
         }
         let seals = is_due || (!self.is_sealing_cuts && self.cutter.has_turned(now_ms));
         let mut is_overdue = false;
@@ -385,27 +407,26 @@ impl Archiver {
     }
 
     /// Seals all that has arrived. The driver has closed the links, and only uploads from now on.
-    pub fn handle_stop(&mut self, now_ms: i64) {
-        let now_ms = self.set_time(now_ms);
+    pub fn handle_stop(&mut self, now: Now) {
+        let now_ms = self.set_time(now);
         if !self.cutter.has_turned(now_ms) {
-            self.cutter.cut(now_ms, &mut self.spool);
+            self.cutter.cut(now_ms, self.doubted_ms, &mut self.spool);
         }
         for shard in self.shards.keys().copied().collect::<Vec<_>>() {
-            self.end_chain(now_ms, shard);
+            self.end_chain(now, shard);
         }
         self.cutter.seal(now_ms, true, &mut self.spool);
     }
 
     /// A file to upload now. Several uploads may run at once.
-    pub fn next_upload(&mut self, now_ms: i64) -> Option<(FileId, Name)> {
-        let now_ms = self.set_time(now_ms);
-        self.spool.next_upload(now_ms)
+    pub fn next_upload(&mut self, now: Now) -> Option<(FileId, Name)> {
+        self.spool.next_upload(now.steady_ms)
     }
 
     /// An upload has ended. One that failed is repeated after a pause.
-    pub fn handle_upload(&mut self, now_ms: i64, file: FileId, is_stored: bool) {
-        let now_ms = self.set_time(now_ms);
-        if let Some((Lane::Shard(shard), Name::Segment(segment))) = self.spool.end_upload(now_ms, file, is_stored)
+    pub fn handle_upload(&mut self, now: Now, file: FileId, is_stored: bool) {
+        if let Some((Lane::Shard(shard), Name::Segment(segment))) =
+            self.spool.end_upload(now.steady_ms, file, is_stored)
             && let Some(Shard { stored: Some(stored), .. }) = self.shards.get_mut(&shard)
             && (segment.first() == *stored || (segment.parent, segment.start) == (Some(stored.id), stored.offset))
         {

@@ -101,8 +101,8 @@ impl Cutter {
         self.timeline.has_turned(now_ms)
     }
 
-    /// Makes a cut, if the samples allow one.
-    pub(crate) fn cut(&mut self, now_ms: i64, spool: &mut Spool) {
+    /// Makes a cut, if the samples allow one. Samples from until `doubted_ms` prove no moment.
+    pub(crate) fn cut(&mut self, now_ms: i64, doubted_ms: i64, spool: &mut Spool) {
         assert!(!self.has_turned(now_ms), "the object has ended first");
         if !std::mem::take(&mut self.has_new_sample) {
             return;
@@ -113,7 +113,9 @@ impl Cutter {
         if self.seen_ms().is_some_and(|seen_ms| cut.seen_ms() < seen_ms && now_ms <= seen_ms + SLACK_MS) {
             return;
         }
-        self.timeline.prove(cut.seen_ms());
+        if cut.seen_ms() > doubted_ms {
+            self.timeline.prove(cut.seen_ms());
+        }
         if self.current.as_ref().is_none_or(|current| !current.has_data_of(&cut)) {
             let draft = self.draft.get_or_insert_with(|| spool.draft());
             for cut in self.opening.take().iter().chain([&cut]) {

@@ -6,7 +6,7 @@ use crate::name::Name;
 use crate::object::{Kind, Reader, Writer};
 use crate::restore::read_pieces;
 use crate::store::Entry;
-use crate::upkeep::{Policy, Upkeep};
+use crate::upkeep::{Claims, Upkeep};
 use std::ops::ControlFlow;
 
 /// The input is names, one a line, then an empty line and any bytes.
@@ -58,5 +58,5 @@ fn check_catalog(names: &[Name]) {
     }
     assert!(catalog.spans().iter().all(|span| span.first_ms <= span.last_ms));
     assert!(catalog.holes().len() <= names.len());
-    Upkeep::new(&catalog, i64::MAX, Policy { merge_ms: 3_600_000, keep_ms: 0 }, Vec::new(), &[]);
+    Upkeep::new(&catalog, i64::MAX, 3_600_000, Claims::default(), &[]);
 }

@@ -13,6 +13,7 @@
 
 mod archiver;
 pub mod catalog;
+mod clock;
 pub mod cut;
 mod cutter;
 mod framer;
@@ -31,6 +32,7 @@ mod timeline;
 pub mod upkeep;
 
 pub use archiver::{Action, Archiver, Ask, Break, Origin, Settings, ShardId};
+pub use clock::{Clock, Now};
 pub use cutter::{Sample, Slots};
 pub use name::{Name, Position, Scope};
 pub use repl::ReplicationId;

@@ -50,11 +50,15 @@ pub enum Mutant {
     FailedMergeEndsRound,
     /// A snapshot that began before the archiver asked for it is offered as the moment of its arrival.
     OldSnapshotIsTimely,
+    /// The timers stand still after the clock was set back.
+    TimersUseTimeOfDay,
+    /// Names and retention follow a clock that jumps ahead.
+    JumpIsFollowed,
 }
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 24] = [
         Self::MarkInTransaction,
         Self::HalfCommandStays,
         Self::ForkKeepsId,
@@ -77,6 +81,8 @@ impl Mutant {
         Self::TargetLeftOut,
         Self::FailedMergeEndsRound,
         Self::OldSnapshotIsTimely,
+        Self::TimersUseTimeOfDay,
+        Self::JumpIsFollowed,
     ];
 }
 

@@ -16,6 +16,15 @@ const MERGED_BYTES_MAX: u64 = 64 << 20;
 /// A cut can use an older sample than the cut before it. So retention reads the cuts of this long after its horizon.
 const ANCHORING_MS: i64 = 5000;
 
+/// What a round must leave restorable.
+#[derive(Clone, Debug, Default)]
+pub struct Claims {
+    /// The moments from this time on.
+    pub horizon_ms: i64,
+    /// The positions that future objects depend on.
+    pub anchors: Vec<Position>,
+}
+
 /// What the operator has chosen.
 #[derive(Clone, Copy, Debug)]
 pub struct Policy {
@@ -59,8 +68,7 @@ pub struct Upkeep {
     /// The objects that are not known to be damaged, with their sizes.
     entries: BTreeMap<Name, u64>,
     damaged: Vec<Name>,
-    horizon_ms: i64,
-    anchors: Vec<Position>,
+    claims: Claims,
     tasks: VecDeque<Task>,
     verified: BTreeSet<Name>,
     report: Report,
@@ -114,8 +122,8 @@ fn plan_merges(mut entries: Vec<Entry>, tasks: &mut VecDeque<Task>) {
 }
 
 impl Upkeep {
-    /// Plans a round. `anchors` are the positions that the archiver still depends on, and `damaged` what earlier rounds could not read.
-    pub fn new(catalog: &Catalog, now_ms: i64, policy: Policy, anchors: Vec<Position>, damaged: &[Name]) -> Self {
+    /// Plans a round that merges within windows of `merge_ms`. `damaged` is what earlier rounds could not read.
+    pub fn new(catalog: &Catalog, now_ms: i64, merge_ms: i64, claims: Claims, damaged: &[Name]) -> Self {
         let listed = catalog.entries().iter().map(|entry| entry.name);
         let damaged: Vec<Name> = listed.filter(|name| damaged.contains(name)).collect();
         let catalog = catalog.without(&damaged);
@@ -126,8 +134,8 @@ impl Upkeep {
                 Name::Segment(segment) => segment.id.as_str(),
                 Name::Cuts(_) => "",
             };
-            let window = entry.name.period().first_ms / policy.merge_ms;
-            if window < now_ms / policy.merge_ms {
+            let window = entry.name.period().first_ms / merge_ms;
+            if window < now_ms / merge_ms {
                 groups.entry((window, history)).or_default().push(*entry);
             }
         }
@@ -136,9 +144,8 @@ impl Upkeep {
         tasks.push_back(Task::PlanRetention);
         Self {
             entries: catalog.entries().iter().map(|entry| (entry.name, entry.bytes)).collect(),
-            horizon_ms: now_ms.saturating_sub(policy.keep_ms),
             damaged,
-            anchors,
+            claims,
             tasks,
             verified: BTreeSet::new(),
             report: Report::default(),
@@ -245,9 +252,13 @@ impl Upkeep {
         // The last moment that can be restored stays, however old it is.
         let offered = self.entries.keys().filter_map(|name| intact.offered(name));
         let last_ms = offered.map(|(period, _)| period.last_ms).max().unwrap_or(i64::MIN);
-        let horizon_ms = if breaks(Mutant::LastMomentExpires) { self.horizon_ms } else { self.horizon_ms.min(last_ms) };
+        let horizon_ms = if breaks(Mutant::LastMomentExpires) {
+            self.claims.horizon_ms
+        } else {
+            self.claims.horizon_ms.min(last_ms)
+        };
         let is_old = |name: &Name| name.period().last_ms < horizon_ms;
-        let mut anchors = self.anchors.clone();
+        let mut anchors = self.claims.anchors.clone();
         if !self.entries.keys().chain(&self.damaged).any(is_old) {
             return Ok(());
         }

@@ -1,6 +1,8 @@
 //! Time zones, and an archiver whose clock is set while it runs.
 
-use super::{Archive, now_ms};
+use super::{Archive, address, now_ms};
+use crate::support::data::assert_same;
+use crate::support::system::System;
 use crate::support::{PATIENCE, ours, wait_until};
 
 #[test]
@@ -37,4 +39,64 @@ fn a_save_that_redis_began_earlier_is_not_offered_as_the_moment_of_its_arrival()
     archive.stop();
     let first = super::time(archive.spans()[0].0);
     assert_eq!(archive.restored(&["--to", &first]).int(&["EXISTS", "new"]), 1, "{}", archive.ok("archive list", &[]));
+}
+
+/// An archive whose archiver reads the error of its clock from a file.
+fn with_clock(system: &System) -> Archive {
+    let mut archive = Archive::new();
+    archive.env = system.with("CLOCK_ERROR", &archive.folder.file("clock"));
+    archive
+}
+
+fn set_clock(archive: &Archive, error_s: i64) {
+    std::fs::write(archive.folder.file("clock.new"), error_s.to_string()).unwrap();
+    std::fs::rename(archive.folder.file("clock.new"), archive.folder.file("clock")).unwrap();
+}
+
+#[test]
+fn writes_are_stored_after_the_clock_was_set_back() {
+    let (system, server) = (System::new(), ours(&[]));
+    let mut archive = with_clock(&system);
+    archive.start(&address(&server), &[]);
+    archive.wait_for_log("Following");
+    set_clock(&archive, -3600);
+    archive.wait_for_log("clock has jumped back by");
+    for key in ["one", "two", "three", "four"] {
+        server.ok(&["SET", key, "1"]);
+        archive.wait_for_key(key);
+    }
+    archive.kill();
+    archive.ok("archive verify", &[]);
+    assert_same(&archive.restored(&[]), &server);
+}
+
+#[test]
+fn a_clock_that_is_a_month_ahead_deletes_no_moment_also_at_a_start() {
+    let (system, server) = (System::new(), ours(&[]));
+    let mut archive = with_clock(&system);
+    archive.start(&address(&server), &["--base-every", "1s", "--merge-every", "1s"]);
+    archive.wait_for_log("Following");
+    let first_base = archive.objects("base").remove(0);
+    let add_bases = |archive: &Archive| {
+        let count = archive.objects("base").len();
+        wait_until(PATIENCE, || {
+            std::thread::sleep(std::time::Duration::from_millis(100));
+            server.int(&["RPUSH", "list", "x"]);
+            assert!(first_base.exists(), "{}", archive.log());
+            archive.objects("base").len() >= count + 3
+        });
+    };
+    set_clock(&archive, 30 * 86_400);
+    archive.wait_for_log("clock has jumped ahead by");
+    add_bases(&archive);
+    set_clock(&archive, 0);
+    archive.wait_for_log("agrees with the system's clock again");
+    server.ok(&["SET", "key", "1"]);
+    let moment_ms = now_ms() + 2000;
+    wait_until(PATIENCE, || now_ms() > moment_ms);
+    archive.stop();
+    assert_same(&archive.restored(&["--to", &super::time(moment_ms)]), &server);
+    set_clock(&archive, 30 * 86_400);
+    archive.restart();
+    add_bases(&archive);
 }

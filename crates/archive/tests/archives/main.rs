@@ -36,6 +36,7 @@ fn random_archives_restore_every_moment_that_they_offer() {
         "ambiguous",
         "two shares",
         "full store",
+        "clock step",
     ] {
         assert!(count < 20 || seen.count(what) > 0, "no world has had this: {what}");
     }

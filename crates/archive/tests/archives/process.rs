@@ -7,8 +7,8 @@ use archive::catalog::Catalog;
 use archive::name::Base;
 use archive::object::Writer;
 use archive::store::Entry;
-use archive::upkeep::{Policy, Upkeep};
-use archive::{Action, Archiver, Ask, Break, FileId, Name, Origin, Position, Settings, ShardId, Store};
+use archive::upkeep::{Claims, Policy, Upkeep};
+use archive::{Action, Archiver, Ask, Break, Clock, FileId, Name, Now, Origin, Position, Settings, ShardId, Store};
 use base::rng::Rng;
 use std::collections::BTreeMap;
 
@@ -42,6 +42,11 @@ struct Link {
 
 pub struct Process {
     pub core: Archiver,
+    clock: Clock,
+    /// The clock's last reading.
+    pub now: Now,
+    /// How far the system's clock is wrong.
+    pub clock_error_ms: i64,
     drafts: BTreeMap<FileId, Vec<u8>>,
     pub files: Files,
     links: Vec<Link>,
@@ -58,14 +63,30 @@ impl Process {
         };
         let left: Vec<(FileId, Entry)> = files.iter().map(entry).collect();
         let (left, catalog) = archive::recover(&Catalog::new(store.list().ok()?), left);
-        let mut core = Archiver::new(settings, now_ms, &left);
+        let mut clock = Clock::new(now_ms, now_ms);
+        let now = clock.read(now_ms, now_ms);
+        if let Some(newest_ms) = catalog.entries().iter().map(|entry| entry.name.period().last_ms).max() {
+            clock.resume_from(newest_ms);
+        }
+        let mut core = Archiver::new(settings, now, &left);
         for (shard, primary) in source.primaries.iter().enumerate() {
             let route = catalog.tip(primary.id).or_else(|| catalog.tip(primary.second?.id));
-            core.add_shard(now_ms, ShardId(shard as u32), route.as_ref());
+            core.add_shard(now, ShardId(shard as u32), route.as_ref());
         }
         let files = left.iter().map(|(file, _)| (*file, files[file].clone())).collect();
         let links = source.primaries.iter().map(|_| Link::default()).collect();
-        Some(Self { core, drafts: BTreeMap::new(), files, links, uploads: Vec::new(), upkeep: None, upkeep_ms: now_ms })
+        Some(Self {
+            core,
+            clock,
+            now,
+            clock_error_ms: 0,
+            drafts: BTreeMap::new(),
+            files,
+            links,
+            uploads: Vec::new(),
+            upkeep: None,
+            upkeep_ms: now_ms,
+        })
     }
 
     pub fn spool_bytes(&self) -> u64 {
@@ -98,31 +119,33 @@ impl Process {
         rng: &mut Rng,
         seen: &mut Seen,
     ) {
+        self.now = self.clock.read(now_ms + self.clock_error_ms, now_ms);
         for shard in 0..self.links.len() {
             self.step_base(now_ms, shard, store, weather, rng);
             self.step_link(now_ms, shard, source, weather, rng, seen);
             let link = &mut self.links[shard];
             if now_ms >= link.sample_ms && source.primaries[shard].down_until_ms <= now_ms {
                 link.sample_ms = now_ms + 200 + rng.below(150) as i64;
-                self.core.handle_sample(now_ms, ShardId(shard as u32), source.sample(now_ms, shard));
+                self.core.handle_sample(self.now, ShardId(shard as u32), source.sample(self.now.ms, shard));
             }
         }
-        self.core.handle_tick(now_ms);
+        self.core.handle_tick(self.now);
         self.carry_out();
-        while let Some((file, name)) = self.core.next_upload(now_ms) {
+        while let Some((file, name)) = self.core.next_upload(self.now) {
             self.uploads.push((now_ms + rng.below(weather.upload_ms_max) as i64, file, name));
         }
         for (_, file, name) in self.uploads.extract_if(.., |(done_ms, ..)| *done_ms <= now_ms) {
-            self.core.handle_upload(now_ms, file, store.put(&name, self.files[&file].1.clone()).is_ok());
+            self.core.handle_upload(self.now, file, store.put(&name, self.files[&file].1.clone()).is_ok());
         }
         self.carry_out();
     }
 
-    fn begin_base(&mut self, now_ms: i64, shard: usize, source: &Source, starts_chain: bool, rng: &mut Rng) {
-        let primary = &source.primaries[shard];
+    /// `at_ms` is the archive's time.
+    fn begin_base(&mut self, at_ms: i64, shard: usize, source: &Source, starts_chain: bool, rng: &mut Rng) {
+        let (primary, now_ms) = (&source.primaries[shard], source.now_ms() + at_ms - self.now.ms);
         let unit = primary.saved_unit(now_ms - source.save_age_ms);
         let position = Position { id: primary.id, offset: unit.end };
-        let (base, mut writer) = (self.core.name_base(now_ms, position, Some(primary.position())), Writer::default());
+        let (base, mut writer) = (self.core.name_base(at_ms, position, Some(primary.position())), Writer::default());
         let bytes = [writer.snapshot(&snapshot(&unit.data)), writer.finish(&Name::Base(base))].concat();
         self.links[shard].transfer =
             Some(Transfer { base, bytes, starts_chain, done_ms: now_ms + rng.below(1500) as i64 });
@@ -138,9 +161,9 @@ impl Process {
         store.alters_next.set(weather.alters && !starts_chain && rng.below(3) == 0);
         let len = bytes.len() as u64;
         if store.put(&Name::Base(base), bytes).is_err() {
-            return self.core.handle_base_failure(now_ms, id);
+            return self.core.handle_base_failure(self.now, id);
         }
-        self.core.handle_base(now_ms, id, &base, len, if starts_chain { Origin::Link } else { Origin::Renewal });
+        self.core.handle_base(self.now, id, &base, len, if starts_chain { Origin::Link } else { Origin::Renewal });
         if starts_chain {
             link.sent = Some(base.position);
         }
@@ -164,17 +187,17 @@ impl Process {
             return;
         }
         let Some(sent) = &mut link.sent else {
-            match self.core.ask(now_ms, id) {
+            match self.core.ask(self.now, id) {
                 Ask::Wait => {}
                 Ask::Resume(_) | Ask::Everything if !is_up => {}
                 Ask::Resume(at) if primary.can_continue(at, weather.backlog) => {
                     seen.note("fork", at.id != primary.id);
-                    self.core.handle_continue(now_ms, id, Some(primary.id));
+                    self.core.handle_continue(self.now, id, Some(primary.id));
                     link.sent = Some(Position { id: primary.id, ..at });
                 }
                 ask @ (Ask::Resume(_) | Ask::Everything) => {
                     seen.note("full sync", ask != Ask::Everything);
-                    let at_ms = self.core.handle_full_sync(now_ms, id);
+                    let at_ms = self.core.handle_full_sync(self.now, id);
                     self.begin_base(at_ms, shard, source, true, rng);
                 }
             }
@@ -183,7 +206,7 @@ impl Process {
         let rest = &source.history(sent.id).unwrap().stream[sent.offset as usize..];
         let len = if rng.below(3) == 0 { rng.below(rest.len() as u64 + 1) as usize } else { rest.len() }.min(300_000);
         sent.offset += len as u64;
-        let outcome = self.core.handle_bytes(now_ms, id, &rest[..len]);
+        let outcome = self.core.handle_bytes(self.now, id, &rest[..len]);
         assert_ne!(outcome, Err(Break::Malformed));
         seen.note("spool full", outcome == Err(Break::SpoolFull));
         let breaks = if sent.id != primary.id {
@@ -195,20 +218,21 @@ impl Process {
         };
         if outcome.is_err() || ((weather.is_rough || sent.id != primary.id) && rng.below(breaks) == 0) {
             link.sent = None;
-            self.core.handle_link_lost(now_ms, id);
-        } else if is_up && link.transfer.is_none() && self.core.wants_base(now_ms, id) {
-            self.begin_base(now_ms, shard, source, false, rng);
+            self.core.handle_link_lost(self.now, id);
+        } else if is_up && link.transfer.is_none() && self.core.wants_base(self.now, id) {
+            self.begin_base(self.now.ms, shard, source, false, rng);
         }
     }
 
-    fn plan_round(&mut self, now_ms: i64, policy: Policy, entries: Vec<Entry>) -> Upkeep {
-        Upkeep::new(&Catalog::new(entries), now_ms, policy, self.core.anchors(), &[])
+    fn plan_round(&mut self, policy: Policy, entries: Vec<Entry>) -> Upkeep {
+        let claims = Claims { horizon_ms: self.clock.horizon_ms(policy.keep_ms), anchors: self.core.anchors() };
+        Upkeep::new(&Catalog::new(entries), self.now.ms, policy.merge_ms, claims, &[])
     }
 
     /// Whether retention would delete something now, if the round had no merge.
-    pub fn can_make_room(&mut self, now_ms: i64, policy: Policy, store: &Memory) -> bool {
+    pub fn can_make_room(&mut self, policy: Policy, store: &Memory) -> bool {
         let store = store.copy();
-        let mut upkeep = self.plan_round(now_ms, Policy { merge_ms: i64::MAX, ..policy }, store.list().unwrap());
+        let mut upkeep = self.plan_round(Policy { merge_ms: i64::MAX, ..policy }, store.list().unwrap());
         while upkeep.report().expired == 0 && upkeep.step(&store) == Ok(true) {}
         upkeep.report().expired > 0
     }
@@ -219,7 +243,7 @@ impl Process {
             if now_ms >= self.upkeep_ms
                 && let Ok(entries) = store.list()
             {
-                self.upkeep = Some((self.plan_round(now_ms, policy, entries), self.core.stored()));
+                self.upkeep = Some((self.plan_round(policy, entries), self.core.stored()));
             }
             return false;
         };

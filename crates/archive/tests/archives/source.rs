@@ -164,6 +164,10 @@ impl Source {
         source
     }
 
+    pub fn now_ms(&self) -> i64 {
+        self.primaries[0].now_ms
+    }
+
     pub fn set_time(&mut self, now_ms: i64) {
         self.primaries.iter_mut().for_each(|primary| primary.now_ms = now_ms);
     }

@@ -11,7 +11,7 @@ use archive::{Ask, Position, Scope, Settings, ShardId, Store};
 use base::rng::Rng;
 use std::collections::BTreeMap;
 
-const START_MS: i64 = 1_000_000;
+const START_MS: i64 = 22_000_000;
 const STEP_MS: i64 = 50;
 const CALM_MS: i64 = START_MS + 45_000;
 const SILENT_MS: i64 = CALM_MS + 20_000;
@@ -38,6 +38,7 @@ impl Seen {
 struct Hazards {
     full_store: bool,
     old_saves: bool,
+    clock_steps: bool,
 }
 
 enum Slot {
@@ -71,7 +72,9 @@ impl World {
     pub fn new(seed: u64) -> Self {
         let mut world = Self::plain(seed);
         let mut one_in = |count| world.fate.below(count) == 0;
-        world.hazards = Hazards { full_store: one_in(4), old_saves: one_in(4) };
+        // Two archivers whose clocks differ offer different data for one moment.
+        let clock_steps = one_in(3) && world.archivers.len() == 1;
+        world.hazards = Hazards { full_store: one_in(4), old_saves: one_in(4), clock_steps };
         world
     }
 
@@ -136,6 +139,7 @@ impl World {
             self.weather.is_rough = self.now_ms < CALM_MS;
             self.step_faults();
             self.step_room(seen);
+            self.step_clock(seen);
             self.step_source();
             let is_changed = self.step_archivers(seen)?;
             if (is_changed && self.rng.below(3) == 0) || self.once_in(1500) {
@@ -188,8 +192,19 @@ impl World {
             && self.now_ms % 3000 == 0
             && let Slot::Running(process) = &mut self.archivers[0]
         {
-            self.store.is_full.set(process.can_make_room(self.now_ms, self.policy, &self.store));
+            self.store.is_full.set(process.can_make_room(self.policy, &self.store));
             seen.note("full store", self.store.is_full.get());
+        }
+    }
+
+    /// Sets the archiver's clock an hour back or a month ahead, or corrects it. It may stay wrong until the end.
+    fn step_clock(&mut self, seen: &mut Seen) {
+        if self.strikes(self.hazards.clock_steps, 12_000)
+            && let Slot::Running(process) = &mut self.archivers[0]
+        {
+            let error_ms = [-3_600_000, 30 * 86_400_000][self.fate.below(2) as usize];
+            process.clock_error_ms = if process.clock_error_ms == 0 { error_ms } else { 0 };
+            seen.note("clock step", true);
         }
     }
 
@@ -297,7 +312,7 @@ impl World {
                 let Slot::Running(process) = slot else { continue };
                 for shard in (0..source.primaries.len()).map(|shard| ShardId(shard as u32)) {
                     if let (Ask::Resume(at), Some((_, Some(offset)))) =
-                        (process.core.ask(*now_ms, shard), process.core.offsets(shard))
+                        (process.core.ask(process.now, shard), process.core.offsets(shard))
                     {
                         checker.check_stored(Position { offset, ..at })?;
                     }
@@ -312,7 +327,8 @@ impl World {
         let checker =
             Checker { store: &self.store, source: &self.source, catalog: Catalog::new(self.store.list().unwrap()) };
         let (last_ms, truth) = self.source.truth.last().unwrap();
-        if !checker.catalog.spans().iter().any(|span| span.last_ms >= *last_ms) {
+        let has_wrong_clock = matches!(&self.archivers[0], Slot::Running(process) if !process.now.is_true);
+        if !has_wrong_clock && !checker.catalog.spans().iter().any(|span| span.last_ms >= *last_ms) {
             return Err(Broken::Behind);
         }
         match checker.restore(Goal::Latest, seen) {

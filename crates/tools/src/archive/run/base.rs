@@ -1,10 +1,10 @@
 //! Streams a snapshot from a server into the store. It becomes an object only if it is whole, and committed.
 
+use super::clock;
 use super::hub::{Hub, say};
 use super::link::{Answer, End, Link};
 use super::source::{Post, has_history, replication_info};
 use crate::access::size;
-use crate::archive::now_ms;
 use archive::name::Base;
 use archive::object::{BLOCK_BYTES, Writer};
 use archive::{Name, Origin, Position};
@@ -116,9 +116,9 @@ pub fn store(link: &mut Link, base: &Base, origin: Origin) -> Result<(), End> {
     let (hub, shard) = (link.hub, link.post.shard);
     let _running = hub.begin_base();
     let outcome = transfer(link, base);
-    let told = hub.with_shard(shard, |core, now_ms| match outcome {
-        Ok(bytes) => core.handle_base(now_ms, shard, base, bytes, origin),
-        Err(_) => core.handle_base_failure(now_ms, shard),
+    let told = hub.with_shard(shard, |core, now| match outcome {
+        Ok(bytes) => core.handle_base(now, shard, base, bytes, origin),
+        Err(_) => core.handle_base_failure(now, shard),
     });
     say(format_args!(
         "Stored a base of {} at offset {} ({})",
@@ -135,11 +135,11 @@ pub fn renew(hub: &Hub, post: &Post) {
     let address = server.address.bracketed();
     let outcome = match hub.store.probe().map_err(End::Store).and_then(|()| Link::open(hub, post, server, None)) {
         Ok((mut link, Answer::FullSync(position))) => {
-            link.name_base(now_ms(), position).and_then(|base| store(&mut link, &base, Origin::Renewal))
+            link.name_base(clock::now().ms, position).and_then(|base| store(&mut link, &base, Origin::Renewal))
         }
         Ok((_, Answer::Continue(_))) => unreachable!("only a known position is continued"),
         Err(end) => {
-            hub.with_shard(post.shard, |core, now_ms| core.handle_base_failure(now_ms, post.shard));
+            hub.with_shard(post.shard, |core, now| core.handle_base_failure(now, post.shard));
             Err(end)
         }
     };

@@ -1,10 +1,11 @@
 //! What the archiver's threads share: the core with its spool, the store, and the log.
 
+use super::clock;
 use super::spool::Spool;
 use crate::archive::error::ArchiveError;
 use crate::archive::store::Destination;
 use crate::archive::{now_ms, words};
-use archive::{Archiver, FileId, Name, Scope, ShardId};
+use archive::{Archiver, FileId, Name, Now, Scope, ShardId};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::io::{self, Write};
@@ -126,11 +127,11 @@ impl Hub {
         lock(&self.state).failure.take().map_or(Ok(()), Err)
     }
 
-    fn apply<T>(&self, state: &mut State, event: impl FnOnce(&mut Archiver, i64) -> T) -> Option<T> {
+    fn apply<T>(&self, state: &mut State, event: impl FnOnce(&mut Archiver, Now) -> T) -> Option<T> {
         if state.is_broken {
             return None;
         }
-        let outcome = event(&mut state.core, now_ms());
+        let outcome = event(&mut state.core, clock::now());
         for action in state.core.take_actions() {
             if matches!(action, archive::Action::Seal { .. } | archive::Action::Remove { .. }) {
                 self.has_uploads.notify_one();
@@ -144,12 +145,12 @@ impl Hub {
     }
 
     /// Gives the core an event with the time, and carries out its actions. `None` if the archiver has failed.
-    pub fn with<T>(&self, event: impl FnOnce(&mut Archiver, i64) -> T) -> Option<T> {
+    pub fn with<T>(&self, event: impl FnOnce(&mut Archiver, Now) -> T) -> Option<T> {
         self.apply(&mut lock(&self.state), event)
     }
 
     /// The same for a shard's threads. `None` tells them to end.
-    pub fn with_shard<T>(&self, shard: ShardId, event: impl FnOnce(&mut Archiver, i64) -> T) -> Option<T> {
+    pub fn with_shard<T>(&self, shard: ShardId, event: impl FnOnce(&mut Archiver, Now) -> T) -> Option<T> {
         let mut state = lock(&self.state);
         if state.shards.contains(&shard) { self.apply(&mut state, event) } else { None }
     }
@@ -162,14 +163,14 @@ impl Hub {
         let mut state = lock(&self.state);
         if !state.is_stopping {
             state.shards.insert(shard);
-            self.apply(&mut state, |core, now_ms| core.add_shard(now_ms, shard, route));
+            self.apply(&mut state, |core, now| core.add_shard(now, shard, route));
         }
     }
 
     pub fn remove_shard(&self, shard: ShardId) {
         let mut state = lock(&self.state);
         if state.shards.remove(&shard) {
-            self.apply(&mut state, |core, now_ms| core.remove_shard(now_ms, shard));
+            self.apply(&mut state, |core, now| core.remove_shard(now, shard));
         }
     }
 
@@ -178,7 +179,7 @@ impl Hub {
         let mut state = lock(&self.state);
         state.is_stopping = true;
         state.shards.clear();
-        self.apply(&mut state, |core, now_ms| core.handle_stop(now_ms));
+        self.apply(&mut state, |core, now| core.handle_stop(now));
     }
 
     pub fn is_stopping(&self) -> bool {

@@ -198,8 +198,7 @@ fn stream(hub: &Arc<Hub>, post: &Arc<Post>, link: &mut Link, has_base_thread: &A
     loop {
         if wants_ack || checked_at.elapsed() >= POLL / 2 {
             checked_at = Instant::now();
-            let state =
-                hub.with_shard(shard, |core, now_ms| Some((core.offsets(shard)?, core.wants_base(now_ms, shard))));
+            let state = hub.with_shard(shard, |core, now| Some((core.offsets(shard)?, core.wants_base(now, shard))));
             let ((received, stored), wants_base) =
                 state.flatten().filter(|_| link.is_wanted()).ok_or(End::Dismissed)?;
             if wants_ack || acked.is_none_or(|(at, told)| told != stored || at.elapsed() >= ACK_PERIOD) {
@@ -215,7 +214,7 @@ fn stream(hub: &Arc<Hub>, post: &Arc<Post>, link: &mut Link, has_base_thread: &A
             }
         }
         let len = link.read(&mut buffer)?;
-        let taken = hub.with_shard(shard, |core, now_ms| core.handle_bytes(now_ms, shard, &buffer[..len]));
+        let taken = hub.with_shard(shard, |core, now| core.handle_bytes(now, shard, &buffer[..len]));
         wants_ack = taken.ok_or(End::Dismissed)?.map_err(End::Break)?;
     }
 }
@@ -232,7 +231,7 @@ fn connect<'a>(hub: &'a Hub, post: &'a Post, server: Server, after: Option<Posit
     hub.has_followed.store(true, Ordering::Relaxed);
     match answer {
         Answer::Continue(id) => {
-            hub.with_shard(shard, |core, now_ms| core.handle_continue(now_ms, shard, id)).ok_or(End::Dismissed)?;
+            hub.with_shard(shard, |core, now| core.handle_continue(now, shard, id)).ok_or(End::Dismissed)?;
             let position = after.map(|after| Position { id: id.unwrap_or(after.id), ..after });
             say(format_args!(
                 "Following {address} from offset {}",
@@ -251,8 +250,7 @@ fn connect<'a>(hub: &'a Hub, post: &'a Post, server: Server, after: Option<Posit
                     ));
                 }
             }
-            let at_ms =
-                hub.with_shard(shard, |core, now_ms| core.handle_full_sync(now_ms, shard)).ok_or(End::Dismissed)?;
+            let at_ms = hub.with_shard(shard, |core, now| core.handle_full_sync(now, shard)).ok_or(End::Dismissed)?;
             let base = link.name_base(at_ms, position)?;
             base::store(&mut link, &base, Origin::Link)?;
             say(format_args!("Following {address} from offset {}", base.position));
@@ -278,7 +276,7 @@ fn choose(Servers { primary, feeder, .. }: Servers, after: Option<Position>) -> 
 
 pub fn follow(hub: &Arc<Hub>, post: &Arc<Post>) {
     let (shard, mut complaint, has_base_thread) = (post.shard, Complaint::default(), Arc::default());
-    while let Some(ask) = hub.with_shard(shard, |core, now_ms| core.ask(now_ms, shard)) {
+    while let Some(ask) = hub.with_shard(shard, |core, now| core.ask(now, shard)) {
         let after = match ask {
             Ask::Wait => {
                 std::thread::sleep(RETRY);
@@ -293,7 +291,7 @@ pub fn follow(hub: &Arc<Hub>, post: &Arc<Post>) {
             complaint = Complaint::default();
             stream(hub, post, &mut link, &has_base_thread)
         });
-        hub.with_shard(shard, |core, now_ms| core.handle_link_lost(now_ms, shard));
+        hub.with_shard(shard, |core, now| core.handle_link_lost(now, shard));
         match outcome {
             Ok(()) | Err(End::Dismissed) => {}
             // At the start, a missing permission is most likely a mistake in the user's rules.

@@ -9,6 +9,7 @@
 //! Each shard has a link and a sampler. No thread holds the core while it waits for a server or the store.
 
 mod base;
+mod clock;
 mod hub;
 mod link;
 mod sampler;
@@ -16,10 +17,10 @@ mod source;
 mod spool;
 mod storing;
 
+use super::Place;
 use super::error::ArchiveError;
 use super::store::Destination;
 use super::words::{count, parse_duration, spelled, time};
-use super::{Place, now_ms};
 use crate::access::GroupAccess;
 use archive::catalog::Catalog;
 use archive::store::StoreError;
@@ -38,7 +39,7 @@ const TICK: Duration = Duration::from_millis(50);
 const SEGMENT_MS: i64 = 1000;
 const UPLOADERS: usize = 8;
 /// After a signal the links stay until the writes from before it have arrived, but no longer than this.
-const LAST_WRITES_MS: u64 = 3000;
+const LAST_WRITES_MS: i64 = 3000;
 /// Then the store gets this long. Docker kills a process after ten seconds.
 const LAST_UPLOADS: Duration = Duration::from_secs(6);
 const SPOOL_BYTES_MIN: u64 = 1 << 20;
@@ -145,7 +146,10 @@ pub fn run(options: &Options, args: &[String]) -> Result<(), ArchiveError> {
     ));
     say(format_args!("Moments stay restorable for {} (--keep)", spelled(options.keep)));
     let newest_ms = catalog.entries().iter().map(|entry| entry.name.period().last_ms).max();
-    if let Some(newest_ms) = newest_ms.filter(|newest_ms| *newest_ms > now_ms() + archive::SLACK_MS) {
+    if let Some(newest_ms) = newest_ms {
+        clock::resume_from(newest_ms);
+    }
+    if let Some(newest_ms) = newest_ms.filter(|newest_ms| *newest_ms > clock::now().ms + archive::SLACK_MS) {
         say(format_args!(
             "Check the clock: the archive has data from {}, and a restore takes that for the latest",
             time(newest_ms)
@@ -156,7 +160,7 @@ pub fn run(options: &Options, args: &[String]) -> Result<(), ArchiveError> {
     }
     let spool_bytes = spool.bound(options.spool_size, left.iter().map(|(_, entry)| entry.bytes).sum());
     let settings = Settings { scope: source.scope(), spool_bytes, segment_ms: SEGMENT_MS, base_ms: options.base_every };
-    let hub = Arc::new(Hub::new(Archiver::new(settings, now_ms(), &left), settings.scope, spool, store));
+    let hub = Arc::new(Hub::new(Archiver::new(settings, clock::now(), &left), settings.scope, spool, store));
     for _ in 0..UPLOADERS {
         hub.spawn("rk-upload", storing::upload);
     }
@@ -168,12 +172,13 @@ pub fn run(options: &Options, args: &[String]) -> Result<(), ArchiveError> {
 }
 
 fn tick(hub: &Hub, is_stopped: &dyn Fn() -> bool) -> Result<(), ArchiveError> {
-    let (mut signalled_ms, mut cuts_at, mut complaint) = (None, Instant::now(), Complaint::default());
+    let (mut signalled, mut cuts_at, mut complaint) = (None, Instant::now(), Complaint::default());
     loop {
         std::thread::sleep(TICK);
-        let has_cuts = hub.with(|core, now_ms| {
-            core.handle_tick(now_ms);
-            core.has_timely_cuts()
+        let has_cuts = hub.with(|core, now| {
+            core.handle_tick(now);
+            // A jump of the clock has its own line in the log.
+            core.has_timely_cuts() || !now.is_true
         });
         hub.check()?;
         if has_cuts == Some(true) || hub.scope == archive::Scope::Server {
@@ -183,10 +188,10 @@ fn tick(hub: &Hub, is_stopped: &dyn Fn() -> bool) -> Result<(), ArchiveError> {
             complaint.raise("Some slots are not being archived, so the present cannot be restored".into());
         }
         if is_stopped() {
-            let signalled_ms = *signalled_ms.get_or_insert_with(now_ms);
-            if hub.with(|core, _| core.has_all_before(signalled_ms)) == Some(true) {
+            let signalled = *signalled.get_or_insert_with(clock::now);
+            if hub.with(|core, _| core.has_all_before(signalled.ms)) == Some(true) {
                 return Ok(());
-            } else if now_ms().abs_diff(signalled_ms) > LAST_WRITES_MS {
+            } else if clock::now().steady_ms - signalled.steady_ms > LAST_WRITES_MS {
                 say(format_args!("The source may have writes that have not arrived. The next start asks for them"));
                 return Ok(());
             }

@@ -1,8 +1,8 @@
 //! Asks a shard's primary for its offset and its slots. The answers show how far the archive is behind, and make a cluster's cuts.
 
+use super::clock;
 use super::hub::{Complaint, Hub, lock};
 use super::source::{Post, Server, Servers, position_in, read_info};
-use crate::archive::now_ms;
 use archive::{Sample, Scope, Slots, Tenure};
 use client::listing::Line;
 use client::{Failure, Refusal, Session};
@@ -40,7 +40,7 @@ fn slots_between(before: &[Line], after: &[Line], server: &Server, post: &Post) 
 
 /// `None` if the server is no primary, or not the expected node.
 fn ask(session: &mut Session, server: &Server, scope: Scope, post: &Post) -> Result<Option<Sample>, Failure> {
-    let (asked_ms, is_cluster) = (now_ms(), scope == Scope::Shard);
+    let (asked_ms, is_cluster) = (clock::now().ms, scope == Scope::Shard);
     session.set_deadline(Instant::now() + server.timeout);
     let (nodes, info): (&[&str], &[&str]) = (&["CLUSTER", "NODES"], &["INFO", "replication"]);
     let questions: &[&[&str]] = if is_cluster { &[nodes, info, nodes] } else { &[info] };
@@ -52,7 +52,7 @@ fn ask(session: &mut Session, server: &Server, scope: Scope, post: &Post) -> Res
     let (Some(position), Some(slots), "master") = (position_in(&info), slots, info.get("role")) else {
         return Ok(None);
     };
-    Ok(Some(Sample { asked_ms, answered_ms: now_ms(), position, slots }))
+    Ok(Some(Sample { asked_ms, answered_ms: clock::now().ms, position, slots }))
 }
 
 pub fn sample(hub: &Arc<Hub>, post: &Post) {
@@ -69,7 +69,7 @@ pub fn sample(hub: &Arc<Hub>, post: &Post) {
         match session.and_then(|mut session| Ok((ask(&mut session, &server, hub.scope, post)?, session))) {
             Ok((sample, session)) => {
                 if let Some(sample) = sample.filter(|sample| tenure.admits(sample.answered_ms, chosen_ms)) {
-                    hub.with_shard(post.shard, |core, now_ms| core.handle_sample(now_ms, post.shard, sample));
+                    hub.with_shard(post.shard, |core, now| core.handle_sample(now, post.shard, sample));
                     complaint.clear(&format!("The primary {} answers", server.address.bracketed()));
                 }
                 kept = Some((server.clone(), session));

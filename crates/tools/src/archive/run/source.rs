@@ -1,9 +1,9 @@
 //! Finds the shards of the source, and keeps telling their threads which servers to use.
 
+use super::clock;
 use super::hub::{Complaint, Hub, lock, say};
 use super::{link, sampler};
 use crate::archive::error::ArchiveError;
-use crate::archive::now_ms;
 use archive::catalog::Catalog;
 use archive::{Position, ReplicationId, Scope, ShardId};
 use client::listing::{Address, Line};
@@ -136,7 +136,7 @@ impl Source {
     pub fn discover(discovery: Discovery, is_stopped: &dyn Fn() -> bool) -> Result<Option<Self>, ArchiveError> {
         let mut complaint = Complaint::default();
         while !is_stopped() {
-            let surveyed_ms = now_ms();
+            let surveyed_ms = clock::now().ms;
             match discovery.discover() {
                 Ok(topology) => {
                     let reports = || {
@@ -223,7 +223,7 @@ impl Source {
     }
 
     fn refresh(&mut self, scope: Scope) {
-        let (mut last, began_ms) = (self.topology.clone(), now_ms());
+        let (mut last, began_ms) = (self.topology.clone(), clock::now().ms);
         if scope == Scope::Shard {
             // A node without slots may have left for another cluster, so only the owners of slots say who belongs.
             last.nodes.retain(|node| own_line(node).is_some_and(|line| !line.is_primary() || !line.slots.is_empty()));

@@ -1,20 +1,20 @@
 //! The threads that work on the store: uploads from the spool, and the rounds of merges and retention.
 
+use super::clock;
 use super::hub::{Hub, lock, say};
 use super::spool::object_path;
 use crate::archive::error::ArchiveError;
-use crate::archive::now_ms;
 use crate::archive::words::count;
 use archive::Name;
 use archive::catalog::Catalog;
 use archive::object::BLOCK_BYTES;
 use archive::store::{Fault, StoreError};
-use archive::upkeep::{Policy, Upkeep};
+use archive::upkeep::{Claims, Policy, Upkeep};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// An object that reaches the store this long after it was sealed is worth a line in the log.
 const SLOW_MS: i64 = 10_000;
@@ -42,17 +42,19 @@ fn send(hub: &Hub, path: &Path, name: &Name) -> io::Result<Result<(), StoreError
 pub fn upload(hub: &Arc<Hub>) {
     loop {
         let (file, name) = hub.next_upload();
-        let began_ms = now_ms();
+        let began = Instant::now();
         let outcome = match send(hub, &object_path(&hub.spool_path, file, &name), &name) {
             Ok(outcome) => outcome,
             Err(error) => return hub.fail(ArchiveError::Spool(hub.spool_path.clone(), error)),
         };
-        hub.with(|core, now_ms| core.handle_upload(now_ms, file, outcome.is_ok()));
+        hub.with(|core, now| core.handle_upload(now, file, outcome.is_ok()));
         let mut complaint = lock(&hub.store_complaint);
         match outcome {
             Err(error) => complaint.raise(format!("Writes wait in the spool, because {error}")),
-            Ok(()) if now_ms() - name.period().last_ms < SLOW_MS => complaint.clear("The store is up to date again"),
-            Ok(()) if now_ms() - began_ms >= 1000 => {
+            Ok(()) if clock::now().ms - name.period().last_ms < SLOW_MS => {
+                complaint.clear("The store is up to date again")
+            }
+            Ok(()) if began.elapsed() >= Duration::from_secs(1) => {
                 complaint.raise("Writes wait in the spool, because the store takes over a second for an upload".into());
             }
             Ok(()) => {}
@@ -64,7 +66,8 @@ pub fn upload(hub: &Arc<Hub>) {
 fn round(hub: &Hub, policy: Policy, damaged: &mut Vec<Name>) -> Result<(), Fault> {
     let Some((stored, anchors)) = hub.with(|core, _| (core.stored(), core.anchors())) else { return Ok(()) };
     let catalog = Catalog::new(hub.store.list()?);
-    let mut upkeep = Upkeep::new(&catalog, now_ms(), policy, anchors, damaged);
+    let claims = Claims { horizon_ms: clock::horizon_ms(policy.keep_ms), anchors };
+    let mut upkeep = Upkeep::new(&catalog, clock::now().ms, policy.merge_ms, claims, damaged);
     drop(catalog);
     let mut outcome = Ok(true);
     while outcome == Ok(true) && !hub.is_stopping() {
@@ -100,7 +103,7 @@ pub fn keep_up(hub: &Arc<Hub>, policy: Policy) {
     loop {
         std::thread::sleep(Duration::from_millis(pause_ms as u64));
         let outcome = round(hub, policy, &mut damaged);
-        pause_ms = policy.merge_ms - now_ms() % policy.merge_ms + SETTLE_MS.min(policy.merge_ms / 10);
+        pause_ms = policy.merge_ms - clock::now().ms % policy.merge_ms + SETTLE_MS.min(policy.merge_ms / 10);
         match outcome {
             // Another archiver is doing the same work.
             Ok(()) | Err(Fault::Missing(_)) => {}

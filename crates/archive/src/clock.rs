@@ -1,0 +1,140 @@
+//! The archive's time: the system's time of day, kept from jumping.
+//!
+//! Names must stay in order, and retention must not take a wrong clock for the passing of time. So after a jump the archive's time
+//! continues by a steady clock, and no moment is offered until both agree again.
+//!
+//! | the system's clock | the archive's time |
+//! |---|---|
+//! | jumps back | runs at a tenth of its speed until the system's clock has caught up |
+//! | jumps ahead | follows when the jump has lasted for a tenth of its size, or for a day |
+
+use crate::SLACK_MS;
+use crate::mutants::{Mutant, breaks};
+use crate::name::TIME_MAX_MS;
+
+/// A smaller difference is followed at once, or waited out.
+const TOLERANCE_MS: i64 = 1000;
+const SLOWDOWN: i64 = 10;
+const WAIT_MAX_MS: i64 = 86_400_000;
+
+/// One reading of the [`Clock`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Now {
+    /// The time for names and marks, Unix milliseconds. It never goes back.
+    pub ms: i64,
+    /// The time for timers, from any origin.
+    pub steady_ms: i64,
+    /// Whether `ms` agrees with the system's clock.
+    pub is_true: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Jump {
+    is_ahead: bool,
+    /// When it was first seen, on the steady clock.
+    since_ms: i64,
+}
+
+/// The archive's time.
+#[derive(Debug)]
+pub struct Clock {
+    now: Now,
+    jump: Option<Jump>,
+    /// The stretches of time that no steady clock has measured: when each ended on the steady clock, and its length.
+    skips: Vec<(i64, i64)>,
+}
+
+impl Clock {
+    /// Begins at the system's time.
+    pub fn new(system_ms: i64, steady_ms: i64) -> Self {
+        let now = Now { ms: system_ms.clamp(0, TIME_MAX_MS), steady_ms, is_true: true };
+        Self { now, jump: None, skips: Vec::new() }
+    }
+
+    /// An earlier run was last active at this time. The time since may be real, or may be a jump.
+    pub fn resume_from(&mut self, last_ms: i64) {
+        self.skips.push((self.now.steady_ms, (self.now.ms - last_ms).max(0)));
+    }
+
+    /// Takes a reading of both clocks.
+    pub fn read(&mut self, system_ms: i64, steady_ms: i64) -> Now {
+        let (last, system_ms) = (self.now, system_ms.clamp(0, TIME_MAX_MS));
+        let steady_ms = steady_ms.max(last.steady_ms);
+        let expected_ms = last.ms + (steady_ms - last.steady_ms);
+        let lead_ms = system_ms - expected_ms;
+        let is_ahead = lead_ms > 0;
+        let jump = self.jump.filter(|jump| jump.is_ahead == is_ahead).unwrap_or(Jump { is_ahead, since_ms: steady_ms });
+        let lasted_ms = steady_ms - jump.since_ms;
+        let (ms, is_true) = if lead_ms.abs() <= TOLERANCE_MS || (is_ahead && breaks(Mutant::JumpIsFollowed)) {
+            (last.ms.max(system_ms), true)
+        } else if is_ahead && lasted_ms >= (lead_ms / SLOWDOWN).min(WAIT_MAX_MS) {
+            self.skips.push((steady_ms, lead_ms));
+            (system_ms, true)
+        } else if is_ahead || last.steady_ms - jump.since_ms <= SLACK_MS {
+            // The moments that were proven before the jump pass at their real speed.
+            (expected_ms, false)
+        } else {
+            (last.ms + steady_ms / SLOWDOWN - last.steady_ms / SLOWDOWN, false)
+        };
+        self.jump = (!is_true).then_some(jump);
+        self.now = Now { ms: ms.min(TIME_MAX_MS), steady_ms, is_true };
+        if !is_ahead && !is_true && breaks(Mutant::TimersUseTimeOfDay) {
+            self.now = last;
+        }
+        self.now
+    }
+
+    /// The time before which moments have expired, as of the last reading.
+    ///
+    /// Nothing expires while the clocks disagree. Skipped time counts only once all moments from before it are `keep_ms` old for certain.
+    pub fn horizon_ms(&mut self, keep_ms: i64) -> i64 {
+        self.skips.retain(|(ended_ms, _)| self.now.steady_ms - ended_ms < keep_ms);
+        let skipped_ms: i64 = self.skips.iter().map(|(_, length_ms)| length_ms).sum();
+        if self.now.is_true { (self.now.ms - skipped_ms).saturating_sub(keep_ms).max(0) } else { 0 }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const START_MS: i64 = 1_700_000_000_000;
+    const HOUR_MS: i64 = 3_600_000;
+
+    /// Reads the clock each second for so long, while the system's clock is off by `error_ms`.
+    fn run(clock: &mut Clock, for_ms: i64, error_ms: i64) -> Now {
+        for _ in 0..for_ms / 1000 {
+            let (last, steady_ms) = (clock.now, clock.now.steady_ms + 1000);
+            assert!(clock.read(START_MS + steady_ms + error_ms, steady_ms).ms >= last.ms);
+        }
+        clock.now
+    }
+
+    #[test]
+    fn a_clock_that_was_set_back_is_met_again_soon_after_it_has_passed_the_old_time() {
+        let mut clock = Clock::new(START_MS, 0);
+        let now = run(&mut clock, HOUR_MS, -HOUR_MS);
+        assert!(!now.is_true && now.ms > START_MS && clock.horizon_ms(1000) == 0);
+        let now = run(&mut clock, HOUR_MS / 8, -HOUR_MS);
+        assert_eq!((now.ms, now.is_true), (START_MS + HOUR_MS / 8, true));
+    }
+
+    #[test]
+    fn a_jump_ahead_is_followed_only_if_it_lasts_and_then_ages_no_moment() {
+        let (mut clock, month_ms, keep_ms) = (Clock::new(START_MS, 0), 720 * HOUR_MS, 48 * HOUR_MS);
+        assert_eq!(run(&mut clock, HOUR_MS, month_ms).ms, START_MS + HOUR_MS);
+        assert!(run(&mut clock, 1000, 0).is_true);
+        let now = run(&mut clock, 25 * HOUR_MS, month_ms);
+        assert_eq!((now.ms, now.is_true), (START_MS + now.steady_ms + month_ms, true));
+        assert_eq!(clock.horizon_ms(keep_ms), START_MS + now.steady_ms - keep_ms);
+        let now = run(&mut clock, keep_ms, month_ms);
+        assert_eq!(clock.horizon_ms(keep_ms), now.ms - keep_ms);
+    }
+
+    #[test]
+    fn the_time_between_two_runs_ages_no_moment_at_first() {
+        let mut clock = Clock::new(START_MS, 0);
+        clock.resume_from(START_MS - 720 * HOUR_MS);
+        assert_eq!(clock.horizon_ms(HOUR_MS), START_MS - 721 * HOUR_MS);
+    }
+}
