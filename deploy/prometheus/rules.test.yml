@@ -371,6 +371,17 @@ tests:
         eval_time: 20m
         exp_samples: [{labels: '{alertname="RekindleArchiveStalls",group="sick"}', value: 1}]
 
+  - interval: 1m
+    input_series:
+      - {series: 'rekindle_archive_base_overdue_seconds{group="healthy",instance="healthy"}', values: 0+60x15 0x25}
+      - {series: 'rekindle_connected_archivers{group="healthy",instance="healthy"}', values: 1x40}
+      - {series: 'rekindle_archive_base_overdue_seconds{group="sick",instance="sick"}', values: 7000+60x40}
+      - {series: 'rekindle_connected_archivers{group="sick",instance="sick"}', values: 1x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleArchiveBaseOverdue",group="sick"}', value: 1}]
+
   # One shard of a cluster has lost its archiver. The healthy group has never had one.
   - interval: 1m
     input_series:

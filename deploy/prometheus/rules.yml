@@ -88,6 +88,15 @@ groups:
           summary: "The archive of {{ $labels.instance }} is more than a minute behind"
           description: Later writes cannot be restored. The archiver's log says what is wrong with its store.
 
+      # The age alone would fire for an idle server, which needs no new base.
+      - alert: RekindleArchiveBaseOverdue
+        expr: rekindle_archive_base_overdue_seconds > 7200 and rekindle_connected_archivers > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The archive of {{ $labels.instance }} has lacked a new base for two hours"
+          description: Restores get slower, and retention frees no room. The archiver's log says why its full syncs fail.
+
       # A primary remembers its archiver until it restarts or is replaced. For a day after that, only the group's history tells of one.
       - alert: RekindleArchiverGone
         expr: count by (group) (rekindle_archive_lag_seconds unless rekindle_connected_archivers > 0) or (sum by (group) (rekindle_connected_archivers) == 0 and max by (group) (max_over_time(rekindle_connected_archivers[1d])) > 0)

@@ -1,7 +1,8 @@
 //! The archiver's decisions: what to ask a server for, when an object ends, when it is uploaded, and when a new base is due.
 //!
 //! The driver owns the links, the spool's files and the store. After each call it carries out [`Archiver::take_actions`], in order.
-//! Bases do not pass through here: the driver streams them to the store, and reports the outcome.
+//! The bytes of a base do not pass through here. The driver writes them into room that it reserves in the spool, so that a slow store does
+//! not keep the server waiting. It streams a base that does not fit to the store.
 
 use crate::catalog::{Catalog, Route};
 use crate::clock::Now;
@@ -106,6 +107,8 @@ pub enum Break {
 pub enum Origin {
     /// A full sync on the shard's link. The stream continues from it.
     Link,
+    /// The same, but the base is still in this draft of the spool.
+    Spooled(FileId),
     /// A connection of its own, beside the link.
     Renewal,
 }
@@ -122,6 +125,19 @@ struct BaseAge {
     volume: (u64, u64),
     /// The store can no longer restore the stream.
     is_lost: bool,
+    /// Since when a new base is due, on the steady clock.
+    due_ms: Option<i64>,
+}
+
+impl BaseAge {
+    /// Whether a new base is due for the stream of `recorder`. `base_ms` is the greatest age.
+    fn is_due(&self, now: Now, recorder: &Recorder, base_ms: i64) -> bool {
+        let ((bytes, writes), age_ms) = (recorder.volume(), now.steady_ms - self.at_ms);
+        let stream_bytes = self.earlier_bytes + bytes.saturating_sub(self.volume.0);
+        let is_outgrown = stream_bytes > self.bytes.max(OUTGROWN_BYTES_MIN) && age_ms >= OUTGROWN_MS_MIN;
+        let is_old = age_ms >= base_ms && (writes > self.volume.1 || self.earlier_bytes > 0);
+        self.is_lost || is_outgrown || is_old
+    }
 }
 
 #[derive(Debug, Default)]
@@ -131,6 +147,8 @@ struct Shard {
     samples: VecDeque<Sample>,
     /// The end of what the store has confirmed.
     stored: Option<Position>,
+    /// The chain's first base, while it waits in the spool.
+    spooled_base: Option<Base>,
     /// The time of the last sample that the stream has reached.
     reached_ms: i64,
     base: BaseAge,
@@ -234,7 +252,8 @@ impl Archiver {
             recorder.rewind(now_ms, &mut self.spool);
             recorder.seal(now_ms, &mut self.spool);
         }
-        self.shard(shard).stored = None;
+        let state = self.shard(shard);
+        (state.stored, state.spooled_base) = (None, None);
     }
 
     /// What a shard without a link asks for now.
@@ -274,16 +293,35 @@ impl Archiver {
         Base { at_ms, scope: self.settings.scope, position, is_timely }
     }
 
-    /// A base of this size is in the store.
+    /// A name for a draft that the driver writes a base into.
+    pub fn new_draft(&mut self) -> FileId {
+        self.spool.new_file()
+    }
+
+    /// Asks for room in the spool for more bytes of a base.
+    pub fn reserve(&mut self, bytes: u64) -> bool {
+        self.spool.reserve(bytes)
+    }
+
+    /// Gives reserved room back.
+    pub fn release(&mut self, bytes: u64) {
+        self.spool.release(bytes);
+    }
+
+    /// A base of this size is in the store, or in the spool if `origin` says so.
     pub fn handle_base(&mut self, now: Now, shard: ShardId, base: &Base, bytes: u64, origin: Origin) {
         let (now_ms, scope) = (self.set_time(now), self.settings.scope);
+        if let Origin::Spooled(draft) = origin {
+            self.spool.adopt(draft, Name::Base(*base), bytes, Lane::Shard(shard));
+        }
         let state = self.shard(shard);
         if origin != Origin::Renewal {
             assert!(state.recorder.is_none(), "the old chain has ended");
             let timeline =
                 if base.is_timely { Timeline::from_snapshot(base.at_ms.min(now_ms)) } else { Timeline::new(now_ms) };
             state.recorder = Some(Recorder::new(shard, scope, base.position, timeline));
-            state.stored = Some(base.position);
+            state.stored = (origin == Origin::Link).then_some(base.position);
+            state.spooled_base = (origin != Origin::Link).then_some(*base);
         }
         let volume = state.recorder.as_ref().map_or((0, 0), Recorder::volume);
         state.base = BaseAge { at_ms: steady_time(now, base.at_ms), bytes, volume, ..BaseAge::default() };
@@ -300,12 +338,8 @@ impl Archiver {
 
     /// Whether the driver should fetch a new base now, beside the link.
     pub fn wants_base(&self, now: Now, shard: ShardId) -> bool {
-        let Shard { recorder: Some(recorder), base, sync_at_ms, .. } = &self.shards[&shard] else { return false };
-        let ((bytes, writes), age_ms) = (recorder.volume(), now.steady_ms - base.at_ms);
-        let stream_bytes = base.earlier_bytes + bytes.saturating_sub(base.volume.0);
-        let is_outgrown = stream_bytes > base.bytes.max(OUTGROWN_BYTES_MIN) && age_ms >= OUTGROWN_MS_MIN;
-        let is_old = age_ms >= self.settings.base_ms && (writes > base.volume.1 || base.earlier_bytes > 0);
-        (base.is_lost || is_outgrown || is_old) && now.steady_ms >= *sync_at_ms && !self.spool.is_failing()
+        let Shard { base, stored, sync_at_ms, .. } = &self.shards[&shard];
+        base.due_ms.is_some() && stored.is_some() && now.steady_ms >= *sync_at_ms && !self.spool.is_failing()
     }
 
     /// Takes bytes of a shard's stream, and returns whether the primary asks for an acknowledgement.
@@ -385,6 +419,11 @@ impl Archiver {
             self.cutter.cut(now_ms, self.doubted_ms, &mut self.spool);
         }
         let seals = is_due || (!self.is_sealing_cuts && self.cutter.has_turned(now_ms));
+        for Shard { recorder, base, .. } in self.shards.values_mut() {
+            if recorder.as_ref().is_some_and(|recorder| base.is_due(now, recorder, self.settings.base_ms)) {
+                base.due_ms.get_or_insert(now.steady_ms);
+            }
+        }
         let mut is_overdue = false;
         for recorder in self.shards.values_mut().filter_map(|state| state.recorder.as_mut()) {
             recorder.advance(now_ms, &mut self.spool);
@@ -425,23 +464,37 @@ impl Archiver {
 
     /// An upload has ended. One that failed is repeated after a pause.
     pub fn handle_upload(&mut self, now: Now, file: FileId, is_stored: bool) {
-        if let Some((Lane::Shard(shard), Name::Segment(segment))) =
-            self.spool.end_upload(now.steady_ms, file, is_stored)
-            && let Some(Shard { stored: Some(stored), .. }) = self.shards.get_mut(&shard)
-            && (segment.first() == *stored || (segment.parent, segment.start) == (Some(stored.id), stored.offset))
-        {
-            *stored = segment.last();
+        let Some((Lane::Shard(shard), name)) = self.spool.end_upload(now.steady_ms, file, is_stored) else { return };
+        let Some(state) = self.shards.get_mut(&shard) else { return };
+        match (name, &mut state.stored) {
+            (Name::Base(base), stored) if state.spooled_base == Some(base) => {
+                (*stored, state.spooled_base) = (Some(base.position), None);
+            }
+            (Name::Segment(segment), Some(stored))
+                if segment.first() == *stored
+                    || (segment.parent, segment.start) == (Some(stored.id), stored.offset) =>
+            {
+                *stored = segment.last();
+            }
+            (Name::Base(_) | Name::Segment(_) | Name::Cuts(_), _) => {}
         }
     }
 
     /// The offset that the shard's stream has reached, and the one up to which all writes are in the store.
     pub fn offsets(&self, shard: ShardId) -> Option<(u64, Option<u64>)> {
         let state = self.shards.get(&shard)?;
-        let (recorder, stored) = (state.recorder.as_ref()?, state.stored?);
+        let recorder = state.recorder.as_ref()?;
+        let Some(stored) = state.stored else { return Some((recorder.position().offset, None)) };
         let is_complete = stored == recorder.sealed() || breaks(Mutant::SpooledIsStored);
         let is_known = !state.base.is_lost && !self.has_recovered_files();
         let offset = if is_complete { recorder.settled_offset() } else { stored.offset };
         Some((recorder.position().offset, is_known.then_some(offset)))
+    }
+
+    /// The age of the shard's newest base in the store, and for how long a new one has been due, in milliseconds.
+    pub fn base_age(&self, now: Now, shard: ShardId) -> Option<(i64, i64)> {
+        let base = &self.shards.get(&shard).filter(|state| state.stored.is_some())?.base;
+        Some((now.steady_ms - base.at_ms, base.due_ms.map_or(0, |due_ms| now.steady_ms - due_ms)))
     }
 
     fn has_recovered_files(&self) -> bool {

@@ -54,11 +54,13 @@ pub enum Mutant {
     TimersUseTimeOfDay,
     /// Names and retention follow a clock that jumps ahead.
     JumpIsFollowed,
+    /// Segments are uploaded while their base waits in the spool.
+    SegmentsOvertakeBase,
 }
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 25] = [
         Self::MarkInTransaction,
         Self::HalfCommandStays,
         Self::ForkKeepsId,
@@ -83,6 +85,7 @@ impl Mutant {
         Self::OldSnapshotIsTimely,
         Self::TimersUseTimeOfDay,
         Self::JumpIsFollowed,
+        Self::SegmentsOvertakeBase,
     ];
 }
 

@@ -27,9 +27,11 @@ pub fn recover(listed: &Catalog, mut left: Vec<(FileId, Entry)>) -> (Vec<(FileId
         Catalog::new(listed.entries().iter().chain(left.iter().map(|(_, entry)| entry)).copied())
     };
     let catalog = with(&left);
+    let begins_with_base = left.first().is_some_and(|(_, entry)| matches!(entry.name, Name::Base(_)));
     let is_usable = |(_, entry): &&(FileId, Entry)| match entry.name {
         Name::Segment(segment) => catalog.reaches(segment.last(), i64::MAX),
-        Name::Base(_) | Name::Cuts(_) => !listed.entries().is_empty(),
+        Name::Base(_) => true,
+        Name::Cuts(_) => !listed.entries().is_empty() || begins_with_base,
     };
     left.truncate(left.iter().take_while(is_usable).count());
     let catalog = with(&left);
@@ -39,7 +41,7 @@ pub fn recover(listed: &Catalog, mut left: Vec<(FileId, Entry)>) -> (Vec<(FileId
 /// What an object must wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lane {
-    /// A segment waits for the earlier ones of its shard.
+    /// A segment waits for the earlier ones of its shard, and for the base that they follow.
     Shard(ShardId),
     /// Cuts wait for all earlier objects.
     Cuts,
@@ -75,6 +77,8 @@ impl Draft {
 pub(crate) struct Spool {
     bytes_max: u64,
     draft_bytes: u64,
+    /// The room of the bases that the driver is writing.
+    reserved_bytes: u64,
     waiting_bytes: u64,
     waiting: VecDeque<Waiting>,
     next_file: u64,
@@ -89,6 +93,7 @@ impl Spool {
         Self {
             bytes_max,
             draft_bytes: 0,
+            reserved_bytes: 0,
             waiting_bytes: 0,
             waiting: VecDeque::new(),
             next_file: 0,
@@ -103,7 +108,7 @@ impl Spool {
     }
 
     pub(crate) fn bytes(&self) -> u64 {
-        self.draft_bytes + self.waiting_bytes
+        self.draft_bytes + self.reserved_bytes + self.waiting_bytes
     }
 
     pub(crate) fn is_full(&self) -> bool {
@@ -123,7 +128,25 @@ impl Spool {
         self.waiting.iter().map(|waiting| (waiting.lane, &waiting.name))
     }
 
-    fn new_file(&mut self) -> FileId {
+    /// Bases leave half of the spool to the writes that arrive while they are uploaded.
+    pub(crate) fn reserve(&mut self, bytes: u64) -> bool {
+        let fits = self.bytes() + bytes <= self.bytes_max / 2;
+        self.reserved_bytes += if fits { bytes } else { 0 };
+        fits
+    }
+
+    pub(crate) fn release(&mut self, bytes: u64) {
+        self.reserved_bytes -= bytes;
+    }
+
+    /// Takes a whole object that the driver has written as a draft.
+    pub(crate) fn adopt(&mut self, draft: FileId, name: Name, bytes: u64, lane: Lane) {
+        let file = self.new_file();
+        self.actions.push(Action::Seal { draft, file, name });
+        self.push(file, name, bytes, lane);
+    }
+
+    pub(crate) fn new_file(&mut self) -> FileId {
         self.next_file += 1;
         FileId(self.next_file)
     }
@@ -146,11 +169,10 @@ impl Spool {
 
     pub(crate) fn seal(&mut self, draft: Draft, name: Name, lane: Lane) {
         let end = draft.writer.finish(&name);
-        let (file, bytes) = (self.new_file(), draft.writer.written() + end.len() as u64);
+        let bytes = draft.writer.written() + end.len() as u64;
         self.draft_bytes -= draft.writer.written();
         self.actions.push(Action::Append { draft: draft.file, bytes: end });
-        self.actions.push(Action::Seal { draft: draft.file, file, name });
-        self.push(file, name, bytes, lane);
+        self.adopt(draft.file, name, bytes, lane);
     }
 
     pub(crate) fn push(&mut self, file: FileId, name: Name, bytes: u64, lane: Lane) {
@@ -169,6 +191,7 @@ impl Spool {
         }
         for (index, waiting) in self.waiting.iter_mut().take(if is_failing { 1 } else { LOOKAHEAD }).enumerate() {
             let is_next = match waiting.lane {
+                Lane::Shard(_) if matches!(waiting.name, Name::Base(_)) && breaks(Mutant::SegmentsOvertakeBase) => true,
                 Lane::Shard(shard) => busy.insert(shard) || breaks(Mutant::UploadsOvertake),
                 Lane::Cuts => index == 0 || breaks(Mutant::CutsOvertake),
                 Lane::Recovered => index == 0,

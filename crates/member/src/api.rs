@@ -170,6 +170,8 @@ pub enum Event {
     ReplicaSynced(ReplicaId, u64),
     /// An archiver's store has everything up to this offset.
     ArchiverStored(ReplicaId, u64),
+    /// An archiver's newest base is this old.
+    ArchiverBase(ReplicaId, repl::BaseAge),
     /// A replica that is loading has sent a sign of life.
     ReplicaAlive(ReplicaId),
     /// A client's connection has closed.

@@ -145,6 +145,7 @@ impl Member {
             Event::Heartbeat { age_ms } => cx.node.heartbeat(now.ms, age_ms),
             Event::ReplicaAcknowledged(replica, offset) => cx.node.acknowledge(now.ms, replica, offset),
             Event::ReplicaSynced(replica, offset) => cx.node.acknowledge_fsync(replica, offset),
+            Event::ArchiverBase(archiver, base) => cx.node.acknowledge_base(now.ms, archiver, base),
             Event::ArchiverStored(archiver, offset) => cx.node.acknowledge_stored(now.ms, archiver, offset),
             Event::ReplicaAlive(replica) => cx.node.hear_replica(now.ms, replica),
             Event::ClientGone(client) => {

@@ -6,7 +6,7 @@
 
 use crate::api::{Action, ReplicaId};
 use crate::node::Node;
-use crate::progress::ACK_PERIOD_MS;
+use crate::progress::{ACK_PERIOD_MS, Progress};
 use crate::timeline::Timeline;
 use alloc::format;
 
@@ -29,6 +29,17 @@ pub struct ArchiveLag {
     pub bytes: Option<u64>,
     /// The age of the oldest write that it may lack, milliseconds.
     pub ms: i64,
+    /// Its newest base, if an archiver has reported one.
+    pub base: Option<BaseAge>,
+}
+
+/// How old the newest snapshot in the archive is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BaseAge {
+    /// Its age, milliseconds.
+    pub ms: i64,
+    /// For how long the archiver has tried to renew it, milliseconds. An idle server needs no new one, however old it is.
+    pub overdue_ms: i64,
 }
 
 /// What archivers have reported of their store. It outlives their connections. Of several archivers the furthest one counts.
@@ -38,13 +49,15 @@ pub(crate) struct Archive {
     reported_ms: i64,
     /// The archive has all that was written before this time. Until the first report it is when an archiver first came.
     complete_ms: i64,
+    /// The newest base, and when it was reported.
+    base: Option<(BaseAge, i64)>,
     /// The replicas' timeline would get coarse while a store is away.
     timeline: Timeline,
 }
 
 impl Archive {
     pub(crate) fn new(now_ms: i64) -> Self {
-        Self { stored: None, reported_ms: now_ms, complete_ms: now_ms, timeline: Timeline::default() }
+        Self { stored: None, reported_ms: now_ms, complete_ms: now_ms, base: None, timeline: Timeline::default() }
     }
 
     /// The stream ends at `end` now.
@@ -74,7 +87,8 @@ impl Archive {
             // Without an archiver the next write would not be stored, so the lag grows on an idle server too.
             Some(_) | None => now_ms - self.complete_ms,
         };
-        ArchiveLag { bytes: self.stored.map(|stored| end.saturating_sub(stored)), ms }
+        let base = self.base.map(|(base, at_ms)| BaseAge { ms: base.ms.saturating_add(now_ms - at_ms), ..base });
+        ArchiveLag { bytes: self.stored.map(|stored| end.saturating_sub(stored)), ms, base }
     }
 }
 
@@ -103,6 +117,16 @@ impl Node {
             let archive = self.replicas.archive.get_or_insert_with(|| Archive::new(now_ms));
             archive.mark(now_ms, end);
             archive.report(now_ms, offset);
+        }
+    }
+
+    /// An archiver tells of its newest base (`REPLCONF ACK … BASE-AGE ms BASE-DUE ms`). Of several archivers the newest base counts.
+    pub fn acknowledge_base(&mut self, now_ms: i64, id: ReplicaId, base: BaseAge) {
+        let is_archiver = self.replicas.reader(id).is_some_and(Progress::is_archiver);
+        let Some(archive) = self.replicas.archive.as_mut().filter(|_| is_archiver) else { return };
+        let is_outdated = |(known, at_ms): (BaseAge, i64)| base.ms <= known.ms || now_ms - at_ms > ACK_PERIOD_MS * 2;
+        if archive.base.is_none_or(is_outdated) {
+            archive.base = Some((base, now_ms));
         }
     }
 

@@ -58,7 +58,7 @@ mod successor_tests;
 mod timeline;
 
 pub use api::{Action, Event, Level, ReplicaId, Signal, TransferError};
-pub use archivers::{ArchiveLag, Committed};
+pub use archivers::{ArchiveLag, BaseAge, Committed};
 pub use breakage::Breakage;
 pub use clustered::ClusterOrder;
 pub use durability::AofReader;

@@ -3,10 +3,10 @@
 use super::bucket::{Bucket, Objects, Verdict};
 use super::{Archive, address};
 use crate::support::data::{Random, assert_same};
-use crate::support::{PATIENCE, Server, free_port, ours, wait_until};
+use crate::support::{PATIENCE, Product, Server, free_port, ours, wait_until};
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -194,4 +194,68 @@ fn retention_makes_room_in_a_full_store_that_refuses_the_merges() {
     archive.wait_for_key("waiting");
     archive.stop();
     assert_same(&archive.restored(&[]), &server);
+}
+
+/// Holds back the uploads of bases while the flag is set.
+fn stall_bases(bucket: &Bucket) -> (Arc<AtomicBool>, Arc<AtomicUsize>) {
+    let (is_stalled, uploads) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicUsize::new(0)));
+    let (flag, counted) = (is_stalled.clone(), uploads.clone());
+    bucket.set_rule(move |request, _| {
+        if request.method != "GET" && request.key.contains("/base/") {
+            counted.fetch_add(1, Ordering::Relaxed);
+            crate::support::holds_within(PATIENCE, || !flag.load(Ordering::Relaxed));
+        }
+        Verdict::Serve
+    });
+    (is_stalled, uploads)
+}
+
+#[test]
+fn a_busy_server_gets_its_bases_although_the_store_is_slower_than_its_output_limit_allows() {
+    for product in crate::support::products() {
+        let (bucket, server) = (Bucket::start(), Server::start(product, &["--repl-backlog-size", "16kb"]));
+        server.ok(&["CONFIG", "SET", "client-output-buffer-limit", "replica 4mb 0 0", "repl-diskless-sync-delay", "0"]);
+        let (is_stalled, uploads) = stall_bases(&bucket);
+        let mut archive = bucket.archive();
+        archive.start(&address(&server), &["--base-every", "2s"]);
+        let value = "x".repeat(1 << 20);
+        for stored in [1, 2] {
+            wait_until(PATIENCE, || uploads.load(Ordering::Relaxed) == stored);
+            // Far more than the limit and the sockets' buffers is written while the store holds the base back.
+            for _ in 0..24 {
+                server.ok(&["SET", "key", &value]);
+                wait_until(PATIENCE, || {
+                    let readers = server.text(&["CLIENT", "LIST", "TYPE", "replica"]);
+                    let mut waiting = readers.split(' ').filter_map(|part| part.strip_prefix("omem="));
+                    !readers.is_empty() && waiting.all(|bytes| bytes.parse::<u64>().unwrap() < 2 << 20)
+                });
+            }
+            if product == Product::Ours && stored == 2 {
+                wait_until(PATIENCE, || server.number("archive_base_overdue_ms") > 0);
+                assert!(server.number("archive_base_age_ms") >= 2000);
+            }
+            is_stalled.store(false, Ordering::Relaxed);
+            wait_until(PATIENCE, || bucket.keys("base").len() >= stored);
+            is_stalled.store(stored == 1, Ordering::Relaxed);
+        }
+        archive.stop();
+        assert!(
+            !archive.log().contains("Not following") && !archive.log().contains("has to wait"),
+            "{}",
+            archive.log()
+        );
+        assert_same(&archive.restored(&[]), &server);
+    }
+}
+
+#[test]
+fn a_base_of_any_size_passes_through_a_small_spool() {
+    // It fits, it ends while its upload catches up, and most of it goes straight to the store.
+    for len in [100_000, 3_800_000, 6_000_000] {
+        let server = ours(&["--rdbcompression", "no"]);
+        server.ok(&["SET", "noise", &noise(1, len)]);
+        let mut archive = Archive::of(&server, &["--spool-size", "7mb"]);
+        archive.stop();
+        assert_same(&archive.restored(&[]), &server);
+    }
 }

@@ -22,6 +22,7 @@ pub struct Weather {
     pub upload_ms_max: u64,
     pub is_rough: bool,
     pub alters: bool,
+    pub spools_bases: bool,
 }
 
 struct Transfer {
@@ -160,6 +161,13 @@ impl Process {
         };
         store.alters_next.set(weather.alters && !starts_chain && rng.below(3) == 0);
         let len = bytes.len() as u64;
+        if starts_chain && weather.spools_bases && self.core.reserve(len) {
+            let draft = self.core.new_draft();
+            self.drafts.insert(draft, bytes);
+            self.core.release(len);
+            link.sent = Some(base.position);
+            return self.core.handle_base(self.now, id, &base, len, Origin::Spooled(draft));
+        }
         if store.put(&Name::Base(base), bytes).is_err() {
             return self.core.handle_base_failure(self.now, id);
         }

@@ -74,7 +74,9 @@ impl World {
         let mut one_in = |count| world.fate.below(count) == 0;
         // Two archivers whose clocks differ offer different data for one moment.
         let clock_steps = one_in(3) && world.archivers.len() == 1;
+        let spools_bases = !one_in(3);
         world.hazards = Hazards { full_store: one_in(4), old_saves: one_in(4), clock_steps };
+        world.weather.spools_bases = spools_bases;
         world
     }
 
@@ -102,6 +104,7 @@ impl World {
                 upload_ms_max: 100,
                 is_rough: true,
                 alters: pick(&[0, 0, 1]) == 1,
+                spools_bases: false,
             },
             has_long_values: pick(&[0, 0, 0, 0, 0, 0, 0, 1]) == 1,
             busy_slots: pick(&[1, 4]) as u8,
@@ -150,7 +153,8 @@ impl World {
     }
 
     fn lacks_a_base(&self) -> bool {
-        let lacks = |process: &Process, shard: usize| process.core.offsets(ShardId(shard as u32)).is_none();
+        let lacks =
+            |process: &Process, shard: usize| process.core.base_age(process.now, ShardId(shard as u32)).is_none();
         self.archivers.iter().any(|slot| match slot {
             Slot::Running(process) => (0..self.source.primaries.len()).any(|shard| lacks(process, shard)),
             Slot::Down(..) => false,

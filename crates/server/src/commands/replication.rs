@@ -309,6 +309,13 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                     {
                         let event = member::quorum::Event::Arriving { replica: current(e), offset };
                         services.membership.handle(e, Event::Quorum(event));
+                    } else if is(&a[at], "base-age")
+                        && a.get(at + 2).is_some_and(|next| is(next, "base-due"))
+                        && let (Some(ms @ 0..), Some(overdue_ms @ 0..)) = (number, base::num::parse_i64(&a[at + 3]))
+                    {
+                        services
+                            .membership
+                            .handle(e, Event::ArchiverBase(current(e), repl::BaseAge { ms, overdue_ms }));
                     }
                 }
                 return Ok(());

@@ -197,4 +197,12 @@ fn archive(replicas: &repl::Replicas, lag: Option<repl::ArchiveLag>, out: &mut S
                 Gauge "rekindle_archive_lag_seconds" / 1e3: "Age of the oldest write that the archive may lack. It keeps growing when the archiver is gone.";
         );
     }
+    if let Some(base) = lag.and_then(|lag| lag.base) {
+        rows!(out,
+            "archive_base_age_ms" => base.ms,
+                Gauge "rekindle_archive_base_age_seconds" / 1e3: "Age of the newest snapshot in the archive.";
+            "archive_base_overdue_ms" => base.overdue_ms,
+                Gauge "rekindle_archive_base_overdue_seconds" / 1e3: "For how long the archiver has tried to store a new snapshot, or 0.";
+        );
+    }
 }

@@ -1,14 +1,16 @@
-//! Streams a snapshot from a server into the store. It becomes an object only if it is whole, and committed.
+//! Reads a snapshot from a server. It becomes an object only if it is whole, and committed.
 
 use super::clock;
 use super::hub::{Hub, say};
 use super::link::{Answer, End, Link};
-use super::source::{Post, has_history, replication_info};
+use super::source::{Post, Server, has_history, replication_info};
+use super::staging::Staging;
 use crate::access::size;
 use archive::name::Base;
 use archive::object::{BLOCK_BYTES, Writer};
 use archive::{Name, Origin, Position};
-use client::Info;
+use client::listing::Address;
+use client::{Failure, Info};
 use crc_fast::{CrcAlgorithm, Digest};
 use std::time::{Duration, Instant};
 
@@ -48,12 +50,11 @@ impl Ending {
     }
 }
 
-/// Returns the size of the object.
-fn transfer(link: &mut Link, base: &Base) -> Result<u64, End> {
+/// Writes the whole object.
+fn transfer(link: &mut Link, base: &Base, staging: &mut Staging) -> Result<(), End> {
     let unusable = |why: &str| End::Unusable(why.to_owned());
     let mut ending = Ending::parse(&link.line()?).ok_or_else(|| unusable("it sends no snapshot after FULLRESYNC"))?;
-    let name = Name::Base(*base);
-    let (mut upload, mut writer) = (link.hub.store.create(&name).map_err(End::Store)?, Writer::default());
+    let mut writer = Writer::default();
     let (mut held, mut buffer, mut checksum) = (Vec::new(), vec![0; 64 << 10], Digest::new(CrcAlgorithm::Crc64Redis));
     let is_rdb = |writer: &Writer, held: &[u8]| {
         writer.written() > 0 || held.starts_with(b"REDIS") || held.starts_with(b"VALKEY")
@@ -70,7 +71,7 @@ fn transfer(link: &mut Link, base: &Base) -> Result<u64, End> {
                 return Err(unusable("its snapshot is no RDB file"));
             }
             checksum.update(&held[..BLOCK_BYTES]);
-            upload.write(&writer.snapshot(&held[..BLOCK_BYTES])).map_err(End::Store)?;
+            staging.write(&writer.snapshot(&held[..BLOCK_BYTES]))?;
             held.drain(..BLOCK_BYTES);
         }
     };
@@ -82,12 +83,9 @@ fn transfer(link: &mut Link, base: &Base) -> Result<u64, End> {
     if ![0, checksum.finalize()].contains(&u64::from_le_bytes(*sent)) {
         return Err(unusable("its snapshot does not match its own checksum"));
     }
-    held[..len].chunks(BLOCK_BYTES).try_for_each(|chunk| upload.write(&writer.snapshot(chunk))).map_err(End::Store)?;
-    let end = writer.finish(&name);
-    upload.write(&end).map_err(End::Store)?;
-    await_commit(link, base.position)?;
-    upload.finish().map_err(End::Store)?;
-    Ok(writer.written() + end.len() as u64)
+    held[..len].chunks(BLOCK_BYTES).try_for_each(|chunk| staging.write(&writer.snapshot(chunk)))?;
+    staging.write(&writer.finish(&Name::Base(*base)))?;
+    await_commit(link, base.position)
 }
 
 fn is_committed(info: &Info, position: Position) -> bool {
@@ -111,39 +109,64 @@ fn await_commit(link: &Link, position: Position) -> Result<(), End> {
     Ok(())
 }
 
-/// Stores the snapshot that follows on the link, and tells the core of the outcome.
-pub fn store(link: &mut Link, base: &Base, origin: Origin) -> Result<(), End> {
+/// Takes the snapshot that follows on the link.
+fn receive<'a>(link: &mut Link<'a>, base: &Base) -> Result<Staging<'a>, End> {
+    let mut staging = Staging::new(link.hub, Name::Base(*base))?;
+    match transfer(link, base, &mut staging) {
+        Ok(()) => Ok(staging),
+        Err(End::Server(Failure::Unreachable(why))) if staging.has_overflowed() => Err(End::Unusable(format!(
+            "{why}. The base does not fit into half of the spool, so the server had to wait for the store: raise --spool-size"
+        ))),
+        Err(end) => Err(end),
+    }
+}
+
+fn say_stored(address: &Address, base: &Base, bytes: u64) {
+    say(format_args!("Stored a base of {} at offset {} ({})", address.bracketed(), base.position, size(bytes)));
+}
+
+/// Begins a chain with the snapshot that follows on the link, and tells the core of the outcome.
+pub fn begin_chain(link: &mut Link, base: &Base) -> Result<(), End> {
     let (hub, shard) = (link.hub, link.post.shard);
     let _running = hub.begin_base();
-    let outcome = transfer(link, base);
-    let told = hub.with_shard(shard, |core, now| match outcome {
-        Ok(bytes) => core.handle_base(now, shard, base, bytes, origin),
-        Err(_) => core.handle_base_failure(now, shard),
+    let outcome = receive(link, base).and_then(|mut staging| {
+        let origin = if staging.is_whole() { Origin::Spooled(staging.draft) } else { Origin::Link };
+        if origin == Origin::Link {
+            staging.finish()?;
+            say_stored(&link.server.address, base, staging.bytes());
+        }
+        staging.release();
+        hub.with_shard(shard, |core, now| core.handle_base(now, shard, base, staging.bytes(), origin))
+            .ok_or(End::Dismissed)
     });
-    say(format_args!(
-        "Stored a base of {} at offset {} ({})",
-        link.server.address.bracketed(),
-        base.position,
-        size(outcome?)
-    ));
-    told.ok_or(End::Dismissed)
+    if outcome.is_err() {
+        hub.with_shard(shard, |core, now| core.handle_base_failure(now, shard));
+    }
+    outcome
+}
+
+fn fetch(hub: &Hub, post: &Post, server: Server) -> Result<(), End> {
+    hub.store.probe().map_err(End::Store)?;
+    let (mut link, Answer::FullSync(position)) = Link::open(hub, post, server.clone(), None)? else {
+        unreachable!("only a known position is continued")
+    };
+    let _running = hub.begin_base();
+    let base = link.name_base(clock::now().ms, position)?;
+    let mut staging = receive(&mut link, &base)?;
+    drop(link);
+    staging.finish()?;
+    hub.with_shard(post.shard, |core, now| core.handle_base(now, post.shard, &base, staging.bytes(), Origin::Renewal));
+    say_stored(&server.address, &base, staging.bytes());
+    Ok(())
 }
 
 /// Fetches a new base on a connection of its own, while the stream continues.
 pub fn renew(hub: &Hub, post: &Post) {
     let server = post.servers().feeder;
     let address = server.address.bracketed();
-    let outcome = match hub.store.probe().map_err(End::Store).and_then(|()| Link::open(hub, post, server, None)) {
-        Ok((mut link, Answer::FullSync(position))) => {
-            link.name_base(clock::now().ms, position).and_then(|base| store(&mut link, &base, Origin::Renewal))
-        }
-        Ok((_, Answer::Continue(_))) => unreachable!("only a known position is continued"),
-        Err(end) => {
-            hub.with_shard(post.shard, |core, now| core.handle_base_failure(now, post.shard));
-            Err(end)
-        }
-    };
-    if let Some(end) = outcome.err().filter(|end| !matches!(end, End::Dismissed)) {
+    let Err(end) = fetch(hub, post, server) else { return };
+    hub.with_shard(post.shard, |core, now| core.handle_base_failure(now, post.shard));
+    if !matches!(end, End::Dismissed) {
         say(format_args!("A new base of {address} has to wait: {end}"));
     }
 }

@@ -6,7 +6,7 @@ use super::source::{Post, Server, Servers, has_history, position_in, replication
 use crate::archive::error::ArchiveError;
 use archive::name::Base;
 use archive::store::StoreError;
-use archive::{Ask, Break, Origin, Position, ReplicationId};
+use archive::{Ask, Break, Position, ReplicationId};
 use client::{Connection, Failure, Info, Refusal};
 use std::fmt;
 use std::io::{self, ErrorKind};
@@ -74,6 +74,8 @@ pub struct Link<'a> {
     connection: Connection,
     opened_at: Instant,
     heard_at: Instant,
+    /// The position of its full sync, until the base is in the store and the log has said so.
+    unannounced: Option<Position>,
 }
 
 /// The answer to `PSYNC`.
@@ -107,8 +109,16 @@ impl<'a> Link<'a> {
         session.send(&["PSYNC", &id, &next])?;
         let connection = session.into_connection();
         connection.set_read_timeout(Some(POLL))?;
-        let mut link =
-            Self { hub, post, server, info, connection, opened_at: Instant::now(), heard_at: Instant::now() };
+        let mut link = Self {
+            hub,
+            post,
+            server,
+            info,
+            connection,
+            opened_at: Instant::now(),
+            heard_at: Instant::now(),
+            unannounced: None,
+        };
         let line = link.line()?;
         let words: Vec<&str> = line.split(' ').collect();
         let parse_id = |text: &str| ReplicationId::parse(text.as_bytes());
@@ -179,10 +189,13 @@ impl<'a> Link<'a> {
         Err(End::Unusable("its answer to PSYNC is too long".into()))
     }
 
-    fn acknowledge(&mut self, received: u64, stored: Option<u64>) -> Result<(), End> {
+    fn acknowledge(&mut self, received: u64, stored: Option<u64>, base_age: Option<(i64, i64)>) -> Result<(), End> {
         let mut words = vec!["REPLCONF".to_owned(), "ACK".into(), received.to_string()];
         if let Some(stored) = stored.filter(|_| !self.info.get("connected_archivers").is_empty()) {
             words.extend(["STORED".into(), stored.to_string()]);
+            if let Some((age_ms, due_ms)) = base_age {
+                words.extend(["BASE-AGE".into(), age_ms.to_string(), "BASE-DUE".into(), due_ms.to_string()]);
+            }
         }
         let mut request = Vec::new();
         resp::encode_command(&mut request, words.iter().map(String::as_bytes));
@@ -198,11 +211,16 @@ fn stream(hub: &Arc<Hub>, post: &Arc<Post>, link: &mut Link, has_base_thread: &A
     loop {
         if wants_ack || checked_at.elapsed() >= POLL / 2 {
             checked_at = Instant::now();
-            let state = hub.with_shard(shard, |core, now| Some((core.offsets(shard)?, core.wants_base(now, shard))));
-            let ((received, stored), wants_base) =
+            let state = hub.with_shard(shard, |core, now| {
+                Some((core.offsets(shard)?, core.wants_base(now, shard), core.base_age(now, shard)))
+            });
+            let ((received, stored), wants_base, base_age) =
                 state.flatten().filter(|_| link.is_wanted()).ok_or(End::Dismissed)?;
+            if let Some(position) = link.unannounced.take_if(|_| base_age.is_some()) {
+                say(format_args!("Following {} from offset {position}", link.server.address.bracketed()));
+            }
             if wants_ack || acked.is_none_or(|(at, told)| told != stored || at.elapsed() >= ACK_PERIOD) {
-                link.acknowledge(received, stored)?;
+                link.acknowledge(received, stored, base_age)?;
                 acked = Some((Instant::now(), stored));
             }
             if wants_base && !has_base_thread.swap(true, Ordering::Relaxed) {
@@ -252,8 +270,8 @@ fn connect<'a>(hub: &'a Hub, post: &'a Post, server: Server, after: Option<Posit
             }
             let at_ms = hub.with_shard(shard, |core, now| core.handle_full_sync(now, shard)).ok_or(End::Dismissed)?;
             let base = link.name_base(at_ms, position)?;
-            base::store(&mut link, &base, Origin::Link)?;
-            say(format_args!("Following {address} from offset {}", base.position));
+            base::begin_chain(&mut link, &base)?;
+            link.unannounced = Some(base.position);
         }
     }
     if link.info.get("role") == "master" && link.info.get("connected_archivers").is_empty() {

@@ -3,7 +3,7 @@
 //! ```text
 //!   source.rs ── which servers ──► link.rs ── stream ──┐                ┌─► spool.rs ─► storing.rs ─► the store
 //!                                  sampler.rs ─ offsets ┴─► hub.rs: core ┘                  ▲
-//!                                  base.rs ── snapshots ────────────────────────────────────┘
+//!                                  base.rs ── snapshots ──► staging.rs ─────────────────────┘
 //! ```
 //!
 //! Each shard has a link and a sampler. No thread holds the core while it waits for a server or the store.
@@ -15,6 +15,7 @@ mod link;
 mod sampler;
 mod source;
 mod spool;
+mod staging;
 mod storing;
 
 use super::Place;

@@ -32,6 +32,11 @@ pub fn object_path(spool: &Path, file: FileId, name: &Name) -> PathBuf {
     spool.join(format!("{:020}+{}", file.0, name.to_string().replace('/', "+")))
 }
 
+/// The path of a file that is being written.
+pub fn draft_path(spool: &Path, draft: FileId) -> PathBuf {
+    spool.join(format!("{:016x}.draft", draft.0))
+}
+
 fn parse_file_name(text: &str) -> Option<(FileId, Name)> {
     let (number, name) = text.split_once('+').filter(|(number, _)| number.len() == 20)?;
     Some((FileId(number.parse().ok().filter(|number| *number < u64::MAX / 2)?), Name::parse(&name.replace('+', "/"))?))
@@ -149,7 +154,7 @@ impl Spool {
     }
 
     fn draft_path(&self, draft: FileId) -> PathBuf {
-        self.path.join(format!("{:016x}.draft", draft.0))
+        draft_path(&self.path, draft)
     }
 
     pub fn apply(&mut self, action: Action) -> io::Result<()> {

@@ -3,6 +3,7 @@
 use super::clock;
 use super::hub::{Hub, lock, say};
 use super::spool::object_path;
+use crate::access::size;
 use crate::archive::error::ArchiveError;
 use crate::archive::words::count;
 use archive::Name;
@@ -23,8 +24,8 @@ const SETTLE_MS: i64 = 5000;
 /// A round that has failed is repeated after this long.
 const RETRY_MS: i64 = 60_000;
 
-/// Sends a file. The outer error is the spool's.
-fn send(hub: &Hub, path: &Path, name: &Name) -> io::Result<Result<(), StoreError>> {
+/// Sends a file, and returns its size. The outer error is the spool's.
+fn send(hub: &Hub, path: &Path, name: &Name) -> io::Result<Result<u64, StoreError>> {
     let (mut file, mut chunk) = (File::open(path)?, Vec::new());
     let mut upload = match hub.store.create(name) {
         Ok(upload) => upload,
@@ -36,7 +37,8 @@ fn send(hub: &Hub, path: &Path, name: &Name) -> io::Result<Result<(), StoreError
         }
         chunk.clear();
     }
-    Ok(upload.finish())
+    let bytes = file.metadata()?.len();
+    Ok(upload.finish().map(|()| bytes))
 }
 
 pub fn upload(hub: &Arc<Hub>) {
@@ -47,17 +49,20 @@ pub fn upload(hub: &Arc<Hub>) {
             Ok(outcome) => outcome,
             Err(error) => return hub.fail(ArchiveError::Spool(hub.spool_path.clone(), error)),
         };
+        if let (Name::Base(base), Ok(bytes)) = (name, &outcome) {
+            say(format_args!("Stored a base at offset {} ({})", base.position, size(*bytes)));
+        }
         hub.with(|core, now| core.handle_upload(now, file, outcome.is_ok()));
         let mut complaint = lock(&hub.store_complaint);
         match outcome {
             Err(error) => complaint.raise(format!("Writes wait in the spool, because {error}")),
-            Ok(()) if clock::now().ms - name.period().last_ms < SLOW_MS => {
+            Ok(_) if clock::now().ms - name.period().last_ms < SLOW_MS => {
                 complaint.clear("The store is up to date again")
             }
-            Ok(()) if began.elapsed() >= Duration::from_secs(1) => {
+            Ok(_) if began.elapsed() >= Duration::from_secs(1) => {
                 complaint.raise("Writes wait in the spool, because the store takes over a second for an upload".into());
             }
-            Ok(()) => {}
+            Ok(_) => {}
         }
     }
 }

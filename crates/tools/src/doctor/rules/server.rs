@@ -85,6 +85,9 @@ fn kept_copies(server: Server, found: &mut Findings) {
     found.add(Warning, "replaced-data-kept", &[server.at], &reason, cure);
 }
 
+/// The alert `RekindleArchiveBaseOverdue` has the same limit.
+const BASE_OVERDUE_MS_MAX: u64 = 7_200_000;
+
 fn archive(server: Server, found: &mut Findings) {
     let Some(lag) = server.report.archive_lag() else { return };
     let reason = format!("The archive is {}, and later writes cannot be restored.", behind(lag));
@@ -95,6 +98,12 @@ fn archive(server: Server, found: &mut Findings) {
     } else if lag.is_stalled() {
         let cure = "Read the archiver's log: its store may be slow, full or away, or refuse the login.";
         found.add(Warning, "archive-stalled", &[server.at], &reason, cure);
+    } else if server.report.count("archive_base_overdue_ms") > BASE_OVERDUE_MS_MAX {
+        let hours = server.report.count("archive_base_age_ms") / 3_600_000;
+        let reason = format!("The archive's newest base is {hours} hours old, and the archiver fails to renew it.");
+        let cure =
+            "Read the archiver's log. A busy server with a slow store needs a --spool-size of three times the base.";
+        found.add(Warning, "archive-base-overdue", &[server.at], &reason, cure);
     }
 }
 

@@ -40,6 +40,12 @@ fn a_primary_and_a_replica_have_the_findings_of_the_table() {
         ("connected_archivers:0", "", &[]),
         ("connected_archivers:1 archive_lag_ms:60000 archive_lag_bytes:9", "", &[]),
         ("connected_archivers:1 archive_lag_ms:60001 archive_lag_bytes:-1", "", &["warning archive-stalled"]),
+        ("connected_archivers:1 archive_lag_ms:0 archive_base_age_ms:900000000 archive_base_overdue_ms:0", "", &[]),
+        (
+            "connected_archivers:1 archive_lag_ms:0 archive_base_overdue_ms:7200001",
+            "",
+            &["warning archive-base-overdue"],
+        ),
         ("connected_archivers:0 archive_lag_ms:0 archive_lag_bytes:0", "", &["warning archiver-gone"]),
         ("", "kept_copies:0", &[]),
         ("", "kept_copies:1", &["warning replaced-data-kept"]),
