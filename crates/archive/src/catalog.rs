@@ -183,6 +183,14 @@ impl Catalog {
             .filter_map(|entry| if let Name::Segment(segment) = &entry.name { Some(segment) } else { None })
     }
 
+    /// The last position that the segments of its own history lead to from `position`.
+    pub(crate) fn run_end(&self, position: Position) -> Position {
+        let runs = self.histories.get(position.id.as_str()).map_or(&[][..], |history| &history.runs);
+        let run = runs.get(runs.partition_point(|run| *run.end() < position.offset));
+        run.filter(|run| run.contains(&position.offset))
+            .map_or(position, |run| Position { offset: *run.end(), ..position })
+    }
+
     /// All replication IDs that have an object.
     pub fn ids(&self) -> impl Iterator<Item = ReplicationId> {
         self.histories.keys().filter_map(|id| ReplicationId::parse(id.as_bytes()))

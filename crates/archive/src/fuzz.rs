@@ -3,6 +3,7 @@
 use crate::catalog::Catalog;
 use crate::framer::Framer;
 use crate::name::Name;
+use crate::note::Note;
 use crate::object::{Kind, Reader, Writer};
 use crate::restore::read_pieces;
 use crate::store::Entry;
@@ -11,7 +12,7 @@ use std::ops::ControlFlow;
 
 /// The input is names, one a line, then an empty line and any bytes.
 ///
-/// The names make a catalog. The bytes are read as the first name's object, as a payload in a record with a good checksum, and as a stream.
+/// The names make a catalog. The bytes are read as the first name's object, as a payload in a record with a good checksum, as a note, and as a stream.
 pub fn fuzz_archive(data: &[u8]) {
     let split = data.windows(2).position(|pair| pair == b"\n\n").unwrap_or(data.len());
     let (lines, bytes) = (String::from_utf8_lossy(&data[..split]), data.get(split + 2..).unwrap_or_default());
@@ -25,6 +26,9 @@ pub fn fuzz_archive(data: &[u8]) {
                 read(name, &[writer.record(kind, &payload), writer.finish(name)].concat());
             }
         }
+    }
+    if let Some(note) = Note::parse(0, bytes) {
+        assert_eq!(Note::parse(0, note.to_string().as_bytes()).map(|again| again.anchors), Some(note.anchors));
     }
     let (first, second) = bytes.split_at(bytes.len() / 2);
     let mut framer = Framer::default();
@@ -57,6 +61,7 @@ fn check_catalog(names: &[Name]) {
         assert_eq!(end, segment.end);
     }
     assert!(catalog.spans().iter().all(|span| span.first_ms <= span.last_ms));
+    assert!(catalog.tips().iter().all(|tip| catalog.overlaps(tip.position).len() < names.len()));
     assert!(catalog.holes().len() <= names.len());
     Upkeep::new(&catalog, i64::MAX, 3_600_000, Claims::default(), &[]);
 }

@@ -19,9 +19,11 @@ mod cutter;
 mod framer;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
+mod holding;
 pub mod moments;
 pub mod mutants;
 pub mod name;
+pub mod note;
 pub mod object;
 mod recorder;
 pub mod restore;
@@ -29,6 +31,7 @@ mod spool;
 pub mod store;
 mod tenure;
 mod timeline;
+pub mod tips;
 pub mod upkeep;
 
 pub use archiver::{Action, Archiver, Ask, Break, Origin, Settings, ShardId};

@@ -56,11 +56,21 @@ pub enum Mutant {
     JumpIsFollowed,
     /// Segments are uploaded while their base waits in the spool.
     SegmentsOvertakeBase,
+    /// Retention deletes what another archiver still needs.
+    NotesAreIgnored,
+    /// The latest data is that of the chain which was written last, although another one overlaps it.
+    NewestChainWins,
+    /// The last moment of a chain that nothing continues expires like any other.
+    EndedChainExpires,
+    /// A successor without keys lets the last moment of the chain before it expire.
+    EmptySuccessorCounts,
+    /// A restore before a write takes the other shards up to the next cut.
+    OtherShardsRunOn,
 }
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 30] = [
         Self::MarkInTransaction,
         Self::HalfCommandStays,
         Self::ForkKeepsId,
@@ -86,6 +96,11 @@ impl Mutant {
         Self::TimersUseTimeOfDay,
         Self::JumpIsFollowed,
         Self::SegmentsOvertakeBase,
+        Self::NotesAreIgnored,
+        Self::NewestChainWins,
+        Self::EndedChainExpires,
+        Self::EmptySuccessorCounts,
+        Self::OtherShardsRunOn,
     ];
 }
 

@@ -162,6 +162,15 @@ impl Name {
         }
     }
 
+    /// The position at the end of a base or a segment, and whose data that is.
+    pub fn end(&self) -> Option<(Position, Scope)> {
+        match self {
+            Self::Base(base) => Some((base.position, base.scope)),
+            Self::Segment(segment) => Some((segment.last(), segment.scope)),
+            Self::Cuts(_) => None,
+        }
+    }
+
     /// Whether this is another object that restores all that `other` does.
     pub fn replaces(&self, other: &Self) -> bool {
         self != other

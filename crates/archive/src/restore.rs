@@ -2,6 +2,7 @@
 
 use crate::catalog::{Catalog, Hole, Route, Step};
 use crate::cut::{Cut, Share};
+use crate::mutants::{Mutant, breaks};
 use crate::name::{Name, Period, Position, Scope, Segment};
 use crate::object::{Block, Damage, Reader, Record};
 use crate::recorder::MARK_MS;
@@ -227,13 +228,15 @@ pub struct View<'a> {
     store: &'a dyn Store,
     catalog: Catalog,
     faults: Vec<Fault>,
+    /// A history of the cluster that was chosen.
+    cluster: Option<ReplicationId>,
     vain_listings: usize,
 }
 
 impl<'a> View<'a> {
     /// A view of a store that has been listed.
     pub fn new(store: &'a dyn Store, catalog: Catalog) -> Self {
-        Self { store, catalog, faults: Vec::new(), vain_listings: 0 }
+        Self { store, catalog, faults: Vec::new(), cluster: None, vain_listings: 0 }
     }
 
     /// The objects that are not known to be at fault.
@@ -262,6 +265,38 @@ impl<'a> View<'a> {
         }
         let names: Vec<Name> = self.faults.iter().filter_map(Fault::name).chain([name]).collect();
         self.catalog = self.catalog.without(&names);
+        // A new listing may have new objects of both clusters.
+        if is_missing && let Some(id) = self.cluster {
+            self.choose_cluster(id)?;
+        }
+        Ok(())
+    }
+
+    /// Leaves out the cuts of other clusters than the one that has a shard with the history `id`. That opens all cuts.
+    pub fn choose_cluster(&mut self, id: ReplicationId) -> Result<(), Fault> {
+        let own =
+            || self.catalog.entries().iter().filter(|entry| entry.name.end().is_some_and(|(end, _)| end.id == id));
+        let (Some(first), Some(tip)) = (own().next(), self.catalog.tip(id)) else { return Ok(()) };
+        let is_cuts = |entry: &&Entry| matches!(entry.name, Name::Cuts(_));
+        let cuts: Vec<Entry> = self.catalog.entries().iter().filter(is_cuts).copied().collect();
+        let mut foreign = Vec::new();
+        for (entry, reader) in cuts.iter().zip(store::open_all(self.store, &cuts)) {
+            // A copy shares the history from before its own ID.
+            let is_earlier = entry.name.period().first_ms <= first.name.period().first_ms;
+            let is_own = |share: &Share| {
+                let (at, tip) = (share.position, tip.end());
+                at.id == id || self.catalog.leads(tip, at) || (is_earlier && self.catalog.leads(at, tip))
+            };
+            let mut reader = reader?;
+            let mut has_own = false;
+            // The first cut is the one in force before the object, and may be from before the chain began.
+            while !has_own && let Some(Record::Cut(cut)) = reader.next_record()? {
+                has_own = cut.shares.iter().any(is_own);
+            }
+            foreign.extend((!has_own).then_some(entry.name));
+        }
+        self.catalog = self.catalog.without(&foreign);
+        self.cluster = Some(id);
         Ok(())
     }
 
@@ -362,7 +397,23 @@ impl<'a> View<'a> {
         };
         // Of two archivers, the one that wrote last may be behind.
         let offsets = self.ends(Some(end.id)).filter_map(|(_, end)| Some(end?.offset));
-        self.single(Position { offset: offsets.max().unwrap_or(end.offset), ..end }, at_ms, i64::MAX)
+        let mut end = Position { offset: offsets.max().unwrap_or(end.offset), ..end };
+        if chain.is_none() && !breaks(Mutant::NewestChainWins) {
+            // The chain may continue under another ID with earlier times, as after a restart with a corrected clock.
+            let later = self.catalog.tips().into_iter().filter(|tip| self.catalog.leads(end, tip.position));
+            end = later
+                .map(|tip| tip.position)
+                .max_by_key(|tip| tip.offset)
+                .filter(|tip| tip.offset > end.offset)
+                .unwrap_or(end);
+            // Two archivers of one server may leave its old chain at slightly different times.
+            let rivals = self.catalog.overlaps(end).into_iter().filter(|(_, overlap_ms)| *overlap_ms > crate::SLACK_MS);
+            let ends: Vec<Position> = [end].into_iter().chain(rivals.map(|(tip, _)| tip.position)).collect();
+            if ends.len() > 1 {
+                return Err(Refusal::Ambiguous(ends));
+            }
+        }
+        self.single(end, at_ms, i64::MAX)
     }
 
     fn plan_time(&self, at_ms: i64, chain: Option<ReplicationId>) -> Result<Plan, Refusal> {
@@ -514,6 +565,7 @@ impl<'a> View<'a> {
         };
         // A mark has the time of its last arrival, and a FLUSHALL reaches all shards at about the same time.
         let limit_ms = at_ms - at_ms.rem_euclid(MARK_MS);
+        let limit_ms = if breaks(Mutant::OtherShardsRunOn) { i64::MAX } else { limit_ms };
         let arrived = self.arrived_before(share.position, limit_ms)?;
         let end = Position { offset: arrived.min(proven.position.offset), ..share.position };
         if self.catalog.leads(share.position, end) {

@@ -38,6 +38,15 @@ pub trait Store {
 
     /// Deletes objects, in any order. One that is missing is no error.
     fn delete(&self, names: &[Name]) -> Result<(), StoreError>;
+
+    /// The [notes](crate::note) of all archivers: the run, and at most [`crate::note::BYTES_MAX`] of the text.
+    fn notes(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError>;
+
+    /// Writes or replaces the note of a run, whole or not at all.
+    fn put_note(&self, run: u64, text: &str) -> Result<(), StoreError>;
+
+    /// Deletes the note of a run. One that is missing is no error.
+    fn delete_note(&self, run: u64) -> Result<(), StoreError>;
 }
 
 /// An object that is being written. Dropping it leaves nothing behind.

@@ -3,11 +3,13 @@
 //! Nothing is deleted before what takes its place has been read back. So a round may stop anywhere, and two may run at once.
 
 use crate::catalog::Catalog;
+use crate::holding::{held_moment, held_tips};
 use crate::mutants::{Mutant, breaks};
 use crate::name::{Name, Period, Position, Scope, Segment};
 use crate::object::Writer;
 use crate::restore::read_cuts;
 use crate::store::{self, Entry, Fault, Store, StoreError};
+use base::slots::SlotSet;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A merge writes no more, because a restore reads whole objects.
@@ -23,6 +25,12 @@ pub struct Claims {
     pub horizon_ms: i64,
     /// The positions that future objects depend on.
     pub anchors: Vec<Position>,
+    /// The slots whose primary has no keys, or has not said so yet. Outside a cluster that is all or none.
+    pub keyless: SlotSet,
+    /// Tells whether a snapshot has no keys. Without it each is taken to have some.
+    pub has_no_keys: Option<fn(&[u8]) -> bool>,
+    /// Two archivers have stored different histories at once. Names do not tell whose cuts an object has, so no cuts are merged.
+    pub has_rivals: bool,
 }
 
 /// What the operator has chosen.
@@ -60,6 +68,8 @@ pub struct Report {
     pub faults: Vec<Fault>,
     /// Why it has left merges to the next round.
     pub merge_failure: Option<StoreError>,
+    /// The expired moment from which on all of a cluster's moments are kept, because a shard may have lost its data then.
+    pub held_ms: Option<i64>,
 }
 
 /// One round.
@@ -132,6 +142,7 @@ impl Upkeep {
             let history = match &entry.name {
                 Name::Base(_) => continue,
                 Name::Segment(segment) => segment.id.as_str(),
+                Name::Cuts(_) if claims.has_rivals => continue,
                 Name::Cuts(_) => "",
             };
             let window = entry.name.period().first_ms / merge_ms;
@@ -257,6 +268,8 @@ impl Upkeep {
         } else {
             self.claims.horizon_ms.min(last_ms)
         };
+        self.report.held_ms = held_moment(store, &intact, horizon_ms, &self.claims)?;
+        let horizon_ms = self.report.held_ms.unwrap_or(horizon_ms);
         let is_old = |name: &Name| name.period().last_ms < horizon_ms;
         let mut anchors = self.claims.anchors.clone();
         if !self.entries.keys().chain(&self.damaged).any(is_old) {
@@ -275,6 +288,7 @@ impl Upkeep {
         // An object that this release cannot read may be good for another. So it stays for as long as an intact one would.
         let damaged = self.damaged.iter().map(|name| Entry { name: *name, bytes: 0 });
         let all = Catalog::new(intact.entries().iter().copied().chain(damaged));
+        anchors.extend([&intact, &all].into_iter().flat_map(|view| held_tips(view, horizon_ms, &self.claims)));
         // Another round may have written a damaged segment anew, so the base before a damaged one stays in that case too.
         let bad_bases: Vec<Name> = self.damaged.iter().copied().filter(|name| matches!(name, Name::Base(_))).collect();
         let views = [&intact, &all, &all.without(&bad_bases)];

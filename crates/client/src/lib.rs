@@ -4,8 +4,10 @@
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
 mod connection;
+pub mod group;
 mod info;
 pub mod listing;
+pub mod mutants;
 mod session;
 pub mod topology;
 pub mod uri;

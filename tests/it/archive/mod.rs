@@ -4,6 +4,7 @@ mod bucket;
 mod clocks;
 mod commands;
 mod faults;
+mod groups;
 mod ledger;
 mod minio;
 mod sources;

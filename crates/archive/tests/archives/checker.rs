@@ -1,12 +1,14 @@
 //! Restores from the store as the tools do, and compares with the source's truth.
 
-use crate::source::{Data, Source, apply};
+use crate::source::{Data, Key, Source, all_keys, apply};
 use crate::store::Memory;
 use crate::world::Seen;
+use archive::ReplicationId;
 use archive::catalog::{Catalog, Route};
-use archive::restore::{Goal, Plan, Refusal, Snapshot, View, read_steps};
+use archive::restore::{Goal, Part, Plan, Refusal, Snapshot, View, read_steps};
 use archive::store::Fault;
-use archive::{Position, SLACK_MS};
+use archive::tips::Tip;
+use archive::{Position, SLACK_MS, Store};
 use base::rng::Rng;
 use std::io::Read;
 use std::ops::ControlFlow;
@@ -22,6 +24,12 @@ pub enum Broken {
     Hole(archive::catalog::Hole),
     NotStored(Position),
     SpoolOverflow(u64),
+    /// The archiver follows a server of another group.
+    Stranger,
+    /// The latest data is that of a copy of the source, and the restore does not ask.
+    SilentChoice(Plan),
+    /// The last data from before this time is gone, although the source has lost it.
+    LastCopyDeleted(i64),
     /// The faults have ended, and the present is not offered.
     Behind,
 }
@@ -66,13 +74,46 @@ fn is_true(source: &Source, at_ms: i64, data: &Data) -> bool {
     states().chain([data]).flat_map(Data::keys).all(|key| states().any(|state| state.get(key) == data.get(key)))
 }
 
+/// Whether the slots that only the write's own shard gives have exactly the keys of `wanted`.
+fn is_exact(plan: &Plan, write: Position, data: &Data, wanted: &Data) -> bool {
+    all_keys().all(|key| {
+        let ends: Vec<Position> = parts_with(plan, key).map(|part| part.route.end()).collect();
+        ends != [write] || data.get(&key) == wanted.get(&key)
+    })
+}
+
+fn parts_with(plan: &Plan, key: Key) -> impl Iterator<Item = &Part> {
+    plan.parts.iter().filter(move |part| part.slots.as_ref().is_some_and(|slots| slots.contains(key[0].into())))
+}
+
+/// Each key of a cluster must have a value that it had before the write arrived, and no earlier than the plan says of its slot.
+fn is_true_before(source: &Source, plan: &Plan, data: &Data) -> bool {
+    all_keys().all(|key| {
+        let Some(from_ms) = parts_with(plan, key).map(|part| part.at_ms - SLACK_MS).min() else {
+            return false;
+        };
+        let first = source.truth.partition_point(|(ms, _)| *ms < from_ms).saturating_sub(1);
+        let mut states = source.truth[first..].iter().take_while(|(ms, _)| *ms <= plan.at_ms);
+        states.any(|(_, state)| state.get(&key) == data.get(&key))
+    })
+}
+
 pub struct Checker<'a> {
     pub store: &'a Memory,
     pub source: &'a Source,
+    /// The objects of the source, without those of a copy.
     pub catalog: Catalog,
+    /// No clock has been wrong, so the time of a late write is that of its arrival.
+    pub trusts_times: bool,
 }
 
-impl Checker<'_> {
+impl<'a> Checker<'a> {
+    pub fn new(store: &'a Memory, source: &'a Source, trusts_times: bool) -> Self {
+        let mut entries = store.calmly(|| store.list().unwrap());
+        entries.retain(|entry| entry.name.end().is_none_or(|(end, _)| source.history(end.id).is_some()));
+        Self { store, source, catalog: Catalog::new(entries), trusts_times }
+    }
+
     /// The data of each chain that fits.
     pub fn restore(&self, goal: Goal, seen: &mut Seen) -> Result<Vec<(Plan, Data)>, Broken> {
         let mut view = View::new(self.store, self.catalog.without(&[]));
@@ -151,13 +192,44 @@ impl Checker<'_> {
             let is_right = if self.source.is_cluster {
                 !plan.parts.iter().any(|part| has_write(part.route.end()))
                     && data.values().all(|value| *value != u64::MAX)
-                    && data.len() >= 16
+                    && is_exact(&plan, write, &data, &before.data)
+                    && (!self.trusts_times || is_true_before(self.source, &plan, &data))
             } else {
                 data == before.data
             };
             if !is_right {
                 return Err(Broken::WrongData(Goal::Before(write), plan, data));
             }
+        }
+        Ok(())
+    }
+
+    /// The last moment that is offered.
+    pub fn last_ms(&self) -> Option<i64> {
+        self.catalog.spans().iter().map(|span| span.last_ms).max()
+    }
+
+    /// The source lost its data at `lost_ms`, when the last offered moment was `last_ms`. That moment, or later data from before the loss,
+    /// must be there.
+    pub fn check_last_copy(&self, last_ms: i64, lost_ms: i64, histories: &[ReplicationId]) -> Result<(), Broken> {
+        let has_moment =
+            self.catalog.spans().iter().any(|span| span.last_ms >= last_ms && span.first_ms <= lost_ms + SLACK_MS);
+        let is_later = |tip: &Tip| tip.last_ms >= last_ms && histories.contains(&tip.position.id);
+        let has_tip = !self.source.is_cluster && self.catalog.tips().iter().any(is_later);
+        if has_moment || has_tip { Ok(()) } else { Err(Broken::LastCopyDeleted(lost_ms)) }
+    }
+
+    /// With the objects of a copy that was archived beside the source, the latest data is the source's or a question.
+    pub fn check_choice(&self, seen: &mut Seen) -> Result<(), Broken> {
+        let all = Catalog::new(self.store.list().unwrap());
+        let is_foreign = |id| self.source.history(id).is_none();
+        let first = all.entries().iter().find(|entry| entry.name.end().is_some_and(|(end, _)| is_foreign(end.id)));
+        let Some(began_ms) = first.map(|entry| entry.name.period().first_ms) else { return Ok(()) };
+        let has_later =
+            self.catalog.segments().any(|own| own.start < own.end && own.period.first_ms > began_ms + SLACK_MS);
+        match View::new(self.store, all).plan(Goal::Latest, None) {
+            Ok(plan) if has_later && is_foreign(plan.ends()[0].id) => return Err(Broken::SilentChoice(plan)),
+            outcome => seen.note("overlap", matches!(outcome, Err(Refusal::Ambiguous(_)))),
         }
         Ok(())
     }

@@ -3,9 +3,11 @@
 
 mod checker;
 mod format;
+mod network;
 mod process;
 mod source;
 mod store;
+mod watch;
 mod world;
 
 use archive::mutants::{self, Mutant};
@@ -37,6 +39,9 @@ fn random_archives_restore_every_moment_that_they_offer() {
         "two shares",
         "full store",
         "clock step",
+        "stranger",
+        "data loss",
+        "overlap",
     ] {
         assert!(count < 20 || seen.count(what) > 0, "no world has had this: {what}");
     }
@@ -49,19 +54,24 @@ fn worlds_that_have_found_faults_in_cuts_and_retention_hold() {
     }
 }
 
+/// Whether some world fails when `planted` runs it.
+fn is_found(fault: &dyn std::fmt::Debug, planted: impl Fn(&dyn Fn() -> bool) -> bool) -> bool {
+    let holds = |seed: u64| matches!(catch_unwind(|| World::new(seed).run(&mut Seen::default())), Ok(Ok(())));
+    let seed = (1..1000).find(|seed| !planted(&|| holds(*seed)));
+    println!("{fault:?} => {seed:?}");
+    // A world that fails anyway shows nothing.
+    seed.is_some_and(holds)
+}
+
 #[test]
 fn every_planted_fault_is_found() {
-    let is_found = |mutant: Mutant| {
-        let mut seeds = 1..1000;
-        let fails = |seed: &u64| {
-            let run = || catch_unwind(|| World::new(*seed).run(&mut Seen::default()));
-            !matches!(mutants::with(mutant, run), Ok(Ok(())))
-        };
-        let seed = seeds.find(fails);
-        println!("{mutant:?} => {seed:?}");
-        // A world that fails anyway shows nothing.
-        seed.is_some_and(|seed| World::new(seed).run(&mut Seen::default()).is_ok())
-    };
-    let missed: Vec<Mutant> = Mutant::ALL.into_iter().filter(|mutant| !is_found(*mutant)).collect();
-    assert_eq!(missed, []);
+    let is_missed = |mutant: &Mutant| !is_found(mutant, |run| mutants::with(*mutant, run));
+    assert_eq!(Mutant::ALL.into_iter().filter(is_missed).collect::<Vec<_>>(), []);
+}
+
+#[test]
+fn every_planted_fault_in_the_choice_of_the_server_is_found() {
+    for mutant in client::mutants::Mutant::ALL {
+        assert!(is_found(&mutant, |run| client::mutants::with(mutant, run)), "{mutant:?}");
+    }
 }

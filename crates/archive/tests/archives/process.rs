@@ -2,9 +2,11 @@
 
 use crate::source::{Source, snapshot};
 use crate::store::Memory;
+use crate::watch::Watch;
 use crate::world::Seen;
 use archive::catalog::Catalog;
 use archive::name::Base;
+use archive::note::Notes;
 use archive::object::Writer;
 use archive::store::Entry;
 use archive::upkeep::{Claims, Policy, Upkeep};
@@ -43,6 +45,7 @@ struct Link {
 
 pub struct Process {
     pub core: Archiver,
+    pub watch: Watch,
     clock: Clock,
     /// The clock's last reading.
     pub now: Now,
@@ -57,13 +60,21 @@ pub struct Process {
 }
 
 impl Process {
-    /// `None` while the store does not answer.
-    pub fn start(now_ms: i64, settings: Settings, files: &Files, source: &Source, store: &Memory) -> Option<Self> {
+    /// `None` while the store does not answer, or the archive's group is not found.
+    pub fn start(
+        now_ms: i64,
+        place: u64,
+        settings: Settings,
+        files: &Files,
+        source: &Source,
+        store: &Memory,
+    ) -> Option<Self> {
         let entry = |(file, (name, bytes)): (&FileId, &(Name, Vec<u8>))| {
             (*file, Entry { name: *name, bytes: bytes.len() as u64 })
         };
         let left: Vec<(FileId, Entry)> = files.iter().map(entry).collect();
         let (left, catalog) = archive::recover(&Catalog::new(store.list().ok()?), left);
+        let watch = Watch::start(now_ms, place, source, &catalog, &Notes::load(store).ok()?)?;
         let mut clock = Clock::new(now_ms, now_ms);
         let now = clock.read(now_ms, now_ms);
         if let Some(newest_ms) = catalog.entries().iter().map(|entry| entry.name.period().last_ms).max() {
@@ -78,6 +89,7 @@ impl Process {
         let links = source.primaries.iter().map(|_| Link::default()).collect();
         Some(Self {
             core,
+            watch,
             clock,
             now,
             clock_error_ms: 0,
@@ -125,7 +137,10 @@ impl Process {
             self.step_base(now_ms, shard, store, weather, rng);
             self.step_link(now_ms, shard, source, weather, rng, seen);
             let link = &mut self.links[shard];
-            if now_ms >= link.sample_ms && source.primaries[shard].down_until_ms <= now_ms {
+            if now_ms >= link.sample_ms
+                && source.primaries[shard].down_until_ms <= now_ms
+                && self.watch.has_found(source)
+            {
                 link.sample_ms = now_ms + 200 + rng.below(150) as i64;
                 self.core.handle_sample(self.now, ShardId(shard as u32), source.sample(self.now.ms, shard));
             }
@@ -187,7 +202,7 @@ impl Process {
         seen: &mut Seen,
     ) {
         let (id, primary) = (ShardId(shard as u32), &source.primaries[shard]);
-        let (link, is_up) = (&mut self.links[shard], primary.down_until_ms <= now_ms);
+        let (link, is_up) = (&mut self.links[shard], primary.down_until_ms <= now_ms && self.watch.has_found(source));
         if weather.is_rough && rng.below(400) == 0 {
             link.stalled_until_ms = now_ms + rng.below(5000) as i64;
         }
@@ -232,15 +247,26 @@ impl Process {
         }
     }
 
-    fn plan_round(&mut self, policy: Policy, entries: Vec<Entry>) -> Upkeep {
-        let claims = Claims { horizon_ms: self.clock.horizon_ms(policy.keep_ms), anchors: self.core.anchors() };
+    fn plan_round(&mut self, policy: Policy, entries: Vec<Entry>, notes: &Notes) -> Upkeep {
+        let mut claims = Claims {
+            horizon_ms: self.clock.horizon_ms(policy.keep_ms),
+            anchors: self.core.anchors(),
+            keyless: self.watch.note.keyless.clone(),
+            has_no_keys: Some(<[u8]>::is_empty),
+            has_rivals: false,
+        };
+        notes.add_claims(&mut claims, policy.keep_ms, &self.watch.own_runs);
         Upkeep::new(&Catalog::new(entries), self.now.ms, policy.merge_ms, claims, &[])
     }
 
     /// Whether retention would delete something now, if the round had no merge.
     pub fn can_make_room(&mut self, policy: Policy, store: &Memory) -> bool {
         let store = store.copy();
-        let mut upkeep = self.plan_round(Policy { merge_ms: i64::MAX, ..policy }, store.list().unwrap());
+        let mut upkeep = self.plan_round(
+            Policy { merge_ms: i64::MAX, ..policy },
+            store.list().unwrap(),
+            &Notes::load(&store).unwrap(),
+        );
         while upkeep.report().expired == 0 && upkeep.step(&store) == Ok(true) {}
         upkeep.report().expired > 0
     }
@@ -250,8 +276,9 @@ impl Process {
         let Some((upkeep, stored)) = &mut self.upkeep else {
             if now_ms >= self.upkeep_ms
                 && let Ok(entries) = store.list()
+                && let Ok(notes) = Notes::load(store)
             {
-                self.upkeep = Some((self.plan_round(policy, entries), self.core.stored()));
+                self.upkeep = Some((self.plan_round(policy, entries, &notes), self.core.stored()));
             }
             return false;
         };

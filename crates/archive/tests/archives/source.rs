@@ -1,8 +1,9 @@
 //! A server or a cluster that writes, fails over and moves slots, and the truth about its data at every time.
 
+use crate::network::Network;
 use archive::{Position, ReplicationId, Sample, ShardId, Slots};
 use base::rng::Rng;
-use base::slots::Slot;
+use base::slots::{Slot, SlotSet};
 use std::collections::BTreeMap;
 
 const SLOTS: u8 = 4;
@@ -65,6 +66,8 @@ pub struct Primary {
     pub stream: Vec<u8>,
     pub units: Vec<Unit>,
     pub down_until_ms: i64,
+    /// It has lost its data, and gets no write before this time.
+    pub empty_until_ms: i64,
     /// The time that new units get.
     now_ms: i64,
 }
@@ -82,6 +85,10 @@ impl Primary {
     pub fn saved_unit(&self, began_ms: i64) -> &Unit {
         let promotion = self.second.map_or(0, |second| second.offset);
         self.units.iter().rfind(|unit| unit.at_ms <= began_ms || unit.end <= promotion).unwrap()
+    }
+
+    fn takes_writes(&self, now_ms: i64) -> bool {
+        self.down_until_ms.max(self.empty_until_ms) <= now_ms
     }
 
     fn append(&mut self, bytes: &[u8], is_write: bool) {
@@ -111,11 +118,14 @@ struct Move {
     is_atomic: bool,
 }
 
+#[derive(Clone)]
 pub struct Source {
     pub primaries: Vec<Primary>,
     /// Primaries that were replaced. One may still feed an archiver the writes that were lost.
     pub former: Vec<Primary>,
     pub is_cluster: bool,
+    /// The addresses of a group, if the archiver has to find its primary.
+    pub network: Option<Network>,
     owners: [usize; SLOTS as usize],
     moving: Option<Move>,
     /// The data that clients saw, from each time on.
@@ -133,6 +143,10 @@ fn keys_of(slot: u8) -> impl Iterator<Item = Key> {
     (0..KEYS_IN_SLOT).map(move |number| [slot, number])
 }
 
+pub fn all_keys() -> impl Iterator<Item = Key> {
+    (0..SLOTS).flat_map(keys_of)
+}
+
 impl Source {
     pub fn new(is_cluster: bool, rng: &mut Rng) -> Self {
         let units = vec![Unit { end: 0, is_write: false, at_ms: 0, data: Data::new() }];
@@ -142,6 +156,7 @@ impl Source {
             stream: Vec::new(),
             units: units.clone(),
             down_until_ms: 0,
+            empty_until_ms: 0,
             now_ms: 0,
         };
         let primaries: Vec<Primary> = (0..if is_cluster { 3 } else { 1 }).map(primary).collect();
@@ -153,6 +168,7 @@ impl Source {
             owners,
             moving: None,
             truth: Vec::new(),
+            network: None,
             save_age_ms: 0,
             values: 0,
         };
@@ -201,7 +217,7 @@ impl Source {
             encode(other, Some(self.values - 1), 0, &mut bytes);
             bytes.extend(b"*1\r\n$4\r\nEXEC\r\n");
         }
-        if self.primaries[home].down_until_ms <= now_ms {
+        if self.primaries[home].takes_writes(now_ms) {
             self.primaries[home].append(&bytes, true);
             self.record(now_ms);
         }
@@ -215,6 +231,10 @@ impl Source {
     pub fn fail_over(&mut self, now_ms: i64, rng: &mut Rng) {
         let shard = rng.below(self.primaries.len() as u64) as usize;
         let primary = &mut self.primaries[shard];
+        if primary.empty_until_ms > now_ms {
+            return;
+        }
+        self.network.iter_mut().for_each(Network::fail_over);
         self.former.push(primary.clone());
         if !self.is_cluster && rng.below(2) == 0 {
             let since = primary.second.map_or(0, |second| second.offset);
@@ -232,6 +252,40 @@ impl Source {
         self.record(now_ms);
     }
 
+    /// A primary with keys is down for a while, and returns without them. Returns its shard, if there is one to lose.
+    pub fn lose_data(&mut self, now_ms: i64, down_ms: i64, empty_ms: i64, rng: &mut Rng) -> Option<usize> {
+        let shard = self.owners[0];
+        let primary = &mut self.primaries[shard];
+        if self.moving.is_some() || primary.data().is_empty() {
+            return None;
+        }
+        self.former.push(primary.clone());
+        (primary.id, primary.second, primary.stream) = (new_id(rng), None, Vec::new());
+        primary.units = vec![Unit { end: 0, is_write: false, at_ms: now_ms, data: Data::new() }];
+        (primary.down_until_ms, primary.empty_until_ms) = (now_ms + down_ms, now_ms + down_ms + empty_ms);
+        self.record(now_ms);
+        Some(shard)
+    }
+
+    /// A server that was started from a copy of this one's files.
+    pub fn copy(&self, rng: &mut Rng) -> Self {
+        let mut copy = Self { network: None, former: self.primaries.clone(), ..self.clone() };
+        let primary = &mut copy.primaries[0];
+        (primary.second, primary.id) = (Some(primary.position()), new_id(rng));
+        copy
+    }
+
+    /// Updates the slots of the primaries that answer.
+    pub fn tell_keyless(&self, now_ms: i64, keyless: &mut SlotSet) {
+        let mut known: SlotSet = keyless.iter().take_while(|slot| *slot < SLOTS.into()).collect();
+        for (slot, owner) in (0..).zip(self.owners.map(|owner| &self.primaries[owner])) {
+            if owner.down_until_ms <= now_ms {
+                _ = if owner.data().is_empty() { known.insert(slot) } else { known.remove(slot) };
+            }
+        }
+        *keyless = known;
+    }
+
     /// Takes one step of a move, or begins one.
     pub fn move_slots(&mut self, now_ms: i64, may_begin: bool, rng: &mut Rng) {
         let Some(Move { slot, target, is_atomic }) = self.moving else {
@@ -243,7 +297,7 @@ impl Source {
         let owner = self.owners[usize::from(slot)];
         let held: Vec<(Key, u64)> =
             keys_of(slot).filter_map(|key| Some((key, *self.primaries[owner].data().get(&key)?))).collect();
-        if [owner, target].iter().any(|shard| self.primaries[*shard].down_until_ms > now_ms) {
+        if [owner, target].iter().any(|shard| !self.primaries[*shard].takes_writes(now_ms)) {
             return;
         }
         if is_atomic && rng.below(4) > 0 {

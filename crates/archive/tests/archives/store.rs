@@ -9,6 +9,7 @@ use std::rc::Rc;
 
 pub struct Memory {
     pub objects: RefCell<BTreeMap<Name, Rc<[u8]>>>,
+    notes: RefCell<BTreeMap<u64, String>>,
     rng: RefCell<Rng>,
     /// The percentage of requests that fail. Half of the failed changes take effect all the same.
     pub failing: Cell<u64>,
@@ -29,6 +30,7 @@ impl Memory {
     pub fn new(seed: u64) -> Self {
         Self {
             objects: RefCell::default(),
+            notes: RefCell::default(),
             rng: Rng::new(seed).into(),
             failing: 0.into(),
             alters_next: false.into(),
@@ -63,9 +65,14 @@ impl Memory {
         })
     }
 
+    /// Requests for notes fail only in a whole outage. So they draw no random number, and a seed gives the same faults with any notes.
+    fn request_note(&self) -> Result<std::cell::RefMut<'_, BTreeMap<u64, String>>, StoreError> {
+        if self.failing.get() == 100 { Err(StoreError::Failed("planted".into())) } else { Ok(self.notes.borrow_mut()) }
+    }
+
     /// A store with the same objects that never fails.
     pub fn copy(&self) -> Self {
-        Self { objects: self.objects.clone(), ..Self::new(0) }
+        Self { objects: self.objects.clone(), notes: self.notes.clone(), ..Self::new(0) }
     }
 
     /// Runs `read` while no request fails.
@@ -90,6 +97,21 @@ impl Store for Memory {
 
     fn create(&self, name: &Name) -> Result<Box<dyn Upload + '_>, StoreError> {
         Ok(Box::new(Pending { store: self, name: *name, bytes: Vec::new() }))
+    }
+
+    fn notes(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
+        Ok(self.request_note()?.iter().map(|(run, text)| (*run, text.clone().into_bytes())).collect())
+    }
+
+    fn put_note(&self, run: u64, text: &str) -> Result<(), StoreError> {
+        if self.is_full.get() {
+            return Err(StoreError::Full("planted".into()));
+        }
+        self.request_note().map(|mut notes| _ = notes.insert(run, text.to_owned()))
+    }
+
+    fn delete_note(&self, run: u64) -> Result<(), StoreError> {
+        self.request_note().map(|mut notes| _ = notes.remove(&run))
     }
 
     fn delete(&self, names: &[Name]) -> Result<(), StoreError> {

@@ -1,13 +1,14 @@
 //! One simulated minute: a source, one or two archivers and a store, with faults until shortly before the end.
 
 use crate::checker::{Broken, Checker};
+use crate::network::{Defection, Label, Network};
 use crate::process::{Files, Process, Weather};
 use crate::source::Source;
 use crate::store::Memory;
-use archive::catalog::{Catalog, Hole};
+use archive::catalog::Hole;
 use archive::restore::Goal;
 use archive::upkeep::Policy;
-use archive::{Ask, Position, Scope, Settings, ShardId, Store};
+use archive::{Ask, Position, ReplicationId, Scope, Settings, ShardId};
 use base::rng::Rng;
 use std::collections::BTreeMap;
 
@@ -39,6 +40,25 @@ struct Hazards {
     full_store: bool,
     old_saves: bool,
     clock_steps: bool,
+    data_loss: bool,
+    copy: bool,
+}
+
+/// The source has lost its data.
+struct Loss {
+    shard: usize,
+    at_ms: i64,
+    /// The last moment that was offered then.
+    last_ms: i64,
+    /// The histories from before.
+    histories: Vec<ReplicationId>,
+}
+
+/// A copy of the source with an archiver of its own, which has the same store and a shorter retention.
+struct Staging {
+    source: Source,
+    process: Process,
+    until_ms: i64,
 }
 
 enum Slot {
@@ -50,6 +70,8 @@ enum Slot {
 pub struct World {
     rng: Rng,
     hazards: Hazards,
+    loss: Option<Loss>,
+    staging: Option<Staging>,
     /// The hazards draw from a generator of their own, so that a seed without them gives the same faults as ever.
     fate: Rng,
     now_ms: i64,
@@ -75,8 +97,15 @@ impl World {
         // Two archivers whose clocks differ offer different data for one moment.
         let clock_steps = one_in(3) && world.archivers.len() == 1;
         let spools_bases = !one_in(3);
-        world.hazards = Hazards { full_store: one_in(4), old_saves: one_in(4), clock_steps };
+        let copy = one_in(3) && !clock_steps && !world.source.is_cluster;
+        world.hazards =
+            Hazards { full_store: one_in(4), old_saves: one_in(4), clock_steps, data_loss: one_in(3), copy };
         world.weather.spools_bases = spools_bases;
+        if copy {
+            world.policy.keep_ms = 40_000;
+        }
+        let label = [Label::None, Label::Name, Label::QuorumId][world.fate.below(3) as usize];
+        world.source.network = (!world.source.is_cluster).then(|| Network::new(label));
         world
     }
 
@@ -114,6 +143,8 @@ impl World {
             idle_until_ms: 0,
             promised: Vec::new(),
             hazards: Hazards::default(),
+            loss: None,
+            staging: None,
             fate: Rng::new(!seed),
             source,
             rng,
@@ -143,8 +174,10 @@ impl World {
             self.step_faults();
             self.step_room(seen);
             self.step_clock(seen);
+            self.step_network(seen);
+            self.step_loss(seen);
             self.step_source();
-            let is_changed = self.step_archivers(seen)?;
+            let is_changed = self.step_archivers(seen)? | self.step_staging(seen);
             if (is_changed && self.rng.below(3) == 0) || self.once_in(1500) {
                 self.check(seen)?;
             }
@@ -212,6 +245,56 @@ impl World {
         }
     }
 
+    fn step_network(&mut self, seen: &mut Seen) {
+        if self.strikes(true, 30_000)
+            && let Some(network) = &mut self.source.network
+        {
+            // Without a label nothing tells a stranger at a remembered address from a member that has restarted.
+            let kinds = if network.label == Label::None { 2 } else { 3 };
+            let kind = [Defection::Retired, Defection::FollowsStranger, Defection::AddressTaken]
+                [self.fate.below(kinds) as usize];
+            network.defect(kind);
+            seen.note("stranger", kind != Defection::Retired);
+        }
+    }
+
+    /// Once, a primary is down for up to 20 seconds, and returns empty.
+    fn step_loss(&mut self, seen: &mut Seen) {
+        if !self.strikes(self.hazards.data_loss && self.loss.is_none() && self.now_ms < CALM_MS - 20_000, 10_000) {
+            return;
+        }
+        let Some(last_ms) = Checker::new(&self.store, &self.source, true).last_ms() else { return };
+        let (down_ms, empty_ms) = (self.fate.below(20_000) as i64, self.fate.below(15_000) as i64);
+        if let Some(shard) = self.source.lose_data(self.now_ms, down_ms, empty_ms, &mut self.fate) {
+            let histories = self.source.former.iter().map(|primary| primary.id).collect();
+            self.loss = Some(Loss { shard, at_ms: self.now_ms, last_ms, histories });
+            seen.note("data loss", true);
+        }
+    }
+
+    /// Returns whether the copy's merges or retention have taken a step.
+    fn step_staging(&mut self, seen: &mut Seen) -> bool {
+        let is_known = matches!(&self.archivers[0], Slot::Running(process) if process.watch.has_stored_note());
+        if self.strikes(self.hazards.copy && is_known && self.staging.is_none(), 10_000) {
+            let (source, until_ms) = (self.source.copy(&mut self.fate), self.now_ms + self.fate.below(30_000) as i64);
+            let process = Process::start(self.now_ms, 9, self.settings, &Files::new(), &source, &self.store);
+            self.staging = process.map(|process| Staging { source, process, until_ms });
+        }
+        let Some(Staging { source, process, .. }) =
+            self.staging.as_mut().filter(|staging| self.now_ms < staging.until_ms)
+        else {
+            return false;
+        };
+        let (policy, weather) = (Policy { keep_ms: 2000, ..self.policy }, Weather { alters: false, ..self.weather });
+        source.set_time(self.now_ms);
+        if self.fate.below(6) == 0 {
+            source.write(self.now_ms, 4, 0, &mut self.fate);
+        }
+        process.step(self.now_ms, source, &self.store, weather, &mut self.fate, seen);
+        process.watch.step(process.now, source, &process.core, policy, &self.store);
+        process.step_upkeep(self.now_ms, policy, &self.store, false, seen)
+    }
+
     fn step_source(&mut self) {
         self.source.set_time(self.now_ms);
         self.source.save_age_ms = if self.strikes(self.hazards.old_saves, 2 * STEP_MS) { 4000 } else { 0 };
@@ -235,10 +318,11 @@ impl World {
     /// Returns whether merges or retention have taken a step.
     fn step_archivers(&mut self, seen: &mut Seen) -> Result<bool, Broken> {
         let mut is_changed = false;
-        for slot in &mut self.archivers {
+        for (place, slot) in (0..).zip(&mut self.archivers) {
             match slot {
                 Slot::Down(start_ms, files) if *start_ms <= self.now_ms => {
-                    if let Some(process) = Process::start(self.now_ms, self.settings, files, &self.source, &self.store)
+                    if let Some(process) =
+                        Process::start(self.now_ms, place, self.settings, files, &self.source, &self.store)
                     {
                         *slot = Slot::Running(Box::new(process));
                     }
@@ -247,6 +331,10 @@ impl World {
                 Slot::Running(process) => {
                     let weather = Weather { alters: self.weather.alters && self.weather.is_rough, ..self.weather };
                     process.step(self.now_ms, &self.source, &self.store, weather, &mut self.rng, seen);
+                    process.watch.step(process.now, &self.source, &process.core, self.policy, &self.store);
+                    if process.watch.has_strayed(&self.source) {
+                        return Err(Broken::Stranger);
+                    }
                     is_changed |= process.step_upkeep(
                         self.now_ms,
                         self.policy,
@@ -267,13 +355,24 @@ impl World {
     }
 
     fn check(&mut self, seen: &mut Seen) -> Result<(), Broken> {
-        let Self { store, source, rng, promised, archivers, now_ms, policy, weather, .. } = self;
+        let Self { store, source, rng, promised, archivers, now_ms, policy, weather, hazards, loss, .. } = self;
         store.calmly(|| {
-            let checker = Checker { store, source, catalog: Catalog::new(store.list().unwrap()) };
+            let checker = Checker::new(store, source, !hazards.clock_steps);
+            if let Some(Loss { shard, at_ms, last_ms, histories }) = loss {
+                let primary = &source.primaries[*shard];
+                if *now_ms < primary.empty_until_ms.max(primary.down_until_ms + policy.keep_ms) {
+                    checker.check_last_copy(*last_ms, *at_ms, histories)?;
+                }
+            }
+            if hazards.copy {
+                checker.check_choice(seen)?;
+            }
             // Only an altered object excuses a failure, and only for a moment that has never been restored.
             let is_excused = |broken: &Broken| weather.alters && matches!(broken, Broken::Unreadable(..));
             // Two rounds at once can strand an expired segment until the next round.
-            let is_kept = |hole: &Hole| archivers.len() == 1 || hole.before.period.last_ms >= *now_ms - policy.keep_ms;
+            let is_kept = |hole: &Hole| {
+                (archivers.len() == 1 && !hazards.copy) || hole.before.period.last_ms >= *now_ms - policy.keep_ms
+            };
             if let Some(hole) = checker.catalog.holes().into_iter().find(is_kept) {
                 return Err(Broken::Hole(hole));
             }
@@ -328,8 +427,7 @@ impl World {
 
     /// The faults are long over: the last writes are offered, and the latest data is the source's.
     fn check_end(&mut self, seen: &mut Seen) -> Result<(), Broken> {
-        let checker =
-            Checker { store: &self.store, source: &self.source, catalog: Catalog::new(self.store.list().unwrap()) };
+        let checker = Checker::new(&self.store, &self.source, true);
         let (last_ms, truth) = self.source.truth.last().unwrap();
         let has_wrong_clock = matches!(&self.archivers[0], Slot::Running(process) if !process.now.is_true);
         if !has_wrong_clock && !checker.catalog.spans().iter().any(|span| span.last_ms >= *last_ms) {
@@ -338,6 +436,7 @@ impl World {
         match checker.restore(Goal::Latest, seen) {
             Ok(restored) => restored
                 .into_iter()
+                .take(1)
                 .find(|(_, data)| data != truth)
                 .map_or(Ok(()), |(plan, data)| Err(Broken::WrongData(Goal::Latest, plan, data))),
             Err(Broken::Unreadable(..)) if self.weather.alters => Ok(()),

@@ -109,6 +109,11 @@ impl Crawl {
         crawl
     }
 
+    /// Also asks a node that is remembered from earlier.
+    pub fn add_seed(&mut self, seed: Question) {
+        self.add(seed.address, seed.standing);
+    }
+
     /// The name of the group, once it is known.
     pub fn name(&self) -> Option<&str> {
         self.name.as_deref()

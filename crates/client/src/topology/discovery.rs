@@ -181,6 +181,16 @@ impl Discovery {
         topology
     }
 
+    /// Asks the first address and these remembered nodes of the group that sentinels call `name`. It does not listen for hellos.
+    pub fn revisit(&self, seeds: &[Question], name: Option<&str>) -> Topology {
+        let mut crawl = Crawl::new(self.first.clone(), self.name.as_deref().or(name).map(str::to_owned));
+        for seed in seeds {
+            crawl.add_seed(seed.clone());
+        }
+        self.ask_all(&mut crawl, Instant::now() + self.timeout * TIMEOUTS_MAX);
+        crawl.finish()
+    }
+
     /// Sends these nodes the same commands, each with the password that it got in the discovery. Returns each node's replies.
     pub fn call_all<W: AsRef<str> + Send + Sync + 'static>(
         &self,

@@ -1,13 +1,14 @@
 //! Fuzzes a discovery with replies of any content.
 
 use super::{Answer, Crawl, Hello, NODES_MAX, Peer, Topology, Watch};
+use crate::group::Identity;
 use crate::listing::Address;
 use crate::{Admission, Failure};
 use resp::Value;
 
 /// Runs a discovery in which the nodes answer with the parts of `data` in turn. Parts are separated by `\n==\n`. Each has up to
 /// five replies, separated by `\n--\n`: `INFO`, `CLUSTER NODES`, and a sentinel's primaries, replicas and sentinels, with one node on
-/// each line and its fields separated by spaces. The lines of the last part also serve as hellos.
+/// each line and its fields separated by spaces. The lines of the last part also serve as hellos, and all lines as a remembered identity.
 ///
 /// # Panics
 /// If the topology contradicts itself.
@@ -50,6 +51,12 @@ pub fn discover(data: &[u8]) -> Topology {
     for report in topology.nodes.iter().filter_map(|node| node.report.as_ref().ok()) {
         let _ = (report.keys(), report.product(), report.events(), report.peers(true), report.own_voter());
         let _ = report.write_obstacle();
+    }
+    let mut identity = Identity::parse(&text);
+    for _ in 0..2 {
+        let verdict = identity.follow(&mut topology.clone(), Some(&first));
+        assert!(verdict.primaries.iter().all(|at| topology.nodes[*at].report.is_ok()));
+        identity = Identity::parse(&identity.to_string());
     }
     topology
 }

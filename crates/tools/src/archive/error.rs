@@ -74,8 +74,15 @@ pub enum ArchiveError {
     Problems(usize),
     /// The source cannot be archived, for this reason.
     Source(String),
-    /// The archive at this place has only histories that the source does not know.
-    Unrelated(String),
+    /// The archive at this place belongs to another group than the source, for this reason.
+    Unrelated(String, String),
+    /// Another archiver is storing the original of the source.
+    Taken {
+        /// That archiver's source.
+        source: String,
+        /// When it counts as dead, Unix milliseconds.
+        until_ms: i64,
+    },
     /// The spool cannot be used.
     Spool(PathBuf, io::Error),
     /// The archiver has stopped while so many objects wait in this spool.
@@ -150,10 +157,17 @@ impl fmt::Display for ArchiveError {
                 write!(f, "the data at offset {position} cannot be replayed: {}", as_line(why))
             }
             Self::Problems(count) => write!(f, "the archive is damaged: {}", words::count(*count, "problem")),
-            Self::Unrelated(place) => write!(
+            Self::Unrelated(place, why) => write!(
                 f,
-                "{} holds a history that the source does not know: it is another server's, or this one has lost its data or has changed its replication ID twice. Choose another destination, or add --accept-new-history",
-                as_line(place)
+                "{} is the archive of another group. {}. Choose another destination, or hand the archive over with --accept-new-history",
+                as_line(place),
+                as_line(why)
+            ),
+            Self::Taken { source, until_ms } => write!(
+                f,
+                "another archiver is storing {} here, and this source looks like a copy of that one. Choose another destination. If that archiver was killed, add --accept-new-history or wait until {}",
+                as_line(source),
+                time(*until_ms)
             ),
             Self::Spool(path, error) => {
                 write!(f, "the spool {}: {error}. --spool names another folder", path.display())

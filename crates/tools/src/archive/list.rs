@@ -2,12 +2,14 @@
 
 use super::Place;
 use super::error::{ArchiveError, Loss};
+use super::recover::overlap;
 use super::words::{count, duration, hole, time};
 use crate::access::size;
 use archive::Name;
 use archive::catalog::Catalog;
 use archive::moments::{Gap, Span};
 use archive::name::short;
+use archive::note::Notes;
 use archive::restore::{Goal, Refusal, View};
 use archive::store::Fault;
 use std::io::{self, Write};
@@ -54,6 +56,7 @@ pub fn list(place: &Place) -> Result<(), ArchiveError> {
     let mut problems: Vec<String> = catalog.holes().iter().map(hole).collect();
     problems.extend(catalog.lacks_cuts().then(|| ArchiveError::NoCuts.to_string()));
     let mut footer = vec![totals(&catalog)];
+    let notes = Notes::load(&*store)?;
     let mut view = View::new(&*store, catalog);
     match view.plan(Goal::Latest, None) {
         Ok(plan) => {
@@ -63,13 +66,13 @@ pub fn list(place: &Place) -> Result<(), ArchiveError> {
                 lines.push(gap_line(view.catalog(), &last, &latest));
             }
             footer.push(format!("The latest data is from {}", time(plan.at_ms)));
+            footer.extend(overlap(view.catalog(), &notes, &plan, Goal::Latest).map(|text| format!("Warning: {text}")));
         }
+        Err(Refusal::Ambiguous(ends)) => footer.push(format!("The latest data: {}", ArchiveError::Ambiguous(ends))),
         Err(Refusal::Fault(Fault::Store(error))) => return Err(error.into()),
         Err(Refusal::Fault(fault)) => problems.push(fault.to_string()),
         Err(Refusal::Unreachable(position)) => problems.push(Loss::Before(position).to_string()),
-        Err(
-            Refusal::Empty | Refusal::NotOffered(_) | Refusal::Ambiguous(_) | Refusal::Hole(_) | Refusal::NoWrite(_),
-        ) => {}
+        Err(Refusal::Empty | Refusal::NotOffered(_) | Refusal::Hole(_) | Refusal::NoWrite(_)) => {}
     }
     lines.extend(footer);
     lines.extend(problems.iter().map(|problem| format!("Damaged: {problem}")));

@@ -114,6 +114,13 @@ impl Source for Input<'_, '_> {
     }
 }
 
+/// Whether a small RDB file is intact and has no keys.
+pub fn has_no_keys(snapshot: &[u8]) -> bool {
+    let mut options = LoadOptions::from_config(&Config::default(), 0);
+    options.keep_expired = true;
+    rdb::load(snapshot, &options).is_ok_and(|(loaded, ..)| loaded.keys == 0)
+}
+
 fn builders() -> Option<Threads> {
     let count = std::thread::available_parallelism().map_or(0, |cores| (cores.get() - 1).min(BUILDERS_MAX));
     let spawn =

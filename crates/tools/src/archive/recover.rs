@@ -7,6 +7,7 @@ use super::words::{count, duration, time};
 use crate::access::size;
 use archive::catalog::Catalog;
 use archive::name::short;
+use archive::note::Notes;
 use archive::restore::{Goal, Refusal, View};
 use archive::store::Fault;
 use archive::{Name, Position, ReplicationId, SLACK_MS, Scope};
@@ -152,17 +153,31 @@ fn plan_goal(
     }
     let chain = choice.chain.as_ref().map(|prefix| find_id(catalog.ids(), prefix)).transpose()?;
     let goal = goal(&catalog)?;
-    if chain.is_some_and(|id| catalog.tip(id).is_some_and(|route| route.base.scope == Scope::Shard)) {
+    let notes = Notes::load(&*store)?;
+    let is_shard = |id: &ReplicationId| catalog.tip(*id).is_some_and(|route| route.base.scope == Scope::Shard);
+    let has_rivals = notes.rivals().next().is_some();
+    let cluster = match goal {
+        Goal::Before(write) => Some(write.id).filter(|_| has_rivals),
+        Goal::Latest | Goal::Time(_) | Goal::Cut(_) => chain,
+    };
+    let cluster = cluster.filter(is_shard);
+    if cluster.is_some() && !has_rivals {
         return Err(ArchiveError::Usage(
             "that chain is one shard of a cluster: choose the moment with --to or --before".into(),
         ));
     }
-    let mut view = View::new(&*store, catalog);
+    let (mut view, chain) = (View::new(&*store, catalog), chain.filter(|_| cluster.is_none()));
+    if let Some(id) = cluster {
+        view.choose_cluster(id).map_err(|fault| explain(&mut view, fault.into(), goal, source))?;
+    }
     let plan = view.plan(goal, chain).map_err(|refusal| explain(&mut view, refusal, goal, source))?;
     let mut warnings: Vec<String> =
         view.faults().iter().map(|fault| format!("{fault}. Other objects take its place")).collect();
     warnings.extend(shortfalls(view.catalog(), &plan, goal));
     let catalog = view.catalog().without(&[]);
+    if !choice.is_given() {
+        warnings.extend(overlap(&catalog, &notes, &plan, goal));
+    }
     warnings.extend(new_history(&catalog, &plan));
     let (pin, gap_start_ms) = match goal {
         Goal::Latest => (pin_latest(&mut view, &plan, chain), None),
@@ -209,6 +224,22 @@ fn pin_latest(view: &mut View, plan: &archive::restore::Plan, chain: Option<Repl
         .iter()
         .find(|part| part.slots.is_none())
         .map_or(Pin::Cut(plan.at_ms), |part| Pin::Before(part.route.end()))
+}
+
+/// Names the other histories of the plan's moment, where the objects alone do not make it ambiguous: one of the servers may be idle.
+pub(super) fn overlap(catalog: &Catalog, notes: &Notes, plan: &archive::restore::Plan, goal: Goal) -> Option<String> {
+    let (ends, mut choices) = (plan.ends(), Vec::new());
+    for note in notes.rivals_at(plan.at_ms) {
+        let is_chosen = ends.iter().any(|end| note.follows(end.id));
+        let mark = if is_chosen { ", which this data is from" } else { "" };
+        choices.push(format!("--chain {} for {}{mark}", short(&note.anchors[0].id), base::text::as_line(&note.source)));
+    }
+    if choices.is_empty() && goal == Goal::Latest {
+        let others = ends.iter().flat_map(|end| catalog.overlaps(*end));
+        choices.extend(others.map(|(tip, _)| format!("--chain {} for the other one", short(&tip.position.id))));
+    }
+    (!choices.is_empty())
+        .then(|| format!("archivers have stored different histories at once. Choose with {}", choices.join("; or ")))
 }
 
 /// A server that has restarted empty begins a new chain, and the operator most likely wants the one before it.

@@ -5,6 +5,7 @@ use super::spool::Spool;
 use crate::archive::error::ArchiveError;
 use crate::archive::store::Destination;
 use crate::archive::{now_ms, words};
+use archive::note::Note;
 use archive::{Archiver, FileId, Name, Now, Scope, ShardId};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -71,6 +72,10 @@ pub struct Hub {
     bases: AtomicUsize,
     /// Some link has worked, so the start is over.
     pub has_followed: AtomicBool,
+    /// The archiver's note, as the store should have it.
+    pub note: Mutex<Note>,
+    /// The store has been offered the note that says that the archiver has stopped.
+    pub has_last_note: AtomicBool,
     pub store: Box<dyn Destination>,
     pub store_complaint: Mutex<Complaint>,
     pub scope: Scope,
@@ -87,7 +92,7 @@ impl Drop for Running<'_> {
 }
 
 impl Hub {
-    pub fn new(core: Archiver, scope: Scope, spool: Spool, store: Box<dyn Destination>) -> Self {
+    pub fn new(core: Archiver, scope: Scope, spool: Spool, store: Box<dyn Destination>, note: Note) -> Self {
         let spool_path = spool.path().to_owned();
         let state = Mutex::new(State {
             core,
@@ -102,6 +107,8 @@ impl Hub {
             has_uploads: Condvar::new(),
             bases: AtomicUsize::new(0),
             has_followed: AtomicBool::new(false),
+            note: Mutex::new(note),
+            has_last_note: AtomicBool::new(false),
             store,
             store_complaint: Mutex::default(),
             scope,

@@ -90,6 +90,11 @@ impl<'a> Link<'a> {
     pub fn open(hub: &'a Hub, post: &'a Post, server: Server, after: Option<Position>) -> Result<(Self, Answer), End> {
         let mut session = server.open()?;
         let info = replication_info(&mut session)?;
+        if !server.has_info(&info) {
+            return Err(End::Unusable(
+                "its history has changed, so the next survey must show that it is a member".into(),
+            ));
+        }
         let is_behind = |after: Position| {
             info.get("master_replid") == after.id.as_str() && (info.number("master_repl_offset") as u64) < after.offset
         };
@@ -263,7 +268,7 @@ fn connect<'a>(hub: &'a Hub, post: &'a Post, server: Server, after: Option<Posit
                 ));
                 if ["master_replid", "master_replid2"].iter().all(|field| link.info.get(field) != after.id.as_str()) {
                     say(format_args!(
-                        "Warning: {address} has a history that is unrelated to the chain {}, and may have lost its data. That chain can be restored until --keep expires it",
+                        "Warning: {address} has a history that is unrelated to the chain {}, and may have lost its data. The end of that chain stays restorable for --keep from now, and while the server has no keys",
                         archive::name::short(&after.id)
                     ));
                 }

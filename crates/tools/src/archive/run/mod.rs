@@ -6,12 +6,14 @@
 //!                                  base.rs ── snapshots ──► staging.rs ─────────────────────┘
 //! ```
 //!
-//! Each shard has a link and a sampler. No thread holds the core while it waits for a server or the store.
+//! `owner.rs` admits the source at the start, and `noting.rs` tells later runs and other archivers of it. Each shard has a link and a sampler. No thread holds the core while it waits for a server or the store.
 
 mod base;
 mod clock;
 mod hub;
 mod link;
+mod noting;
+mod owner;
 mod sampler;
 mod source;
 mod spool;
@@ -24,12 +26,13 @@ use super::store::Destination;
 use super::words::{count, parse_duration, spelled, time};
 use crate::access::GroupAccess;
 use archive::catalog::Catalog;
+use archive::note::Notes;
 use archive::store::StoreError;
 use archive::upkeep::Policy;
 use archive::{Archiver, Settings};
 use hub::{Complaint, Hub, say};
+use owner::{Admitted, Start};
 use signal_hook::consts::{SIGINT, SIGTERM};
-use source::Source;
 use spool::Spool;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -68,7 +71,7 @@ pub struct Options {
     /// The most that waits there. Beyond it the archive may get a gap.
     #[arg(long, value_name = "SIZE", default_value = "1gb", value_parser = parse_size)]
     spool_size: u64,
-    /// Start although the archive holds only data that is unrelated to the source. Retention deletes that data in time.
+    /// Hand the archive to the source, although it belongs to another group. Retention deletes the earlier data in time.
     #[arg(long)]
     accept_new_history: bool,
 }
@@ -93,14 +96,18 @@ fn hide_passwords(args: &[String]) {
 }
 
 /// Lists the store, and waits while it is away or full. A refusal is most likely a mistake in the command, so that ends the start.
-fn first_listing(store: &dyn Destination, is_stopped: &dyn Fn() -> bool) -> Result<Option<Catalog>, StoreError> {
+fn first_listing(
+    store: &dyn Destination,
+    is_stopped: &dyn Fn() -> bool,
+) -> Result<Option<(Catalog, Notes)>, StoreError> {
     let mut complaint = Complaint::default();
     while !is_stopped() {
-        match store.list().and_then(|entries| store.probe().map(|()| entries)) {
-            Ok(entries) => return Ok(Some(Catalog::new(entries))),
+        let read = || Ok((Catalog::new(store.list()?), Notes::load(store)?));
+        match read().and_then(|found| store.probe().map(|()| found)) {
+            Ok(found) => return Ok(Some(found)),
             Err(error @ (StoreError::Denied(_) | StoreError::Absent(_))) => return Err(error),
             // Retention may make room.
-            Err(StoreError::Full(_)) => return store.list().map(|entries| Some(Catalog::new(entries))),
+            Err(StoreError::Full(_)) => return read().map(Some),
             Err(error @ StoreError::Failed(_)) => complaint.raise(format!("Waiting to start: {error}")),
         }
         std::thread::sleep(Duration::from_millis(500));
@@ -128,17 +135,24 @@ pub fn run(options: &Options, args: &[String]) -> Result<(), ArchiveError> {
     let mut store = options.place.store.open(&options.place.dest, true)?;
     let mut spool = Spool::open(options.spool.as_deref(), &store.identity())?;
     store.stage_in(spool.path());
-    let Some(listed) = first_listing(&*store, &is_stopped)? else { return Ok(()) };
+    let Some((listed, notes)) = first_listing(&*store, &is_stopped)? else { return Ok(()) };
     let (left, catalog) = spool.recover(&listed, options.accept_new_history)?;
-    let Some(source) = Source::discover(discovery, &is_stopped)? else { return Ok(()) };
-    if !catalog.entries().is_empty() && !source.knows_any(&catalog) {
-        if !options.accept_new_history {
-            return Err(ArchiveError::Unrelated(options.place.dest.clone()));
-        }
+    for run in &notes.damaged {
         say(format_args!(
-            "Warning: the source's history is unrelated to the archive's, which can be restored until --keep expires it"
+            "Warning: {} cannot be read. Retention pauses until it is deleted",
+            archive::note::name(*run)
         ));
     }
+    let start = Start {
+        discovery,
+        dest: &options.place.dest,
+        catalog: &catalog,
+        notes: &notes,
+        spool: spool.path(),
+        accepts_new_history: options.accept_new_history,
+    };
+    let Some(Admitted { source, mut note, predecessors }) = start.admit(&is_stopped)? else { return Ok(()) };
+    source.describe_in(&mut note);
     say(format_args!(
         "Archiving {} to {}, with the spool in {}",
         source.description(),
@@ -147,8 +161,8 @@ pub fn run(options: &Options, args: &[String]) -> Result<(), ArchiveError> {
     ));
     say(format_args!("Moments stay restorable for {} (--keep)", spelled(options.keep)));
     let newest_ms = catalog.entries().iter().map(|entry| entry.name.period().last_ms).max();
-    if let Some(newest_ms) = newest_ms {
-        clock::resume_from(newest_ms);
+    if let Some(last_ms) = newest_ms.max(notes.intact.last().map(|note| note.written_ms)) {
+        clock::resume_from(last_ms);
     }
     if let Some(newest_ms) = newest_ms.filter(|newest_ms| *newest_ms > clock::now().ms + archive::SLACK_MS) {
         say(format_args!(
@@ -161,12 +175,14 @@ pub fn run(options: &Options, args: &[String]) -> Result<(), ArchiveError> {
     }
     let spool_bytes = spool.bound(options.spool_size, left.iter().map(|(_, entry)| entry.bytes).sum());
     let settings = Settings { scope: source.scope(), spool_bytes, segment_ms: SEGMENT_MS, base_ms: options.base_every };
-    let hub = Arc::new(Hub::new(Archiver::new(settings, clock::now(), &left), settings.scope, spool, store));
+    let own_runs = [&predecessors[..], &[note.run]].concat();
+    let hub = Arc::new(Hub::new(Archiver::new(settings, clock::now(), &left), settings.scope, spool, store, note));
     for _ in 0..UPLOADERS {
         hub.spawn("rk-upload", storing::upload);
     }
     let policy = Policy { merge_ms: options.merge_every, keep_ms: options.keep };
-    hub.spawn("rk-upkeep", move |hub| storing::keep_up(hub, policy));
+    hub.spawn("rk-upkeep", move |hub| storing::keep_up(hub, policy, &own_runs));
+    hub.spawn("rk-note", move |hub| noting::keep_note(hub, policy, predecessors));
     hub.spawn("rk-source", move |hub| source.watch(hub, catalog));
     tick(&hub, &is_stopped)?;
     stop(&hub)
@@ -207,7 +223,8 @@ fn stop(hub: &Hub) -> Result<(), ArchiveError> {
         hub.check()?;
         let waiting = hub.with(|core, _| core.backlog().0).unwrap_or_default();
         // A base that is cut short aborts its upload.
-        if waiting == 0 && (!hub.has_bases() || Instant::now() >= deadline) {
+        let is_done = !hub.has_bases() && hub.has_last_note.load(Ordering::Relaxed);
+        if waiting == 0 && (is_done || Instant::now() >= deadline) {
             say(format_args!("Stopped. All that was received is in the store"));
             hub.close_spool();
             return Ok(());

@@ -3,13 +3,15 @@
 use super::clock;
 use super::hub::{Complaint, Hub, lock, say};
 use super::{link, sampler};
-use crate::archive::error::ArchiveError;
 use archive::catalog::Catalog;
+use archive::note::Note;
 use archive::{Position, ReplicationId, Scope, ShardId};
+use base::slots::{SLOTS, Slot, SlotSet};
+use client::group::{Identity, Objection, Verdict};
 use client::listing::{Address, Line};
-use client::topology::{Discovery, DiscoveryError, Node, Role, Standing, Topology};
+use client::topology::{Discovery, Node, Standing, Topology};
 use client::uri::Target;
-use client::{Admission, Failure, Info, Login, Refusal, Session};
+use client::{Failure, Info, Login, Refusal, Session};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -24,6 +26,8 @@ pub struct Server {
     pub address: Address,
     /// Its ID in a cluster.
     pub node_id: Option<String>,
+    /// The replication ID that it had when it was found to be a member.
+    history: String,
     tls: Option<tls::ClientSettings>,
     login: Option<Login>,
     pub timeout: Duration,
@@ -40,6 +44,11 @@ impl Server {
             ..Target::default()
         };
         Session::open(&target, self.login.as_slice(), Instant::now() + self.timeout)
+    }
+
+    /// Whether `info` is that of the server which the survey has found, or continues its history. The address may have a new owner.
+    pub fn has_info(&self, info: &Info) -> bool {
+        ["master_replid", "master_replid2"].iter().any(|field| info.get(field) == self.history)
     }
 
     pub fn is(&self, other: &Self) -> bool {
@@ -101,15 +110,16 @@ struct Followed {
     post: Arc<Post>,
     /// In a cluster, the IDs of the nodes that may become its primary.
     members: BTreeSet<String>,
-    /// The replication ID that its primary last had.
-    history: String,
 }
 
 pub struct Source {
     discovery: Discovery,
     /// The address that the operator gave.
     given: Address,
+    identity: Identity,
+    /// The last survey in which a member has answered.
     topology: Topology,
+    verdict: Verdict,
     /// When its survey began, Unix milliseconds.
     surveyed_ms: i64,
     followed: Vec<Followed>,
@@ -121,7 +131,7 @@ fn own_line(node: &Node) -> Option<&Line> {
     Some(&node.report.as_ref().ok()?.cluster.as_ref()?.myself)
 }
 
-fn is_primary(node: &Node) -> bool {
+pub fn is_primary(node: &Node) -> bool {
     node.field("role") == "master"
 }
 
@@ -132,57 +142,39 @@ fn histories(node: &Node) -> impl Iterator<Item = ReplicationId> {
 }
 
 impl Source {
-    /// Waits until a primary answers. A refusal is most likely a mistake in the command, so that ends the start.
-    pub fn discover(discovery: Discovery, is_stopped: &dyn Fn() -> bool) -> Result<Option<Self>, ArchiveError> {
-        let mut complaint = Complaint::default();
-        while !is_stopped() {
-            let surveyed_ms = clock::now().ms;
-            match discovery.discover() {
-                Ok(topology) => {
-                    let reports = || {
-                        topology
-                            .nodes
-                            .iter()
-                            .filter(|node| node.is_server())
-                            .filter_map(|node| node.report.as_ref().ok())
-                    };
-                    if let Some(refusal) =
-                        reports().flat_map(|report| &report.refusals).find(|refusal| refusal.command == "cluster|nodes")
-                    {
-                        return Err(ArchiveError::Source(refusal.to_string()));
-                    }
-                    let refuses_user = |node: &&Node| {
-                        node.report.as_ref().is_ok_and(|report| report.admission == Admission::OpenAfterRefusal)
-                    };
-                    if let Some(node) = topology.nodes.iter().filter(|node| is_primary(node)).find(refuses_user) {
-                        return Err(ArchiveError::Source(format!(
-                            "{}: {}",
-                            node.address.bracketed(),
-                            Failure::LoginRefused
-                        )));
-                    }
-                    if topology.nodes.iter().any(is_primary) {
-                        let (given, shards_by_node) = (discovery.first.clone(), Arc::default());
-                        return Ok(Some(Self {
-                            discovery,
-                            given,
-                            topology,
-                            surveyed_ms,
-                            followed: Vec::new(),
-                            shards_by_node,
-                            shards_so_far: 0,
-                        }));
-                    }
-                    complaint.raise(format!("Waiting to start: no primary answers{}", failures(&topology)));
-                }
-                Err(error @ DiscoveryError::First(_, Failure::Unreachable(_))) => {
-                    complaint.raise(format!("Waiting to start: {error}"))
-                }
-                Err(error) => return Err(ArchiveError::Source(error.to_string())),
-            }
-            std::thread::sleep(PAUSE_MIN);
+    /// The source as a survey at `surveyed_ms` has found it.
+    pub fn new(
+        discovery: Discovery,
+        identity: Identity,
+        topology: Topology,
+        verdict: Verdict,
+        surveyed_ms: i64,
+    ) -> Self {
+        let (given, shards_by_node) = (discovery.first.clone(), Arc::default());
+        let (followed, shards_so_far) = (Vec::new(), 0);
+        Self { discovery, given, identity, topology, verdict, surveyed_ms, followed, shards_by_node, shards_so_far }
+    }
+
+    /// Writes the group's identity into the note, and which of its primaries have no keys. One that does not answer keeps its last state.
+    pub fn describe_in(&self, note: &mut Note) {
+        let all = || (0..SLOTS as Slot).collect::<SlotSet>();
+        if note.group.is_empty() {
+            note.keyless = all();
         }
-        Ok(None)
+        note.group = self.identity.to_string();
+        let mut assigned = SlotSet::EMPTY;
+        for node in self.verdict.primaries.iter().map(|at| &self.topology.nodes[*at]) {
+            let has_keys = node.report.as_ref().is_ok_and(|report| report.keys() > 0);
+            for slot in own_line(node).map_or_else(all, |line| line.slots.clone()).iter() {
+                // A primary that was replaced claims its slots until it hears of that.
+                let is_first = assigned.insert(slot);
+                if !has_keys {
+                    note.keyless.insert(slot);
+                } else if is_first {
+                    note.keyless.remove(slot);
+                }
+            }
+        }
     }
 
     pub fn scope(&self) -> Scope {
@@ -198,15 +190,21 @@ impl Source {
         format!("{kind}{}", self.given.bracketed())
     }
 
-    /// Whether any server has, or continues, a history of the archive.
-    pub fn knows_any(&self, catalog: &Catalog) -> bool {
-        self.topology.nodes.iter().flat_map(histories).any(|id| catalog.ids().any(|known| known == id))
-    }
-
     /// Follows the source until the archiver stops. Shards continue from what `catalog` has.
     pub fn watch(mut self, hub: &Arc<Hub>, catalog: Catalog) {
         let (mut catalog, mut complaint) = (Some(catalog), Complaint::default());
+        let mut of_strangers = Complaint::default();
         while !hub.is_stopping() {
+            self.describe_in(&mut lock(&hub.note));
+            // A node that joins a cluster is unrelated for a moment.
+            let is_joining =
+                |why: &Objection| hub.scope == Scope::Shard && self.verdict.has_members && *why == Objection::Unrelated;
+            if let Some((address, objection)) = self.verdict.strangers.iter().find(|(_, why)| !is_joining(why)) {
+                of_strangers.raise(format!(
+                    "Not archiving {}: {objection}. If it has replaced the group, restart the archiver with --accept-new-history",
+                    address.bracketed()
+                ));
+            }
             match hub.scope {
                 Scope::Server => self.follow_group(hub, catalog.as_ref()),
                 Scope::Shard => self.follow_cluster(hub, catalog.as_ref()),
@@ -232,13 +230,17 @@ impl Source {
         }
         let answers = |topology: &Topology| topology.nodes.iter().any(|node| node.report.is_ok());
         let mut topology = self.discovery.refresh(&last);
+        let mut verdict = self.identity.follow(&mut topology, None);
         if !answers(&topology) && self.discovery.first != self.given {
             self.discovery.first = self.given.clone();
             topology = self.discovery.refresh(&last);
+            verdict = self.identity.follow(&mut topology, None);
         }
-        // When nobody answers, the old addresses are all that there is to go by.
+        // When no member answers, the old addresses are all that there is to go by.
         if answers(&topology) {
-            (self.topology, self.surveyed_ms) = (topology, began_ms);
+            (self.topology, self.surveyed_ms, self.verdict) = (topology, began_ms, verdict);
+        } else {
+            (self.verdict.strangers, self.verdict.has_members) = (verdict.strangers, false);
         }
     }
 
@@ -247,6 +249,7 @@ impl Source {
         Server {
             address: node.asked_at.clone(),
             node_id: own_line(node).map(|line| line.id.clone()),
+            history: node.field("master_replid").to_owned(),
             tls: self.discovery.tls.clone(),
             login: self.discovery.login.clone().filter(|_| is_trusted),
             timeout: self.discovery.timeout,
@@ -272,12 +275,12 @@ impl Source {
     fn assign(&mut self, hub: &Arc<Hub>, index: Option<usize>, primary: usize, catalog: Option<&Catalog>) {
         let node = &self.topology.nodes[primary];
         let present = index.map(|index| self.followed[index].post.servers());
-        let (servers, history) = (self.servers(node, present.as_ref()), node.field("master_replid").to_owned());
+        let servers = self.servers(node, present.as_ref());
         if let Some(followed) = index.map(|index| &mut self.followed[index]) {
             if present.is_some_and(|present| !present.primary.is(&servers.primary)) {
                 say(format_args!("{} is the primary now", servers.primary.address.bracketed()));
             }
-            (*lock(&followed.post.servers), followed.history) = (servers, history);
+            *lock(&followed.post.servers) = servers;
             return;
         }
         let shard = ShardId(self.shards_so_far);
@@ -289,45 +292,13 @@ impl Source {
         let (for_link, for_sampler) = (post.clone(), post.clone());
         hub.spawn("rk-link", move |hub| link::follow(hub, &for_link));
         hub.spawn("rk-sampler", move |hub| sampler::sample(hub, &for_sampler));
-        self.followed.push(Followed { post, members, history });
+        self.followed.push(Followed { post, members });
     }
 
     fn follow_group(&mut self, hub: &Arc<Hub>, catalog: Option<&Catalog>) {
-        if let Some(primary) = self.primary_of_group() {
-            self.assign(hub, (!self.followed.is_empty()).then_some(0), primary, catalog);
+        if let Some(primary) = self.verdict.primaries.first() {
+            self.assign(hub, (!self.followed.is_empty()).then_some(0), *primary, catalog);
         }
-    }
-
-    /// The leader of a commit quorum; else the choice of most sentinels; else the last primary, or the server that has taken its place.
-    fn primary_of_group(&self) -> Option<usize> {
-        let (topology, nodes) = (&self.topology, &self.topology.nodes);
-        let root = |start: usize| {
-            let upwards = std::iter::successors(Some(start), |at| nodes[*at].link.map(|link| link.primary));
-            upwards.take(nodes.len()).find(|at| is_primary(&nodes[*at]))
-        };
-        let leaders = (0..nodes.len()).filter(|at| nodes[*at].field("quorum_state") == "leading");
-        if let Some(leader) = leaders.max_by_key(|at| nodes[*at].field("quorum_epoch").parse::<u64>().ok()) {
-            return Some(leader);
-        }
-        let watches = nodes.iter().filter_map(|node| node.report.as_ref().ok()?.watch.as_ref());
-        let votes: Vec<usize> = watches.filter_map(|watch| topology.find(&watch.primary.address)).collect();
-        if let Some(chosen) = votes.iter().max_by_key(|at| votes.iter().filter(|other| other == at).count()) {
-            return root(*chosen);
-        }
-        let last = self.followed.first();
-        let address = last.map_or(self.given.clone(), |last| last.post.servers().primary.address);
-        let successor = || {
-            let continues =
-                |node: &Node| last.is_some_and(|last| histories(node).any(|id| id.as_str() == last.history));
-            let successors = topology.with_role(Role::Primary).into_iter().filter(|at| continues(&nodes[*at]));
-            successors.max_by_key(|at| topology.replicas_of(*at).len())
-        };
-        nodes
-            .iter()
-            .position(|node| node.asked_at == address)
-            .or(topology.find(&address))
-            .and_then(root)
-            .or_else(successor)
     }
 
     /// Every primary is a shard, also one without slots: it may be about to receive keys.
@@ -390,7 +361,7 @@ impl Source {
 }
 
 /// Why the first few servers that do not answer fail to.
-fn failures(topology: &Topology) -> String {
+pub fn failures(topology: &Topology) -> String {
     let failed = topology.nodes.iter().filter_map(|node| Some((&node.address, node.report.as_ref().err()?)));
     failed.take(3).map(|(address, failure)| format!(". {}: {failure}", address.bracketed())).collect()
 }

@@ -5,9 +5,11 @@ use super::hub::{Hub, lock, say};
 use super::spool::object_path;
 use crate::access::size;
 use crate::archive::error::ArchiveError;
-use crate::archive::words::count;
+use crate::archive::rebuild::has_no_keys;
+use crate::archive::words::{count, time};
 use archive::Name;
 use archive::catalog::Catalog;
+use archive::note::{self, Note, Notes};
 use archive::object::BLOCK_BYTES;
 use archive::store::{Fault, StoreError};
 use archive::upkeep::{Claims, Policy, Upkeep};
@@ -67,11 +69,18 @@ pub fn upload(hub: &Arc<Hub>) {
     }
 }
 
-/// One round. `damaged` are the objects that earlier rounds could not read.
-fn round(hub: &Hub, policy: Policy, damaged: &mut Vec<Name>) -> Result<(), Fault> {
+/// One round. `own_runs` are the runs that this one replaces, and then this one. `damaged` are the objects that earlier rounds could not read.
+fn round(hub: &Hub, policy: Policy, own_runs: &[u64], damaged: &mut Vec<Name>) -> Result<(), Fault> {
     let Some((stored, anchors)) = hub.with(|core, _| (core.stored(), core.anchors())) else { return Ok(()) };
     let catalog = Catalog::new(hub.store.list()?);
-    let claims = Claims { horizon_ms: clock::horizon_ms(policy.keep_ms), anchors };
+    // An archiver's note comes before its objects, so the notes are read after the listing.
+    let (notes, horizon_ms) = (Notes::load(&*hub.store)?, clock::horizon_ms(policy.keep_ms));
+    let keyless = lock(&hub.note).keyless.clone();
+    let mut claims = Claims { horizon_ms, anchors, keyless, has_no_keys: Some(has_no_keys), has_rivals: false };
+    notes.add_claims(&mut claims, policy.keep_ms, own_runs);
+    if claims.horizon_ms < horizon_ms {
+        say(format_args!("Retention keeps more than --keep, because of another archiver's note in {}/", note::FOLDER));
+    }
     let mut upkeep = Upkeep::new(&catalog, clock::now().ms, policy.merge_ms, claims, damaged);
     drop(catalog);
     let mut outcome = Ok(true);
@@ -90,7 +99,18 @@ fn round(hub: &Hub, policy: Policy, damaged: &mut Vec<Name>) -> Result<(), Fault
             report.expired
         ));
     }
+    if let Some(held_ms) = report.held_ms {
+        say(format_args!(
+            "Retention keeps the moments since {}, because a shard may have lost its data then",
+            time(held_ms)
+        ));
+    }
     outcome?;
+    // The archive's identity must outlast the notes of earlier runs.
+    if notes.intact.iter().any(|note| own_runs.last() == Some(&note.run)) && horizon_ms > 0 {
+        let is_over = |note: &&Note| !own_runs.contains(&note.run) && note.has_expired(horizon_ms + policy.keep_ms);
+        notes.intact.iter().filter(is_over).try_for_each(|note| hub.store.delete_note(note.run))?;
+    }
     // One listing can miss what another archiver is merging, so a second one confirms a loss.
     let mut catalog = upkeep.catalog();
     if stored.iter().any(|(_, position)| !catalog.reaches(*position, i64::MAX)) {
@@ -102,12 +122,12 @@ fn round(hub: &Hub, policy: Policy, damaged: &mut Vec<Name>) -> Result<(), Fault
     report.merge_failure.clone().map_or(Ok(()), |error| Err(error.into()))
 }
 
-pub fn keep_up(hub: &Arc<Hub>, policy: Policy) {
+pub fn keep_up(hub: &Arc<Hub>, policy: Policy, own_runs: &[u64]) {
     // The first round comes soon, or an archiver that is often restarted would never have one.
     let (mut damaged, mut pause_ms) = (Vec::new(), RETRY_MS.min(policy.merge_ms));
     loop {
         std::thread::sleep(Duration::from_millis(pause_ms as u64));
-        let outcome = round(hub, policy, &mut damaged);
+        let outcome = round(hub, policy, own_runs, &mut damaged);
         pause_ms = policy.merge_ms - clock::now().ms % policy.merge_ms + SETTLE_MS.min(policy.merge_ms / 10);
         match outcome {
             // Another archiver is doing the same work.

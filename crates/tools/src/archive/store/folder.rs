@@ -2,10 +2,11 @@
 
 use super::Destination;
 use archive::name::{FOLDERS, MARKER, MARKER_TEXT};
+use archive::note;
 use archive::store::{Body, Entry, StoreError, Upload};
 use archive::{Name, Store};
 use std::fs::{self, File};
-use std::io::{self, BufReader, ErrorKind, Write};
+use std::io::{self, BufReader, ErrorKind, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -44,7 +45,11 @@ impl Folder {
     /// Only this creates folders. If the volume goes away later, the writes fail, and do not fill the disk beneath its mount point.
     pub fn new(root: &Path, writes: bool) -> Result<Self, StoreError> {
         if writes {
-            FOLDERS.iter().try_for_each(|folder| fs::create_dir_all(root.join(folder))).map_err(failed(root))?;
+            FOLDERS
+                .iter()
+                .chain([&note::FOLDER])
+                .try_for_each(|folder| fs::create_dir_all(root.join(folder)))
+                .map_err(failed(root))?;
         }
         let root = root.canonicalize().map_err(failed(root))?;
         if writes {
@@ -75,6 +80,21 @@ impl Folder {
             }
         }
         Ok(())
+    }
+
+    fn read_notes(&self) -> io::Result<Vec<(u64, Vec<u8>)>> {
+        let mut notes = Vec::new();
+        for entry in found(fs::read_dir(self.root.join(note::FOLDER)))?.into_iter().flatten() {
+            let entry = entry?;
+            if let Some(run) = note::parse_name(&format!("{}/{}", note::FOLDER, entry.file_name().to_string_lossy()))
+                && let Some(file) = found(File::open(entry.path()))?
+            {
+                let mut bytes = Vec::new();
+                file.take(note::BYTES_MAX).read_to_end(&mut bytes)?;
+                notes.push((run, bytes));
+            }
+        }
+        Ok(notes)
     }
 
     fn list_into(&self, folder: &str, entries: &mut Vec<Entry>) -> io::Result<()> {
@@ -112,6 +132,21 @@ impl Store for Folder {
             found(fs::remove_file(&path)).map_err(failed(&path))?;
         }
         Ok(())
+    }
+
+    fn notes(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
+        self.read_notes().map_err(failed(&self.root.join(note::FOLDER)))
+    }
+
+    fn put_note(&self, run: u64, text: &str) -> Result<(), StoreError> {
+        let mut pending = Box::new(self.begin(&note::name(run))?);
+        pending.write(text.as_bytes())?;
+        pending.finish()
+    }
+
+    fn delete_note(&self, run: u64) -> Result<(), StoreError> {
+        let path = self.root.join(note::name(run));
+        found(fs::remove_file(&path)).map(drop).map_err(failed(&path))
     }
 }
 

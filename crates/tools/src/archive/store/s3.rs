@@ -8,6 +8,7 @@ use super::transport::{Hashes, Transport};
 use super::{Destination, StoreOptions};
 use crate::archive::error::ArchiveError;
 use archive::name::{MARKER, MARKER_TEXT};
+use archive::note;
 use archive::store::{Body, Entry, StoreError, Upload};
 use archive::{Name, Store};
 use bytes::{Buf, Bytes, BytesMut};
@@ -195,6 +196,34 @@ impl Bucket {
         self.wait(REQUEST_TIMEOUT, work)?.map_err(explain)
     }
 
+    /// Lists the archive, or a folder of it whose name ends with a slash. `parse` gets each object's name and size.
+    fn list_in<T>(&self, folder: &str, parse: impl Fn(&str, u64) -> Option<T>) -> Result<Vec<T>, StoreError> {
+        let root = if self.prefix.as_ref().is_empty() { String::new() } else { format!("{}/", self.prefix) };
+        let (prefix, mut found, mut page_token) = (format!("{root}{folder}"), Vec::new(), None);
+        loop {
+            let page = self.patience.retry(|| {
+                let options = PaginatedListOptions { page_token: page_token.clone(), ..Default::default() };
+                let page = self.client.list_paginated(Some(prefix.as_str()).filter(|text| !text.is_empty()), options);
+                self.wait(SILENCE, page).map_err(Setback::Silent)?.map_err(setback)
+            })?;
+            for object in page.result.objects {
+                found.extend(object.location.as_ref().strip_prefix(&root).and_then(|name| parse(name, object.size)));
+            }
+            page_token = page.page_token.filter(|token| !token.is_empty());
+            if page_token.is_none() {
+                return Ok(found);
+            }
+        }
+    }
+
+    fn download(&self, name: &str) -> Result<Option<Body<'_>>, StoreError> {
+        let key = self.key(name);
+        let Some(answer) = self.patience.retry(|| self.fetch(&key, GetOptions::default()))? else { return Ok(None) };
+        let (version, left) = (answer.meta.e_tag.clone(), answer.range.clone());
+        let chunks = Some(answer.into_stream());
+        Ok(Some(Box::new(Download { bucket: self, key, version, left, chunks, chunk: Bytes::new() })))
+    }
+
     fn delete_with(&self, client: &AmazonS3, keys: &[Key]) -> Result<(), Setback> {
         let keys: Vec<_> = keys.iter().cloned().map(Ok).collect();
         let mut outcomes = client.delete_stream(stream::iter(keys).boxed());
@@ -290,31 +319,11 @@ fn found<T>(result: object_store::Result<T>) -> Result<Option<T>, StoreError> {
 
 impl Store for Bucket {
     fn list(&self) -> Result<Vec<Entry>, StoreError> {
-        let prefix = if self.prefix.as_ref().is_empty() { String::new() } else { format!("{}/", self.prefix) };
-        let (mut entries, mut page_token) = (Vec::new(), None);
-        loop {
-            let page = self.patience.retry(|| {
-                let options = PaginatedListOptions { page_token: page_token.clone(), ..Default::default() };
-                let page = self.client.list_paginated(Some(prefix.as_str()).filter(|text| !text.is_empty()), options);
-                self.wait(SILENCE, page).map_err(Setback::Silent)?.map_err(setback)
-            })?;
-            for object in page.result.objects {
-                let name = object.location.as_ref().strip_prefix(&prefix).and_then(Name::parse);
-                entries.extend(name.map(|name| Entry { name, bytes: object.size }));
-            }
-            page_token = page.page_token.filter(|token| !token.is_empty());
-            if page_token.is_none() {
-                return Ok(entries);
-            }
-        }
+        self.list_in("", |name, bytes| Some(Entry { name: Name::parse(name)?, bytes }))
     }
 
     fn get(&self, name: &Name) -> Result<Option<Body<'_>>, StoreError> {
-        let key = self.key(&name.to_string());
-        let Some(answer) = self.patience.retry(|| self.fetch(&key, GetOptions::default()))? else { return Ok(None) };
-        let (version, left) = (answer.meta.e_tag.clone(), answer.range.clone());
-        let chunks = Some(answer.into_stream());
-        Ok(Some(Box::new(Download { bucket: self, key, version, left, chunks, chunk: Bytes::new() })))
+        self.download(&name.to_string())
     }
 
     fn get_all<'a>(
@@ -364,6 +373,27 @@ impl Store for Bucket {
 
     fn delete(&self, names: &[Name]) -> Result<(), StoreError> {
         self.delete_keys(&names.iter().map(|name| self.key(&name.to_string())).collect::<Vec<_>>())
+    }
+
+    fn notes(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
+        let mut notes = Vec::new();
+        for run in self.list_in(&format!("{}/", note::FOLDER), |name, _| note::parse_name(name))? {
+            let Some(body) = self.download(&note::name(run))? else { continue };
+            let mut bytes = Vec::new();
+            body.take(note::BYTES_MAX)
+                .read_to_end(&mut bytes)
+                .map_err(|error| StoreError::Failed(error.to_string()))?;
+            notes.push((run, bytes));
+        }
+        Ok(notes)
+    }
+
+    fn put_note(&self, run: u64, text: &str) -> Result<(), StoreError> {
+        self.request(self.client.put(&self.key(&note::name(run)), text.to_owned().into())).map(drop)
+    }
+
+    fn delete_note(&self, run: u64) -> Result<(), StoreError> {
+        self.delete_keys(&[self.key(&note::name(run))])
     }
 }
 

@@ -1,0 +1,120 @@
+//! Finds the old moments that retention must keep, because they may be the only good copy.
+//!
+//! A server that has lost its data begins a new chain. The last moment of the chain before it stays until the successor is as old as the
+//! horizon, and for as long as the server has no keys.
+
+use crate::catalog::Catalog;
+use crate::cut::Cut;
+use crate::framer::Framer;
+use crate::mutants::{Mutant, breaks};
+use crate::name::{Name, Period, Position, Scope};
+use crate::restore::{Snapshot, read_cuts, read_steps};
+use crate::store::{Fault, Store};
+use crate::tips::Tip;
+use crate::upkeep::Claims;
+use base::slots::SlotSet;
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::ops::ControlFlow;
+
+/// A larger snapshot is taken to have keys.
+const BLANK_BYTES_MAX: u64 = 64 << 10;
+
+fn old_tips(catalog: &Catalog, scope: Scope, horizon_ms: i64) -> Vec<Tip> {
+    let is_old = |tip: &Tip| tip.scope == scope && tip.last_ms < horizon_ms && !breaks(Mutant::EndedChainExpires);
+    catalog.tips().into_iter().filter(is_old).collect()
+}
+
+/// The ends of servers' chains that must stay restorable.
+pub(crate) fn held_tips(catalog: &Catalog, horizon_ms: i64, claims: &Claims) -> Vec<Position> {
+    let has_keys = claims.keyless.is_empty() || breaks(Mutant::EmptySuccessorCounts);
+    let has_old_successor = |tip: &Tip| {
+        let mut later = catalog.bases().filter(|base| (tip.last_ms..=horizon_ms).contains(&base.at_ms));
+        later.any(|base| !catalog.leads(base.position, tip.position))
+    };
+    let held =
+        old_tips(catalog, Scope::Server, horizon_ms).into_iter().filter(|tip| !has_keys || !has_old_successor(tip));
+    held.map(|tip| tip.position).collect()
+}
+
+/// The earliest moment of a cluster that must stay restorable. The other shards continue from it, so all later moments stay too.
+pub(crate) fn held_moment(
+    store: &dyn Store,
+    catalog: &Catalog,
+    horizon_ms: i64,
+    claims: &Claims,
+) -> Result<Option<i64>, Fault> {
+    let tips = old_tips(catalog, Scope::Shard, horizon_ms);
+    if tips.is_empty() {
+        return Ok(None);
+    }
+    let spans: Vec<_> = catalog.spans().into_iter().filter(|span| span.end.is_none()).collect();
+    let (mut cuts, mut held) = (BTreeMap::new(), Vec::new());
+    for tip in tips {
+        // The last moment with the chain is the end of a span, or the chain's own end if its successor came without a gap.
+        let mut moments: Vec<(i64, i64)> = Vec::new();
+        for (index, span) in spans.iter().enumerate() {
+            moments.extend((span.first_ms..span.last_ms).contains(&tip.last_ms).then_some((tip.last_ms, tip.last_ms)));
+            moments.push((span.last_ms, spans.get(index + 1).map_or(i64::MAX, |next| next.first_ms)));
+        }
+        for (at_ms, successor_ms) in moments.into_iter().rev() {
+            let slots = slots_at(store, catalog, &mut cuts, at_ms, tip.position)?;
+            if slots.is_empty() {
+                continue;
+            }
+            let is_keyless =
+                slots.iter().any(|slot| claims.keyless.contains(slot)) && !breaks(Mutant::EmptySuccessorCounts);
+            let is_at_risk = at_ms < horizon_ms;
+            if is_at_risk
+                && (successor_ms > horizon_ms || (is_keyless && !is_blank(store, catalog, tip.position, claims)?))
+            {
+                held.push(at_ms);
+            }
+            break;
+        }
+    }
+    Ok(held.into_iter().min())
+}
+
+/// The slots that the cut at an offered moment takes from the chain that ends at `tip`. `known` keeps the cuts that were read.
+fn slots_at(
+    store: &dyn Store,
+    catalog: &Catalog,
+    known: &mut BTreeMap<i64, Option<Cut>>,
+    at_ms: i64,
+    tip: Position,
+) -> Result<SlotSet, Fault> {
+    let has_moment = |period: &Period| period.is_timely && period.contains(at_ms);
+    let mut names = catalog.entries().iter().map(|entry| entry.name);
+    if !known.contains_key(&at_ms)
+        && let Some(Name::Cuts(period)) = names.find(|name| matches!(name, Name::Cuts(period) if has_moment(period)))
+    {
+        let mut last = None;
+        read_cuts(store, period, &mut |cut| {
+            if cut.at_ms <= at_ms {
+                last = Some(cut);
+            }
+        })?;
+        known.insert(at_ms, last);
+    }
+    let shares = known.get(&at_ms).into_iter().flatten().flat_map(|cut| &cut.shares);
+    Ok(shares.filter(|share| catalog.leads(share.position, tip)).flat_map(|share| share.slots.iter()).collect())
+}
+
+/// Whether a shard had no keys either, so that nothing is lost with its chain.
+fn is_blank(store: &dyn Store, catalog: &Catalog, tip: Position, claims: &Claims) -> Result<bool, Fault> {
+    let route = catalog.route(tip, i64::MAX).filter(|route| route.base_bytes <= BLANK_BYTES_MAX);
+    let (Some(route), Some(has_no_keys)) = (route, claims.has_no_keys) else { return Ok(false) };
+    let (mut snapshot, mut bytes) = (Snapshot::open(store, &route, &|_| ())?, Vec::new());
+    let is_small =
+        (&mut snapshot).take(BLANK_BYTES_MAX).read_to_end(&mut bytes).is_ok_and(|len| (len as u64) < BLANK_BYTES_MAX);
+    snapshot.finish()?;
+    if !is_small || !has_no_keys(&bytes) {
+        return Ok(false);
+    }
+    let flow = read_steps(store, &route.steps, &|_| (), &mut |piece| match Framer::default().feed(piece.bytes) {
+        Ok(progress) if !progress.has_write => ControlFlow::Continue(()),
+        Ok(_) | Err(_) => ControlFlow::Break(()),
+    })?;
+    Ok(flow.is_continue())
+}

@@ -1,0 +1,199 @@
+//! The note that each archiver keeps in the store: whose data it stores, and what other archivers must leave alone.
+//!
+//! A note is text, one fact a line, and is overwritten in place. No restore needs it.
+
+use crate::mutants::{Mutant, breaks};
+use crate::name::{Position, TIME_MAX_MS};
+use crate::store::{Store, StoreError};
+use crate::upkeep::{Claims, Policy};
+use base::slots::{SLOTS, Slot, SlotSet};
+use repl::ReplicationId;
+use std::fmt;
+
+/// The folder of the notes.
+pub const FOLDER: &str = "archivers";
+/// No note is longer.
+pub const BYTES_MAX: u64 = 4 << 20;
+const HEAD: &str = "rekindle-archiver 1\n";
+const END: &str = "end\n";
+/// An archiver that has not renewed its note counts as running for three of its rounds, and at least this long.
+const LIFE_MS_MIN: i64 = 3_600_000;
+
+/// One archiver's note. Times are Unix milliseconds.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Note {
+    /// The random number of the archiver's run, which names the note.
+    pub run: u64,
+    /// A hash of the machine's name and the spool's path, by which the next run knows its predecessor.
+    pub place: u64,
+    /// The source, as the operator gave it.
+    pub source: String,
+    /// When the archive was handed to its group, or 0. The notes with the latest time name the archive's owner.
+    pub owner_since_ms: i64,
+    /// Since when the archiver has followed the histories of its anchors.
+    pub since_ms: i64,
+    /// When the note was written.
+    pub written_ms: i64,
+    /// When the archiver stopped, or when it must be taken for dead.
+    pub until_ms: i64,
+    /// Its `--keep`.
+    pub keep_ms: i64,
+    /// The positions that its future objects depend on, one for each history.
+    pub anchors: Vec<Position>,
+    /// The slots whose primary has no keys. Outside a cluster that is all or none.
+    pub keyless: SlotSet,
+    /// The identity of the group, as lines that `client::group` reads.
+    pub group: String,
+}
+
+/// The notes in a store.
+#[derive(Clone, Debug, Default)]
+pub struct Notes {
+    /// Those that can be read, oldest first.
+    pub intact: Vec<Note>,
+    /// The runs of the others.
+    pub damaged: Vec<u64>,
+}
+
+/// The name of a run's note in the store.
+pub fn name(run: u64) -> String {
+    format!("{FOLDER}/{run:016x}.note")
+}
+
+/// The run that a name in the store belongs to, if it is a note's.
+pub fn parse_name(text: &str) -> Option<u64> {
+    let run = u64::from_str_radix(text.strip_prefix(FOLDER)?.get(1..17)?, 16).ok()?;
+    (name(run) == text).then_some(run)
+}
+
+impl Note {
+    /// Reads a note. Lines that it does not know are ignored.
+    pub fn parse(run: u64, bytes: &[u8]) -> Option<Self> {
+        let mut note = Self { run, ..Self::default() };
+        for line in std::str::from_utf8(bytes).ok()?.strip_prefix(HEAD)?.strip_suffix(END)?.lines() {
+            let (key, value) = line.split_once(' ')?;
+            let time = || value.parse().ok().filter(|ms| (0..=TIME_MAX_MS).contains(ms));
+            match key {
+                "place" => note.place = u64::from_str_radix(value, 16).ok()?,
+                "source" => note.source = value.to_owned(),
+                "owner-since" => note.owner_since_ms = time()?,
+                "since" => note.since_ms = time()?,
+                "written" => note.written_ms = time()?,
+                "until" => note.until_ms = time()?,
+                "keep" => note.keep_ms = time()?,
+                "anchor" => note.anchors.push(parse_position(value)?),
+                "keyless" => {
+                    let (first, last) = value.split_once(' ')?;
+                    let last = last.parse().ok().filter(|last: &Slot| usize::from(*last) < SLOTS)?;
+                    note.keyless.extend(first.parse().ok()?..=last);
+                }
+                "group" => note.group.extend([value, "\n"]),
+                _ => {}
+            }
+        }
+        Some(note)
+    }
+
+    /// Takes the archiver's present anchors, and the time.
+    pub fn renew(&mut self, now_ms: i64, policy: Policy, mut anchors: Vec<Position>) {
+        anchors.sort_by(|a, b| (a.id.as_str(), a.offset).cmp(&(b.id.as_str(), b.offset)));
+        anchors.dedup_by_key(|anchor| anchor.id);
+        if !anchors.iter().any(|anchor| self.follows(anchor.id)) {
+            self.since_ms = now_ms;
+        }
+        let life_ms = policy.merge_ms.saturating_mul(3).max(LIFE_MS_MIN);
+        (self.written_ms, self.until_ms) = (now_ms, now_ms.saturating_add(life_ms).min(TIME_MAX_MS));
+        (self.keep_ms, self.anchors) = (policy.keep_ms.min(TIME_MAX_MS), anchors);
+    }
+
+    /// Whether the store must get this note before the time of the next renewal, when it has `stored`.
+    pub fn has_news_for(&self, stored: &Self) -> bool {
+        let ids = |note: &Self| note.anchors.iter().map(|anchor| anchor.id).collect::<Vec<_>>();
+        (&self.group, &self.keyless) != (&stored.group, &stored.keyless) || ids(self) != ids(stored)
+    }
+
+    /// Whether the archiver follows this history.
+    pub fn follows(&self, id: ReplicationId) -> bool {
+        self.anchors.iter().any(|anchor| anchor.id == id)
+    }
+
+    /// Whether no moment of its archiver is kept any longer at this time.
+    pub fn has_expired(&self, now_ms: i64) -> bool {
+        self.until_ms + self.keep_ms < now_ms
+    }
+
+    /// Whether both archivers have stored different histories at the same time.
+    fn is_rival_of(&self, other: &Self) -> bool {
+        let differs = !self.anchors.iter().any(|anchor| other.follows(anchor.id));
+        let overlaps = self.since_ms < other.until_ms && other.since_ms < self.until_ms;
+        differs && overlaps && !self.anchors.is_empty() && !other.anchors.is_empty()
+    }
+}
+
+fn parse_position(text: &str) -> Option<Position> {
+    let (id, offset) = text.split_once(' ')?;
+    Some(Position { id: ReplicationId::parse(id.as_bytes())?, offset: offset.parse().ok()? })
+}
+
+impl fmt::Display for Note {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{HEAD}place {:016x}\nsource {}", self.place, base::text::as_line(&self.source))?;
+        writeln!(f, "owner-since {}\nsince {}", self.owner_since_ms, self.since_ms)?;
+        writeln!(f, "written {}\nuntil {}\nkeep {}", self.written_ms, self.until_ms, self.keep_ms)?;
+        self.anchors.iter().try_for_each(|anchor| writeln!(f, "anchor {} {}", anchor.id, anchor.offset))?;
+        self.keyless.ranges().try_for_each(|range| writeln!(f, "keyless {} {}", range.start(), range.end()))?;
+        self.group.lines().try_for_each(|line| writeln!(f, "group {line}"))?;
+        f.write_str(END)
+    }
+}
+
+impl Notes {
+    /// Reads all notes.
+    pub fn load(store: &dyn Store) -> Result<Self, StoreError> {
+        let mut notes = Self::default();
+        for (run, bytes) in store.notes()? {
+            match Note::parse(run, &bytes) {
+                Some(note) => notes.intact.push(note),
+                None => notes.damaged.push(run),
+            }
+        }
+        notes.intact.sort_by_key(|note| (note.written_ms, note.run));
+        Ok(notes)
+    }
+
+    /// The notes of the archivers of the group that owns the archive, newest first.
+    pub fn of_owner(&self) -> impl Iterator<Item = &Note> {
+        let since_ms = self.intact.iter().map(|note| note.owner_since_ms).max();
+        self.intact.iter().rev().filter(move |note| Some(note.owner_since_ms) == since_ms)
+    }
+
+    /// The archivers that have stored different histories at the same time.
+    pub fn rivals(&self) -> impl Iterator<Item = &Note> {
+        self.intact.iter().filter(|note| self.intact.iter().any(|other| note.is_rival_of(other)))
+    }
+
+    /// The archivers that were storing different histories at this time.
+    pub fn rivals_at(&self, at_ms: i64) -> Vec<&Note> {
+        // A note is written just after the first object of its history.
+        let was_running = |note: &&Note| (note.since_ms - crate::SLACK_MS..=note.until_ms).contains(&at_ms);
+        let running = || self.intact.iter().filter(was_running);
+        running().filter(|note| running().any(|other| note.is_rival_of(other))).collect()
+    }
+
+    /// Adds what other archivers need to the claims of a round whose own retention is `keep_ms`. `own` are the runs to leave out.
+    pub fn add_claims(&self, claims: &mut Claims, keep_ms: i64, own: &[u64]) {
+        let now_ms = claims.horizon_ms.saturating_add(keep_ms);
+        for note in self.intact.iter().filter(|note| !own.contains(&note.run) && !breaks(Mutant::NotesAreIgnored)) {
+            claims.keyless.extend(note.keyless.iter());
+            if now_ms <= note.until_ms {
+                claims.anchors.extend(&note.anchors);
+                claims.horizon_ms = claims.horizon_ms.min(now_ms - note.keep_ms);
+            }
+        }
+        claims.has_rivals = self.rivals().next().is_some();
+        // What a damaged note asks for is unknown.
+        if self.damaged.iter().any(|run| !own.contains(run)) {
+            claims.horizon_ms = 0;
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! The ends of an archive's chains, and which of them overlap in time.
+
+use crate::catalog::Catalog;
+use crate::name::{Position, Scope};
+use std::collections::BTreeMap;
+
+/// The end of a chain that nothing in the archive continues.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Tip {
+    /// Its position.
+    pub position: Position,
+    /// Whose data it is.
+    pub scope: Scope,
+    /// The last time of its objects, Unix milliseconds.
+    pub last_ms: i64,
+}
+
+impl Catalog {
+    /// The tips that can be rebuilt.
+    pub fn tips(&self) -> Vec<Tip> {
+        let key = |position: Position| (position.id.to_string(), position.offset);
+        let mut ends = BTreeMap::new();
+        for entry in self.entries() {
+            let Some((position, scope)) = entry.name.end() else { continue };
+            let (position, last_ms) = (self.run_end(position), entry.name.period().last_ms);
+            let tip = ends.entry(key(position)).or_insert(Tip { position, scope, last_ms });
+            tip.last_ms = tip.last_ms.max(last_ms);
+        }
+        let mut tips = ends.clone();
+        for segment in self.segments() {
+            let Some(id) = segment.parent else { continue };
+            let (fork, child) = (key(Position { id, offset: segment.start }), ends[&key(self.run_end(segment.last()))]);
+            // A primary and its replica can hand the same position back and forth, and one of the two must stay a tip.
+            let is_passed = |tip: &Tip| (tip.position.offset, tip.last_ms) <= (child.position.offset, child.last_ms);
+            if ends.get(&fork).is_some_and(is_passed) {
+                tips.remove(&fork);
+            }
+        }
+        tips.into_values().filter(|tip| self.reaches(tip.position, i64::MAX)).collect()
+    }
+
+    /// The other chains of servers that were still being written when the one that ends at `end` had begun, each with the length of that
+    /// overlap in milliseconds.
+    pub fn overlaps(&self, end: Position) -> Vec<(Tip, i64)> {
+        let Some(oldest_ms) = self.reachable_from_ms(end) else { return Vec::new() };
+        let mut overlaps = Vec::new();
+        for tip in self.tips().into_iter().filter(|tip| tip.scope == Scope::Server && tip.last_ms > oldest_ms) {
+            if tip.position.id == end.id || self.is_one_chain(tip.position, end) {
+                continue;
+            }
+            let is_own = |(position, _)| self.leads(position, end) && !self.leads(position, tip.position);
+            let first = self.entries().iter().find(|entry| entry.name.end().is_some_and(is_own));
+            let overlap_ms = first.map_or(0, |entry| tip.last_ms - entry.name.period().first_ms);
+            overlaps.extend((overlap_ms > 0).then_some((tip, overlap_ms)));
+        }
+        overlaps
+    }
+
+    /// The replication IDs whose first object is from this time or later.
+    pub fn ids_since(&self, since_ms: i64) -> Vec<repl::ReplicationId> {
+        let mut firsts = BTreeMap::new();
+        for entry in self.entries() {
+            if let Some((position, _)) = entry.name.end() {
+                firsts.entry(position.id.to_string()).or_insert((position.id, entry.name.period().first_ms));
+            }
+        }
+        firsts.into_values().filter(|(_, first_ms)| *first_ms >= since_ms).map(|(id, _)| id).collect()
+    }
+}

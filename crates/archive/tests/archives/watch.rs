@@ -1,0 +1,100 @@
+//! An archiver's surveys of its source with the real rule of `client::group`, and its note in the store.
+
+use crate::network::Network;
+use crate::source::Source;
+use crate::store::Memory;
+use archive::catalog::Catalog;
+use archive::note::{Note, Notes};
+use archive::upkeep::Policy;
+use archive::{Archiver, Now, ReplicationId, Store};
+use base::slots::{SLOTS, Slot};
+use client::group::Identity;
+use client::listing::Address;
+use client::topology::Question;
+
+const SURVEY_MS: i64 = 400;
+
+pub struct Watch {
+    identity: Identity,
+    /// The nodes that the next survey begins with.
+    seeds: Vec<Question>,
+    /// The server that the archiver takes for the primary, and the history that it had.
+    pub chosen: Option<(Address, Option<ReplicationId>)>,
+    survey_ms: i64,
+    pub note: Note,
+    stored: Option<Note>,
+    /// The runs that this one replaces, and then this one.
+    pub own_runs: Vec<u64>,
+}
+
+impl Watch {
+    /// `None` until the archive's group is found. `place` tells the archivers apart.
+    pub fn start(now_ms: i64, place: u64, source: &Source, catalog: &Catalog, notes: &Notes) -> Option<Self> {
+        let mut identity = Identity::default();
+        // Without a note the operator accepts the history that there is.
+        if let Some(note) = notes.of_owner().find(|note| note.group.contains("history")) {
+            identity = Identity::parse(&note.group);
+            catalog.ids().for_each(|id| identity.add_history(id.as_str()));
+        }
+        let run = (now_ms as u64) << 8 | place;
+        let predecessors = notes.intact.iter().filter(|note| note.place == place).map(|note| note.run);
+        let mut watch = Self {
+            seeds: identity.places().to_vec(),
+            identity,
+            chosen: None,
+            survey_ms: now_ms,
+            note: Note { run, place, keyless: (0..SLOTS as Slot).collect(), ..Note::default() },
+            stored: None,
+            own_runs: predecessors.chain([run]).collect(),
+        };
+        watch.survey(now_ms, source, Some(&Network::given()));
+        (source.network.is_none() || watch.chosen.is_some()).then_some(watch)
+    }
+
+    fn survey(&mut self, now_ms: i64, source: &Source, given: Option<&Address>) {
+        self.survey_ms = now_ms + SURVEY_MS;
+        source.tell_keyless(now_ms, &mut self.note.keyless);
+        let Some(network) = &source.network else { return };
+        let mut topology = network.survey(now_ms, source, &self.seeds);
+        if let Some(at) = self.identity.follow(&mut topology, given).primaries.first() {
+            let node = &topology.nodes[*at];
+            self.chosen = Some((node.asked_at.clone(), ReplicationId::parse(node.field("master_replid").as_bytes())));
+        }
+        let answered = topology.nodes.iter().filter(|node| node.report.is_ok());
+        self.seeds =
+            answered.map(|node| Question { address: node.asked_at.clone(), standing: node.standing }).collect();
+        self.note.group = self.identity.to_string();
+    }
+
+    /// Whether a link would reach the source's primary.
+    pub fn has_found(&self, source: &Source) -> bool {
+        let is_primary = |network: &Network| {
+            self.chosen.as_ref().is_some_and(|(at, id)| network.is_primary(at) && *id == Some(source.primaries[0].id))
+        };
+        source.network.as_ref().is_none_or(is_primary)
+    }
+
+    /// Whether it has chosen a server that has never had the source's data.
+    pub fn has_strayed(&self, source: &Source) -> bool {
+        self.chosen.as_ref().is_some_and(|(_, id)| id.is_none_or(|id| source.history(id).is_none()))
+    }
+
+    pub fn has_stored_note(&self) -> bool {
+        self.stored.is_some()
+    }
+
+    pub fn step(&mut self, now: Now, source: &Source, core: &Archiver, policy: Policy, store: &Memory) {
+        if now.steady_ms < self.survey_ms {
+            return;
+        }
+        self.survey(now.steady_ms, source, None);
+        self.note.renew(now.ms, policy, core.anchors());
+        let is_due = |stored: &Note| self.note.has_news_for(stored) || now.ms - stored.written_ms >= policy.merge_ms;
+        if self.stored.as_ref().is_none_or(is_due) && store.put_note(self.note.run, &self.note.to_string()).is_ok() {
+            self.stored = Some(self.note.clone());
+            for run in self.own_runs.iter().filter(|run| **run != self.note.run) {
+                let _ = store.delete_note(*run);
+            }
+        }
+    }
+}

@@ -1,0 +1,392 @@
+//! Which servers of a [`Topology`] belong to the group that a tool has met before, and which of them is the primary. It has no I/O.
+//!
+//! A discovery asks whoever is named, so it finds other groups too: through a replica that was given another primary, or at an address
+//! that has a new owner. The first row that applies decides about a server.
+//!
+//! | the server has | it is |
+//! |---|---|
+//! | another group ID or `group-name` | a stranger |
+//! | a known replication ID or cluster node ID | a member |
+//! | the same group ID or `group-name` | a member |
+//! | a remembered address, and the group has no ID and no name, and is no cluster | a member, unless another primary has the history |
+//! | none of these | a stranger |
+
+use crate::Failure;
+use crate::listing::Address;
+use crate::mutants::{Mutant, breaks};
+use crate::topology::{ClusterView, Node, Question, Standing, Topology};
+use base::text::as_line;
+use std::fmt;
+
+/// How many addresses, histories and node IDs are remembered beside the present ones.
+const FORMER_MAX: usize = 64;
+const WORD_BYTES_MAX: usize = 300;
+
+/// What is known of a group. `Display` writes it as lines of text, which [`Identity::parse`] reads.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Identity {
+    /// The ID of its commit quorum.
+    id: Option<String>,
+    /// Its `group-name`.
+    name: Option<String>,
+    /// The name under which sentinels watch it.
+    watched_as: Option<String>,
+    /// Its replication IDs, oldest first.
+    histories: Vec<String>,
+    /// The IDs of its nodes, if it is a cluster.
+    node_ids: Vec<String>,
+    /// Where its servers and sentinels were, oldest first.
+    places: Vec<Question>,
+    /// Its last primary, and that primary's replication ID.
+    primary: Option<(Address, String)>,
+}
+
+/// What shows that a server is a member, in rising order of strength.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Evidence {
+    Address,
+    Label,
+    History,
+}
+
+/// Why a server is no member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Objection {
+    /// It belongs to the commit quorum with this ID.
+    OtherId(String),
+    /// It has this `group-name`.
+    OtherName(String),
+    /// Nothing connects it with the group.
+    Unrelated,
+}
+
+impl fmt::Display for Objection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::OtherId(id) => write!(f, "it belongs to another commit quorum, {}", as_line(id)),
+            Self::OtherName(name) => write!(f, "it has another group-name, '{}'", as_line(name)),
+            Self::Unrelated => f.write_str("its history is unrelated to the group's"),
+        }
+    }
+}
+
+/// What a survey shows.
+#[derive(Clone, Debug, Default)]
+pub struct Verdict {
+    /// The group's primary, or all primaries of a cluster, as positions in the topology.
+    pub primaries: Vec<usize>,
+    /// The primaries of other groups.
+    pub strangers: Vec<(Address, Objection)>,
+    /// Some server is a member by more than its address.
+    pub has_members: bool,
+}
+
+/// A field that can be remembered as one word.
+fn word(text: &str) -> Option<&str> {
+    let is_word = (1..=WORD_BYTES_MAX).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
+    is_word.then_some(text)
+}
+
+fn is_primary(node: &Node) -> bool {
+    node.field("role") == "master"
+}
+
+fn is_stranger(node: &Node) -> bool {
+    matches!(node.report, Err(Failure::Stranger))
+}
+
+fn cluster_view(node: &Node) -> Option<&ClusterView> {
+    node.report.as_ref().ok()?.cluster.as_deref()
+}
+
+/// A voter that has not joined yet shows a dash. In a cluster each shard has a commit quorum of its own, so its ID does not name the group.
+fn group_id(node: &Node) -> Option<&str> {
+    word(node.field("quorum_group")).filter(|id| *id != "-" && cluster_view(node).is_none())
+}
+
+/// A server's replication IDs, the older one first. One of zeros means none.
+fn histories(node: &Node) -> impl Iterator<Item = &str> {
+    let ids = ["master_replid2", "master_replid"].into_iter().filter_map(|field| word(node.field(field)));
+    ids.filter(|id| id.bytes().any(|byte| byte != b'0'))
+}
+
+fn has_address(node: &Node, address: &Address) -> bool {
+    node.asked_at == *address || node.address == *address || node.aliases.contains(address)
+}
+
+/// A server, the one that it follows, and so on.
+fn upwards(topology: &Topology, start: usize) -> impl Iterator<Item = usize> {
+    let nodes = &topology.nodes;
+    std::iter::successors(Some(start), |at| nodes[*at].link.map(|link| link.primary)).take(nodes.len())
+}
+
+fn root(topology: &Topology, start: usize) -> Option<usize> {
+    upwards(topology, start).find(|at| is_primary(&topology.nodes[*at]))
+}
+
+/// The server that a sentinel names as the primary.
+fn vote(topology: &Topology, sentinel: &Node) -> Option<usize> {
+    topology.find(&sentinel.report.as_ref().ok()?.watch.as_ref()?.primary.address)
+}
+
+fn most_common<T: PartialEq + Copy>(items: &[T]) -> Option<T> {
+    items.iter().copied().max_by_key(|item| items.iter().filter(|other| *other == item).count())
+}
+
+/// Adds the present items, and drops the oldest of the others.
+fn remember<T: PartialEq + Clone>(known: &mut Vec<T>, present: &[T]) {
+    for item in present {
+        if !known.contains(item) {
+            known.push(item.clone());
+        }
+    }
+    let mut surplus = known.len().saturating_sub(present.len() + FORMER_MAX);
+    known.retain(|item| {
+        let goes = surplus > 0 && !present.contains(item);
+        surplus -= usize::from(goes);
+        !goes
+    });
+}
+
+impl Identity {
+    /// Whether nothing is known yet. The first group that it meets is then its own.
+    pub fn is_blank(&self) -> bool {
+        self.histories.is_empty() && self.node_ids.is_empty() && self.id.is_none() && self.name.is_none()
+    }
+
+    /// Adds a replication ID that the group is known to have had.
+    pub fn add_history(&mut self, id: &str) {
+        if !self.histories.iter().any(|known| known == id) {
+            self.histories.insert(0, id.to_owned());
+        }
+    }
+
+    /// The operator has named another server, which then counts for more than the last primary.
+    pub fn forget_primary(&mut self) {
+        self.primary = None;
+    }
+
+    /// The remembered servers and sentinels, each with the standing that decides its password.
+    pub fn places(&self) -> &[Question] {
+        &self.places
+    }
+
+    /// The name under which sentinels watch the group.
+    pub fn watched_as(&self) -> Option<&str> {
+        self.watched_as.as_deref()
+    }
+
+    /// Whether the group has had a server or a sentinel at an address of this node.
+    pub fn remembers(&self, node: &Node) -> bool {
+        self.places.iter().any(|place| has_address(node, &place.address))
+    }
+
+    /// Judges a survey, and remembers the group as it is now. The report of each stranger is replaced by [`Failure::Stranger`].
+    ///
+    /// `given` is the operator's address. Pass it only until the group has been found, because it may get a new owner later.
+    pub fn follow(&mut self, topology: &mut Topology, given: Option<&Address>) -> Verdict {
+        let mut verdict = Verdict::default();
+        if !self.is_blank() && !breaks(Mutant::StrangersAreMembers) {
+            self.remove_strangers(topology, &mut verdict);
+        }
+        let nodes = &topology.nodes;
+        let is_cluster = if self.places.is_empty() { topology.is_cluster() } else { !self.node_ids.is_empty() };
+        if is_cluster {
+            verdict.primaries.extend((0..nodes.len()).filter(|at| is_primary(&nodes[*at])));
+        } else {
+            verdict.primaries.extend(self.choose_primary(topology, given));
+        }
+        if !verdict.primaries.is_empty() {
+            self.learn(topology, &verdict.primaries, is_cluster);
+        }
+        verdict
+    }
+
+    /// Whether nothing but its history and its addresses tells the group from others.
+    fn trusts_addresses(&self) -> bool {
+        self.id.is_none() && self.name.is_none() && self.node_ids.is_empty() && !breaks(Mutant::OnlyHistoryCounts)
+    }
+
+    fn judge(&self, node: &Node) -> Result<Evidence, Objection> {
+        let ids = self.id.as_deref().zip(group_id(node));
+        let names = self.name.as_deref().zip(word(node.field("group_name")));
+        let node_id = cluster_view(node).map(|view| &view.myself.id);
+        if let Some((_, other)) = ids.filter(|(own, other)| own != other) {
+            Err(Objection::OtherId(other.to_owned()))
+        } else if let Some((_, other)) = names.filter(|(own, other)| own != other) {
+            Err(Objection::OtherName(other.to_owned()))
+        } else if histories(node).any(|id| self.histories.iter().any(|known| known == id))
+            || node_id.is_some_and(|id| self.node_ids.contains(id))
+        {
+            Ok(Evidence::History)
+        } else if (ids.is_some() || names.is_some()) && !breaks(Mutant::OnlyHistoryCounts) {
+            Ok(Evidence::Label)
+        } else if self.trusts_addresses() && node_id.is_none() && self.remembers(node) {
+            Ok(Evidence::Address)
+        } else {
+            Err(Objection::Unrelated)
+        }
+    }
+
+    fn remove_strangers(&self, topology: &mut Topology, verdict: &mut Verdict) {
+        let nodes = &topology.nodes;
+        let mut judged: Vec<_> = nodes.iter().map(|node| self.judge(node)).collect();
+        let known =
+            || nodes.iter().zip(&judged).filter(|(_, judged)| **judged == Ok(Evidence::History)).map(|(node, _)| node);
+        let has_known_primary = known().any(is_primary);
+        let owners: Vec<u64> = known().filter_map(cluster_view).map(|view| view.owners_hash).collect();
+        // A new node of a cluster shows its membership by knowing the same owners of slots. A copy of the cluster can have its name.
+        if let Some(owners) = most_common(&owners) {
+            for (node, judged) in nodes.iter().zip(&mut judged) {
+                if let (Some(view), Ok(Evidence::Label) | Err(Objection::Unrelated)) = (cluster_view(node), &judged) {
+                    *judged =
+                        if view.owners_hash == owners { Ok(Evidence::History) } else { Err(Objection::Unrelated) };
+                }
+            }
+        }
+        // The group's own sentinels vouch for a primary at a new address, as after a restart of all servers.
+        let watches_group = |node: &&Node| {
+            let watch = node.report.as_ref().ok().and_then(|report| report.watch.as_ref());
+            self.remembers(node) && watch.is_some_and(|watch| Some(watch.name.as_str()) == self.watched_as())
+        };
+        let votes: Vec<usize> = nodes.iter().filter(watches_group).filter_map(|node| vote(topology, node)).collect();
+        if let Some(chosen) = most_common(&votes).filter(|_| self.trusts_addresses() && !has_known_primary)
+            && judged[chosen] == Err(Objection::Unrelated)
+        {
+            judged[chosen] = Ok(Evidence::Address);
+        }
+        // A sentinel has no history, and belongs to the group of the server that it names.
+        for (at, node) in nodes.iter().enumerate().filter(|(_, node)| !node.is_server()) {
+            let is_member = self.remembers(node) || vote(topology, node).is_some_and(|named| judged[named].is_ok());
+            if is_member && judged[at] == Err(Objection::Unrelated) {
+                judged[at] = Ok(Evidence::Address);
+            }
+        }
+        for (node, judged) in topology.nodes.iter_mut().zip(judged).filter(|(node, _)| node.report.is_ok()) {
+            match judged {
+                Ok(evidence) => verdict.has_members |= node.is_server() && evidence > Evidence::Address,
+                Err(objection) => {
+                    verdict.strangers.extend(is_primary(node).then(|| (node.address.clone(), objection)));
+                    node.report = Err(Failure::Stranger);
+                }
+            }
+        }
+    }
+
+    /// The leader of a commit quorum; else the choice of most sentinels; else the last primary, or the server that has taken its place.
+    fn choose_primary(&self, topology: &Topology, given: Option<&Address>) -> Option<usize> {
+        let nodes = &topology.nodes;
+        let leaders = (0..nodes.len()).filter(|at| nodes[*at].field("quorum_state") == "leading");
+        let epoch = |at: &usize| nodes[*at].field("quorum_epoch").parse::<u64>().ok();
+        let leader = if self.is_blank() || breaks(Mutant::StrangersAreMembers) {
+            leaders.max_by_key(epoch)
+        } else {
+            // A copy of the group has its ID, and may have a higher epoch.
+            let is_own = |at: &usize| self.id.is_some() && self.id.as_deref() == group_id(&nodes[*at]);
+            leaders.filter(is_own).max_by_key(|at| (self.remembers(&nodes[*at]), epoch(at)))
+        };
+        if leader.is_some() {
+            return leader;
+        }
+        let mut votes: Vec<usize> = nodes.iter().filter_map(|node| vote(topology, node)).collect();
+        votes.retain(|at| !is_stranger(&nodes[*at]));
+        if let Some(chosen) = most_common(&votes) {
+            return root(topology, chosen);
+        }
+        let above = |address: &Address| root(topology, nodes.iter().position(|node| has_address(node, address))?);
+        let Some((address, history)) = &self.primary else { return above(given?) };
+        let in_place = above(address);
+        if in_place.is_some_and(|at| self.judge(&nodes[at]) == Ok(Evidence::History)) {
+            return in_place;
+        }
+        let continues = |at: &usize| is_primary(&nodes[*at]) && histories(&nodes[*at]).any(|id| id == history);
+        let successor = (0..nodes.len()).filter(continues).max_by_key(|at| topology.replicas_of(*at).len());
+        if successor.is_some() || in_place.is_some() {
+            return successor.or(in_place);
+        }
+        // The group has changed while nobody watched. A lone primary at another member's old address could be anybody's.
+        let mut replicas =
+            (0..nodes.len()).filter(|at| nodes[*at].field("role") == "slave" && self.remembers(&nodes[*at]));
+        above(given?).or_else(|| replicas.find_map(|at| root(topology, at)))
+    }
+
+    /// Only the primaries' word counts for the labels and the history: a replica may be on its way to another group.
+    fn learn(&mut self, topology: &Topology, primaries: &[usize], is_cluster: bool) {
+        let nodes = &topology.nodes;
+        let chosen = || primaries.iter().map(|at| &nodes[*at]);
+        self.id = chosen().find_map(group_id).map(str::to_owned).or(self.id.take());
+        self.name = chosen().find_map(|node| word(node.field("group_name"))).map(str::to_owned).or(self.name.take());
+        self.watched_as = topology.name.as_deref().and_then(word).map(str::to_owned).or(self.watched_as.take());
+        remember(&mut self.histories, &chosen().flat_map(histories).map(str::to_owned).collect::<Vec<_>>());
+        if is_cluster {
+            let ids = nodes.iter().filter_map(|node| word(&cluster_view(node)?.myself.id));
+            remember(&mut self.node_ids, &ids.map(str::to_owned).collect::<Vec<_>>());
+        } else {
+            let primary = &nodes[primaries[0]];
+            self.primary = word(primary.field("master_replid")).map(|id| (primary.asked_at.clone(), id.to_owned()));
+        }
+        let mut present = Vec::new();
+        for (at, node) in nodes.iter().enumerate() {
+            let server = if node.is_server() { Some(at) } else { vote(topology, node) };
+            let follows = server.is_some_and(|server| upwards(topology, server).any(|at| primaries.contains(&at)));
+            let standing = match node.standing {
+                _ if !node.is_server() => Standing::Sentinel,
+                Standing::First | Standing::Member => Standing::Member,
+                Standing::Sentinel | Standing::Hearsay => Standing::Hearsay,
+            };
+            if follows && !is_stranger(node) {
+                self.places.retain(|place| place.address != node.asked_at || place.standing == standing);
+                present.push(Question { address: node.asked_at.clone(), standing });
+            } else if is_stranger(node) || (node.is_server() && node.report.is_ok()) {
+                self.places.retain(|place| !has_address(node, &place.address));
+            }
+        }
+        remember(&mut self.places, &present);
+    }
+
+    /// Reads what `Display` has written. Lines that it does not know are ignored.
+    pub fn parse(text: &str) -> Self {
+        let mut identity = Self::default();
+        for line in text.lines() {
+            let mut place = |address, standing| {
+                identity.places.extend(Address::parse(address).map(|address| Question { address, standing }));
+            };
+            match line.splitn(4, ' ').map(word).collect::<Option<Vec<&str>>>().unwrap_or_default()[..] {
+                ["server", address] => place(address, Standing::Member),
+                ["sentinel", address] => place(address, Standing::Sentinel),
+                ["hearsay", address] => place(address, Standing::Hearsay),
+                ["id", id] => identity.id = Some(id.to_owned()),
+                ["name", name] => identity.name = Some(name.to_owned()),
+                ["watched-as", name] => identity.watched_as = Some(name.to_owned()),
+                ["history", id] => identity.histories.push(id.to_owned()),
+                ["node", id] => identity.node_ids.push(id.to_owned()),
+                ["primary", address, id] => identity.primary = Address::parse(address).zip(Some(id.to_owned())),
+                _ => {}
+            }
+        }
+        identity
+    }
+}
+
+impl fmt::Display for Identity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (key, value) in [("id", &self.id), ("name", &self.name), ("watched-as", &self.watched_as)] {
+            value.iter().try_for_each(|value| writeln!(f, "{key} {value}"))?;
+        }
+        self.histories.iter().try_for_each(|id| writeln!(f, "history {id}"))?;
+        self.node_ids.iter().try_for_each(|id| writeln!(f, "node {id}"))?;
+        for Question { address, standing } in &self.places {
+            let key = match standing {
+                Standing::First | Standing::Member => "server",
+                Standing::Sentinel => "sentinel",
+                Standing::Hearsay => "hearsay",
+            };
+            writeln!(f, "{key} {}", address.bracketed())?;
+        }
+        self.primary.iter().try_for_each(|(address, id)| writeln!(f, "primary {} {id}", address.bracketed()))
+    }
+}
+
+#[cfg(test)]
+#[path = "group_tests.rs"]
+mod tests;
