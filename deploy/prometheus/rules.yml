@@ -97,7 +97,7 @@ groups:
           summary: "The archive of {{ $labels.instance }} has lacked a new base for two hours"
           description: Restores get slower, and retention frees no room. The archiver's log says why its full syncs fail.
 
-      # A primary remembers its archiver until it restarts or is replaced. For a day after that, only the group's history tells of one.
+      # A server remembers its group's archiver until it restarts. For a day after that, only the group's history tells of one.
       - alert: RekindleArchiverGone
         expr: count by (group) (rekindle_archive_lag_seconds unless rekindle_connected_archivers > 0) or (sum by (group) (rekindle_connected_archivers) == 0 and max by (group) (max_over_time(rekindle_connected_archivers[1d])) > 0)
         for: 3m

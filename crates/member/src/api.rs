@@ -172,6 +172,8 @@ pub enum Event {
     ArchiverStored(ReplicaId, u64),
     /// An archiver's newest base is this old.
     ArchiverBase(ReplicaId, repl::BaseAge),
+    /// An archiver is archiving this server's group.
+    GroupIsArchived,
     /// A replica that is loading has sent a sign of life.
     ReplicaAlive(ReplicaId),
     /// A client's connection has closed.

@@ -146,6 +146,7 @@ impl Member {
             Event::ReplicaAcknowledged(replica, offset) => cx.node.acknowledge(now.ms, replica, offset),
             Event::ReplicaSynced(replica, offset) => cx.node.acknowledge_fsync(replica, offset),
             Event::ArchiverBase(archiver, base) => cx.node.acknowledge_base(now.ms, archiver, base),
+            Event::GroupIsArchived => cx.node.note_archiver(now.ms),
             Event::ArchiverStored(archiver, offset) => cx.node.acknowledge_stored(now.ms, archiver, offset),
             Event::ReplicaAlive(replica) => cx.node.hear_replica(now.ms, replica),
             Event::ClientGone(client) => {

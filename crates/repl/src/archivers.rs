@@ -130,23 +130,33 @@ impl Node {
         }
     }
 
-    /// How far the archive is behind, if this server has had an archiver.
+    /// An archiver says that it is archiving this replica's group (`REPLCONF capa archived`).
+    pub fn note_archiver(&mut self, now_ms: i64) {
+        self.replicas.archived_ms = Some(now_ms);
+    }
+
+    /// How far the archive is behind, if this server has had an archiver, or is a primary now and has heard of one before.
     pub fn archive_lag(&self, now_ms: i64) -> Option<ArchiveLag> {
-        self.replicas.archive.as_ref().map(|archive| archive.lag(now_ms, self.offset()))
+        if let Some(archive) = &self.replicas.archive {
+            return Some(archive.lag(now_ms, self.offset()));
+        }
+        let archived_ms = self.replicas.archived_ms.filter(|_| !self.is_replica())?;
+        Some(ArchiveLag { bytes: None, ms: now_ms - archived_ms, base: None })
     }
 
     /// Forgets an archive whose archivers have all gone.
     pub fn forget_abandoned_archive(&mut self) {
         if self.replicas.archivers().next().is_none() {
-            self.replicas.archive = None;
+            (self.replicas.archive, self.replicas.archived_ms) = (None, None);
         }
     }
 
     /// Once a second: sends away the archivers that this server cannot serve, so that they look for the primary.
     pub(crate) fn tick_archivers(&mut self, now_ms: i64) {
-        if self.is_replica() {
-            // The archiver has moved on to the primary, which reports the lag now.
-            self.forget_abandoned_archive();
+        if self.is_replica() && self.replicas.archivers().next().is_none() {
+            // The primary reports the lag now. This server reports it again if it is promoted.
+            let complete_ms = self.replicas.archive.take().map(|archive| archive.complete_ms);
+            self.replicas.archived_ms = self.replicas.archived_ms.max(complete_ms);
         }
         let (is_unknown, timeout_ms) = (self.committed == Committed::Unknown, self.settings.timeout_ms);
         let is_overdue = |since_ms| now_ms - since_ms > timeout_ms;

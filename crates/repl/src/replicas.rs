@@ -98,6 +98,8 @@ pub struct Replicas {
     pub(crate) lag: Lag,
     pub(crate) timeline: Timeline,
     pub(crate) archive: Option<Archive>,
+    /// When an archiver last said that it archives the group. It outlasts changes of role.
+    pub(crate) archived_ms: Option<i64>,
 }
 
 impl Replicas {

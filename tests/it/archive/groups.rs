@@ -265,3 +265,19 @@ fn a_cluster_keeps_its_last_moment_while_a_shard_that_has_lost_its_keys_is_empty
     let moment = warning.split("--to ").nth(1).expect(&warning).split(' ').next().unwrap();
     assert_eq!(archive.restored(&["--to", moment]).int(&["EXISTS", "key"]), 1);
 }
+
+#[test]
+fn doctor_still_misses_the_archiver_after_a_failover() {
+    let mut group = Group::start(Product::Ours, 1, &[]);
+    let mut archive = Archive::of(&group.0[0], &[]);
+    wait_until(PATIENCE, || group.0[1].text(&["CLIENT", "LIST", "TYPE", "normal"]).contains("cmd=replconf"));
+    archive.kill();
+    assert!(!group.0[1].text(&["INFO", "replication"]).contains("archive_lag"));
+    group.0[0].kill();
+    group.0[1].ok(&["REPLICAOF", "NO", "ONE"]);
+    let doctor =
+        || String::from_utf8(archive.command(&["doctor", &address(&group.0[1])]).output().unwrap().stdout).unwrap();
+    assert!(doctor().contains("warning: archiver-gone"), "{}", doctor());
+    group.0[1].ok(&["CONFIG", "RESETSTAT"]);
+    assert!(!doctor().contains("archiver-gone"));
+}

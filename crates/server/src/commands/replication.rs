@@ -247,6 +247,8 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                 }
                 contact(services, e).announced_ip = String::from_utf8_lossy(value).into_owned();
             }
+            // It has the form of a capability, because all servers ignore those that they do not know.
+            () if is(option, "capa") && is(value, "archived") => services.membership.handle(e, Event::GroupIsArchived),
             () if is(option, "capa") => {
                 let capabilities = &mut contact(services, e).capabilities;
                 capabilities.eof |= is(value, "eof");

@@ -18,8 +18,11 @@ fn counted(count: usize, one: &str, many: &str) -> String {
 
 /// How far an archive is behind, in words.
 pub fn behind(lag: ArchiveLag) -> String {
-    let rest =
-        lag.bytes.map_or_else(|| "behind, without a snapshot".into(), |bytes| format!("and {} behind", size(bytes)));
+    let rest = match lag.bytes {
+        Some(bytes) => format!("and {} behind", size(bytes)),
+        None if lag.has_archiver => "behind, without a snapshot".into(),
+        None => "behind".into(),
+    };
     format!("{:.1} s {rest}", lag.ms as f64 / 1000.0)
 }
 

@@ -381,7 +381,7 @@ class Row {
     if (link && report && (report.local_reads > 0 || report.relayed_reads.length > 0)) facts.push(reads(report));
     if (report?.archive) {
       const { lag_ms, lag_bytes } = report.archive;
-      facts.push(lag_bytes === null ? `no snapshot archived for ${duration(lag_ms)}` : `archive ${duration(lag_ms)} and ${size(lag_bytes)} behind`);
+      facts.push(lag_bytes === null ? `nothing archived for ${duration(lag_ms)}` : `archive ${duration(lag_ms)} and ${size(lag_bytes)} behind`);
     }
     const drifts = picture.drifts.filter((drift) => drift.node === at).map((drift) => make("p", "trouble", departure(nodes, drift)));
     const shard = shards.findIndex(({ primary }) => primary === at);

@@ -19,6 +19,8 @@ use std::time::{Duration, Instant};
 /// The pause between two looks at the source. It grows with the number of nodes, because each lists all others.
 const PAUSE_MIN: Duration = Duration::from_millis(400);
 const PAUSE_PER_NODE: Duration = Duration::from_millis(20);
+/// How often replicas are told that their group has an archiver.
+const GREETING_PERIOD: Duration = Duration::from_secs(5);
 
 /// A server, and how to log in there.
 #[derive(Clone)]
@@ -193,7 +195,7 @@ impl Source {
     /// Follows the source until the archiver stops. Shards continue from what `catalog` has.
     pub fn watch(mut self, hub: &Arc<Hub>, catalog: Catalog) {
         let (mut catalog, mut complaint) = (Some(catalog), Complaint::default());
-        let mut of_strangers = Complaint::default();
+        let (mut of_strangers, mut greeted) = (Complaint::default(), None);
         while !hub.is_stopping() {
             self.describe_in(&mut lock(&hub.note));
             // A node that joins a cluster is unrelated for a moment.
@@ -215,8 +217,22 @@ impl Source {
                 // Every shard of the start is known. A later one is new, or takes a full sync.
                 catalog = None;
             }
+            self.greet_replicas(&mut greeted);
             std::thread::sleep(PAUSE_MIN.max(PAUSE_PER_NODE * self.topology.nodes.len() as u32));
             self.refresh(hub.scope);
+        }
+    }
+
+    /// Tells Rekindle's replicas of the archiver, so that one that is promoted can report its absence. `last` is the time and the number
+    /// of replicas of the last greeting.
+    fn greet_replicas(&self, last: &mut Option<(Instant, usize)>) {
+        let is_due =
+            |node: &&Node| node.field("master_link_status") == "up" && !node.field("connected_archivers").is_empty();
+        let has_primary = |node: &&Node| node.link.is_some_and(|link| self.topology.nodes[link.primary].report.is_ok());
+        let replicas: Vec<&Node> = self.topology.nodes.iter().filter(is_due).filter(has_primary).collect();
+        if last.is_none_or(|(at, count)| at.elapsed() >= GREETING_PERIOD || count < replicas.len()) {
+            self.discovery.call_all(&replicas, vec![vec!["REPLCONF", "capa", "archived"]]);
+            *last = Some((Instant::now(), replicas.len()));
         }
     }
 
