@@ -9,6 +9,7 @@ use crate::clock::Now;
 use crate::cutter::{Cutter, Sample};
 use crate::mutants::{Mutant, breaks};
 use crate::name::{Base, Name, Position, Scope};
+use crate::note::Unknown;
 use crate::object::BLOCK_BYTES;
 use crate::recorder::Recorder;
 use crate::spool::{FileId, Lane, Spool};
@@ -27,6 +28,8 @@ const SYNC_PAUSE_MAX_MS: i64 = 60_000;
 /// A stream has outgrown its base no sooner than this, so that a small data set is not copied all the time.
 const OUTGROWN_BYTES_MIN: u64 = 16 << 20;
 const OUTGROWN_MS_MIN: i64 = 300_000;
+/// The least time between two bases that an unknown command causes. A source may send such commands all the time.
+const UNKNOWN_PAUSE_MS: i64 = 3_600_000;
 
 /// A shard, or the one server or group. The driver numbers them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,6 +46,8 @@ pub struct Settings {
     pub segment_ms: i64,
     /// The age at which a base is renewed, if there was a write since.
     pub base_ms: i64,
+    /// Whether a restore knows a command by this name.
+    pub is_command: fn(&[u8]) -> bool,
 }
 
 /// What the driver does to the spool's files.
@@ -152,6 +157,10 @@ struct Shard {
     /// The time of the last sample that the stream has reached.
     reached_ms: i64,
     base: BaseAge,
+    /// The first and the last unknown command after the newest base.
+    unknown: Option<(Unknown, Unknown)>,
+    /// When the last base passed an unknown command, on the steady clock.
+    passed_unknown_ms: Option<i64>,
     sync_pause_ms: i64,
     /// The earliest time for the next full sync, on the steady clock.
     sync_at_ms: i64,
@@ -173,6 +182,7 @@ pub struct Archiver {
     cut_at_ms: i64,
     /// The cuts are to be sealed, and wait for a segment that is in the middle of a long command.
     is_sealing_cuts: bool,
+    unknown: Vec<Unknown>,
 }
 
 /// A time of the past on the steady clock. An archive may have times that the clock has not reached.
@@ -197,6 +207,7 @@ impl Archiver {
             seal_at_ms: now.steady_ms + settings.segment_ms,
             cut_at_ms: now.steady_ms,
             is_sealing_cuts: false,
+            unknown: Vec::new(),
         }
     }
 
@@ -226,7 +237,7 @@ impl Archiver {
     pub fn add_shard(&mut self, now: Now, shard: ShardId, route: Option<&Route>) {
         let (now_ms, mut state) = (self.set_time(now), Shard::default());
         if let Some(route) = route {
-            state.recorder = Some(Recorder::new(shard, self.settings.scope, route.end(), Timeline::new(now_ms)));
+            state.recorder = Some(Recorder::new(shard, &self.settings, route.end(), Timeline::new(now_ms)));
             state.stored = Some(route.end());
             let earlier_bytes = route.bytes() - route.base_bytes;
             state.base = BaseAge {
@@ -310,7 +321,7 @@ impl Archiver {
 
     /// A base of this size is in the store, or in the spool if `origin` says so.
     pub fn handle_base(&mut self, now: Now, shard: ShardId, base: &Base, bytes: u64, origin: Origin) {
-        let (now_ms, scope) = (self.set_time(now), self.settings.scope);
+        let (now_ms, settings) = (self.set_time(now), self.settings);
         if let Origin::Spooled(draft) = origin {
             self.spool.adopt(draft, Name::Base(*base), bytes, Lane::Shard(shard));
         }
@@ -319,13 +330,21 @@ impl Archiver {
             assert!(state.recorder.is_none(), "the old chain has ended");
             let timeline =
                 if base.is_timely { Timeline::from_snapshot(base.at_ms.min(now_ms)) } else { Timeline::new(now_ms) };
-            state.recorder = Some(Recorder::new(shard, scope, base.position, timeline));
+            state.recorder = Some(Recorder::new(shard, &settings, base.position, timeline));
             state.stored = (origin == Origin::Link).then_some(base.position);
             state.spooled_base = (origin != Origin::Link).then_some(*base);
+        }
+        let has_passed =
+            |unknown: &Unknown| origin != Origin::Renewal || unknown.position.offset <= base.position.offset;
+        let mut later = None;
+        if let Some((_, last)) = state.unknown.take_if(|(first, _)| has_passed(first)) {
+            later = Some(last).filter(|last| !has_passed(last));
+            (state.unknown, state.passed_unknown_ms) = (later.zip(later), Some(now.steady_ms));
         }
         let volume = state.recorder.as_ref().map_or((0, 0), Recorder::volume);
         state.base = BaseAge { at_ms: steady_time(now, base.at_ms), bytes, volume, ..BaseAge::default() };
         (state.sync_pause_ms, state.sync_at_ms) = (0, now.steady_ms + SYNC_PAUSE_MIN_MS);
+        self.unknown.extend(later);
         self.match_samples(shard);
     }
 
@@ -362,9 +381,20 @@ impl Archiver {
                 self.handle_base_failure(now, shard);
             }
             wants_ack |= outcome?;
+            let state = self.shard(shard);
+            if let Some(position) = state.recorder.as_mut().and_then(Recorder::take_unknown) {
+                let (last, first) = (Unknown { at_ms: now_ms, position }, state.unknown.map(|(first, _)| first));
+                state.unknown = Some((first.unwrap_or(last), last));
+                self.unknown.extend(first.is_none().then_some(last));
+            }
         }
         self.match_samples(shard);
         Ok(wants_ack)
+    }
+
+    /// One unknown command after each base that has any, each once.
+    pub fn take_unknown(&mut self) -> Vec<Unknown> {
+        std::mem::take(&mut self.unknown)
     }
 
     /// The shard's link is closed.
@@ -419,8 +449,14 @@ impl Archiver {
             self.cutter.cut(now_ms, self.doubted_ms, &mut self.spool);
         }
         let seals = is_due || (!self.is_sealing_cuts && self.cutter.has_turned(now_ms));
-        for Shard { recorder, base, .. } in self.shards.values_mut() {
-            if recorder.as_ref().is_some_and(|recorder| base.is_due(now, recorder, self.settings.base_ms)) {
+        for Shard { recorder, base, unknown, passed_unknown_ms, .. } in self.shards.values_mut() {
+            // The moments after a base need no earlier command.
+            let has_unknown =
+                unknown.is_some() && passed_unknown_ms.is_none_or(|ms| now.steady_ms - ms >= UNKNOWN_PAUSE_MS);
+            if recorder
+                .as_ref()
+                .is_some_and(|recorder| has_unknown || base.is_due(now, recorder, self.settings.base_ms))
+            {
                 base.due_ms.get_or_insert(now.steady_ms);
             }
         }

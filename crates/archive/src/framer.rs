@@ -21,6 +21,8 @@ pub(crate) struct Progress {
     pub has_write: bool,
     /// The primary asks for an acknowledgement.
     pub wants_ack: bool,
+    /// A command before that point has a name that a restore does not know.
+    pub has_unknown: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -37,6 +39,8 @@ enum State {
 /// The state between two reads.
 #[derive(Debug, Default)]
 pub(crate) struct Framer {
+    /// Without it every command counts as known.
+    is_command: Option<fn(&[u8]) -> bool>,
     state: State,
     line: Vec<u8>,
     words: [Vec<u8>; 2],
@@ -45,6 +49,8 @@ pub(crate) struct Framer {
     in_transaction: bool,
     /// A command since the last boundary changes data.
     has_write: bool,
+    /// A command since the last boundary is unknown.
+    has_unknown: bool,
     /// The database that the stream has selected, if it has.
     db: Option<u32>,
     /// The same at the last boundary.
@@ -52,6 +58,11 @@ pub(crate) struct Framer {
 }
 
 impl Framer {
+    /// A framer that also reports the commands whose names `is_command` does not know.
+    pub(crate) fn checking(is_command: fn(&[u8]) -> bool) -> Self {
+        Self { is_command: Some(is_command), ..Self::default() }
+    }
+
     /// The database that is selected at the last boundary, if it is known.
     pub(crate) fn db_at_boundary(&self) -> Option<u32> {
         self.db_at_boundary
@@ -59,7 +70,12 @@ impl Framer {
 
     /// Forgets what came after the last boundary.
     pub(crate) fn rewind(&mut self) {
-        *self = Self { db: self.db_at_boundary, db_at_boundary: self.db_at_boundary, ..Self::default() };
+        *self = Self {
+            is_command: self.is_command,
+            db: self.db_at_boundary,
+            db_at_boundary: self.db_at_boundary,
+            ..Self::default()
+        };
     }
 
     /// Reads the next bytes. After an error the framer is of no further use.
@@ -132,10 +148,12 @@ impl Framer {
         } else {
             // Sentinels publish every two seconds, which must not cost an object each time.
             self.has_write |= !is("publish") && !is("spublish");
+            self.has_unknown |= self.is_command.is_some_and(|is_command| !is_command(name));
         }
         if !self.in_transaction || breaks(Mutant::MarkInTransaction) {
             progress.boundary = Some(at);
             progress.has_write |= std::mem::take(&mut self.has_write);
+            progress.has_unknown |= std::mem::take(&mut self.has_unknown);
             self.db_at_boundary = self.db;
         }
     }
@@ -175,7 +193,7 @@ mod tests {
     #[test]
     fn pings_and_messages_are_no_writes_but_shared_users_are() {
         let idle = stream(&["PING", "PING|1700000000000", "PUBLISH|__sentinel__:hello|x", "REPLCONF|GETACK|*"]);
-        let wanted = Progress { boundary: Some(idle.len()), has_write: false, wants_ack: true };
+        let wanted = Progress { boundary: Some(idle.len()), has_write: false, wants_ack: true, has_unknown: false };
         assert_eq!(Framer::default().feed(&idle), Ok(wanted));
         assert!(Framer::default().feed(&stream(&["PING|rekindle-shared all\n"])).unwrap().has_write);
     }

@@ -14,10 +14,20 @@ use std::fmt;
 pub const FOLDER: &str = "archivers";
 /// No note is longer.
 pub const BYTES_MAX: u64 = 4 << 20;
+const UNKNOWN_MAX: usize = 1024;
 const HEAD: &str = "rekindle-archiver 1\n";
 const END: &str = "end\n";
 /// An archiver that has not renewed its note counts as running for three of its rounds, and at least this long.
 const LIFE_MS_MIN: i64 = 3_600_000;
+
+/// A command in a stream that a restore does not know, most likely because the server has renamed it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Unknown {
+    /// When it arrived, Unix milliseconds.
+    pub at_ms: i64,
+    /// A position just after it.
+    pub position: Position,
+}
 
 /// One archiver's note. Times are Unix milliseconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,6 +52,8 @@ pub struct Note {
     pub anchors: Vec<Position>,
     /// The slots whose primary has no keys. Outside a cluster that is all or none.
     pub keyless: SlotSet,
+    /// One unknown command after each base that has any, oldest first.
+    pub unknown: Vec<Unknown>,
     /// The identity of the group, as lines that `client::group` reads.
     pub group: String,
 }
@@ -82,6 +94,10 @@ impl Note {
                 "until" => note.until_ms = time()?,
                 "keep" => note.keep_ms = time()?,
                 "anchor" => note.anchors.push(parse_position(value)?),
+                "unknown" => {
+                    let (at_ms, position) = value.split_once(' ')?;
+                    note.unknown.push(Unknown { at_ms: at_ms.parse().ok()?, position: parse_position(position)? });
+                }
                 "keyless" => {
                     let (first, last) = value.split_once(' ')?;
                     let last = last.parse().ok().filter(|last: &Slot| usize::from(*last) < SLOTS)?;
@@ -109,7 +125,14 @@ impl Note {
     /// Whether the store must get this note before the time of the next renewal, when it has `stored`.
     pub fn has_news_for(&self, stored: &Self) -> bool {
         let ids = |note: &Self| note.anchors.iter().map(|anchor| anchor.id).collect::<Vec<_>>();
-        (&self.group, &self.keyless) != (&stored.group, &stored.keyless) || ids(self) != ids(stored)
+        (&self.group, &self.keyless, &self.unknown) != (&stored.group, &stored.keyless, &stored.unknown)
+            || ids(self) != ids(stored)
+    }
+
+    /// Adds an unknown command. Only the latest ones are kept.
+    pub fn add_unknown(&mut self, unknown: Unknown) {
+        self.unknown.push(unknown);
+        self.unknown.drain(..self.unknown.len().saturating_sub(UNKNOWN_MAX));
     }
 
     /// Whether the archiver follows this history.
@@ -142,6 +165,9 @@ impl fmt::Display for Note {
         writeln!(f, "written {}\nuntil {}\nkeep {}", self.written_ms, self.until_ms, self.keep_ms)?;
         self.anchors.iter().try_for_each(|anchor| writeln!(f, "anchor {} {}", anchor.id, anchor.offset))?;
         self.keyless.ranges().try_for_each(|range| writeln!(f, "keyless {} {}", range.start(), range.end()))?;
+        for Unknown { at_ms, position } in &self.unknown {
+            writeln!(f, "unknown {at_ms} {} {}", position.id, position.offset)?;
+        }
         self.group.lines().try_for_each(|line| writeln!(f, "group {line}"))?;
         f.write_str(END)
     }

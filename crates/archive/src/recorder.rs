@@ -7,7 +7,7 @@
 //!
 //! Memory holds about one block. A longer command passes into the draft in pieces, and is cut off again if the link breaks.
 
-use crate::archiver::ShardId;
+use crate::archiver::{Settings, ShardId};
 use crate::framer::{Framer, Malformed};
 use crate::mutants::{Mutant, breaks};
 use crate::name::{Name, Position, Scope, Segment};
@@ -52,14 +52,16 @@ pub(crate) struct Recorder {
     /// The size of all blocks so far.
     stored_bytes: u64,
     writes: u64,
+    /// The boundary after the last unknown command, until it is taken.
+    unknown: Option<Position>,
 }
 
 impl Recorder {
     /// Continues from a position that the archive has.
-    pub(crate) fn new(shard: ShardId, scope: Scope, at: Position, timeline: Timeline) -> Self {
+    pub(crate) fn new(shard: ShardId, settings: &Settings, at: Position, timeline: Timeline) -> Self {
         Self {
             shard,
-            scope,
+            scope: settings.scope,
             id: at.id,
             origin: at.offset,
             parent: None,
@@ -68,7 +70,7 @@ impl Recorder {
             received: at.offset,
             first_write: None,
             is_overdue: false,
-            framer: Framer::default(),
+            framer: Framer::checking(settings.is_command),
             timeline,
             draft: None,
             before_half: None,
@@ -77,6 +79,7 @@ impl Recorder {
             db: None,
             stored_bytes: 0,
             writes: 0,
+            unknown: None,
         }
     }
 
@@ -98,6 +101,10 @@ impl Recorder {
     /// The size of all blocks so far, and a number that grows with each write.
     pub(crate) fn volume(&self) -> (u64, u64) {
         (self.stored_bytes, self.writes)
+    }
+
+    pub(crate) fn take_unknown(&mut self) -> Option<Position> {
+        self.unknown.take()
     }
 
     pub(crate) fn is_overdue(&self) -> bool {
@@ -161,6 +168,9 @@ impl Recorder {
                 self.writes += 1;
             }
             self.boundary = self.received;
+            if progress.has_unknown {
+                self.unknown = Some(self.position());
+            }
             self.marks.pop_if(|mark| mark.at_ms / MARK_MS == now_ms / MARK_MS);
             self.marks.push(Mark { end: self.buffer.len(), at_ms: now_ms });
             if self.before_half.take().is_some() || self.buffer.len() >= BLOCK_BYTES || self.marks.len() >= MARKS_MAX {

@@ -11,6 +11,7 @@ pub mod diff;
 pub mod doctor;
 mod jobs;
 pub mod migrate;
+mod renames;
 mod table;
 mod time;
 pub mod top;

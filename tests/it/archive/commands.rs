@@ -203,3 +203,46 @@ fn passwords_and_keys_reach_neither_the_log_nor_the_list_of_processes() {
     said += &archive.fails("archive list", &["--endpoint", &format!("http://{endpoint}")]);
     assert!(said.contains("Connection refused") && !said.contains("s3cret"), "{said}");
 }
+
+#[test]
+fn a_renamed_command_is_reported_costs_only_the_moments_until_the_next_base_and_can_be_named() {
+    for product in products() {
+        let server = Server::start(product, &["--rename-command", "INCR", "bump"]);
+        let mut archive = Archive::of(&server, &[]);
+        server.ok(&["SET", "early", "1"]);
+        archive.wait_for_key("early");
+        server.int(&["bump", "counter"]);
+        archive.wait_for_log("a command that Rekindle does not know");
+        wait_until(PATIENCE, || {
+            archive.objects("base").len() == 2 && archive.log().matches("Stored a base").count() == 2
+        });
+        server.ok(&["SET", "late", "1"]);
+        archive.wait_for_key("late");
+        assert_eq!(archive.restored(&[]).text(&["GET", "counter"]), "1");
+
+        // No further base follows within the hour.
+        server.int(&["bump", "counter"]);
+        archive.stop();
+        assert!(archive.ok("archive list", &[]).contains("need --rename-command") && !archive.log().contains("bump"));
+        let said = archive.fails("archive verify", &[]);
+        let restored =
+            archive.restored(&["--to", said.split("still reachable: ").nth(1).unwrap().lines().next().unwrap()]);
+        assert_eq!((restored.text(&["GET", "counter"]), restored.int(&["DBSIZE"])), ("1".into(), 3), "{said}");
+        let renamed = ["--rename-command", "INCR", "bump"];
+        archive.ok("archive verify", &renamed);
+        assert_eq!(archive.restored(&renamed).text(&["GET", "counter"]), "2");
+    }
+}
+
+#[test]
+fn verify_prints_the_warnings_of_a_restore() {
+    let mut server = ours(&[]);
+    let mut archive = Archive::of(&server, &[]);
+    server.kill();
+    server.restart();
+    wait_until(PATIENCE, || archive.log().matches("Following").count() == 2);
+    archive.stop();
+    let plan = archive.ok("restore", &["--dry-run"]);
+    let warning = plan.lines().find(|line| line.starts_with("Warning: ")).unwrap();
+    assert!(archive.ok("archive verify", &[]).contains(warning));
+}

@@ -5,7 +5,7 @@ use archive::catalog::Catalog;
 use archive::object::{Damage, Reader, Writer};
 use archive::restore::{Goal, Refusal, View};
 use archive::store::{Entry, Fault};
-use archive::{Name, Position, ReplicationId};
+use archive::{Archiver, Name, Now, Origin, Position, ReplicationId, Scope, Settings, ShardId};
 
 /// A name in which `A` and `B` stand for replication IDs, and `T` for the leading digits of a time.
 fn text(short: &str) -> String {
@@ -126,4 +126,32 @@ fn the_corpus_runs() {
     let inputs: Vec<Vec<u8>> = files.map(|file| std::fs::read(file.unwrap().path()).unwrap()).collect();
     assert!(inputs.len() >= 4);
     inputs.iter().for_each(|input| archive::fuzz::fuzz_archive(input));
+}
+
+#[test]
+fn a_source_that_keeps_sending_unknown_commands_gets_one_new_base_an_hour() {
+    let settings = Settings {
+        scope: Scope::Server,
+        spool_bytes: 1 << 30,
+        segment_ms: 1000,
+        base_ms: i64::MAX,
+        is_command: |_| false,
+    };
+    let (at, shard) = (|ms| Now { ms, steady_ms: ms, is_true: true }, ShardId(0));
+    let (mut core, mut bases) = (Archiver::new(settings, at(0), &[]), Vec::new());
+    let mut position = Position { id: ReplicationId::parse(text("A").as_bytes()).unwrap(), offset: 0 };
+    core.add_shard(at(0), shard, None);
+    core.handle_base(at(0), shard, &core.name_base(0, position, None), 1, Origin::Link);
+    for minute in 1..=130 {
+        let (now, command) = (at(minute * 60_000), b"*1\r\n$4\r\nbump\r\n");
+        core.handle_bytes(now, shard, command).unwrap();
+        core.handle_tick(now);
+        // The stream has the next such command before the base is stored.
+        if core.wants_base(now, shard) {
+            core.handle_base(now, shard, &core.name_base(now.ms, position, None), 1, Origin::Renewal);
+            bases.push(minute);
+        }
+        position.offset += command.len() as u64;
+    }
+    assert_eq!((bases, core.take_unknown().len()), (vec![1, 2, 62, 122], 4));
 }

@@ -121,6 +121,7 @@ impl World {
                 scope: if source.is_cluster { Scope::Shard } else { Scope::Server },
                 spool_bytes: pick(&[4, 8, 1000]) as u64 * 4096 * if source.is_cluster { 6 } else { 1 },
                 segment_ms: 1000,
+                is_command: |_| true,
                 base_ms: pick(&[3000, 8000, 100_000]),
             },
             // An archiver knows nothing of another's spool, so with two the retention must outlast an outage.

@@ -3,15 +3,16 @@
 use super::Place;
 use super::error::{ArchiveError, Loss};
 use super::recover::overlap;
-use super::words::{count, duration, hole, time};
+use super::words::{count, duration, hole, time, unknown_command};
 use crate::access::size;
-use archive::Name;
 use archive::catalog::Catalog;
 use archive::moments::{Gap, Span};
 use archive::name::short;
-use archive::note::Notes;
+use archive::note::{Notes, Unknown};
 use archive::restore::{Goal, Refusal, View};
 use archive::store::Fault;
+use archive::{Name, Position};
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 
 fn gap_line(catalog: &Catalog, earlier: &Span, later: &Span) -> String {
@@ -57,6 +58,12 @@ pub fn list(place: &Place) -> Result<(), ArchiveError> {
     problems.extend(catalog.lacks_cuts().then(|| ArchiveError::NoCuts.to_string()));
     let mut footer = vec![totals(&catalog)];
     let notes = Notes::load(&*store)?;
+    let has_segment = |at: &&Unknown| {
+        let Position { id, offset } = at.position;
+        catalog.segments().any(|segment| segment.id == id && segment.start < offset && offset <= segment.end)
+    };
+    let unknown = notes.intact.iter().flat_map(|note| &note.unknown).filter(has_segment);
+    let warnings: BTreeSet<String> = unknown.map(|unknown| format!("Warning: {}", unknown_command(unknown))).collect();
     let mut view = View::new(&*store, catalog);
     match view.plan(Goal::Latest, None) {
         Ok(plan) => {
@@ -75,6 +82,7 @@ pub fn list(place: &Place) -> Result<(), ArchiveError> {
         Err(Refusal::Empty | Refusal::NotOffered(_) | Refusal::Hole(_) | Refusal::NoWrite(_)) => {}
     }
     lines.extend(footer);
+    lines.extend(warnings);
     lines.extend(problems.iter().map(|problem| format!("Damaged: {problem}")));
     match writeln!(io::stdout(), "{}", lines.join("\n")) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(ArchiveError::System(error)),

@@ -7,11 +7,13 @@ use archive::{Position, Store};
 use base::num::parse_i64;
 use engine::engine::replay::{ReplayError, Replayer};
 use engine::rdb::{self, LoadOptions, Threads};
+use engine::table::CommandTable;
 use options::Config;
 use persist::{Source, SourceError};
 use resp::{Args, Limits, RequestParser, Span, Status};
 use std::io::Read;
 use std::ops::{ControlFlow, Range};
+use std::sync::LazyLock;
 
 /// How many commands are prefetched together.
 const BATCH: usize = 32;
@@ -22,7 +24,9 @@ const BUILDERS_MAX: usize = 3;
 pub enum Failure {
     /// An object cannot be read.
     Fault(Fault),
-    /// The bytes at this position are intact, and cannot be loaded or run.
+    /// The base is intact, and cannot be loaded.
+    Load(String),
+    /// The bytes at this position are intact, and cannot be run.
     Replay(Position, String),
 }
 
@@ -114,6 +118,12 @@ impl Source for Input<'_, '_> {
     }
 }
 
+/// Whether a restore knows a command by this name.
+pub fn is_command(name: &[u8]) -> bool {
+    static TABLE: LazyLock<&CommandTable> = LazyLock::new(|| Replayer::new(&Config::default(), 0).engine().table());
+    TABLE.find(name).is_some()
+}
+
 /// Whether a small RDB file is intact and has no keys.
 pub fn has_no_keys(snapshot: &[u8]) -> bool {
     let mut options = LoadOptions::from_config(&Config::default(), 0);
@@ -144,8 +154,7 @@ pub fn rebuild(
     let loaded = rdb::load(Input(&mut snapshot), &options).map(|(loaded, ..)| loaded);
     // Damage to the object explains a failed load better than the load can.
     snapshot.finish()?;
-    let loaded =
-        loaded.map_err(|error| Failure::Replay(route.base.position, format!("the base cannot be loaded {error}")))?;
+    let loaded = loaded.map_err(|error| Failure::Load(format!("the base cannot be loaded {error}")))?;
     let (mut db, mut replayer, mut commands) = (loaded.stream_db, Replayer::new(config, at_ms), Commands::default());
     replayer.start_from(loaded);
     let flow = read_steps(store, &route.steps, progress, &mut |piece| match run(
@@ -180,7 +189,8 @@ fn run(replayer: &mut Replayer, db: &mut usize, commands: &mut Commands, piece: 
                 let name = &batch[index][0];
                 let why = match error {
                     ReplayError::UnknownCommand => {
-                        format!("Rekindle has no command {}", base::text::quoted(&name[..name.len().min(64)]))
+                        let name = base::text::quoted(&name[..name.len().min(64)]);
+                        format!("Rekindle has no command {name}. If the server has renamed one, add --rename-command COMMAND NEW")
                     }
                     ReplayError::Failed(why) => why,
                 };

@@ -173,12 +173,8 @@ fn plan_goal(
     let plan = view.plan(goal, chain).map_err(|refusal| explain(&mut view, refusal, goal, source))?;
     let mut warnings: Vec<String> =
         view.faults().iter().map(|fault| format!("{fault}. Other objects take its place")).collect();
-    warnings.extend(shortfalls(view.catalog(), &plan, goal));
     let catalog = view.catalog().without(&[]);
-    if !choice.is_given() {
-        warnings.extend(overlap(&catalog, &notes, &plan, goal));
-    }
-    warnings.extend(new_history(&catalog, &plan));
+    warnings.extend(warnings_of(&catalog, &notes, &plan, goal, choice.is_given()));
     let (pin, gap_start_ms) = match goal {
         Goal::Latest => (pin_latest(&mut view, &plan, chain), None),
         Goal::Time(at_ms) => (Pin::Time(at_ms), None),
@@ -224,6 +220,22 @@ fn pin_latest(view: &mut View, plan: &archive::restore::Plan, chain: Option<Repl
         .iter()
         .find(|part| part.slots.is_none())
         .map_or(Pin::Cut(plan.at_ms), |part| Pin::Before(part.route.end()))
+}
+
+/// The ways in which a plan may not be what the operator wants. `is_chosen` if an option has named its chain.
+pub(super) fn warnings_of(
+    catalog: &Catalog,
+    notes: &Notes,
+    plan: &archive::restore::Plan,
+    goal: Goal,
+    is_chosen: bool,
+) -> Vec<String> {
+    let mut warnings = shortfalls(catalog, plan, goal);
+    if !is_chosen {
+        warnings.extend(overlap(catalog, notes, plan, goal));
+    }
+    warnings.extend(new_history(catalog, plan));
+    warnings
 }
 
 /// Names the other histories of the plan's moment, where the objects alone do not make it ambiguous: one of the servers may be idle.
@@ -379,6 +391,7 @@ impl Plan {
             let replayer = loop {
                 match rebuild(&*self.store, &route, config, self.expiry_ms(), &counted) {
                     Ok(replayer) => break replayer,
+                    Err(Failure::Load(why)) => return Err(ArchiveError::Replay(route.base.position, why)),
                     Err(Failure::Replay(position, why)) => return Err(ArchiveError::Replay(position, why)),
                     Err(Failure::Fault(fault)) => {
                         view.exclude(fault).map_err(|fault| explain(&mut view, fault.into(), self.goal, ""))?;

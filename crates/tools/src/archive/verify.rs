@@ -3,11 +3,15 @@
 use super::Place;
 use super::error::{ArchiveError, Loss};
 use super::rebuild::{Failure, rebuild};
+use super::recover::warnings_of;
 use super::words::{count, hole, time};
 use crate::access::size;
+use crate::renames::Renames;
 use archive::catalog::{Catalog, Hole, Route};
+use archive::name::Base;
+use archive::note::Notes;
 use archive::object::Record;
-use archive::restore::View;
+use archive::restore::{Goal, Refusal, View};
 use archive::store::{self, Entry, Fault};
 use archive::{Name, Position, Store};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
@@ -25,6 +29,8 @@ pub struct Options {
     /// The server's option `databases`.
     #[arg(long, default_value_t = 16, value_parser = 1..=65536)]
     databases: i64,
+    #[command(flatten)]
+    renames: Renames,
 }
 
 struct Check<'a> {
@@ -37,6 +43,10 @@ struct Check<'a> {
     replayed: BTreeSet<(Name, String, u64)>,
     /// Intact objects that cannot be replayed, or that refer to missing ones.
     problems: BTreeSet<String>,
+    /// The bases that cannot be loaded, and the commands that cannot run.
+    stops: Vec<Stop>,
+    /// What a restore would warn of.
+    warnings: BTreeSet<String>,
 }
 
 /// Routes that together use every base and every byte of stream that a base leads to.
@@ -67,10 +77,18 @@ impl Check<'_> {
                 continue;
             }
             match rebuild(self.store, &route, &self.config, route.base.at_ms, &|bytes| self.bar.inc(bytes)) {
-                Ok(_) => self.read.extend(route.steps.iter().map(|step| Name::Segment(step.segment)).chain([key.0])),
+                Ok(replayer) => {
+                    self.read.extend(route.steps.iter().map(|step| Name::Segment(step.segment)).chain([key.0]));
+                    self.warnings.extend(replayer.warnings.iter().map(|text| format!("a command failed: {text}")));
+                }
                 Err(Failure::Fault(fault)) => return Err(fault),
                 Err(Failure::Replay(position, why)) => {
-                    _ = self.problems.insert(ArchiveError::Replay(position, why).to_string())
+                    self.stops.push(Stop::Command(position));
+                    self.problems.insert(ArchiveError::Replay(position, why).to_string());
+                }
+                Err(Failure::Load(why)) => {
+                    self.stops.push(Stop::Base(route.base));
+                    self.problems.insert(ArchiveError::Replay(route.base.position, why).to_string());
                 }
             }
             self.replayed.insert(key);
@@ -102,6 +120,40 @@ impl Check<'_> {
     }
 }
 
+/// Where a replay ends although all objects are intact.
+enum Stop {
+    Base(Base),
+    Command(Position),
+}
+
+impl Stop {
+    /// A time before which the route has no such stop, or `None` if it has none at all.
+    fn on(&self, view: &mut View, route: &Route) -> Option<i64> {
+        match self {
+            Self::Base(base) => (route.base == *base).then_some(base.at_ms),
+            Self::Command(at) => {
+                let step = route
+                    .steps
+                    .iter()
+                    .find(|step| step.segment.id == at.id && (step.from..step.to).contains(&at.offset))?;
+                // No restore stops inside a transaction, so such a command has only the time of its segment.
+                Some(view.plan(Goal::Before(*at), None).map_or(step.segment.period.first_ms, |plan| plan.at_ms))
+            }
+        }
+    }
+}
+
+/// The last moment whose objects are intact, and whose restore meets none of the stops.
+fn last_replayable_ms(view: &mut View, stops: &[Stop]) -> Option<i64> {
+    let mut at_ms = view.last_reachable_ms(i64::MAX)?;
+    while let Ok(plan) = view.plan(Goal::Time(at_ms), None) {
+        let pairs = plan.parts.iter().flat_map(|part| stops.iter().map(move |stop| (stop, &part.route)));
+        let Some(stop_ms) = pairs.filter_map(|(stop, route)| stop.on(view, route)).min() else { break };
+        at_ms = view.last_reachable_ms(stop_ms.min(at_ms) - 1)?;
+    }
+    Some(at_ms)
+}
+
 /// The tears that stay as they are. One that retention has made moves back with each deletion.
 fn lasting(store: &dyn Store, mut tears: Vec<Hole>) -> Result<Vec<Hole>, ArchiveError> {
     if !tears.is_empty() {
@@ -121,6 +173,7 @@ pub fn verify(options: &Options) -> Result<(), ArchiveError> {
     let tears = catalog.tears();
     let mut config = Config::default();
     config.databases.0 = options.databases;
+    options.renames.apply(&mut config);
     let style = ProgressStyle::with_template("{wide_bar} {bytes}/{total_bytes} {eta}").expect("the template is valid");
     let bar = ProgressBar::new(bytes).with_style(style).with_finish(ProgressFinish::AndClear);
     let mut check = Check {
@@ -130,6 +183,8 @@ pub fn verify(options: &Options) -> Result<(), ArchiveError> {
         read: BTreeSet::new(),
         replayed: BTreeSet::new(),
         problems: BTreeSet::new(),
+        stops: Vec::new(),
+        warnings: BTreeSet::new(),
     };
     let mut view = View::new(&*store, catalog);
     while let Err(fault) = check.proceed(view.catalog()) {
@@ -146,7 +201,15 @@ pub fn verify(options: &Options) -> Result<(), ArchiveError> {
     let faults = damaged.iter().chain(vanished.iter().filter(|_| is_needed)).map(ToString::to_string);
     let problems: Vec<String> = holes.into_iter().chain(faults).chain(check.problems).collect();
     problems.iter().for_each(|problem| println!("Damaged: {problem}"));
-    match (view.last_reachable_ms(i64::MAX), problems.len()) {
+    let notes = Notes::load(&*store)?;
+    match view.plan(Goal::Latest, None) {
+        Ok(plan) => check.warnings.extend(warnings_of(view.catalog(), &notes, &plan, Goal::Latest, false)),
+        Err(Refusal::Ambiguous(ends)) => _ = check.warnings.insert(ArchiveError::Ambiguous(ends).to_string()),
+        // The problems have the cause.
+        Err(_) => {}
+    }
+    check.warnings.iter().for_each(|warning| println!("Warning: {warning}"));
+    match (last_replayable_ms(&mut view, &check.stops), problems.len()) {
         (Some(last_ms), 0) => {
             println!(
                 "Read and replayed {} ({}): no damage. The last moment is {}",

@@ -4,6 +4,7 @@ use crate::time::{Time, USE_SECONDS};
 use archive::Name;
 use archive::catalog::Hole;
 use archive::name::short;
+use archive::note::Unknown;
 
 pub use crate::time::shown as time;
 
@@ -49,6 +50,15 @@ pub fn hole(hole: &Hole) -> String {
             hole.before.start
         ),
     }
+}
+
+/// What a command means for a restore that does not know it.
+pub fn unknown_command(unknown: &Unknown) -> String {
+    format!(
+        "at {} the chain {} has a command that Rekindle does not know. If the server has renamed it, the moments until the next base need --rename-command COMMAND NEW",
+        time(unknown.at_ms),
+        short(&unknown.position.id)
+    )
 }
 
 /// Bytes in double quotes. Printable UTF-8 stays text, and all else is escaped, also marks that change the direction of writing.

@@ -105,12 +105,15 @@ struct ServerOptions {
     /// Skip commands that fail, as the server does with `propagation-error-behavior ignore`.
     #[arg(long)]
     skip_failures: bool,
+    #[command(flatten)]
+    renames: crate::renames::Renames,
 }
 
 impl ServerOptions {
     fn config(&self) -> Config {
         let mut config = Config::default();
         config.databases.0 = self.databases;
+        self.renames.apply(&mut config);
         if self.skip_failures {
             config.propagation_error_behavior = options::values::PropagationError::Ignore;
         }

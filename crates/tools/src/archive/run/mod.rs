@@ -22,6 +22,7 @@ mod storing;
 
 use super::Place;
 use super::error::ArchiveError;
+use super::rebuild::is_command;
 use super::store::Destination;
 use super::words::{count, parse_duration, spelled, time};
 use crate::access::GroupAccess;
@@ -174,7 +175,13 @@ pub fn run(options: &Options, args: &[String]) -> Result<(), ArchiveError> {
         say(format_args!("Uploading {} that an earlier run has left in the spool", count(left.len(), "object")));
     }
     let spool_bytes = spool.bound(options.spool_size, left.iter().map(|(_, entry)| entry.bytes).sum());
-    let settings = Settings { scope: source.scope(), spool_bytes, segment_ms: SEGMENT_MS, base_ms: options.base_every };
+    let settings = Settings {
+        scope: source.scope(),
+        spool_bytes,
+        segment_ms: SEGMENT_MS,
+        base_ms: options.base_every,
+        is_command,
+    };
     let own_runs = [&predecessors[..], &[note.run]].concat();
     let hub = Arc::new(Hub::new(Archiver::new(settings, clock::now(), &left), settings.scope, spool, store, note));
     for _ in 0..UPLOADERS {

@@ -1,6 +1,7 @@
 //! The thread that keeps the archiver's note in the store up to date.
 
-use super::hub::{Complaint, Hub, lock};
+use super::hub::{Complaint, Hub, lock, say};
+use crate::archive::words::unknown_command;
 use archive::note::Note;
 use archive::store::StoreError;
 use archive::upkeep::Policy;
@@ -30,7 +31,13 @@ pub fn keep_note(hub: &Arc<Hub>, policy: Policy, mut predecessors: Vec<u64>) {
         let Some((anchors, now)) = hub.with(|core, now| (core.anchors(), now)) else { return };
         // A stop ends the chains, so anchors that were taken before it are the last whole ones.
         let is_stopping = hub.is_stopping();
+        let unknown = hub.with(|core, _| core.take_unknown()).unwrap_or_default();
         let mut note = lock(&hub.note);
+        for unknown in unknown {
+            // The new name of a command may be a secret, so it stays out of the log.
+            say(format_args!("Warning: {}", unknown_command(&unknown)));
+            note.add_unknown(unknown);
+        }
         if is_stopping {
             (note.written_ms, note.until_ms) = (now.ms, now.ms);
         } else {

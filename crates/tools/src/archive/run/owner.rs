@@ -126,8 +126,11 @@ impl Start<'_> {
                 } else if !self.accepts_new_history {
                     self.refuse_copy(&topology, &verdict)?;
                 }
-                let note = self.first_note(owner_since_ms)?;
+                let mut note = self.first_note(owner_since_ms)?;
                 let predecessors = self.predecessors(&note, &topology, &verdict);
+                for earlier in self.notes.intact.iter().filter(|earlier| predecessors.contains(&earlier.run)) {
+                    earlier.unknown.iter().for_each(|unknown| note.add_unknown(*unknown));
+                }
                 let source = Source::new(self.discovery, identity, topology, verdict, surveyed_ms);
                 return Ok(Some(Admitted { source, note, predecessors }));
             }
