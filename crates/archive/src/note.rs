@@ -110,11 +110,13 @@ impl Note {
         Some(note)
     }
 
-    /// Takes the archiver's present anchors, and the time.
+    /// Takes the archiver's present anchors, and the time. The earlier anchors stay while there are none, as during a full sync.
     pub fn renew(&mut self, now_ms: i64, policy: Policy, mut anchors: Vec<Position>) {
         anchors.sort_by(|a, b| (a.id.as_str(), a.offset).cmp(&(b.id.as_str(), b.offset)));
         anchors.dedup_by_key(|anchor| anchor.id);
-        if !anchors.iter().any(|anchor| self.follows(anchor.id)) {
+        if anchors.is_empty() {
+            anchors.clone_from(&self.anchors);
+        } else if !anchors.iter().any(|anchor| self.follows(anchor.id)) {
             self.since_ms = now_ms;
         }
         let life_ms = policy.merge_ms.saturating_mul(3).max(LIFE_MS_MIN);
@@ -140,9 +142,9 @@ impl Note {
         self.anchors.iter().any(|anchor| anchor.id == id)
     }
 
-    /// Whether no moment of its archiver is kept any longer at this time.
-    pub fn has_expired(&self, now_ms: i64) -> bool {
-        self.until_ms + self.keep_ms < now_ms
+    /// Whether no moment of its archiver is kept any longer at this time, by its own retention or by `keep_ms`.
+    pub fn has_expired(&self, now_ms: i64, keep_ms: i64) -> bool {
+        self.until_ms.saturating_add(self.keep_ms.max(keep_ms)) < now_ms
     }
 
     /// Whether both archivers have stored different histories at the same time.
@@ -216,7 +218,12 @@ impl Notes {
                 claims.horizon_ms = claims.horizon_ms.min(now_ms - note.keep_ms);
             }
         }
-        claims.has_rivals = self.rivals().next().is_some();
+        for note in &self.intact {
+            for other in self.intact.iter().filter(|other| note.run < other.run && note.is_rival_of(other)) {
+                let (first_ms, last_ms) = (note.since_ms.max(other.since_ms), note.until_ms.min(other.until_ms));
+                claims.contested.push(first_ms - crate::SLACK_MS..=last_ms);
+            }
+        }
         // What a damaged note asks for is unknown.
         if self.damaged.iter().any(|run| !own.contains(run)) {
             claims.horizon_ms = 0;

@@ -42,14 +42,20 @@ impl Catalog {
     /// The other chains of servers that were still being written when the one that ends at `end` had begun, each with the length of that
     /// overlap in milliseconds.
     pub fn overlaps(&self, end: Position) -> Vec<(Tip, i64)> {
-        let Some(oldest_ms) = self.reachable_from_ms(end) else { return Vec::new() };
-        let mut overlaps = Vec::new();
-        for tip in self.tips().into_iter().filter(|tip| tip.scope == Scope::Server && tip.last_ms > oldest_ms) {
-            if tip.position.id == end.id || self.is_one_chain(tip.position, end) {
+        let (mut tips, mut overlaps) = (self.tips(), Vec::<(Tip, i64)>::new());
+        tips.sort_by_key(|tip| std::cmp::Reverse(tip.last_ms));
+        for tip in tips.into_iter().filter(|tip| tip.scope == Scope::Server) {
+            let is_known =
+                tip.position.id == end.id || overlaps.iter().any(|(other, _)| other.position.id == tip.position.id);
+            if is_known || self.is_one_chain(tip.position, end) {
                 continue;
             }
-            let is_own = |(position, _)| self.leads(position, end) && !self.leads(position, tip.position);
-            let first = self.entries().iter().find(|entry| entry.name.end().is_some_and(is_own));
+            // A new base can be ahead of the stream, so an object of the same history counts although it does not lead to `end`.
+            let is_own = |(position, _): (Position, _)| {
+                (position.id == end.id || self.leads(position, end)) && !self.leads(position, tip.position)
+            };
+            let mut earlier = self.entries().iter().take_while(|entry| entry.name.period().first_ms < tip.last_ms);
+            let first = earlier.find(|entry| entry.name.end().is_some_and(is_own));
             let overlap_ms = first.map_or(0, |entry| tip.last_ms - entry.name.period().first_ms);
             overlaps.extend((overlap_ms > 0).then_some((tip, overlap_ms)));
         }

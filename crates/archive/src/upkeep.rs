@@ -11,6 +11,7 @@ use crate::restore::read_cuts;
 use crate::store::{self, Entry, Fault, Store, StoreError};
 use base::slots::SlotSet;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::RangeInclusive;
 
 /// A merge writes no more, because a restore reads whole objects.
 const MERGED_BYTES_MAX: u64 = 64 << 20;
@@ -29,8 +30,14 @@ pub struct Claims {
     pub keyless: SlotSet,
     /// Tells whether a snapshot has no keys. Without it each is taken to have some.
     pub has_no_keys: Option<fn(&[u8]) -> bool>,
-    /// Two archivers have stored different histories at once. Names do not tell whose cuts an object has, so no cuts are merged.
-    pub has_rivals: bool,
+    /// The times in which two archivers stored different histories. Names do not tell whose cuts an object has, so those are not merged.
+    pub contested: Vec<RangeInclusive<i64>>,
+}
+
+impl Claims {
+    fn is_contested(&self, period: Period) -> bool {
+        self.contested.iter().any(|times| *times.start() <= period.last_ms && period.first_ms <= *times.end())
+    }
 }
 
 /// What the operator has chosen.
@@ -142,7 +149,7 @@ impl Upkeep {
             let history = match &entry.name {
                 Name::Base(_) => continue,
                 Name::Segment(segment) => segment.id.as_str(),
-                Name::Cuts(_) if claims.has_rivals => continue,
+                Name::Cuts(period) if claims.is_contested(*period) => continue,
                 Name::Cuts(_) => "",
             };
             let window = entry.name.period().first_ms / merge_ms;

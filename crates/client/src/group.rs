@@ -190,9 +190,10 @@ impl Identity {
             self.remove_strangers(topology, &mut verdict);
         }
         let nodes = &topology.nodes;
-        let is_cluster = if self.places.is_empty() { topology.is_cluster() } else { !self.node_ids.is_empty() };
+        let is_cluster = topology.is_cluster();
         if is_cluster {
-            verdict.primaries.extend((0..nodes.len()).filter(|at| is_primary(&nodes[*at])));
+            let is_shard = |node: &Node| is_primary(node) && node.field("cluster_enabled") == "1";
+            verdict.primaries.extend((0..nodes.len()).filter(|at| is_shard(&nodes[*at])));
         } else {
             verdict.primaries.extend(self.choose_primary(topology, given));
         }
@@ -304,10 +305,10 @@ impl Identity {
         if successor.is_some() || in_place.is_some() {
             return successor.or(in_place);
         }
-        // The group has changed while nobody watched. A lone primary at another member's old address could be anybody's.
+        // The group has had several failovers since the last survey. A lone primary at another member's old address could be anybody's.
         let mut replicas =
             (0..nodes.len()).filter(|at| nodes[*at].field("role") == "slave" && self.remembers(&nodes[*at]));
-        above(given?).or_else(|| replicas.find_map(|at| root(topology, at)))
+        given.and_then(above).or_else(|| replicas.find_map(|at| root(topology, at)))
     }
 
     /// Only the primaries' word counts for the labels and the history: a replica may be on its way to another group.

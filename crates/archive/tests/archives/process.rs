@@ -253,7 +253,7 @@ impl Process {
             anchors: self.core.anchors(),
             keyless: self.watch.note.keyless.clone(),
             has_no_keys: Some(<[u8]>::is_empty),
-            has_rivals: false,
+            contested: Vec::new(),
         };
         notes.add_claims(&mut claims, policy.keep_ms, &self.watch.own_runs);
         Upkeep::new(&Catalog::new(entries), self.now.ms, policy.merge_ms, claims, &[])

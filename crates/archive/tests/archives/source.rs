@@ -252,19 +252,19 @@ impl Source {
         self.record(now_ms);
     }
 
-    /// A primary with keys is down for a while, and returns without them. Returns its shard, if there is one to lose.
-    pub fn lose_data(&mut self, now_ms: i64, down_ms: i64, empty_ms: i64, rng: &mut Rng) -> Option<usize> {
+    /// A primary with keys is down for a while, and returns without them. Returns whether there was one to lose.
+    pub fn lose_data(&mut self, now_ms: i64, down_ms: i64, empty_ms: i64, rng: &mut Rng) -> bool {
         let shard = self.owners[0];
         let primary = &mut self.primaries[shard];
         if self.moving.is_some() || primary.data().is_empty() {
-            return None;
+            return false;
         }
         self.former.push(primary.clone());
         (primary.id, primary.second, primary.stream) = (new_id(rng), None, Vec::new());
         primary.units = vec![Unit { end: 0, is_write: false, at_ms: now_ms, data: Data::new() }];
         (primary.down_until_ms, primary.empty_until_ms) = (now_ms + down_ms, now_ms + down_ms + empty_ms);
         self.record(now_ms);
-        Some(shard)
+        true
     }
 
     /// A server that was started from a copy of this one's files.

@@ -46,8 +46,9 @@ struct Hazards {
 
 /// The source has lost its data.
 struct Loss {
-    shard: usize,
     at_ms: i64,
+    /// Until then the primary is empty, or its new chain is younger than the retention.
+    until_ms: i64,
     /// The last moment that was offered then.
     last_ms: i64,
     /// The histories from before.
@@ -266,9 +267,10 @@ impl World {
         }
         let Some(last_ms) = Checker::new(&self.store, &self.source, true).last_ms() else { return };
         let (down_ms, empty_ms) = (self.fate.below(20_000) as i64, self.fate.below(15_000) as i64);
-        if let Some(shard) = self.source.lose_data(self.now_ms, down_ms, empty_ms, &mut self.fate) {
+        if self.source.lose_data(self.now_ms, down_ms, empty_ms, &mut self.fate) {
+            let until_ms = self.now_ms + down_ms + empty_ms.max(self.policy.keep_ms);
             let histories = self.source.former.iter().map(|primary| primary.id).collect();
-            self.loss = Some(Loss { shard, at_ms: self.now_ms, last_ms, histories });
+            self.loss = Some(Loss { at_ms: self.now_ms, until_ms, last_ms, histories });
             seen.note("data loss", true);
         }
     }
@@ -359,11 +361,8 @@ impl World {
         let Self { store, source, rng, promised, archivers, now_ms, policy, weather, hazards, loss, .. } = self;
         store.calmly(|| {
             let checker = Checker::new(store, source, !hazards.clock_steps);
-            if let Some(Loss { shard, at_ms, last_ms, histories }) = loss {
-                let primary = &source.primaries[*shard];
-                if *now_ms < primary.empty_until_ms.max(primary.down_until_ms + policy.keep_ms) {
-                    checker.check_last_copy(*last_ms, *at_ms, histories)?;
-                }
+            if let Some(loss) = loss.as_ref().filter(|loss| *now_ms < loss.until_ms) {
+                checker.check_last_copy(loss.last_ms, loss.at_ms, &loss.histories)?;
             }
             if hazards.copy {
                 checker.check_choice(seen)?;

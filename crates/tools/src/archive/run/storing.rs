@@ -76,7 +76,7 @@ fn round(hub: &Hub, policy: Policy, own_runs: &[u64], damaged: &mut Vec<Name>) -
     // An archiver's note comes before its objects, so the notes are read after the listing.
     let (notes, horizon_ms) = (Notes::load(&*hub.store)?, clock::horizon_ms(policy.keep_ms));
     let keyless = lock(&hub.note).keyless.clone();
-    let mut claims = Claims { horizon_ms, anchors, keyless, has_no_keys: Some(has_no_keys), has_rivals: false };
+    let mut claims = Claims { horizon_ms, anchors, keyless, has_no_keys: Some(has_no_keys), contested: Vec::new() };
     notes.add_claims(&mut claims, policy.keep_ms, own_runs);
     if claims.horizon_ms < horizon_ms {
         say(format_args!("Retention keeps more than --keep, because of another archiver's note in {}/", note::FOLDER));
@@ -108,7 +108,9 @@ fn round(hub: &Hub, policy: Policy, own_runs: &[u64], damaged: &mut Vec<Name>) -
     outcome?;
     // The archive's identity must outlast the notes of earlier runs.
     if notes.intact.iter().any(|note| own_runs.last() == Some(&note.run)) && horizon_ms > 0 {
-        let is_over = |note: &&Note| !own_runs.contains(&note.run) && note.has_expired(horizon_ms + policy.keep_ms);
+        let is_over = |note: &&Note| {
+            !own_runs.contains(&note.run) && note.has_expired(horizon_ms + policy.keep_ms, policy.keep_ms)
+        };
         notes.intact.iter().filter(is_over).try_for_each(|note| hub.store.delete_note(note.run))?;
     }
     // One listing can miss what another archiver is merging, so a second one confirms a loss.
