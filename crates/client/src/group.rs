@@ -18,8 +18,10 @@ use crate::topology::{ClusterView, Node, Question, Standing, Topology};
 use base::text::as_line;
 use std::fmt;
 
-/// How many addresses, histories and node IDs are remembered beside the present ones.
-const FORMER_MAX: usize = 64;
+/// How many histories and node IDs are remembered beside the present ones.
+const FORMER_IDS_MAX: usize = 64;
+/// The same for addresses. They are fewer, because whoever has one now may be sent the group's password.
+const FORMER_PLACES_MAX: usize = 8;
 const WORD_BYTES_MAX: usize = 300;
 
 /// What is known of a group. `Display` writes it as lines of text, which [`Identity::parse`] reads.
@@ -134,13 +136,13 @@ fn most_common<T: PartialEq + Copy>(items: &[T]) -> Option<T> {
 }
 
 /// Adds the present items, and drops the oldest of the others.
-fn remember<T: PartialEq + Clone>(known: &mut Vec<T>, present: &[T]) {
+fn remember<T: PartialEq + Clone>(known: &mut Vec<T>, present: &[T], former_max: usize) {
     for item in present {
         if !known.contains(item) {
             known.push(item.clone());
         }
     }
-    let mut surplus = known.len().saturating_sub(present.len() + FORMER_MAX);
+    let mut surplus = known.len().saturating_sub(present.len() + former_max);
     known.retain(|item| {
         let goes = surplus > 0 && !present.contains(item);
         surplus -= usize::from(goes);
@@ -169,6 +171,17 @@ impl Identity {
     /// The remembered servers and sentinels, each with the standing that decides its password.
     pub fn places(&self) -> &[Question] {
         &self.places
+    }
+
+    /// Whom the survey after `last` begins with: the members that have answered, and all remembered places if none was a primary.
+    pub fn seeds(&self, last: &Topology, verdict: &Verdict) -> Vec<Question> {
+        let answered = last.nodes.iter().filter(|node| node.report.is_ok() && node.standing != Standing::First);
+        let mut seeds: Vec<Question> =
+            answered.map(|node| Question { address: node.asked_at.clone(), standing: node.standing }).collect();
+        if verdict.primaries.is_empty() {
+            seeds.extend_from_slice(&self.places);
+        }
+        seeds
     }
 
     /// The name under which sentinels watch the group.
@@ -318,10 +331,14 @@ impl Identity {
         self.id = chosen().find_map(group_id).map(str::to_owned).or(self.id.take());
         self.name = chosen().find_map(|node| word(node.field("group_name"))).map(str::to_owned).or(self.name.take());
         self.watched_as = topology.name.as_deref().and_then(word).map(str::to_owned).or(self.watched_as.take());
-        remember(&mut self.histories, &chosen().flat_map(histories).map(str::to_owned).collect::<Vec<_>>());
+        remember(
+            &mut self.histories,
+            &chosen().flat_map(histories).map(str::to_owned).collect::<Vec<_>>(),
+            FORMER_IDS_MAX,
+        );
         if is_cluster {
             let ids = nodes.iter().filter_map(|node| word(&cluster_view(node)?.myself.id));
-            remember(&mut self.node_ids, &ids.map(str::to_owned).collect::<Vec<_>>());
+            remember(&mut self.node_ids, &ids.map(str::to_owned).collect::<Vec<_>>(), FORMER_IDS_MAX);
         } else {
             let primary = &nodes[primaries[0]];
             self.primary = word(primary.field("master_replid")).map(|id| (primary.asked_at.clone(), id.to_owned()));
@@ -342,7 +359,7 @@ impl Identity {
                 self.places.retain(|place| !has_address(node, &place.address));
             }
         }
-        remember(&mut self.places, &present);
+        remember(&mut self.places, &present, FORMER_PLACES_MAX);
     }
 
     /// Reads what `Display` has written. Lines that it does not know are ignored.

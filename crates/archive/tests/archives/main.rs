@@ -64,6 +64,13 @@ fn is_found(fault: &dyn std::fmt::Debug, planted: impl Fn(&dyn Fn() -> bool) -> 
 }
 
 #[test]
+fn worlds_that_have_found_faults_in_the_choice_of_servers_and_chains_hold() {
+    for seed in [100, 135, 154] {
+        World::new(seed).run(&mut Seen::default()).unwrap();
+    }
+}
+
+#[test]
 fn every_planted_fault_is_found() {
     let is_missed = |mutant: &Mutant| !is_found(mutant, |run| mutants::with(*mutant, run));
     assert_eq!(Mutant::ALL.into_iter().filter(is_missed).collect::<Vec<_>>(), []);

@@ -56,13 +56,12 @@ impl Watch {
         source.tell_keyless(now_ms, &mut self.note.keyless);
         let Some(network) = &source.network else { return };
         let mut topology = network.survey(now_ms, source, &self.seeds);
-        if let Some(at) = self.identity.follow(&mut topology, given).primaries.first() {
+        let verdict = self.identity.follow(&mut topology, given);
+        if let Some(at) = verdict.primaries.first() {
             let node = &topology.nodes[*at];
             self.chosen = Some((node.asked_at.clone(), ReplicationId::parse(node.field("master_replid").as_bytes())));
         }
-        let answered = topology.nodes.iter().filter(|node| node.report.is_ok());
-        self.seeds =
-            answered.map(|node| Question { address: node.asked_at.clone(), standing: node.standing }).collect();
+        self.seeds = self.identity.seeds(&topology, &verdict);
         self.note.group = self.identity.to_string();
     }
 

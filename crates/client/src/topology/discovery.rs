@@ -188,7 +188,9 @@ impl Discovery {
             crawl.add_seed(seed.clone());
         }
         self.ask_all(&mut crawl, Instant::now() + self.timeout * TIMEOUTS_MAX);
-        crawl.finish()
+        let topology = crawl.finish();
+        self.sessions.keep_only(&topology);
+        topology
     }
 
     /// Sends these nodes the same commands, each with the password that it got in the discovery. Returns each node's replies.

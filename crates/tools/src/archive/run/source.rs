@@ -119,7 +119,6 @@ pub struct Source {
     /// The address that the operator gave.
     given: Address,
     identity: Identity,
-    /// The last survey in which a member has answered.
     topology: Topology,
     verdict: Verdict,
     /// When its survey began, Unix milliseconds.
@@ -219,7 +218,10 @@ impl Source {
             }
             self.greet_replicas(&mut greeted);
             std::thread::sleep(PAUSE_MIN.max(PAUSE_PER_NODE * self.topology.nodes.len() as u32));
-            self.refresh(hub.scope);
+            match hub.scope {
+                Scope::Server => self.refresh_group(),
+                Scope::Shard => self.refresh_cluster(),
+            }
         }
     }
 
@@ -236,23 +238,28 @@ impl Source {
         }
     }
 
-    fn refresh(&mut self, scope: Scope) {
+    fn refresh_group(&mut self) {
+        let (began_ms, seeds) = (clock::now().ms, self.identity.seeds(&self.topology, &self.verdict));
+        let name = self.topology.name.clone();
+        self.topology = self.discovery.revisit(&seeds, name.as_deref());
+        (self.verdict, self.surveyed_ms) = (self.identity.follow(&mut self.topology, None), began_ms);
+    }
+
+    fn refresh_cluster(&mut self) {
         let (mut last, began_ms) = (self.topology.clone(), clock::now().ms);
-        if scope == Scope::Shard {
-            // A node without slots may have left for another cluster, so only the owners of slots say who belongs.
-            last.nodes.retain(|node| own_line(node).is_some_and(|line| !line.is_primary() || !line.slots.is_empty()));
-            let owner = last.nodes.iter().find(|node| is_primary(node) && node.standing != Standing::Hearsay);
-            self.discovery.first = owner.map_or(&self.given, |node| &node.asked_at).clone();
-        }
+        // A node without slots may have left for another cluster, so only the owners of slots say who belongs.
+        last.nodes.retain(|node| own_line(node).is_some_and(|line| !line.is_primary() || !line.slots.is_empty()));
+        let owner = last.nodes.iter().find(|node| is_primary(node) && node.standing != Standing::Hearsay);
+        self.discovery.first = owner.map_or(&self.given, |node| &node.asked_at).clone();
         let answers = |topology: &Topology| topology.nodes.iter().any(|node| node.report.is_ok());
         let mut topology = self.discovery.refresh(&last);
         let mut verdict = self.identity.follow(&mut topology, None);
-        if !answers(&topology) && self.discovery.first != self.given {
+        if !answers(&topology) {
             self.discovery.first = self.given.clone();
-            topology = self.discovery.refresh(&last);
+            topology = self.discovery.revisit(self.identity.places(), None);
             verdict = self.identity.follow(&mut topology, None);
         }
-        // When no member answers, the old addresses are all that there is to go by.
+        // When no member answers, the shards stay as they were.
         if answers(&topology) {
             (self.topology, self.surveyed_ms, self.verdict) = (topology, began_ms, verdict);
         } else {
