@@ -1,10 +1,10 @@
 //! Archives that released builds wrote.
 
 use super::{FIXTURES, assert_holds, fixtures, run_file};
-use crate::it::archive::Archive;
+use crate::it::archive::{Archive, address, clocks};
 use crate::it::cluster::nodes::{Nodes, ok};
 use crate::support::sentinel::Group;
-use crate::support::{PATIENCE, Product, wait_until};
+use crate::support::{PATIENCE, Product, Server, ours, wait_until};
 use std::path::Path;
 
 fn open(fixture: &Path) -> Archive {
@@ -34,6 +34,62 @@ fn archives_of_a_cluster_restore_whole() {
         let server = open(&fixture).restored(&[]);
         assert_eq!(["a", "b", "c", "{b}moved"].map(|key| server.text(&["GET", key])), ["1", "2", "3", "4"]);
     }
+}
+
+#[test]
+fn archives_that_begin_with_a_late_base_restore_whole() {
+    for fixture in fixtures("archive-late") {
+        assert_eq!(open(&fixture).restored(&[]).int(&["DBSIZE"]), 11);
+    }
+}
+
+#[test]
+fn stopped_archives_are_continued_by_their_own_server_and_by_no_other() {
+    for fixture in fixtures("archive-stopped") {
+        let (mut archive, mut server) = (Archive::new(), Server::prepare(Product::Ours, &[]));
+        assert!(
+            std::process::Command::new("cp").arg("-r").arg(&fixture).arg(&archive.dest).status().unwrap().success()
+        );
+        let stranger = ours(&[]);
+        archive.start(&address(&stranger), &[]);
+        assert!(!archive.wait_for_end() && archive.log().contains("another group"), "{}", archive.log());
+        std::fs::copy(fixture.with_extension("rdb"), server.folder.file("dump.rdb")).unwrap();
+        server.restart();
+        archive.start(&address(&server), &[]);
+        archive.wait_for_log("Following");
+        server.ok(&["SET", "continued", "1"]);
+        archive.stop();
+        archive.ok("archive verify", &[]);
+        let restored = archive.restored(&[]);
+        assert_eq!(
+            (restored.int(&["EXISTS", "in-base", "in-stream", "continued"]), server.number("sync_full")),
+            (3, 0)
+        );
+    }
+}
+
+/// Records an archive of a server that has a name, and the RDB file of that server.
+fn record_a_stopped_archive(into: &Path) {
+    let (mut server, mut archive) =
+        (ours(&["--repl-ping-replica-period", "3600", "--group-name", "shop"]), Archive::new());
+    server.ok(&["SET", "in-base", "1"]);
+    archive.dest = into.join("archive-stopped").display().to_string();
+    archive.start(&address(&server), &[]);
+    archive.wait_for_log("Following");
+    server.ok(&["SET", "in-stream", "1"]);
+    archive.stop();
+    server.shutdown(&["SAVE"]);
+    std::fs::copy(server.folder.file("dump.rdb"), into.join("archive-stopped.rdb")).unwrap();
+}
+
+#[test]
+#[ignore = "writes the fixtures of a release"]
+fn record_the_stopped_and_late_archives_of_a_release() {
+    let into = Path::new(FIXTURES).join(std::env::var("RELEASE").expect("RELEASE names the folder"));
+    record_a_stopped_archive(&into);
+    let mut archive = Archive::new();
+    archive.dest = into.join("archive-late").display().to_string();
+    assert!(clocks::join_an_earlier_save(&mut archive));
 }
 
 #[test]

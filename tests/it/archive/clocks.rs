@@ -22,10 +22,10 @@ fn an_unknown_time_zone_is_refused_and_utc_and_durations_need_none() {
     assert_eq!(archive.ok("archive log", &["--to", "10 minutes ago"]), "");
 }
 
-#[test]
-fn a_save_that_redis_began_earlier_is_not_offered_as_the_moment_of_its_arrival() {
+/// Archives a Redis that gives the archiver a save from before the key `new`. Returns whether there is a Redis.
+pub fn join_an_earlier_save(archive: &mut Archive) -> bool {
     let Some(server) = crate::support::redis(&["--repl-diskless-sync", "no", "--rdb-key-save-delay", "500000"]) else {
-        return;
+        return false;
     };
     (0..10).for_each(|number| server.ok(&["SET", &format!("old:{number}"), "1"]));
     // Another reader starts the save, and the archiver joins it.
@@ -34,11 +34,24 @@ fn a_save_that_redis_began_earlier_is_not_offered_as_the_moment_of_its_arrival()
     reader.send(&["PSYNC", "?", "-1"]);
     wait_until(PATIENCE, || server.info("rdb_bgsave_in_progress") == "1");
     server.ok(&["SET", "new", "1"]);
-    let mut archive = Archive::of(&server, &[]);
-    archive.wait_for_key("new");
+    archive.start(&address(&server), &[]);
+    archive.wait_for_log("Following");
     archive.stop();
-    let first = super::time(archive.spans()[0].0);
-    assert_eq!(archive.restored(&["--to", &first]).int(&["EXISTS", "new"]), 1, "{}", archive.ok("archive list", &[]));
+    true
+}
+
+#[test]
+fn a_save_that_redis_began_earlier_is_not_offered_as_the_moment_of_its_arrival() {
+    let mut archive = Archive::new();
+    if join_an_earlier_save(&mut archive) {
+        let first = super::time(archive.spans()[0].0);
+        assert_eq!(
+            archive.restored(&["--to", &first]).int(&["EXISTS", "new"]),
+            1,
+            "{}",
+            archive.ok("archive list", &[])
+        );
+    }
 }
 
 /// An archive whose archiver reads the error of its clock from a file.

@@ -1,7 +1,7 @@
 //! `rekindle archive` with real servers: what it stores, what it says, and what a restore of it gives.
 
 mod bucket;
-mod clocks;
+pub mod clocks;
 mod commands;
 mod faults;
 mod groups;
