@@ -3,6 +3,7 @@
 //! A server that has lost its data begins a new chain. The last moment of the chain before it stays until the successor is as old as the
 //! horizon, and for as long as the server has no keys.
 
+use crate::SLACK_MS;
 use crate::catalog::Catalog;
 use crate::cut::Cut;
 use crate::framer::Framer;
@@ -30,7 +31,9 @@ pub(crate) fn held_tips(catalog: &Catalog, horizon_ms: i64, claims: &Claims) -> 
     let has_keys = claims.keyless.is_empty() || breaks(Mutant::EmptySuccessorCounts);
     let has_old_successor = |tip: &Tip| {
         let mut later = catalog.bases().filter(|base| (tip.last_ms..=horizon_ms).contains(&base.at_ms));
-        later.any(|base| !catalog.leads(base.position, tip.position))
+        // Such a base may be from a copy of the server. Only an archiver's note tells when the true successor began.
+        let has_young_one = claims.left.iter().any(|(id, at_ms)| *id == tip.position.id && *at_ms > horizon_ms);
+        !has_young_one && later.any(|base| !catalog.leads(base.position, tip.position))
     };
     let held =
         old_tips(catalog, Scope::Server, horizon_ms).into_iter().filter(|tip| !has_keys || !has_old_successor(tip));
@@ -59,11 +62,13 @@ pub(crate) fn held_moment(
         }
         for (at_ms, successor_ms) in moments.into_iter().rev() {
             let slots = slots_at(store, catalog, &mut cuts, at_ms, tip.position)?;
-            if slots.is_empty() {
+            // The shard may have received slots after the last cut, which then has their only copy in another shard's chain.
+            let has_ended_in_gap = at_ms < successor_ms && (at_ms - SLACK_MS..=successor_ms).contains(&tip.last_ms);
+            if slots.is_empty() && !has_ended_in_gap {
                 continue;
             }
-            let is_keyless =
-                slots.iter().any(|slot| claims.keyless.contains(slot)) && !breaks(Mutant::EmptySuccessorCounts);
+            let is_keyless = claims.keyless.iter().any(|slot| slots.is_empty() || slots.contains(slot))
+                && !breaks(Mutant::EmptySuccessorCounts);
             let is_at_risk = at_ms < horizon_ms;
             if is_at_risk
                 && (successor_ms > horizon_ms || (is_keyless && !is_blank(store, catalog, tip.position, claims)?))

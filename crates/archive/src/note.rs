@@ -15,6 +15,7 @@ pub const FOLDER: &str = "archivers";
 /// No note is longer.
 pub const BYTES_MAX: u64 = 4 << 20;
 const UNKNOWN_MAX: usize = 1024;
+const LEFT_MAX: usize = 64;
 const HEAD: &str = "rekindle-archiver 1\n";
 const END: &str = "end\n";
 /// An archiver that has not renewed its note counts as running for three of its rounds, and at least this long.
@@ -50,6 +51,8 @@ pub struct Note {
     pub keep_ms: i64,
     /// The positions that its future objects depend on, one for each history.
     pub anchors: Vec<Position>,
+    /// The histories that it followed before, each with the time at which the next one began, oldest first.
+    pub left: Vec<(ReplicationId, i64)>,
     /// The slots whose primary has no keys. Outside a cluster that is all or none.
     pub keyless: SlotSet,
     /// One unknown command after each base that has any, oldest first.
@@ -94,6 +97,10 @@ impl Note {
                 "until" => note.until_ms = time()?,
                 "keep" => note.keep_ms = time()?,
                 "anchor" => note.anchors.push(parse_position(value)?),
+                "left" => {
+                    let (id, at_ms) = value.split_once(' ')?;
+                    note.left.push((ReplicationId::parse(id.as_bytes())?, at_ms.parse().ok()?));
+                }
                 "unknown" => {
                     let (at_ms, position) = value.split_once(' ')?;
                     note.unknown.push(Unknown { at_ms: at_ms.parse().ok()?, position: parse_position(position)? });
@@ -119,6 +126,9 @@ impl Note {
         } else if !anchors.iter().any(|anchor| self.follows(anchor.id)) {
             self.since_ms = now_ms;
         }
+        let is_left = |id: &ReplicationId| !anchors.iter().any(|anchor| anchor.id == *id);
+        self.left.extend(self.anchors.iter().map(|anchor| anchor.id).filter(is_left).map(|id| (id, now_ms)));
+        self.left.drain(..self.left.len().saturating_sub(LEFT_MAX));
         let life_ms = policy.merge_ms.saturating_mul(3).max(LIFE_MS_MIN);
         (self.written_ms, self.until_ms) = (now_ms, now_ms.saturating_add(life_ms).min(TIME_MAX_MS));
         (self.keep_ms, self.anchors) = (policy.keep_ms.min(TIME_MAX_MS), anchors);
@@ -129,6 +139,16 @@ impl Note {
         let ids = |note: &Self| note.anchors.iter().map(|anchor| anchor.id).collect::<Vec<_>>();
         (&self.group, &self.keyless, &self.unknown) != (&stored.group, &stored.keyless, &stored.unknown)
             || ids(self) != ids(stored)
+    }
+
+    /// Continues the facts of the run that this one replaces.
+    pub fn inherit(&mut self, earlier: &Self) {
+        (self.since_ms, self.anchors, self.left) = (earlier.since_ms, earlier.anchors.clone(), earlier.left.clone());
+        for unknown in &earlier.unknown {
+            if !self.unknown.contains(unknown) {
+                self.add_unknown(*unknown);
+            }
+        }
     }
 
     /// Adds an unknown command. Only the latest ones are kept.
@@ -166,6 +186,7 @@ impl fmt::Display for Note {
         writeln!(f, "owner-since {}\nsince {}", self.owner_since_ms, self.since_ms)?;
         writeln!(f, "written {}\nuntil {}\nkeep {}", self.written_ms, self.until_ms, self.keep_ms)?;
         self.anchors.iter().try_for_each(|anchor| writeln!(f, "anchor {} {}", anchor.id, anchor.offset))?;
+        self.left.iter().try_for_each(|(id, at_ms)| writeln!(f, "left {id} {at_ms}"))?;
         self.keyless.ranges().try_for_each(|range| writeln!(f, "keyless {} {}", range.start(), range.end()))?;
         for Unknown { at_ms, position } in &self.unknown {
             writeln!(f, "unknown {at_ms} {} {}", position.id, position.offset)?;
@@ -208,11 +229,16 @@ impl Notes {
         running().filter(|note| running().any(|other| note.is_rival_of(other))).collect()
     }
 
-    /// Adds what other archivers need to the claims of a round whose own retention is `keep_ms`. `own` are the runs to leave out.
-    pub fn add_claims(&self, claims: &mut Claims, keep_ms: i64, own: &[u64]) {
+    /// Adds what all archivers need to the claims of a round whose own retention is `keep_ms`. `present` takes the place of the notes
+    /// of the runs in `own`.
+    pub fn add_claims(&self, claims: &mut Claims, keep_ms: i64, present: &Note, own: &[u64]) {
+        claims.keyless.extend(present.keyless.iter());
+        claims.anchors.extend(&present.anchors);
+        claims.left.extend(&present.left);
         let now_ms = claims.horizon_ms.saturating_add(keep_ms);
         for note in self.intact.iter().filter(|note| !own.contains(&note.run) && !breaks(Mutant::NotesAreIgnored)) {
             claims.keyless.extend(note.keyless.iter());
+            claims.left.extend(&note.left);
             if now_ms <= note.until_ms {
                 claims.anchors.extend(&note.anchors);
                 claims.horizon_ms = claims.horizon_ms.min(now_ms - note.keep_ms);

@@ -10,6 +10,7 @@ use crate::object::Writer;
 use crate::restore::read_cuts;
 use crate::store::{self, Entry, Fault, Store, StoreError};
 use base::slots::SlotSet;
+use repl::ReplicationId;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 
@@ -26,6 +27,8 @@ pub struct Claims {
     pub horizon_ms: i64,
     /// The positions that future objects depend on.
     pub anchors: Vec<Position>,
+    /// The histories that archivers have left, each with the time at which their next one began.
+    pub left: Vec<(ReplicationId, i64)>,
     /// The slots whose primary has no keys, or has not said so yet. Outside a cluster that is all or none.
     pub keyless: SlotSet,
     /// Tells whether a snapshot has no keys. Without it each is taken to have some.

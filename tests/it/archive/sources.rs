@@ -87,8 +87,13 @@ pub fn commit_quorum(archive: &mut Archive, size: Size) {
     };
     for round in 0..size.rounds {
         wait_for_present(archive);
-        group.wait(|| leader(&group).is_some_and(|leader| group.0[leader].info("quorum_survives_primary_loss") == "1"));
-        let victim = leader(&group).unwrap();
+        // On a busy machine the leader can change at any time.
+        let mut victim = None;
+        group.wait(|| {
+            victim = leader(&group).filter(|leader| group.0[*leader].info("quorum_survives_primary_loss") == "1");
+            victim.is_some()
+        });
+        let victim = victim.unwrap();
         group.0[victim].kill();
         group.wait(|| leader(&group).is_some());
         group.0[victim].restart();

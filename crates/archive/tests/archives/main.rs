@@ -64,8 +64,8 @@ fn is_found(fault: &dyn std::fmt::Debug, planted: impl Fn(&dyn Fn() -> bool) -> 
 }
 
 #[test]
-fn worlds_that_have_found_faults_in_the_choice_of_servers_and_chains_hold() {
-    for seed in [100, 135, 154] {
+fn worlds_that_have_found_faults_with_strangers_copies_and_lost_data_hold() {
+    for seed in [100, 135, 154, 285, 376, 492] {
         World::new(seed).run(&mut Seen::default()).unwrap();
     }
 }

@@ -251,11 +251,10 @@ impl Process {
         let mut claims = Claims {
             horizon_ms: self.clock.horizon_ms(policy.keep_ms),
             anchors: self.core.anchors(),
-            keyless: self.watch.note.keyless.clone(),
             has_no_keys: Some(<[u8]>::is_empty),
-            contested: Vec::new(),
+            ..Claims::default()
         };
-        notes.add_claims(&mut claims, policy.keep_ms, &self.watch.own_runs);
+        notes.add_claims(&mut claims, policy.keep_ms, &self.watch.note, &self.watch.own_runs);
         Upkeep::new(&Catalog::new(entries), self.now.ms, policy.merge_ms, claims, &[])
     }
 

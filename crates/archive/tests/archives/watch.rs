@@ -47,6 +47,7 @@ impl Watch {
             stored: None,
             own_runs: predecessors.chain([run]).collect(),
         };
+        notes.intact.iter().filter(|note| note.place == place).for_each(|earlier| watch.note.inherit(earlier));
         watch.survey(now_ms, source, Some(&Network::given()));
         (source.network.is_none() || watch.chosen.is_some()).then_some(watch)
     }

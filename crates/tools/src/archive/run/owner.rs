@@ -129,8 +129,7 @@ impl Start<'_> {
                 let mut note = self.first_note(owner_since_ms)?;
                 let predecessors = self.predecessors(&note, &topology, &verdict);
                 for earlier in self.notes.intact.iter().filter(|earlier| predecessors.contains(&earlier.run)) {
-                    (note.since_ms, note.anchors) = (earlier.since_ms, earlier.anchors.clone());
-                    earlier.unknown.iter().for_each(|unknown| note.add_unknown(*unknown));
+                    note.inherit(earlier);
                 }
                 let source = Source::new(self.discovery, identity, topology, verdict, surveyed_ms);
                 return Ok(Some(Admitted { source, note, predecessors }));

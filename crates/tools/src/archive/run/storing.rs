@@ -75,9 +75,8 @@ fn round(hub: &Hub, policy: Policy, own_runs: &[u64], damaged: &mut Vec<Name>) -
     let catalog = Catalog::new(hub.store.list()?);
     // An archiver's note comes before its objects, so the notes are read after the listing.
     let (notes, horizon_ms) = (Notes::load(&*hub.store)?, clock::horizon_ms(policy.keep_ms));
-    let keyless = lock(&hub.note).keyless.clone();
-    let mut claims = Claims { horizon_ms, anchors, keyless, has_no_keys: Some(has_no_keys), contested: Vec::new() };
-    notes.add_claims(&mut claims, policy.keep_ms, own_runs);
+    let mut claims = Claims { horizon_ms, anchors, has_no_keys: Some(has_no_keys), ..Claims::default() };
+    notes.add_claims(&mut claims, policy.keep_ms, &lock(&hub.note), own_runs);
     if claims.horizon_ms < horizon_ms {
         say(format_args!("Retention keeps more than --keep, because of another archiver's note in {}/", note::FOLDER));
     }
