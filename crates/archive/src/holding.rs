@@ -47,11 +47,10 @@ pub(crate) fn held_moment(
     horizon_ms: i64,
     claims: &Claims,
 ) -> Result<Option<i64>, Fault> {
-    let tips = old_tips(catalog, Scope::Shard, horizon_ms);
-    if tips.is_empty() {
-        return Ok(None);
-    }
     let spans: Vec<_> = catalog.spans().into_iter().filter(|span| span.end.is_none()).collect();
+    // A chain's objects can end later than the last cut that has it.
+    let has_old_gap = spans.iter().any(|span| span.last_ms < horizon_ms);
+    let tips = old_tips(catalog, Scope::Shard, if has_old_gap { i64::MAX } else { horizon_ms });
     let (mut cuts, mut held) = (BTreeMap::new(), Vec::new());
     for tip in tips {
         // The last moment with the chain is the end of a span, or the chain's own end if its successor came without a gap.

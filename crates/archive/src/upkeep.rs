@@ -285,11 +285,13 @@ impl Upkeep {
         if !self.entries.keys().chain(&self.damaged).any(is_old) {
             return Ok(());
         }
-        let mut lowest: BTreeMap<String, Position> = BTreeMap::new();
+        // A full sync can leave a gap within one history, and each part of it has a base of its own.
+        let mut lowest: BTreeMap<(String, u64), Position> = BTreeMap::new();
         for period in self.anchoring_cuts(horizon_ms) {
             read_cuts(store, period, &mut |cut| {
                 for position in cut.shares.iter().map(|share| share.position) {
-                    let known = lowest.entry(position.id.to_string()).or_insert(position);
+                    let known =
+                        lowest.entry((position.id.to_string(), intact.run_end(position).offset)).or_insert(position);
                     known.offset = known.offset.min(position.offset);
                 }
             })?;

@@ -65,7 +65,7 @@ fn is_found(fault: &dyn std::fmt::Debug, planted: impl Fn(&dyn Fn() -> bool) -> 
 
 #[test]
 fn worlds_that_have_found_faults_with_strangers_copies_and_lost_data_hold() {
-    for seed in [100, 135, 154, 285, 376, 492] {
+    for seed in [100, 135, 154, 285, 376, 492, 582] {
         World::new(seed).run(&mut Seen::default()).unwrap();
     }
 }
