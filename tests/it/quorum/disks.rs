@@ -78,7 +78,7 @@ fn no_write_is_acknowledged_while_the_disks_of_a_majority_are_full() {
     for (fsync, full) in [("always", 1..3), ("everysec", 1..3), ("everysec", 0..3)] {
         let group = Voters::start(&["--appendonly", "yes", "--appendfsync", fsync]);
         group.0[0].ok(&["SET", "k", "v"]);
-        group.0[0].ok(&["SET", "short-lived", "v", "PX", "500"]);
+        group.0[0].ok(&["SET", "short-lived", "v", "PX", "2500"]);
         group.0[full.clone()].iter().for_each(|server| set_disk_full(server, true));
         let reply = group.0[0].client().try_call(&["SET", "unstored", "v"]);
         assert!(!reply.is_ok_and(|reply| text(&reply) == "OK"), "{fsync}, {full:?}");
@@ -87,7 +87,7 @@ fn no_write_is_acknowledged_while_the_disks_of_a_majority_are_full() {
         let refusal = group.0[0].text(&["SET", "k", "other"]);
         assert!(refusal.contains("No majority of the voters can store") || refusal.starts_with("MISCONF"), "{refusal}");
         assert_eq!(group.0[0].text(&["GET", "k"]), "v");
-        group.wait(|| group.0[0].int(&["EXISTS", "short-lived"]) == 0);
+        group.wait(|| group.0[0].call(&["GET", "short-lived"]) == resp::Value::Null);
         let mut reader = group.0[0].client();
         reader.send(&["GET", "unstored"]);
         assert!(!holds_within(Duration::from_millis(300), || reader.answers()), "the read shows an unstored write");

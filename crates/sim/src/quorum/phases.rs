@@ -174,8 +174,8 @@ impl World {
         if let Some(retirement) = self.plan.retirement.filter(|_| self.is_calm()) {
             self.try_retirement(retirement);
         }
-        if let Some(trial) = self.plan.trial.filter(|_| self.is_calm()) {
-            self.try_slow_work(trial);
+        if let Some(trial) = self.plan.trial {
+            self.try_when_calm(trial);
         }
         if self.plan.tries_full_disk && self.is_calm() {
             self.try_full_disk();

@@ -40,11 +40,11 @@ const BY_SEED: &[(Mutant, u64)] = &[
 
 /// The same for the rules that only disasters, retirements and full disks need.
 const BY_PROCEDURE: &[(Mutant, u64)] = &[
-    (Mutant::QuorumUndoesForce, 1),
-    (Mutant::QuorumStopsBeforeReplacement, 1),
-    (Mutant::QuorumDropsRunningVoter, 1),
-    (Mutant::QuorumRepliesFromMemory, 1),
-    (Mutant::QuorumFetchStopsAtFullDisk, 1),
+    (Mutant::QuorumUndoesForce, 140),
+    (Mutant::QuorumStopsBeforeReplacement, 113),
+    (Mutant::QuorumDropsRunningVoter, 29),
+    (Mutant::QuorumRepliesFromMemory, 5),
+    (Mutant::QuorumFetchStopsAtFullDisk, 8),
 ];
 
 /// A rule, the scenario that needs it, and words of the violation.
