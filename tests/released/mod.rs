@@ -230,7 +230,11 @@ fn a_voter_comes_back_with_its_id_and_its_group() {
         server.restart_with(&[&config]);
         assert!(voter_file.contains(&format!("\nid {}\n", server.info("quorum_id"))), "{}", server.log());
         assert!(voter_file.contains(&format!("\ngroup {} ", server.info("quorum_group"))));
-        assert_eq!((server.number("quorum_is_voter"), server.text(&["GET", "k"]).as_str()), (1, "v"));
+        let abandoned = voter_file.lines().find(|line| line.starts_with("abandoned ")).unwrap_or_default();
+        assert_eq!(server.number("quorum_abandoned"), abandoned.matches(':').count() as i64);
+        assert_eq!(server.number("quorum_is_voter"), 1);
+        // A lone voter has to elect itself first.
+        wait_until(PATIENCE, || server.text(&["GET", "k"]) == "v");
     }
 }
 

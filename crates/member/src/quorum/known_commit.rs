@@ -57,6 +57,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_note_of_a_released_build_is_read() {
+        let note = include_bytes!("../../../../tests/fixtures/released/feaccbc/note.commit");
+        let position = Position { epoch: 1_885_922_359_677_602, offset: 294 };
+        assert_eq!(parse_note(note), Some((Id(0x21d2_4b34_b4e7_b7d8), position)));
+    }
+
+    #[test]
     fn a_note_counts_only_for_data_of_its_group_and_epoch() {
         let mut known = KnownCommit::default();
         known.raise(Position { epoch: 3, offset: 500 }, 400);

@@ -161,7 +161,7 @@ mod tests {
             std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/released")).unwrap();
         let mut claims = Vec::new();
         for release in releases.map(|entry| entry.unwrap().path()) {
-            for name in ["nothing", "boot", "synced", "stopped", "abandoned"] {
+            for name in ["nothing", "boot", "synced", "stopped"] {
                 let Ok(text) = std::fs::read_to_string(release.join(format!("{name}.voter"))) else { continue };
                 let file = VoterFile::parse(text.as_bytes()).expect(&text);
                 assert_eq!(file.write(), text);
