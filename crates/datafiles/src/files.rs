@@ -170,6 +170,16 @@ pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     prepare(path, bytes, parent(path))?.finish()
 }
 
+/// Like [`replace`], for a small file that others may not read, as they may not read the data.
+///
+/// # Errors
+/// See [`Replacement::finish`].
+pub fn replace_data(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut replacement = prepare(path, bytes, parent(path))?;
+    replacement.contents = Contents::Data;
+    replacement.finish()
+}
+
 /// Like [`replace`]. If the file is writable but its folder is not, the file is written in place, with its copy in
 /// `spare_folder`.
 ///

@@ -41,7 +41,7 @@ pub fn read(engine: &mut Engine) -> Result<(), String> {
 
 fn write(config: &Config, record: &Record) -> Result<(), String> {
     let path = path(config);
-    datafiles::files::replace(&path, &record.encode()).map_err(|error| {
+    datafiles::files::replace_data(&path, &record.encode()).map_err(|error| {
         let text = format!("Can't write {}, so older data may undo the saved users: {error}", path.display());
         log!(Warning, "{text}");
         text
