@@ -22,11 +22,18 @@ struct Stamp {
     shares_users: bool,
     /// The digest of the table that it was made from.
     digest: u64,
+    /// That table was behind an earlier one, so the copy follows each change until the table has caught up.
+    is_behind: bool,
 }
 
 impl Stamp {
     fn of(table: &Table) -> Self {
-        Self { version: table.newest(), shares_users: table.shares(&Kind::User), digest: table.digest() }
+        Self {
+            version: table.newest(),
+            shares_users: table.shares(&Kind::User),
+            digest: table.digest(),
+            is_behind: false,
+        }
     }
 }
 
@@ -91,7 +98,8 @@ impl Saved {
             // A merge leaves out the users that stay within the shard. The merged entries come last, and so win against them.
             let differs = |entry: &&Entry| table.get(&entry.key).is_some_and(|own| own.version == 0 && own != *entry);
             let own = copy.iter().filter(|entry| is_newer && entry.version == 0).filter(differs).cloned();
-            return own.chain(merged.map_or(Vec::new(), |record| record.entries)).collect();
+            let gone = users.filter(|entry| is_newer && entry.version == 0 && copy.get(&entry.key).is_none());
+            return own.chain(gone.map(removal)).chain(merged.map_or(Vec::new(), |record| record.entries)).collect();
         }
         let changed = copy.iter().filter(|entry| table.get(&entry.key) != Some(entry)).cloned();
         users.filter(|entry| copy.get(&entry.key).is_none()).map(removal).chain(changed).collect()
@@ -156,7 +164,8 @@ impl Engine {
     pub fn users_to_save_again(&mut self) -> Option<Record> {
         let (saved, now) = (&self.sharing.saved, Stamp::of(&self.sharing.table));
         let misleads = |old: Stamp| {
-            let hides_change = now.shares_users && old.version > now.version && old.digest != now.digest;
+            let hides_change =
+                now.shares_users && (old.is_behind || old.version > now.version) && old.digest != now.digest;
             old.shares_users != now.shares_users || hides_change
         };
         (saved.ahead.is_none() && (saved.is_due || saved.on_disk.is_some_and(misleads))).then(|| self.copy_of_users())
@@ -168,13 +177,14 @@ impl Engine {
         let (shares_users, marker) = (table.shares(&Kind::User), Key::marker(&Kind::User));
         let is_copied = |entry: &&Entry| shares_users && (entry.key.kind == Kind::User || entry.key == marker);
         let mut entries: Vec<Entry> = table.iter().filter(is_copied).cloned().collect();
+        let is_behind = saved.newest > Some(table.newest());
         // After a full sync the snapshot may be of another history, with a later clock than the table's. The copy must still win.
-        if !shares_users || (!is_cluster && saved.newest > Some(table.newest())) {
+        if !shares_users || (is_behind && !is_cluster) {
             let version = saved.next_version().max(table.next_version(0)).min(i64::MAX as u64);
             entries.push(Entry { key: Key::clock(), version, value: None });
         }
         let version = entries.iter().map(|entry| entry.version).max().unwrap_or(0);
-        (saved.on_disk, saved.is_due) = (Some(Stamp { version, ..Stamp::of(table) }), false);
+        (saved.on_disk, saved.is_due) = (Some(Stamp { version, is_behind, ..Stamp::of(table) }), false);
         saved.newest = saved.newest.max(Some(version));
         entries.extend(files.password_note().cloned());
         Record { is_whole: true, entries }
