@@ -2,7 +2,7 @@
 //!
 //! A command that got an error did not run, so it is left out. One whose outcome is unknown may take effect at any later time, or never.
 //! Trying both for each would take exponential time, so it is kept only if the group's data holds it in the end. Leaving out more can
-//! only make a history fail, never pass.
+//! only make a history fail, never pass. For the same reason those that are kept must take effect in the order in which they ran.
 
 use super::store::{Command, KEYS, Value, value_of};
 use porcupine_rs::{Model, Operation};
@@ -23,6 +23,8 @@ pub enum End {
 pub struct Call {
     pub command: Command,
     began: i64,
+    /// When a server ran it.
+    ran: Option<i64>,
     pub end: End,
     /// The group whose promise covers it, as the checker numbers them.
     pub group: Option<usize>,
@@ -40,8 +42,10 @@ pub struct History {
 enum Step {
     /// The key had this value when the group was founded.
     Inherited(Value),
-    /// A command, its number, and its answer if that is known.
-    Ran(Command, u32, Option<Value>),
+    /// A call, its number and its answer.
+    Answered(Command, u32, Value),
+    /// A call, its number, and how many calls without an answer ran before it.
+    Unanswered(Command, u32, usize),
 }
 
 /// One key, as its clients may expect it to behave.
@@ -49,28 +53,36 @@ enum Step {
 struct Register;
 
 impl Model for Register {
-    type State = Value;
+    /// The value, and how many calls without an answer have taken effect.
+    type State = (Value, usize);
     type Op = Step;
     type Metadata = ();
 
-    fn init() -> Value {
-        0
+    fn init() -> Self::State {
+        (0, 0)
     }
 
-    fn step(&value: &Value, step: &Step) -> (bool, Value) {
-        let (command, number, answer) = match *step {
-            Step::Inherited(value) => return (true, value),
-            Step::Ran(command, number, answer) => (command, number, answer),
-        };
-        let is = |expected| answer.is_none_or(|answer| answer == expected);
-        match command {
-            Command::Get(_) => (is(value), value),
-            Command::Set(_) => (true, value_of(number)),
-            Command::SetIfAbsent(_) => (is(value), if value == 0 { value_of(number) } else { value }),
-            Command::Increment(_) => (is(value + 1), value + 1),
-            Command::Expire(_) => (true, 0),
-            Command::Restore(..) | Command::Publish | Command::Share(_) => (true, value),
+    fn step(&(value, turns): &Self::State, step: &Step) -> (bool, Self::State) {
+        match *step {
+            Step::Inherited(value) => (true, (value, turns)),
+            Step::Answered(command, number, answer) => {
+                let (expected, value) = apply(command, number, value);
+                (expected.is_none_or(|expected| expected == answer), (value, turns))
+            }
+            Step::Unanswered(command, number, turn) => (turn == turns, (apply(command, number, value).1, turns + 1)),
         }
+    }
+}
+
+/// The answer to a call, if it depends on the key's value, and the new value.
+fn apply(command: Command, number: u32, value: Value) -> (Option<Value>, Value) {
+    match command {
+        Command::Get(_) => (Some(value), value),
+        Command::Set(_) => (None, value_of(number)),
+        Command::SetIfAbsent(_) => (Some(value), if value == 0 { value_of(number) } else { value }),
+        Command::Increment(_) => (Some(value + 1), value + 1),
+        Command::Expire(_) => (None, 0),
+        Command::Restore(..) | Command::Publish | Command::Share(_) => (None, value),
     }
 }
 
@@ -78,8 +90,14 @@ impl History {
     /// A call begins. Returns its number.
     pub fn begin(&mut self, command: Command) -> u32 {
         self.instant += 1;
-        self.calls.push(Call { command, began: self.instant, end: End::Unknown, group: None });
+        self.calls.push(Call { command, began: self.instant, ran: None, end: End::Unknown, group: None });
         self.calls.len() as u32 - 1
+    }
+
+    /// A server runs it.
+    pub fn run(&mut self, number: u32) {
+        self.instant += 1;
+        self.calls[number as usize].ran = Some(self.instant);
     }
 
     /// Its client gets an answer, or an error.
@@ -105,14 +123,20 @@ impl History {
         };
         (0..KEYS).find(|key| {
             let mut operations = vec![operation(Step::Inherited(inherited[*key]), -1, 0)];
+            let mut unanswered = Vec::new();
             for (number, call) in (0..).zip(&self.calls) {
-                let (answer, ended) = match call.end {
-                    _ if !is_covered(call) || call.command.key() != Some(*key) => continue,
-                    End::Answered(value, ended) => (Some(value), ended),
-                    End::Unknown if is_kept[number as usize] => (None, i64::MAX),
-                    End::Unknown | End::Refused => continue,
-                };
-                operations.push(operation(Step::Ran(call.command, number, answer), call.began, ended));
+                match call.end {
+                    _ if !is_covered(call) || call.command.key() != Some(*key) => {}
+                    End::Answered(value, ended) => {
+                        operations.push(operation(Step::Answered(call.command, number, value), call.began, ended));
+                    }
+                    End::Unknown if is_kept[number as usize] => unanswered.push((number, call)),
+                    End::Unknown | End::Refused => {}
+                }
+            }
+            unanswered.sort_by_key(|(_, call)| call.ran);
+            for (turn, (number, call)) in unanswered.into_iter().enumerate() {
+                operations.push(operation(Step::Unanswered(call.command, number, turn), call.began, i64::MAX));
             }
             !porcupine_rs::check_operations(&operations)
         })

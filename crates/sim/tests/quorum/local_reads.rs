@@ -43,6 +43,12 @@ fn histories_with_local_reads_are_linearizable() {
     explore::seeds_must_hold::<LocalPlan>(SEEDS);
 }
 
+/// Slow work leaves many writes of this world without an answer, which the checker of histories must cope with.
+#[test]
+fn a_history_with_many_unanswered_writes_is_judged() {
+    run(&LocalPlan::from_seed(1252).0, false).unwrap();
+}
+
 #[test]
 fn one_seed() {
     explore::show_seed::<LocalPlan>();
