@@ -170,7 +170,7 @@ impl Session {
         let error = Refusal::check("ping", session.call(&["PING"])?).err();
         let is_open = match error.as_ref().map(|refusal| (refusal.text.split(' ').next(), refusal)) {
             // A server checks the password before any of these.
-            None | Some((Some("NOPERM" | "LOADING" | "MASTERDOWN" | "BUSY"), _)) => true,
+            None | Some((Some("NOPERM" | "LOADING" | "MASTERDOWN" | "MISCONF" | "BUSY"), _)) => true,
             Some((Some("NOAUTH"), _)) => false,
             Some((_, refusal)) => return Err(refusal.clone().into()),
         };

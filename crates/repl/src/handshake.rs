@@ -7,7 +7,7 @@
 //!   AUTH [user] password   ───►  +OK                      only with masterauth
 //!   REPLCONF group-name    ───►  +OK | -WRONGGROUP        only with a name; a primary that does not know the option has none
 //!   CLUSTER MYID           ───►  the node's id            only in a cluster, where another server may have taken the address
-//!   REPLCONF listening-port, ip-address, capa eof psync2 replid2, version
+//!   REPLCONF listening-port, ip-address, capa eof psync2 replid2 lone-voter, version
 //!                          ───►  +OK each                 an old primary's error is no obstacle
 //!   REPLCONF quorum state  ───►  +state                   the caller judges it: see `SourceVerdict`
 //!   PSYNC id offset | ? -1 ───►
@@ -60,6 +60,8 @@ pub struct Capabilities {
     pub psync2: bool,
     /// `+FULLRESYNC` with the second replication ID and its end.
     pub replid2: bool,
+    /// A commit quorum's record that lists only one voter.
+    pub lone_voter: bool,
     /// It is no replica: it stores the stream in an archive.
     pub archiver: bool,
 }
@@ -361,7 +363,10 @@ impl Handshake {
             left += 1;
             command(&mut out, &[b"REPLCONF", b"ip-address", self.identity.announce_ip.as_bytes()]);
         }
-        command(&mut out, &[b"REPLCONF", b"capa", b"eof", b"capa", b"psync2", b"capa", b"replid2"]);
+        command(
+            &mut out,
+            &[b"REPLCONF", b"capa", b"eof", b"capa", b"psync2", b"capa", b"replid2", b"capa", b"lone-voter"],
+        );
         command(&mut out, &[b"REPLCONF", b"version", self.identity.version.as_bytes()]);
         if !self.identity.introduction.is_empty() {
             left += 1;
@@ -482,7 +487,11 @@ mod tests {
         assert_eq!(words(&first), ["PING"]);
         assert_eq!(
             sent(h.handle_line(b"+PONG")),
-            ["REPLCONF listening-port 6380", "REPLCONF capa eof capa psync2 capa replid2", "REPLCONF version 7.2.4"]
+            [
+                "REPLCONF listening-port 6380",
+                "REPLCONF capa eof capa psync2 capa replid2 capa lone-voter",
+                "REPLCONF version 7.2.4"
+            ]
         );
         assert_eq!(h.handle_line(b"+OK"), Ok(Step::Wait));
         assert_eq!(h.handle_line(b"+OK"), Ok(Step::Wait));

@@ -84,6 +84,11 @@ fn no_write_is_acknowledged_while_the_disks_of_a_majority_are_full() {
         assert!(!reply.is_ok_and(|reply| text(&reply) == "OK"), "{fsync}, {full:?}");
         group.wait(|| group.0[0].info("quorum_can_store") == "0");
         group.wait(|| group.0[0].number("quorum_voters_up") == 3 - full.len() as i64);
+        let doctor = Command::new(crate::support::program())
+            .args(["doctor", &format!("127.0.0.1:{}", group.0[0].port)])
+            .output();
+        let findings = String::from_utf8(doctor.unwrap().stdout).unwrap();
+        assert!(findings.contains("quorum-cannot-store") && !findings.contains("not-examined"), "{findings}");
         let refusal = group.0[0].text(&["SET", "k", "other"]);
         assert!(refusal.contains("No majority of the voters can store") || refusal.starts_with("MISCONF"), "{refusal}");
         assert_eq!(group.0[0].text(&["GET", "k"]), "v");
@@ -185,6 +190,12 @@ fn a_second_server_with_the_id_of_a_running_voter_is_refused() {
     assert_eq!(twin.info("master_link_status"), "down");
     let doctor = Command::new(crate::support::program()).args(["doctor", &format!("127.0.0.1:{primary}")]).output();
     assert!(String::from_utf8_lossy(&doctor.unwrap().stdout).contains("duplicate-voter"));
+
+    // The copy is admitted while the original is silent, and only until that answers again.
+    group.0[2].signal("STOP");
+    twin.wait_for_link();
+    group.0[2].signal("CONT");
+    group.wait(|| twin.info("master_link_status") == "down");
     group.0[2].kill();
     twin.wait_for_link();
 }

@@ -242,6 +242,8 @@ pub enum PeerError {
     Loading,
     /// Another running server has its sender's voter ID.
     DuplicateId,
+    /// Its sender's release cannot read the record of a lone voter, and would ask for one full sync after another.
+    EarlierRelease,
 }
 
 impl fmt::Display for PeerError {
@@ -251,6 +253,7 @@ impl fmt::Display for PeerError {
             Self::NoRight => f.write_str("NOPERM this user may not run 'replicaof', as a voter has to"),
             Self::OtherGroup => f.write_str("ERR this server is not a member of that group"),
             Self::Epoch => f.write_str("ERR this server does not accept that epoch"),
+            Self::EarlierRelease => f.write_str("NOQUORUM this group has one voter after FORCE ALONE. Upgrade this server to join it"),
             // Members of all releases try again soon after an error that begins with BUSY.
             Self::DuplicateId => f.write_str(
                 "BUSYID another running server has this voter ID. If this server's folder is a copy, stop it and delete its voter file",

@@ -130,7 +130,7 @@ impl Quorum {
     pub fn force(&mut self, now: Now, force: Force, cx: &mut Context) -> Result<Option<Shortfall>, CommandError> {
         self.role_state.campaign(now, Some(force), cx)?;
         let servers = force::missing_servers(now.fresh(), self.role_state.size.max(3), &self.role_state.local);
-        let waits = servers > 0 && force != Force::Alone && !self.role_state.leads();
+        let waits = servers > 0 && force != Force::Alone;
         Ok(waits.then(|| Shortfall { servers, ..Shortfall::default() }))
     }
 
@@ -437,10 +437,7 @@ impl Quorum {
             if error == PeerError::NoRight && state.votes {
                 self.voters.note_missing_right(client);
             }
-        } else if self.role_state.leads()
-            && self.voters.is_duplicate(now, client, state.id, &self.role_state.local, &cx.node)
-        {
-            let error = PeerError::DuplicateId;
+        } else if let Some(error) = self.why_refused(now, client, &state, cx) {
             self.complaints.log(cx, from.seen_ip, error.to_string(), &[b"REPLCONF quorum", from.state]);
             return Err(error);
         } else {
@@ -449,7 +446,7 @@ impl Quorum {
                 self.remember_address(client, cx);
             }
             self.role_state.observe_peer(now, &state, cx);
-            self.voters.introduce(client, state, from.own_ip);
+            self.voters.introduce(now, client, state, from.own_ip);
         }
         Ok(self.role_state.peer_state(now.fresh(), cx).to_string())
     }
@@ -460,6 +457,16 @@ impl Quorum {
         }
         let ours = self.role_state.local.affiliation.group()?;
         (state.open_group()? != ours).then_some(PeerError::OtherGroup)
+    }
+
+    /// Why a primary does not let a member follow it at all.
+    fn why_refused(&mut self, now: Now, client: ReplicaId, state: &PeerState, cx: &Context) -> Option<PeerError> {
+        let local = &self.role_state.local;
+        let config = local.affiliation.config().filter(|_| self.role_state.leads())?;
+        if config.voters.len() == 1 && !cx.node.replicas().contact(client)?.capabilities.lone_voter {
+            return Some(PeerError::EarlierRelease);
+        }
+        self.voters.is_duplicate(now, client, state.id, local, &cx.node).then_some(PeerError::DuplicateId)
     }
 
     /// A server without the group's data finds the group through its replicas.
@@ -744,6 +751,9 @@ impl Quorum {
         };
         let (now_ms, after_ms) = (now.fresh(), cx.settings.quorum.failover_after_ms);
         leader.retain(|id| config.lists(id) || self.voters.is_connected(id));
+        if let Some(twin) = self.voters.later_twin(&cx.node) {
+            cx.push(api::Action::Replication(repl::Action::CloseReplica(twin)));
+        }
         if self.voters.is_copying(config, &cx.node) {
             leader.note_full_sync(now_ms);
         }

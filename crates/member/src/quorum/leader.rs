@@ -247,7 +247,7 @@ impl Leader {
     /// Whether a majority has answered a probe within the time of a lease, and has not been lost since.
     pub fn has_live_majority(&self, now_ms: FreshTime, local: &LocalVoter) -> bool {
         let config = local.affiliation.config().expect("a primary has its entry");
-        let is_lost = |id| config.voters.iter().any(|voter| voter.id == id && local.peers.has_lost(voter));
+        let is_lost = |id| config.voters.iter().any(|voter| voter.id == id && !local.peers.is_linked_to(voter));
         let has_answered = |id| self.probes.answered_ms(id).is_some_and(|at_ms| now_ms - at_ms < Timer::Lease.ms());
         config.has_majority(|id| id == local.id() || has_answered(id) && !is_lost(id))
     }

@@ -170,6 +170,11 @@ impl Peers {
         self.is_failing(address) || self.id_at(address).is_some_and(|id| id != voter.id)
     }
 
+    /// Whether a link to a voter is open, and has not failed. It closes at once when the voter's process ends.
+    pub fn is_linked_to(&self, voter: &Voter) -> bool {
+        !self.has_lost(voter) && self.all.get(self.locate(voter)).is_some_and(|peer| peer.link.is_some())
+    }
+
     /// Closes a link that was opened more than `age_ms` ago, unless a request waits on it.
     pub fn close_if_older(&mut self, now_ms: FreshTime, age_ms: i64, address: &HostPort, cx: &mut Context) {
         if breaks(Mutant::QuorumKeepsWrongLink) {

@@ -72,7 +72,11 @@ pub fn answer_leave(now: Now, sender: Id, role_state: &RoleState, voters: &mut V
     if breaks(Mutant::QuorumStopsBeforeReplacement) {
         return Reply::Ok;
     }
-    if voters.replaces(now.fresh(), sender, leader, &role_state.local, cx) { Reply::Wait } else { Reply::Ok }
+    // A new `quorum-voters` reaches the record only with the next tick, and would be lost with a stopping primary.
+    let has_new_size =
+        leader.serves() && role_state.local.affiliation.config().is_some_and(|config| config.size != role_state.size);
+    let is_replaced = voters.replaces(now.fresh(), sender, leader, &role_state.local, cx);
+    if is_replaced || has_new_size { Reply::Wait } else { Reply::Ok }
 }
 
 /// Rule 32. The notice also keeps the replication link open, whose loss would soon make the primary step down.

@@ -481,8 +481,7 @@ impl RoleState {
         let is_forced = force.is_some();
         if let Some(force) = force {
             if self.is_led(now.fresh()) {
-                let serves = matches!(&self.role, Role::Leader(leader) if leader.serves());
-                return if serves { Ok(()) } else { Err(CommandError::HasPrimary) };
+                return Err(CommandError::HasPrimary);
             }
             if force == Force::IfAllAnswer && has_silent_member(&self.local) {
                 return Err(CommandError::SilentMember);

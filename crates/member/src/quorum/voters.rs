@@ -56,6 +56,8 @@ struct Introduced {
     state: PeerState,
     /// The address at which it has reached this server.
     own_ip: String,
+    /// When it has introduced itself, by [`Now::ms`].
+    at_ms: i64,
     /// It has acknowledged as a member on this connection. After a full sync that waits for its append-only file.
     has_acknowledged: bool,
 }
@@ -75,11 +77,12 @@ pub struct Voters {
 }
 
 impl Voters {
-    pub fn introduce(&mut self, client: ReplicaId, state: PeerState, own_ip: &str) {
+    pub fn introduce(&mut self, now: Now, client: ReplicaId, state: PeerState, own_ip: &str) {
         self.without_right.remove(&client);
         // A server that has restarted is no longer stopping. One that still is says so again.
         self.leaving.remove(&state.id);
-        self.introduced.insert(client, Introduced { state, own_ip: own_ip.to_owned(), has_acknowledged: false });
+        self.introduced
+            .insert(client, Introduced { state, own_ip: own_ip.to_owned(), at_ms: now.ms, has_acknowledged: false });
     }
 
     pub fn forget(&mut self, client: ReplicaId) {
@@ -145,6 +148,22 @@ impl Voters {
             self.duplicate.take_if(|(refused, _)| *refused == address);
         }
         is_duplicate
+    }
+
+    /// Rule 36: a replica that was admitted while another with its ID was silent, if that one answers again.
+    pub fn later_twin(&self, node: &Node) -> Option<ReplicaId> {
+        let address = |client| node.replicas().contact(client).map(|contact| (contact.ip(), contact.port));
+        for (&client, later) in &self.introduced {
+            for (&other, earlier) in self.introduced.range(..client).filter(|(_, at)| at.state.id == later.state.id) {
+                // The last acknowledgement of a server that has moved may still have been on its way.
+                let since_ms = later.at_ms.max(earlier.at_ms) + Timer::Late.ms();
+                let answers = node.replicas().get(other).is_some_and(|progress| progress.acknowledged_ms() > since_ms);
+                if answers && address(other) != address(client) {
+                    return Some(client);
+                }
+            }
+        }
+        None
     }
 
     pub fn duplicate(&self, now_ms: FreshTime) -> Option<HostPort> {

@@ -254,6 +254,7 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                 capabilities.eof |= is(value, "eof");
                 capabilities.psync2 |= is(value, "psync2");
                 capabilities.replid2 |= is(value, "replid2");
+                capabilities.lone_voter |= is(value, "lone-voter");
                 capabilities.archiver |= is(value, "archiver");
             }
             () if is(option, "version") => {

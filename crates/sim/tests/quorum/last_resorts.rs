@@ -191,3 +191,27 @@ fn a_voter_stops_at_once_without_a_spare_or_with_now() -> Verdict {
     }
     Ok(())
 }
+
+#[test]
+fn a_primary_that_stops_just_after_a_change_of_quorum_voters_passes_it_on() -> Verdict {
+    let mut stage = Stage::new(Plan { failover_after_ms: 600, ..Plan::quiet(5, 5, ALWAYS) })?;
+    stage.order(0, Order::SetVoters(3));
+    for s in [0, 1] {
+        stage.strike(s, FaultKind::Order(Order::Stop(StopMode::default())), FOR_EVER);
+    }
+    stage.wait(|world| {
+        (2..5).any(|s| voters_up(world, s) == 3 && world.report(s).is_some_and(|at| at.voters.len() == 3))
+    })?;
+    stage.end()
+}
+
+#[test]
+fn force_alone_takes_effect_on_a_primary_whose_voters_have_just_died() -> Verdict {
+    let mut stage = with_spares(0)?;
+    (1..3).for_each(|s| stage.kill(s, Loss::Process));
+    stage.run_for(5);
+    stage.order(0, Order::ForceAlone);
+    stage
+        .wait(|world| world.is(0, State::Leading) && world.report(0).is_some_and(|report| report.voters.len() == 1))?;
+    stage.end()
+}

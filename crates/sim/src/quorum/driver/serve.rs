@@ -173,6 +173,7 @@ impl Driver<'_> {
                         ["version", version] => contact.field_format = FieldFormat::of_version(version.as_bytes()),
                         ["capa", "eof"] => contact.capabilities.eof = true,
                         ["capa", "psync2"] => contact.capabilities.psync2 = true,
+                        ["capa", "lone-voter"] => contact.capabilities.lone_voter = true,
                         ["capa", "replid2"] => contact.capabilities.replid2 = true,
                         _ => {}
                     }

@@ -183,7 +183,7 @@ fn quorum(facts: &Facts, members: &[Server], found: &mut Findings) {
             "quorum-degraded",
             &[leader.at],
             &reason,
-            "Start the missing voters, or add replicas that take their places.",
+            "Start the missing voters, repair those whose disks fail, or add replicas that take their places.",
         );
     } else if leader.field("quorum_survives_primary_loss") == "0" {
         let reason = "All voters reach the primary, but without it they could elect nobody, and the group would stop.";
