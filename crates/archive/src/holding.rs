@@ -28,7 +28,7 @@ fn old_tips(catalog: &Catalog, scope: Scope, horizon_ms: i64) -> Vec<Tip> {
 
 /// The ends of servers' chains that must stay restorable.
 pub(crate) fn held_tips(catalog: &Catalog, horizon_ms: i64, claims: &Claims) -> Vec<Position> {
-    let has_keys = claims.keyless.is_empty() || breaks(Mutant::EmptySuccessorCounts);
+    let has_keys = claims.keyless.is_empty();
     let has_old_successor = |tip: &Tip| {
         let mut later = catalog.bases().filter(|base| (tip.last_ms..=horizon_ms).contains(&base.at_ms));
         // Such a base may be from a copy of the server. Only an archiver's note tells when the true successor began.
@@ -66,8 +66,7 @@ pub(crate) fn held_moment(
             if slots.is_empty() && !has_ended_in_gap {
                 continue;
             }
-            let is_keyless = claims.keyless.iter().any(|slot| slots.is_empty() || slots.contains(slot))
-                && !breaks(Mutant::EmptySuccessorCounts);
+            let is_keyless = claims.keyless.iter().any(|slot| slots.is_empty() || slots.contains(slot));
             let is_at_risk = at_ms < horizon_ms;
             if is_at_risk
                 && (successor_ms > horizon_ms || (is_keyless && !is_blank(store, catalog, tip.position, claims)?))

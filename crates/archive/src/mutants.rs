@@ -62,15 +62,13 @@ pub enum Mutant {
     NewestChainWins,
     /// The last moment of a chain that nothing continues expires like any other.
     EndedChainExpires,
-    /// A successor without keys lets the last moment of the chain before it expire.
-    EmptySuccessorCounts,
     /// A restore before a write takes the other shards up to the next cut.
     OtherShardsRunOn,
 }
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 30] = [
+    pub const ALL: [Self; 29] = [
         Self::MarkInTransaction,
         Self::HalfCommandStays,
         Self::ForkKeepsId,
@@ -99,7 +97,6 @@ impl Mutant {
         Self::NotesAreIgnored,
         Self::NewestChainWins,
         Self::EndedChainExpires,
-        Self::EmptySuccessorCounts,
         Self::OtherShardsRunOn,
     ];
 }

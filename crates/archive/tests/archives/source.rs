@@ -66,7 +66,7 @@ pub struct Primary {
     pub stream: Vec<u8>,
     pub units: Vec<Unit>,
     pub down_until_ms: i64,
-    /// It has lost its data, and gets no write before this time.
+    /// It has lost its data, and gets no key before this time.
     pub empty_until_ms: i64,
     /// The time that new units get.
     now_ms: i64,
@@ -220,6 +220,9 @@ impl Source {
         if self.primaries[home].takes_writes(now_ms) {
             self.primaries[home].append(&bytes, true);
             self.record(now_ms);
+        } else if self.primaries[home].down_until_ms <= now_ms {
+            // A primary that stays empty still has a stream, so its archive moves on.
+            self.primaries[home].write(key, None);
         }
     }
 
