@@ -369,9 +369,9 @@ fn config_rewrite_writes_the_path_and_not_the_password() {
 }
 
 #[test]
-fn a_password_file_may_end_in_cr_lf() {
+fn a_password_file_may_end_in_any_line_breaks() {
     let (primary, folder) = (ours(&["--requirepass", "secret"]), Folder::new());
-    fs::write(folder.file("password"), "secret\r\n").unwrap();
+    fs::write(folder.file("password"), "secret\r\n\r\n").unwrap();
     let replica = ours(&["--masterauth-file", &folder.file("password")]);
     replica.follow(&primary);
     replica.wait_for_link();

@@ -109,9 +109,8 @@ pub fn password_in(path: &str) -> Option<String> {
 fn read(path: &str) -> io::Result<String> {
     // Two bytes for CR LF, and one that shows an excess.
     let mut bytes = datafiles::disk::read_regular(path.as_ref(), PASSWORD_BYTES_MAX as u64 + 3)?;
-    if bytes.pop_if(|last| *last == b'\n').is_some() {
-        bytes.pop_if(|last| *last == b'\r');
-    }
+    // Editors add line breaks. Spaces may belong to the password.
+    while bytes.pop_if(|last| matches!(last, b'\r' | b'\n')).is_some() {}
     if bytes.is_empty() {
         return Err(io::Error::other("it is empty"));
     }
