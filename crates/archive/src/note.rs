@@ -241,6 +241,11 @@ impl Notes {
             claims.left.extend(&note.left);
             if now_ms <= note.until_ms {
                 claims.anchors.extend(&note.anchors);
+            }
+            // A stopped archiver's history may be the original, and the present one a copy with a shorter retention.
+            let is_other_history = note.owner_since_ms == present.owner_since_ms
+                && !note.anchors.iter().any(|anchor| present.follows(anchor.id));
+            if now_ms <= note.until_ms || is_other_history && !note.has_expired(now_ms, 0) {
                 claims.horizon_ms = claims.horizon_ms.min(now_ms - note.keep_ms);
             }
         }
@@ -254,5 +259,28 @@ impl Notes {
         if self.damaged.iter().any(|run| !own.contains(run)) {
             claims.horizon_ms = 0;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stopped_archiver_keeps_its_retention_against_one_that_stores_another_history() {
+        let note = |run, history, keep_ms| {
+            let anchor = Position { id: ReplicationId::from_random([history; 20]), offset: 0 };
+            Note { run, keep_ms, until_ms: 5000, anchors: vec![anchor], ..Note::default() }
+        };
+        let notes = Notes { intact: vec![note(1, 1, 3000)], damaged: Vec::new() };
+        let horizon_at = |now_ms: i64, present: Note| {
+            let mut claims = Claims { horizon_ms: now_ms - 10, ..Claims::default() };
+            notes.add_claims(&mut claims, 10, &present, &[2]);
+            claims.horizon_ms
+        };
+        assert_eq!(horizon_at(6000, note(2, 2, 10)), 3000);
+        assert_eq!(horizon_at(9000, note(2, 2, 10)), 8990, "its last moment has expired");
+        assert_eq!(horizon_at(6000, note(2, 1, 10)), 5990, "the operator has shortened the retention of one history");
+        assert_eq!(horizon_at(6000, Note { owner_since_ms: 5500, ..note(2, 2, 10) }), 5990, "a new owner decides");
     }
 }

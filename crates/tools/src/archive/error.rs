@@ -156,7 +156,7 @@ impl fmt::Display for ArchiveError {
             Self::Replay(position, why) => {
                 write!(f, "the data at offset {position} cannot be replayed: {}", as_line(why))
             }
-            Self::Problems(count) => write!(f, "the archive is damaged: {}", words::count(*count, "problem")),
+            Self::Problems(count) => write!(f, "not all of the archive can be restored: {}", words::count(*count, "problem")),
             Self::Unrelated(place, why) => write!(
                 f,
                 "{} is the archive of another group. {}. Choose another destination, or hand the archive over with --accept-new-history",

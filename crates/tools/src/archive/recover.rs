@@ -260,7 +260,9 @@ fn new_history(catalog: &Catalog, plan: &archive::restore::Plan) -> Option<Strin
     let (old, last_ms) = catalog.abandoned_chain(&ends)?;
     let is_shard = catalog.tip(old.id).is_some_and(|route| route.base.scope == Scope::Shard);
     let cure = match catalog.neighbours(last_ms).0 {
-        _ if !is_shard => format!("--chain {} restores that one", short(&old.id)),
+        _ if !is_shard => {
+            format!("--chain {} restores that one, and `rekindle archive list` shows earlier ones", short(&old.id))
+        }
         Some(at_ms) => format!("{} restores the data before that", Pin::Time(at_ms)),
         None => "The archive has no moment before that".to_owned(),
     };
