@@ -133,7 +133,6 @@ impl Engine {
         let Some(value) = note.value.as_deref().filter(|_| applies) else { return };
         let user = decode(DEFAULT_NAME, value).unwrap_or_else(|_| User::new(self.config.terms()));
         let files = &mut self.sharing.files;
-        files.users.set(DEFAULT_NAME, user.clone());
         (files.password_note, files.is_requirepass_outdated) = (Some(note), true);
         self.put_users(vec![(DEFAULT_NAME.into(), Some(user))]);
         self.defer(Action::Notice(
@@ -213,7 +212,8 @@ impl Engine {
             let (files, key) = (&mut sharing.files, password_note_key(&self.config));
             if !is_role && files.is_requirepass_outdated {
                 files.password_note = Some(Entry { key, version: 0, value: encode(in_force.default_user()) });
-                files.users.set(DEFAULT_NAME, in_force.default_user().clone());
+                // The note lies with the data, so a start without data would still use `requirepass`.
+                files.users.set(DEFAULT_NAME, plain);
             } else if !is_role || files.password_note.as_ref().is_none_or(|note| note.key != key) {
                 files.password_note = None;
                 files.users.set(DEFAULT_NAME, plain);

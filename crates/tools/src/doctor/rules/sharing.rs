@@ -58,7 +58,7 @@ fn files(server: Server, found: &mut Findings) {
         let reason = "The server's files give a user a password or a right that the group's shared users do not have. The group's users win, \
             but a start without data would grant it.";
         let cure = format!(
-            "The log names a user. To keep the group's, run {save}. If the files are right, run ACL LOAD, ACL SETUSER or CONFIG SET requirepass on the primary."
+            "The log names a user, unless hide-user-data-from-log is on. To keep the group's, run {save}. If the files are right, run ACL LOAD, ACL SETUSER or CONFIG SET requirepass on the primary."
         );
         found.add(Warning, "shared-files-differ", &[server.at], reason, &cure);
     } else if server.report.count("shared_files_lacking") > 0 {
