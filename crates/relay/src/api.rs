@@ -9,17 +9,17 @@ pub type HostPort = (String, u16);
 /// The driver's name for a session: a small number, which may be used again when the session is gone.
 pub type SessionId = usize;
 
-/// In place of a session, for the link over which local reads ask the primary. That link has no client.
+/// A pseudo session ID for the question link, over which local reads ask the primary for its offset. That link has no client.
 pub const QUESTIONS: SessionId = SessionId::MAX;
 
 /// Where the server believes the primary to be.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Place {
-    /// It is the primary, and serves.
+    /// This server is the primary, and serves clients.
     Here,
-    /// It follows this server, which is the primary or knows the way to it.
+    /// This server replicates from the given address, which is the primary or a replica on the way to the primary.
     Via(HostPort),
-    /// It follows nobody and does not serve, as during an election.
+    /// This server has no primary and does not serve clients, as during an election.
     #[default]
     Unknown,
 }
@@ -29,11 +29,11 @@ pub enum Place {
 pub struct View {
     /// Where the primary is.
     pub place: Place,
-    /// The server's replication ID. In a chain of replicas, only its change shows that the primary is another one.
+    /// The server's replication ID. In a chain of replicas, a new replication ID is the only sign of a failover.
     pub history: String,
     /// The replication link is up.
     pub is_linked: bool,
-    /// The server's commit quorum. A session then runs on no server outside it, whoever has the primary's address.
+    /// The server's commit quorum, if any. Sessions then run only on its members, even if another server has the primary's address.
     pub group: Option<String>,
 }
 
@@ -57,7 +57,7 @@ pub struct Settings {
 /// What a primary needs to continue a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionToken {
-    /// An encoded [`State`](crate::State). The relay does not read it, so it can carry that of a later release.
+    /// An encoded [`State`](crate::State). The relay passes the bytes on unchanged, so it can carry a later release's state.
     pub state: Vec<u8>,
     /// The replication offset after the session's last write, or 0.
     pub written: u64,
@@ -66,11 +66,11 @@ pub struct SessionToken {
 /// How a session came to the relay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// It has just connected.
+    /// The client has just connected.
     New,
-    /// It has just connected, and its certificate names its user.
+    /// The client has just connected, and its TLS certificate names its user.
     Certified,
-    /// It has run on a primary.
+    /// The session has already run on a primary.
     Moved,
 }
 
@@ -81,20 +81,20 @@ pub struct Arrival {
     pub address: String,
     /// The client is on this machine.
     pub is_local: bool,
-    /// How it came.
+    /// How the session came to the relay.
     pub origin: Origin,
-    /// Its state.
+    /// The session's state.
     pub token: SessionToken,
-    /// What it has sent and has not run.
+    /// Requests that the client has sent and that have not run.
     pub requests: Vec<u8>,
-    /// What it is still to be sent.
+    /// Replies that are still to be sent to the client.
     pub replies: Vec<u8>,
 }
 
 /// What happens to a session.
 #[derive(Clone, Copy, Debug)]
 pub enum Event<'a> {
-    /// The client has sent this.
+    /// The client has sent these bytes.
     FromClient(&'a [u8]),
     /// The client sends nothing more, and may still read.
     ClientEnded,
@@ -104,7 +104,7 @@ pub enum Event<'a> {
     Connected,
     /// The link was not made, because the server has reached `maxclients`.
     NoRoom,
-    /// This has come over the link.
+    /// These bytes have arrived over the session's link.
     FromPrimary(&'a [u8]),
     /// The link could not be made or has ended, for this reason. The driver has closed it.
     LinkLost(&'a str),
@@ -115,24 +115,24 @@ pub enum Event<'a> {
 pub enum Action {
     /// Open a link for the session, as for replication.
     Connect(SessionId, HostPort),
-    /// The session's link has led to a stranger, so the next one prefers another address of the name.
+    /// The session's link reached a server of another group, so the next link should prefer another address of the host name.
     Avoid(SessionId),
-    /// Close the session's link, and report nothing more of it.
+    /// Close the session's link, and report no more events of that link.
     Disconnect(SessionId),
-    /// Ask what the session has to send, what it wants to read, and whether it is over, unless it has left. The driver also asks after
-    /// each event.
+    /// Poll the session, unless it has left the relay: what it has to send, which sides to read, and whether it is closing. The driver also
+    /// polls a session after each of its events.
     Tend(SessionId),
     /// The session has left the relay, and continues as a client of this server.
     RunHere {
-        /// Which one.
+        /// The session.
         id: SessionId,
         /// The client's `ip:port`.
         address: String,
-        /// Its state.
+        /// The session's state.
         token: SessionToken,
-        /// What it has sent and has not run.
+        /// Requests that the client has sent and that have not run.
         requests: Vec<u8>,
-        /// What it is still to be sent.
+        /// Replies that are still to be sent to the client.
         replies: Vec<u8>,
     },
     /// Tell the operator why sessions do not reach a primary.
@@ -146,13 +146,13 @@ pub enum Action {
 pub struct Usage {
     /// The bytes of the replies that the driver has not taken.
     pub reply_bytes: usize,
-    /// The memory of all its buffers, in bytes.
+    /// The memory of all the session's buffers, in bytes.
     pub memory_bytes: usize,
-    /// The primary lets it run commands, or is another product and does not tell.
+    /// The primary lets the session run commands. Also true if the primary is another product, which does not report logins.
     pub is_logged_in: bool,
     /// `CLIENT NO-EVICT`.
     pub is_protected: bool,
-    /// It has not sent a request yet, so no primary knows of it.
+    /// The client has not sent a request yet, so no primary knows of the session.
     pub is_fresh: bool,
     /// The client sends nothing more, and waits for its last replies.
     pub has_ended: bool,
@@ -161,9 +161,9 @@ pub struct Usage {
 /// What the relay holds, and what it has done since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// The sessions that it holds.
+    /// The sessions that the relay holds.
     pub sessions: usize,
-    /// Those of them that wait for a primary.
+    /// The sessions that are waiting for a primary.
     pub waiting: usize,
     /// Sessions that have continued on another primary.
     pub moved: u64,

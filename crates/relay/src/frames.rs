@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 use resp::{Inserts, Out};
 
 const HEADER_BYTES: usize = 25;
-/// The longest blocked request that moves.
+/// The maximum length of a blocked request that can move to the next primary.
 pub const REPLAY_BYTES_MAX: usize = 1 << 20;
 
 /// How far a session has come.
@@ -22,7 +22,7 @@ pub struct Progress {
     pub executed: u64,
     /// The replication offset after the session's last write.
     pub written: u64,
-    /// All of those requests are answered, and the session has no state that cannot move.
+    /// All executed requests are answered, and the session has no state that ties it to this primary.
     pub is_at_rest: bool,
 }
 
@@ -37,7 +37,7 @@ fn header(kind: u8, len: usize, progress: Progress) -> [u8; HEADER_BYTES] {
 /// The primary's end of a link.
 #[derive(Debug)]
 pub struct Framer {
-    /// Output that answers the handshake, and has not left.
+    /// The number of unsent bytes of the handshake's replies, which are not framed.
     unframed: usize,
     /// The bytes of the handshake.
     handshake_bytes: u64,
@@ -45,17 +45,18 @@ pub struct Framer {
 }
 
 impl Framer {
-    /// The handshake had `received` bytes, and `unsent` bytes of its answers are still to leave.
+    /// Creates a framer after a handshake of `received` bytes, of whose replies `unsent` bytes are still to be sent.
     pub fn new(received: u64, unsent: usize) -> Self {
         Self { unframed: unsent, handshake_bytes: received, executed: 0 }
     }
 
-    /// So many bytes of the connection have been executed, those of the handshake included.
+    /// Records how many bytes of the connection have been executed in total, including the handshake.
     pub fn note_executed(&mut self, bytes: u64) {
         self.executed = bytes.saturating_sub(self.handshake_bytes);
     }
 
-    /// Turns output that is about to leave into frames. `inserts` are its long strings. `state` is the session's, if it has changed.
+    /// Wraps output that is about to be sent in frames. `inserts` are the output's long strings. `state` is the session's state, if it has
+    /// changed.
     pub fn frame(
         &mut self,
         (output, inserts): (&mut Vec<u8>, &mut Inserts),
@@ -80,12 +81,12 @@ impl Framer {
         }
     }
 
-    /// Whether all answers of the handshake have left once `len` more bytes have.
+    /// Whether all replies to the handshake will have been sent after `len` more bytes of output.
     pub fn has_begun_after(&self, len: usize) -> bool {
         self.unframed <= len
     }
 
-    /// Turns the last output into frames, and adds the report by which the session moves.
+    /// Frames the last output, and appends the `M` frame, which tells the relay to move the session.
     pub fn finish(mut self, output: &mut Out, state: &[u8], written: u64, replay: &[u8]) {
         self.frame(output.parts_mut(), Some(state), written, false);
         output.buf.extend(header(b'M', replay.len(), Progress { executed: self.executed, written, is_at_rest: false }));
@@ -101,7 +102,7 @@ pub enum Frame {
     Move(Progress, Vec<u8>),
 }
 
-/// The bytes are no frames.
+/// The bytes are not a valid frame.
 #[derive(Debug, PartialEq, Eq)]
 pub struct NoFrame;
 
@@ -111,7 +112,7 @@ pub struct Reader {
     header: [u8; HEADER_BYTES],
     header_len: usize,
     payload_len: u64,
-    /// The payload so far, unless it is replies.
+    /// The payload of an `S` or `M` frame, as far as it has arrived.
     note: Vec<u8>,
 }
 

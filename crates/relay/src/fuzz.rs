@@ -1,10 +1,11 @@
-//! The fuzz target: any bytes as what a primary answers to a relay, as what a relay tells a primary, and as requests with local reads.
+//! The fuzz target. It feeds arbitrary bytes in as a primary's output, as a relay's introduction, and as requests with local reads.
 
 use crate::{Action, Arrival, Event, Introduction, Origin, Place, Relay, SessionToken, Settings, State, View};
 use crate::{Applied, Data, History, Kind, Position, QUESTIONS, Read, Reason, UsedKey};
 use alloc::vec::Vec;
 
-/// The first byte gives the size of the pieces in which the others arrive. If it is even, the relay has a `group-name`.
+/// Runs one input. The first byte sets the size of the chunks in which the rest arrives. If that byte is even, the relay has a
+/// `group-name`.
 ///
 /// # Panics
 /// If a state does not survive its own encoding, or the relay makes more replies than it was sent bytes.
@@ -77,8 +78,8 @@ impl Data for Mirror {
     }
 }
 
-/// The bytes before the first `|` are a client's requests, and the others come over the link of the questions. What is relayed must be the
-/// end of those requests, since the session's own link stays silent.
+/// The bytes before the first `|` are a client's requests, and the rest arrives over the question link. The relayed bytes must be a suffix
+/// of the requests, since the session's own link stays silent.
 fn fuzz_local_reads(piece: usize, data: &[u8]) {
     let (requests, answers) = data.split_at(data.iter().position(|byte| *byte == b'|').unwrap_or(data.len()));
     let (mut pieces, mut answers) = (requests.chunks(piece), answers.get(1..).unwrap_or_default().chunks(piece));

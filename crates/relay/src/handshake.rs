@@ -14,19 +14,19 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use resp::Value;
 
-/// Every link begins with these bytes, and no `primary-port` relays a connection that does. That rules loops out.
+/// Every link begins with these bytes. A `primary-port` refuses a connection that begins with them, which prevents relay loops.
 pub const GREETING: &[u8] = b"*2\r\n$4\r\nPING\r\n$14\r\nrekindle-relay\r\n";
-/// No server answers a handshake with more.
+/// The maximum length of an incomplete reply during a handshake or on the question link.
 pub const ANSWER_BYTES_MAX: usize = 16 << 10;
 
 /// How a handshake ends.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// With the answer to the introduction.
+    /// The server has answered the introduction.
     Answered(Answer),
-    /// The server, or the relay's own, has reached `maxclients`.
+    /// The remote server or the relay's own server has reached `maxclients`.
     Full,
-    /// The server is a primary that knows no relays, and the link is as a new connection.
+    /// The server is a primary without relay support. `RESET` has put the link into the state of a new connection.
     Plain {
         /// Its default user needs no password.
         is_open: bool,
@@ -50,7 +50,7 @@ pub struct Handshake {
     step: Step,
     logs_in: bool,
     is_replica: bool,
-    /// What has arrived and is not read. After the outcome, it is the beginning of the frames.
+    /// Received bytes that are not parsed yet. Once the handshake has ended, they are the beginning of the frames.
     pub input: Vec<u8>,
     /// What is to be sent.
     pub output: Vec<u8>,

@@ -18,7 +18,7 @@ pub struct Introduction {
     pub address: String,
     /// The session's state.
     pub token: SessionToken,
-    /// The run ID of the process whose link ended without a report. If that process is still there, it has closed the session on purpose.
+    /// The run ID of the primary whose link ended without an `M` frame. If that process is still running, it closed the session on purpose.
     pub lost: Option<String>,
     /// The commit quorum that the primary must belong to.
     pub group: Option<String>,
@@ -39,7 +39,7 @@ impl Introduction {
         );
     }
 
-    /// Reads the words after `REPLCONF`. It skips pairs that it does not know.
+    /// Parses the arguments of `REPLCONF`. Unknown pairs are skipped.
     pub fn parse(words: &[&[u8]]) -> Option<Self> {
         let value = |name: &str| {
             words.chunks_exact(2).find(|pair| pair[0].eq_ignore_ascii_case(name.as_bytes())).map(|pair| pair[1])
@@ -62,22 +62,22 @@ impl Introduction {
 /// What a server answers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// The connection is the session now, and frames follow.
+    /// The connection now carries the session, and frames follow.
     Relaying {
         /// The primary's run ID.
         run_id: String,
-        /// Its replication ID.
+        /// The primary's replication ID.
         history: String,
-        /// Its commit quorum, if the introduction has named one. Earlier releases do not say.
+        /// The primary's commit quorum, if the introduction named one. Earlier releases omit it.
         group: Option<String>,
     },
-    /// It is a replica of this server.
+    /// The answering server is a replica of the given address.
     Follows(HostPort),
-    /// It does not serve now, for this reason.
+    /// The answering server does not serve clients now, for this reason.
     Later(String),
     /// The client may not connect, and is told this reason.
     Denied(String),
-    /// The session cannot continue, for this reason. Its client is closed without a word, as after a crash.
+    /// The session cannot continue, for this reason. The client's connection is closed without an error reply, as after a crash.
     Gone(String),
 }
 

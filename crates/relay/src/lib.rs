@@ -4,8 +4,8 @@
 //!   client ── requests ──► Relay ── handshake, then the same bytes ──► primary
 //!          ◄── replies ───       ◄── frames: replies, progress, state ─ Framer
 //! ```
-//! Relaying needs to parse no request and no reply. The primary says how many bytes of requests it has executed, and what the session's state is.
-//! So when it gives its role away, the relay takes that state and the remaining bytes to the next primary, and no request runs twice.
+//! The relay parses neither requests nor replies. The primary reports how many bytes of requests it has executed, and the session's state.
+//! After a handover, the relay takes that state and the remaining bytes to the next primary, so no request runs twice.
 //!
 //! `reads/` lets the replica answer some reads itself.
 //!

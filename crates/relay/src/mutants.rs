@@ -5,9 +5,9 @@
 pub enum Mutant {
     /// A session goes to whichever primary answers at the address.
     TrustsAddress,
-    /// A local read runs before the replica has applied what the primary has answered.
+    /// A local read runs before the replica has applied the stream up to the offset in the primary's answer.
     ReadsWithoutWait,
-    /// A local read takes the answer to a question that has left before it arrived.
+    /// A local read uses the answer to a question that was sent before the read arrived.
     ReadsReuseAnswer,
     /// A local read shows a change that is not known to be committed.
     ReadsShowUncommitted,

@@ -16,9 +16,10 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// How long a former primary has to report a session with a request in flight. One that is alive reports within milliseconds.
+/// How long to wait for a former primary's `M` frame when a session has a request in flight. A live server sends that frame within
+/// milliseconds.
 const REPORT_MS: i64 = 1000;
-/// How long the requests of a client that has closed its side wait for a link. It may have given up, and be retrying elsewhere.
+/// How long the requests of a half-closed client wait for a link. The client may have given up, and be retrying elsewhere.
 const ENDED_MS: i64 = 1000;
 /// The least time between two warnings.
 const WARN_MS: i64 = 10_000;
@@ -26,7 +27,7 @@ const WARN_MS: i64 = 10_000;
 const NO_PRIMARY: &str = "MASTERDOWN No primary was found within primary-port-timeout. The request did not run";
 /// Why a server with the primary's address gets no session.
 pub const STRANGER: &str = "it is not a member of the relay's commit quorum";
-/// Why a server with another `group-name` does not take a session. Its name follows.
+/// Why a server with another `group-name` refuses a session. That server's `group-name` is appended.
 pub const OTHER_NAME: &str = "it belongs to another group, whose group-name is";
 const FULL: &str = "ERR max number of clients reached";
 const LOOP: &str = "ERR This is a primary-port. A replica has to follow the ordinary port of its primary";
@@ -41,11 +42,11 @@ pub struct Relay {
     pending: BTreeSet<SessionId>,
     settings: Settings,
     view: View,
-    /// It stays while the place is unknown, to tell whether the next one is another.
+    /// The route is kept while the primary's place is unknown, to detect whether the next primary is a different one.
     route: Option<Route>,
-    /// No deadline and no try comes before this.
+    /// No deadline expires and no connection attempt is due before this time.
     wake_ms: Option<i64>,
-    /// Why the last link failed, and when the operator was last told.
+    /// Why the last link failed, and when the operator was last warned.
     failure: String,
     warned_ms: Option<i64>,
     reads: LocalReads,
@@ -54,12 +55,12 @@ pub struct Relay {
 }
 
 impl Relay {
-    /// The options, for the links and waits that begin from now on.
+    /// Sets the options. They apply to the links and waits that begin from now on.
     pub fn configure(&mut self, settings: Settings) {
         self.settings = settings;
     }
 
-    /// The next thing to do. The driver takes them all after each call.
+    /// The next action. The driver takes all actions after each call into the relay.
     #[inline]
     pub fn poll(&mut self) -> Option<Action> {
         self.actions.pop_front()
@@ -71,13 +72,13 @@ impl Relay {
         self.wake_ms
     }
 
-    /// Whether it holds no session and no link.
+    /// Whether the relay holds no session and no link.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.counts.sessions == 0 && self.reads.is_idle()
     }
 
-    /// Whether it holds a session.
+    /// Whether the relay holds a session.
     pub fn has_sessions(&self) -> bool {
         self.counts.sessions > 0
     }
@@ -95,12 +96,13 @@ impl Relay {
         self.reads.counts()
     }
 
-    /// [`Data::user_removals`], for the links that are opened from now on.
+    /// Records the current [`Data::user_removals`], for the links that are opened from now on.
     pub fn note_user_removals(&mut self, user_removals: u64) {
         self.reads.note_user_removals(user_removals);
     }
 
-    /// Keeps those of a session's new requests back that this server may answer. The driver calls it before [`Relay::has_requests`].
+    /// Holds back a session's new requests if this server may answer them as local reads. The driver calls this before
+    /// [`Relay::has_requests`].
     #[inline]
     pub fn sort_requests(&mut self, now_ms: i64, id: SessionId, data: &impl Data) {
         if self.settings.reads_locally {
@@ -108,7 +110,7 @@ impl Relay {
         }
     }
 
-    /// Answers the reads that may run, and asks the primary for the others. The driver calls it after each round's commands.
+    /// Answers the reads that may run, and sends the primary a question for the others. The driver calls this after each round's commands.
     #[inline]
     pub fn advance_reads(&mut self, now_ms: i64, data: &mut impl Data) {
         if !self.reads.is_idle() {
@@ -139,7 +141,7 @@ impl Relay {
         self.reads.has_questions()
     }
 
-    /// Appends it.
+    /// Appends the pending output of the question link to `out`.
     pub fn take_questions(&mut self, out: &mut Vec<u8>) {
         self.reads.take_questions(out);
     }
@@ -177,7 +179,7 @@ impl Relay {
         (session.requests.unforwarded_len() < BUFFER_BYTES, session.replies.len() < BUFFER_BYTES)
     }
 
-    /// Whether the link is to be closed for sending, so that the primary sees the client's end.
+    /// Whether to shut down the sending side of the link, so that the primary sees the client's end of input.
     #[inline]
     pub fn is_drained(&self, id: SessionId) -> bool {
         self.get(id).is_drained()
@@ -208,7 +210,7 @@ impl Relay {
         self.sessions[id].as_mut().expect("the session is there")
     }
 
-    // What happens.
+    // Events.
 
     /// Takes a session over.
     pub fn add(&mut self, now_ms: i64, id: SessionId, arrival: Arrival) {
@@ -220,7 +222,7 @@ impl Relay {
         self.begin(now_ms, id);
     }
 
-    /// Something has happened to a session, or to the link [`QUESTIONS`].
+    /// Handles an event of a session, or of the link [`QUESTIONS`].
     pub fn handle(&mut self, now_ms: i64, id: SessionId, event: Event) {
         if id == QUESTIONS {
             return self.reads.handle(now_ms, event, &mut self.actions);
@@ -248,7 +250,7 @@ impl Relay {
                 self.opened(now_ms, id, Outcome::Answered(Answer::Later(why.into())));
             }
             (Event::LinkLost(_), Phase::Framed(_) | Phase::Plain) => {
-                // The primary may have closed it on purpose, so this does not count as cut.
+                // The primary may have closed the link on purpose, so the session does not count as cut.
                 if session.leave_at_rest(true) { self.wait(now_ms, id) } else { self.close(now_ms, id, None) }
             }
             (
@@ -261,7 +263,7 @@ impl Relay {
         }
     }
 
-    /// The server's view, which may have changed.
+    /// Updates the server's view of its group, and moves or closes the sessions that a change affects.
     pub fn see(&mut self, now_ms: i64, view: View) {
         if view == self.view {
             return;
@@ -284,7 +286,7 @@ impl Relay {
             let Some(session) = &mut self.sessions[id] else { continue };
             match &mut session.phase {
                 Phase::Fresh if is_here => self.begin(now_ms, id),
-                // The server that it tries may never answer.
+                // Give up the handshake: its target may never answer.
                 Phase::Opening { deadline_ms, .. } if has_turned || has_new_history => {
                     let deadline_ms = *deadline_ms;
                     self.enter(now_ms, id, Phase::Waiting(deadline_ms));
@@ -304,7 +306,7 @@ impl Relay {
                         self.read(now_ms, id, &[]);
                     }
                 }
-                // A primary that knows no relays shows a change of its role only by dropping its replicas.
+                // A primary without relay support shows a change of its role only by dropping its replicas.
                 Phase::Plain if has_turned || has_lost_link => self.cut(now_ms, id, "its primary may have changed"),
                 Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } => {}
                 Phase::Framed(_) | Phase::Plain | Phase::Closing => {}
@@ -313,7 +315,7 @@ impl Relay {
         self.tick(now_ms);
     }
 
-    /// Lets waiting sessions try, and ends the waits whose time is up.
+    /// Lets waiting sessions try to connect, and ends the waits that have timed out.
     pub fn tick(&mut self, now_ms: i64) {
         self.wake_ms = None;
         for id in self.pending.clone() {
@@ -385,7 +387,7 @@ impl Relay {
     fn try_link(&mut self, now_ms: i64, id: SessionId) {
         let session = self.sessions[id].as_mut().expect("the session is there");
         match (&session.phase, &self.view.place, &mut self.route) {
-            // The server would never hear of the client's end.
+            // This server would never learn that the client has half-closed the connection.
             (Phase::Waiting(_), Place::Here, _) if session.has_ended => self.close(now_ms, id, None),
             (Phase::Waiting(_), Place::Here, _) => {
                 let Session { address, token, requests, replies, origin, .. } = *self.remove(now_ms, id);
@@ -437,7 +439,7 @@ impl Relay {
         let Some(own) = &self.view.group else { return false };
         match outcome {
             Outcome::Answered(Answer::Relaying { group: Some(group), .. }) => group != own,
-            // A primary of an earlier release is known by its stream, which the replication link has checked.
+            // A primary of an earlier release names no quorum. Compare its replication ID, which the replication link has checked.
             Outcome::Answered(Answer::Relaying { group: None, history, .. }) => *history != self.view.history,
             Outcome::Plain { .. } => true,
             Outcome::Full
@@ -484,7 +486,7 @@ impl Relay {
                 self.enter(now_ms, id, Phase::Waiting(deadline_ms));
                 self.try_link(now_ms, id);
             }
-            // The connections that a failover leaves behind are about to make room.
+            // Retry: the stale connections from before a failover are about to close and make room.
             Outcome::Full if session.origin == Origin::Moved => {
                 self.opened(
                     now_ms,
@@ -559,7 +561,7 @@ impl Relay {
         self.close(now_ms, id, None);
     }
 
-    /// `error` is only for a session none of whose unanswered requests can have run.
+    /// Closes a session. Pass an `error` only if none of the session's unanswered requests can have run.
     fn close(&mut self, now_ms: i64, id: SessionId, error: Option<&str>) {
         if let Some(error) = error {
             let mut out = resp::Out::default();
@@ -567,7 +569,7 @@ impl Relay {
             self.get_mut(id).replies.append(&mut out.buf);
         }
         self.enter(now_ms, id, Phase::Closing);
-        // None of them will run, and the client may take long to read its last replies.
+        // Free the requests now: none of them will run, and the client may take long to read its last replies.
         self.get_mut(id).requests = Requests::new(Vec::new());
     }
 }

@@ -8,7 +8,7 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-/// The most forwarded bytes that are kept. A session that has more of them unexecuted at a handover is closed.
+/// The maximum number of forwarded bytes that are kept. A session with more unexecuted bytes than this at a handover is closed.
 pub const KEPT_BYTES_MAX: usize = 16 << 20;
 /// An empty buffer keeps at most this capacity.
 const SPARE_BYTES: usize = 64 << 10;
@@ -53,13 +53,13 @@ impl Requests {
         self.first + self.bytes.len() as u64
     }
 
-    /// The bytes from a position on, which is kept.
+    /// The bytes from `position` on. That position must still be in the buffer.
     pub fn after(&self, position: u64) -> [&[u8]; 2] {
         let (start, (front, back)) = ((position - self.first) as usize, self.bytes.as_slices());
         [&front[start.min(front.len())..], &back[start.saturating_sub(front.len())..]]
     }
 
-    /// All bytes, when the primary has executed the forwarded ones.
+    /// All buffered bytes. The primary must have executed everything that was forwarded.
     pub fn front(&mut self) -> &[u8] {
         assert_eq!(self.first, self.forwarded, "nothing is in flight");
         self.bytes.make_contiguous()
@@ -72,7 +72,8 @@ impl Requests {
         self.forget(self.first);
     }
 
-    /// Whether the bytes and `prefix` are the same as far as both go, and then whether all of `prefix` is there.
+    /// Compares the buffer with `prefix`: `None` if they differ, `Some(false)` if they match so far, `Some(true)` if all of `prefix` is
+    /// there.
     pub fn begins_like(&self, prefix: &[u8]) -> Option<bool> {
         self.bytes.iter().zip(prefix).all(|(ours, its)| ours == its).then_some(self.bytes.len() >= prefix.len())
     }
@@ -86,7 +87,7 @@ impl Requests {
         self.forget(self.forwarded.saturating_sub(kept_max as u64));
     }
 
-    /// Forgets the bytes before a position, which has been forwarded.
+    /// Drops the bytes before `position`, which must all have been forwarded.
     pub fn forget(&mut self, position: u64) {
         assert!(position <= self.forwarded, "only forwarded bytes are forgotten");
         self.bytes.drain(..position.saturating_sub(self.first) as usize);

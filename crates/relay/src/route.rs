@@ -1,10 +1,10 @@
-//! The way to the primary, which all sessions share. While it is in doubt, one session tries it and the others wait.
+//! The route to the primary, which all sessions share. While the route is unconfirmed, one session tries it and the others wait.
 
 use crate::api::{HostPort, SessionId};
 use alloc::vec::Vec;
 use core::net::IpAddr;
 
-/// The first and the longest wait between two tries. Both are short, because they add to a failover's gap.
+/// The first and the longest delay between two attempts. Both are short, because they add to the downtime of a failover.
 const RETRY_MS: (i64, i64) = (2, 50);
 /// The longest chain of replicas that is followed.
 const HOPS_MAX: usize = 16;
@@ -22,10 +22,10 @@ enum Standing {
 /// The way to the primary, which all sessions share.
 #[derive(Debug)]
 pub struct Route {
-    /// The server that we follow, then those that it and the next ones have named. The last is the target.
+    /// The server that this one replicates from, then each server that a `FOLLOWS` answer has named. The last hop is the target.
     hops: Vec<HostPort>,
     standing: Standing,
-    /// The wait after the last failure, or 0 if none has come since the last success.
+    /// The retry delay after the last failure, or 0 if nothing has failed since the last success.
     retry_ms: i64,
 }
 
@@ -64,12 +64,12 @@ impl Route {
         Some(self.target().clone())
     }
 
-    /// Whether what this session has met at `target` is news. Late outcomes of other sessions are not.
+    /// Whether this session's outcome at `target` should update the route. The outcome of an outdated attempt should not.
     fn is_news(&self, id: SessionId, target: &HostPort) -> bool {
         target == self.target() && (self.standing == Standing::Confirmed || self.standing == Standing::Tried(id))
     }
 
-    /// The target is the primary. Returns whether that was in doubt.
+    /// Records that `target` is the primary. Returns whether this confirms a route that was unconfirmed.
     pub fn confirm(&mut self, target: &HostPort) -> bool {
         if target != self.target() {
             return false;
@@ -78,21 +78,21 @@ impl Route {
         core::mem::replace(&mut self.standing, Standing::Confirmed) != Standing::Confirmed
     }
 
-    /// The target has given its role away.
+    /// Marks the route as unconfirmed, because `target` has handed its role over.
     pub fn doubt(&mut self, now_ms: i64, target: &HostPort) {
         if self.standing == Standing::Confirmed && target == self.target() {
             self.standing = Standing::Doubted(now_ms);
         }
     }
 
-    /// This session no longer tries.
+    /// Ends this session's attempt, if it was making one, so that another session may try.
     pub fn abandon(&mut self, now_ms: i64, id: SessionId) {
         if self.standing == Standing::Tried(id) {
             self.standing = Standing::Doubted(now_ms);
         }
     }
 
-    /// The target does not serve. The next try begins at the server that we follow.
+    /// Records that `target` does not serve clients. After a delay, the next attempt starts again at the first hop.
     pub fn fail(&mut self, now_ms: i64, id: SessionId, target: &HostPort) {
         if self.is_news(id, target) {
             self.retry_ms = (self.retry_ms * 2).clamp(RETRY_MS.0, RETRY_MS.1);
@@ -101,9 +101,9 @@ impl Route {
         }
     }
 
-    /// The target follows `next`. During a handover two servers name each other for a moment.
+    /// Records that `target` replicates from the given address. During a handover, two servers briefly name each other.
     pub fn redirect(&mut self, now_ms: i64, id: SessionId, target: &HostPort, (host, port): HostPort) {
-        // A server that follows its own machine does not mean ours.
+        // A loopback address from a remote server means that server's machine, not this one.
         let next = (if is_loopback(&host) && !is_loopback(&target.0) { target.0.clone() } else { host }, port);
         if self.hops.contains(&next) || self.hops.len() == HOPS_MAX {
             self.fail(now_ms, id, target);

@@ -26,7 +26,7 @@ pub struct Link {
     pub target: HostPort,
     pub run_id: String,
     pub history: String,
-    /// Set when the group has another primary: no more requests are forwarded, and a report is awaited until then.
+    /// Set when the group has a new primary. No more requests are forwarded, and the session waits for the `M` frame until this time.
     pub leave_ms: Option<i64>,
     reader: Reader,
     progress: Progress,
@@ -34,9 +34,9 @@ pub struct Link {
 
 #[derive(Debug)]
 pub enum Phase {
-    /// The client has just connected. A link is opened when its first bytes show that it is no relay.
+    /// The client has just connected. A link is opened once its first bytes show that the client is not itself a relay.
     Fresh,
-    /// It waits for a primary until this time.
+    /// The session waits for a primary until this time.
     Waiting(i64),
     Opening {
         deadline_ms: i64,
@@ -45,7 +45,7 @@ pub enum Phase {
         is_connected: bool,
     },
     Framed(Link),
-    /// The primary knows no relays, so bytes pass unchanged.
+    /// The primary has no relay support, so bytes pass unchanged.
     Plain,
     /// The client gets the remaining replies, and is closed.
     Closing,
@@ -61,7 +61,7 @@ pub enum News {
     Cut(&'static str),
 }
 
-/// What the limits of clients need of a session's state.
+/// The parts of a session's state that the client limits depend on.
 #[derive(Clone, Copy, Debug)]
 struct Standing {
     is_logged_in: bool,
@@ -74,7 +74,7 @@ impl Standing {
             Some(state) => {
                 Self { is_logged_in: state.is_admitted, is_protected: state.switches.contains(&NO_EVICT_SWITCH) }
             }
-            // The state is that of a later release, whose primary still applies its own limits.
+            // The state comes from a later release. That primary still applies its own limits.
             None => Self { is_logged_in: true, is_protected: false },
         }
     }
@@ -92,7 +92,7 @@ pub struct Session {
     pub requests: Requests,
     pub replies: Vec<u8>,
     pub token: SessionToken,
-    /// Its part in local reads.
+    /// The session's state for local reads.
     pub reader: reads::Reader,
     /// See [`Introduction::lost`].
     lost: Option<String>,
@@ -117,7 +117,7 @@ impl Session {
         }
     }
 
-    /// Whether the client is a relay, if its bytes tell already.
+    /// Whether the client is itself a relay, or `None` if too few bytes have arrived to tell.
     pub fn is_relay(&self) -> Option<bool> {
         match self.requests.begins_like(GREETING) {
             _ if self.origin == Origin::Moved => Some(false),
@@ -137,7 +137,8 @@ impl Session {
         }
     }
 
-    /// The primary knows no relays. It never reports a login, and closes a client that abuses the lack of one itself.
+    /// Switches to a primary without relay support. Such a primary never reports a login, and enforces its own limits on unauthenticated
+    /// clients, so the session counts as logged in.
     pub fn become_plain(&mut self) {
         self.phase = Phase::Plain;
         self.standing.is_logged_in = true;
@@ -189,7 +190,7 @@ impl Session {
         }
     }
 
-    /// Whether it has requests of which nobody has decided yet that they are relayed.
+    /// Whether the session has new requests that are not yet classified as local reads or as relayed.
     #[inline]
     pub fn has_unsorted_requests(&self) -> bool {
         matches!(self.phase, Phase::Framed(_) | Phase::Plain)
@@ -203,7 +204,7 @@ impl Session {
         matches!(&self.phase, Phase::Framed(link) if link.progress.executed == self.requests.forwarded())
     }
 
-    /// Whether all their replies have arrived too, and the session has no state that binds it to the primary.
+    /// Whether all forwarded requests have run, all their replies have arrived, and the session has no state that ties it to the primary.
     #[inline]
     pub fn is_at_rest(&self) -> bool {
         self.is_answered()
@@ -223,12 +224,12 @@ impl Session {
         }
     }
 
-    /// Whether the link has got the last request of a client that has ended.
+    /// Whether the client has half-closed its connection, and all its requests have been forwarded.
     pub fn is_drained(&self) -> bool {
         self.has_ended && self.requests.unforwarded_len() == 0 && matches!(self.phase, Phase::Framed(_) | Phase::Plain)
     }
 
-    /// Takes frames.
+    /// Parses and applies frames from the primary.
     pub fn read(&mut self, mut bytes: &[u8]) -> News {
         let Phase::Framed(link) = &mut self.phase else { unreachable!("frames follow the handshake") };
         while !bytes.is_empty() {
@@ -256,7 +257,7 @@ impl Session {
         News::Nothing
     }
 
-    /// Leaves the primary without a report, which is possible only if every forwarded request has its reply. Returns whether it was.
+    /// Prepares to leave the primary without an `M` frame, which is possible only if the session is at rest. Returns whether it can leave.
     pub fn leave_at_rest(&mut self, is_lost: bool) -> bool {
         let Phase::Framed(Link { progress, run_id, .. }) = &self.phase else { return false };
         let is_at_rest = self.is_at_rest();

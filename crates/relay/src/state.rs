@@ -5,26 +5,26 @@ use alloc::vec::Vec;
 use base::num::parse_i64;
 use resp::Value;
 
-/// The longest encoded state. A server takes no longer argument from a connection that is still logging in.
+/// The maximum length of an encoded state. A server accepts no longer argument from a connection that has not logged in.
 pub const STATE_BYTES_MAX: usize = 16 << 10;
 
 /// The letter of `CLIENT NO-EVICT` in [`State::switches`].
 pub const NO_EVICT_SWITCH: u8 = b'e';
 
-/// How a session has become its user. The next primary checks that again, so a relay cannot give a session more rights.
+/// How a session has authenticated. The next primary checks the login again, so a relay cannot give a session more rights.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub enum Login {
-    /// It is the default user, as a new connection is.
+    /// The session has the default user, like a new connection.
     #[default]
     Anonymous,
-    /// It has logged in.
+    /// The session has logged in with a password.
     Password {
         /// The user's name.
         user: Vec<u8>,
-        /// The password that it gave.
+        /// The password that the client gave.
         password: Vec<u8>,
     },
-    /// Its certificate names this user. Only the server that has the connection can check that.
+    /// The client's certificate names this user. Only the server that holds the client's connection can check the certificate.
     Certificate(Vec<u8>),
 }
 
@@ -41,13 +41,13 @@ impl core::fmt::Debug for Login {
 /// The state of a session that is restored on the next primary.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct State {
-    /// Its login.
+    /// How the session has authenticated.
     pub login: Login,
-    /// It has run on a primary that let it run commands, so it expects the same of the next.
+    /// A primary has let the session run commands, so the session expects the same of the next primary.
     pub is_admitted: bool,
     /// The selected database.
     pub db: usize,
-    /// It speaks RESP3.
+    /// The client speaks RESP3.
     pub is_resp3: bool,
     /// `CLIENT SETNAME`.
     pub name: Vec<u8>,
@@ -57,14 +57,14 @@ pub struct State {
     pub lib_version: Vec<u8>,
     /// One letter for each switch that is on, such as `CLIENT NO-TOUCH`.
     pub switches: Vec<u8>,
-    /// The replication ID under which the offset of its last write counts.
+    /// The replication ID to which the offset of the session's last write refers.
     pub history: Vec<u8>,
-    /// The mark of the `SCAN` cursors that it has been given, or 0. The next primary must use another.
+    /// The mark in the `SCAN` cursors that the session has been given, or 0. The next primary must use a different mark.
     pub cursor_mark: u8,
 }
 
 impl State {
-    /// Its bytes, which may be more than [`STATE_BYTES_MAX`].
+    /// Encodes the state. The result may be longer than [`STATE_BYTES_MAX`].
     pub fn encode(&self) -> Vec<u8> {
         let (db, cursor_mark) = (self.db.to_string(), self.cursor_mark.to_string());
         let mut fields = Vec::<(&str, &[u8])>::new();
@@ -91,7 +91,7 @@ impl State {
         bytes
     }
 
-    /// The state that these bytes hold, if they hold one.
+    /// Decodes a state, or returns `None` if the bytes are malformed.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let Ok(Some((Value::Array(words), len))) = resp::parse_value(bytes.get(..STATE_BYTES_MAX).unwrap_or(bytes))
         else {

@@ -16,7 +16,7 @@ use std::{format, vec};
 
 const SESSIONS: usize = 4;
 const REQUESTS: usize = 40;
-/// The relay runs on this server. Sessions that come to run there are followed no further.
+/// The relay runs on this server. The test stops following a session once it runs there.
 const OWN: usize = 0;
 
 fn address(server: usize) -> HostPort {
@@ -50,7 +50,7 @@ fn via(server: usize, epoch: usize) -> View {
     View { place: Place::Via(address(server)), history: epoch.to_string(), is_linked: true, group: None }
 }
 
-/// A link, and what its server has of it.
+/// A link, with its server's state for it.
 #[derive(Default)]
 struct Link {
     server: usize,
@@ -72,7 +72,7 @@ struct Client {
     executed: Vec<usize>,
     link: Option<Link>,
     is_closed: bool,
-    /// What it had not run when it became a client of the relay's own server.
+    /// The requests that had not run when the session became a client of the relay's own server.
     rest: Option<Vec<u8>>,
 }
 
@@ -81,7 +81,7 @@ struct World {
     now_ms: i64,
     relay: Relay,
     clients: Vec<Client>,
-    /// Nobody between two primaries.
+    /// `None` during a change of primary.
     primary: Option<usize>,
     epoch: usize,
     follows: [usize; 3],
@@ -236,7 +236,8 @@ impl World {
         (0..self.rng.below(most)).for_each(|_| self.step());
     }
 
-    /// The role goes to another server. Each learns of it in its own time, the relay perhaps only by its replication ID.
+    /// Moves the primary role to another server. The servers learn of it at different times, the relay perhaps only by a new replication
+    /// ID.
     fn change_primary(&mut self, next: usize, crashes: bool) {
         let old = self.primary.take().unwrap();
         self.follows[old] = if crashes { old } else { next };

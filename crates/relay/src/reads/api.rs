@@ -9,7 +9,7 @@ use resp::Args;
 pub struct History([u8; 40]);
 
 impl History {
-    /// The ID with this text, if that has the length of one.
+    /// Parses a replication ID. Only the length is checked.
     #[inline]
     pub fn parse(text: &[u8]) -> Option<Self> {
         text.try_into().ok().map(Self)
@@ -26,18 +26,18 @@ impl History {
 pub struct Position {
     /// The stream.
     pub history: History,
-    /// The number of its bytes before the place.
+    /// The replication offset: the number of stream bytes before this position.
     pub offset: u64,
 }
 
-/// How far a replica's data is.
+/// How much of the replication stream a replica has applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// The end of what it has applied.
+    /// The end of the applied part of the stream.
     pub position: Position,
-    /// The data has the record of a commit quorum, so some of it may never commit.
+    /// The data contains a commit quorum's record, so some applied writes may never commit.
     pub is_in_group: bool,
-    /// It stands for the changes of the data that are in no stream; 0 for none.
+    /// A random number that stands for changes to the data that bypassed the replication stream; 0 if there are none.
     pub deviation: u64,
 }
 
@@ -46,15 +46,16 @@ pub struct Applied {
 pub enum Reason {
     /// Two servers with the same data could answer this command differently.
     Command,
-    /// The session is in a transaction, watches or tracks keys, does not take its replies, or must show the primary that it is not idle.
+    /// The session is in a transaction, watches or tracks keys, or does not read its replies. Or the primary must see a request, so that it
+    /// does not close the session as idle.
     Session,
-    /// It is in a pipeline with requests that are relayed.
+    /// The read is in a pipeline with requests that are relayed.
     Pipeline,
-    /// One of its keys or fields is about to expire.
+    /// One of the read's keys or fields is about to expire.
     Expiry,
     /// The user may differ between the servers, or lacks the permission.
     Users,
-    /// The stream, or its commit, has not come in time.
+    /// The replication stream did not arrive in time, or was not committed in time.
     Lag,
     /// The replica is loading, has no link, or its data deviates from the primary's.
     Replica,
@@ -65,7 +66,7 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// All of them, in the order of their numbers.
+    /// All reasons, in the order of their discriminants.
     pub const ALL: [Self; 9] = [
         Self::Command,
         Self::Session,
@@ -101,7 +102,7 @@ pub enum Kind {
     LocalRead,
     /// Any other read.
     RelayedRead,
-    /// No read.
+    /// Not a read.
     Other,
 }
 
@@ -114,7 +115,7 @@ pub struct Read<'a> {
     pub state: &'a State,
     /// The primary has said that the session's user may do everything, so the replica's own users do not matter.
     pub is_vouched_for: bool,
-    /// The primary's clock shows at most this, Unix milliseconds.
+    /// An upper bound of the primary's clock, in Unix milliseconds.
     pub primary_ms: i64,
 }
 
@@ -123,18 +124,18 @@ pub struct Read<'a> {
 pub struct UsedKey<'a> {
     /// Its name.
     pub name: &'a [u8],
-    /// Its hash, as [`Relay::note_stream`](crate::Relay::note_stream) gets it.
+    /// The key's hash, as passed to [`Relay::note_stream`](crate::Relay::note_stream).
     pub hash: u64,
-    /// On the primary the read would have counted as an access to it, for eviction.
+    /// On the primary, the read would have counted as an access to the key for LRU or LFU eviction.
     pub is_access: bool,
 }
 
 /// The replica's data and users.
 pub trait Data {
-    /// What a request is.
+    /// Classifies a request.
     fn kind_of(&self, args: &Args) -> Kind;
 
-    /// How far the data is.
+    /// How much of the replication stream the replica has applied.
     ///
     /// # Errors
     /// If the replica answers no read now.
@@ -153,11 +154,11 @@ pub trait Data {
 /// What has become of the sessions' reads while `primary-port-reads` was `local`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReadCounts {
-    /// Those that this server has answered.
+    /// Reads that this server has answered.
     pub local: u64,
-    /// Those that it has relayed, in the order of [`Reason::ALL`].
+    /// Reads that this server has relayed, by reason, in the order of [`Reason::ALL`].
     pub relayed: [u64; Reason::ALL.len()],
-    /// The questions that it has asked.
+    /// Questions that this server has sent to the primary.
     pub questions: u64,
     /// Accesses that the primary was not told of, because a batch was full.
     pub untold_accesses: u64,

@@ -3,7 +3,7 @@
 use super::api::Position;
 use alloc::vec::Vec;
 
-/// Keys whose hashes agree in so many values share an entry. That can only make a read wait longer.
+/// The size of the table. Keys whose hashes are equal modulo this size share an entry, which can only make a read wait longer.
 const ENTRIES: usize = 4096;
 
 /// For each key, an offset at or after its last change.
@@ -11,14 +11,14 @@ const ENTRIES: usize = 4096;
 pub struct Changes {
     /// The entries cover the stream up to here.
     end: Option<Position>,
-    /// The last change that may have touched any key.
+    /// The offset of the last change that may have touched any key.
     any_key: u64,
-    /// Empty until the first change of one key.
+    /// The offsets, indexed by key hash. Empty until the first change is noted.
     keys: Vec<u64>,
 }
 
 impl Changes {
-    /// The data is at this position. Whatever was applied without a report may have changed any key.
+    /// Moves to the replica's applied position. Any part of the stream that was applied without a call of `note` may have changed any key.
     pub fn catch_up(&mut self, position: Position) {
         if self.end == Some(position) {
             return;
@@ -42,7 +42,7 @@ impl Changes {
         }
     }
 
-    /// The offset from which on the key with this hash has had its present value, or a later one.
+    /// An offset at or after the last change of the key with this hash.
     #[inline]
     pub fn offset_of(&self, hash: u64) -> u64 {
         self.any_key.max(self.keys.get(hash as usize % ENTRIES).copied().unwrap_or(0))

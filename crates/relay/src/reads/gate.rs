@@ -5,7 +5,7 @@
 //!                                                                                              └─► held ─► committed ─► Release
 //!   at any step before the reply leaves: doubt, or too long a wait ─► Relay
 //! ```
-//! A read changes nothing, so relaying it instead is always right. Time decides only when that happens.
+//! A read changes nothing, so relaying it is always correct. Timeouts only decide when the gate falls back to relaying.
 
 use super::api::{Applied, Position, Reason};
 use super::changes::Changes;
@@ -13,17 +13,19 @@ use crate::mutants::{Mutant, breaks};
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-/// The most questions without an answer. With one, a read that has just missed it would wait for two round trips.
+/// The maximum number of unanswered questions. With a limit of one, a read that just missed a question would wait for two round trips.
 const QUESTIONS_MAX: usize = 4;
-/// The least time between two of them. Each costs the primary a round, so a near primary gets one at a time, and each serves more reads.
+/// The minimum interval between overlapping questions. Each question costs the primary a round, so a nearby primary gets one at a time, and
+/// each question serves more reads.
 const SPACING_MS: i64 = 2;
 /// How long a read waits for its answer.
 const ANSWER_MS: i64 = 250;
-/// How long it then waits for the stream. That left before the answer, so a replica that keeps up has it already.
+/// How long a read waits for the replication stream after the answer. The primary sent the stream before the answer, so a replica that
+/// keeps up already has it.
 const STREAM_MS: i64 = 20;
 /// How long a reply waits for its commit.
 const COMMIT_MS: i64 = 100;
-/// After a failure, reads are relayed at once for this long, unless a question shows earlier that all is well.
+/// After a failure, reads are relayed without waiting for this long, or until a question succeeds.
 const DOUBT_MS: i64 = 1000;
 /// The least time between two questions for which no read waits.
 const CHECK_MS: i64 = 100;
@@ -31,9 +33,9 @@ const CHECK_MS: i64 = 100;
 /// What the primary has answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadOffset {
-    /// No client has been shown a change after this.
+    /// No client has been shown a change beyond this position.
     pub position: Position,
-    /// The primary leads a commit quorum, which has committed exactly that much.
+    /// The primary leads a commit quorum, and `position` is exactly what the quorum has committed.
     pub is_committed: bool,
     /// See [`Applied::deviation`].
     pub deviation: u64,
@@ -41,7 +43,7 @@ pub struct ReadOffset {
     pub unix_ms: i64,
 }
 
-/// The permission to run a reader's reads. It ends when the data changes.
+/// The permission to run a reader's reads. It is valid until the replica's data changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Permit {
     applied: Position,
@@ -50,12 +52,12 @@ pub struct Permit {
 }
 
 impl Permit {
-    /// The primary's clock shows at most this, Unix milliseconds.
+    /// An upper bound of the primary's clock, in Unix milliseconds.
     pub fn primary_ms(&self) -> i64 {
         self.primary_ms
     }
 
-    /// Whether a commit quorum has confirmed the answer.
+    /// Whether the answer came from a commit quorum's leader, so that replies may show only committed changes.
     pub fn needs_commit(&self) -> bool {
         self.needs_commit
     }
@@ -64,11 +66,11 @@ impl Permit {
 /// What happens next with a reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step<T> {
-    /// Run its reads now, and then call [`ReadGate::may_reply`].
+    /// Run the reader's reads now, and then call [`ReadGate::may_reply`].
     Run(T, Permit),
     /// Send the replies that were held.
     Release(T),
-    /// Drop its held replies, if any, and relay its reads.
+    /// Drop the reader's held replies, if any, and relay its reads.
     Relay(T, Reason),
 }
 
@@ -78,7 +80,7 @@ struct Question<T> {
     readers: Vec<T>,
 }
 
-/// A question whose answer has come before the stream.
+/// An answered question whose readers may still have to wait for the replication stream.
 #[derive(Debug)]
 struct Answered<T> {
     question: Question<T>,
@@ -89,7 +91,7 @@ struct Answered<T> {
 #[derive(Debug)]
 struct Held<T> {
     reader: T,
-    /// The replies show no change after this.
+    /// The replies show no change beyond this position.
     shown: Position,
     since_ms: i64,
 }
@@ -100,29 +102,30 @@ struct Doubt {
     until_ms: i64,
 }
 
-/// The reads that wait on one replica. `T` names a reader: a session with one or more reads. Each reader that [`ReadGate::wait`] accepts
-/// gets a last [`Step`].
+/// The reads that wait on one replica. `T` identifies a reader: a session with one or more reads. Each reader that [`ReadGate::wait`]
+/// accepts eventually gets a final [`Step`].
 #[derive(Debug)]
 pub struct ReadGate<T> {
-    /// The readers that have come since the last question left, and when the first of them did.
+    /// The readers that arrived after the last question was sent, and when the first of them arrived.
     unasked: Vec<T>,
     unasked_ms: i64,
     /// The questions without an answer, oldest first.
     asked: VecDeque<Question<T>>,
     answered: VecDeque<Answered<T>>,
     held: Vec<Held<T>>,
-    /// The questions that have left for held replies alone since the last reply was held, and when the next one may.
+    /// Commit polls sent since a reply was last held, and the earliest time for the next poll. A commit poll is a question that is sent for
+    /// the sake of held replies.
     retries: u32,
     retry_ms: i64,
-    /// What the last answer has called committed.
+    /// The committed position in the last answer, if a commit quorum's leader gave that answer.
     committed: Option<Position>,
     changes: Changes,
     doubt: Option<Doubt>,
-    /// A question is wanted although no read waits for it, and the earliest time for it.
+    /// Whether a question should be sent although no read waits, and the earliest time for such a question.
     wants_check: bool,
     check_ms: i64,
     steps: VecDeque<Step<T>>,
-    /// Empty lists of readers, which keep their memory.
+    /// Empty lists of readers, kept to reuse their allocations.
     spare: Vec<Vec<T>>,
 }
 
@@ -148,10 +151,10 @@ impl<T> Default for ReadGate<T> {
 }
 
 impl<T: Copy> ReadGate<T> {
-    /// A reader's reads have arrived, and all its earlier requests are answered.
+    /// Queues a reader whose reads have arrived. All its earlier requests must have been answered.
     ///
     /// # Errors
-    /// If they are to be relayed at once.
+    /// If the reads must be relayed at once, because of a recent failure.
     pub fn wait(&mut self, now_ms: i64, reader: T) -> Result<(), Reason> {
         if let Some(doubt) = self.doubt.filter(|doubt| now_ms < doubt.until_ms) {
             self.want_check();
@@ -170,12 +173,12 @@ impl<T: Copy> ReadGate<T> {
         Ok(())
     }
 
-    /// A question is to leave soon, even if no read comes.
+    /// Schedules a question even if no read arrives.
     pub fn want_check(&mut self) {
         self.wants_check = true;
     }
 
-    /// Whether a question leaves now. It serves all readers so far, and no later one (rule 28).
+    /// Returns whether the driver must send a question now. The question serves all readers queued so far, and no later one (rule 28).
     pub fn ask(&mut self, now_ms: i64) -> bool {
         let is_check_due = self.wants_check && now_ms >= self.check_ms;
         let is_retry_due = !self.held.is_empty() && now_ms >= self.retry_ms;
@@ -184,7 +187,7 @@ impl<T: Copy> ReadGate<T> {
             return false;
         }
         if is_retry_due {
-            // A commit mostly takes one round trip. A primary that needs longer has trouble enough without a stream of questions.
+            // A commit usually takes one round trip. Back off, so that a slow primary is not also flooded with questions.
             self.retry_ms = now_ms + (1 << self.retries.min(6)) / 4;
             self.retries += 1;
         }
@@ -194,21 +197,21 @@ impl<T: Copy> ReadGate<T> {
         true
     }
 
-    /// From when on the next question may leave, unless it has to wait for an answer.
+    /// The earliest time for the next question, or `None` if too many questions are unanswered.
     fn next_question_ms(&self) -> Option<i64> {
         (self.asked.len() < QUESTIONS_MAX)
             .then(|| self.asked.back().map_or(i64::MIN, |last| last.asked_ms + SPACING_MS))
     }
 
-    /// When the oldest question without an answer has left.
+    /// When the oldest unanswered question was sent.
     pub fn unanswered_since_ms(&self) -> Option<i64> {
         self.asked.front().map(|question| question.asked_ms)
     }
 
-    /// The primary has answered that question, or has refused to.
+    /// Takes the primary's answer to the oldest unanswered question, or its refusal.
     ///
     /// # Panics
-    /// If there is none.
+    /// If no question is unanswered.
     pub fn answered(&mut self, now_ms: i64, answer: Result<ReadOffset, Reason>) {
         let question = self.asked.pop_front().expect("an answer has a question");
         match answer {
@@ -223,14 +226,14 @@ impl<T: Copy> ReadGate<T> {
         }
     }
 
-    /// No question that has left will be answered.
+    /// Fails all unanswered questions, because their link is gone.
     pub fn link_lost(&mut self, now_ms: i64) {
         while !self.asked.is_empty() {
             self.answered(now_ms, Err(Reason::Primary));
         }
     }
 
-    /// Whether [`ReadGate::note_stream`] is worth its cost. Without it replies only wait longer.
+    /// Whether calling [`ReadGate::note_stream`] is worth its cost. Skipping the call is safe: replies only wait longer.
     #[inline]
     pub fn tracks_changes(&self) -> bool {
         self.committed.is_some()
@@ -242,7 +245,7 @@ impl<T: Copy> ReadGate<T> {
         self.changes.note(start, end, keys);
     }
 
-    /// Decides what can be decided now. The driver takes all steps before the data changes again.
+    /// Queues the steps of all readers that can proceed or have timed out. The driver must take all steps before the data changes again.
     pub fn advance(&mut self, now_ms: i64, applied: Result<Applied, Reason>) {
         self.release(now_ms);
         if let Ok(applied) = applied {
@@ -281,8 +284,8 @@ impl<T: Copy> ReadGate<T> {
         self.changes.offset_of(hash)
     }
 
-    /// A reader's reads have run, and show no change after this offset. Returns whether the replies may leave; otherwise they are held
-    /// (rule 30).
+    /// Returns whether the replies to a reader's reads may be sent, given that they show no change after the offset `last_change`. If not,
+    /// the replies are held (rule 30).
     pub fn may_reply(&mut self, now_ms: i64, reader: T, permit: Permit, last_change: u64) -> bool {
         assert!(last_change <= permit.applied.offset, "only what is applied can be shown");
         let shown = Position { offset: last_change, ..permit.applied };
@@ -298,7 +301,7 @@ impl<T: Copy> ReadGate<T> {
     pub fn deadline_ms(&self) -> Option<i64> {
         let waiting = self.asked.iter().find(|question| !question.readers.is_empty());
         let deadlines = [
-            // A link that fails while it is opened leaves steps after the round has taken them.
+            // If the link fails while it is being opened, steps are queued after the round has already polled them.
             (!self.steps.is_empty()).then_some(self.unasked_ms),
             (!self.unasked.is_empty()).then(|| {
                 self.next_question_ms().map_or(self.unasked_ms + ANSWER_MS, |at_ms| at_ms.max(self.unasked_ms))
@@ -359,14 +362,14 @@ fn judge<T>(now_ms: i64, answered: &Answered<T>, applied: Applied) -> Result<Opt
     if answer.position.history != applied.position.history || answer.deviation != applied.deviation {
         return Err(Reason::Replica);
     }
-    // The group was founded after the answer, or has ended in a part of the stream that has not arrived.
+    // The commit quorum was founded after the answer, or was dissolved in a part of the stream that has not arrived.
     if applied.is_in_group && !answer.is_committed {
         return Err(Reason::Lag);
     }
     if applied.position.offset < answer.position.offset && !breaks(Mutant::ReadsWithoutWait) {
         return if now_ms - answered_ms < STREAM_MS { Ok(None) } else { Err(Reason::Lag) };
     }
-    // The primary has read its clock after the question left.
+    // The primary read its clock after the question was sent, so adding the time since then gives an upper bound.
     let primary_ms = answer.unix_ms.saturating_add(now_ms - question.asked_ms);
     Ok(Some(Permit { applied: applied.position, needs_commit: answer.is_committed, primary_ms }))
 }

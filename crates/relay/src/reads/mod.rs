@@ -29,14 +29,16 @@ use alloc::vec::Vec;
 use reader::{Front, Parser, Removals, Run, Stage};
 use wire::{Accesses, Broken, QuestionLink};
 
-/// Reads that other requests follow are local only if they are so many. They delay those requests by a round trip.
+/// Reads that are followed by other requests run locally only if there are at least this many, because they delay those requests by a round
+/// trip.
 const LEADING_READS_MIN: u64 = 16;
-/// The link is closed when a question has had no answer for this long, or none has left.
+/// The question link is closed when a question stays unanswered for this long, or when no question was sent for this long.
 const LINK_MS: i64 = 10_000;
-/// A session shows the primary a request so many times within its `timeout`. An idle one is closed that fraction too early at most.
+/// An active session relays a request at least this many times within the primary's `timeout`. So the primary closes an idle session too
+/// early by at most that fraction of `timeout`.
 const SIGNS_OF_LIFE: i64 = 10;
 
-/// A session, and the number under which its reads wait. A step for an earlier number is out of date.
+/// A session, and the ticket number under which its reads wait. A step with an older number is stale.
 type Ticket = (SessionId, u64);
 
 /// The local reads of all sessions.
@@ -46,12 +48,12 @@ pub(crate) struct LocalReads {
     tickets: u64,
     /// The primary of the sessions that wait.
     target: Option<HostPort>,
-    /// The link, and when its last question left.
+    /// The question link, and when its last question was sent.
     link: Option<(QuestionLink, i64)>,
-    /// As of the last answer.
+    /// The primary's terms in its last answer.
     terms: Terms,
     accesses: Accesses,
-    /// As last seen.
+    /// The latest known counts of user removals.
     removals: Removals,
     parser: Parser,
     counts: ReadCounts,
@@ -87,7 +89,7 @@ impl LocalReads {
         Some(self.gate.unanswered_since_ms().unwrap_or(*asked_ms) + LINK_MS)
     }
 
-    /// The state of a session that is about to get a new link.
+    /// The local-read state for a session that is about to get a new link.
     pub fn new_reader(&self, now_ms: i64) -> Reader {
         Reader::new(now_ms, self.removals)
     }
@@ -131,14 +133,14 @@ impl LocalReads {
         Ok(())
     }
 
-    /// Fails if the primary has to see a request now, or it would take the session for idle.
+    /// Fails if a request must be relayed now, so that the primary does not close the session as idle.
     fn check_sign_of_life(&self, now_ms: i64, session: &Session) -> Result<(), Reason> {
         let idle_ms = self.terms.idle_ms;
         let is_due = idle_ms > 0 && now_ms - session.reader.relayed_ms >= idle_ms / SIGNS_OF_LIFE;
         if is_due { Err(Reason::Session) } else { Ok(()) }
     }
 
-    /// Leaves all that a session has sent to the primary.
+    /// Marks all of a session's pending requests to be relayed, and counts the reads among them.
     fn relay(&mut self, now_ms: i64, session: &mut Session, reason: Reason, data: &impl Data) {
         let is_at_rest = session.is_at_rest();
         let Session { reader, requests, .. } = session;
@@ -161,7 +163,7 @@ impl LocalReads {
 
     // The gate.
 
-    /// Runs the reads that may run, and asks for the others. The data must be as far as it gets in this round.
+    /// Runs the reads that may run, and sends a question for the others. Call it after this round's part of the stream has been applied.
     pub fn advance(
         &mut self,
         now_ms: i64,
@@ -214,7 +216,8 @@ impl LocalReads {
         data: &mut impl Data,
     ) -> Result<(), Reason> {
         let (link, applied) = may_read(session, data)?;
-        // The session's writes must be in this history. A primary changes its replication ID for its first replica, and keeps its run ID.
+        // The session's writes must be in the replica's history. A primary changes its replication ID when its first replica attaches, so a
+        // matching run ID is accepted too.
         let has_answered = self.terms.run_id.is_some_and(|run_id| run_id.as_bytes() == link.run_id.as_bytes());
         if !has_answered && link.history.as_bytes() != applied.position.history.as_bytes() {
             return Err(Reason::Replica);
@@ -229,7 +232,7 @@ impl LocalReads {
         let is_vouched_for = is_vouched_for(&self.terms, &state.login, reader.removals)?;
         let (requests, start) = (&requests.front()[..bytes], replies.len());
         let (mut run, mut last_change, mut has_accesses) = (Run::default(), 0, false);
-        // A client that takes no replies may be busy sending. Only the primary reads on meanwhile.
+        // A client that does not read its replies may be busy sending. Only the primary keeps reading requests in that case, so relay.
         let mut outcome = if start < BUFFER_BYTES { Ok(()) } else { Err(Reason::Session) };
         while outcome.is_ok() && run.bytes < bytes && replies.len() < BUFFER_BYTES {
             let Front::Request(args, len) = self.parser.front(&requests[run.bytes..]) else {
@@ -270,7 +273,7 @@ impl LocalReads {
         Ok(())
     }
 
-    /// The replies of these reads are on their way, so the primary must never get the reads.
+    /// Removes reads whose replies are on their way to the client, so that the primary never gets those reads.
     fn finish(&mut self, session: &mut Session, run: Run) {
         session.requests.remove_front(run.bytes);
         self.counts.local += run.reads;
@@ -306,7 +309,7 @@ impl LocalReads {
         }
     }
 
-    /// Something has happened on the link.
+    /// Handles an event of the question link.
     pub fn handle(&mut self, now_ms: i64, event: Event, actions: &mut VecDeque<Action>) {
         let Some((link, _)) = &mut self.link else { return };
         match event {
@@ -343,7 +346,8 @@ impl LocalReads {
         self.gate.link_lost(now_ms);
     }
 
-    /// The server has another primary, or another history. What the former one has said, and was to be told, no longer counts.
+    /// Resets local reads after the primary or the replication ID has changed. Drops the former primary's answers and the key accesses that
+    /// were not reported to it.
     pub fn forget_primary(
         &mut self,
         now_ms: i64,
@@ -377,7 +381,7 @@ fn may_read<'a>(session: &'a Session, data: &impl Data) -> Result<(&'a Link, App
     if link.leave_ms.is_some() {
         return Err(Reason::Replica);
     }
-    // A user of the same name may have taken the place of this one. The primary has closed the session then, and a request shows that.
+    // The session's user may have been deleted and created again. The primary has then closed the session, which a relayed request reveals.
     if session.reader.removals.here != data.user_removals() {
         return Err(Reason::Users);
     }

@@ -4,8 +4,8 @@
 //!   Relaying ── at rest, and reads come first ─► Waiting ─► they run ─┬─► Relaying
 //!                                                                     └─► Held ─► Relaying
 //! ```
-//! While reads wait or are held, nothing of the session is forwarded, so none of them can see a later write of its pipeline. Their bytes
-//! stay among the session's requests until the replies leave, so they can be relayed, or move to another primary, at any time before.
+//! While reads wait or are held, none of the session's requests is forwarded, so no read can see a later write of its pipeline. The reads
+//! stay in the session's request buffer until their replies are sent. Until then they can still be relayed, or move to another primary.
 
 use super::api::{Data, Kind};
 use crate::state::State;
@@ -14,7 +14,7 @@ use resp::{Args, Limits, RequestParser, Span, Status};
 
 /// A longer request is never a local read, and the reads behind it are not counted until the session is at rest.
 const REQUEST_BYTES_MAX: usize = 64 << 10;
-/// The primary's own limit is never lower.
+/// 1 MB, so that the primary accepts every request that this parser accepts.
 const LIMITS: Limits = Limits { bulk_bytes_max: 1 << 20, authenticated: true };
 
 /// Some whole reads at the front of a session's requests.
@@ -28,7 +28,7 @@ pub struct Run {
 pub enum Stage {
     #[default]
     Relaying,
-    /// So many bytes of reads wait at the gate, under this number.
+    /// Reads wait at the gate: their ticket number and their length in bytes.
     Waiting(u64, usize),
     /// These reads have run, and their replies wait at the gate.
     Held(u64, Run, Vec<u8>),
@@ -39,19 +39,19 @@ pub enum Stage {
 pub struct Removals {
     /// [`Data::user_removals`].
     pub here: u64,
-    /// The same on the primary, if that has answered a question.
+    /// The primary's count, once the primary has answered a question.
     pub on_primary: Option<u64>,
 }
 
-/// What a session has because its reads may be local. It lasts as long as one link.
+/// A session's state for local reads. It is reset whenever the session gets a new link.
 #[derive(Debug, Default)]
 pub struct Reader {
     pub stage: Stage,
     /// The requests up to this position are left to the primary.
     pub relayed: u64,
-    /// When the primary was last left a request.
+    /// When a request was last left to the primary.
     pub relayed_ms: i64,
-    /// What was known before that. If the primary has answered since, none of those removals was of this session's user.
+    /// The removal counts as of that request. If the primary has replied since, none of those removals was of this session's user.
     pub removals: Removals,
     /// The session's state, decoded.
     pub state: Option<State>,
@@ -59,7 +59,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// A session that is about to get a new link.
+    /// The state for a session that is about to get a new link.
     pub fn new(now_ms: i64, removals: Removals) -> Self {
         Self { relayed_ms: now_ms, removals, ..Self::default() }
     }
@@ -77,11 +77,11 @@ impl Reader {
     }
 }
 
-/// What stands at the front of some bytes.
+/// The result of parsing the beginning of a buffer.
 pub enum Front<'a> {
     /// A request, and how many of the bytes it takes.
     Request(Args<'a>, usize),
-    /// So many bytes that ask for nothing.
+    /// An empty request of this many bytes.
     Empty(usize),
     Incomplete,
     Malformed,
@@ -95,7 +95,7 @@ pub struct Parser {
 }
 
 impl Parser {
-    /// The first request of `bytes`. `progress` knows how far an incomplete one was read before.
+    /// Parses the first request of `bytes`. `progress` resumes an earlier attempt that found the request incomplete.
     #[inline]
     fn continue_with<'a>(&'a mut self, progress: &mut RequestParser, bytes: &'a [u8]) -> Front<'a> {
         self.spans.clear();
@@ -117,7 +117,7 @@ impl Parser {
         self.continue_with(&mut RequestParser::default(), &bytes[..bytes.len().min(REQUEST_BYTES_MAX)])
     }
 
-    /// The local reads with which these requests begin, and whether only a part of a request, or nothing, follows them.
+    /// Returns the local reads at the front of `bytes`, and whether they are followed by nothing but an incomplete request, if anything.
     pub fn leading_reads(&mut self, bytes: &[u8], data: &impl Data) -> (Run, bool) {
         let mut run = Run::default();
         loop {
@@ -138,12 +138,12 @@ pub struct Counter {
     /// The beginning of a request whose end has not come.
     partial: Vec<u8>,
     progress: RequestParser,
-    /// It does not know where the next request begins.
+    /// The counter does not know where the next request begins.
     is_lost: bool,
 }
 
 impl Counter {
-    /// The next byte begins a request.
+    /// Resynchronizes the counter: the next byte begins a request.
     #[inline]
     pub fn restart(&mut self) {
         if self.is_lost || !self.partial.is_empty() {
@@ -151,7 +151,7 @@ impl Counter {
         }
     }
 
-    /// Bytes have been relayed unseen.
+    /// Stops counting, because bytes were relayed without passing through the counter.
     pub fn lose_track(&mut self) {
         *self = Self { is_lost: true, ..Self::default() };
     }

@@ -1,5 +1,5 @@
-//! Sessions with local reads, on a replica with a few counters. Streams, links and clients lag at random. The rules of a commit quorum meet
-//! all faults in `crates/sim`.
+//! Sessions with local reads, on a replica with a few counters. Streams, links and clients lag at random. `crates/sim` tests the rules for
+//! a commit quorum under all faults.
 
 extern crate std;
 
@@ -86,7 +86,7 @@ struct Client {
     unsent: Vec<u8>,
     sent: VecDeque<Sent>,
     replies: Vec<u8>,
-    /// The last value of each key that it was told, and whether by a read.
+    /// The last value of each key that the client has seen in a reply.
     seen: [usize; KEYS],
 }
 
@@ -101,7 +101,7 @@ struct World {
     /// The accesses that the primary was told of.
     told: usize,
     clients: Vec<Client>,
-    /// By session. The last is that of the questions.
+    /// The links, indexed by session. The last one is the question link.
     links: Vec<Option<Link>>,
     reads: u64,
 }
@@ -300,7 +300,7 @@ impl World {
             25..45 => self.serve(slot, false),
             45..65 => self.answer(slot, false),
             65..70 => self.replicate(self.stream.len()),
-            // Another client writes. Without a group that counts at once.
+            // Another client writes. Without a commit quorum, the write is committed at once.
             70..74 => {
                 self.stream.push(key);
                 self.committed = if self.replica.is_in_group { self.committed } else { self.stream.len() };

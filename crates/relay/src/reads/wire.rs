@@ -1,4 +1,4 @@
-//! The link over which a replica asks its primary for the offset, and what is said on it.
+//! The question link, over which a replica asks its primary for the read offset, and the link's wire format.
 //!
 //! ```text
 //!   REPLCONF read-offset 1 [DB KEY …]    +OFFSET replication-id offset deviation committed|- unix-ms idle-ms keys|- user-removals run-id [LOCAL-USER …]
@@ -14,43 +14,43 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 use base::num::parse_i64;
 
-/// The option of `REPLCONF` that asks.
+/// The `REPLCONF` option of a question.
 pub const QUESTION: &str = "read-offset";
-/// One question tells of at most so many accesses, which the primary notes within a millisecond.
+/// The maximum number of key accesses that one question reports. The primary records that many within a millisecond.
 pub const ACCESSES_MAX: usize = 2048;
-/// Their keys have at most so many bytes together.
+/// The maximum total size of the key accesses in one question.
 const ACCESS_BYTES_MAX: usize = 128 << 10;
 
 /// What the primary demands of local reads.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Terms {
-    /// It closes a session that has sent it nothing for so many milliseconds; 0 for never.
+    /// The primary closes a session that has sent nothing for this many milliseconds; 0 for never.
     pub idle_ms: i64,
-    /// It evicts by LRU or LFU, and so wants to know which keys are read.
+    /// The primary evicts by LRU or LFU, so it needs to know which keys are read.
     pub wants_accesses: bool,
-    /// A number that changes whenever one of its users may have been removed.
+    /// A number that changes whenever one of the primary's users may have been removed.
     pub user_removals: u64,
-    /// Its run ID, which has the form of a replication ID.
+    /// The primary's run ID, which has the form of a replication ID.
     pub run_id: Option<History>,
-    /// The users that it does not share, and so has to vouch for. No name has white space.
+    /// The users that the primary does not share, and so has to vouch for. No name contains white space.
     pub local_users: Vec<(Trust, Vec<u8>)>,
 }
 
-/// Which sessions of a user that is not shared may read anything on the primary.
+/// For a user that is not shared: which of its sessions the primary allows to read everything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trust {
     /// Perhaps none: the user has limits, or does not exist.
     Nobody = b'-' as isize,
-    /// Those that have logged in.
+    /// The sessions that have logged in.
     LoggedIn = b'+' as isize,
-    /// All, since the user needs no password.
+    /// All sessions, since the user needs no password.
     Anybody = b'*' as isize,
 }
 
 /// The primary's reply to a question.
 pub type Reply = Result<(ReadOffset, Terms), Reason>;
 
-/// Writes that reply.
+/// Encodes the primary's reply to a question.
 pub fn encode_reply(reply: &Reply, out: &mut resp::Out) {
     let (answer, terms) = match reply {
         Ok(both) => both,
@@ -115,7 +115,7 @@ pub struct Accesses {
 }
 
 impl Accesses {
-    /// Returns whether there was room.
+    /// Records an access to a key. Returns false if the batch is full.
     pub fn add(&mut self, db: usize, key: &[u8]) -> bool {
         let has_room = self.count < ACCESSES_MAX && self.arguments.buf.len() + key.len() <= ACCESS_BYTES_MAX;
         if has_room {
@@ -135,7 +135,7 @@ pub struct Broken;
 #[derive(Debug)]
 pub struct QuestionLink {
     pub is_connected: bool,
-    /// The replies to the greeting and to `AUTH` that are still to come. If those fail, so do the questions.
+    /// How many replies to the greeting and to `AUTH` are still to come. They are skipped: if the login fails, the questions fail too.
     greetings: usize,
     input: Vec<u8>,
     pub output: Vec<u8>,
@@ -148,7 +148,7 @@ impl QuestionLink {
         Self { is_connected: false, greetings, input: Vec::new(), output }
     }
 
-    /// Adds a question, which takes the accesses along.
+    /// Queues a question that also reports the accesses, and empties `accesses`.
     pub fn ask(&mut self, accesses: &mut Accesses) {
         let words = (3 + 2 * core::mem::take(&mut accesses.count)).to_string();
         for part in [b"*", words.as_bytes(), b"\r\n$8\r\nREPLCONF\r\n$11\r\n", QUESTION.as_bytes(), b"\r\n$1\r\n1\r\n"]
@@ -187,7 +187,7 @@ fn parse_reply(line: &[u8]) -> Result<Reply, Broken> {
             .find(|known| known.word().as_bytes() == word)
             .unwrap_or(Reason::Primary)));
     }
-    // An earlier release does not know the question. After other errors a new link logs in again.
+    // An earlier release does not know the question. Any other error closes the link, so that a new link logs in again.
     if line.starts_with(b"-ERR Unrecognized REPLCONF option") {
         return Ok(Err(Reason::Primary));
     }
