@@ -15,7 +15,7 @@ pub enum Mutant {
     LaterEditWins,
     /// A primary forgets deletions without waiting for the other shards.
     ForgetsUnconfirmed,
-    /// A forgotten deletion leaves no horizon.
+    /// Forgetting a deletion does not set the horizon.
     ForgetsWithoutHorizon,
 }
 

@@ -3,7 +3,7 @@
 //! ```text
 //!   rekindle-shared all|some\n   ( KIND VERSION NAME_BYTES VALUE_BYTES|-\n NAME VALUE\n ) …
 //! ```
-//! A later release extends the format only by new kinds, which this one keeps and passes on.
+//! Later releases extend the format only by new kinds of entries, which this release stores and passes on.
 
 use std::fmt;
 use std::io::Write;
@@ -19,7 +19,7 @@ const HEADER_BYTES_MAX: usize = 96;
 /// What an entry is about.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// The primary shares the kind with this entry's name. See [`Key::marker`].
+    /// A marker: the primary shares the kind that this entry names. See [`Key::marker`].
     Sharing,
     /// An option, with its value as `CONFIG GET` shows it.
     Option,
@@ -32,7 +32,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Its word in a record.
+    /// The kind's name in an encoded record.
     pub fn word(&self) -> &str {
         match self {
             Self::Sharing => "sharing",
@@ -63,12 +63,12 @@ pub struct Key {
 }
 
 impl Key {
-    /// The key of this name.
+    /// Creates a key.
     pub fn new(kind: Kind, name: &[u8]) -> Self {
         Self { kind, name: name.into() }
     }
 
-    /// The key of the entry by which a primary says that it shares a kind.
+    /// The key of the marker entry, by which a primary announces that it shares a kind.
     pub fn marker(kind: &Kind) -> Self {
         Self::new(Kind::Sharing, kind.word().as_bytes())
     }
@@ -80,11 +80,11 @@ pub type Value = Option<Arc<[u8]>>;
 /// One user, option or library.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// What it is about.
+    /// The entry's kind and name.
     pub key: Key,
     /// The time of the change in Unix milliseconds, or later if a clock was behind. An entry with version 0 stays within its shard.
     pub version: u64,
-    /// Its value.
+    /// The entry's value, or `None` for a deletion.
     pub value: Value,
 }
 
@@ -120,16 +120,16 @@ impl Entry {
 /// Entries that take effect together.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
-    /// They are the whole table, and replace the one before.
+    /// The entries are a whole table, which replaces the previous table.
     pub is_whole: bool,
     /// The entries. Of two with the same key, the later one counts.
     pub entries: Vec<Entry>,
 }
 
-/// Why bytes are no record. It never quotes them, because they may hold the hashes of passwords.
+/// Why bytes are not a valid record. The error never quotes the bytes, because they may hold password hashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Malformed {
-    /// They are longer than [`RECORD_BYTES_MAX`].
+    /// The input is longer than [`RECORD_BYTES_MAX`].
     TooLong,
     /// The line or entry at this offset cannot be read.
     At(usize),
@@ -145,7 +145,7 @@ impl fmt::Display for Malformed {
 }
 
 impl Record {
-    /// Its bytes.
+    /// Encodes the record.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = [MAGIC, if self.is_whole { b"all\n" } else { b"some\n" }].concat();
         for entry in &self.entries {
@@ -174,7 +174,7 @@ impl Record {
     }
 }
 
-/// The entry of the fuzz target `shared_record`: whatever parses is written back as it came, and survives a trip through a table.
+/// The fuzz target `shared_record`: whatever parses must encode to the same bytes, and survive a round trip through a table.
 #[cfg(any(test, feature = "fuzz"))]
 pub fn fuzz_record(data: &[u8]) {
     for bytes in [data.to_vec(), [MAGIC, b"some\n", data].concat()] {

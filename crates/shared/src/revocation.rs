@@ -10,7 +10,7 @@
 //! | ` forgotten` | the *horizon*: the table has every user up to this version, so one that it lacks was deleted |
 //! | ` clock` | outside a cluster, when users last changed |
 //!
-//! A user's entry always travels with its notes. So a note that one side of a merge lacks is a revocation that its entry has missed.
+//! A user's entry always travels with its notes. So if one side of a merge lacks a note, that side's entry has missed the revocation.
 
 use crate::mutants::{Mutant, breaks};
 use crate::record::{Entry, Key, Kind, Record};
@@ -18,12 +18,12 @@ use crate::table::{Table, TooLarge};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The right that a user loses when it is created, replaced or deleted: all that it had before.
+/// The pseudo right that stands for all of a user's earlier rights. A user loses it when it is created, replaced or deleted.
 pub const ALL_RIGHTS: &[u8] = b"all";
 /// The user that every server has.
 const DEFAULT_USER: &[u8] = b"default";
-/// The name of the entry by which a sender says that it knows notes. Its version is the sender's horizon, and its value the sender's
-/// cluster digest. It has the kind `sharing`, which no release merges.
+/// The name of the *seal*, the entry by which a sender announces that it supports notes. The seal's version is the sender's horizon, and
+/// its value is the sender's cluster digest. Its kind is `sharing`, which no release merges.
 const SEAL: &[u8] = b"notes";
 
 impl Key {
@@ -33,7 +33,7 @@ impl Key {
         Self::new(Kind::User, &[prefix.as_bytes(), right].concat())
     }
 
-    /// The note of the horizon. A table that loses a user in another way than by its deletion must lose this note too.
+    /// The key of the horizon's note. If a table loses a user other than by a deletion, it must drop this note too.
     pub fn horizon() -> Self {
         Self::new(Kind::User, b" forgotten")
     }
@@ -60,7 +60,7 @@ impl Entry {
         Self { key, version: 0, value: None }
     }
 
-    /// Whether this is a deleted user or a note that can go once every shard has it.
+    /// Whether this is a deleted user or a note that can be dropped once every shard has it.
     pub(crate) fn is_forgettable(&self) -> bool {
         self.key.kind == Kind::User && self.value.is_none() && self.key != Key::horizon()
     }
@@ -71,7 +71,7 @@ impl Record {
         self.entries.iter().find(|entry| entry.key.kind == Kind::Sharing && *entry.key.name == *SEAL)
     }
 
-    /// Whether [`Table::sealed`] has made it, so that its sender knows notes.
+    /// Whether the record comes from [`Table::sealed`], which shows that its sender supports notes.
     pub fn is_sealed(&self) -> bool {
         self.seal().is_some()
     }
@@ -82,18 +82,18 @@ impl Record {
     }
 }
 
-/// Two entries of one user, of which `base` has missed a revocation.
+/// Two conflicting values of one user, where `base` has missed a revocation.
 #[derive(Debug)]
 pub struct Conflict<'a> {
     /// The user's name.
     pub name: &'a [u8],
-    /// The value that wins, but for the rights that `other` has lost.
+    /// The winning value, from which the rights in `other_lost` must still be removed.
     pub base: &'a [u8],
-    /// The rights that `base` has lost and `other` has missed. They may include [`ALL_RIGHTS`].
+    /// The rights that were revoked in `base` without `other` knowing. They may include [`ALL_RIGHTS`].
     pub base_lost: Vec<&'a [u8]>,
     /// The other value.
     pub other: &'a [u8],
-    /// The rights that `other` has lost and `base` has missed.
+    /// The rights that were revoked in `other` without `base` knowing.
     pub other_lost: Vec<&'a [u8]>,
 }
 
@@ -101,7 +101,7 @@ pub struct Conflict<'a> {
 #[derive(Clone, Copy)]
 struct Side<'a> {
     table: &'a Table,
-    /// It has had all notes up to this version.
+    /// This side has seen all notes up to this version.
     horizon: u64,
 }
 
@@ -129,10 +129,10 @@ impl Table {
         self.iter_from(&prefix).take_while(move |note| note.key.is_note() && note.key.name.starts_with(&prefix.name))
     }
 
-    /// A record of this table for another shard, with what [`Table::merge`] has to know about its sender.
+    /// Prepares a record of this table for another shard, by adding what [`Table::merge`] has to know about the sender.
     pub fn sealed(&self, mut record: Record) -> Record {
         if record.entries.iter().any(|entry| entry.key == Key::horizon()) {
-            // The receiver removes the users that this table lacks, so it needs the names of those that stay within this shard too.
+            // The receiver removes the users that this table lacks, so it also needs the names of the users that stay within this shard.
             let own = self.iter().filter(|entry| entry.version == 0 && entry.key.is_user());
             record.entries.extend(own.map(|entry| Entry { value: Some([].into()), ..entry.clone() }));
         }
@@ -141,7 +141,7 @@ impl Table {
         record
     }
 
-    /// The record that forgets the deleted users and the notes. Every shard must have had this table's cluster digest.
+    /// The record that forgets the deleted users and the notes. Every shard must first have confirmed this table's cluster digest.
     ///
     /// A cluster's only shard sets no horizon. If it joined others later, their older users would count as deleted.
     pub fn forgetting(&self, has_other_shards: bool) -> Record {
@@ -153,9 +153,11 @@ impl Table {
         Record { is_whole: false, entries }
     }
 
-    /// The record that takes another shard's record into this table. Beyond [`Table::newer`], no revocation of either side is undone.
+    /// Returns the record that merges another shard's record into this table. Unlike [`Table::newer`] alone, the merge never undoes a
+    /// revocation of either side.
     ///
-    /// `was_level`: this table has had another shard's digest since it was loaded. `combine` makes one user of a conflict.
+    /// `was_level` says that this table's digest has matched another shard's since the table was loaded. `combine` resolves a conflict into
+    /// one value for the user.
     ///
     /// # Errors
     /// The table would no longer fit into a record.
@@ -172,13 +174,13 @@ impl Table {
         let mut changes: BTreeMap<Key, Entry> =
             self.newer(record)?.entries.into_iter().map(|entry| (entry.key.clone(), entry)).collect();
 
-        // Only a record of all entries has the horizon among them.
+        // The horizon's note is present only in a record of all entries.
         let (horizon, their_horizon) = (self.horizon(), theirs.horizon());
         let is_forgotten = |entry: &Entry| {
             entry.key.kind == Kind::User && entry.version <= horizon && self.version_of(&entry.key) == 0
         };
         if sealed_horizon.is_none() && their_horizon >= horizon {
-            // An earlier release keeps what lies below its horizon, until it gets a newer deletion.
+            // An earlier release keeps a user that this table has forgotten until it gets a newer deletion, so create one.
             for entry in changes.values_mut().filter(|entry| is_forgotten(entry)) {
                 (entry.version, entry.value) = (horizon.saturating_add(1).min(i64::MAX as u64), None);
             }
@@ -186,7 +188,7 @@ impl Table {
         changes.retain(|_, entry| !is_forgotten(entry));
 
         if their_horizon > horizon {
-            // A shard that has not confirmed the forgotten deletions cannot tell whether they concern the users that it began with.
+            // A shard that has not confirmed the forgotten deletions cannot tell whether they included its initial users (version 0).
             let has_confirmed = self.has_version(their_horizon) || (was_level && self.newest() >= their_horizon);
             let doubts_own = sealed_horizon.is_some() && !has_confirmed;
             for Entry { key, version, .. } in self.iter().filter(|entry| entry.key.kind == Kind::User) {
@@ -214,7 +216,7 @@ impl Table {
     }
 }
 
-/// The entry that replaces the winner by version, if the winner has missed a revocation.
+/// If the entry that wins by version has missed a revocation, returns the corrected entry that replaces it.
 fn resolve(winner: (Side, &Entry), loser: (Side, &Entry), combine: &impl Fn(Conflict) -> Arc<[u8]>) -> Option<Entry> {
     if winner.1.value == loser.1.value {
         return None;
@@ -226,7 +228,7 @@ fn resolve(winner: (Side, &Entry), loser: (Side, &Entry), combine: &impl Fn(Conf
     if replaced_at(&other.1).is_some() {
         std::mem::swap(&mut base, &mut other);
     }
-    // Whoever replaces a user states all its rights, so earlier losses do not count.
+    // Replacing a user states all its rights anew, so earlier revocations do not count.
     let since = replaced_at(&base.1).unwrap_or(0);
     other.1.retain(|(_, at)| *at >= since);
     let value = match (&base.0.value, &other.0.value) {

@@ -4,13 +4,13 @@
 //!   a change ─► its entries ─► the digests differ ─► a pause ─┐
 //!   a primary appears, returns, or has its turn ──────────────┴─► an empty record ─► the digests differ ─► all entries
 //! ```
-//! Entries are only pushed, so a primary that lacks some gets them when another one checks it. Each primary has at most one exchange at a
-//! time, and the changes that are made meanwhile travel together in the next.
+//! Entries are only pushed, so a primary that lacks some gets them when another primary checks it. At most one exchange with each primary
+//! runs at a time, and the changes that are made meanwhile travel together in the next exchange.
 //!
-//! No reply waits for a failing primary. So one that has started, stalled or been cut off may lack changes, until each reachable primary has
-//! had its digest.
+//! No reply waits for a failing primary. So a primary that has just started, stalled or been cut off may lack changes, until each reachable
+//! primary has answered with a matching digest.
 //!
-//! A primary forgets the deleted users when all other shards have answered with its own digest.
+//! A primary forgets the deleted users when all other shards have answered with a digest that matches its own.
 
 use crate::mutants::{Mutant, breaks};
 use crate::record::{Key, Record};
@@ -23,56 +23,56 @@ use std::ops::Bound;
 const CHECK_PERIOD_MS: i64 = 2000;
 /// Concurrent changes make digests differ for a moment. They get this long to arrive before all entries are sent.
 const SETTLE_MS: i64 = 200;
-/// The pause after a failed exchange doubles from the first to the last of these.
+/// The delay after a failed exchange doubles from the start of this range up to its end.
 const RETRY_MS: std::ops::RangeInclusive<i64> = 100..=5000;
 /// The most exchanges at a time. The server has a thread for each.
 const EXCHANGES_MAX: usize = 16;
-/// Passing trouble is reported after this many failures in a row.
+/// A transient failure is logged only after this many failures in a row.
 const QUIET_FAILURES: u32 = 6;
 /// Forgetting sends all entries to all primaries, so deletions are collected for this long first.
 const COLLECT_MS: i64 = 2000;
-/// Deletions are not collected beyond this size, so that they cannot fill the table meanwhile.
+/// Once the deletions reach this size, they are forgotten without waiting for `COLLECT_MS`, so that they cannot fill the table.
 const COLLECTED_BYTES_MAX: usize = crate::TABLE_BYTES_MAX / 16;
 
 /// A primary's answer to a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// Its cluster digest after the merge.
+    /// The primary's cluster digest after the merge.
     pub digest: u64,
-    /// It can forget deletions. An earlier release cannot, and would keep sending them.
+    /// The primary can forget deletions. An earlier release cannot, and would keep sending them.
     pub forgets: bool,
 }
 
 /// Another primary, as the cluster's bus shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Primary<Id> {
-    /// Its node id.
+    /// The primary's node ID.
     pub id: Id,
-    /// It is flagged as failing, so no reply waits for it.
+    /// The primary is flagged as failing, so no reply waits for it.
     pub is_failing: bool,
-    /// It serves slots.
+    /// The primary serves slots.
     pub has_slots: bool,
 }
 
-/// Why a primary has not merged a record, with the words for the operator.
+/// Why a primary has not merged a record, with a message for the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Trouble {
     /// No answer has come.
     Silent(String),
-    /// It takes no writes now: it loads, has no commit quorum, or has become a replica.
+    /// The peer accepts no writes now: it is loading, has no commit quorum, or has become a replica.
     Unready(String),
-    /// It refuses until an operator acts, such as for the login or the rights.
+    /// The peer refuses until an operator acts, for example because the login fails or lacks permissions.
     Refused(String),
-    /// It shares nothing: another product, an earlier release, or its options are off.
+    /// The peer shares nothing: it is another product or an earlier release, or has sharing turned off.
     Unsupported(String),
 }
 
 /// Why a reply is released although a reachable primary may lack the change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Shortfall<Id> {
-    /// This primary has refused it.
+    /// This primary has refused the change.
     Refused(Id, String),
-    /// This primary has not confirmed it in time. The text is its last trouble, if it had any.
+    /// This primary has not confirmed the change in time. The text describes its last trouble, if it had any.
     Late(Id, Option<String>),
     /// This node has stopped spreading entries.
     Stopped,
@@ -94,11 +94,11 @@ pub enum Event<Id, Waiter> {
     Stalled,
     /// A client has changed entries, and the table has them.
     Changed {
-        /// Their keys.
+        /// The keys of the changed entries.
         keys: Vec<Key>,
-        /// It comes back in exactly one [`Action::Release`].
+        /// The handle for the reply, which is returned in exactly one [`Action::Release`].
         waiter: Waiter,
-        /// The longest wait.
+        /// The longest time for which the reply is held.
         patience_ms: i64,
     },
     /// An exchange has ended. Each [`Action::Send`] must lead to one of these.
@@ -123,7 +123,7 @@ pub enum Action<Id, Waiter> {
         to: Id,
         /// The number for [`Event::Answered`].
         exchange: u64,
-        /// The entries, for [`Table::sealed`]. With none, only the digest is asked for.
+        /// The entries, which the driver passes through [`Table::sealed`]. An empty record only asks for the digest.
         record: Record,
     },
     /// Answer the client of a change.
@@ -133,14 +133,14 @@ pub enum Action<Id, Waiter> {
         /// Whether the cluster has another shard.
         has_other_shards: bool,
     },
-    /// Log that a primary has new trouble, or none any more.
+    /// Log that a primary has a new kind of trouble, or has recovered (`None`).
     Report(Id, Option<Trouble>),
 }
 
-/// How many of the other primaries are not known to have this one's entries, by the reason.
+/// How many of the other primaries are not known to have this node's entries, by reason.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Standing {
-    /// They are failing or silent, or their last digest differed.
+    /// Primaries that are failing, silent or not ready, or whose last digest differed.
     pub behind: usize,
     /// See [`Trouble::Refused`].
     pub refusing: usize,
@@ -160,7 +160,7 @@ enum Content {
 struct Exchange {
     number: u64,
     content: Content,
-    /// The record covers the waiting changes up to this one.
+    /// The number of the last change that the record covers.
     through: u64,
 }
 
@@ -168,19 +168,19 @@ struct Exchange {
 struct Peer {
     is_failing: bool,
     has_slots: bool,
-    /// It has the waiting changes up to this one.
+    /// The peer has confirmed the changes up to this number.
     confirmed: u64,
-    /// `trouble` is its answer to the waiting changes up to this one.
+    /// `trouble` is the peer's answer to the changes up to this number.
     answered: u64,
     trouble: Option<Trouble>,
     differs: bool,
-    /// Its last digest.
+    /// The digest in the peer's last answer.
     digest: Option<u64>,
     /// See [`Answer::forgets`].
     forgets: bool,
-    /// It has no change that this node has missed while it was away, or it will not send one.
+    /// The peer has no change that this node missed while it was away, or will never send one.
     is_level: bool,
-    /// What it gets when no change waits for it, and from when.
+    /// What to send to the peer when no change waits for it, and the earliest time to send it.
     repair: Option<(Content, i64)>,
     exchange: Option<Exchange>,
     failures: u32,
@@ -190,7 +190,7 @@ struct Peer {
 }
 
 impl Peer {
-    /// Nothing is known of its entries: it may have restarted without them.
+    /// A peer whose entries are unknown: it may have restarted without them.
     fn new<Id>(now_ms: i64, primary: &Primary<Id>, reported: Option<Discriminant<Trouble>>) -> Self {
         Self {
             is_failing: primary.is_failing,
@@ -220,17 +220,19 @@ impl Peer {
         }
     }
 
-    /// Whether the reply to a change waits for it.
+    /// Whether the reply to a change has to wait for this peer.
     fn holds_back(&self, change: u64) -> bool {
         !self.is_failing && self.confirmed < change && !(self.has_final_trouble() && self.answered >= change)
     }
 
-    /// A primary that has restarted serves its slots for a while before its flag is cleared, and must not keep a deleted user so long.
+    /// Whether to send to this peer. A failing primary with slots is tried too: after a restart it serves its slots for a while before its
+    /// flag is cleared, and must not keep a deleted user during that time.
     fn is_worth_trying(&self) -> bool {
         !self.is_failing || self.has_slots
     }
 
-    /// Whether deletions are kept until it has confirmed them. A failing primary without slots is one that its shard has replaced.
+    /// Whether deletions are kept until this peer has confirmed them. A failing primary without slots is exempt, because its shard has
+    /// replaced it.
     fn must_confirm(&self) -> bool {
         self.is_worth_trying() && !matches!(self.trouble, Some(Trouble::Unsupported(_)))
     }
@@ -243,12 +245,12 @@ impl Peer {
             // A repair that is due is not put off by further changes.
             Content::Changes => self.repair.or(Some((Content::Nothing, now_ms + SETTLE_MS))),
             Content::Nothing => Some((Content::Everything, now_ms)),
-            // It has entries that this node lacks, and sends them in its own turn.
+            // The peer has entries that this node lacks, and will send them when it checks this node.
             Content::Everything => None,
         };
     }
 
-    /// Returns whether the trouble is news for the log.
+    /// Records a failed exchange. Returns whether the trouble should be logged.
     fn failed(&mut self, now_ms: i64, exchange: Exchange, trouble: &Trouble) -> bool {
         self.answered = self.answered.max(exchange.through);
         self.retry_ms = now_ms + (RETRY_MS.start() << self.failures.min(10)).min(*RETRY_MS.end());
@@ -277,11 +279,11 @@ struct Change<Waiter> {
 #[derive(Debug)]
 pub struct Spreader<Id, Waiter> {
     peers: BTreeMap<Id, Peer>,
-    /// The oldest comes first.
+    /// The changes whose replies are held, oldest first.
     changes: VecDeque<Change<Waiter>>,
     last_change: u64,
     last_exchange: u64,
-    /// The primary that had the last turn. `None` while this node spreads nothing.
+    /// The primary that the periodic check visited last. `None` while this node spreads nothing.
     turn: Option<Id>,
     next_turn_ms: i64,
     /// See [`Spreader::is_current`].
@@ -306,7 +308,7 @@ impl<Id, Waiter> Default for Spreader<Id, Waiter> {
 }
 
 impl<Id: Copy + Ord, Waiter> Spreader<Id, Waiter> {
-    /// Takes an event at this time of a steady clock. `table` is this node's.
+    /// Handles an event. `now_ms` comes from a monotonic clock, and `table` is this node's table.
     pub fn handle(&mut self, now_ms: i64, table: &Table, event: Event<Id, Waiter>) -> Vec<Action<Id, Waiter>> {
         let mut actions = Vec::new();
         match event {
@@ -387,7 +389,7 @@ impl<Id: Copy + Ord, Waiter> Spreader<Id, Waiter> {
         }
     }
 
-    /// The other primaries in figures.
+    /// Counts the other primaries that are not known to have this node's entries.
     pub fn standing(&self) -> Standing {
         let mut standing = Standing::default();
         for peer in self.peers.values() {
@@ -434,7 +436,7 @@ impl<Id: Copy + Ord, Waiter> Spreader<Id, Waiter> {
         }
     }
 
-    /// A primary can lose entries without a sign on the bus, by a quick restart from an old file.
+    /// Schedules the periodic check of the next primary. A quick restart from an old file loses entries without any sign on the bus.
     fn take_turn(&mut self, now_ms: i64) {
         let Some(last) = self.turn.filter(|_| now_ms >= self.next_turn_ms) else { return };
         self.next_turn_ms = now_ms + CHECK_PERIOD_MS;
@@ -469,7 +471,7 @@ impl<Id: Copy + Ord, Waiter> Spreader<Id, Waiter> {
         Some(Ok(()))
     }
 
-    /// Begins the exchanges that are due: first those for which a reply waits.
+    /// Starts the exchanges that are due. Exchanges for which a reply waits come first.
     fn send(&mut self, now_ms: i64, table: &Table, actions: &mut Vec<Action<Id, Waiter>>) {
         let (newest, mut running) = (self.changes.back().map(|change| change.number), 0);
         let (mut awaited, mut repairs) = (Vec::new(), Vec::new());
@@ -503,7 +505,7 @@ impl<Id: Copy + Ord, Waiter> Spreader<Id, Waiter> {
     }
 }
 
-/// The present entries for the changes after this one. An entry that has changed again since wins against its older value.
+/// The current entries for the changes numbered above `confirmed`. If an entry has changed again since, only its newer value is sent.
 fn entries_after<Waiter>(changes: &VecDeque<Change<Waiter>>, confirmed: u64, table: &Table) -> Record {
     let mut keys = BTreeSet::new();
     for change in changes.iter().rev().take_while(|change| change.number > confirmed) {
@@ -518,7 +520,7 @@ fn entries_after<Waiter>(changes: &VecDeque<Change<Waiter>>, confirmed: u64, tab
 }
 
 impl Trouble {
-    /// Its words for the operator.
+    /// The message for the operator.
     pub fn text(&self) -> &str {
         match self {
             Self::Silent(text) | Self::Unready(text) | Self::Refused(text) | Self::Unsupported(text) => text,

@@ -192,10 +192,10 @@ fn a_deletion_is_forgotten_by_confirmation_and_never_by_age() {
 struct Shard {
     id: u32,
     table: Table,
-    /// What its replica has.
+    /// The table of the shard's replica.
     copy: Table,
     spreader: Spreader<u32, usize>,
-    /// The other primaries as it last saw them.
+    /// The other primaries as this shard last saw them.
     view: Vec<Primary<u32>>,
     is_cut_off: bool,
     refuses: bool,

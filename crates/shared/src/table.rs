@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// A change may not make a table larger than this, counted as its record.
+/// A change may not make a table larger than this, measured as an encoded record.
 pub const TABLE_BYTES_MAX: usize = 16 << 20;
 
 /// How far a change has to get.
@@ -27,7 +27,7 @@ impl fmt::Display for TooLarge {
     }
 }
 
-/// An entry with its share of the table's sums.
+/// An entry with its encoded size and hash, from which the table's totals are computed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Row {
     entry: Entry,
@@ -78,7 +78,7 @@ fn is_forgotten(entry: &Entry) -> bool {
 }
 
 impl Table {
-    /// Whether it has no entry, not even a deleted one.
+    /// Whether the table has no entry, not even a deleted one.
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
@@ -98,7 +98,7 @@ impl Table {
         self.rows.range(key.clone()..).map(|(_, row)| &row.entry)
     }
 
-    /// The highest version of its entries.
+    /// The highest version among the table's entries.
     pub fn newest(&self) -> u64 {
         self.versions.last_key_value().map_or(0, |(version, _)| *version)
     }
@@ -107,12 +107,12 @@ impl Table {
         self.versions.contains_key(&version)
     }
 
-    /// The version of a change at this time. It wins against all entries of the table, whatever the clocks of their primaries said.
+    /// The version for a change at this time. It is higher than every version in the table, even if other primaries' clocks are ahead.
     pub fn next_version(&self, now_ms: i64) -> u64 {
         (now_ms.max(0) as u64).max(self.newest() + 1).min(i64::MAX as u64)
     }
 
-    /// The length of the entries that [`Table::forgetting`] removes.
+    /// The encoded size of the entries that [`Table::forgetting`] removes.
     pub fn forgettable_bytes(&self) -> usize {
         self.forgettable_bytes
     }
@@ -127,7 +127,7 @@ impl Table {
         self.values
     }
 
-    /// The length of its entries in a record.
+    /// The encoded size of all entries.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -137,7 +137,7 @@ impl Table {
         self.digest
     }
 
-    /// A checksum of the entries that all shards of a cluster have in the end.
+    /// A checksum of the entries on which all shards of a cluster converge: those with a version above 0.
     pub fn cluster_digest(&self) -> u64 {
         self.cluster_digest
     }
@@ -147,7 +147,7 @@ impl Table {
         Record { is_whole: true, entries: self.iter().cloned().collect() }
     }
 
-    /// The record of all that other shards have to know.
+    /// A record of all entries that other shards need.
     pub fn for_cluster(&self) -> Record {
         Record { is_whole: false, entries: self.iter().filter(|entry| entry.version > 0).cloned().collect() }
     }
@@ -190,7 +190,7 @@ impl Table {
         Ok(record)
     }
 
-    /// A table that is too large already may still shrink.
+    /// Fails if `record` would grow the table beyond `bytes_max`. A table that is already too large may still shrink.
     pub(crate) fn check_size(&self, record: &Record, bytes_max: usize) -> Result<(), TooLarge> {
         let (mut added, mut replaced) = (0, BTreeMap::new());
         for entry in &record.entries {
@@ -202,8 +202,8 @@ impl Table {
         if bytes > self.bytes && header + bytes > bytes_max { Err(TooLarge(bytes_max)) } else { Ok(()) }
     }
 
-    /// Takes a record of the replication stream or of a snapshot. The primary has decided, so versions are not compared. Returns the keys
-    /// that the record names or removes. Of a whole record, it returns only those whose values change.
+    /// Applies a record from the replication stream or from a snapshot. The primary has decided, so versions are not compared. Returns the
+    /// keys that the record names. For a whole record, returns only the keys that are added, changed or removed.
     pub fn apply(&mut self, record: Record) -> Vec<Key> {
         let old = record.is_whole.then(|| std::mem::take(self));
         let mut keys = Vec::new();
@@ -245,7 +245,8 @@ impl Table {
         }
     }
 
-    /// The server now has the data of a primary that shares nothing. The entries stay, but they are no longer the primary's.
+    /// Removes the sharing markers, for when the server has loaded the data of a primary that shares nothing. The other entries stay, but
+    /// no longer come from the primary.
     pub fn detach(&mut self) {
         let markers: Vec<Key> = self.rows.keys().take_while(|key| key.kind == Kind::Sharing).cloned().collect();
         for key in &markers {
