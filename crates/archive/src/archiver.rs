@@ -1,8 +1,8 @@
 //! The archiver's decisions: what to ask a server for, when an object ends, when it is uploaded, and when a new base is due.
 //!
-//! The driver owns the links, the spool's files and the store. After each call it carries out [`Archiver::take_actions`], in order.
-//! The bytes of a base do not pass through here. The driver writes them into room that it reserves in the spool, so that a slow store does
-//! not keep the server waiting. It streams a base that does not fit to the store.
+//! The driver owns the links, the spool's files and the store. After each call it carries out [`Archiver::take_actions`], in order. The
+//! bytes of a base do not pass through the archiver. The driver writes them into space that it reserves in the spool, so that a slow store
+//! does not keep the server waiting. A base that does not fit into the spool is streamed directly to the store.
 
 use crate::catalog::{Catalog, Route};
 use crate::clock::Now;
@@ -20,22 +20,23 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// The least time between two cuts of a cluster.
 const CUT_MS: i64 = 200;
-/// How many samples wait for the stream to reach them.
+/// The maximum number of samples per shard that wait for the stream to reach their offsets.
 const SAMPLES_MAX: usize = 32;
-/// The pause after a full sync that came to nothing. It doubles, because each one makes a Redis server fork.
+/// The first delay after a failed full sync. The delay doubles, because each full sync makes a Redis server fork.
 const SYNC_PAUSE_MIN_MS: i64 = 1000;
 const SYNC_PAUSE_MAX_MS: i64 = 60_000;
-/// A stream has outgrown its base no sooner than this, so that a small data set is not copied all the time.
+/// A stream counts as having outgrown its base only beyond this size and the age below, so that a small data set is not copied all the
+/// time.
 const OUTGROWN_BYTES_MIN: u64 = 16 << 20;
 const OUTGROWN_MS_MIN: i64 = 300_000;
-/// The least time between two bases that an unknown command causes. A source may send such commands all the time.
+/// The minimum interval between two bases that are taken because of an unknown command. A source may send such commands all the time.
 const UNKNOWN_PAUSE_MS: i64 = 3_600_000;
 
 /// A shard, or the one server or group. The driver numbers them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ShardId(pub u32);
 
-/// What the operator has chosen.
+/// The archiver's options.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
     /// Whether the source is a cluster.
@@ -46,7 +47,7 @@ pub struct Settings {
     pub segment_ms: i64,
     /// The age at which a base is renewed, if there was a write since.
     pub base_ms: i64,
-    /// Whether a restore knows a command by this name.
+    /// Whether a restore knows the command with this name.
     pub is_command: fn(&[u8]) -> bool,
 }
 
@@ -67,11 +68,11 @@ pub enum Action {
         /// Its new length.
         len: u64,
     },
-    /// The draft is a whole object. Rename it, so that a restart finds it.
+    /// The draft is a complete object. Rename the file, so that a restart finds it.
     Seal {
         /// The draft.
         draft: FileId,
-        /// Its number from now on.
+        /// The file's number after the rename.
         file: FileId,
         /// The object's name.
         name: Name,
@@ -90,7 +91,7 @@ pub enum Action {
 pub enum Ask {
     /// Nothing for now.
     Wait,
-    /// The stream after this position. The server may answer with a full sync.
+    /// A partial resync after this position. The server may answer with a full sync.
     Resume(Position),
     /// A full sync, once the store has shown that it takes writes.
     Everything,
@@ -99,22 +100,22 @@ pub enum Ask {
 /// Why the driver must close a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Break {
-    /// The spool is full. The link returns when there is room.
+    /// The spool is full. The link is reopened when there is room.
     SpoolFull,
-    /// One command or transaction fills the spool. A new base takes its place.
+    /// One command or transaction fills the spool. A new base is taken in place of that part of the stream.
     TooLarge,
-    /// The bytes are no commands. A new base follows.
+    /// The bytes are not a valid command stream. A new base follows.
     Malformed,
 }
 
 /// Where a base has come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// A full sync on the shard's link. The stream continues from it.
+    /// A full sync on the shard's link. The stream continues from this base.
     Link,
-    /// The same, but the base is still in this draft of the spool.
+    /// A full sync on the shard's link, whose base is still in this draft in the spool.
     Spooled(FileId),
-    /// A connection of its own, beside the link.
+    /// A full sync on a separate connection, while the shard's link stays open.
     Renewal,
 }
 
@@ -124,9 +125,9 @@ struct BaseAge {
     /// When the base was taken, on the steady clock.
     at_ms: i64,
     bytes: u64,
-    /// The stream that an earlier run has stored since.
+    /// The size of the segments that an earlier run has stored after the base.
     earlier_bytes: u64,
-    /// The recorder's volume at the time.
+    /// The recorder's `volume` when the base was stored.
     volume: (u64, u64),
     /// The store can no longer restore the stream.
     is_lost: bool,
@@ -135,7 +136,7 @@ struct BaseAge {
 }
 
 impl BaseAge {
-    /// Whether a new base is due for the stream of `recorder`. `base_ms` is the greatest age.
+    /// Whether a new base is due for the stream of `recorder`. `base_ms` is the maximum age of a base.
     fn is_due(&self, now: Now, recorder: &Recorder, base_ms: i64) -> bool {
         let ((bytes, writes), age_ms) = (recorder.volume(), now.steady_ms - self.at_ms);
         let stream_bytes = self.earlier_bytes + bytes.saturating_sub(self.volume.0);
@@ -159,7 +160,7 @@ struct Shard {
     base: BaseAge,
     /// The first and the last unknown command after the newest base.
     unknown: Option<(Unknown, Unknown)>,
-    /// When the last base passed an unknown command, on the steady clock.
+    /// When a new base last superseded an unknown command, on the steady clock.
     passed_unknown_ms: Option<i64>,
     sync_pause_ms: i64,
     /// The earliest time for the next full sync, on the steady clock.
@@ -172,7 +173,7 @@ pub struct Archiver {
     settings: Settings,
     /// The latest time so far, which may be a millisecond ahead of the clock.
     now_ms: i64,
-    /// The last time at which the clocks disagreed. A sample from until then proves no moment.
+    /// The last time at which the archive's time and the system clock disagreed. A sample up to that time proves no moment.
     doubted_ms: i64,
     shards: BTreeMap<ShardId, Shard>,
     cutter: Cutter,
@@ -180,18 +181,18 @@ pub struct Archiver {
     /// The next seal and the next cut, on the steady clock.
     seal_at_ms: i64,
     cut_at_ms: i64,
-    /// The cuts are to be sealed, and wait for a segment that is in the middle of a long command.
+    /// The cuts are due to be sealed, but wait for a segment that is in the middle of a long command.
     is_sealing_cuts: bool,
     unknown: Vec<Unknown>,
 }
 
-/// A time of the past on the steady clock. An archive may have times that the clock has not reached.
+/// Converts a past time to the steady clock. An archive may contain times in the future, which count as now.
 fn steady_time(now: Now, at_ms: i64) -> i64 {
     now.steady_ms - (now.ms - at_ms).max(0)
 }
 
 impl Archiver {
-    /// An archiver without shards. `left` are the whole files that an earlier run has left in the spool, in order.
+    /// Creates an archiver without shards. `left` lists the sealed files that an earlier run has left in the spool, in order.
     pub fn new(settings: Settings, now: Now, left: &[(FileId, Entry)]) -> Self {
         let mut spool = Spool::new(settings.spool_bytes);
         for (file, entry) in left {
@@ -233,7 +234,7 @@ impl Archiver {
         (recorder.expect("a link begins with a base or a known position"), &mut self.spool)
     }
 
-    /// Adds a shard. It continues at the end of `route` if the archive has its history.
+    /// Adds a shard. If the archive has the shard's history, pass its `route`, and recording continues at the route's end.
     pub fn add_shard(&mut self, now: Now, shard: ShardId, route: Option<&Route>) {
         let (now_ms, mut state) = (self.set_time(now), Shard::default());
         if let Some(route) = route {
@@ -277,7 +278,7 @@ impl Archiver {
         }
     }
 
-    /// The server continues with the stream, under this ID if it names one.
+    /// The server has accepted a partial resync (`+CONTINUE`), with the replication ID `id` if it named one.
     pub fn handle_continue(&mut self, now: Now, shard: ShardId, id: Option<ReplicationId>) {
         let now_ms = self.set_time(now);
         if let Some(id) = id {
@@ -289,13 +290,15 @@ impl Archiver {
 
     /// The server begins a full sync on the shard's link. The old chain ends, and stays restorable.
     ///
-    /// Returns the time for the base. It is after the old chain's end, so that the base is the latest data even if no write follows.
+    /// Returns the timestamp for the new base. That time is after the old chain's end, so that the base is the latest data even if no write
+    /// follows.
     pub fn handle_full_sync(&mut self, now: Now, shard: ShardId) -> i64 {
         self.end_chain(now, shard);
         self.set_time(Now { ms: self.now_ms + 1, ..now })
     }
 
-    /// Names the snapshot at `position` that a server announces at `at_ms`. `primary` is where the primary stood just before or after.
+    /// Builds the name of the snapshot at `position` that a server announces at `at_ms`. `primary` is the primary's position just before or
+    /// after the announcement.
     ///
     /// Redis lets a replica join a save that began earlier, and a replica may lag, so the snapshot may be older than its announcement.
     pub fn name_base(&self, at_ms: i64, position: Position, primary: Option<Position>) -> Base {
@@ -304,12 +307,12 @@ impl Archiver {
         Base { at_ms, scope: self.settings.scope, position, is_timely }
     }
 
-    /// A name for a draft that the driver writes a base into.
+    /// Allocates the ID of a draft that the driver writes a base into.
     pub fn new_draft(&mut self) -> FileId {
         self.spool.new_file()
     }
 
-    /// Asks for room in the spool for more bytes of a base.
+    /// Reserves room in the spool for more bytes of a base. Returns whether they fit.
     pub fn reserve(&mut self, bytes: u64) -> bool {
         self.spool.reserve(bytes)
     }
@@ -355,7 +358,7 @@ impl Archiver {
         state.sync_at_ms = now.steady_ms + state.sync_pause_ms;
     }
 
-    /// Whether the driver should fetch a new base now, beside the link.
+    /// Whether the driver should fetch a new base now, over a separate connection.
     pub fn wants_base(&self, now: Now, shard: ShardId) -> bool {
         let Shard { base, stored, sync_at_ms, .. } = &self.shards[&shard];
         base.due_ms.is_some() && stored.is_some() && now.steady_ms >= *sync_at_ms && !self.spool.is_failing()
@@ -392,7 +395,7 @@ impl Archiver {
         Ok(wants_ack)
     }
 
-    /// One unknown command after each base that has any, each once.
+    /// Takes the unknown commands that have not been reported yet: one for each base that is followed by any.
     pub fn take_unknown(&mut self) -> Vec<Unknown> {
         std::mem::take(&mut self.unknown)
     }
@@ -405,12 +408,12 @@ impl Archiver {
         }
     }
 
-    /// The shard's primary has told its position.
+    /// Takes a sample in which the shard's primary has reported its position.
     pub fn handle_sample(&mut self, now: Now, shard: ShardId, sample: Sample) {
         self.set_time(now);
         let samples = &mut self.shard(shard).samples;
         if samples.len() == SAMPLES_MAX {
-            // The oldest stay, so that a stream that is far behind still reaches some.
+            // Keep the oldest samples, so that a stream that is far behind still reaches some.
             samples.remove(SAMPLES_MAX / 2);
         }
         samples.retain(|older| older.position.id == sample.position.id);
@@ -418,7 +421,7 @@ impl Archiver {
         self.match_samples(shard);
     }
 
-    /// Passes on the samples that the stream has reached.
+    /// Passes the samples that the stream has reached on to the recorder and the cutter.
     fn match_samples(&mut self, shard: ShardId) {
         let Some(Shard { recorder: Some(recorder), samples, reached_ms, .. }) = self.shards.get_mut(&shard) else {
             return;
@@ -436,7 +439,7 @@ impl Archiver {
         }
     }
 
-    /// Call this many times a second.
+    /// Makes the cuts and seals the objects that are due, and notes when a new base is due. Call this many times a second.
     pub fn handle_tick(&mut self, now: Now) {
         let now_ms = self.set_time(now);
         let is_due = now.steady_ms >= self.seal_at_ms;
@@ -450,7 +453,7 @@ impl Archiver {
         }
         let seals = is_due || (!self.is_sealing_cuts && self.cutter.has_turned(now_ms));
         for Shard { recorder, base, unknown, passed_unknown_ms, .. } in self.shards.values_mut() {
-            // The moments after a base need no earlier command.
+            // A new base gets past an unknown command, because the moments after a base need no earlier command.
             let has_unknown =
                 unknown.is_some() && passed_unknown_ms.is_none_or(|ms| now.steady_ms - ms >= UNKNOWN_PAUSE_MS);
             if recorder
@@ -516,7 +519,7 @@ impl Archiver {
         }
     }
 
-    /// The offset that the shard's stream has reached, and the one up to which all writes are in the store.
+    /// The offset that the shard's stream has reached, and the offset up to which all writes are in the store, if that is known.
     pub fn offsets(&self, shard: ShardId) -> Option<(u64, Option<u64>)> {
         let state = self.shards.get(&shard)?;
         let recorder = state.recorder.as_ref()?;
@@ -543,7 +546,7 @@ impl Archiver {
         shards.filter_map(|(shard, state)| Some((*shard, state.stored?))).collect()
     }
 
-    /// Renews the base of each shard that the store can no longer restore, because objects are damaged or gone. Returns those shards.
+    /// Schedules a new base for each shard that the store can no longer restore, because objects are damaged or gone. Returns those shards.
     pub fn handle_listing(&mut self, stored: &[(ShardId, Position)], catalog: &Catalog) -> Vec<ShardId> {
         let mut lost = Vec::new();
         for (shard, position) in stored.iter().filter(|(_, position)| !catalog.reaches(*position, i64::MAX)) {

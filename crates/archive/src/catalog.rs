@@ -19,7 +19,7 @@ use std::ops::RangeInclusive;
 struct History {
     /// In the order of their offsets.
     bases: Vec<(Base, u64)>,
-    /// In the order of their starts.
+    /// Sorted by start offset.
     segments: Vec<(Segment, u64)>,
     /// The ranges of offsets that segments cover without a hole.
     runs: Vec<RangeInclusive<u64>>,
@@ -28,7 +28,7 @@ struct History {
 }
 
 impl History {
-    /// The lowest offset from which segments lead to `offset`.
+    /// The lowest offset from which segments lead to `offset` without a hole.
     fn run_start(&self, offset: u64) -> u64 {
         if breaks(Mutant::HolesAreBridged) {
             return 0;
@@ -37,7 +37,7 @@ impl History {
         run.filter(|run| run.contains(&offset)).map_or(offset, |run| *run.start())
     }
 
-    /// Few segments that cover these offsets.
+    /// Appends steps that cover the offsets from `from` to `to` with as few segments as possible.
     fn cover(&self, mut from: u64, to: u64, steps: &mut Vec<Step>) {
         let mut segments = self.segments.iter().peekable();
         while from < to {
@@ -58,11 +58,11 @@ impl History {
 pub struct Step {
     /// The segment.
     pub segment: Segment,
-    /// Its size in the store.
+    /// The segment's size in the store.
     pub bytes: u64,
     /// The offset before the first byte that is used.
     pub from: u64,
-    /// The offset after the last one.
+    /// The offset after the last byte that is used.
     pub to: u64,
 }
 
@@ -71,7 +71,7 @@ pub struct Step {
 pub struct Route {
     /// The base to begin with.
     pub base: Base,
-    /// Its size in the store.
+    /// The base's size in the store.
     pub base_bytes: u64,
     /// The segments to apply, in order.
     pub steps: Vec<Step>,
@@ -79,12 +79,12 @@ pub struct Route {
 }
 
 impl Route {
-    /// The position that it leads to.
+    /// The position that the route leads to.
     pub fn end(&self) -> Position {
         self.end
     }
 
-    /// The size of its objects in the store.
+    /// The total size of the route's objects in the store.
     pub fn bytes(&self) -> u64 {
         self.base_bytes + self.steps.iter().map(|step| step.bytes).sum::<u64>()
     }
@@ -93,13 +93,13 @@ impl Route {
 /// Bytes of a stream that later segments need, and that no object has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hole {
-    /// The first segment after it.
+    /// The first segment after the hole.
     pub before: Segment,
-    /// The last segment before it in the same history, if there is one.
+    /// The last segment before the hole in the same history, if there is one.
     pub after: Option<Segment>,
 }
 
-/// One stretch of a search for a base.
+/// The part of a search for a base that lies within one history.
 struct Leg {
     end: Position,
     /// The leg that continues this one.
@@ -148,8 +148,9 @@ impl Catalog {
 
     /// Lists the store while an archiver may be changing it.
     ///
-    /// A listing is not atomic. It can miss both the output of a merge and its inputs, or show an object without an earlier one. A
-    /// second listing has all that the first has missed, and its own newest objects are left out unless they replace something.
+    /// A listing is not atomic. It can miss both the output of a merge and its inputs, or show an object without an earlier one. So the
+    /// store is listed twice: the second listing has all that the first has missed. Objects that begin after the end of the first listing's
+    /// newest object are left out.
     pub fn load(store: &dyn Store) -> Result<Self, StoreError> {
         let first = store.list()?;
         let Some(newest_ms) = first.iter().map(|entry| entry.name.period().last_ms).max() else {
@@ -160,7 +161,7 @@ impl Catalog {
         Ok(Self::new(first.into_iter().chain(second)))
     }
 
-    /// The same without the objects that cannot be read.
+    /// A copy of the catalog without these objects, for example because they cannot be read.
     pub fn without(&self, names: &[Name]) -> Self {
         let names: BTreeSet<&Name> = names.iter().collect();
         Self::new(self.entries.iter().copied().filter(|entry| !names.contains(&entry.name)))
@@ -183,7 +184,7 @@ impl Catalog {
             .filter_map(|entry| if let Name::Segment(segment) = &entry.name { Some(segment) } else { None })
     }
 
-    /// The last position that the segments of its own history lead to from `position`.
+    /// The last position that can be reached from `position` through segments with the same replication ID.
     pub(crate) fn run_end(&self, position: Position) -> Position {
         let runs = self.histories.get(position.id.as_str()).map_or(&[][..], |history| &history.runs);
         let run = runs.get(runs.partition_point(|run| *run.end() < position.offset));
@@ -196,7 +197,8 @@ impl Catalog {
         self.histories.keys().filter_map(|id| ReplicationId::parse(id.as_bytes()))
     }
 
-    /// Walks back from `end`, the nearest histories first, until `visit` finds something in the offsets that lead to `end`.
+    /// Walks back from `end` through parent histories, nearest first, until `visit` returns a value. `visit` gets each history with the end
+    /// and the start offset of its part that leads to `end`. Returns that value and the end of each leg on the way, oldest first.
     fn search<T>(
         &self,
         end: Position,
@@ -278,7 +280,7 @@ impl Catalog {
         earlier == later || found.is_some()
     }
 
-    /// The route to the end of what can be rebuilt of a history. An archiver continues from there.
+    /// The route to the last position of a history that can be rebuilt. An archiver continues from there.
     pub fn tip(&self, id: ReplicationId) -> Option<Route> {
         let history = self.histories.get(id.as_str())?;
         let ends =
@@ -287,7 +289,7 @@ impl Catalog {
         self.route(Position { id, offset }, i64::MAX)
     }
 
-    /// The places where objects are missing: each run of segments that no base leads to has one before it.
+    /// The places where objects are missing. There is a hole before each run of segments that no base leads to.
     pub fn holes(&self) -> Vec<Hole> {
         let mut holes = Vec::new();
         for history in self.histories.values() {
@@ -314,9 +316,10 @@ impl Catalog {
         holes
     }
 
-    /// The places where the segments just before a base are missing, although the stream ran through it. Later moments need none of them.
+    /// The places where the segments just before a base are missing, although the stream ran through that base. Moments after the base need
+    /// none of the missing segments.
     ///
-    /// Retention leaves the same picture while it deletes the segments before that base.
+    /// An archive looks the same while retention is deleting the segments before that base.
     pub fn tears(&self) -> Vec<Hole> {
         let mut tears = Vec::new();
         for history in self.histories.values() {

@@ -1,7 +1,7 @@
 //! The archive's time: the system's time of day, kept from jumping.
 //!
-//! Names must stay in order, and retention must not take a wrong clock for the passing of time. So after a jump the archive's time
-//! continues by a steady clock, and no moment is offered until both agree again.
+//! Names must stay in order, and retention must not mistake a wrong clock for elapsed time. So after a jump the archive's time advances by
+//! a steady clock, and no moment is offered until the archive's time agrees with the system clock again.
 //!
 //! | the system's clock | the archive's time |
 //! |---|---|
@@ -12,7 +12,7 @@ use crate::SLACK_MS;
 use crate::mutants::{Mutant, breaks};
 use crate::name::TIME_MAX_MS;
 
-/// A smaller difference is followed at once, or waited out.
+/// A difference up to this size is not a jump. The archive's time follows it at once if it is forward, and stands still otherwise.
 const TOLERANCE_MS: i64 = 1000;
 const SLOWDOWN: i64 = 10;
 const WAIT_MAX_MS: i64 = 86_400_000;
@@ -22,7 +22,7 @@ const WAIT_MAX_MS: i64 = 86_400_000;
 pub struct Now {
     /// The time for names and marks, Unix milliseconds. It never goes back.
     pub ms: i64,
-    /// The time for timers, from any origin.
+    /// The monotonic time for timers, with an arbitrary origin.
     pub steady_ms: i64,
     /// Whether `ms` agrees with the system's clock.
     pub is_true: bool,
@@ -31,7 +31,7 @@ pub struct Now {
 #[derive(Clone, Copy, Debug)]
 struct Jump {
     is_ahead: bool,
-    /// When it was first seen, on the steady clock.
+    /// When the jump was first seen, on the steady clock.
     since_ms: i64,
 }
 
@@ -51,7 +51,7 @@ impl Clock {
         Self { now, jump: None, skips: Vec::new() }
     }
 
-    /// An earlier run was last active at this time. The time since may be real, or may be a jump.
+    /// Records that an earlier run was last active at `last_ms`. The time since then counts as skipped, because it may be a clock jump.
     pub fn resume_from(&mut self, last_ms: i64) {
         self.skips.push((self.now.steady_ms, (self.now.ms - last_ms).max(0)));
     }
@@ -86,7 +86,8 @@ impl Clock {
 
     /// The time before which moments have expired, as of the last reading.
     ///
-    /// Nothing expires while the clocks disagree. Skipped time counts only once all moments from before it are `keep_ms` old for certain.
+    /// Nothing expires while the clocks disagree. Skipped time counts toward a moment's age only once `keep_ms` has passed on the steady
+    /// clock since the skip.
     pub fn horizon_ms(&mut self, keep_ms: i64) -> i64 {
         self.skips.retain(|(ended_ms, _)| self.now.steady_ms - ended_ms < keep_ms);
         let skipped_ms: i64 = self.skips.iter().map(|(_, length_ms)| length_ms).sum();
@@ -101,7 +102,7 @@ mod tests {
     const START_MS: i64 = 1_700_000_000_000;
     const HOUR_MS: i64 = 3_600_000;
 
-    /// Reads the clock each second for so long, while the system's clock is off by `error_ms`.
+    /// Reads the clock once a second for `for_ms`, while the system's clock is off by `error_ms`.
     fn run(clock: &mut Clock, for_ms: i64, error_ms: i64) -> Now {
         for _ in 0..for_ms / 1000 {
             let (last, steady_ms) = (clock.now, clock.now.steady_ms + 1000);

@@ -5,24 +5,24 @@ use crate::object::Fields;
 use base::slots::{SLOTS, SlotSet};
 use repl::ReplicationId;
 
-/// The most parts of a cut. With more shards the archiver makes none.
+/// The maximum number of shares in a cut. With more shards the archiver makes no cuts.
 pub const PARTS_MAX: usize = 4096;
 
 /// A shard's share of a cut.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Share {
-    /// The shard's data.
+    /// The position in the shard's stream.
     pub position: Position,
     /// When the shard was at that position, Unix milliseconds.
     pub seen_ms: i64,
-    /// The slots whose keys count.
+    /// The slots whose keys are taken from this share.
     pub slots: SlotSet,
 }
 
 /// A cluster's data. Where a key is in two shares, the later share wins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut {
-    /// When it was made, Unix milliseconds. It holds no later write.
+    /// When the cut was made, in Unix milliseconds. The cut holds no later write.
     pub at_ms: i64,
     /// The shares.
     pub shares: Vec<Share>,
@@ -34,13 +34,13 @@ impl Cut {
         self.shares.iter().map(|share| share.seen_ms).min().unwrap_or(self.at_ms)
     }
 
-    /// Whether no slot is in two shares, as one that moves key by key is.
+    /// Whether every slot is in at most one share. A slot that is moving key by key is in two.
     pub(crate) fn is_settled(&self) -> bool {
         let mut seen = SlotSet::EMPTY;
         self.shares.iter().flat_map(|share| share.slots.iter()).all(|slot| seen.insert(slot))
     }
 
-    /// Whether both restore the same data.
+    /// Whether both cuts restore the same data.
     pub(crate) fn has_data_of(&self, other: &Self) -> bool {
         let is_in =
             |share: &Share| other.shares.iter().any(|own| (own.position, &own.slots) == (share.position, &share.slots));

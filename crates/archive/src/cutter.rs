@@ -1,8 +1,9 @@
 //! Makes the cuts of a cluster from samples of its primaries.
 //!
-//! A sample pairs an offset with the slots that the primary had at that offset. A primary that owns a slot and is not migrating it has
-//! all of its keys, so one sample is enough for that slot. That covers atomic moves, whose target hides its keys until it owns them. A
-//! slot that moves key by key needs a sample of its source and a later one of its target: a key reaches the target before it leaves.
+//! A sample pairs an offset with the slots that the primary had at that offset. A primary that owns a slot and is not migrating it has all
+//! of the slot's keys, so one sample is enough for that slot. That covers atomic moves, whose target hides the keys until it owns them. A
+//! slot that moves key by key needs a sample of its source and a later sample of its target, because a key reaches the target before it
+//! leaves the source.
 
 use crate::SLACK_MS;
 use crate::archiver::ShardId;
@@ -18,43 +19,43 @@ use std::collections::{BTreeMap, VecDeque};
 /// How many samples of a shard are kept.
 const SAMPLES_MAX: usize = 8;
 
-/// What a primary has said about itself.
+/// A primary's report of its position and its slots.
 #[derive(Clone, Debug)]
 pub struct Sample {
     /// When the question was sent, Unix milliseconds.
     pub asked_ms: i64,
-    /// When the answer had come.
+    /// When the answer arrived, Unix milliseconds.
     pub answered_ms: i64,
-    /// The end of its stream.
+    /// The end of the primary's replication stream.
     pub position: Position,
-    /// Its slots at that position. They are empty outside a cluster.
+    /// The primary's slots at that position. They are empty outside a cluster.
     pub slots: Slots,
 }
 
 /// The slots of a primary.
 #[derive(Clone, Debug, Default)]
 pub struct Slots {
-    /// Those that it owns.
+    /// The slots that the primary owns.
     pub owned: SlotSet,
-    /// Those that it is moving away key by key, with the target if the archiver knows that shard.
+    /// The slots that the primary is migrating key by key, each with its target if the archiver knows that shard.
     pub migrating: BTreeMap<Slot, Option<ShardId>>,
-    /// Those that it is receiving key by key.
+    /// The slots that the primary is importing key by key.
     pub importing: SlotSet,
-    /// Those that have any owner, as far as it knows.
+    /// The slots that have any owner, as far as the primary knows.
     pub assigned: SlotSet,
 }
 
 /// The samples whose positions the archive has, and the object that the cuts go into.
 #[derive(Debug)]
 pub(crate) struct Cutter {
-    /// The newest is first.
+    /// Each shard's samples, newest first.
     samples: BTreeMap<ShardId, VecDeque<Sample>>,
     has_new_sample: bool,
     /// The cut in force. Each object begins with it.
     current: Option<Cut>,
-    /// The open object, if it has a further cut.
+    /// The open object's draft, once there is a cut besides the opening one.
     draft: Option<Draft>,
-    /// The cut that the open object begins with, until it is in the draft.
+    /// The cut that the open object begins with, until that cut is written to the draft.
     opening: Option<Cut>,
     timeline: Timeline,
 }
@@ -101,7 +102,7 @@ impl Cutter {
         self.timeline.has_turned(now_ms)
     }
 
-    /// Makes a cut, if the samples allow one. Samples from until `doubted_ms` prove no moment.
+    /// Makes a cut, if the samples allow one. Samples taken up to `doubted_ms` prove no moment.
     pub(crate) fn cut(&mut self, now_ms: i64, doubted_ms: i64, spool: &mut Spool) {
         assert!(!self.has_turned(now_ms), "the object has ended first");
         if !std::mem::take(&mut self.has_new_sample) {
@@ -109,7 +110,7 @@ impl Cutter {
         }
         let Some(shares) = self.shares() else { return };
         let cut = Cut { at_ms: now_ms, shares };
-        // A move can force a cut back to an older sample. The moments that the cut in force has proven must not get that one.
+        // A slot move can force a cut back to an older sample. Skip such a cut while the moments that the current cut has proven last.
         if self.seen_ms().is_some_and(|seen_ms| cut.seen_ms() < seen_ms && now_ms <= seen_ms + SLACK_MS) {
             return;
         }
@@ -125,7 +126,8 @@ impl Cutter {
         self.current = Some(cut);
     }
 
-    /// Ends the object if it has news. The caller has sealed the segments that its cuts refer to.
+    /// Seals the open object if it has a new cut, if its period must end, or if `is_last` is set. The caller has already sealed the
+    /// segments that the cuts refer to.
     pub(crate) fn seal(&mut self, now_ms: i64, is_last: bool, spool: &mut Spool) {
         if self.draft.is_none() && !self.has_turned(now_ms) && !is_last {
             return;
@@ -176,7 +178,7 @@ impl Cutter {
             Share { position: sample.position, seen_ms: sample.asked_ms, slots }
         };
         let mut shares: Vec<Share> = taken.into_iter().map(share).collect();
-        // The target of a moving slot was asked after its source, so it wins.
+        // The target of a moving slot was sampled after the source, so the target's share comes later and wins.
         shares.sort_by_key(|share| share.seen_ms);
         (left.is_empty() && (1..=PARTS_MAX).contains(&shares.len())).then_some(shares)
     }
@@ -185,14 +187,15 @@ impl Cutter {
     fn has_moved_keys(&self, target: ShardId, slot: Slot, source: ShardId, sample: &Sample) -> bool {
         let Some(later) = self.samples.get(&target).and_then(VecDeque::front) else { return false };
         let is_later = later.asked_ms > sample.answered_ms || breaks(Mutant::TargetCutFirst);
-        // The target may since have passed the slot on, unless one of the two shows that the move was still open then.
+        // The target may have passed the slot on since, unless a sample of the target or the source shows that the move was still open.
         let newest = &self.samples[&source][0];
         let is_open = later.slots.importing.contains(slot)
             || (newest.slots.migrating.contains_key(&slot) && newest.asked_ms >= later.answered_ms);
         is_later && is_open && !later.slots.migrating.contains_key(&slot)
     }
 
-    /// A shard with two shares is replayed twice. So its newest sample gives way where an older one in use can vouch for the same slots.
+    /// Joins shares, because a shard with two shares is replayed twice. The slots of a shard's newest sample move to an older sample that
+    /// is already in use, if that sample can vouch for them too.
     fn fold(&self, taken: &mut BTreeMap<(ShardId, usize), SlotSet>) {
         let older: Vec<(ShardId, usize)> = taken.keys().copied().filter(|(_, age)| *age > 0).collect();
         for (shard, age) in older {

@@ -3,7 +3,7 @@
 use crate::mutants::{Mutant, breaks};
 use base::num::parse_i64;
 
-/// How much of a command's first two words is kept. That is enough to recognize those that matter here.
+/// How many bytes of a command's first two words are kept. That is enough to recognize the commands that matter here.
 const WORD_BYTES_MAX: usize = 24;
 /// The longest line with a count or a length.
 const LINE_BYTES_MAX: usize = 24;
@@ -12,16 +12,16 @@ const LINE_BYTES_MAX: usize = 24;
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Malformed;
 
-/// What some bytes have completed.
+/// What the framer has found in one chunk of bytes.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
-    /// How many of the bytes lie before the last point that is outside all commands and transactions.
+    /// The offset in the chunk of the last boundary: a point that is outside all commands and transactions.
     pub boundary: Option<usize>,
-    /// Something before that point changes data.
+    /// A command before that boundary changes data.
     pub has_write: bool,
     /// The primary asks for an acknowledgement.
     pub wants_ack: bool,
-    /// A command before that point has a name that a restore does not know.
+    /// A command before that boundary has a name that a restore does not know.
     pub has_unknown: bool,
 }
 
@@ -32,14 +32,14 @@ enum State {
     Count,
     /// In the line `$length`.
     Length,
-    /// In a word, with so many bytes left, including its line break.
+    /// In a word, with this many bytes left, including its line break.
     Word(u64),
 }
 
 /// The state between two reads.
 #[derive(Debug, Default)]
 pub(crate) struct Framer {
-    /// Without it every command counts as known.
+    /// Recognizes command names. With `None`, every command counts as known.
     is_command: Option<fn(&[u8]) -> bool>,
     state: State,
     line: Vec<u8>,
@@ -53,7 +53,7 @@ pub(crate) struct Framer {
     has_unknown: bool,
     /// The database that the stream has selected, if it has.
     db: Option<u32>,
-    /// The same at the last boundary.
+    /// The database that was selected at the last boundary.
     db_at_boundary: Option<u32>,
 }
 

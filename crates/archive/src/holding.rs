@@ -1,7 +1,7 @@
 //! Finds the old moments that retention must keep, because they may be the only good copy.
 //!
-//! A server that has lost its data begins a new chain. The last moment of the chain before it stays until the successor is as old as the
-//! horizon, and for as long as the server has no keys.
+//! A server that has lost its data begins a new chain. The last moment of the previous chain is kept until the new chain's beginning has
+//! passed the retention horizon, and also for as long as the server has no keys.
 
 use crate::SLACK_MS;
 use crate::catalog::Catalog;
@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::ops::ControlFlow;
 
-/// A larger snapshot is taken to have keys.
+/// A snapshot larger than this is assumed to have keys.
 const BLANK_BYTES_MAX: u64 = 64 << 10;
 
 fn old_tips(catalog: &Catalog, scope: Scope, horizon_ms: i64) -> Vec<Tip> {
@@ -40,7 +40,8 @@ pub(crate) fn held_tips(catalog: &Catalog, horizon_ms: i64, claims: &Claims) -> 
     held.map(|tip| tip.position).collect()
 }
 
-/// The earliest moment of a cluster that must stay restorable. The other shards continue from it, so all later moments stay too.
+/// The earliest moment of a cluster that must stay restorable. The other shards' streams continue from that moment, so all later moments
+/// are kept too.
 pub(crate) fn held_moment(
     store: &dyn Store,
     catalog: &Catalog,
@@ -48,12 +49,12 @@ pub(crate) fn held_moment(
     claims: &Claims,
 ) -> Result<Option<i64>, Fault> {
     let spans: Vec<_> = catalog.spans().into_iter().filter(|span| span.end.is_none()).collect();
-    // A chain's objects can end later than the last cut that has it.
+    // A chain's objects can end later than the last cut that refers to the chain.
     let has_old_gap = spans.iter().any(|span| span.last_ms < horizon_ms);
     let tips = old_tips(catalog, Scope::Shard, if has_old_gap { i64::MAX } else { horizon_ms });
     let (mut cuts, mut held) = (BTreeMap::new(), Vec::new());
     for tip in tips {
-        // The last moment with the chain is the end of a span, or the chain's own end if its successor came without a gap.
+        // The last moment that uses the chain is the end of a span, or the chain's own end if its successor came without a gap.
         let mut moments: Vec<(i64, i64)> = Vec::new();
         for (index, span) in spans.iter().enumerate() {
             moments.extend((span.first_ms..span.last_ms).contains(&tip.last_ms).then_some((tip.last_ms, tip.last_ms)));
@@ -61,7 +62,8 @@ pub(crate) fn held_moment(
         }
         for (at_ms, successor_ms) in moments.into_iter().rev() {
             let slots = slots_at(store, catalog, &mut cuts, at_ms, tip.position)?;
-            // The shard may have received slots after the last cut, which then has their only copy in another shard's chain.
+            // The shard may have received slots after the last cut. That cut then has the only copy of their keys, in another shard's
+            // chain.
             let has_ended_in_gap = at_ms < successor_ms && (at_ms - SLACK_MS..=successor_ms).contains(&tip.last_ms);
             if slots.is_empty() && !has_ended_in_gap {
                 continue;
@@ -79,7 +81,7 @@ pub(crate) fn held_moment(
     Ok(held.into_iter().min())
 }
 
-/// The slots that the cut at an offered moment takes from the chain that ends at `tip`. `known` keeps the cuts that were read.
+/// The slots that the cut at an offered moment takes from the chain that ends at `tip`. `known` caches the cuts that were read.
 fn slots_at(
     store: &dyn Store,
     catalog: &Catalog,
@@ -104,7 +106,7 @@ fn slots_at(
     Ok(shares.filter(|share| catalog.leads(share.position, tip)).flat_map(|share| share.slots.iter()).collect())
 }
 
-/// Whether a shard had no keys either, so that nothing is lost with its chain.
+/// Whether the chain that ends at `tip` never had keys, so that deleting it loses nothing.
 fn is_blank(store: &dyn Store, catalog: &Catalog, tip: Position, claims: &Claims) -> Result<bool, Fault> {
     let route = catalog.route(tip, i64::MAX).filter(|route| route.base_bytes <= BLANK_BYTES_MAX);
     let (Some(route), Some(has_no_keys)) = (route, claims.has_no_keys) else { return Ok(false) };

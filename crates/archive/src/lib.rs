@@ -6,8 +6,8 @@
 //!   slots ──► cutter ─────────────┘                          └─► upkeep: merges and retention
 //! ```
 //!
-//! [`Archiver`] joins the left side. It takes the time and an event, and returns actions. The right side reaches the objects through
-//! the trait [`Store`]. Nothing here owns a socket, a file or a clock.
+//! [`Archiver`] drives the left side of the diagram: it takes the time and an event, and returns actions. The right side reaches the
+//! objects through the trait [`Store`]. Nothing here owns a socket, a file or a clock.
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
@@ -43,5 +43,5 @@ pub use spool::{FileId, recover};
 pub use store::Store;
 pub use tenure::Tenure;
 
-/// A restore to a moment holds every write that is older than that moment by this much.
+/// A restore to a moment contains every write that is at least this much older than that moment.
 pub const SLACK_MS: i64 = 2000;

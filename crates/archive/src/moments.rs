@@ -6,11 +6,11 @@ use crate::name::{Name, Period, Position, Scope, Segment};
 /// A stretch of time in which each moment can be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
-    /// Its first moment, Unix milliseconds.
+    /// The span's first moment, Unix milliseconds.
     pub first_ms: i64,
-    /// Its last moment.
+    /// The span's last moment.
     pub last_ms: i64,
-    /// Where the stream stands at its end. A cluster's span has no single position.
+    /// The stream's position at the end of the span. `None` for a cluster, which has no single position.
     pub end: Option<Position>,
     /// The size of its objects in the store.
     pub bytes: u64,
@@ -23,7 +23,7 @@ pub enum Gap {
     Untimed,
     /// The stream does not continue: a new base begins the later span.
     Broken,
-    /// Some shard of a cluster was not followed.
+    /// Some shard of a cluster was not being archived.
     Incomplete,
 }
 
@@ -47,9 +47,9 @@ impl Catalog {
         self.leads(a, b) || self.leads(b, a)
     }
 
-    /// The spans, in the order of their beginnings. Those of different chains may overlap.
+    /// The spans, sorted by their first moments. Spans of different chains may overlap.
     ///
-    /// The spans of a cluster come from the names of its cuts. They are true while the catalog has no [hole](Self::holes).
+    /// The spans of a cluster come from the names of its cuts. They are accurate only if the catalog has no [hole](Self::holes).
     pub fn spans(&self) -> Vec<Span> {
         let mut offers: Vec<_> =
             self.entries().iter().filter_map(|entry| Some((self.offered(&entry.name)?, entry.bytes))).collect();
@@ -90,7 +90,7 @@ impl Catalog {
         }
     }
 
-    /// When the gap began in which the writes of a late segment were made. `None` for a timely one.
+    /// The start of the gap during which the writes of a late segment were made. `None` for a timely segment.
     pub fn gap_start_ms(&self, segment: &Segment) -> Option<i64> {
         if segment.period.is_timely {
             return None;
@@ -105,7 +105,8 @@ impl Catalog {
         Some(last.map_or(segment.period.first_ms, |name| name.period().last_ms))
     }
 
-    /// The end and the last time of the newest chain that had ended when one of these began, and that none of them continues.
+    /// The newest abandoned chain, as its end position and last time. A chain is abandoned if it had ended when one of the chains of `ends`
+    /// began, and none of those chains continues it.
     pub fn abandoned_chain(&self, ends: &[Position]) -> Option<(Position, i64)> {
         let begun_ms = ends.iter().filter_map(|end| self.reachable_from_ms(*end)).max()?;
         let bases = self.bases().map(|base| (base.position, base.at_ms));
@@ -120,7 +121,7 @@ impl Catalog {
         abandoned.max_by_key(|(_, last_ms)| *last_ms)
     }
 
-    /// Whether it has only shards of a cluster, and no cut that joins them.
+    /// Whether the archive has only objects of a cluster's shards, and no cut that joins them.
     pub fn lacks_cuts(&self) -> bool {
         let is_shard = |name: &Name| match name {
             Name::Base(base) => base.scope == Scope::Shard,

@@ -1,20 +1,20 @@
 //! Faults that are put into the rules on purpose, one at a time, to show that the simulator would find them.
 //!
-//! Each rule that can be broken asks [`breaks`]. That is the constant `false` unless the feature `mutants` is on, which only the crate's
-//! own tests ask for.
+//! Each rule that can be broken calls [`breaks`]. That function is the constant `false` unless the feature `mutants` is on, which only the
+//! crate's own tests enable.
 
 /// A rule that is broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutant {
     /// A mark may be inside a transaction.
     MarkInTransaction,
-    /// The half of a long command stays in a segment when the link breaks.
+    /// The first part of a long command stays in a segment when the link breaks.
     HalfCommandStays,
     /// A stream that continues under a new replication ID keeps the old one.
     ForkKeepsId,
     /// A moment is offered although the archiver was behind.
     LateIsTimely,
-    /// An offset of another history shows that the archiver has caught up.
+    /// An offset under another replication ID counts as proof that the archiver has caught up.
     AnyHistoryIsProof,
     /// The segments of a shard are uploaded in any order.
     UploadsOvertake,
@@ -44,7 +44,7 @@ pub enum Mutant {
     CutsAnchorNothing,
     /// The target of a moving slot may be cut before its source.
     TargetCutFirst,
-    /// The source of a moving slot is taken for all of it.
+    /// All keys of a moving slot are taken from its source, and none from its target.
     TargetLeftOut,
     /// A merge that the store refuses ends the round before retention.
     FailedMergeEndsRound,
@@ -62,12 +62,12 @@ pub enum Mutant {
     NewestChainWins,
     /// The last moment of a chain that nothing continues expires like any other.
     EndedChainExpires,
-    /// A restore before a write takes the other shards up to the next cut.
+    /// A restore to just before a write replays the other shards up to the next cut.
     OtherShardsRunOn,
 }
 
 impl Mutant {
-    /// All of them.
+    /// All mutants.
     pub const ALL: [Self; 29] = [
         Self::MarkInTransaction,
         Self::HalfCommandStays,

@@ -12,7 +12,8 @@ use std::fmt;
 
 /// The folders of an archive.
 pub const FOLDERS: [&str; 3] = ["base", "stream", "cuts"];
-/// The object that marks a place as an archive. Writing it also shows that the store takes writes. No restore needs it.
+/// The object that marks a folder or bucket as an archive. Writing the marker also shows that the store accepts writes. No restore needs
+/// the marker.
 pub const MARKER: &str = "rekindle-archive";
 /// The content of the [`MARKER`].
 pub const MARKER_TEXT: &str = "This is an archive of `rekindle archive run`. Read it with `rekindle archive list`.\n";
@@ -37,7 +38,7 @@ pub struct Position {
     pub offset: u64,
 }
 
-/// A range of time in Unix milliseconds, with both ends.
+/// A range of time in Unix milliseconds, including both ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Period {
     /// Its beginning.
@@ -51,13 +52,13 @@ pub struct Period {
 /// The name of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Base {
-    /// When the server announced the snapshot. It holds no later write.
+    /// When the server announced the snapshot. The snapshot holds no later write.
     pub at_ms: i64,
-    /// Whose data it is.
+    /// Whether the snapshot is of a whole server or of a shard.
     pub scope: Scope,
-    /// Where it stands in the stream.
+    /// The snapshot's position in the replication stream.
     pub position: Position,
-    /// The snapshot is known to have the data of that time. A late one may be older, and only leads to later moments.
+    /// The snapshot is known to have the data as of `at_ms`. A late snapshot may be older, and serves only to restore later moments.
     pub is_timely: bool,
 }
 
@@ -66,7 +67,7 @@ pub struct Base {
 pub struct Segment {
     /// When its bytes arrived.
     pub period: Period,
-    /// Whose data it is.
+    /// Whether the stream is of a whole server or of a shard.
     pub scope: Scope,
     /// The replication ID.
     pub id: ReplicationId,
@@ -74,7 +75,7 @@ pub struct Segment {
     pub start: u64,
     /// The offset after its last byte.
     pub end: u64,
-    /// The history that has the same data at `start`, if the stream took a new ID there.
+    /// The previous replication ID, if the stream changed its ID at `start`. Both histories have the same data at that offset.
     pub parent: Option<ReplicationId>,
 }
 
@@ -117,7 +118,7 @@ impl Segment {
 }
 
 impl Name {
-    /// Reads a name. Only the exact text that `Display` writes is one.
+    /// Parses a name. Only the exact text that `Display` writes is accepted.
     pub fn parse(text: &str) -> Option<Self> {
         let (folder, file) = text.split_once('/')?;
         let (stem, extension) = file.split_once('.')?;
@@ -162,7 +163,7 @@ impl Name {
         }
     }
 
-    /// The position at the end of a base or a segment, and whose data that is.
+    /// The end position and the scope of a base or a segment.
     pub fn end(&self) -> Option<(Position, Scope)> {
         match self {
             Self::Base(base) => Some((base.position, base.scope)),
@@ -188,7 +189,7 @@ impl Name {
             }
     }
 
-    /// All fields, the time first.
+    /// The sort key: all fields, with the time first.
     fn key(&self) -> (Period, u8, u64, u64, Option<Scope>, &str, &str) {
         match self {
             Self::Base(Base { scope, position, .. }) => {
@@ -239,7 +240,7 @@ impl Scope {
     }
 }
 
-/// The first characters of a replication ID, which name a history for people.
+/// The first characters of a replication ID, for messages to the operator.
 pub fn short(id: &ReplicationId) -> &str {
     &id.as_str()[..8]
 }

@@ -12,21 +12,21 @@ use std::fmt;
 
 /// The folder of the notes.
 pub const FOLDER: &str = "archivers";
-/// No note is longer.
+/// The maximum size of a note.
 pub const BYTES_MAX: u64 = 4 << 20;
 const UNKNOWN_MAX: usize = 1024;
 const LEFT_MAX: usize = 64;
 const HEAD: &str = "rekindle-archiver 1\n";
 const END: &str = "end\n";
-/// An archiver that has not renewed its note counts as running for three of its rounds, and at least this long.
+/// After its last renewal of the note, an archiver counts as running for three merge windows, and at least this long.
 const LIFE_MS_MIN: i64 = 3_600_000;
 
 /// A command in a stream that a restore does not know, most likely because the server has renamed it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unknown {
-    /// When it arrived, Unix milliseconds.
+    /// When the command arrived, Unix milliseconds.
     pub at_ms: i64,
-    /// A position just after it.
+    /// A position just after the command.
     pub position: Position,
 }
 
@@ -39,23 +39,23 @@ pub struct Note {
     pub place: u64,
     /// The source, as the operator gave it.
     pub source: String,
-    /// When the archive was handed to its group, or 0. The notes with the latest time name the archive's owner.
+    /// When the archive was handed to this archiver's group, or 0. The notes with the latest such time name the archive's owner.
     pub owner_since_ms: i64,
     /// Since when the archiver has followed the histories of its anchors.
     pub since_ms: i64,
     /// When the note was written.
     pub written_ms: i64,
-    /// When the archiver stopped, or when it must be taken for dead.
+    /// When the archiver stopped, or the time after which it is presumed dead.
     pub until_ms: i64,
-    /// Its `--keep`.
+    /// The archiver's `--keep`.
     pub keep_ms: i64,
-    /// The positions that its future objects depend on, one for each history.
+    /// The positions that the archiver's future objects depend on, one for each history.
     pub anchors: Vec<Position>,
-    /// The histories that it followed before, each with the time at which the next one began, oldest first.
+    /// The histories that the archiver followed before, oldest first, each with the time at which the next history began.
     pub left: Vec<(ReplicationId, i64)>,
     /// The slots whose primary has no keys. Outside a cluster that is all or none.
     pub keyless: SlotSet,
-    /// One unknown command after each base that has any, oldest first.
+    /// One unknown command for each base that is followed by any, oldest first.
     pub unknown: Vec<Unknown>,
     /// The identity of the group, as lines that `client::group` reads.
     pub group: String,
@@ -64,9 +64,9 @@ pub struct Note {
 /// The notes in a store.
 #[derive(Clone, Debug, Default)]
 pub struct Notes {
-    /// Those that can be read, oldest first.
+    /// The notes that can be parsed, oldest first.
     pub intact: Vec<Note>,
-    /// The runs of the others.
+    /// The run numbers of the notes that cannot be parsed.
     pub damaged: Vec<u64>,
 }
 
@@ -82,7 +82,7 @@ pub fn parse_name(text: &str) -> Option<u64> {
 }
 
 impl Note {
-    /// Reads a note. Lines that it does not know are ignored.
+    /// Parses a note. Unknown lines are ignored.
     pub fn parse(run: u64, bytes: &[u8]) -> Option<Self> {
         let mut note = Self { run, ..Self::default() };
         for line in std::str::from_utf8(bytes).ok()?.strip_prefix(HEAD)?.strip_suffix(END)?.lines() {
@@ -117,7 +117,7 @@ impl Note {
         Some(note)
     }
 
-    /// Takes the archiver's present anchors, and the time. The earlier anchors stay while there are none, as during a full sync.
+    /// Updates the note's times and anchors. If `anchors` is empty, as during a full sync, the earlier anchors stay.
     pub fn renew(&mut self, now_ms: i64, policy: Policy, mut anchors: Vec<Position>) {
         anchors.sort_by(|a, b| (a.id.as_str(), a.offset).cmp(&(b.id.as_str(), b.offset)));
         anchors.dedup_by_key(|anchor| anchor.id);
@@ -134,14 +134,14 @@ impl Note {
         (self.keep_ms, self.anchors) = (policy.keep_ms.min(TIME_MAX_MS), anchors);
     }
 
-    /// Whether the store must get this note before the time of the next renewal, when it has `stored`.
+    /// Whether this note differs enough from the `stored` one that it must be written before the next regular renewal.
     pub fn has_news_for(&self, stored: &Self) -> bool {
         let ids = |note: &Self| note.anchors.iter().map(|anchor| anchor.id).collect::<Vec<_>>();
         (&self.group, &self.keyless, &self.unknown) != (&stored.group, &stored.keyless, &stored.unknown)
             || ids(self) != ids(stored)
     }
 
-    /// Continues the facts of the run that this one replaces.
+    /// Takes over the anchors, the former histories and the unknown commands of the run that this run replaces.
     pub fn inherit(&mut self, earlier: &Self) {
         (self.since_ms, self.anchors, self.left) = (earlier.since_ms, earlier.anchors.clone(), earlier.left.clone());
         for unknown in &earlier.unknown {
@@ -162,7 +162,7 @@ impl Note {
         self.anchors.iter().any(|anchor| anchor.id == id)
     }
 
-    /// Whether no moment of its archiver is kept any longer at this time, by its own retention or by `keep_ms`.
+    /// Whether all moments of this note's archiver have expired at `now_ms`, both by its own retention and by `keep_ms`.
     pub fn has_expired(&self, now_ms: i64, keep_ms: i64) -> bool {
         self.until_ms.saturating_add(self.keep_ms.max(keep_ms)) < now_ms
     }
@@ -229,8 +229,8 @@ impl Notes {
         running().filter(|note| running().any(|other| note.is_rival_of(other))).collect()
     }
 
-    /// Adds what all archivers need to the claims of a round whose own retention is `keep_ms`. `present` takes the place of the notes
-    /// of the runs in `own`.
+    /// Adds what all archivers need kept to the `Claims` of an upkeep round whose own retention is `keep_ms`. The note `present` replaces
+    /// the stored notes of the runs in `own`.
     pub fn add_claims(&self, claims: &mut Claims, keep_ms: i64, present: &Note, own: &[u64]) {
         claims.keyless.extend(present.keyless.iter());
         claims.anchors.extend(&present.anchors);
@@ -255,7 +255,7 @@ impl Notes {
                 claims.contested.push(first_ms - crate::SLACK_MS..=last_ms);
             }
         }
-        // What a damaged note asks for is unknown.
+        // A damaged note may ask to keep anything, so let nothing expire.
         if self.damaged.iter().any(|run| !own.contains(run)) {
             claims.horizon_ms = 0;
         }

@@ -4,7 +4,8 @@
 //!   "RKARCH" version   kind length payload checksum   …   'N' length name checksum
 //! ```
 //!
-//! Each checksum is seeded with the one before it. So a record is verified before it is used, and none can be dropped or moved.
+//! Each checksum is seeded with the previous checksum. So a record is verified before it is used, and no record can be dropped or moved
+//! unnoticed.
 
 use crate::cut::Cut;
 use crate::name::Name;
@@ -17,7 +18,7 @@ const MAGIC: &[u8; 6] = b"RKARCH";
 const VERSION: u16 = 1;
 /// A writer ends a record at about this many bytes before compression.
 pub const BLOCK_BYTES: usize = 256 << 10;
-/// No record is longer, before or after compression.
+/// The maximum size of a record, both before and after compression.
 const RECORD_BYTES_MAX: usize = 4 << 20;
 /// zstd's fastest regular level: the archiver must keep up with a primary on one core.
 const LEVEL: i32 = 1;
@@ -26,17 +27,17 @@ const DB_UNKNOWN: u32 = u32::MAX;
 /// What is wrong with an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Damage {
-    /// It does not begin as an object does.
+    /// The object does not begin with the magic bytes.
     NoObject,
-    /// A later release has written it, in this version of the format.
+    /// A later release has written the object, in this version of the format.
     Version(u16),
-    /// It ends at this byte, before its last record.
+    /// The object ends at this byte, before its last record.
     Truncated(u64),
     /// The record at this byte does not match its checksum.
     Altered(u64),
-    /// The record at this byte has a good checksum, and makes no sense.
+    /// The record at this byte has a good checksum, but invalid content.
     Malformed(u64),
-    /// It was written under this name.
+    /// The object was written under this other name.
     Renamed(String),
 }
 
@@ -65,7 +66,7 @@ pub(crate) enum Kind {
 /// The time at which the stream had arrived up to a point outside all transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mark {
-    /// How many bytes of the block lie before it.
+    /// How many bytes of the block lie before the mark.
     pub end: usize,
     /// Unix milliseconds.
     pub at_ms: i64,
@@ -93,7 +94,7 @@ pub enum Record {
     Cut(Cut),
 }
 
-/// Encodes the records of one object. A copy of it can continue from the same point.
+/// Encodes the records of one object. A copy of the writer can continue from the same point.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Writer {
     checksum: u64,
@@ -101,7 +102,7 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// How many bytes it has returned.
+    /// How many encoded bytes the writer has returned.
     pub fn written(&self) -> u64 {
         self.len
     }
@@ -127,7 +128,7 @@ impl Writer {
         self.compressed(Kind::Cut, &cut.encode())
     }
 
-    /// The last record.
+    /// Encodes the last record, which holds the object's name.
     pub fn finish(mut self, name: &Name) -> Vec<u8> {
         self.record(Kind::Name, name.to_string().as_bytes())
     }
@@ -179,7 +180,8 @@ impl Block {
     }
 }
 
-/// Reads and verifies an object. Only its end shows that it is whole and has the right name, so a caller reads that far.
+/// Reads and verifies an object. Only the last record shows that the object is complete and has the right name, so callers must read to the
+/// end.
 pub struct Reader<R> {
     input: R,
     name: Name,
@@ -198,7 +200,7 @@ impl<R: Read> Reader<R> {
         Self { input, name, at: 0, record_at: 0, checksum: 0, stream_bytes: 0, has_unmarked: false, has_ended: false }
     }
 
-    /// How many bytes of the object it has read.
+    /// How many bytes of the object have been read.
     pub fn bytes_read(&self) -> u64 {
         self.at
     }
@@ -294,7 +296,7 @@ impl<R: Read> Reader<R> {
         if read < len { Err(self.damaged(Damage::Truncated(self.at))) } else { Ok(()) }
     }
 
-    /// A merge can delete an object while a broken download is being resumed.
+    /// Converts an I/O error. `NotFound` means a missing object: a merge can delete an object while a broken download is being resumed.
     fn failed(&self, error: io::Error) -> Fault {
         if error.kind() == io::ErrorKind::NotFound {
             Fault::Missing(Box::new(self.name))

@@ -5,7 +5,7 @@
 //!                            start                               boundary            received
 //! ```
 //!
-//! Memory holds about one block. A longer command passes into the draft in pieces, and is cut off again if the link breaks.
+//! Memory holds about one block. A longer command passes into the draft in pieces, which are truncated again if the link breaks.
 
 use crate::archiver::{Settings, ShardId};
 use crate::framer::{Framer, Malformed};
@@ -16,22 +16,23 @@ use crate::spool::{Draft, Lane, Spool};
 use crate::timeline::Timeline;
 use repl::ReplicationId;
 
-/// Arrivals within the same so many milliseconds share a mark.
+/// Commands that arrive within the same interval of this length share a mark.
 pub(crate) const MARK_MS: i64 = 10;
-/// A block has no more marks.
+/// The maximum number of marks in a block.
 const MARKS_MAX: usize = 4096;
-/// A segment with this many stored bytes ends before its time, so that a fast stream does not need a large spool.
+/// A segment with this many stored bytes is sealed early, so that a fast stream does not need a large spool.
 const SEGMENT_BYTES: u64 = 8 << 20;
-/// Pings and messages are stored when there are this many. A restarted archiver must find the rest in the server's backlog.
+/// A segment with only pings and Pub/Sub messages is sealed at this size. A restarted archiver must find the unsealed bytes in the server's
+/// backlog.
 const IDLE_BYTES_MAX: u64 = 128 << 10;
 
-/// The stream of one history, and of those that continue it.
+/// Records the stream of one history, and of the histories that continue it.
 #[derive(Debug)]
 pub(crate) struct Recorder {
     shard: ShardId,
     scope: Scope,
     id: ReplicationId,
-    /// The first offset that it has under this ID.
+    /// The first offset that the recorder has under the current replication ID.
     origin: u64,
     parent: Option<ReplicationId>,
     start: u64,
@@ -44,7 +45,7 @@ pub(crate) struct Recorder {
     framer: Framer,
     timeline: Timeline,
     draft: Option<Draft>,
-    /// The draft before half a command went into it.
+    /// The draft's checkpoint from before an incomplete command was written to it.
     before_half: Option<Writer>,
     buffer: Vec<u8>,
     marks: Vec<Mark>,
@@ -52,7 +53,7 @@ pub(crate) struct Recorder {
     /// The size of all blocks so far.
     stored_bytes: u64,
     writes: u64,
-    /// The boundary after the last unknown command, until it is taken.
+    /// The boundary after the last unknown command, until `take_unknown` returns it.
     unknown: Option<Position>,
 }
 
@@ -116,7 +117,8 @@ impl Recorder {
         self.before_half.is_some()
     }
 
-    /// A position with the same data as `wanted` that the archive has, or will have at the next seal. Pings are not waited for.
+    /// A position that has the same data as `wanted`, and that the archive has or will have after the next seal. If only pings lie between
+    /// the sealed segments and `wanted`, that position is the end of those segments.
     pub(crate) fn equivalent(&self, wanted: Position) -> Option<Position> {
         if wanted.id != self.id || !(self.origin..=self.boundary).contains(&wanted.offset) {
             return None;
@@ -130,10 +132,10 @@ impl Recorder {
         (position.id == self.id || breaks(Mutant::AnyHistoryIsProof)) && position.offset <= self.boundary
     }
 
-    /// It has every write before `asked_ms`.
+    /// Records that the recorder has every write from before `asked_ms`.
     pub(crate) fn prove(&mut self, now_ms: i64, asked_ms: i64, spool: &mut Spool) {
         self.advance(now_ms, spool);
-        // A period that has lapsed in the middle of a long command must end before a proof could cover the lapse.
+        // If the period has lapsed in the middle of a long command, it must end first. Otherwise this proof would hide the lapse.
         if !self.timeline.has_turned(now_ms) {
             self.timeline.prove(asked_ms);
             self.advance(now_ms, spool);
@@ -192,7 +194,7 @@ impl Recorder {
         Ok(progress.wants_ack)
     }
 
-    /// The link has broken: half a command is forgotten, and will be sent again.
+    /// Drops the incomplete command after the link has broken. The server will send that command again.
     pub(crate) fn rewind(&mut self, now_ms: i64, spool: &mut Spool) {
         if let (Some(checkpoint), Some(draft)) = (self.before_half.take(), &mut self.draft)
             && !breaks(Mutant::HalfCommandStays)
@@ -207,7 +209,8 @@ impl Recorder {
         }
     }
 
-    /// The stream continues under another ID. The link between the two is stored at once, so that a restart knows the new ID.
+    /// Continues the stream under a new replication ID. An empty segment that links the two IDs is sealed at once, so that a restart knows
+    /// the new ID.
     pub(crate) fn fork(&mut self, now_ms: i64, id: ReplicationId, spool: &mut Spool) {
         assert_eq!(self.received, self.boundary, "a link begins at a boundary");
         if id != self.id && !breaks(Mutant::ForkKeepsId) {

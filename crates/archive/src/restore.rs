@@ -13,7 +13,7 @@ use std::cmp::Reverse;
 use std::io::{self, Read};
 use std::ops::ControlFlow;
 
-/// How often the store is listed again in vain for an object that has vanished. A listing that shows a merge's output does not count.
+/// The maximum number of fruitless listings in search of vanished objects. A listing that finds a merge's output does not count.
 const LISTINGS_MAX: usize = 8;
 
 /// What to restore.
@@ -23,7 +23,7 @@ pub enum Goal {
     Latest,
     /// The data at this time, Unix milliseconds.
     Time(i64),
-    /// The data before the write that begins at this position, or that will if a server's stream ends there.
+    /// The data just before the write that begins at this position. The position may also be the end of a server's stream.
     Before(Position),
     /// What was the latest data of a cluster at this time, even if no moment is offered there.
     Cut(i64),
@@ -32,9 +32,9 @@ pub enum Goal {
 /// One stream to rebuild.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Part {
-    /// Its objects.
+    /// The objects that rebuild the stream.
     pub route: Route,
-    /// The slots whose keys count. `None` outside a cluster.
+    /// The slots whose keys are taken from this part. `None` outside a cluster.
     pub slots: Option<SlotSet>,
     /// The moment of its data, Unix milliseconds.
     pub at_ms: i64,
@@ -84,13 +84,13 @@ impl From<Fault> for Refusal {
 /// Whole commands and transactions that arrived at one time.
 #[derive(Clone, Copy, Debug)]
 pub struct Piece<'a> {
-    /// The position before them.
+    /// The position before the piece's first byte.
     pub start: Position,
-    /// When they had arrived, Unix milliseconds.
+    /// When the piece had arrived, Unix milliseconds.
     pub at_ms: i64,
-    /// The database that is selected before them, if the object says so.
+    /// The database that is selected before the piece, if the object records it.
     pub db: Option<u32>,
-    /// Their bytes.
+    /// The bytes of the commands.
     pub bytes: &'a [u8],
 }
 
@@ -126,7 +126,7 @@ impl Splitter {
     }
 }
 
-/// Passes a segment's pieces on, and verifies all of it even if `take` has had enough.
+/// Passes a segment's pieces to `take`. Verifies the whole segment, even if `take` stops early.
 pub(crate) fn read_pieces<B>(
     reader: &mut Reader<Body>,
     segment: &Segment,
@@ -187,7 +187,7 @@ impl<'a> Snapshot<'a> {
         })
     }
 
-    /// Verifies the rest. If a read has failed, this tells why.
+    /// Verifies the rest of the base. If a read has failed, returns the cause.
     pub fn finish(mut self) -> Result<(), Fault> {
         let before = self.reader.bytes_read();
         self.fault.take().map_or_else(|| self.reader.finish(), Err)?;
@@ -223,12 +223,12 @@ pub fn read_cuts(store: &dyn Store, period: Period, take: &mut dyn FnMut(Cut)) -
     reader.finish()
 }
 
-/// An archive as a reader knows it. It learns of objects that cannot be read, and finds ways around them.
+/// A reader's view of an archive. The view tracks the objects that cannot be read, and plans around them.
 pub struct View<'a> {
     store: &'a dyn Store,
     catalog: Catalog,
     faults: Vec<Fault>,
-    /// A history of the cluster that was chosen.
+    /// A replication ID of the chosen cluster.
     cluster: Option<ReplicationId>,
     vain_listings: usize,
 }
@@ -239,7 +239,7 @@ impl<'a> View<'a> {
         Self { store, catalog, faults: Vec::new(), cluster: None, vain_listings: 0 }
     }
 
-    /// The objects that are not known to be at fault.
+    /// The objects that are not known to be damaged or missing.
     pub fn catalog(&self) -> &Catalog {
         &self.catalog
     }
@@ -265,14 +265,14 @@ impl<'a> View<'a> {
         }
         let names: Vec<Name> = self.faults.iter().filter_map(Fault::name).chain([name]).collect();
         self.catalog = self.catalog.without(&names);
-        // A new listing may have new objects of both clusters.
+        // The new listing may have brought back the cuts of other clusters.
         if is_missing && let Some(id) = self.cluster {
             self.choose_cluster(id)?;
         }
         Ok(())
     }
 
-    /// Leaves out the cuts of other clusters than the one that has a shard with the history `id`. That opens all cuts.
+    /// Keeps only the cuts of the cluster that has a shard with the replication ID `id`. This opens every object of cuts.
     pub fn choose_cluster(&mut self, id: ReplicationId) -> Result<(), Fault> {
         let own =
             || self.catalog.entries().iter().filter(|entry| entry.name.end().is_some_and(|(end, _)| end.id == id));
@@ -281,7 +281,7 @@ impl<'a> View<'a> {
         let cuts: Vec<Entry> = self.catalog.entries().iter().filter(is_cuts).copied().collect();
         let mut foreign = Vec::new();
         for (entry, reader) in cuts.iter().zip(store::open_all(self.store, &cuts)) {
-            // A copy shares the history from before its own ID.
+            // A copy of a cluster shares the history from before it got its own replication ID.
             let is_earlier = entry.name.period().first_ms <= first.name.period().first_ms;
             let is_own = |share: &Share| {
                 let (at, tip) = (share.position, tip.end());
@@ -312,7 +312,7 @@ impl<'a> View<'a> {
             let Err(Refusal::Fault(fault)) = &outcome else { return outcome };
             let known = self.faults.len();
             self.exclude(fault.clone())?;
-            // Without that object the latest moment would be an earlier one, which nobody has asked for.
+            // Without that object, the plan would silently restore an earlier moment than the latest.
             if goal == Goal::Latest && self.faults.len() > known {
                 return outcome;
             }
@@ -373,7 +373,7 @@ impl<'a> View<'a> {
         ends.filter(move |(_, end)| chain.is_none_or(|id| end.is_some_and(|end| end.id == id)))
     }
 
-    /// The one of several objects at a moment that has come farthest, unless they are of different chains.
+    /// Of several objects at one moment, picks the object with the highest end offset. Fails if they belong to different chains.
     fn farthest(&self, mut candidates: Vec<(Name, Option<Position>)>) -> Result<Option<Name>, Refusal> {
         // A stream can have a hole and still be one history.
         let is_on_way = |a: Position, b: Position| a.id == b.id || self.catalog.is_one_chain(a, b);
@@ -501,7 +501,8 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Takes the last cut before the write. Each shard whose slots stayed as they were continues up to the write, or up to its arrival.
+    /// Plans a cluster's restore from the last cut before the write. If a shard's slots have not changed since that cut, the shard is
+    /// replayed further: the write's own shard up to the write, and any other shard up to the time at which the write arrived.
     fn plan_cluster_before(&self, write: Position, at_ms: i64) -> Result<Plan, Refusal> {
         let precedes = |position: Position| self.catalog.leads(position, write);
         let has_write = |cut: &Cut| {
@@ -510,7 +511,7 @@ impl<'a> View<'a> {
         let cuts = self.ends(None).filter(|(_, end)| end.is_none()).map(|(name, _)| name.period());
         let mut periods: Vec<Period> = cuts.filter(|period| period.first_ms <= at_ms + crate::SLACK_MS).collect();
         periods.sort_by_key(|period| period.last_ms);
-        // Each cut has the period of its object.
+        // Each cut is paired with the period of its object.
         let mut before: Option<(Cut, Period)> = None;
         let mut later: Vec<(Cut, Period)> = Vec::new();
         for period in periods.into_iter().rev() {
@@ -557,7 +558,8 @@ impl<'a> View<'a> {
         self.of_cut(cut, at_ms)
     }
 
-    /// Moves a share over the pieces that arrived before the mark at `at_ms`, as far as the `later` cuts show it with the same slots.
+    /// Advances a share past the pieces that arrived before the mark at `at_ms`, as far as the `later` cuts show the share with the same
+    /// slots.
     fn advance(&self, share: &mut Share, later: &[&Cut], at_ms: i64) -> Result<(), Fault> {
         let is_same = |other: &&Share| other.slots == share.slots && other.position.id == share.position.id;
         let Some(proven) = later.iter().map_while(|next| next.shares.iter().find(is_same)).last() else {

@@ -1,6 +1,6 @@
-//! The local files in which objects wait for the store: their bound, and the order in which they are uploaded.
+//! The local files in which objects wait for upload to the store: their size limit, and the order of their uploads.
 //!
-//! An object is uploaded only after all that a restore of it needs. So a crash leaves no object in the store that leads nowhere.
+//! An object is uploaded only after everything that a restore of that object needs. So a crash leaves no unusable object in the store.
 
 use crate::archiver::{Action, ShardId};
 use crate::catalog::Catalog;
@@ -17,11 +17,12 @@ const PAUSE_MAX_MS: i64 = 2000;
 /// How many of the oldest files are considered for the next upload.
 const LOOKAHEAD: usize = 256;
 
-/// Names a file of the spool. Finished files are numbered anew, in the order of their uploads.
+/// Identifies a file of the spool. A file gets a new number when it is sealed, so the numbers give the order of the uploads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FileId(pub u64);
 
-/// The objects that an earlier run has left in the spool, up to the first that leads nowhere, and the catalog with those.
+/// Returns the objects that an earlier run has left in the spool, up to the first that cannot be restored, and a catalog of the `listed`
+/// objects together with those.
 pub fn recover(listed: &Catalog, mut left: Vec<(FileId, Entry)>) -> (Vec<(FileId, Entry)>, Catalog) {
     let with = |left: &[(FileId, Entry)]| {
         Catalog::new(listed.entries().iter().chain(left.iter().map(|(_, entry)| entry)).copied())
@@ -45,7 +46,7 @@ pub(crate) enum Lane {
     Shard(ShardId),
     /// Cuts wait for all earlier objects.
     Cuts,
-    /// All later objects wait for one that an earlier run has left.
+    /// An object that an earlier run has left. All later objects wait for it.
     Recovered,
 }
 
@@ -77,7 +78,7 @@ impl Draft {
 pub(crate) struct Spool {
     bytes_max: u64,
     draft_bytes: u64,
-    /// The room of the bases that the driver is writing.
+    /// The space reserved for the bases that the driver is writing.
     reserved_bytes: u64,
     waiting_bytes: u64,
     waiting: VecDeque<Waiting>,
@@ -115,7 +116,8 @@ impl Spool {
         self.bytes() >= self.bytes_max && !breaks(Mutant::SpoolUnbounded)
     }
 
-    /// Links that were dropped for lack of room return only now, so that they do not flap.
+    /// Whether the waiting files fill at most half of the spool. Links that were dropped for lack of room reopen only then, so that they do
+    /// not flap.
     pub(crate) fn has_room(&self) -> bool {
         self.waiting_bytes <= self.bytes_max / 2
     }
@@ -128,7 +130,7 @@ impl Spool {
         self.waiting.iter().map(|waiting| (waiting.lane, &waiting.name))
     }
 
-    /// Bases leave half of the spool to the writes that arrive while they are uploaded.
+    /// Reserves space for a base if it fits into half of the spool. The other half is for the writes that arrive during the base's upload.
     pub(crate) fn reserve(&mut self, bytes: u64) -> bool {
         let fits = self.bytes() + bytes <= self.bytes_max / 2;
         self.reserved_bytes += if fits { bytes } else { 0 };
@@ -183,7 +185,7 @@ impl Spool {
         self.waiting.push_back(Waiting { file, name, bytes, lane, is_uploading: false });
     }
 
-    /// The next file that may be uploaded. While the store fails, one file at a time tries it.
+    /// The next file that may be uploaded. While the store is failing, only the oldest file is tried.
     pub(crate) fn next_upload(&mut self, now_ms: i64) -> Option<(FileId, Name)> {
         let (is_failing, mut busy) = (self.is_failing(), BTreeSet::new());
         if now_ms < self.retry_at_ms {

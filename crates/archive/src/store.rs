@@ -17,15 +17,15 @@ pub struct Entry {
 /// The bytes of an object as they arrive.
 pub type Body<'a> = Box<dyn Read + 'a>;
 
-/// A place for objects. Its methods block. One that fails may have taken effect all the same.
+/// A place for objects. All methods block. A call that fails may still have taken effect.
 pub trait Store {
-    /// All objects. One that is written or deleted meanwhile may be left out.
+    /// Lists all objects. An object that is written or deleted during the listing may be left out.
     fn list(&self) -> Result<Vec<Entry>, StoreError>;
 
     /// Opens an object. `None` if there is none of that name.
     fn get(&self, name: &Name) -> Result<Option<Body<'_>>, StoreError>;
 
-    /// Opens these objects one after another. A store that is far away fetches ahead.
+    /// Opens these objects one after another. A remote store prefetches them.
     fn get_all<'a>(
         &'a self,
         entries: &'a [Entry],
@@ -36,7 +36,7 @@ pub trait Store {
     /// Begins an object, which appears whole or not at all.
     fn create(&self, name: &Name) -> Result<Box<dyn Upload + '_>, StoreError>;
 
-    /// Deletes objects, in any order. One that is missing is no error.
+    /// Deletes objects, in any order. A missing object is not an error.
     fn delete(&self, names: &[Name]) -> Result<(), StoreError>;
 
     /// The [notes](crate::note) of all archivers: the run, and at most [`crate::note::BYTES_MAX`] of the text.
@@ -45,7 +45,7 @@ pub trait Store {
     /// Writes or replaces the note of a run, whole or not at all.
     fn put_note(&self, run: u64, text: &str) -> Result<(), StoreError>;
 
-    /// Deletes the note of a run. One that is missing is no error.
+    /// Deletes the note of a run. A missing note is not an error.
     fn delete_note(&self, run: u64) -> Result<(), StoreError>;
 }
 
@@ -58,21 +58,21 @@ pub trait Upload {
     fn finish(self: Box<Self>) -> Result<(), StoreError>;
 }
 
-/// Why a store has not done what it was asked to. Each text has the store's own words.
+/// Why an operation on a store has failed. Each variant holds the store's own error message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreError {
-    /// It refuses the login or the permission.
+    /// The store refuses the login or the permission.
     Denied(String),
     /// The bucket or the folder does not exist.
     Absent(String),
-    /// It has no room.
+    /// The store is full.
     Full(String),
-    /// It cannot be reached, does not answer in time, or fails in another way.
+    /// The store cannot be reached, does not answer in time, or fails in another way.
     Failed(String),
 }
 
 impl StoreError {
-    /// The store's own words.
+    /// The store's own error message.
     pub fn into_text(self) -> String {
         let (Self::Denied(text) | Self::Absent(text) | Self::Full(text) | Self::Failed(text)) = self;
         text

@@ -1,7 +1,7 @@
-//! Decides whether a server's word still counts as the primary's.
+//! Decides whether a server's answers can still be trusted to be the primary's.
 //!
-//! A primary that was frozen or cut off may have been replaced, and calls itself the primary until it hears of that. Its offset would then
-//! prove moments that lack its successor's writes.
+//! A primary that was frozen or cut off may have been replaced, and still calls itself the primary until it learns of the failover. Its
+//! offset would then prove moments that lack its successor's writes.
 
 use crate::SLACK_MS;
 
@@ -9,14 +9,16 @@ use crate::SLACK_MS;
 #[derive(Debug, Default)]
 pub struct Tenure {
     answered_ms: Option<i64>,
-    /// When it answered again after its last silence.
+    /// When the server answered again after its last silence.
     returned_ms: Option<i64>,
 }
 
 impl Tenure {
-    /// Takes the time of an answer, and returns whether it counts. A survey of the group that began at `chosen_ms` has found this server to be the primary.
+    /// Takes the time of an answer, and returns whether the answer can be trusted. `chosen_ms` is the start of the survey of the group that
+    /// found this server to be the primary.
     ///
-    /// A shorter silence needs no survey: the successor's writes are still within the slack when the next regular one has ended.
+    /// After a silence longer than `SLACK_MS`, answers are trusted again only once a later survey has confirmed the primary. A shorter
+    /// silence needs no such survey: a successor's writes are still within the slack when the next regular survey has ended.
     pub fn admits(&mut self, answered_ms: i64, chosen_ms: i64) -> bool {
         if self.answered_ms.replace(answered_ms).is_some_and(|last_ms| answered_ms - last_ms > SLACK_MS) {
             self.returned_ms = Some(answered_ms);

@@ -7,7 +7,7 @@ use crate::SLACK_MS;
 use crate::mutants::{Mutant, breaks};
 use crate::name::Period;
 
-/// A snapshot is allowed to be this much older than the arrival of its announcement.
+/// The maximum assumed age of a snapshot when its announcement arrives.
 const ANNOUNCEMENT_MS: i64 = 500;
 
 /// The period of the object that is being written, and how far it can stay timely.
@@ -29,12 +29,12 @@ impl Timeline {
         Self { first_ms: at_ms, is_timely: true, timely_until_ms: at_ms + SLACK_MS - ANNOUNCEMENT_MS }
     }
 
-    /// The archive has every write before `asked_ms`.
+    /// Records that the archive has every write from before `asked_ms`.
     pub(crate) fn prove(&mut self, asked_ms: i64) {
         self.timely_until_ms = self.timely_until_ms.max(asked_ms + SLACK_MS);
     }
 
-    /// Whether the present is no longer of the period's kind, so that the period must end.
+    /// Whether the archiver has fallen behind in a timely period, or has caught up in a late one. The period must then end.
     pub(crate) fn has_turned(&self, now_ms: i64) -> bool {
         self.is_timely != self.is_proven(now_ms)
     }

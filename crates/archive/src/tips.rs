@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 /// The end of a chain that nothing in the archive continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tip {
-    /// Its position.
+    /// The position at the end of the chain.
     pub position: Position,
-    /// Whose data it is.
+    /// Whether the chain is of a whole server or of a shard.
     pub scope: Scope,
-    /// The last time of its objects, Unix milliseconds.
+    /// The latest time of the chain's objects, Unix milliseconds.
     pub last_ms: i64,
 }
 
@@ -39,7 +39,7 @@ impl Catalog {
         tips.into_values().filter(|tip| self.reaches(tip.position, i64::MAX)).collect()
     }
 
-    /// The other chains of servers that were still being written when the one that ends at `end` had begun, each with the length of that
+    /// The other server chains that were still being written after the chain that ends at `end` had begun, each with the length of that
     /// overlap in milliseconds.
     pub fn overlaps(&self, end: Position) -> Vec<(Tip, i64)> {
         let (mut tips, mut overlaps) = (self.tips(), Vec::<(Tip, i64)>::new());

@@ -1,6 +1,6 @@
 //! Merges and retention. A round works from one listing, in steps that each leave every kept moment restorable.
 //!
-//! Nothing is deleted before what takes its place has been read back. So a round may stop anywhere, and two may run at once.
+//! No object is deleted before its replacement has been read back. So a round may stop anywhere, and two rounds may run at once.
 
 use crate::catalog::Catalog;
 use crate::holding::{held_moment, held_tips};
@@ -14,26 +14,27 @@ use repl::ReplicationId;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 
-/// A merge writes no more, because a restore reads whole objects.
+/// The maximum size of a merge's output. It is limited because a restore reads whole objects.
 const MERGED_BYTES_MAX: u64 = 64 << 20;
 
-/// A cut can use an older sample than the cut before it. So retention reads the cuts of this long after its horizon.
+/// A cut can use an older sample than the previous cut. So retention reads the cuts up to this long after its horizon.
 const ANCHORING_MS: i64 = 5000;
 
 /// What a round must leave restorable.
 #[derive(Clone, Debug, Default)]
 pub struct Claims {
-    /// The moments from this time on.
+    /// The retention horizon: all moments from this time on are kept.
     pub horizon_ms: i64,
     /// The positions that future objects depend on.
     pub anchors: Vec<Position>,
-    /// The histories that archivers have left, each with the time at which their next one began.
+    /// The histories that archivers no longer follow, each with the time at which the next history began.
     pub left: Vec<(ReplicationId, i64)>,
-    /// The slots whose primary has no keys, or has not said so yet. Outside a cluster that is all or none.
+    /// The slots whose primary has no keys, or has not yet reported whether it has any. Outside a cluster that is all slots or none.
     pub keyless: SlotSet,
-    /// Tells whether a snapshot has no keys. Without it each is taken to have some.
+    /// Tells whether a snapshot has no keys. With `None`, every snapshot is assumed to have keys.
     pub has_no_keys: Option<fn(&[u8]) -> bool>,
-    /// The times in which two archivers stored different histories. Names do not tell whose cuts an object has, so those are not merged.
+    /// The periods in which two archivers stored different histories. A name does not tell which archiver wrote an object of cuts, so the
+    /// cuts of these periods are not merged.
     pub contested: Vec<RangeInclusive<i64>>,
 }
 
@@ -43,7 +44,7 @@ impl Claims {
     }
 }
 
-/// What the operator has chosen.
+/// The options for merges and retention.
 #[derive(Clone, Copy, Debug)]
 pub struct Policy {
     /// Objects are merged within windows of this length, once a window is over.
@@ -58,7 +59,7 @@ enum Task {
         inputs: Vec<Entry>,
         output: Name,
     },
-    /// Deletes objects that another one replaces, after reading that one back.
+    /// Deletes the `replaced` objects, after reading back their replacement `by`.
     Replace {
         by: Name,
         replaced: Vec<Name>,
@@ -74,15 +75,15 @@ pub struct Report {
     pub merged: usize,
     /// How many objects retention has deleted.
     pub expired: usize,
-    /// The objects that it could not read.
+    /// The objects that the round could not read.
     pub faults: Vec<Fault>,
-    /// Why it has left merges to the next round.
+    /// The store's error that made the round leave its remaining merges to the next round.
     pub merge_failure: Option<StoreError>,
-    /// The expired moment from which on all of a cluster's moments are kept, because a shard may have lost its data then.
+    /// An expired moment at which a shard may have lost its data. All of the cluster's moments from then on are kept.
     pub held_ms: Option<i64>,
 }
 
-/// One round.
+/// One round of merges and retention.
 #[derive(Debug)]
 pub struct Upkeep {
     /// The objects that are not known to be damaged, with their sizes.
@@ -94,7 +95,7 @@ pub struct Upkeep {
     report: Report,
 }
 
-/// The name for two objects in one, if the second continues exactly where the first ends.
+/// The name of the merge of two objects, if the second continues exactly where the first ends.
 fn joined(first: &Name, second: &Name) -> Option<Name> {
     let (early, late) = (first.period(), second.period());
     let touches = early.last_ms == late.first_ms || (breaks(Mutant::MergeAcrossTime) && early.last_ms < late.first_ms);
@@ -107,9 +108,9 @@ fn joined(first: &Name, second: &Name) -> Option<Name> {
     }
 }
 
-/// The tasks for the objects of one history, or the cuts, that begin in one window.
+/// Plans the merges for objects that begin in one window: either the segments of one history, or the cuts.
 fn plan_merges(mut entries: Vec<Entry>, tasks: &mut VecDeque<Task>) {
-    // An earlier round may have stopped before it deleted its inputs. An object comes before those that it replaces.
+    // An earlier round may have stopped before it deleted its inputs. Sort so that an object comes before the objects that it replaces.
     entries.sort_by_key(|entry| (entry.name.period().first_ms, -entry.name.period().last_ms));
     let mut runs: Vec<(Name, Vec<Entry>, u64)> = Vec::new();
     let mut replaced: BTreeMap<Name, Vec<Name>> = BTreeMap::new();
@@ -136,7 +137,7 @@ fn plan_merges(mut entries: Vec<Entry>, tasks: &mut VecDeque<Task>) {
             None => runs.push((entry.name, vec![entry], entry.bytes)),
         }
     }
-    // An output under the name of an input would overwrite it.
+    // Skip a merge whose output has the name of an input, because the output would overwrite that input.
     runs.retain(|(output, inputs, _)| inputs.iter().all(|input| input.name != *output));
     tasks.extend(runs.into_iter().map(|(output, inputs, _)| Task::Merge { inputs, output }));
 }
@@ -178,12 +179,12 @@ impl Upkeep {
         Catalog::new(self.entries.iter().map(|(name, bytes)| Entry { name: *name, bytes: *bytes }))
     }
 
-    /// What it has done so far.
+    /// What the round has done so far.
     pub fn report(&self) -> &Report {
         &self.report
     }
 
-    /// Takes one step, and returns whether there was one. An object that cannot be read is reported and left alone.
+    /// Runs the next task. Returns false if none is left. An object that cannot be read is reported and left alone.
     ///
     /// # Errors
     /// The store has failed, or another round has deleted an object. This round is over.
@@ -198,7 +199,7 @@ impl Upkeep {
         if let (Err(Fault::Store(error)), Task::Merge { output, .. }) = (&outcome, &task)
             && !breaks(Mutant::FailedMergeEndsRound)
         {
-            // Only retention makes room in a full store. The output may exist although its upload has failed.
+            // Go on to retention, which alone makes room in a full store. The output may exist although its upload has failed.
             self.tasks.retain(|task| !matches!(task, Task::Merge { .. }));
             self.damaged.push(*output);
             self.report.merge_failure = Some(error.clone());
@@ -241,7 +242,7 @@ impl Upkeep {
         if !breaks(Mutant::MergeUnverified)
             && let Err(fault) = self.verify(store, by)
         {
-            // A damaged copy of objects that are still there only stands in a reader's way.
+            // Delete a damaged merge output whose inputs are intact, because it would only hinder readers.
             if matches!(fault, Fault::Damaged(..)) && is_merge_of(by, replaced) {
                 replaced.iter().try_for_each(|name| self.verify(store, name))?;
                 store.delete(&[*by])?;
@@ -267,7 +268,7 @@ impl Upkeep {
         Ok(())
     }
 
-    /// Keeps the bases that the kept moments begin with, and all segments that those lead to.
+    /// Plans the deletions. Retention keeps the bases that the kept moments begin with, and all segments that those bases lead to.
     fn plan_retention(&mut self, store: &dyn Store) -> Result<(), Fault> {
         let intact = self.catalog();
         // The last moment that can be restored stays, however old it is.
@@ -297,11 +298,12 @@ impl Upkeep {
             })?;
         }
         anchors.extend(lowest.into_values());
-        // An object that this release cannot read may be good for another. So it stays for as long as an intact one would.
+        // Another release may be able to read an object that this release cannot. So a damaged object is kept as long as an intact one.
         let damaged = self.damaged.iter().map(|name| Entry { name: *name, bytes: 0 });
         let all = Catalog::new(intact.entries().iter().copied().chain(damaged));
         anchors.extend([&intact, &all].into_iter().flat_map(|view| held_tips(view, horizon_ms, &self.claims)));
-        // Another round may have written a damaged segment anew, so the base before a damaged one stays in that case too.
+        // Another round may have rewritten a damaged segment. So also keep the bases that are needed if only the damaged bases are
+        // unusable.
         let bad_bases: Vec<Name> = self.damaged.iter().copied().filter(|name| matches!(name, Name::Base(_))).collect();
         let views = [&intact, &all, &all.without(&bad_bases)];
         let needed: BTreeSet<Name> =
@@ -310,14 +312,14 @@ impl Upkeep {
         let is_kept = |entry: &&Entry| !matches!(entry.name, Name::Base(_)) || is_kept_base(&entry.name);
         let kept = Catalog::new(all.entries().iter().filter(is_kept).copied());
         let is_expired = |name: &Name| match name {
-            // Two rounds may choose different bases. So each deletes only those before its own choice, never one after it.
+            // Two rounds may choose different bases. So each round deletes only the bases before its own choice, never a later one.
             Name::Base(base) => !is_kept_base(name) && !kept.reaches(base.position, base.at_ms),
             Name::Segment(segment) => is_old(name) && !kept.reaches(segment.last(), i64::MAX),
             Name::Cuts(_) => is_old(name),
         };
         let expired: Vec<Name> = all.entries().iter().map(|entry| entry.name).filter(is_expired).collect();
         if expired.iter().any(|name| !matches!(name, Name::Cuts(_))) && !breaks(Mutant::BaseUnverified) {
-            // These take the place of what is deleted. The other bases have them to fall back on.
+            // Verify the bases that take the place of the deleted objects. Later bases can fall back on them, and need no check.
             let kept = kept.without(&self.damaged);
             let is_first = |name: &&Name| name.period().last_ms <= horizon_ms || !has_older_base(&kept, name);
             let bases: Vec<Name> = kept.bases().map(|base| Name::Base(*base)).collect();
@@ -327,7 +329,8 @@ impl Upkeep {
         Ok(())
     }
 
-    /// The kept cuts that refer to the oldest positions, and the newest. The cuts of a restarted archiver may begin further back.
+    /// The kept objects of cuts that may refer to the oldest positions, and the newest such object. That includes the first object after a
+    /// gap, because the cuts of a restarted archiver may begin further back.
     fn anchoring_cuts(&self, horizon_ms: i64) -> Vec<Period> {
         let is_kept = |name: &&Name| matches!(name, Name::Cuts(period) if period.last_ms >= horizon_ms);
         let periods: Vec<Period> = self.entries.keys().filter(is_kept).map(Name::period).collect();
@@ -341,7 +344,8 @@ impl Upkeep {
         periods.iter().filter(is_anchor).filter(|_| !breaks(Mutant::CutsAnchorNothing)).copied().collect()
     }
 
-    /// Cuts go first, then segments from the last to the first, then bases. So no object outlives one that it needs.
+    /// Queues the deletions: cuts first, then segments from the last to the first, then bases. So no object outlives an object that it
+    /// needs.
     fn plan_deletions(&mut self, mut expired: Vec<Name>) {
         expired.sort_by_key(|name| match name {
             Name::Base(_) => (0, 0, false, name.period()),
@@ -368,7 +372,7 @@ fn is_merge_of(output: &Name, inputs: &[Name]) -> bool {
     rest.iter().try_fold(*first, |name, next| joined(&name, next)) == Some(*output)
 }
 
-/// The bases that restores of the anchors, and of the moments from the horizon on, begin with.
+/// The bases that are needed to restore the anchors and all moments from the horizon on.
 fn needed_bases(catalog: &Catalog, horizon_ms: i64, anchors: &[Position]) -> BTreeSet<Name> {
     let mut needed = BTreeSet::new();
     let mut need = |position, by_ms| {
