@@ -35,21 +35,21 @@ pub enum WorkerEvent {
     Signal(i32),
     /// A result that goes straight to the member.
     Member(Event),
-    /// Of a full sync, or of the link to the primary.
+    /// A report from a full sync, or from the link to the primary.
     Replication(replication::WorkerEvent),
-    /// Of a save, a rewrite, or the loading at the start.
+    /// A report from a save, a rewrite, or the load at startup.
     Persistence(persistence::WorkerEvent),
-    /// Of finding another member.
+    /// The result of resolving another quorum member's address.
     Quorum(quorum::Resolved),
-    /// Of finding the primary for relayed sessions.
+    /// The result of resolving the primary's address for relayed sessions.
     Relay(relay::Resolved),
-    /// Of something that a sentinel asked for.
+    /// The result of work that the sentinel asked for.
     Sentinel(sentinel::Event),
-    /// Of the cluster's driver.
+    /// A report for the cluster's driver.
     Cluster(cluster::Report),
-    /// Of a big value of `MIGRATE` or `RESTORE`.
+    /// A report from the work on a big value of `MIGRATE` or `RESTORE`.
     Migration(migration::WorkerEvent),
-    /// Of TLS handshakes.
+    /// A report from the TLS handshake thread.
     Tls(encryption::WorkerEvent),
     /// The thread of the admin port has ended, for this reason.
     AdminFailed(String),
@@ -74,7 +74,7 @@ pub struct EventLoop {
     exit: Option<ExitCode>,
 }
 
-/// Lends the shared parts out. A method would borrow the drivers too.
+/// Builds a `Context` from the shared parts. It is a macro because a method would borrow the drivers too.
 macro_rules! context {
     ($this:ident) => {
         &mut Context {
@@ -215,10 +215,10 @@ impl EventLoop {
     /// Runs the batch, and a slice of a suspended script.
     fn execute(&mut self) -> housekeeping::Round {
         if self.exit.is_some() {
-            // The data is saved, so what came with the request to stop is neither run nor answered.
+            // The data is already saved, so requests that arrived together with the stop request are neither run nor answered.
             self.dispatcher.drop_batch();
         }
-        // Input is counted before it runs: afterwards it would be gone.
+        // Evict clients before their input runs, while that input still counts towards their memory.
         dispatch::evict_clients(context!(self));
         let commands_before = self.engine.stats().commands_total;
         let stream_start = self.services.relay.core().tracks_changes().then(|| self.services.membership.offset());
@@ -235,14 +235,14 @@ impl EventLoop {
         housekeeping::Round::after_batch(&self.engine, commands_before)
     }
 
-    /// One copy of these steps serves the batch and the timers.
+    /// Not inlined, so that the batch and the timers share one copy of the round's final steps.
     #[inline(never)]
     fn end_round(&mut self) {
         round::end(self);
     }
 
-    /// Starts and ends the work of threads for `MIGRATE` and `RESTORE`. A manual failover waits for the deletions of `MIGRATE`, so its
-    /// pause does not hold them back.
+    /// Starts and finishes the background work of `MIGRATE` and `RESTORE`. A manual failover waits for the deletions of `MIGRATE`, so the
+    /// failover's write pause does not hold those deletions back.
     fn tend_held_keys(&mut self) {
         let is_awaited = self.node().cluster_state().is_some_and(clustered::ClusterState::owes_offset);
         let may_write = !self.engine.script_suspended() && (self.engine.may_remove_keys() || is_awaited);
@@ -317,9 +317,9 @@ impl EventLoop {
         process::reap_orphans();
     }
 
-    /// Gives the open links to other servers the present login.
+    /// Sends the current credentials on the open links to other servers.
     fn renew_logins(&mut self) {
-        // This file is needed only at the next start, but the log should tell now if it is unusable.
+        // The login for sentinels is needed only at the next start. Read it now, so that the log warns early if its file is unusable.
         crate::config::sentinel_login(self.engine.config());
         if let Some(login) = crate::config::login_to_renew(self.engine.config()) {
             self.services.replication.link.renew_login(context!(self), &login);
@@ -327,7 +327,7 @@ impl EventLoop {
         }
     }
 
-    // Routing what comes in.
+    // Routing of incoming events.
 
     #[inline]
     fn client_of(&self, conn: ConnId) -> Option<ClientKey> {
@@ -385,7 +385,7 @@ impl EventLoop {
 
     fn route_report(&mut self, report: WorkerEvent, is_suspended: bool) {
         match report {
-            // New data waits for the script that works on the old.
+            // The data of a full sync must not replace the old data while a suspended script still works on it.
             WorkerEvent::Replication(ref event) if is_suspended && event.replaces_data() => self.held.push(report),
             WorkerEvent::Signal(signal) => self.signalled(signal),
             WorkerEvent::Member(event) => self.handle(event),
@@ -433,7 +433,7 @@ impl EventLoop {
         }));
     }
 
-    // Routing what is to be done.
+    // Routing of actions.
 
     fn run_stop_action(&mut self, action: StopAction) {
         let (engine, Services { persistence, membership, mode, .. }) = (&mut self.engine, &mut self.services);
@@ -694,7 +694,7 @@ impl RoundHost for EventLoop {
             // If a stop fails, a later `SHUTDOWN` of the same batch gets its own try.
             let is_stop = matches!(action, EngineAction::Stop(_));
             self.run_engine_action(action);
-            // The next action may be `DEBUG SLEEP`, before which a killed link must be gone.
+            // The next action may be `DEBUG SLEEP`, and a killed link must be closed before the sleep begins.
             if is_stop || self.has_departures() {
                 run_actions(self);
             }

@@ -1,4 +1,5 @@
-//! What commands and metrics reach besides the engine: the member, the drivers, and facts about the process. It has no client's socket.
+//! What commands and metrics can reach besides the engine: the member, the drivers, and facts about the process. Client sockets are not
+//! included.
 
 pub mod history;
 
@@ -21,7 +22,7 @@ pub struct Services {
     pub mode: Mode,
     /// When the refusal of a server with another `group-name` was last logged.
     pub stranger_logged_ms: Option<i64>,
-    /// The member. That of a sentinel only starts and stops.
+    /// The member. A sentinel's member only starts and stops.
     pub membership: Membership,
     /// The driver of replication.
     pub replication: Replication,
@@ -31,9 +32,9 @@ pub struct Services {
     pub relay: crate::drivers::relay::Relay,
     /// The driver of the data files.
     pub persistence: Persistence,
-    /// Where clients come in.
+    /// The listening sockets.
     pub sockets: Sockets,
-    /// What encrypted connections need.
+    /// The TLS settings and certificates.
     pub encryption: Encryption,
     /// The driver of `MIGRATE`.
     pub migration: crate::drivers::migration::Migration,
@@ -60,7 +61,7 @@ pub enum Mode {
 }
 
 impl Mode {
-    /// Its name in INFO.
+    /// The mode's name in `INFO`.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Standalone => "standalone",
@@ -100,7 +101,7 @@ impl Mode {
 /// Facts that do not change while the server runs.
 #[derive(Debug)]
 pub struct Facts {
-    /// When it started, milliseconds on the steady clock.
+    /// When the server started, in milliseconds on the steady clock.
     pub started_ms: i64,
     /// The memory in use before any data was loaded, bytes.
     pub startup_memory: usize,
@@ -117,23 +118,23 @@ pub struct Facts {
 /// Why clients should not be sent to this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotReady {
-    /// It is stopping.
+    /// The server is shutting down.
     Stopping,
-    /// It has restarted, and its sentinels have not confirmed its role or its data.
+    /// The server has restarted, and its sentinels have not confirmed its role or its data.
     AskingSentinels,
-    /// It receives a full sync.
+    /// The server is receiving a full sync.
     FullSync,
-    /// It loads its files.
+    /// The server is loading its files.
     Loading,
-    /// It is a replica that could not apply its primary's stream.
+    /// The server is a replica that could not apply its primary's stream.
     BrokenStream,
-    /// It is a replica without a link to its primary.
+    /// The server is a replica without a link to its primary.
     StaleLink,
-    /// It is or was the primary of a commit quorum, and cannot commit.
+    /// The server is or was the primary of a commit quorum, and cannot commit.
     NoQuorum,
-    /// The committed list of its commit quorum does not have it yet, so restarting another voter could destroy the majority.
+    /// The server is not yet in its quorum's committed list of voters, so restarting another voter could destroy the majority.
     NotListed,
-    /// Its cluster has slots and is down. A node that knows of no slots is ready, because the cluster is created through it.
+    /// The cluster has slots and is down. A node that knows of no slots is ready, because the cluster is created through that node.
     ClusterDown,
     /// A script has run for longer than `busy-reply-threshold`.
     Busy,
@@ -166,8 +167,8 @@ impl Services {
         self.history.observe(engine.store().now_ms, engine.steady_ms(), &self.membership, &self.replication.link);
     }
 
-    /// Tells the engine how much of the memory `maxmemory` leaves out, and how much no eviction frees. `batch_bytes` is the part that the
-    /// dispatcher leaves out.
+    /// Tells the engine how much memory `maxmemory` does not count, and how much is overhead that no eviction frees. `batch_bytes` is the
+    /// dispatcher's share of the uncounted memory.
     #[inline]
     pub fn report_memory(&mut self, engine: &mut Engine, batch_bytes: usize) {
         let uncounted_bytes = self.membership.uncounted_bytes(engine)

@@ -108,7 +108,7 @@ fn run(args: &[String], sentinel: bool) -> ExitCode {
     }
 }
 
-/// The program as it was called: by a link of its own, or by its name and a word.
+/// The program as it was called: the name of a link to it, or its name and the subcommand `server` or `sentinel`.
 fn program() -> String {
     let mut args = std::env::args_os().map(|arg| arg.to_string_lossy().into_owned());
     let name = args.next().unwrap_or_default();
@@ -137,9 +137,9 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
         }
     })?;
     let mut config = config;
-    // Relative paths are from this folder now, so the option must not be one itself.
+    // Relative paths now start from this folder, so `dir` itself must be absolute.
     config.dir.0 = std::env::current_dir().map_err(|e| e.to_string())?.display().to_string();
-    // Its name, too, is meant from there.
+    // A relative `logfile` also starts from `dir`.
     let logfile = config.logfile.get();
     if !logfile.is_empty() {
         disk::append_unsynced(logfile, "").map_err(|e| {
@@ -155,7 +155,7 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
     }
     process::warn_of_missing_supervisor(&config);
     process::stop_for_upstart(&config);
-    // A supervisor watches the process that it has started.
+    // Do not daemonize under a supervisor, which watches the process that it has started.
     let supervised = process::supervisor(&config) != Supervised::No;
     if config.daemonize && !supervised {
         if config.pidfile.get().is_empty() {
@@ -174,7 +174,7 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
     let signals = signals::take()?;
     let program = program();
     log::set_program(&program);
-    // Both want the thread that stays, and before there are others.
+    // The title and the crash handler must be prepared on the thread that survives daemonizing, and before other threads exist.
     if config.set_proc_title && !sys::title::prepare() {
         log!(Verbose, "There is no room for the process's title");
     }
@@ -281,7 +281,7 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
         services.mode = Mode::Cluster(Box::new(driver));
     }
     let admin = AdminPort::open(config, &services.encryption, threads.map(WorkerEvent::AdminFailed))?;
-    // Not before the sockets are open: another server may run with the same settings, and the file is its own.
+    // Write the PID file only after the sockets are open: until then it may belong to a running server with the same settings.
     let pidfile = config.pidfile.get();
     if !pidfile.is_empty()
         && let Err(error) = disk::write_unsynced(pidfile, format!("{}\n", std::process::id()))

@@ -1,6 +1,6 @@
 //! The files of the live picture, which are part of the program. They hold nothing about a server, so they need no token.
 
-/// The browser runs and loads only these files, and refuses to treat any text as markup.
+/// The content security policy: the browser runs and loads only these files, and refuses to treat any text as markup.
 pub const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
     base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'";
 
@@ -26,7 +26,7 @@ pub static FILES: [File; 5] = [
     File {
         path: "/uplot.js",
         content_type: SCRIPT,
-        // Its licence must come with every copy.
+        // uPlot's licence must come with every copy.
         text: concat!(
             "/*\n",
             include_str!("page/uplot/LICENSE"),

@@ -10,7 +10,8 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 pub struct Hosts(pub Vec<String>);
 
 impl Hosts {
-    /// Whether a value of the header `Host` is an address or one of the port's names. Only clients that are no browser omit the header.
+    /// Whether a value of the header `Host` is an IP address or one of the port's names. An empty value passes, because browsers always
+    /// send the header.
     pub fn has(&self, header: &[u8]) -> bool {
         let Ok(header) = str::from_utf8(header) else { return false };
         // The port is not compared, because a tunnel or a container's mapping changes it.

@@ -10,7 +10,7 @@ use std::time::Duration;
 /// Longer texts are cut. An address with the longest name that DNS allows fits.
 const CHARS_MAX: usize = 300;
 
-/// The whole picture, which was taken at `at_ms` and is followed by the next after `period`.
+/// The whole picture as JSON. It was taken at `at_ms`, and the next picture follows after `period`.
 pub fn picture(topology: &Topology, at_ms: i64, period: Duration) -> String {
     let tree = |tree: &Vec<(usize, usize)>| array(&mut tree.iter().map(|(at, depth)| format!("[{at},{depth}]")));
     object(&[
@@ -167,7 +167,7 @@ fn number(number: Option<u64>) -> String {
     or_null(number.map(|number| number.to_string()))
 }
 
-/// A string. Characters that would be invisible, or turn the text around them, are spelled out.
+/// A JSON string. Characters that would be invisible, or would change the direction of the text around them, are spelled out as escapes.
 fn text(text: &str) -> String {
     let mut json = String::from('"');
     for c in text.chars().take(CHARS_MAX) {

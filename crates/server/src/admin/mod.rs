@@ -76,7 +76,7 @@ enum Query {
     Probes(oneshot::Sender<Probes>),
     /// What this process knows of its group.
     Knowledge { process: Box<Process>, done: Sender<Box<Knowledge>> },
-    /// The next slice of a scrape, whose longest slice so far took `longest_ns`.
+    /// The next slice of a scrape. `longest_ns` is the duration of the scrape's longest slice so far.
     Scrape { scrape: Box<Scrape>, longest_ns: u64, done: oneshot::Sender<Box<Scrape>> },
 }
 
@@ -112,7 +112,7 @@ impl AdminPort {
         Ok(Some(admin))
     }
 
-    /// The token, the names or the TLS options have changed.
+    /// Applies a change of `admin-token`, `admin-hosts` or the TLS options.
     pub fn update_access(&self, config: &Config, encryption: &Encryption) {
         self.access.send_replace(Access::of(config, encryption));
     }

@@ -13,7 +13,7 @@ use member::HostPort;
 use resp::Value;
 use std::net::IpAddr;
 
-/// The copy.
+/// A copy of what this process knows of its group.
 pub struct Knowledge {
     snapshot: Snapshot,
     /// `CLUSTER NODES`, and whether the cluster is down.
@@ -45,7 +45,7 @@ fn for_client(crate::config::Login { user, password }: crate::config::Login) -> 
 }
 
 impl Knowledge {
-    /// Copies, on the event loop.
+    /// Makes the copy. Runs on the event loop.
     pub fn of(services: &Services, e: &Engine, process: &Process) -> Self {
         let config = e.config();
         let login = crate::config::login(config);
@@ -79,7 +79,7 @@ impl Knowledge {
         };
         match &services.mode {
             Mode::Standalone => {
-                // A published hello is not among these: anybody may publish.
+                // Sentinels known only from a published hello are left out, because anybody may publish.
                 for (name, sentinels) in
                     config.sentinel_hint.0.clone().into_iter().chain(services.membership.known_sentinels())
                 {
@@ -97,7 +97,7 @@ impl Knowledge {
         knowledge
     }
 
-    /// A sentinel asks the nodes that it watches, with the logins that they get from it anyway.
+    /// Adds the group that this sentinel watches. The survey asks its nodes with the logins that the sentinel sends them anyway.
     fn add_group(&mut self, group: Option<sentinel::GroupStatus>) {
         let Some(group) = group else { return };
         let peer = |(host, port, is_down)| Peer { address: Address { host, port }, is_down };
@@ -140,7 +140,7 @@ impl Listening {
         })
     }
 
-    /// Names are not resolved, because strangers choose some of them.
+    /// Whether this server listens at `address`. Host names are not resolved, because untrusted peers choose some of them.
     fn has(&self, address: &Address) -> bool {
         let is_bound = |ip| self.ips().any(|bound| bound.map_or_else(|| is_local(ip), |bound| bound == ip));
         *address == self.announced || self.ports.contains(&address.port) && address.host.parse().is_ok_and(is_bound)

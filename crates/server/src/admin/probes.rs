@@ -21,7 +21,7 @@ impl Probes {
     pub fn of(services: &Services, engine: &Engine) -> Self {
         let (member, now_ms) = (&services.membership, engine.steady_ms());
         let status = services.membership.status(now_ms);
-        // A voter that is not in the list yet serves like any other. Only restarts have to wait for it.
+        // A voter that is not yet in the committed list serves like any other. Only restarts of other voters have to wait for it.
         let obstacles = || services.obstacles(engine).filter(|obstacle| *obstacle != NotReady::NotListed);
         let (primary, replica_lag_ms) = if services.mode.sentinel().is_some() {
             (Err("this is a sentinel\n"), Err("this is a sentinel\n"))
@@ -31,7 +31,7 @@ impl Probes {
             let fitness = obstacles().next().map_or(Ok(lag_ms.map(i64::unsigned_abs)), |why| Err(why.text()));
             (Err("this is a replica\n"), fitness)
         } else {
-            // Until a primary that stops has handed over there is no other, and writes wait instead of failing.
+            // A stopping primary still passes: until it has handed over there is no other primary, and writes wait instead of failing.
             let obstacle = obstacles().find(|obstacle| *obstacle != NotReady::Stopping).map(NotReady::text);
             // In both cases another server may have become the primary.
             let doubts = [

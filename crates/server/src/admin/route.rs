@@ -11,8 +11,8 @@ use subtle::ConstantTimeEq;
 pub struct Token([u8; 32]);
 
 impl Token {
-    /// Returns `None` for an empty token, which turns the check off. No header can carry the line feed that ends a
-    /// secret's file.
+    /// Returns `None` for an empty token, which turns the check off. The token is trimmed, because no header can carry the line feed that
+    /// ends a secret's file.
     pub fn new(text: &str) -> Option<Self> {
         (!text.is_empty()).then(|| Self(Sha256::digest(text.trim_ascii()).into()))
     }
@@ -59,7 +59,7 @@ pub enum Route {
     Primary,
     /// `/replica`.
     Replica { max_lag_ms: Option<u64> },
-    /// A probe of a role with a parameter that it does not understand. If it were ignored, a typing error would turn a limit off.
+    /// `/primary` or `/replica` with a parameter that it does not understand. If the parameter were ignored, a typo would turn a limit off.
     WrongQuery,
     /// A file of the live picture.
     File(&'static File),
@@ -67,7 +67,7 @@ pub enum Route {
     Topology,
     /// Any other path.
     UnknownPath,
-    /// A method other than GET and HEAD, or OPTIONS for a probe.
+    /// A method other than `GET` and `HEAD`. Probes also accept `OPTIONS`.
     WrongMethod,
     /// `/metrics` or `/topology` without the right token.
     WrongToken,
@@ -77,7 +77,8 @@ pub enum Route {
     ForeignHost,
 }
 
-/// Probes need no credentials: a kubelet cannot present a certificate, and a probe reveals only one line.
+/// Decides how a request is answered. Probes need no credentials: a kubelet cannot present a certificate, and a probe reveals only one
+/// line.
 pub fn route(request: Request, token: Option<Token>) -> Route {
     match request.path {
         _ if !matches!(request.method, b"GET" | b"HEAD" | b"OPTIONS") => Route::WrongMethod,
@@ -95,7 +96,8 @@ pub fn route(request: Request, token: Option<Token>) -> Route {
         b"/metrics" | b"/topology" if token.is_some_and(|token| !token.is_in(request.authorization)) => {
             Route::WrongToken
         }
-        // A web page does not know the token. Scrapers use whatever name their discovery gives them.
+        // A token makes the check of `Host` unnecessary, because a web page does not know it. Scrapers of `/metrics` are exempt, because
+        // they use whatever name their service discovery gives them.
         path if request.has_foreign_host && token.is_none() && (path != b"/metrics" || request.is_from_browser) => {
             Route::ForeignHost
         }

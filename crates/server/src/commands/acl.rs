@@ -61,7 +61,7 @@ pub fn load(e: &mut Engine) -> Result {
     check_file(e)?;
     let text = read(e).map_err(|error| Error::new(format!("ERR {error}")))?;
     e.load_acl_file(&text)?;
-    // The file has the change already, so the operator has no reason to save it.
+    // Update the saved users now: the ACL file already has the change, so the operator has no reason to run `ACL SAVE`.
     crate::config::saved_users::save(e).map_err(|why| Error::new(format!("ERR The ACL file is loaded. {why}")))?;
     e.out().ok();
     Ok(())

@@ -17,7 +17,7 @@ fn driver(mode: &mut Mode) -> Result<&mut Driver> {
 pub fn cluster(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let attempt = services.membership.attempt();
     driver(&mut services.mode)?.command(e, &mut services.membership, a)?;
-    // Naming the present primary again begins no attempt, and gives no data up.
+    // Naming the current primary again begins no new attempt, so it is no decision of the operator to give up data.
     if is(&a[1], "REPLICATE") && services.membership.attempt() != attempt {
         services.membership.handle(e, member::Event::OperatorChosePrimary);
     }

@@ -10,10 +10,10 @@ use member::Event;
 use member::quorum::{self, Finding, Force, Introduction, PeerAnswer, PeerError, PeerRequest, Shortfall, Sighting};
 use resp::Args;
 
-/// No request of a member has more words, so more are not looked at.
+/// The most words in a member's request. Further words are ignored.
 const WORDS_MAX: usize = 8;
 
-/// Whether the current client may act as a member, which it then counts as.
+/// Whether the current client may act as a quorum member. Also sets the client's `VOTER` flag to match.
 fn has_right(e: &mut Engine) -> bool {
     let has_right = e.may_replace_primary();
     e.client().flags.set(ClientFlags::VOTER, has_right);
@@ -24,7 +24,7 @@ fn refused(error: quorum::CommandError) -> Error {
     Error::new(format!("ERR {error}"))
 }
 
-/// The check of the subcommands that an operator sends.
+/// Checks that an operator's subcommand may run: the user has the right, and the server has finished starting.
 fn admit_operator(services: &Services, e: &Engine) -> Result {
     if !e.may_replace_primary() {
         return Err(Error::new(PeerError::NoRight.to_string()));
@@ -32,7 +32,7 @@ fn admit_operator(services: &Services, e: &Engine) -> Result {
     if services.membership.is_starting() { Err(error::LOADING) } else { Ok(()) }
 }
 
-/// The command holds, and the reply says what it still waits for.
+/// Replies to a command that was accepted. With a `shortfall`, the reply says what the command still waits for.
 fn accept(e: &mut Engine, shortfall: Option<Shortfall>, advice: &str) -> Result {
     match shortfall {
         Some(shortfall) => e.out().simple(&format!("OK but {shortfall}{advice}")),
@@ -80,7 +80,7 @@ pub fn introduce(services: &mut Services, e: &mut Engine, state: &[u8]) -> Resul
     Ok(())
 }
 
-/// REPLICAOF NO ONE FORCE [PREVIEW | ANYWAY | ALONE]. `word` is the last of those.
+/// `REPLICAOF NO ONE FORCE [PREVIEW | ANYWAY | ALONE]`. `word` is the optional last argument.
 pub fn force(services: &mut Services, e: &mut Engine, word: Option<&[u8]>) -> Result {
     if word.is_some_and(|word| word.eq_ignore_ascii_case(b"preview")) {
         let sightings = services.membership.change(e, |member, _| member.founder().preview_force()).map_err(refused)?;

@@ -1,5 +1,5 @@
-//! `REPLCONF relay`, by which a replica introduces a client of its `primary-port`, and `REPLCONF read-offset`, by which it asks before it
-//! answers that client's reads.
+//! `REPLCONF relay`, by which a replica introduces a client of its `primary-port`, and `REPLCONF read-offset`, by which the replica asks
+//! for the primary's offset before it answers that client's reads.
 
 use crate::dispatch::{accept, sessions};
 use crate::services::Services;
@@ -9,7 +9,7 @@ use engine::error::{self, Error, Result};
 use relay::{Answer, History, Introduction, Position, ReadOffset, Reason, Terms};
 use resp::Args;
 
-/// The connection becomes that client's, unless this server is not the primary or refuses it.
+/// `REPLCONF relay`: the connection becomes the introduced client's, unless this server is not the primary or refuses the client.
 pub fn introduce(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     admit_relay(e, "relay")?;
     let introduction = Introduction::parse(&a.iter_from(1).collect::<Vec<_>>()).ok_or(error::SYNTAX)?;
@@ -35,7 +35,7 @@ fn admit_relay(e: &Engine, option: &str) -> Result {
     Ok(())
 }
 
-/// Tells a replica how far its data must be, and takes note of the keys that it has read.
+/// `REPLCONF read-offset`: tells a replica which offset its data must have reached, and notes the keys that the replica has read.
 pub fn tell_offset(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     admit_relay(e, relay::QUESTION)?;
     if &a[2] != b"1" || a.len() > 3 + 2 * relay::ACCESSES_MAX {
@@ -82,7 +82,7 @@ fn admit(services: &Services, e: &mut Engine, introduction: Introduction) -> Ans
     if accept::is_protected_from(e, &address) {
         return Answer::Denied("The primary runs in protected mode, and has no password for the default user".into());
     }
-    // Whoever may change users can become any of them anyway.
+    // A user who may change users could become any of them anyway, so such a relay may vouch for its client's user.
     let may_vouch = e.may_run(&["acl", "setuser", "default"]);
     match sessions::resume(e, membership, &token, may_vouch) {
         Ok(()) => {

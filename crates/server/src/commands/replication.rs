@@ -121,18 +121,19 @@ fn refused(error: SyncError) -> Error {
     Error::new(error.to_string())
 }
 
-/// Unsent replies would end up in the middle of the replication data.
+/// Refuses a sync while replies are unsent, because they would end up in the middle of the replication data.
 fn refuse_pending_output(e: &mut Engine) -> Result {
     let is_free = e.out().buf.is_empty();
     is_free.then_some(()).ok_or(Error::fixed("ERR SYNC and PSYNC are invalid with pending output"))
 }
 
-/// What another server sends must stay with this one, and a relay could not carry the replication stream.
+/// Refuses the command on a session of `primary-port`. Another server's requests must stay on this server, and a relay could not carry the
+/// replication stream.
 fn refuse_session(e: &mut Engine) -> Result {
     if e.client().flags.any(ClientFlags::SESSION) { Err(engine::clients::sessions::FOR_CLIENTS_ONLY) } else { Ok(()) }
 }
 
-/// A primary of a cluster that has restarted empty must not empty its replicas.
+/// Refuses a sync on a cluster primary that has restarted empty, so that it does not empty its replicas.
 fn refuse_while_standing_back(services: &Services) -> Result {
     let serves = services.membership.data_node().cluster().is_none_or(cluster::Cluster::serves_replicas);
     if serves { Ok(()) } else { Err(refused(SyncError::StartedEmpty)) }
@@ -220,7 +221,8 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if a.get(1).is_some_and(|option| is(option, relay::QUESTION)) {
         return super::relay::tell_offset(services, e, a);
     }
-    // Redis announces no version, but sends this option only from 8.8 on, if it loads without a disk. It ignores the refusal below.
+    // Recognize a recent Redis, which announces no version. It sends this option only from 8.8 on, and only if it loads without a disk.
+    // Redis ignores the error that the loop below returns for the option.
     if a.iter_from(1).step_by(2).any(|option| is(option, "rdb-no-checksum")) {
         contact(services, e).backlen.get_or_insert(Backlen::Short);
     }
@@ -247,7 +249,7 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                 }
                 contact(services, e).announced_ip = String::from_utf8_lossy(value).into_owned();
             }
-            // It has the form of a capability, because all servers ignore those that they do not know.
+            // `archived` is sent as a capability, because all servers ignore capabilities that they do not know.
             () if is(option, "capa") && is(value, "archived") => services.membership.handle(e, Event::GroupIsArchived),
             () if is(option, "capa") => {
                 let capabilities = &mut contact(services, e).capabilities;
@@ -262,12 +264,12 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                 contact.field_format = format;
                 let numbers = value.split(|byte| *byte == b'.').map_while(base::num::parse_i64);
                 contact.backlen = Some(if numbers.ge([9, 1]) { Backlen::Short } else { Backlen::Long });
-                // Every build of Rekindle announces the same version, also those that do not know the command.
+                // Every build of Rekindle announces the same version, including builds that do not know `CLUSTER SYNCSLOTS`.
                 contact.knows_syncslots =
                     format == repl::FieldFormat::Valkey && value != repl::FieldFormat::ANNOUNCED.as_bytes();
             }
             () if is(option, "group-name") => compare_groups(services, e, value)?,
-            // The OK tells a replica that `AUTH` on its link gets no reply, which would break the stream.
+            // The `OK` tells a replica that `AUTH` on its link gets no reply. A reply would break the stream.
             () if is(option, "auth-on-link") => {}
             () if is(option, "quorum") => return super::quorum::introduce(services, e, value),
             () if is(option, "sentinel-hello") => watched(services, e, value)?,
@@ -338,7 +340,7 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-/// Another server tells its `group-name`. If that is not this server's, the connection runs nothing more.
+/// Another server announces its `group-name`. If this server's name excludes it, the connection is closed after an error.
 fn compare_groups(services: &mut Services, e: &mut Engine, name: &[u8]) -> Result {
     let own = e.config().group_name;
     let theirs = GroupName::parse(name).map_err(|error| Error::new(format!("ERR {error}")))?;
@@ -362,7 +364,7 @@ fn watched(services: &mut Services, e: &mut Engine, hello: &[u8]) -> Result {
     let Ok(hello) = sentinel::Hello::parse(hello) else {
         return Err(Error::fixed("ERR REPLCONF sentinel-hello needs the message that sentinels publish"));
     };
-    // At the next start the remembered sentinels decide which primary this server follows.
+    // This needs the right to run `REPLICAOF`, because at the next start the remembered sentinels decide which primary this server follows.
     if !e.may_replace_primary() {
         return Err(Error::fixed("NOPERM this user may not run 'replicaof', as a sentinel has to"));
     }

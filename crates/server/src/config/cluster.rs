@@ -1,4 +1,4 @@
-//! The options as the cluster's core knows them.
+//! Translates the options into the settings of the cluster's core.
 
 use cluster::file::{BUS_PORT_OFFSET, Endpoint};
 use cluster::moves::MoveSettings;
@@ -30,7 +30,7 @@ impl fmt::Display for PortError {
     }
 }
 
-/// The port for clients in the bus's own mode.
+/// The client port that matches the bus's encryption: `tls-port` with `tls-cluster yes`, and `port` otherwise.
 ///
 /// # Errors
 /// If that port is off: other nodes and their clients need it.
@@ -45,7 +45,7 @@ pub fn own_port(config: &Config) -> Result<u16, PortError> {
 /// The port that the bus is to listen on.
 ///
 /// # Errors
-/// If the options give none.
+/// If the client port is off, or is too high to derive the bus's port from.
 pub fn bus_port(config: &Config) -> Result<u16, PortError> {
     let port = own_port(config)?;
     match config.cluster_port.get() {
@@ -74,7 +74,8 @@ pub fn settings(config: &Config, bus_port: u16) -> Settings {
         moves: MoveSettings {
             log_max_len: config.cluster_slot_migration_log_max_len.get() as usize,
             pause_timeout_ms: config.cluster_slot_migration_write_pause_timeout.get() as u64,
-            // Valkey's option is 0 by default, which is no shorter pause here, and -1 for any lag.
+            // In Valkey's option -1 allows any lag. Its default of 0 does not shorten the pause here, because the larger of the two options
+            // applies.
             pause_lag_bytes: u64::try_from(config.slot_migration_max_failover_repl_bytes.get())
                 .unwrap_or(u64::MAX)
                 .max(config.cluster_slot_migration_handoff_max_lag_bytes.get() as u64),
@@ -88,7 +89,8 @@ pub fn settings(config: &Config, bus_port: u16) -> Settings {
     }
 }
 
-/// In cluster mode the options refuse an address that does not parse, so only an empty one gives `None`.
+/// The addresses that this node announces. In cluster mode the options refuse an address that does not parse, so only an empty address
+/// gives `None`.
 fn endpoint(config: &Config, bus_port: u16) -> Endpoint {
     let port = |announced: i64, own: i64| if announced > 0 { announced as u16 } else { own as u16 };
     Endpoint {

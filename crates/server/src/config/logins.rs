@@ -1,4 +1,5 @@
-//! The logins that this process gives to others. A password comes from its option, or from a file that is read each time.
+//! The credentials with which this process logs in to other servers. A password comes from its option, or from a file that is read each
+//! time.
 
 use crate::os::log::log;
 use options::Config;
@@ -6,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::{fmt, io};
 
-/// Before its login a client may send little, so a much longer password could not work.
+/// The longest password in a file. A client may send little before its login, so a much longer password could not work.
 const PASSWORD_BYTES_MAX: usize = 4096;
 
 /// What the earlier reads of each password file have found, by its path.
@@ -15,7 +16,7 @@ static FILES: Mutex<BTreeMap<String, Findings>> = Mutex::new(BTreeMap::new());
 #[derive(Default)]
 struct Findings {
     password: Option<String>,
-    /// The failure that is in the log, until a read succeeds.
+    /// The last failure that was logged. Cleared when a read succeeds.
     failure: Option<String>,
 }
 
@@ -41,13 +42,13 @@ impl Login {
         [Some(&b"AUTH"[..]), user, Some(self.password.as_bytes())].into_iter().flatten().collect()
     }
 
-    /// Appends that request.
+    /// Appends the `AUTH` request to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         resp::encode_command(out, self.words().into_iter());
     }
 
-    /// The request for an open connection that has logged in with `old`. A default user without a password takes any, but only under its
-    /// name. So a group that has no password yet can give its links one first.
+    /// The `AUTH` request for an open connection that has logged in with `old`. A default user without a password accepts any password, but
+    /// only if `AUTH` names the user. Naming it lets a group that has no password yet give its links one first.
     pub fn in_place_of(&self, old: &Option<Self>) -> Vec<u8> {
         let (mut words, mut request) = (self.words(), Vec::new());
         if old.is_none() && self.user.is_empty() {
@@ -63,7 +64,7 @@ pub fn login(config: &Config) -> Option<Login> {
     choose(config.primaryuser.get(), config.primaryauth.get(), config.primaryauth_file.get())
 }
 
-/// The login that open links are to change to. Without a password file or shared users they keep theirs, as in Redis.
+/// The login that open links must change to. `None` without a password file or shared users: links then keep their login, as in Redis.
 pub fn login_to_renew(config: &Config) -> Option<Login> {
     if config.replicate_acl || !config.primaryauth_file.get().is_empty() { login(config) } else { None }
 }
@@ -78,7 +79,7 @@ fn choose(user: &str, password: &str, path: &str) -> Option<Login> {
     (!password.is_empty()).then(|| Login { user: user.to_owned(), password })
 }
 
-/// The password in a file. While the file is unusable, as in the middle of an edit, it is the last one that the file had.
+/// The password in a file. While the file is unusable, as in the middle of an edit, this returns the last password that was read from it.
 pub fn password_in(path: &str) -> Option<String> {
     let outcome = read(path);
     let mut files = FILES.lock().unwrap_or_else(PoisonError::into_inner);
@@ -107,7 +108,7 @@ pub fn password_in(path: &str) -> Option<String> {
 }
 
 fn read(path: &str) -> io::Result<String> {
-    // Two bytes for CR LF, and one that shows an excess.
+    // Read two extra bytes for CR LF, and one more to detect a password that is too long.
     let mut bytes = datafiles::disk::read_regular(path.as_ref(), PASSWORD_BYTES_MAX as u64 + 3)?;
     // Editors add line breaks. Spaces may belong to the password.
     while bytes.pop_if(|last| matches!(last, b'\r' | b'\n')).is_some() {}

@@ -1,4 +1,4 @@
-//! The options as the member knows them. A sentinel has no data, so its member never saves or appends.
+//! Translates the options into the member's settings. A sentinel has no data, so its member never saves or appends.
 
 use aof::Fsync;
 use member::{Settings, StopMode, quorum};
@@ -27,7 +27,7 @@ pub fn min_replicas(config: &Config) -> usize {
     if config.min_replicas_max_lag.get() == 0 { 0 } else { config.min_replicas_to_write.get() as usize }
 }
 
-/// The words of `SHUTDOWN`, or of an option for a signal.
+/// Translates the modifiers of `SHUTDOWN`, or of `shutdown-on-sigint` or `shutdown-on-sigterm`, into the member's stop mode.
 pub fn stop_mode(
     config: &Config,
     ShutdownMode { save, nosave, now, force, failover, safe: _ }: ShutdownMode,
@@ -59,7 +59,7 @@ fn quorum(config: &Config) -> quorum::Settings {
     }
 }
 
-/// How much a replica wants to take over; 0 means never.
+/// The replica's priority in a failover; 0 means that it never takes over.
 pub fn priority(config: &Config) -> u32 {
     let is_barred = config.is_cluster() && config.cluster_replica_no_failover;
     if is_barred { 0 } else { u32::try_from(config.replica_priority.get()).unwrap_or(u32::MAX) }

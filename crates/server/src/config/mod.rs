@@ -31,7 +31,8 @@ pub fn rewrite_file(engine: &mut Engine, purpose: Rewrite) -> Result {
     Ok(())
 }
 
-/// Lets a primary begin or cease to share, and keeps the file of the saved users true to that. The event loop calls this at each tick.
+/// Lets a primary start or stop sharing users and options, and keeps the file of the saved users consistent with that. The event loop calls
+/// this at each tick.
 pub fn tend_sharing(engine: &mut Engine) {
     engine.tend_sharing();
     saved_users::tend(engine);

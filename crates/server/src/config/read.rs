@@ -11,7 +11,7 @@ use persist::Disk;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-/// The environment variable with options that a file can override, unlike those of the command line. The image sets it.
+/// The environment variable with default options. Unlike the command line, it is overridden by a file. The container image sets it.
 const DEFAULTS: &str = "REKINDLE_DEFAULTS";
 
 /// Applies these arguments on top of `config`.
@@ -47,7 +47,7 @@ pub fn read(args: &[String], mut config: Config) -> Result<Config, String> {
     config.reject_unsupported().map_err(|refusal| refusal.to_string())?;
     let of_cluster = config.cluster_conflicts().map(|conflict| (conflict.option, conflict.to_string()));
     let of_quorum = config.quorum_conflicts().map(|conflict| (conflict.option(), conflict.to_string()));
-    // The error shows the option's line, so it names the file and not the password.
+    // The error quotes the option's line, so choose the option that names the file, and not the one that holds the password.
     let of_passwords = config.password_conflicts().into_iter().map(|([_, file], why)| (file, why));
     let others = config.primary_port_conflict().into_iter().chain(of_passwords);
     if let Some((option, conflict)) = of_cluster.chain(of_quorum).chain(others).next() {

@@ -16,7 +16,8 @@ fn path(config: &Config) -> PathBuf {
     beside_data(config, ".users")
 }
 
-/// Whether the next start may find something that the file has to correct.
+/// Whether the next start may load older users, which the file must then correct: from an append-only file, a data file, or an earlier
+/// users file.
 fn has_older_state(config: &Config) -> bool {
     config.appendonly || [path(config), beside_data(config, "")].iter().any(|file| RealDisk.stat(file).is_ok())
 }
@@ -51,7 +52,7 @@ fn write(config: &Config, record: &Record) -> Result<(), String> {
 /// Writes the file after the users have been saved.
 ///
 /// # Errors
-/// It cannot be written, and there is data that could undo what was saved.
+/// If the file cannot be written, and there is data that could undo the saved users.
 pub fn save(engine: &mut Engine) -> Result<(), String> {
     let Some(record) = engine.users_to_save() else { return Ok(()) };
     write(engine.config(), &record).or_else(|why| if has_older_state(engine.config()) { Err(why) } else { Ok(()) })
@@ -60,7 +61,7 @@ pub fn save(engine: &mut Engine) -> Result<(), String> {
 /// Writes the file again if it would mislead the next start.
 pub(super) fn tend(engine: &mut Engine) {
     if let Some(record) = engine.users_to_save_again().filter(|_| has_older_state(engine.config())) {
-        // The log has the failure, and no client waits for the outcome.
+        // `write` logs a failure, and no client waits for the outcome.
         _ = write(engine.config(), &record);
     }
 }

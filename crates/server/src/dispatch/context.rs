@@ -1,4 +1,4 @@
-//! What the dispatcher and the drivers work on, and the steps that need a connection together with its client: flushing and closing.
+//! The context that the dispatcher and the drivers work on, and the steps that need both a connection and its client: flush and close.
 
 use super::limits;
 use super::membership::{Membership, replica_id};
@@ -22,7 +22,7 @@ pub struct Context<'a> {
     pub membership: &'a mut Membership,
     /// The sockets.
     pub connections: &'a mut Connections,
-    /// What encrypted connections need.
+    /// The TLS settings and certificates.
     pub encryption: &'a Encryption,
 }
 
@@ -32,12 +32,12 @@ pub fn key_of(conn: &Conn) -> Option<ClientKey> {
     conn.client().map(ClientKey)
 }
 
-/// Why a connection's next request does not run, if it does not.
+/// Why a connection's next request must wait, or `None` if it can run.
 #[inline]
 pub fn wait_of(engine: &Engine, conn: &Conn, client: &Client) -> Option<Wait> {
     let closing = ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY;
     if client.flags.any(ClientFlags::BLOCKED) {
-        // A script that waits in the debugger does not run on by itself.
+        // A script that waits in the debugger does not continue by itself.
         let runs_script = engine.client_of_script() == key_of(conn) && !client.flags.any(ClientFlags::DEBUGGING);
         let other = if engine.is_migrating_for(client.id) { Wait::Turn } else { Wait::Blocked };
         Some(if runs_script { Wait::Script } else { other })
@@ -70,7 +70,7 @@ impl Context<'_> {
         key_of(self.connections.get(id)?)
     }
 
-    /// Why a connection's next request does not run, if it does not.
+    /// Why a connection's next request must wait, or `None` if it can run.
     pub fn wait(&self, id: ConnId) -> Option<Wait> {
         let conn = self.connections.get(id)?;
         wait_of(self.engine, conn, self.engine.clients().get(key_of(conn)?)?)
@@ -120,7 +120,7 @@ impl Context<'_> {
         }
     }
 
-    /// Returns whether something was sent, and the kernel has taken it at once.
+    /// Sends the output that the commit gate allows. Returns true if there was some and the kernel took it at once.
     #[inline]
     fn send_output(&mut self, id: ConnId, key: ClientKey) -> bool {
         let sendable = self.membership.sendable(key.0);
@@ -140,7 +140,7 @@ impl Context<'_> {
             let executed = client.traffic.received_bytes.saturating_sub(conn.input_len() as u64);
             client.frame((&mut buf, &mut inserts), (!conn.is_in_batch()).then_some(executed), sendable.is_none());
         }
-        // The stream follows an answer to a replica, so the end of that send is waited for.
+        // The replication stream follows a reply to a replica, so the completion of a send to a replica must wake the event loop.
         let quiet = conn.peer == Peer::Client && !conn.awaits_send();
         self.engine.stats_mut().net_out += (buf.len() + inserts.len()) as u64;
         self.engine.stats_mut().writes += 1;
@@ -151,13 +151,14 @@ impl Context<'_> {
         is_sent
     }
 
-    /// Sends a buffer to a client, and counts it as the client's memory until the kernel has taken it. Returns whether it has.
+    /// Sends a buffer to a client, and counts it as the client's memory until the kernel has taken it. Returns whether the kernel took it
+    /// at once.
     #[inline]
     pub fn send(&mut self, id: ConnId, key: ClientKey, buf: Vec<u8>, how: SendFlags) -> bool {
         self.send_shared(id, key, buf, Inserts::default(), how)
     }
 
-    /// The same for a buffer with shared strings in it.
+    /// Like `send`, for a buffer with shared strings to insert.
     #[inline]
     fn send_shared(&mut self, id: ConnId, key: ClientKey, buf: Vec<u8>, inserts: Inserts, how: SendFlags) -> bool {
         let (traffic, len) = (&mut self.engine.clients_mut()[key].traffic, buf.len() + inserts.len());
@@ -195,7 +196,7 @@ impl Context<'_> {
         }
     }
 
-    /// Counts the memory of a connection's client, where that is limited.
+    /// Counts the memory of a connection's client, if client memory is being watched.
     #[inline]
     pub fn count_memory(&mut self, id: ConnId) {
         if self.engine.client_memory().is_watched()
@@ -243,7 +244,7 @@ impl Context<'_> {
 
     /// Closes any connection now, and removes its client.
     pub fn discard(&mut self, id: ConnId) {
-        // Before `DEBUG SLEEP` the peer is to see the close.
+        // If `DEBUG SLEEP` is queued, the peer must see the close before the sleep begins.
         let at_once = self.engine.actions().iter().any(|action| matches!(action, Action::Sleep(_)));
         if self.is_aborted_relay_link(id) {
             self.connections.reset_if_unread(id);
@@ -253,7 +254,8 @@ impl Context<'_> {
         }
     }
 
-    /// A relay does not read a link while its client is stuck. So it learns only from a reset that the primary has closed that client.
+    /// Whether this is a relay's link that is closed abruptly. A relay does not read the link while its own client is stuck, so only a TCP
+    /// reset tells the relay that the primary has closed that client.
     fn is_aborted_relay_link(&self, id: ConnId) -> bool {
         let client = self.key(id).and_then(|key| self.engine.clients().get(key));
         client.is_some_and(|client| client.is_relay_link() && !client.flags.any(ClientFlags::CLOSE_AFTER_REPLY))

@@ -1,4 +1,4 @@
-//! The data set as a whole: where its file is, taking snapshots of it, and replacing it. Replication and persistence both need these.
+//! The data set as a whole: the path of its file, snapshots, and replacement. Replication and persistence both need these.
 
 use super::Membership;
 use crate::os::clock;
@@ -13,19 +13,19 @@ pub fn data_path(engine: &Engine) -> PathBuf {
     Path::new(engine.config().dir.get()).join(&engine.config().dbfilename.0)
 }
 
-/// What a snapshot's file says besides the data. With the replication ID and offset a restarted server can resume.
+/// The metadata of a snapshot's file. The replication ID and offset let a restarted server resume with a partial resync.
 pub fn save_options(engine: &Engine, membership: &Membership) -> SaveOptions {
     engine.save_options(keyspace::memory::used_memory(), membership.snapshot_position(engine))
 }
 
-/// The event loop has spent the time since `begun_ns` on handing a snapshot to a thread.
+/// Records how long the event loop paused, since `begun_ns`, to hand a snapshot to a thread.
 pub fn note_snapshot_pause(engine: &mut Engine, begun_ns: u64) {
     let took_ns = clock::monotonic_ns().saturating_sub(begun_ns);
     engine.stats_mut().last_snapshot_pause_ns = took_ns;
     engine.stats_mut().snapshot_pauses.add(took_ns);
 }
 
-/// Empties all databases for a full sync. Another thread frees what was in them.
+/// Empties all databases for a full sync. Another thread frees their contents.
 pub fn drop_data(engine: &mut Engine) {
     log!(Notice, "MASTER <-> REPLICA sync: Flushing old data");
     let empty = engine.store().keyspace.empty_like();

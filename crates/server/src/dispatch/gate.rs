@@ -1,4 +1,5 @@
-//! Shows the member's commit gate what a round has done, and carries out its refusals. The rules are in `member/src/commit.rs`.
+//! Reports a round's requests and replies to the member's commit gate, and carries out the gate's refusals. The rules are in
+//! `member/src/commit.rs`.
 
 use super::Command;
 use super::context::{Context, key_of};
@@ -9,14 +10,15 @@ use member::{Access, Gate, Output, Refused, ReplyBarrier};
 use net::ConnId;
 use spec::Flags;
 
-/// In place of the key's hash of a request that the engine has to resolve: it uses no data.
+/// A marker that replaces the key hash of a request that the engine has to resolve. It means that the request uses no data.
 const NO_DATA: u64 = 1;
-/// The same for a request that uses no data, but shows users.
+/// Like `NO_DATA`, for a request that uses no data but shows ACL users.
 const SHOWS_USERS: u64 = 2;
 /// Each sentinel that watches a server subscribes to this channel.
 pub const HELLO_CHANNEL: &[u8] = b"__sentinel__:hello";
 
-/// Finds the requests of the parts from `first_part` on that are not plain and use no data, while their bytes are at hand.
+/// Marks the requests that the engine has to resolve and that use no data, in the parts from `first_part` on. This must happen while the
+/// bytes of the requests are still available.
 pub fn mark_requests_without_data(
     engine: &Engine,
     connections: &Connections,
@@ -56,7 +58,7 @@ fn access(command: Command, hash: u64) -> Access {
     }
 }
 
-/// The same while writes are refused. A refusal must not wait for the disks, nor make the reads of its key wait.
+/// Like `access`, while writes are refused. A refused write must not wait for the disks, nor make reads of its key wait.
 #[cold]
 fn access_without_writes(command: Command, hash: u64) -> Access {
     let access = access(command, hash);
@@ -82,7 +84,7 @@ pub fn changes_by_stream<'a>(
     })
 }
 
-/// Whether a client can get nothing unasked but the hellos of sentinels. They must flow while nothing commits.
+/// Whether the sentinels' hello messages are the only unprompted output that a client can get. Hellos must flow even while nothing commits.
 pub fn hears_only_hellos(engine: &Engine, key: ClientKey) -> bool {
     engine.clients().get(key).is_some_and(|client| {
         let is_plain = client.out.protocol == resp::Protocol::V2 && !client.flags.any(ClientFlags::MONITOR);
@@ -90,9 +92,9 @@ pub fn hears_only_hellos(engine: &Engine, key: ClientKey) -> bool {
     })
 }
 
-/// How many replies the requests of a part may have got. Only one or more than one matters.
+/// How many replies the requests of a part may have got. The caller only needs to tell one reply from several.
 fn replies(batch: &Batch<Command>, part: &Part) -> usize {
-    // It confirms each channel, and afterwards nothing shows that the client was a subscriber.
+    // An unsubscribe command replies once for each channel, and afterwards nothing shows that the client was a subscriber.
     let unsubscribes =
         || batch.requests[part.requests.start].command.is_some_and(|command| command.flags.has(Flags::UNSUBSCRIBES));
     part.answered() + usize::from(part.answered() == 1 && unsubscribes())
@@ -141,7 +143,7 @@ pub fn hold_replies(
             gate.request(if was_unwritable { access_without_writes(command, hash) } else { access(command, hash) })
         });
         let mut barrier = tickets.max().unwrap_or_default();
-        // Any request can evict, and its own client is told of that among its replies.
+        // Any request can evict keys, and its own client may get the notification or invalidation among its replies.
         if has_removals && is_told_of_removals(engine, connections, part.conn) {
             barrier = barrier.max(gate.request(Access::Read(None)));
         }
@@ -178,8 +180,8 @@ fn hold(gate: &mut Gate, engine: &Engine, connections: &mut Connections, id: Con
     }
 }
 
-/// Replaces refused output with one error. Unless it was one reply, the client is out of step and is closed. In a commit quorum it is only
-/// closed.
+/// Replaces refused output with one error. If that output was not exactly one reply, the client is out of step and is closed. In a commit
+/// quorum the client is closed without an error.
 pub fn refuse(cx: &mut Context, Refused { client, output, closes }: Refused) {
     let (key, error) = (ClientKey(client), cx.membership.aof_error());
     let (Some(id), Some(client)) = (cx.conn_of(key), cx.engine.clients_mut().get_mut(key)) else { return };
@@ -207,7 +209,7 @@ pub fn refuse(cx: &mut Context, Refused { client, output, closes }: Refused) {
 /// Closes a client whose last request has an unknown outcome. Nothing may follow its released output, or the client would take it for
 /// the reply: not the end of a blocking command, nor a message.
 fn close_in_doubt(cx: &mut Context, id: ConnId, key: ClientKey) {
-    // In this order a relay hears that the session cannot continue.
+    // Close first and flush second, so that a relay learns that the session cannot continue.
     cx.engine.close(key);
     cx.flush(id);
 }

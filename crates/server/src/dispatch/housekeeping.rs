@@ -11,13 +11,13 @@ use engine::engine::memory::Room;
 use engine::engine::{Conditions, Engine};
 use engine::store::defrag::Defragmenter;
 
-/// How soon the timers run again while more keys are due than one round may remove, milliseconds.
+/// The interval between ticks while more keys have expired than one tick may remove, in milliseconds.
 const BUSY_TICK_MS: i64 = 4;
-/// How soon they run again while memory in use is still above `maxmemory` and there is more to evict.
+/// The interval between ticks while memory in use is still above `maxmemory` and there is more to evict, in milliseconds.
 const EVICTION_TICK_MS: i64 = 1;
-/// How long one round of expiry may take, nanoseconds, times `active-expire-effort`.
+/// The time limit of one expiry cycle in nanoseconds. It is multiplied by `active-expire-effort`.
 const EXPIRE_NS: u64 = 1_000_000;
-/// Keys removed between two looks at the clock.
+/// How many keys are removed between two reads of the clock.
 const EXPIRE_PORTION: usize = 32;
 /// How many expired tokens of streams one tick forgets: a few milliseconds of work.
 const TOKENS_PER_TICK: usize = 20_000;
@@ -26,7 +26,7 @@ const TOKENS_PER_TICK: usize = 20_000;
 #[derive(Debug)]
 pub struct Timers {
     next_ms: i64,
-    /// When they last ran for a whole second, and how many seconds have run.
+    /// When the once-a-second work last ran. `seconds` counts its runs.
     second_ms: i64,
     seconds: u64,
 }
@@ -52,7 +52,7 @@ impl Timers {
         is_due
     }
 
-    /// Begins the work of a second, if that is due, and returns how many have begun.
+    /// Begins the once-a-second work if it is due, and returns how often that work has begun.
     pub fn begin_second(&mut self, now_ms: i64) -> Option<u64> {
         (now_ms - self.second_ms >= 1000).then(|| {
             (self.second_ms, self.seconds) = (now_ms, self.seconds + 1);
@@ -60,14 +60,14 @@ impl Timers {
         })
     }
 
-    /// Removes keys whose time is up, whose slot has left, or for which there is no room. If work is left, the next tick comes sooner.
+    /// Removes expired keys and the keys of lost slots, and evicts keys for `maxmemory`. If work is left, the next tick comes sooner.
     pub fn expire_and_evict(&mut self, engine: &mut Engine, is_starting: bool) {
         let now_ms = engine.steady_ms();
         let has_lost_keys = engine.is_cluster() && engine.drop_more_slots();
         if !expire_keys(engine, is_starting) || has_lost_keys {
             self.next_ms = now_ms + BUSY_TICK_MS;
         }
-        // This notices a lowered limit, and memory that no command has taken.
+        // Evicting here catches a lowered `maxmemory`, and memory growth that no command caused.
         if engine.conditions().any(Conditions::MEMORY) && engine.evict() == Room::Later {
             self.next_ms = now_ms + EVICTION_TICK_MS;
         }
@@ -93,7 +93,7 @@ pub struct Round {
 }
 
 impl Round {
-    /// The batch has run.
+    /// Begins the round's statistics, once its batch has run.
     #[inline]
     pub fn after_batch(engine: &Engine, commands_before: u64) -> Self {
         // CONFIG RESETSTAT may have reset the counter.
@@ -104,7 +104,7 @@ impl Round {
         Self { began_ns: batch_ns.start, commands, command_ns }
     }
 
-    /// The round is over.
+    /// Adds the finished round to the engine's statistics.
     #[inline]
     pub fn finish(self, engine: &mut Engine) {
         let (rounds, took_ns) = (&mut engine.stats_mut().rounds, stopwatch_ns().saturating_sub(self.began_ns));
@@ -116,14 +116,14 @@ impl Round {
     }
 }
 
-/// After the commands of a round: notes what has been freed, and writes the invalidations that they caused.
+/// After the commands of a round: notes how much memory is still being freed, and writes the invalidations that the commands caused.
 pub fn before_replies(engine: &mut Engine, freer: &Freer) {
     engine.set_freeing(freer.counts.pending_bytes());
     engine.store().keyspace.forget_kept();
     engine.broadcast_invalidations();
 }
 
-/// Hands what the round has discarded to the thread that frees.
+/// Hands what the round has discarded to the freeing thread.
 pub fn free_trash(engine: &mut Engine, freer: &Freer) {
     let is_limited = engine.config().maxmemory.get() > 0;
     let keyspace = &mut engine.store_mut().keyspace;
@@ -151,7 +151,7 @@ pub fn expire_stream_state(engine: &mut Engine) {
     engine.store_mut().signal_due();
 }
 
-/// Removes keys whose time is up, for a bounded time. Returns false if more are due.
+/// Removes expired keys, for a bounded time. Returns false if expired keys remain.
 fn expire_keys(engine: &mut Engine, is_starting: bool) -> bool {
     let started = monotonic_ns();
     if engine.store().is_replica && !engine.store().frozen {
@@ -219,7 +219,7 @@ pub fn each_second(cx: &mut Context, defragmenter: &mut Defragmenter) {
     }
     close_idle_clients(cx);
     super::stuck::close_stuck_clients(cx);
-    // A client above its soft limit may be sent nothing more, so no send would notice how long it has been there.
+    // A client above its soft limit may get no more output, and then no send would check how long it has been above the limit.
     let over = cx.engine.clients().iter().filter(|(_, client)| client.soft_limit_since_ms.is_some());
     for id in over.filter_map(|(key, _)| cx.conn_of(key)).collect::<Vec<_>>() {
         limits::check_output(cx, id);

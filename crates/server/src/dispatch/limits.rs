@@ -1,4 +1,4 @@
-//! What clients may leave unrun and unread: the limits of their buffers. Replicas have a rule of their own, in the `repl` crate.
+//! The limits of clients' input and output buffers. Replicas have a rule of their own, in the `repl` crate.
 
 use super::context::Context;
 use crate::io::{Conn, Peer, UNAUTHENTICATED_INPUT_BYTES, Wait};
@@ -8,14 +8,14 @@ use engine::clients::{Class, Client, ClientFlags, ClientKey, OUTPUT_LIMIT_BYTES_
 use engine::engine::Engine;
 use net::ConnId;
 
-/// Unsent replies above which a client's further requests wait until it has read some.
+/// Bytes of unsent replies above which a client's further requests wait until the client has read some replies.
 const OUTPUT_PAUSE_BYTES: usize = 1 << 20;
-/// The same where `maxmemory-clients` is set, which may close the client before.
+/// The pause threshold when `maxmemory-clients` is set. That limit may close the client first.
 const OUTPUT_PAUSE_BYTES_LIMITED: usize = 64 << 20;
-/// The same for a client that has not logged in. No client's requests wait below this.
+/// The pause threshold of a client that has not logged in. No client has a lower one.
 pub const OUTPUT_PAUSE_BYTES_MIN: usize = OUTPUT_LIMIT_BYTES_MIN;
 
-/// Unsent replies above which a client's further requests wait.
+/// The bytes of unsent replies above which this client's further requests wait.
 #[inline]
 pub fn output_pause(engine: &Engine, conn: &Conn, is_authenticated: bool) -> usize {
     if !is_authenticated {
@@ -61,7 +61,7 @@ pub fn close_for_output(cx: &mut Context, id: ConnId) {
     cx.close(id);
 }
 
-/// Closes clients, large ones first, while all together take more memory than they may.
+/// Closes clients, large ones first, while their total memory exceeds `maxmemory-clients`.
 pub fn evict_clients(cx: &mut Context) {
     while let Some(key) = cx.engine.clients().next_evicted() {
         evict_client(cx, key);
@@ -85,7 +85,7 @@ fn hears_of_others(client: &Client) -> bool {
     client.flags.any(ClientFlags::MONITOR) || client.tracking.as_deref().is_some_and(is_broadcast)
 }
 
-/// Closes a client instead of beginning to send it more than it may leave unread. Returns whether it did.
+/// Checks the output limits before a send begins, if a hard limit is set. Returns whether the client was closed.
 #[inline]
 pub fn exceeds_hard_limit(cx: &mut Context, id: ConnId) -> bool {
     let limits = &cx.engine.config().client_output_buffer_limit.0;
@@ -96,7 +96,7 @@ pub fn exceeds_hard_limit(cx: &mut Context, id: ConnId) -> bool {
     cx.connections.get(id).is_none()
 }
 
-/// Closes a client that leaves more unread than its class may.
+/// Closes a client whose unread output exceeds the limit of its class.
 pub fn check_output(cx: &mut Context, id: ConnId) {
     let (now_ms, limits) = (cx.engine.steady_ms(), cx.engine.config().client_output_buffer_limit.0);
     let Some(client) = cx.key(id).and_then(|key| cx.engine.clients_mut().get_mut(key)) else { return };

@@ -25,15 +25,15 @@ pub struct Membership {
     node: DataNode,
     /// The status that the engine follows.
     applied: Option<Status>,
-    /// How many changes there had been when recording stopped in the middle of a transaction.
+    /// The engine's count of changes when recording stopped in the middle of a transaction.
     changes_at_stop: Option<u64>,
-    /// The client that runs the primary's stream, and the attempt that it belongs to.
+    /// The client that runs the primary's stream, and the number of the link's connection attempt.
     stream_client: Option<(ClientKey, u64)>,
     /// The database that the stream had selected when it last had a client.
     stream_db: usize,
     /// A client may be blocked in `WAITAOF`.
     has_fsync_waiters: bool,
-    /// The clients that were told the commit offset since the commit gate last looked.
+    /// The clients that were told the commit offset since the commit gate last ran.
     told_offset: Vec<ClientKey>,
     /// The process's rank for the kernel's OOM killer, which depends on the role.
     oom_score: OomScore,
@@ -47,18 +47,18 @@ impl std::ops::Deref for Membership {
     }
 }
 
-/// The time as the member wants it.
+/// The current time as a `Now`, for the member.
 #[inline]
 pub fn now(engine: &Engine) -> Now {
     Now { ms: engine.steady_ms(), ns: crate::os::clock::monotonic_ns(), unix_s: engine.store().now_ms / 1000 }
 }
 
-/// The name by which the member knows a client.
+/// The ID by which the member knows a client.
 pub fn replica_id(engine: &Engine, key: ClientKey) -> Option<ReplicaId> {
     engine.clients().get(key).map(|client| ReplicaId { number: client.id, slot: key.0 })
 }
 
-/// The client that the member knows by this name, if it is still there.
+/// The client that the member knows by this ID, if the client still exists.
 pub fn client_of(engine: &Engine, id: ReplicaId) -> Option<ClientKey> {
     let key = ClientKey(id.slot);
     engine.clients().get(key).filter(|client| client.id == id.number).map(|_| key)
@@ -79,7 +79,7 @@ impl Membership {
         }
     }
 
-    /// Calls the member with all of the engine's changes in its log, and then applies its status to the engine.
+    /// Moves all of the engine's changes into the member's log, calls the member, and then applies the member's status to the engine.
     #[inline]
     pub fn change<T>(&mut self, engine: &mut Engine, call: impl FnOnce(&mut Member, Now) -> T) -> T {
         let now = self.update_member(engine);
@@ -125,7 +125,7 @@ impl Membership {
         if let Some(changes) = self.changes_at_stop.take_if(|_| !engine.propagation().is_in_transaction())
             && engine.stats().dirty != changes
         {
-            // What a transaction changed after it had given up the role is in no log.
+            // The changes that a transaction made after it gave up the primary role are in no log.
             self.node.member_mut().handle(now, Event::DataDiffers);
         }
         if !engine.propagation().bytes.is_empty() {
@@ -159,13 +159,14 @@ impl Membership {
         }
     }
 
-    /// The member has given the attempt up, so nothing more of its stream runs: it is asked for again.
+    /// Closes the stream's client, because the member has abandoned this connection attempt. The unapplied rest of the stream is requested
+    /// again.
     #[cold]
     fn leave_stream(&mut self, engine: &mut Engine, now: Now) {
         self.stream_db = self.stream_db(engine);
         let Some((key, _)) = self.stream_client.take() else { return };
         if engine.client_of_script() == Some(key) {
-            // The rest of its transaction may select another database.
+            // The stream's client has a suspended script, and the rest of its transaction may select another database.
             self.node.member_mut().handle(now, Event::DataDiffers);
         }
         engine.close(key);
@@ -177,7 +178,7 @@ impl Membership {
         let is_replica = matches!(status.role, Role::Replica { .. });
         if !status.records && engine.propagation().enabled {
             self.changes_at_stop = engine.propagation().is_in_transaction().then_some(engine.stats().dirty);
-            // A primary whose stream nobody reads has begun another history anyway.
+            // Only a replica needs this: a primary that stops recording, because nobody reads its stream, has begun a new history anyway.
             if is_replica && engine.propagation().has_pending_commands() {
                 self.node.member_mut().handle(now, Event::DataDiffers);
                 status = self.node.member().status(now.ms);
@@ -249,7 +250,7 @@ impl Membership {
         &self.node
     }
 
-    /// The node, for its own steps. They change the member's status only through [`Membership::change`].
+    /// The node, for running its own steps. Those steps change the member's status only through [`Membership::change`].
     #[inline]
     pub fn data_node_mut(&mut self) -> &mut DataNode {
         &mut self.node
@@ -268,7 +269,7 @@ impl Membership {
         self.node.member_mut().commit(now, member::BootTime::from_ms(boot_ms), engine.local_effects())
     }
 
-    /// The clients whose new replies tell the commit offset.
+    /// Takes the clients whose new replies contain the commit offset.
     #[inline]
     pub fn take_told_offset(&mut self) -> Vec<ClientKey> {
         std::mem::take(&mut self.told_offset)
@@ -296,8 +297,8 @@ impl Membership {
         self.node.member_mut().heard_primary(engine.steady_ms(), bytes);
     }
 
-    /// A command of our primary has run: its bytes go into the log as they came. Those of a transaction wait for its end, so that a
-    /// snapshot or a new link can always begin at the end of the log.
+    /// Appends a command of our primary to the log, unchanged, after it has run. The commands of a transaction are held until its end, so
+    /// that a snapshot or a new link can always begin at the end of the log.
     #[inline]
     pub fn receive(&mut self, engine: &mut Engine, raw: &[u8]) {
         let flags = engine.clients().get(engine.current()).map(|client| client.flags).unwrap_or_default();
@@ -316,7 +317,8 @@ impl Membership {
 
     // The primary's stream.
 
-    /// This client runs the stream of an attempt. The stream has selected `db`, or after a partial resync the database that it had before.
+    /// Makes this client run the stream of a connection attempt. `db` is the database that the stream has selected. It is `None` after a
+    /// partial resync, where the stream keeps its previous database.
     pub fn attach_stream(&mut self, engine: &mut Engine, key: ClientKey, attempt: u64, db: Option<usize>) {
         let db = db.unwrap_or(self.stream_db);
         engine.clients_mut()[key].db = db;
@@ -324,7 +326,7 @@ impl Membership {
         self.stream_client = Some((key, attempt));
     }
 
-    /// The files of the start say that the stream had selected this database.
+    /// Sets the stream's selected database, as the files loaded at startup recorded it.
     pub fn restore_stream_db(&mut self, db: usize) {
         self.stream_db = db;
     }
@@ -340,7 +342,7 @@ impl Membership {
         self.stream_client().and_then(|key| engine.clients().get(key)).map_or(self.stream_db, |client| client.db)
     }
 
-    /// This client has sent what no primary sends. It matters only while the client runs the stream.
+    /// Reports that this client has sent something that no primary sends. Ignored unless the client still runs the stream.
     pub fn stream_broken(&mut self, engine: &mut Engine, key: ClientKey, what: String) {
         if self.stream_client() == Some(key) {
             self.handle(engine, Event::Replication(repl::Event::StreamBroken { what }));
@@ -354,9 +356,9 @@ impl Membership {
             .map_or(0, |client| client.traffic.query_bytes as u64)
     }
 
-    // What follows from the state of both.
+    // Values derived from both the engine and the member.
 
-    /// The replication ID, while the sessions of `primary-port` are to begin here.
+    /// The replication ID, if this server currently serves the sessions of `primary-port` itself.
     #[inline]
     pub fn serving_history(&self) -> Option<&str> {
         self.applied.filter(Status::takes_sessions).map(|_| self.history().id.as_str())
@@ -380,7 +382,7 @@ impl Membership {
         Error::new(format!("MISCONF Errors writing to the AOF file: {}", reason.replace(['\r', '\n'], " ")))
     }
 
-    /// The offsets up to which the replicas have synced their files. A client in `WAITAOF` asks for them, and may block.
+    /// The offsets up to which the replicas have synced their files. Also notes that the caller, a client in `WAITAOF`, may block.
     pub fn await_fsyncs(&mut self) -> Vec<u64> {
         self.has_fsync_waiters = true;
         self.replicas().iter().filter_map(|(_, replica)| replica.fsynced()).collect()
@@ -399,7 +401,7 @@ impl Membership {
         self.log().memory_bytes().saturating_sub(engine.config().repl_backlog_size.get() as usize)
     }
 
-    /// The memory that `maxmemory` does not count: what slow replicas have still to read, here and in their send buffers.
+    /// The memory that `maxmemory` does not count: what slow replicas have still to read, in the log and in their send buffers.
     pub fn uncounted_bytes(&self, engine: &Engine) -> usize {
         let clients = self.replicas().readers().filter_map(|(id, _)| engine.clients().get(ClientKey(id.slot)));
         self.log_beyond_backlog(engine) + clients.map(|client| client.send_buffers()).sum::<usize>()
@@ -413,7 +415,7 @@ impl Membership {
         self.oom_score.apply(config, self.node.member().is_replica())
     }
 
-    /// The same, where nobody waits for the result.
+    /// Like `set_oom_score`, but logs a failure instead of returning it.
     pub fn apply_oom_score(&mut self, config: &Config) {
         if let Err(error) = self.set_oom_score(config) {
             log!(Warning, "Unable to write oom_score_adj: {error}");

@@ -35,7 +35,7 @@ use resp::{Args, Limits};
 use std::io;
 use std::ops::Range;
 
-/// Requests whose keys are prefetched together.
+/// How many requests have their keys prefetched together.
 const WINDOW: usize = 64;
 /// This much of a batch's memory counts for `maxmemory`: all of it under light load.
 const COUNTED_BYTES: usize = 64 << 10;
@@ -43,16 +43,16 @@ const COUNTED_BYTES: usize = 64 << 10;
 /// The command that a request names, unless the engine has to resolve it.
 type Command = Option<&'static engine::table::Command>;
 
-/// The first key of a request, unless it has none or only its options tell.
+/// The first key of a request. `None` if it has no key, or if the key's position depends on the request's options.
 #[inline]
 fn first_key<'a>(command: Command, args: &Args<'a>) -> Option<&'a [u8]> {
     args.get(usize::from(command?.first_key))
 }
 
-/// Starts the I/O threads that `io-threads` asks for. `failed` reports the end of one.
+/// Starts the I/O threads that `io-threads` asks for. A thread that fails reports to `failed`.
 ///
 /// # Errors
-/// If a thread or its backend cannot be had.
+/// If a thread or its network backend cannot be created.
 pub fn start_io_threads(engine: &Engine, net: &mut net::Net, failed: &LoopHandle<String>) -> Result<(), StartError> {
     let (table, has_own_names, order) =
         (engine.table(), !engine.has_renamed_commands(), engine.store().keyspace.order());
@@ -67,7 +67,7 @@ pub fn start_io_threads(engine: &Engine, net: &mut net::Net, failed: &LoopHandle
 #[derive(Default)]
 pub struct Dispatcher {
     batch: Batch<Command>,
-    /// What `maxmemory` leaves out of the batch's memory, as last measured.
+    /// The bytes of the batch's memory that `maxmemory` does not count, as last measured.
     exempt_bytes: usize,
     /// The batch has run, and the commit gate has not seen its replies.
     has_new_replies: bool,
@@ -75,9 +75,9 @@ pub struct Dispatcher {
     was_refused: bool,
     /// No request of the batch could write, because no majority of the voters can store.
     was_unwritable: bool,
-    /// A script was suspended when the commit gate last looked.
+    /// A script was suspended when the commit gate last ran.
     had_script: bool,
-    /// The connections that got output outside their own requests since the commit gate last looked.
+    /// The connections that got output outside their own requests since the commit gate last ran.
     unprompted: Vec<ConnId>,
     /// Connections in [`Wait::Turn`] or [`Wait::Pause`], in the order in which they began to wait.
     postponed: Vec<ConnId>,
@@ -153,11 +153,12 @@ impl Dispatcher {
             };
             let has_empty_line = cx.connections.parse(id, slot, limits, &mut self.batch, resolve);
             let input_bytes_max = engine.config().client_query_buffer_limit.get() as usize;
-            // How far we have read ahead is not the client's doing. What is left after the batch is checked then.
+            // The server's read-ahead is not the client's fault, so only a single oversized request closes the client here. The input that
+            // is left after the batch is checked then.
             if is_over_limit && self.longest_request(cx.connections) > input_bytes_max {
                 return close_for_input(cx, id);
             }
-            // The log takes a primary's requests as they came.
+            // Only clients get long values received apart, because the log needs a primary's requests exactly as they came.
             let has_long_value = peer == Peer::Client && cx.connections.awaits_long_value(id);
             let read = if has_long_value {
                 cx.connections.gather(
@@ -248,7 +249,7 @@ impl Dispatcher {
         key_of(connections.get(self.batch.parts[part].conn)?).filter(|key| engine.clients().get(*key).is_some())
     }
 
-    /// Brings what some requests will need into the cache.
+    /// Prefetches the data that these requests will need.
     fn prefetch(&self, engine: &Engine, connections: &Connections, requests: Range<usize>) {
         let client = self.client_of(engine, connections, self.batch.requests[requests.start].part);
         let window = Window { batch: &self.batch, connections, first: requests.start };
@@ -282,7 +283,7 @@ impl Dispatcher {
                 Some(value) => execute_long(engine, host, request.command, &args, value),
             };
             engine.store_mut().clear_hint();
-            // What did not run is not ours yet: it is asked for again, or runs when the pause is over.
+            // A request that did not run stays out of the log: it is requested from the primary again, or runs when the pause is over.
             if from_primary && !matches!(flow, Flow::Dropped | Flow::Postponed) {
                 host.as_mut().receive(engine, args.raw());
             }
@@ -355,7 +356,7 @@ impl Dispatcher {
         let batch = std::mem::take(&mut self.has_new_replies).then_some(&self.batch);
         // An error for a command that did not run depends on nothing.
         let batch = batch.filter(|_| !self.was_refused);
-        // The client of a script may be gone when it ends, so no reply shows that it has changed the data.
+        // A script's client may be gone when the script ends, and then no reply shows that the script has changed the data.
         let had_script = std::mem::replace(&mut self.had_script, cx.engine.script_suspended());
         gate::hold_replies(cx, batch, &self.unprompted, had_script, self.was_unwritable);
         for id in self.unprompted.drain(..) {
@@ -377,10 +378,10 @@ impl Dispatcher {
 
     // Leaving.
 
-    /// The peer has closed a connection, or it broke. What it sent before still runs.
+    /// The peer has closed a connection, or the connection broke. The requests that the peer sent before still run.
     pub fn peer_left(&mut self, cx: &mut Context, id: ConnId, error: Option<io::Error>) {
         let is_held = cx.key(id).is_some_and(|key| cx.membership.sendable(key.0).is_some());
-        // With I/O threads the end can come in a later round than the last requests, while their replies are still on their way.
+        // With I/O threads the close can be reported in a later round than the last requests, while their replies are still being sent.
         if is_held
             || (error.is_none() && is_owed_replies(cx, id))
             || cx.connections.get(id).is_some_and(Conn::is_in_batch)
@@ -393,7 +394,7 @@ impl Dispatcher {
         }
     }
 
-    /// Closes those of these connections whose requests have run. A peer that has closed only its own side still gets the replies.
+    /// Closes the connections in `leaving` whose requests have run. A peer that has only half-closed its connection still gets the replies.
     pub fn close_leaving(&mut self, cx: &mut Context) {
         for (id, error) in std::mem::take(&mut self.leaving) {
             if cx.connections.get(id).is_none() {
@@ -402,7 +403,7 @@ impl Dispatcher {
             let wait = cx.wait(id);
             if cx.connections.is_resumed(id) || wait.is_some_and(Wait::outlasts_peer) {
                 if wait == Some(Wait::Output) && error.is_some() {
-                    // Nobody takes the replies, so its requests need not wait for that.
+                    // Nobody will read the replies, so the remaining requests need not wait for the output to drain.
                     cx.connections.abandon_send(id);
                     cx.flush(id);
                 }
@@ -426,7 +427,7 @@ impl Dispatcher {
         self.exempt_bytes
     }
 
-    /// Measures that memory, and returns by how many bytes it has grown.
+    /// Updates `exempt_bytes`, and returns by how many bytes it has grown.
     fn measure(&mut self, connections: &Connections) -> usize {
         let all = self.batch.allocations().map(engine::store::effects::allocated).sum::<usize>()
             + connections.net().tls_buffer_bytes();
@@ -468,11 +469,11 @@ fn end_part(cx: &mut Context, part: &Part) {
     let has_script = part.is_cut() && cx.engine.client_of_script() == Some(key);
     let Some(client) = cx.engine.clients_mut().get_mut(key) else { return };
     if has_script || client.out.buf.len() < conn.old_output {
-        // A suspended script takes the earlier replies along, and returns them before its own.
+        // A suspended script takes the client's earlier replies with it, and puts them back in front of its own reply.
         conn.new_replies += part.answered() + usize::from(std::mem::take(&mut conn.old_output) > 0);
         cx.membership.shift_output(key, None);
     }
-    // A part of a request is a sign of life as well.
+    // An incomplete request also counts as activity.
     client.active_ms = now_ms;
     note_input(&mut client.traffic, conn);
     if client.out.buf.is_empty() {
@@ -481,7 +482,7 @@ fn end_part(cx: &mut Context, part: &Part) {
         cx.connections.touch(id);
     }
     match &part.error {
-        // The requests before it may have changed the limits, as `AUTH` does. So the next round parses it again.
+        // The requests before the error may have changed the parser's limits, as `AUTH` does. So the next round parses the rest again.
         Some(_) if !part.is_cut() && !part.requests.is_empty() => cx.connections.resume(id),
         Some(error) if !part.is_cut() => protocol_error(cx, id, key, error),
         None if is_over_limit => close_for_input(cx, id),
@@ -514,7 +515,7 @@ fn note_input(traffic: &mut Traffic, conn: &Conn) {
     traffic.values_capacity = conn.values_capacity();
 }
 
-/// Runs a request whose value was received apart. A postponed request keeps it.
+/// Runs a request whose long value was received separately. A postponed request keeps its value.
 #[cold]
 fn execute_long(engine: &mut Engine, host: &mut dyn Host, command: Command, args: &Args, value: &Value) -> Flow {
     let &Value { index, allocated, ref string, .. } = value;
@@ -524,11 +525,11 @@ fn execute_long(engine: &mut Engine, host: &mut dyn Host, command: Command, args
     flow
 }
 
-/// Some requests of the batch. What it says about them before they run are guesses that cost little when they are wrong.
+/// The requests of the batch that are prefetched together. The hints about them are guesses, which cost little when they are wrong.
 struct Window<'a> {
     batch: &'a Batch<Command>,
     connections: &'a Connections,
-    /// The index of the first one.
+    /// The index of the window's first request in the batch.
     first: usize,
 }
 
@@ -538,7 +539,7 @@ impl Intents for Window<'_> {
         self.batch.requests[self.first + i].command.map_or(End::Front, |command| command.end)
     }
 
-    /// A member follows its key, or its score.
+    /// Guesses that the collection's member is the argument after the key, or after the score.
     #[inline]
     fn member(&self, i: usize, scored: bool) -> Option<u64> {
         let request = &self.batch.requests[self.first + i];

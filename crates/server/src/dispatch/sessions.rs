@@ -1,4 +1,4 @@
-//! Whether a session of `primary-port` may continue on this server. It is the same for a relayed session and for a local one.
+//! Decides whether a session of `primary-port` may continue on this server. The check is the same for relayed and local sessions.
 
 use super::Membership;
 use engine::clients::sessions::Unfit;

@@ -1,7 +1,7 @@
 //! The deadline for clients that hold buffers and make no progress. It applies whatever `timeout` is, to two kinds of client:
 //!
-//! - those that have not logged in, or not finished their TLS handshake;
-//! - the largest ones, while the buffers of stalled clients take more than `maxmemory` pays for with keys.
+//! - clients that have not logged in, or have not finished their TLS handshake;
+//! - the largest clients, while the buffers of stalled clients exceed the share of `maxmemory` for which keys may be evicted.
 
 use super::context::Context;
 use crate::io::Wait;
@@ -13,7 +13,7 @@ use std::cmp::Reverse;
 /// A client is stuck when it has neither sent nor read anything for this long, milliseconds.
 pub const STUCK_MS: i64 = 10_000;
 
-/// Called once a second.
+/// Closes both kinds of stuck client. Called once a second.
 pub fn close_stuck_clients(cx: &mut Context) {
     close_unauthenticated(cx);
     close_largest(cx);
@@ -50,7 +50,7 @@ fn close_largest(cx: &mut Context) {
         if excess_bytes == 0 || bytes == 0 {
             return;
         }
-        // Smaller clients do not pay for a large one that may not be closed, or not yet.
+        // Subtract even if this client may not be closed, or not yet, so that smaller clients are not closed in its place.
         excess_bytes = excess_bytes.saturating_sub(bytes);
         let is_protected = cx.engine.clients()[key].flags.any(ClientFlags::NO_EVICT);
         if !is_protected && cx.conn_of(key).is_some_and(|id| is_stuck(cx, key, id)) {

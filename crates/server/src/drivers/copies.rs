@@ -1,8 +1,8 @@
 //! Stops the start of a server whose data directory is a copy of a running server's.
 //!
-//! `nodes.conf` and the voter file hold an id that only one process may use. A lock keeps a second process out of the same directory, but
-//! not out of a copy. So the server asks the addresses in these files before it listens: whoever answers with its id is another process.
-//! Silence lets it start, because the old address of a server that has moved is silent too.
+//! `nodes.conf` and the voter file hold an ID that only one process may use. A lock keeps a second process out of the same directory, but
+//! not out of a copy. So before it listens, the server asks the addresses in these files: a server that answers with this ID is another
+//! process. If nobody answers the server starts, because the old address of a server that has moved is silent too.
 
 use crate::os::worker;
 use client::Connection;
@@ -18,15 +18,15 @@ use std::{fmt, io};
 
 /// How long a start waits for addresses that drop packets.
 const WAIT: Duration = Duration::from_secs(1);
-/// An id, a state or an error is far shorter.
+/// The limit for a reply. An ID, a status or an error is far shorter.
 const REPLY_BYTES_MAX: usize = 4096;
 
 /// An id in this server's files.
 #[derive(Clone, Debug)]
 pub enum Identity {
-    /// That of `nodes.conf`.
+    /// The node ID in `nodes.conf`.
     Node(NodeId),
-    /// That of the voter file.
+    /// The voter ID in the voter file.
     Voter(StoredVoter),
 }
 
@@ -50,7 +50,7 @@ impl Identity {
 /// Why the server does not start.
 #[derive(Debug)]
 pub enum CopyError {
-    /// The server at this address has an id of this server's.
+    /// The server at this address runs with one of this server's IDs.
     OriginalRuns(HostPort, Box<Identity>),
     /// The thread that asks could not start.
     Thread(io::Error),
@@ -81,7 +81,7 @@ impl fmt::Display for CopyError {
 /// Asks all addresses of the last run at once. It must run before the server listens.
 ///
 /// # Errors
-/// If another process has an id of this server's.
+/// If another process runs with one of this server's IDs.
 pub fn check(
     config: &Config,
     connector: Option<&tls::Connector>,
@@ -113,7 +113,8 @@ pub fn check(
     findings.recv_timeout(WAIT).map_or(Ok(()), Err)
 }
 
-/// A server with another `group-name` closes the connection before the question. The copy may run beside that one.
+/// The requests that ask for an ID: the login, the `group-name`, and the question. A server with another `group-name` closes the connection
+/// before the question, so the copy may run beside such a server.
 fn requests(config: &Config, identity: &Identity) -> Vec<Vec<u8>> {
     let encode = |words: &[&[u8]]| {
         let mut request = Vec::new();

@@ -1,6 +1,6 @@
 //! The drivers: each does the I/O that one part of a state machine asks for, and owns the sockets, files and threads for it.
 //!
-//! No driver imports another. Where the work of one leads to work of another, it returns a value and the event loop passes that on.
+//! No driver imports another. Where one driver's work leads to work for another, the first returns a value that the event loop passes on.
 
 pub mod cluster;
 pub mod copies;

@@ -4,9 +4,9 @@ use super::threads::Parsed;
 use net::{ConnId, DataSlot};
 use resp::{Args, Limits, RequestParser, Span, Status};
 
-/// Requests that one connection brings to a batch. What it has sent beyond them is left for the next round.
+/// The most requests that one connection adds to a batch. Further requests are left for the next round.
 pub(super) const PART_REQUESTS_MAX: usize = 4096;
-/// So many are parsed at least, however few of the last ones ran.
+/// The lower bound of a connection's request limit, however few requests of its last part ran.
 const PART_REQUESTS_MIN: usize = 16;
 /// Room for arguments that is kept from one batch to the next; one request may need much more.
 const SPANS_KEPT: usize = 1 << 18;
@@ -14,11 +14,11 @@ const SPANS_KEPT: usize = 1 << 18;
 /// One request of a batch. `C` is what the caller has resolved its name to.
 #[derive(Clone, Copy, Debug)]
 pub struct Request<C> {
-    /// Its part of the batch.
+    /// The index of the request's part in the batch.
     pub part: usize,
-    /// Its index in `Batch::owned` if it is an inline request, which is rewritten in multibulk form.
+    /// The index in `Batch::owned` of an inline request, which is rewritten in multibulk form.
     owned: Option<u32>,
-    /// Its range in the connection's bytes, or in the owned ones.
+    /// The request's range in the connection's bytes, or in its element of `Batch::owned`.
     start: usize,
     end: usize,
     /// Where the next request begins in the connection's bytes.
@@ -41,15 +41,15 @@ pub struct Part {
     /// The connection.
     pub conn: ConnId,
     pub(super) slot: Option<DataSlot>,
-    /// The bytes that were run or refused. What follows them is kept.
+    /// How many bytes were run or refused. The bytes after them are kept.
     pub(super) consumed: usize,
-    /// How many requests were answered, if the others were not run because the connection waits.
+    /// Set if the connection had to wait before all requests ran: the number of requests that were answered.
     pub(super) cut: Option<usize>,
     /// Further requests were left in the connection's bytes.
     pub(super) more: bool,
     /// Its requests in the batch.
     pub requests: std::ops::Range<usize>,
-    /// What follows its requests is not RESP.
+    /// The protocol error that follows the part's requests, if any.
     pub error: Option<resp::ProtocolError>,
 }
 
@@ -65,8 +65,9 @@ impl Part {
         self.cut.is_some()
     }
 
-    /// How many requests to parse for the connection's next part; `limit` was the number for this one. Requests behind a cut are parsed
-    /// again. So that a deep pipeline of long replies or of blocking commands costs no more than its length, the number follows what runs.
+    /// How many requests to parse for the connection's next part; `limit` was the number for this part. Requests after a cut are parsed
+    /// again. The limit therefore follows the number that actually ran, which keeps the cost linear for a deep pipeline of long replies or
+    /// of blocking commands.
     pub(super) fn next_limit(&self, limit: usize) -> usize {
         match self.cut {
             Some(answered) if self.requests.len() - answered > PART_REQUESTS_MIN => {
@@ -89,7 +90,7 @@ pub struct Batch<C> {
     /// The requests, connection by connection.
     pub requests: Vec<Request<C>>,
     pub(super) spans: Vec<Span>,
-    /// The connections.
+    /// One part for each connection.
     pub parts: Vec<Part>,
     pub(super) owned: Vec<Vec<u8>>,
     /// The hash of each request's first key.
@@ -103,7 +104,7 @@ impl<C> Default for Batch<C> {
 }
 
 impl<C> Batch<C> {
-    /// Empties it for the next round.
+    /// Empties the batch for the next round.
     pub fn clear(&mut self) {
         self.requests.clear();
         self.spans.clear();
@@ -209,7 +210,7 @@ impl<C> Batch<C> {
 mod tests {
     use super::*;
 
-    /// Takes a pipeline through batches, as a connection does. `is_cut` says behind which requests the connection waits. Returns how many
+    /// Takes a pipeline through batches, as a connection does. `is_cut` says after which requests the connection waits. Returns how many
     /// requests were parsed, and in how many batches.
     fn parsed_of(count: usize, is_cut: impl Fn(usize) -> bool) -> (usize, usize) {
         let (mut net, _) = net::Net::new(net::Choice::Epoll, net::Limits::default()).unwrap();

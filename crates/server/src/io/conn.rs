@@ -1,4 +1,4 @@
-//! One connection: its unread input, the state of its output, and why it waits. And the table of all of them.
+//! A connection, with its unread input, the state of its output and its reason to wait; and the table of all connections.
 
 use super::batch::{PART_REQUESTS_MAX, Request};
 use super::input::Input;
@@ -23,7 +23,7 @@ pub enum Peer {
     Node,
     /// A client of `primary-port` whose requests go to the primary.
     Relayed,
-    /// The primary, for one such client.
+    /// The primary, on the link that carries the requests of one `Relayed` client.
     Relay,
 }
 
@@ -32,7 +32,7 @@ pub enum Peer {
 pub enum Wait {
     /// Its last command is blocked, as `BLPOP` and `WAIT` are.
     Blocked,
-    /// Its script is suspended, and runs on by itself.
+    /// The connection's script is suspended, and will continue by itself.
     Script,
     /// It waits for its turn: for the end of another client's script, a handover, backpressure, or a thread's work on a key.
     Turn,
@@ -65,11 +65,11 @@ impl Wait {
 /// Whether unsent output holds a connection's requests back.
 #[derive(Debug, PartialEq, Eq, Clone, Copy)]
 pub(super) enum Backlog {
-    /// Not until there is too much of it.
+    /// Requests run, until there is too much unsent output.
     Small,
-    /// Yes: [`Wait::Output`].
+    /// Requests wait for the output to drain: [`Wait::Output`].
     Full,
-    /// Not until its input is used up. The client seems to write its whole pipeline before it reads.
+    /// Requests run until the input is used up, because the client seems to write its whole pipeline before it reads.
     Ignored,
 }
 
@@ -77,9 +77,10 @@ pub(super) enum Backlog {
 #[derive(Debug)]
 pub struct Conn {
     id: ConnId,
-    /// The slot of its client. The link to a primary has none during its handshake, nor has one that a sentinel made.
+    /// The slot of the connection's client. The link to a primary has no client during its handshake, and a sentinel's links never have
+    /// one.
     pub(super) client: Option<u32>,
-    /// Who it is.
+    /// What is on the other end.
     pub peer: Peer,
     /// The state of an unfinished request.
     pub(super) parser: RequestParser,
@@ -87,9 +88,9 @@ pub struct Conn {
     pub(super) requests_max: usize,
     /// Bytes received and not run yet; empty unless a request is unfinished or the connection waits.
     pub(super) input: Input,
-    /// The length of the buffer that the kernel has, if it has one.
+    /// The length of the buffer that is being sent, if a send is under way.
     pub(super) sending: Option<usize>,
-    /// What the socket had not taken when the client was last checked for being idle.
+    /// The bytes that the peer had not yet taken when the client was last checked for being idle.
     pub(super) unsent_bytes: usize,
     /// The last send was a large one.
     pub(super) sent_much: bool,
@@ -104,9 +105,9 @@ pub struct Conn {
     pub(super) is_touched: bool,
     /// Its bytes are in the batch that is being made or run.
     pub(super) in_batch: bool,
-    /// How much of the unsent output is older than this round. It ends between two replies.
+    /// How many bytes of the unsent output are older than this round. This boundary always lies between two replies.
     pub old_output: usize,
-    /// At least how many replies and messages follow the old output, as far as they were counted.
+    /// A lower bound on the number of replies and messages that follow the old output.
     pub new_replies: usize,
     /// Some of its new output answers no request of the batch.
     pub has_unprompted_output: bool,
@@ -124,13 +125,13 @@ impl Conn {
         self.in_batch
     }
 
-    /// Whether the kernel has a buffer of it.
+    /// Whether a send is under way.
     #[inline]
     pub fn is_sending(&self) -> bool {
         self.sending.is_some()
     }
 
-    /// The length of that buffer, or 0.
+    /// The length of the buffer that is being sent, or 0.
     pub fn sending_len(&self) -> usize {
         self.sending.unwrap_or(0)
     }
@@ -175,24 +176,26 @@ impl Conn {
         self.input.value_within(request.range()?)
     }
 
-    /// The length of one of its requests in the batch, with such a value. It is 0 for an inline request, which is short.
+    /// The length of one of the connection's requests in the batch, including a value that is kept apart. It is 0 for an inline request,
+    /// which is short.
     pub fn len_of<C>(&self, request: &Request<C>) -> usize {
         request.range().map_or(0, |range| range.len()) + self.value_of(request).map_or(0, |value| value.len)
     }
 
-    /// The memory of those values in bytes.
+    /// The memory of the long values that are kept apart, in bytes.
     #[inline]
     pub fn values_capacity(&self) -> usize {
         self.input.values_capacity()
     }
 
-    /// Its input will be parsed from the start again.
+    /// Resets the parser, so that the input is parsed from the start again.
     pub(super) fn reset_parser(&mut self) {
         self.input.put_back();
         self.parser = RequestParser::default();
     }
 
-    /// Of the unread input: the bytes of complete arguments, the other bytes, and the capacity of the buffer and the values.
+    /// Three sizes of the unread input: the bytes of complete arguments, the other bytes, and the capacity of the buffer plus the long
+    /// values.
     #[inline]
     pub fn input_memory(&self) -> (usize, usize, usize) {
         let len = self.input_len();
@@ -211,7 +214,7 @@ impl Conn {
         self.spare = buf;
     }
 
-    /// The capacity of that buffer.
+    /// The capacity of the spare send buffer.
     #[inline]
     pub fn spare_capacity(&self) -> usize {
         self.spare.capacity()

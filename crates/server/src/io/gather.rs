@@ -1,26 +1,27 @@
-//! Reads the long values of a connection's requests straight from its socket, while its part is the last of the batch.
+//! Reads the long values of a connection's requests straight from the socket, while the connection's part is the last of the batch.
 
 use super::{Batch, Conn, Connections, Part};
 use net::{ConnId, DataSlot, Net};
 use resp::{Args, Limits};
 
-/// From this length on a value is received apart. Shorter ones come in two or three slots, and are copied while those are in the cache.
+/// The minimum length of a value that is received apart. Shorter values arrive in two or three slots, and are copied while those slots are
+/// in the CPU cache.
 const VALUE_BYTES_MIN: usize = 32 << 10;
-/// So much input must be there before a value gets its first chunk: an announcement alone allocates nothing.
+/// The input that must have arrived before a value gets its first chunk, so that an announced length alone allocates nothing.
 const SENT_BYTES_MIN: usize = 8 << 10;
-/// The most bytes that move from the input to a value while earlier requests have still to run. Each of those that has to wait would
-/// move them back and forth again.
+/// The most bytes that move from the input to a value while earlier requests have still to run. Each earlier request that has to wait would
+/// move these bytes back and forth again.
 const MOVED_BYTES_MAX: usize = 64 << 10;
-/// About so much is read from one connection in a round, so that others need not wait long.
+/// Roughly the most bytes read from one connection in a round, so that other connections need not wait long.
 const ROUND_BYTES_MAX: usize = 1 << 20;
 
-/// What [`Connections::gather`] goes by.
+/// The limits and rules for [`Connections::gather`].
 pub struct Rules {
-    /// Those of the parser.
+    /// The parser's limits.
     pub limits: Limits,
     /// An unfinished request of more bytes is not parsed further.
     pub input_bytes_max: usize,
-    /// Whether the argument that follows these may be received apart.
+    /// Given a request's arguments so far, says whether the next argument may be received apart.
     pub may_leave_out: fn(&Args) -> bool,
 }
 
@@ -59,7 +60,7 @@ impl Connections {
     }
 }
 
-/// Begins to receive the argument that the parser waits for apart from the input, if that is allowed and pays.
+/// Begins to receive the parser's awaited argument apart from the input, if that is allowed and worthwhile. Returns whether it began.
 fn leave_out(conn: &mut Conn, part: &mut Part, net: &Net, rules: &Rules) -> bool {
     let slot = part.slot.map(|slot| net.data(slot));
     let bytes = slot.unwrap_or(&conn.input);
@@ -75,7 +76,7 @@ fn leave_out(conn: &mut Conn, part: &mut Part, net: &Net, rules: &Rules) -> bool
     }
     let arriving = keyspace::Arriving::new(len, sent);
     match slot {
-        // The input is empty. The part's requests keep their offsets in it.
+        // The kept input is empty, so the part's requests keep their offsets when the slot is copied into it.
         Some(bytes) => {
             conn.input.extend_from_slice(&bytes[..place]);
             conn.input.leave_out(place, index, arriving);

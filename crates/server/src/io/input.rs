@@ -27,7 +27,7 @@ pub const KEPT_BYTES_MAX: usize = 256 << 10;
 /// that fits is used, so the buffer never exceeds the bytes received by more than this factor.
 const GROWTH: usize = 4;
 
-/// So much is read behind a long value: the end of its request, and the beginning of the next one up to its value.
+/// How many bytes are read after a long value: enough for the end of its request, and for the next request up to its value.
 const TAIL_BYTES: usize = 512;
 
 /// The bytes, in order of arrival.
@@ -35,7 +35,7 @@ const TAIL_BYTES: usize = 512;
 pub struct Input {
     bytes: Vec<u8>,
     start: usize,
-    /// Never empty.
+    /// The long values that are kept apart. `None` instead of an empty `Values`.
     values: Option<Box<Values>>,
 }
 
@@ -46,7 +46,7 @@ impl Input {
         self.bytes.extend_from_slice(more);
     }
 
-    /// Gives an arriving value its share of received bytes, and returns the others.
+    /// Gives an arriving value its share of the received bytes, and returns the rest.
     #[inline]
     fn fill_value<'a>(&mut self, more: &'a [u8]) -> &'a [u8] {
         let end = self.len();
@@ -99,8 +99,8 @@ impl Input {
 
     // Long values.
 
-    /// The bytes from `place` on, those that are here and those that follow, go into `arriving` until it is full. It is argument number
-    /// `index` of its request.
+    /// Diverts the bytes from `place` on into `arriving` until it is full, both the buffered bytes and those still to come. The value is
+    /// argument number `index` of its request.
     pub fn leave_out(&mut self, place: usize, index: usize, arriving: Arriving) {
         let (values, start) = (self.values.get_or_insert_default(), self.start + place);
         values.begin(index, arriving);
@@ -110,7 +110,8 @@ impl Input {
         self.bytes.shrink_to(KEPT_BYTES_MAX);
     }
 
-    /// Lets `source` fill the arriving value with about `bytes_max` bytes at most, and add a few when it is whole. Returns how many came.
+    /// Reads at most about `bytes_max` bytes from `source` into the arriving value. Once the value is whole, up to `TAIL_BYTES` more go
+    /// into the buffer. Returns how many bytes were read.
     pub fn receive(&mut self, bytes_max: usize, source: &mut Source) -> usize {
         let (end, mut total) = (self.len(), 0);
         self.bytes.reserve(TAIL_BYTES);
@@ -131,7 +132,7 @@ impl Input {
         source(&mut [&mut tail])
     }
 
-    /// Copies the values back between the other bytes.
+    /// Copies the long values back to their places in the buffer.
     #[inline]
     pub fn put_back(&mut self) {
         if let Some(values) = self.values.take() {
@@ -237,7 +238,7 @@ mod tests {
             before - socket.len()
         };
         let mut input = Input::default();
-        // Each value begins 100 bytes into what was read behind the one before. The last one is not whole.
+        // Each value begins 100 bytes into the tail that was read after the previous value. The last value is incomplete.
         input.receive(0, &mut read);
         for (place, len) in [(100, 40_000), (200, 300_000), (300, 50), (400, 1 << 20)] {
             input.leave_out(place, 2, Arriving::new(len, 0));

@@ -4,7 +4,7 @@
 //!   socket ─► input ─► parse ─► Batch ─► (the caller runs it) ─► retain_unparsed
 //!   socket ◄─ send ◄─ a buffer of replies
 //! ```
-//! It knows a client only by a slot number, and imports neither the engine nor the member. With [`threads`], others receive,
+//! This module knows a client only by a slot number, and imports neither the engine nor the member. With [`threads`], I/O threads receive,
 //! parse and send for most clients, and nothing changes for the caller.
 
 mod batch;
@@ -33,34 +33,34 @@ const INPUT_PAUSE_BYTES: usize = 1 << 20;
 /// Input above which the requests of a client whose output is full no longer wait. Many clients send a whole pipeline before they read the
 /// first reply; they must not wait for us while we wait for them.
 const INPUT_HELD_BYTES: usize = 256 << 20;
-/// The input that may wait for a connection that has not logged in. It holds the longest request that such a connection may send.
+/// The most input that is buffered for a connection that has not logged in. The longest request that such a connection may send fits.
 pub const UNAUTHENTICATED_INPUT_BYTES: usize = 256 << 10;
 /// A send buffer up to this size is kept for the next send.
 const SPARE_BYTES: usize = 16 << 10;
 
-/// A connection's end that a driver has to hear of.
+/// The end of a connection, which a driver must be told about.
 #[derive(Debug)]
 pub enum Departure {
     /// The connection of the client with this number and slot was closed.
     Client(u64, u32),
     /// The link to the primary has ended or must end. It stays open until its driver closes it.
     Primary(ConnId, Option<io::Error>),
-    /// The same for a link of a sentinel.
+    /// Like `Primary`, for a sentinel's link.
     Watched(ConnId, Option<io::Error>),
-    /// The same for a link to another member.
+    /// Like `Primary`, for a link to another quorum member.
     Voter(ConnId, Option<io::Error>),
-    /// The same for a link of the cluster bus.
+    /// Like `Primary`, for a link of the cluster bus.
     Node(ConnId, Option<io::Error>),
-    /// The same for either connection of a relayed session.
+    /// Like `Primary`, for either connection of a relayed session.
     Relay(ConnId, Option<io::Error>),
 }
 
 /// How a peer has ended a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerEnd {
-    /// In order, after all its bytes.
+    /// An orderly close, after all of the peer's bytes.
     Closed,
-    /// Some of its bytes may be missing.
+    /// A reset: some of the peer's bytes may be missing.
     Reset,
 }
 
@@ -101,7 +101,7 @@ impl Connections {
         &self.net
     }
 
-    /// The sockets, for what leaves the table and the buffers alone: listeners, TLS handshakes, lending a socket to a thread.
+    /// The sockets, for operations that touch neither the table nor the buffers: listeners, TLS handshakes, lending a socket to a thread.
     pub fn net_mut(&mut self) -> &mut Net {
         &mut self.net
     }
@@ -126,7 +126,7 @@ impl Connections {
         self.table.of_client(client)
     }
 
-    /// How many there are.
+    /// The number of connections.
     pub fn len(&self) -> usize {
         self.table.len()
     }
@@ -160,7 +160,7 @@ impl Connections {
     /// Begins to connect to a peer.
     ///
     /// # Errors
-    /// If there is no socket for it.
+    /// If no socket can be opened.
     pub fn connect(
         &mut self,
         peer: Peer,
@@ -176,7 +176,7 @@ impl Connections {
         Ok(id)
     }
 
-    /// A connection of [`Connections::connect`] is made: it is read, and sends at once.
+    /// Starts reading a connection of [`Connections::connect`] that is now established, and sets `TCP_NODELAY`.
     ///
     /// # Errors
     /// If `TCP_NODELAY` cannot be set. The connection works all the same.
@@ -212,14 +212,14 @@ impl Connections {
         if reads { self.net.recv(id) } else { self.net.pause(id) }
     }
 
-    /// Tells the peer that nothing more comes, unless a send is under way. Returns whether it did.
+    /// Shuts down the sending side of a connection, unless a send is under way. Returns whether it did.
     pub fn shut_output(&mut self, id: ConnId) -> bool {
         let fd = self.net.fd(id).filter(|_| !self.table.get(id).is_some_and(Conn::is_sending));
-        // A peer that is gone already needs nothing.
+        // Errors are ignored: they mean that the peer is already gone.
         fd.inspect(|fd| _ = rustix::net::shutdown(fd, rustix::net::Shutdown::Write)).is_some()
     }
 
-    /// Takes a connection out, for a thread.
+    /// Removes a connection, to hand it to a thread.
     pub fn detach(&mut self, id: ConnId) -> Option<Detached> {
         self.table.remove(id);
         self.net.detach(id)
@@ -238,18 +238,18 @@ impl Connections {
     pub fn close(&mut self, id: ConnId, at_once: bool) -> Option<u32> {
         let conn = self.table.remove(id)?;
         if at_once && let Some(fd) = self.net.fd(id) {
-            // A peer that is gone already needs nothing.
+            // Errors are ignored: they mean that the peer is already gone.
             let _ = rustix::net::shutdown(fd, rustix::net::Shutdown::Both);
         }
         self.net.close(id);
         conn.client
     }
 
-    /// Makes the close of a connection reset it, if the peer has not taken all output. An orderly end would wait behind that output.
+    /// Makes the coming close send a TCP reset, if the peer has not taken all output. An orderly close would queue behind that output.
     pub fn reset_if_unread(&self, id: ConnId) {
         let is_sending = self.table.get(id).is_some_and(Conn::is_sending);
         if let Some(fd) = self.net.fd(id).filter(|fd| is_sending || net::queued_bytes(fd) > 0) {
-            // A peer that is gone already needs nothing.
+            // Errors are ignored: they mean that the peer is already gone.
             let _ = rustix::net::sockopt::set_socket_linger(fd, Some(Duration::ZERO));
         }
     }
@@ -305,7 +305,7 @@ impl Connections {
         if conn.input.is_empty() {
             return Some(Some(slot));
         }
-        // An I/O thread has parsed the unfinished request together with its rest.
+        // An I/O thread has already parsed the unfinished request together with its remaining bytes.
         if let Some(noted) =
             self.net.noted(slot).filter(|noted| noted.repeated == &conn.input[..] && !conn.has_values())
         {
@@ -327,8 +327,8 @@ impl Connections {
         self.resumed.contains(&id)
     }
 
-    /// Keeps the input of a connection that waits, and stops reading it when there is too much. A blocked client is read for longer:
-    /// only a socket that is read shows that its peer has gone, and what the client is served with would be lost.
+    /// Keeps the input of a connection that waits, and stops reading the socket when there is too much. A blocked client has a higher
+    /// limit: only reading shows that its peer has gone, and an element served to a departed client would be lost.
     pub fn keep_input(&mut self, id: ConnId, slot: Option<DataSlot>, wait: Wait, is_authenticated: bool) {
         let Some(conn) = self.table.get_mut(id) else { return };
         if let Some(slot) = slot {
@@ -400,8 +400,8 @@ impl Connections {
         } else if conn.ignores_output() && conn.input.is_empty() {
             conn.backlog = Backlog::Small;
         }
-        // Requests are not read faster than the next rounds run them. An unfinished request is read on, and so is a client whose output is
-        // full: it may write its whole pipeline before it reads.
+        // Pause reading when requests arrive faster than the rounds run them. Keep reading an unfinished request, and also a client whose
+        // output is full: that client may write its whole pipeline before it reads.
         if part.more && !part.is_cut() {
             if !self.resumed.contains(&id) {
                 self.resumed.push(id);
@@ -423,7 +423,8 @@ impl Connections {
             let Some(conn) = self.table.get_mut(id) else { continue };
             let len = conn.input.len();
             conn.input.extend_towards(conn.parser.bytes_wanted(), self.net.data(slot));
-            // Bytes of a long value need no parsing. A resumed connection's next slot would be late again, and never be read behind.
+            // Bytes of a long value need no parsing, so they do not resume the connection. If they did, its next slot would be late again,
+            // and `gather` could never read on from the socket after that slot.
             if (kept(conn) || conn.input.len() > len) && !self.resumed.contains(&id) {
                 self.resumed.push(id);
             }
@@ -436,7 +437,7 @@ impl Connections {
         if conn.is_output_full() {
             conn.backlog = Backlog::Small;
         }
-        // With more input than that, the round that runs it resumes reading.
+        // With more input than `INPUT_PAUSE_BYTES`, the round that runs the input resumes reading.
         if conn.is_paused && !conn.is_sending() && conn.input.len() <= INPUT_PAUSE_BYTES {
             conn.is_paused = false;
             self.net.recv(id);
@@ -448,7 +449,7 @@ impl Connections {
 
     // Output.
 
-    /// Puts a connection on the list of those to flush.
+    /// Puts a connection on the list of connections to flush.
     #[inline]
     pub fn touch(&mut self, id: ConnId) {
         if let Some(conn) = self.table.get_mut(id)
@@ -458,7 +459,7 @@ impl Connections {
         }
     }
 
-    /// Empties that list into `into`, which keeps its memory.
+    /// Moves the list of connections to flush into `into`. The two vectors are swapped, so both keep their memory.
     pub fn take_touched(&mut self, into: &mut Vec<ConnId>) {
         std::mem::swap(&mut self.touched, into);
         for id in into {
@@ -495,7 +496,7 @@ impl Connections {
     pub fn is_reading(&mut self, id: ConnId) -> bool {
         let mut left = self.net.unsent(id);
         if left > 0 {
-            // The kernel takes more only when a third of its buffer is free, so its queue shows a slow reader sooner.
+            // The kernel takes more only when a third of its buffer is free, so the kernel's queue shows a slow reader's progress sooner.
             left += self.net.fd(id).map_or(0, net::queued_bytes);
         }
         let before = self.table.get_mut(id).map(|conn| std::mem::replace(&mut conn.unsent_bytes, left));
@@ -503,7 +504,7 @@ impl Connections {
     }
 }
 
-/// Keeps a sent buffer for the next send. A large one is kept only where one was needed twice in a row.
+/// Keeps a sent buffer for the next send. A large buffer is kept only after two large sends in a row.
 #[inline]
 fn recycle(conn: &mut Conn, mut buf: Vec<u8>) {
     let is_large = conn.sending.take().is_some_and(|len| len > SPARE_BYTES);

@@ -11,13 +11,13 @@ use resp::{Args, Limits, RequestParser, Span, Status};
 use std::any::Any;
 use std::sync::{Arc, mpsc};
 
-/// What a thread parses. Any client that has logged in may send that much.
+/// The parser limits of an I/O thread. Any client that has logged in may send that much.
 const LIMITS: Limits = Limits { bulk_bytes_max: 16 << 10, authenticated: true };
-/// The requests and the words that are parsed ahead for one parcel.
+/// The most requests and the most words that are parsed ahead for one parcel.
 const REQUESTS_MAX: usize = 16 << 10;
 const SPANS_MAX: usize = 64 << 10;
 
-/// A request that follows the one before it without a gap.
+/// A request that an I/O thread has parsed. It needs no offset, because it begins where the previous request ends.
 #[derive(Clone, Copy)]
 pub(super) struct Request<C> {
     pub len: u32,
@@ -87,7 +87,8 @@ impl<C: Send + 'static> Notes for Requests<C> {
     }
 }
 
-/// What an I/O thread has parsed of a buffer that begins with a request, if the client's own limits allow no less.
+/// The requests that an I/O thread has parsed from a buffer that begins with a request. `None` if the client's own limits are stricter than
+/// the thread's.
 #[inline]
 pub(super) fn parsed<C: 'static>(net: &Net, slot: DataSlot, limits: Limits) -> Option<Parsed<'_, C>> {
     let noted = net.noted(slot).filter(|noted| noted.whole == slot)?;
@@ -101,7 +102,7 @@ pub(super) fn parsed<C: 'static>(net: &Net, slot: DataSlot, limits: Limits) -> O
 pub enum StartError {
     /// The system refuses the thread.
     Thread(usize),
-    /// The thread cannot have a backend of its own.
+    /// The thread cannot create its own network backend.
     Backend(usize, net::Error),
 }
 
@@ -115,10 +116,11 @@ impl std::fmt::Display for StartError {
     }
 }
 
-/// Starts so many threads. `resolve` must be the function that [`super::Connections::parse`] gets. `failed` hears of a thread's end.
+/// Starts `count` I/O threads. `resolve` must be the function that [`super::Connections::parse`] gets. A thread that fails reports to
+/// `failed`.
 ///
 /// # Errors
-/// If a thread or its backend cannot be had.
+/// If a thread or its network backend cannot be created.
 pub fn start<C: Send + 'static>(
     net: &mut Net,
     count: usize,
@@ -133,7 +135,7 @@ pub fn start<C: Send + 'static>(
                 Ok(made) => made,
                 Err(error) => return sender.send(Err(StartError::Backend(number, error))).unwrap_or(()),
             };
-            // No key is to be evicted for this thread's buffers, which change while the event loop looks at the figures.
+            // Declare this thread's buffers, so that no key is evicted for them. They change while the event loop reads the memory figures.
             let mut memory = keyspace::memory::Declared::from_now();
             _ = sender.send(Ok(link));
             if let Err(error) = worker.run(&mut |buffer_bytes| memory.update(buffer_bytes)) {

@@ -4,7 +4,7 @@
 //!   input    … SET a $70000\r\n ▲ \r\n … SET b $90000\r\n ▲
 //!   values                      whole                     arriving
 //! ```
-//! Only the connection's parser knows that such a request lacks its value. Whoever resets the parser puts the values back first.
+//! Only the connection's parser knows that such a request lacks its value. Any code that resets the parser must put the values back first.
 
 use keyspace::{Arriving, LongString};
 use std::cell::RefCell;
@@ -17,9 +17,9 @@ pub struct Value {
     pub(super) len: usize,
     /// Which argument of its request it is.
     pub index: usize,
-    /// Its memory, bytes.
+    /// The value's allocated memory in bytes.
     pub allocated: usize,
-    /// Running its request takes it out.
+    /// The value itself. Running the request takes it out.
     pub string: RefCell<Option<LongString>>,
 }
 
@@ -27,7 +27,7 @@ pub struct Value {
 #[derive(Debug, Default)]
 pub(super) struct Values {
     whole: Vec<Value>,
-    /// With the index of its argument. It belongs at the input's end.
+    /// The incomplete value, with its argument index. It belongs at the end of the input.
     arriving: Option<(usize, Arriving)>,
 }
 
@@ -49,7 +49,7 @@ impl Values {
         self.arriving = Some((index, arriving));
     }
 
-    /// Gives the arriving value its share of these bytes, and returns the others. `end` is the length of the input.
+    /// Gives the arriving value its share of these bytes, and returns the rest. `end` is the length of the input.
     pub fn fill<'a>(&mut self, end: usize, bytes: &'a [u8]) -> &'a [u8] {
         let Some(arriving) = self.arriving() else { return bytes };
         let others = arriving.extend(bytes);
@@ -59,7 +59,7 @@ impl Values {
         others
     }
 
-    /// The arriving value gets no more bytes.
+    /// Ends the arriving value, and records it as whole at `place`.
     pub fn finish(&mut self, place: usize) {
         let Some((index, arriving)) = self.arriving.take() else { return };
         let (len, allocated) = (arriving.received(), arriving.allocated());
@@ -71,19 +71,19 @@ impl Values {
         self.whole.iter().find(|value| range.contains(&value.place))
     }
 
-    /// The bytes of the values that belong behind `offset`.
+    /// The total length of the values that belong after `offset`.
     pub fn len_from(&self, offset: usize) -> usize {
         let whole = self.whole.iter().filter(|value| value.place > offset).map(|value| value.len);
         whole.chain(self.arriving.iter().map(|(_, arriving)| arriving.received())).sum()
     }
 
-    /// The memory of all, bytes.
+    /// The allocated memory of all values in bytes.
     pub fn allocated(&self) -> usize {
         let whole = self.whole.iter().map(|value| value.allocated);
         whole.chain(self.arriving.iter().map(|(_, arriving)| arriving.allocated())).sum()
     }
 
-    /// The first `len` bytes of the input are dropped, which are whole requests.
+    /// Accounts for dropping the first `len` bytes of the input, which must be whole requests.
     pub fn consume(&mut self, len: usize) {
         self.whole.retain(|value| value.place > len);
         self.whole.iter_mut().for_each(|value| value.place -= len);

@@ -39,20 +39,20 @@ pub enum WorkerEvent {
     HandshakesLost(String),
 }
 
-/// What encrypted connections need.
+/// The TLS settings, certificates, acceptors and connector in use.
 pub struct Encryption {
     threads: LoopHandle<WorkerEvent>,
-    /// For connections to other servers.
+    /// The connector for connections to other servers.
     connector: Option<Connector>,
-    /// For new connections.
+    /// The acceptor for new client connections.
     acceptor: Option<Acceptor>,
-    /// For the cluster bus, which has no other login and so always asks for a certificate.
+    /// The acceptor for the cluster bus. The bus has no other authentication, so it always requires a certificate.
     bus_acceptor: Option<Acceptor>,
     /// The settings in use.
     settings: Option<Settings>,
     /// The certificates in use, each with its purpose.
     certificates: Vec<(&'static str, Certificate)>,
-    /// When peers accept them.
+    /// The validity periods of the certificates in use.
     validities: Vec<Validity>,
     /// When the certificate files were last modified.
     changed_at: Vec<Option<SystemTime>>,
@@ -148,13 +148,13 @@ impl Encryption {
         Ok(())
     }
 
-    /// Refuses to replace a certificate that peers accept by one that they would not. One that is unusable already may be replaced by
-    /// anything, and a server starts with any certificate, so that its other ports work.
+    /// Refuses to replace a currently valid certificate with one that peers would reject. A certificate that is already invalid may be
+    /// replaced by any other. At startup any certificate is accepted, so that the server's other ports work.
     fn check_replacements(&self, validities: &[Validity]) -> Result<(), SettingsError> {
         let now_s = clock::unix_ms() / 1000;
         let in_use = |option| self.validities.iter().find(|old| old.option() == option);
         for new in validities {
-            // Without a client certificate of its own, the server has shown its server certificate to others.
+            // Without a separate client certificate, the server has presented its server certificate to other servers.
             let fallback = || in_use("tls-cert-file").filter(|_| new.option() == "tls-client-cert-file");
             if in_use(new.option()).or_else(fallback).is_some_and(|old| old.check(now_s).is_ok()) {
                 new.check(now_s)?;

@@ -49,13 +49,13 @@ pub enum Listening {
     Bus,
     /// `primary-port` or `tls-primary-port`.
     Primary {
-        /// It is the latter.
+        /// Whether this is `tls-primary-port`.
         is_secure: bool,
     },
 }
 
 impl Listening {
-    /// Its name in the log.
+    /// The socket's kind as the log names it.
     fn name(self) -> &'static str {
         match self {
             Self::Tcp => "tcp",
@@ -85,7 +85,7 @@ struct Wanted {
     optional: bool,
 }
 
-/// The listening sockets. Commands work on a second handle of each TCP socket, and the event loop takes their changes over.
+/// The listening sockets. Commands work on a duplicate descriptor of each TCP socket, and the event loop applies their changes afterwards.
 #[derive(Debug, Default)]
 pub struct Sockets {
     open: Vec<(Endpoint, OwnedFd)>,
@@ -93,7 +93,7 @@ pub struct Sockets {
     closed: Vec<Endpoint>,
     /// The sockets that the event loop has.
     listeners: Vec<Listener>,
-    /// The port of the cluster bus. It stays when `port` changes, because other nodes have saved it.
+    /// The port of the cluster bus. It does not follow a change of `port`, because other nodes have saved it.
     bus_port: Option<u16>,
 }
 

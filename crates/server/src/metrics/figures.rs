@@ -7,7 +7,7 @@ use keyspace::memory::Allocator;
 
 /// Bytes by what they are used for.
 pub struct Figures {
-    /// In use, as `maxmemory` counts it.
+    /// All memory in use, including the part that `maxmemory` does not count.
     pub used: u64,
     /// The peak of `used`.
     pub peak: u64,

@@ -33,11 +33,11 @@ pub struct Source<'a> {
     pub services: &'a Services,
     /// The engine.
     pub e: &'a Engine,
-    /// What the system says of this process.
+    /// The process's statistics from the operating system and the allocator.
     pub process: &'a Process,
     /// Sums over all clients, taken on first use.
     pub census: &'a OnceCell<Census>,
-    /// The user who reads, if there is one.
+    /// The ACL user who reads the metrics, if there is one.
     pub reader: Option<UserId>,
 }
 

@@ -63,7 +63,7 @@ fn total_memory() -> u64 {
     line.and_then(|l| l.trim().trim_end_matches(" kB").parse::<u64>().ok()).map_or(0, |kb| kb * 1024)
 }
 
-/// CPU seconds of a process or thread: its user and system time, then those of its terminated children.
+/// CPU seconds of a process or thread: its user and system time, then the user and system time of its terminated children.
 fn cpu_seconds(stat_file: &str) -> [f64; 4] {
     let stat = datafiles::disk::read_text(stat_file).unwrap_or_default();
     // The fields follow the command's name, which may contain spaces. Times are in hundredths of a second, a unit that

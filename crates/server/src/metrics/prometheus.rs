@@ -78,7 +78,7 @@ fn escape(text: &str) -> String {
 struct Family {
     name: String,
     text: String,
-    /// The lines of `_sum` and of `_count`, where they are families of their own.
+    /// The `_sum` lines and the `_count` lines, if they must be separate families.
     totals: Option<[String; 2]>,
     /// Label sets written so far. Two replicas can announce one address, and parsers reject a duplicate series.
     seen: HashSet<String>,

@@ -11,7 +11,7 @@ use std::sync::Arc;
 /// The static description of a metric.
 #[derive(Debug)]
 pub struct Metric {
-    /// Its name in INFO. INFO leaves out a name that starts with `_`; labels can still refer to it.
+    /// The metric's name in `INFO`. `INFO` leaves out a name that starts with `_`; labels can still refer to it.
     pub field: &'static str,
     /// How Prometheus sees it, if at all.
     pub series: Option<Series>,
@@ -38,15 +38,15 @@ pub struct Series {
     pub name: &'static str,
     /// Its type.
     pub shape: Shape,
-    /// Converts INFO's unit to the one in the name.
+    /// Converts the unit of `INFO` to the unit in the series' name.
     pub divisor: f64,
     /// Its labels.
     pub labels: Labels,
-    /// One sentence.
+    /// The `HELP` text: one sentence.
     pub help: &'static str,
 }
 
-/// The types of Prometheus.
+/// The metric types of Prometheus.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shape {
     /// A number that rises and falls.

@@ -1,9 +1,9 @@
 //! The server's only source of time.
 //!
-//! Timers and timeouts run on the system's monotonic clock. The durations of commands have a cheaper one, [`stopwatch_ns`], since the
-//! thread that owns the data reads it after each command. If the kernel keeps time by the processor's counter, that clock does so too:
-//! the timers [`adjust`] it to the system clock ten times a second, and between adjustments a read costs one instruction, a
-//! multiplication and an addition.
+//! Timers and timeouts run on the system's monotonic clock. The durations of commands use a cheaper clock, [`stopwatch_ns`], because the
+//! event loop reads it after each command. If the kernel keeps time by the processor's counter, the stopwatch does so too: the timers
+//! [`adjust`] it to the system clock ten times a second, and between adjustments a read costs one instruction, a multiplication and an
+//! addition.
 //!
 //! ```text
 //! nanoseconds ▲        ╱ rate of the last interval

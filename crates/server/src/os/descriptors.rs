@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 /// Descriptors that the server needs beside those of its clients: files, listening sockets, links to other servers.
 const OWN_FILES: i64 = 64;
-/// The backend, the waker and the alarm of an I/O thread.
+/// The descriptors of one I/O thread: its backend, its waker and its alarm.
 const FILES_OF_IO_THREAD: i64 = 3;
 /// The part of [`OWN_FILES`] that is reserved for leases.
 const LEASES_RESERVED: i64 = 16;
@@ -32,7 +32,7 @@ pub fn reserved_files(config: &Config) -> i64 {
 /// Makes sure that there are enough descriptors for `maxclients`.
 ///
 /// # Errors
-/// What the system allows instead.
+/// If the system's limit is too low. The error says what the limit allows.
 pub fn make_room_for_clients(config: &Config) -> Result<(), Shortage> {
     let (clients, reserved) = (config.maxclients.get(), reserved_files(config));
     let wanted = u64::try_from(clients.saturating_add(reserved)).unwrap_or(0);

@@ -10,18 +10,18 @@ use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::sync::{Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::Duration;
 
-/// How long the resolver may take for a name whose old addresses may be used.
+/// How long to wait for the resolver before the last good addresses are used instead.
 const PATIENCE: Duration = Duration::from_millis(100);
-/// The names that are remembered.
+/// The most names that are cached.
 const NAMES_MAX: usize = 256;
 
 /// Which addresses a link may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Age {
-    /// Only those that the resolver gives now.
+    /// Only the addresses that the resolver returns now.
     Fresh,
-    /// Also the last good ones. They may be another server's by now, so the link must prove whom it has reached. A `group-name` is not
-    /// enough for that, because a stranger may have none.
+    /// Also the last good addresses. They may belong to another server by now, so the link must verify which server it has reached. A
+    /// `group-name` is not enough for that, because a server outside the group may have none.
     Any,
 }
 
@@ -89,10 +89,10 @@ pub fn literal((host, port): &HostPort) -> Option<SocketAddr> {
     host.parse::<IpAddr>().ok().map(|ip| (ip, *port).into())
 }
 
-/// At least one address, in the order in which to try them. It blocks.
+/// Resolves a target to at least one address, in the order in which to try them. Blocks.
 ///
 /// # Errors
-/// Those of the resolver.
+/// The resolver's errors.
 pub fn look_up(target: &HostPort, age: Age) -> io::Result<Vec<SocketAddr>> {
     if let Some(address) = literal(target) {
         return Ok(vec![address]);
@@ -108,7 +108,7 @@ pub fn look_up(target: &HostPort, age: Age) -> io::Result<Vec<SocketAddr>> {
 /// The present addresses of a host, for a link that chooses among them by itself. It blocks.
 ///
 /// # Errors
-/// Those of the resolver.
+/// The resolver's errors.
 pub fn look_up_host(host: &str) -> io::Result<Vec<IpAddr>> {
     Ok(look_up(&(host.to_owned(), 0), Age::Fresh)?.iter().map(SocketAddr::ip).collect())
 }
@@ -125,13 +125,13 @@ pub fn start<E: Send + 'static>(
     worker::start("rk-resolve", threads.clone(), work, move |why| vec![fail(Err(io::Error::other(why)))]);
 }
 
-/// The addresses that a name had before its latest change. The process may still be there if the name's record is wrong, and so may a
-/// stranger: the caller must prove whom it has reached.
+/// The addresses that a name had before its latest change. If the DNS record is wrong, the target may still be at one of them. So may an
+/// unrelated server, so the caller must verify which server it has reached.
 pub fn former(target: &HostPort) -> Vec<SocketAddr> {
     names().get(target).map_or(Vec::new(), |name| name.former.clone())
 }
 
-/// Puts the addresses of a target that have failed last.
+/// Sorts a target's addresses so that the failed ones come last.
 pub fn order(target: &HostPort, addresses: &mut [SocketAddr]) {
     if let Some(name) = names().get(target) {
         addresses.sort_by_key(|address| name.avoided.iter().position(|avoided| avoided == address));

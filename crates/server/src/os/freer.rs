@@ -26,7 +26,7 @@ impl Counts {
         self.pending_bytes.load(Ordering::Relaxed)
     }
 
-    /// How many have been freed.
+    /// The number of objects that have been freed.
     pub fn freed(&self) -> u64 {
         self.freed.load(Ordering::Relaxed)
     }
@@ -51,7 +51,7 @@ impl Counts {
 /// How much is to be freed.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Size {
-    /// Keys and their values.
+    /// The number of keys, each with its value.
     pub objects: usize,
     /// Bytes that `maxmemory` must not count, or 0 if that does not matter.
     pub bytes: usize,

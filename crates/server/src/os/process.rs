@@ -208,7 +208,7 @@ pub fn choose_page_size(config: &Config) {
         }
         return;
     }
-    // They are requested in any case, since the kernel's setting can change while the server runs.
+    // Huge pages are requested even if the kernel has them off, because its setting can change while the server runs.
     let is_requested = keyspace::memory::advise_on_new_memory(sys::huge_pages::request);
     match sys::huge_pages::obstacle().or_else(|| (!is_requested).then(|| "the allocator refuses".to_owned())) {
         Some(why) => log!(Warning, "'disable-thp no' is set, but the data gets no transparent huge pages: {why}"),

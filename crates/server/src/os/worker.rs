@@ -46,13 +46,13 @@ impl<T> LoopHandle<T> {
         self.waker.wake();
     }
 
-    /// Wakes the event loop, for a thread that has a channel of its own.
+    /// The event loop's waker, for a thread that has a channel of its own.
     pub fn waker(&self) -> Waker {
         self.waker.clone()
     }
 }
 
-/// Reports a failure unless the work was done.
+/// Sends the failure reports when it is dropped, unless the work was done.
 struct Report<T, F: FnOnce(&str) -> Vec<T>> {
     handle: LoopHandle<T>,
     failed: Option<F>,
@@ -76,7 +76,7 @@ impl<T, F: FnOnce(&str) -> Vec<T>> Drop for Report<T, F> {
     }
 }
 
-/// Calls a function unless the thread has done its work.
+/// Calls a function when it is dropped, unless the thread has finished its work.
 struct Panicked<F: FnOnce()>(Option<F>);
 
 impl<F: FnOnce()> Drop for Panicked<F> {

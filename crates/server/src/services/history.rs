@@ -1,13 +1,13 @@
 //! The last changes of this server's role and its last syncs, for `INFO group`. They are kept in memory only.
 //!
-//! The timers compare the state with that of their last run. So times are as exact as `hz`, and a role that is held for less than
+//! Each tick compares the state with the state at the previous tick. So times are exact to one tick, and a role that is held for less than
 //! one tick is missed.
 
 use crate::drivers::replication::link::{PrimaryLink, SyncReason};
 use member::{HostPort, Member};
 use std::collections::VecDeque;
 
-/// How many entries of each kind are kept. The kinds have their own lists, so that a link that flaps displaces no failover.
+/// How many entries of each kind are kept. Role changes and syncs have separate lists, so that a flapping link displaces no failover.
 const ENTRIES_MAX: usize = 16;
 
 /// The recent changes of role and the recent syncs.
@@ -17,7 +17,7 @@ pub struct History {
     syncs: VecDeque<Entry>,
     /// `None` until the server serves.
     seen: Option<Seen>,
-    /// The full syncs that have an entry.
+    /// The number of full syncs at the last observation of a new link.
     full_syncs: u64,
 }
 
@@ -30,36 +30,36 @@ struct Seen {
     down_ms: Option<i64>,
 }
 
-/// Something that has happened.
+/// One event in the history.
 #[derive(Debug)]
 pub struct Entry {
-    /// When, Unix milliseconds.
+    /// When the event happened, in Unix milliseconds.
     pub at_ms: i64,
-    /// What.
+    /// What happened.
     pub event: Event,
-    /// The primary that the event is about: after a promotion the former one.
+    /// The primary that the event is about. After a promotion it is the former primary.
     pub primary: Option<HostPort>,
 }
 
-/// What can happen.
+/// The kinds of event.
 #[derive(Clone, Copy, Debug)]
 pub enum Event {
     /// The server began to serve.
     Started,
-    /// It became a primary, after its link had been down for this long.
+    /// The server became a primary.
     Promoted {
-        /// `None` if the link was up, or had never been.
+        /// How long its link had been down. `None` if the link was up, or had never been up.
         down_ms: Option<i64>,
     },
-    /// It became a replica.
+    /// The server became a replica.
     Demoted,
-    /// It changed from one primary to another.
+    /// The server changed from one primary to another.
     Repointed,
-    /// It continued where it was.
+    /// The server continued with a partial resync.
     PartialSync,
-    /// It loaded all data.
+    /// The server loaded a full sync.
     FullSync {
-        /// Why that was needed.
+        /// Why the full sync was needed.
         reason: SyncReason,
         /// Bytes received.
         bytes: u64,
@@ -69,7 +69,7 @@ pub enum Event {
 }
 
 impl Event {
-    /// Its name in INFO.
+    /// The event's name in `INFO`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Started => "started",

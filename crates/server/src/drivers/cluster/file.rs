@@ -14,7 +14,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// A longer file describes no cluster: 1,000 nodes take less than a megabyte.
+/// The maximum size of `nodes.conf`. Even 1,000 nodes take less than a megabyte.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
 /// A save has ended.
@@ -23,7 +23,8 @@ pub struct Saved(pub SaveId, pub Result<(), SaveError>);
 /// The locked `nodes.conf`.
 pub struct File {
     path: Arc<Path>,
-    /// Whether the last save of the process has begun. Each save holds the mutex, so an older one cannot overtake that.
+    /// Whether the final save of the process has begun. Each background save holds the mutex, so an older save cannot overwrite the final
+    /// one.
     is_final: Arc<Mutex<bool>>,
     threads: LoopHandle<Saved>,
     _lock: Option<Handle>,
@@ -64,7 +65,7 @@ impl File {
     /// What the last run saved, or nothing for a new node. `data` is a data file, if there is one.
     ///
     /// # Errors
-    /// If the file is damaged, or empty beside data: with a new id the node would lose its slots and could vote twice.
+    /// If the file is damaged, or is empty although a data file exists: with a new ID the node would lose its slots and could vote twice.
     pub fn recall(&self, tls_cluster: bool, data: Option<&Path>) -> Result<Option<NodesFile>, String> {
         let (shown, copy) = (self.path.display(), files::copy_of(&self.path));
         let Some(bytes) = read(&self.path)? else { return Ok(None) };
@@ -103,7 +104,7 @@ impl File {
         });
     }
 
-    /// Saves on this thread, while no other save is under way.
+    /// Saves on this thread. Call it only while no other save is under way.
     ///
     /// # Errors
     /// The path and the system's error.

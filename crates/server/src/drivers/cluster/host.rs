@@ -1,4 +1,4 @@
-//! What the steps of `node::clustered` see of the server: the engine's data, and the queues of the cluster's driver.
+//! The server as the steps of `node::clustered` see it: the engine's data, and the queues of the cluster's driver.
 
 use super::links::Links;
 use super::{Driver, moves, names, replies, routes, sharing, write_log};
@@ -12,7 +12,7 @@ use member::{Member, Now};
 use node::DataNode;
 use node::clustered::{ClusterHost, StreamCommand};
 
-/// The parts of the server that a step of the cluster borrows. It has no socket, so a command can run one too.
+/// The parts of the server that a cluster step borrows. They include no socket, so a command can run a step too.
 pub struct Host<'a> {
     pub(super) driver: &'a mut Driver,
     pub(super) engine: &'a mut Engine,
@@ -159,7 +159,7 @@ impl ClusterHost for Host<'_> {
     }
 }
 
-/// What a command may ask about.
+/// The facts about the data and the links that a `CLUSTER` command may need.
 struct Facts<'a> {
     engine: &'a Engine,
     links: &'a Links,

@@ -1,4 +1,5 @@
-//! The connections of the bus. Commands reach no socket, so orders are queued here, and [`Links::flush`] carries them out.
+//! The connections of the cluster bus. Commands have no access to sockets, so orders are queued here, and [`Links::flush`] carries them
+//! out.
 
 use super::outbox::{Outbox, PUBSUB_BYTES_MAX};
 use crate::dispatch::Context;
@@ -25,12 +26,12 @@ enum Socket {
 #[derive(Debug)]
 struct Link {
     socket: Socket,
-    /// The beginning of a packet. It grows only by what has arrived.
+    /// An incomplete packet. The buffer grows only by the bytes that have arrived, never by an announced length.
     input: Vec<u8>,
     outbox: Outbox,
     /// The length of the buffer that the kernel has not taken yet.
     sending: usize,
-    /// The log has said that this link drops messages.
+    /// The warning that this link drops messages has been logged.
     has_dropped: bool,
 }
 
@@ -137,7 +138,7 @@ impl Links {
         !self.touched.is_empty() || !self.closing.is_empty()
     }
 
-    /// Closes, connects and sends. Returns the events of the links that have ended by that.
+    /// Closes, connects and sends. Returns an event for each link that has ended as a result.
     pub fn flush(&mut self, cx: &mut Context) -> Vec<Event<'static>> {
         if self.has_orders() {
             self.measured = None;

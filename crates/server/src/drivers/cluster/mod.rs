@@ -1,7 +1,7 @@
-//! The I/O of cluster mode: the sockets of the bus, `nodes.conf`, and the `CLUSTER` command. `node::clustered` has the order of the steps,
-//! and `host.rs` gives it the engine and this driver.
+//! The I/O of cluster mode: the sockets of the bus, `nodes.conf`, and the `CLUSTER` command. `node::clustered` orders the steps, and
+//! `host.rs` gives those steps access to the engine and this driver.
 //!
-//! Commands reach no socket, so sockets are touched only in [`Driver::end_round`].
+//! Commands have no access to sockets, so their socket work is done in [`Driver::end_round`].
 
 mod file;
 mod host;
@@ -38,11 +38,13 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 
-/// The links beyond two for each known node. They are for strangers, such as all nodes of a cluster that this one joins.
+/// How many links are allowed beyond two for each known node. They are for unknown nodes, such as all nodes of a cluster that this node
+/// joins.
 const SPARE_LINKS: usize = 1024;
-/// The most of a packet that is kept for a stranger. It has only to introduce itself, and this holds gossip about 2,000 nodes.
+/// The most bytes of an incomplete packet that are buffered for an unknown node. Such a node only has to introduce itself, and this size
+/// holds gossip about 2,000 nodes.
 const STRANGER_INPUT_BYTES_MAX: usize = 256 << 10;
-/// The most that a stranger may leave unread. It gets one answer for each packet, and nothing else.
+/// The most output that an unknown node may leave unread. Such a node gets one answer for each packet, and nothing else.
 const STRANGER_OUTPUT_BYTES_MAX: usize = 256 << 10;
 
 /// What the driver's threads report.
@@ -67,7 +69,7 @@ pub struct Driver {
     bus_port: u16,
     /// Clients whose command waits for the replicas or a save.
     waiting: BTreeMap<ClientId, ClientKey>,
-    /// The log has said that connections to the bus are refused.
+    /// The warning that connections to the bus are refused has been logged.
     has_refused: bool,
 }
 
@@ -100,7 +102,7 @@ impl Driver {
     /// Locks and reads `nodes.conf`, and puts the node into cluster mode. `data` is a data file, if there is one.
     ///
     /// # Errors
-    /// If the file is in use, damaged, or empty beside data.
+    /// If the file is in use, damaged, or empty although a data file exists.
     pub fn open(
         config: &Config,
         membership: &mut Membership,
@@ -134,7 +136,7 @@ impl Driver {
         Host { driver: self, engine, membership }
     }
 
-    /// The process is about to end.
+    /// Saves `nodes.conf` for the last time, before the process ends.
     pub fn leave(&self, membership: &Membership) {
         log!(Notice, "Saving the cluster configuration file before exiting.");
         if let Err(error) = self.file.save_last(&core(membership).file_text()) {
@@ -149,7 +151,7 @@ impl Driver {
         &self.links
     }
 
-    /// How many other primaries are not known to have this one's shared entries.
+    /// How many other primaries are not known to have this primary's shared users and options.
     pub fn shared_standing(&self) -> shared::spread::Standing {
         self.sharing.standing()
     }
@@ -204,7 +206,7 @@ impl Driver {
         }
         let imports = is(&args[1], "SETSLOT") && args.get(3).is_some_and(|action| is(action, "IMPORTING"));
         if imports && engine.awaits_quorum() {
-            // It would refuse the first key, and leave the slot open.
+            // Without a commit quorum this node would refuse the first migrated key, and the slot would stay open.
             return Err(Error::fixed(
                 "ERR This node has no commit quorum yet: add its replicas before it gets slots, and let them finish their sync",
             ));
@@ -237,7 +239,7 @@ impl Driver {
         clustered::command(&mut self.host(engine, membership), caller, &words, propagate, respond)
     }
 
-    /// `CLUSTER SYNCSLOTS` of a source. Only the first message of a stream gets a reply, when the core is ready.
+    /// Handles `CLUSTER SYNCSLOTS` from a migration's source. Only the first message of a stream gets a reply, when the core is ready.
     fn sync_slots(&mut self, engine: &mut Engine, membership: &mut Membership, args: &Args) -> Result {
         let words: Vec<_> = args.iter_from(2).collect();
         if let Some(job) = self.moves.job_of(engine.client().id) {
@@ -330,7 +332,7 @@ impl Driver {
                 core.handle(now, Event::Dropped(link, DropReason::BufferLimit));
             }
         });
-        // The commands of this round run before the links are measured again.
+        // Exempt the buffer's growth from `maxmemory` now, because this round's commands run before the links are measured again.
         cx.engine.add_uncounted(self.links.input_capacity(link).saturating_sub(capacity_before));
     }
 
@@ -351,7 +353,7 @@ impl Driver {
         self.handle(cx.engine, cx.membership, Event::Closed(link));
     }
 
-    /// Tells the core what the batch has done, and sends what it has queued.
+    /// Tells the core what the batch has done, and sends what the core has queued.
     pub fn end_round(&mut self, cx: &mut Context) {
         let (connections, encryption) = (&mut *cx.connections, cx.encryption);
         clustered::end_batch(&mut self.host(cx.engine, cx.membership), |Host { driver, engine, membership }| {

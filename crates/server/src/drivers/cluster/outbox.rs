@@ -1,15 +1,17 @@
-//! What waits to be sent on one link. Control packets overtake Pub/Sub, and Pub/Sub is bounded, so no publisher makes a node look dead.
+//! The send queues of one bus link. Control packets overtake Pub/Sub, and Pub/Sub is bounded, so no publisher can make a node look dead.
 
 use cluster::Class;
 use engine::store::effects::allocated;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// One send takes packets until it has this many bytes. A control packet waits for no more than that, one packet and the socket's buffer.
+/// One send takes packets until it has this many bytes. So a control packet waits at most for this much, one more packet, and the socket's
+/// buffer.
 const SEND_BYTES: usize = 1 << 20;
-/// While this much Pub/Sub waits, further messages are dropped. The links share the packets, so it is about the limit for all of them.
+/// While this many bytes of Pub/Sub are queued, further messages are dropped. The links share the packets, so this is also roughly the
+/// limit for all links together.
 pub const PUBSUB_BYTES_MAX: usize = 128 << 20;
-/// A peer that lets this many bytes of control packets wait does not read.
+/// A link is closed when more bytes of control packets than this are queued: its peer is not reading.
 const CONTROL_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Debug, Default)]
@@ -83,7 +85,8 @@ impl Outbox {
         self.pubsub.allocated
     }
 
-    /// Whether the link must be closed, where `unsent` bytes of the last send are left too. A `limit` of 0 is none.
+    /// Whether the link must be closed. `unsent` is what remains of the last send, and counts towards `limit`. A `limit` of 0 means no
+    /// limit.
     pub fn exceeds(&self, unsent: usize, limit: usize) -> bool {
         self.control.bytes > CONTROL_BYTES_MAX || (limit > 0 && self.bytes() + unsent > limit)
     }

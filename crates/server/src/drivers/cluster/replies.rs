@@ -1,4 +1,4 @@
-//! Encodes the core's replies, and keeps those of `CLUSTER SLOTS` and `CLUSTER SHARDS`, which every client asks for again and again.
+//! Encodes the core's replies, and caches those of `CLUSTER SLOTS` and `CLUSTER SHARDS`, which every client requests repeatedly.
 
 use cluster::{Caller, Cluster, Reply};
 use engine::commands::options::is;
@@ -27,7 +27,7 @@ pub fn write(out: &mut Out, reply: &Reply) {
     }
 }
 
-/// One form of a reply that is kept, at one version of the topology.
+/// The cache key of a reply: the subcommand, the client's TLS, IP version and protocol, and the version of the topology.
 #[derive(Clone, Copy)]
 pub struct Form {
     index: usize,
@@ -36,7 +36,7 @@ pub struct Form {
 }
 
 impl Form {
-    /// The form that answers these words, if their reply is kept.
+    /// The cache key for this request, if its reply is cached.
     pub fn of(core: &Cluster, words: &[&[u8]], caller: Caller, protocol: Protocol) -> Option<Self> {
         let (is_shards, version) = match words {
             [word] if is(word, "slots") => (false, core.slots_version()),

@@ -36,7 +36,7 @@ pub struct Question {
     group_name: GroupName,
 }
 
-/// Whether a server is one of these, under any of its names.
+/// Whether a server is one of `servers`, under any of its names.
 pub fn is_one_of((host, port): &HostPort, servers: &[HostPort]) -> bool {
     servers.iter().any(|(known, known_port)| {
         known_port == port
@@ -143,7 +143,7 @@ impl Question {
         }
     }
 
-    /// The replies are parsed here, because their length must be bounded and a TLS alert recognized.
+    /// Asks one address. The replies are parsed here, because their length must be bounded and a TLS alert must be recognized.
     fn ask_once(&self, host: &str, address: SocketAddr, patience: Duration) -> Result<Answer, Failure> {
         let rest =
             || self.until.checked_duration_since(Instant::now()).filter(|d| !d.is_zero()).ok_or(Failure::Unreachable);
@@ -177,7 +177,7 @@ impl Question {
                     input.drain(..len);
                     continue;
                 }
-                // An error is the answer, because a sentinel that does not tell its name is not believed.
+                // An error reply to `INFO` becomes the answer, because a sentinel that does not tell its `group-name` is not trusted.
                 Ok(Some((value, len))) if std::mem::take(&mut asks_name) && !matches!(value, Value::Error(_)) => {
                     let name = group_name::in_info(value.as_bytes().unwrap_or_default());
                     if let Some(why) = self.group_name.objection(name) {

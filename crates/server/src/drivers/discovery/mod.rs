@@ -50,7 +50,8 @@ impl Discovery {
             let failed = |why: &str| vec![Event::SentinelAnswered(unasked, Answer::Unasked(why.to_owned()))];
             worker::start("rk-hint", self.threads.clone(), work, failed);
         }
-        // Each of those threads keeps to the limit by itself, unless it hangs in resolving a name. So this one may fail.
+        // Each asking thread keeps to the limit by itself, unless it hangs while resolving a name. So it is tolerable if this timer thread
+        // fails to start.
         let time_out = move |handle: &LoopHandle<_>| {
             std::thread::sleep(limit);
             handle.send(Event::SentinelsTimedOut);
@@ -71,7 +72,7 @@ impl Discovery {
         let (files, stored) = (Files::of(cx.engine), move |is_stored| Event::SentinelsStored { at_once, is_stored });
         if at_once {
             let result = files.store(&known);
-            // Otherwise the member retries, and that failure is logged.
+            // Log only during a shutdown. At other times the member retries, and a failure of the retry is logged.
             if let (Err(error), Some(_)) = (&result, cx.membership.stop_deadline_ms()) {
                 log!(Warning, "The next start will not know that the data is whole: {error}");
             }

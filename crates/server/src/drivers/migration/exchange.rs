@@ -13,13 +13,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tls::Connector;
 
-/// A longer payload is sent from its own buffer. Between two writes of this size a thread looks whether it is to stop.
+/// The size of one write to the socket. Between two writes a thread checks whether it must stop. A longer payload is sent from its own
+/// buffer.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// What the event loop and a thread tell each other after the thread has got its work.
+/// Flags that the event loop and the thread of a `MIGRATE` share while the thread runs.
 #[derive(Debug, Default)]
 pub struct Changes {
-    /// Another node of the shard is the primary and has the keys. It may move newer values, which these must not overwrite.
+    /// Another node of the shard has become the primary and has the keys. That node may migrate newer values, which this `MIGRATE` must not
+    /// overwrite.
     pub is_replaced: AtomicBool,
     /// The slot has left the shard, so what the target has under these keys may be newer.
     pub has_lost_slot: AtomicBool,
@@ -58,7 +60,7 @@ impl Outcome {
     }
 }
 
-/// Why the target has not answered, and the step in the words of Redis's error.
+/// Why the target has not answered, and the failed step as Redis's error text names it.
 type Broken = (io::Error, &'static str);
 
 const CONNECTING: &str = "connecting to the client";
@@ -75,7 +77,7 @@ impl Exchange {
         }
     }
 
-    /// The same in two steps: it takes a turn, and sends the values on that connection alone, unless `confirm` fails.
+    /// Like `run`, in two steps: takes a turn at the target, and then sends the values on that same connection, unless `confirm` fails.
     pub fn run_in_turn(
         self,
         cached: Option<Connection>,
@@ -105,7 +107,7 @@ impl Exchange {
         Ok(target)
     }
 
-    /// The commands that come before the values, and how many they are.
+    /// The commands that come before the values, and their number.
     fn opening(&self) -> (resp::Out, usize) {
         let (mut out, login) = (resp::Out::default(), &self.destination.login);
         if !login.is_empty() {
@@ -142,7 +144,7 @@ impl Exchange {
         Ok(pieces)
     }
 
-    /// Returns the connection with the first reply.
+    /// Sends the requests, on a new connection if the cached one has failed. Returns the connection and the first reply.
     fn send(&self, cached: Option<Connection>, requests: &[Vec<u8>]) -> Result<(Connection, Value)> {
         match cached.map(|target| self.ask(target, requests)) {
             Some(Ok(answered)) => return Ok(answered),
@@ -230,7 +232,7 @@ impl Exchange {
         Outcome { moved, connection: (broken.is_none() && is_ready).then_some((self.destination, target)), result }
     }
 
-    /// Clients match Redis's text, so the cause goes to the log.
+    /// Logs the cause of a failure, and returns Redis's error. Clients match that text, so it cannot include the cause.
     fn failed(&self, (why, step): &Broken) -> Error {
         let [host, port] = [&self.destination.host, &self.destination.port].map(|word| String::from_utf8_lossy(word));
         let why = if is_timeout(why) { "timed out".to_owned() } else { why.to_string() };

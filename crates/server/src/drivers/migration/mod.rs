@@ -1,8 +1,8 @@
 //! The driver of `MIGRATE`, and of the threads that decode for `RESTORE`.
 //!
-//! A key is deleted here only when the target has confirmed it. Mostly that happens on the event loop, and no other client is served
-//! meanwhile, as in Redis. In a cluster big values go to a thread, and the engine holds their keys (`engine/src/engine/cluster/holds.rs`).
-//! A commit quorum does that with all keys of a migrating slot (`turn.rs`).
+//! A key is deleted here only when the target has confirmed it. Usually `MIGRATE` runs on the event loop, and no other client is served
+//! meanwhile, as in Redis. In a cluster, big values are sent by a thread while the engine holds their keys
+//! (`engine/src/engine/cluster/holds.rs`). In a commit quorum, all keys of a migrating slot are sent by a thread (`turn.rs`).
 
 mod exchange;
 mod targets;
@@ -48,7 +48,7 @@ pub enum WorkerEvent {
     Decoded(HoldId, Option<std::result::Result<Decoded, Refusal>>),
 }
 
-/// A `MIGRATE` whose exchange was given to a thread. It goes on if its client leaves.
+/// A `MIGRATE` whose exchange was given to a thread. The job continues if its client disconnects.
 struct Job {
     hold: HoldId,
     client: Option<ReplicaId>,
@@ -56,7 +56,7 @@ struct Job {
     slot: Slot,
     copy: bool,
     changes: Arc<Changes>,
-    /// The keys that are here under these names may no longer be those that were sent.
+    /// The node has become a replica, or has lost and regained the slot. So its keys may no longer hold the values that were sent.
     is_overtaken: bool,
     turn: Option<Turn>,
     outcome: Option<Box<Outcome>>,
@@ -72,7 +72,7 @@ impl Job {
         self.is_overtaken |= is_replica || (had_lost_slot && has_slot);
     }
 
-    /// What the cluster has to hear when the job is finished.
+    /// What the cluster's core must be told when the job is finished.
     fn ended(&self) -> Option<Ended> {
         let has_all_replies = self.outcome.as_ref()?.connection.is_some();
         self.turn.as_ref()?.ended(self.slot, has_all_replies && !self.is_overtaken)
@@ -164,7 +164,7 @@ impl Migration {
         self.jobs.iter_mut().find(|job| job.hold == hold).expect("a job outlives its thread")
     }
 
-    /// Lets the threads that have their turn go on, when the commit quorum has agreed.
+    /// Lets each thread that has its turn continue, once the commit quorum has agreed.
     pub fn confirm_turns(
         &mut self,
         mut ask: impl FnMut(Slot, Option<ProposalId>) -> Option<(ProposalId, CommitStatus)>,
@@ -174,8 +174,8 @@ impl Migration {
         }
     }
 
-    /// Starts the threads that the engine has work for. If the server `may_write`, it also finishes each job whose thread has ended.
-    /// The cluster has to hear of the returned turns before the next request runs.
+    /// Starts the threads that the engine has work for. If the server `may_write`, also finishes each job whose thread has ended. The
+    /// caller must report the returned turns to the cluster's core before the next request runs.
     pub fn end_round(&mut self, engine: &mut Engine, may_write: bool) -> Vec<Ended> {
         for job in self.jobs.iter().filter(|job| job.changes.is_sent.load(Ordering::Relaxed)) {
             engine.forget_buffers_of(job.hold);
@@ -201,7 +201,7 @@ impl Migration {
     fn finish(&mut self, engine: &mut Engine, job: Job) {
         let Some(outcome) = job.outcome else { return };
         let outer_db = std::mem::replace(&mut engine.store_mut().db, job.db);
-        // The client may be gone, so no reply makes the commit gate hold the readers of these keys.
+        // Note the keys as removed, so that the commit gate holds their readers. The reply cannot do that, because the client may be gone.
         let store = engine.store_mut();
         for key in &outcome.moved {
             store.removals.note(&store.keyspace, key);

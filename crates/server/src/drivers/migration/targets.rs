@@ -27,7 +27,8 @@ pub struct Destination {
     pub port: Box<[u8]>,
     pub login: Vec<Box<[u8]>>,
     pub is_encrypted: bool,
-    /// Each use begins with a new turn (`turn.rs`). The target would judge any other by the last one.
+    /// Each use of the connection begins with a new turn (`turn.rs`). A `MIGRATE` without a turn must not share the connection, because the
+    /// target would judge it by the connection's last turn.
     pub takes_turns: bool,
 }
 

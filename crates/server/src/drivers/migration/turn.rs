@@ -1,10 +1,10 @@
-//! The way of a `MIGRATE` out of a commit quorum. No fault may leave an old copy of a key where clients find it.
+//! The steps of a `MIGRATE` whose source is a commit quorum. No fault may leave a stale copy of a key where clients find it.
 //!
 //! ```text
 //!   thread:  takes a turn at the target ─┐                                   ┌─► sends the keys ─┐
 //!   loop:                                └─► a record lists the slot; commit ┘                   └─► deletes them; a record drops the slot
 //! ```
-//! The commit shows that this node still led after it had its turn (`base/src/turns.rs`), and that the values are committed.
+//! The commit proves that this node was still the leader after it took its turn (`base/src/turns.rs`), and that the values are committed.
 //! `cluster/src/group/copies.rs` says why the ownership record lists the slot.
 
 use base::slots::Slot;
@@ -26,14 +26,14 @@ enum Stage {
     Refused,
 }
 
-/// The event loop's side.
+/// The event loop's side of a turn.
 #[derive(Debug)]
 pub struct Turn {
     stage: Stage,
     verdict: mpsc::Sender<bool>,
 }
 
-/// The thread's side.
+/// The thread's side of a turn.
 #[derive(Debug)]
 pub struct Waiter {
     verdict: mpsc::Receiver<bool>,
@@ -45,7 +45,7 @@ pub struct Waiter {
 pub struct Ended {
     pub proposal: ProposalId,
     pub slot: Slot,
-    /// No key that is still here has arrived, or ever will.
+    /// The outcome is certain: no key that is still on this node has reached the target, or ever will.
     pub is_sure: bool,
 }
 
@@ -55,13 +55,13 @@ impl Turn {
         (Self { stage: Stage::Taking, verdict: sender }, Waiter { verdict, timeout })
     }
 
-    /// The target has answered.
+    /// The target has granted the turn.
     pub fn see_taken(&mut self) {
         assert!(matches!(self.stage, Stage::Taking), "a turn is taken once");
         self.stage = Stage::Taken;
     }
 
-    /// Asks the commit quorum, and gives the thread its answer. `ask` gets the proposal that it has returned before.
+    /// Asks the commit quorum, and passes the answer to the thread. `ask` gets the proposal that its previous call returned, if any.
     pub fn confirm(&mut self, ask: impl FnOnce(Option<ProposalId>) -> Option<(ProposalId, CommitStatus)>) {
         let answer = match self.stage {
             Stage::Taken => ask(None),
@@ -73,11 +73,12 @@ impl Turn {
             Some((proposal, CommitStatus::Committed)) => Stage::Sending(proposal),
             Some((_, CommitStatus::InDoubt)) | None => Stage::Refused,
         };
-        // A thread that has timed out has its report on the way.
+        // The send fails only if the thread has timed out, and then the thread's report is on its way.
         _ = self.verdict.send(matches!(self.stage, Stage::Sending(_)));
     }
 
-    /// `is_settled`: the target has answered for each key, and those that it has taken are deleted.
+    /// What the cluster's core must be told, if there was a proposal. `is_settled` means that the target has answered for each key, and
+    /// that the keys it accepted are deleted here.
     pub fn ended(&self, slot: Slot, is_settled: bool) -> Option<Ended> {
         match self.stage {
             Stage::Taking | Stage::Taken | Stage::Refused => None,
@@ -88,7 +89,7 @@ impl Turn {
 }
 
 impl Waiter {
-    /// Returns when the keys may leave.
+    /// Waits until the commit quorum allows the keys to be sent.
     pub fn wait(self) -> Result {
         let may_send = self.verdict.recv_timeout(self.timeout).map_err(|_| TIMED_OUT)?;
         if may_send { Ok(()) } else { Err(REFUSED) }

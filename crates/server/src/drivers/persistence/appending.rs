@@ -1,4 +1,4 @@
-//! Runs the jobs of the append-only file on threads. The member decides which, and when.
+//! Runs the jobs of the append-only file on threads. The member decides which job runs, and when.
 //!
 //! ```text
 //!   event loop   appends to the file ─► Job ─► rk-aof: syncs, the manifest ─► Outcome ─► the commit gate releases replies
@@ -25,15 +25,15 @@ use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// The event loop syncs by itself only while syncs are faster than this, nanoseconds: new connections wait meanwhile.
+/// The event loop runs an fsync itself only while fsyncs take less than this many nanoseconds, because new connections wait meanwhile.
 const INLINE_SYNC_NS_MAX: u64 = 10_000_000;
 
-/// The directory, for whichever thread works on it.
+/// The directory of the append-only file, shared between the threads that work on it.
 #[derive(Clone)]
 pub struct SharedDirectory(Arc<Mutex<Directory>>);
 
 impl SharedDirectory {
-    /// Waits for the job that is using it.
+    /// Locks the directory, and waits if a job is using it.
     pub fn lock(&self) -> MutexGuard<'_, Directory> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -65,7 +65,7 @@ pub struct Appending {
     pub write_delay: Duration,
     /// The channels of the thread `rk-aof`, which starts with its first job.
     thread: Option<(Sender<Job>, Receiver<Finished>)>,
-    /// A job has ended, and the member has not heard of it.
+    /// The result of a job that has ended and is not yet reported to the member.
     finished: Option<Finished>,
     /// The snapshot of a rewrite whose file is not ready yet.
     base: Option<Base>,
@@ -78,10 +78,10 @@ pub fn location(config: &Config) -> Location {
     Location { dir: config.appenddirname.0.clone().into(), stem: config.appendfilename.0.clone() }
 }
 
-/// The file has begun to fail.
+/// Called when the append-only file begins to fail.
 pub fn failed(engine: &mut Engine, membership: &Membership) {
     engine.note_fault("aof-error");
-    // A script that has begun to write runs to its end, but its reply must not pass for a promise.
+    // A script that has begun to write runs to its end, but its reply must not suggest that its writes are durable.
     let promises = engine.config().appendfsync == AppendFsync::Always && !membership.is_replica();
     if let Some(key) = engine.client_of_script().filter(|_| promises) {
         engine.close(key);
@@ -105,7 +105,7 @@ impl Appending {
         }
     }
 
-    /// The member has taken note of this round's changes.
+    /// Prepares this round's append, after the member has recorded the round's changes: collects the outcome of a job that has ended.
     pub fn begin_commit(&mut self, membership: &Membership) {
         if membership.aof().unwritten_bytes() > 0 && !self.write_delay.is_zero() {
             std::thread::sleep(self.write_delay);
@@ -131,7 +131,8 @@ impl Appending {
         engine.stats_mut().latency_event("aof-write", now_s, monotonic_ns().saturating_sub(began_ns) / 1_000_000);
     }
 
-    /// Whether a job has ended on this thread since the last append. With `waits`, or on the other one.
+    /// Whether a job's outcome is ready to report. Without `waits` that is only a job that ran on the event loop since the last append.
+    /// With `waits` this also waits for the job on the thread `rk-aof`.
     pub fn has_outcome(&mut self, membership: &Membership, waits: bool) -> bool {
         if waits {
             self.collect(membership, true);
@@ -153,7 +154,7 @@ impl Appending {
         };
     }
 
-    /// Does what the member asks for, while the server has this many `connections`.
+    /// Carries out an action for the append-only file. `connections` is the number of open connections.
     pub fn run(&mut self, engine: &mut Engine, membership: &Membership, action: Action, connections: usize) {
         match action {
             // With nobody else to serve, handing the sync to a thread would only add two wake-ups.
@@ -201,7 +202,7 @@ impl Appending {
             }
             (jobs, outcomes)
         });
-        // If the thread is gone, its other channel reports that.
+        // If the thread is gone, the channel of outcomes reports that.
         let _ = jobs.send(job);
     }
 

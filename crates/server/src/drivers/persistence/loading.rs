@@ -35,7 +35,7 @@ use std::{fmt, io};
 /// The first clients wait this long for a small append-only file instead of getting `LOADING`, as they do with Redis.
 const QUICK_LOAD: Duration = Duration::from_millis(200);
 
-/// One parser cannot keep more builders busy.
+/// The most builder threads, because one parser cannot keep more busy.
 const BUILDERS_MAX: usize = 7;
 
 /// The progress of loading, for `INFO`.
@@ -55,7 +55,7 @@ impl Progress {
         self.loaded.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// The bytes loaded so far, and those of all files.
+    /// The bytes loaded so far, and the total size of all files.
     pub fn bytes(&self) -> (u64, u64) {
         let total = self.total.load(Ordering::Relaxed);
         (self.loaded.load(Ordering::Relaxed).min(total), total)
@@ -103,7 +103,7 @@ impl fmt::Display for LoadError {
     }
 }
 
-/// One thread for each further core: at startup the server has nothing else to run.
+/// One builder thread for each core but one: at startup the server has nothing else to run.
 fn builder_threads() -> Option<Threads> {
     let count = (std::thread::available_parallelism().ok()?.get() - 1).min(BUILDERS_MAX);
     let spawn = |work: Box<dyn FnOnce() + Send>| {
@@ -123,7 +123,7 @@ pub fn load_file(path: &Path, options: &LoadOptions, progress: &Progress) -> Res
     Ok(replay::load_rdb(&Cursor::new(file), options, &|bytes| progress.add(bytes)).map_err(LoadError::Rdb)?.0)
 }
 
-/// An unreadable file is not a missing one: starting empty would lose it at the next save.
+/// Whether the file does not exist. An unreadable file does not count: starting empty would overwrite it at the next save.
 fn is_missing(path: &Path) -> bool {
     is_nameless(path) || matches!(found(RealDisk.stat(path)), Ok(None))
 }
@@ -183,7 +183,7 @@ fn load_aof(
             rebuild.replayer.start_from(loaded);
         }
         log!(Notice, "Creating AOF base file on server start");
-        // The stream that follows the base does not repeat the record.
+        // The base must carry the quorum's configuration record, because the stream that follows does not repeat it.
         let recorded = position.clone().filter(|position| position.quorum.is_some());
         let base = Base::new(rebuild.replayer.engine(), config.aof_use_rdb_preamble, recorded);
         aof::create(&mut directory, config.aof_use_rdb_preamble, |file| base.write(file))
@@ -227,7 +227,7 @@ fn load_aof(
 /// The state of loading at startup.
 pub struct Loading {
     threads: LoopHandle<WorkerEvent>,
-    /// The data, from the end of loading until the member has it installed.
+    /// The data, from the end of loading until the member orders it to be installed.
     data: Option<Loaded>,
     /// When loading began, Unix milliseconds.
     pub since_ms: i64,

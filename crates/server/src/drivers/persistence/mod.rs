@@ -21,11 +21,11 @@ use std::path::PathBuf;
 
 /// What this driver's threads report.
 pub enum WorkerEvent {
-    /// The files of the start have been read.
+    /// The data files have been loaded at startup, or that failed.
     Loaded(Result<Box<StartData>, LoadError>),
     /// A background save has ended.
     Saved {
-        /// Which one it was. The end of a cancelled one is ignored.
+        /// The number of the save. The end of a cancelled save is ignored.
         number: u64,
         /// What went wrong, if anything.
         error: Option<String>,
@@ -44,7 +44,7 @@ pub fn find_data(engine: &Engine) -> Option<PathBuf> {
 
 /// The I/O of the data files.
 pub struct Persistence {
-    /// The start.
+    /// Loading at startup.
     pub loading: Loading,
     /// Snapshots.
     pub saving: Saving,
@@ -62,12 +62,12 @@ impl Persistence {
         }
     }
 
-    /// Begins to read the files of the start, if there are any. See [`aof::RecoverOptions::cuts_to_mark`].
+    /// Begins to load the data files at startup, if there are any. See [`aof::RecoverOptions::cuts_to_mark`].
     pub fn begin_load(&mut self, engine: &mut Engine, membership: &mut Membership, cuts_to_mark: bool) {
         self.loading.begin(engine, membership, &self.appending.directory, cuts_to_mark);
     }
 
-    /// Gives the data of the start to the engine.
+    /// Gives the data that was loaded at startup to the engine.
     pub fn install_data(&mut self, engine: &mut Engine, membership: &mut Membership) {
         if self.loading.install(engine) {
             self.saving.note_saved(engine);
@@ -75,7 +75,7 @@ impl Persistence {
         membership.handle(engine, Event::Installed { is_empty: !engine.has_data() });
     }
 
-    /// Takes a thread's report. Breaks if the server cannot start.
+    /// Takes a thread's report. Returns `Break` if the server cannot start.
     pub fn report(&mut self, engine: &mut Engine, membership: &mut Membership, event: WorkerEvent) -> ControlFlow<()> {
         match event {
             WorkerEvent::Loaded(Ok(data)) => self.loading.loaded(engine, membership, *data),

@@ -53,7 +53,7 @@ pub struct Saving {
 struct Running {
     since_ms: i64,
     cancel: Arc<CancelToken>,
-    /// The changes that its snapshot covers.
+    /// The number of changes that the save's snapshot covers.
     dirty: u64,
 }
 
@@ -85,13 +85,13 @@ impl Saving {
         self.last_failed
     }
 
-    /// The only way to change these two facts, on which the member acts.
+    /// Sets `running` and `last_failed`. The member acts on both, so they must change only here.
     fn set(&mut self, engine: &mut Engine, membership: &mut Membership, running: Option<Running>, last_failed: bool) {
         membership.handle(engine, Event::Saving(SaveState { is_running: running.is_some(), last_failed }));
         (self.running, self.last_failed) = (running, last_failed);
     }
 
-    /// The data is on the disk, or has just come from there.
+    /// Notes the time of the last save: the data has just been saved, or has just been loaded from the disk.
     pub(super) fn note_saved(&mut self, engine: &Engine) {
         (self.last_save_s, self.last_save_ms) = (engine.store().now_ms / 1000, engine.steady_ms());
     }
@@ -121,7 +121,7 @@ impl Saving {
         result
     }
 
-    /// The final save of a stop, which SIGINT can break off. Returns whether it succeeded.
+    /// The final save of a shutdown, which `SIGINT` can interrupt. Returns whether it succeeded.
     pub fn save_last(&mut self, engine: &mut Engine, membership: &mut Membership) -> bool {
         signals::during_last_save(temporary_path(&data_path(engine), None), || {
             self.save_now(engine, membership).is_ok()
@@ -217,13 +217,13 @@ impl Saving {
     fn cancel(&mut self, engine: &mut Engine, membership: &mut Membership) -> bool {
         if self.running.as_ref().is_some_and(|running| running.cancel.cancel()) {
             self.set(engine, membership, None, self.last_failed);
-            // Its thread removes the file too, but the process may have ended by then.
+            // The save's thread removes the file too, but the process may have ended by then.
             let _ = RealDisk.remove(&temporary_path(&data_path(engine), Some(self.number)));
         }
         self.running.is_none()
     }
 
-    /// The same, with a line in the log.
+    /// Like `cancel`, and logs the cancellation. Returns whether no save is running now.
     pub fn cancel_and_log(&mut self, engine: &mut Engine, membership: &mut Membership) -> bool {
         if self.running.is_some() && self.cancel(engine, membership) {
             log!(Notice, "Background saving cancelled");
@@ -256,7 +256,8 @@ impl Saving {
     /// the old data back.
     pub fn flushed(&mut self, engine: &mut Engine, membership: &mut Membership) {
         let (has_points, is_cancelled) = (!engine.config().save.0.is_empty(), self.cancel_and_log(engine, membership));
-        // Half of a script must not be in a file, and a save that cannot be cancelled is followed by another.
+        // Schedule the save for later: a file must not hold half of a script's writes, and a save that cannot be cancelled must finish
+        // first.
         if engine.script_suspended() || !is_cancelled {
             self.is_scheduled |= has_points;
             return;
@@ -266,7 +267,7 @@ impl Saving {
         }
         if !has_points || self.running.is_some() {
         } else if engine.has_data() {
-            // What has been written since may take long to save.
+            // The data written since the flush may take long to save, so save in the background.
             self.begin(engine, membership);
         } else if membership.loading() == member::Loading::No {
             // The error is logged.
@@ -291,7 +292,8 @@ impl Saving {
         let result = if is_unwanted {
             RealDisk.remove(path)
         } else if self.cancel_and_log(engine, membership) {
-            // The last close of a large file without a name waits until the file is freed.
+            // The last close of a large unlinked file blocks until its space is freed. So hold the old file open, and close it on the
+            // freeing thread.
             let old = RealDisk.open(&data_path, Mode::Read);
             let result = files::put_in_place(path, &data_path);
             self.freer.free(old, Size::default());

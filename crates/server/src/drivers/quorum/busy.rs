@@ -1,4 +1,4 @@
-//! Tells the other voters that the event loop is busy with a slow command, which the event loop cannot do itself.
+//! Tells the other voters that the event loop is busy with a slow command. A thread does this, because the busy event loop cannot.
 //!
 //! ```text
 //!   event loop ── the notice ─► rk-busy: is the loop in one round, and using the processor? ─► rk-notice, one for each voter
@@ -23,13 +23,13 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, TrySendErr
 use std::time::{Duration, Instant};
 use sys::scheduling::CpuClock;
 
-/// The time between two looks at the event loop. A notice needs two such intervals.
+/// The interval between two samples of the event loop. A notice needs two such intervals.
 const SAMPLE: Duration = Duration::from_millis(BusyNotice::PERIOD_MS / 2);
 /// The loop counts as running in an interval if it has used this much processor time. A wait that polls uses less.
 const RUNNING: Duration = Duration::from_millis(2);
 /// The limit for each step of sending a notice, and the time for which an unused connection stays open.
 const STEP: Duration = Duration::from_secs(2);
-/// No reply to a notice or a login is longer.
+/// The maximum length of a reply to a notice or a login.
 const REPLY_BYTES_MAX: usize = 4096;
 
 /// A notice, with all that a thread needs to send it.
@@ -83,7 +83,7 @@ struct Detector {
 }
 
 impl Detector {
-    /// One interval is not enough: a round that hangs on a disk has also run before it hung.
+    /// Takes a sample. A notice needs two busy intervals in one round, because a round that hangs on a disk has also run before it hung.
     fn is_notice_due(&mut self, round: u64, cpu_time: Duration) -> bool {
         let (last_round, last_cpu_time) = std::mem::replace(&mut self.last, (round, cpu_time));
         if round != last_round {
@@ -116,7 +116,7 @@ fn watch(clock: CpuClock, deliveries: &Receiver<Delivery>) {
     }
 }
 
-/// Each voter has a thread of its own, because one that is down or busy must not delay the notices to the others.
+/// Passes the notice to one thread for each voter, so that a voter that is down or busy does not delay the notices to the others.
 fn notify_all(delivery: &Arc<Delivery>, senders: &mut BTreeMap<HostPort, SyncSender<Arc<Delivery>>>) {
     for voter in &delivery.voters {
         match senders.get(voter).map(|sender| sender.try_send(delivery.clone())) {
@@ -133,7 +133,7 @@ fn notify_all(delivery: &Arc<Delivery>, senders: &mut BTreeMap<HostPort, SyncSen
     }
 }
 
-/// Sends notices to one voter, until none has come for a while.
+/// Sends notices to one voter. Returns when no further notice has come for `STEP`.
 fn notify(voter: &HostPort, mut delivery: Arc<Delivery>, later: &Receiver<Arc<Delivery>>) {
     let mut connection = None;
     loop {

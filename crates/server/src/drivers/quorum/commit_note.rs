@@ -9,7 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-/// A longer file is no note.
+/// The maximum size of a commit note. A longer file is ignored.
 const FILE_BYTES_MAX: u64 = 256;
 
 /// Reads and writes the commit note.
@@ -23,7 +23,7 @@ impl CommitNote {
         Self { path: voter_file.with_extension("commit"), thread: None }
     }
 
-    /// The note of the last run, or nothing.
+    /// The note of the last run. Empty if the file is missing or unreadable.
     pub(super) fn read(&self) -> Vec<u8> {
         datafiles::disk::read_regular(&self.path, FILE_BYTES_MAX).unwrap_or_default()
     }

@@ -1,7 +1,8 @@
-//! The voter file, `quorum-PORT.voter` beside the data. It is written on the event loop: that happens at elections and when its claim
-//! changes, and what follows must wait for it anyway.
+//! The voter file, `quorum-PORT.voter` beside the data. The event loop writes it directly: writes happen only at elections and when the
+//! file's durability changes, and the next step must wait for the write anyway.
 //!
-//! Servers of one folder may have the same port on different addresses. Only the one that has locked `quorum-PORT.lock` uses the file.
+//! Servers that share a folder may have the same port on different addresses. Only the server that has locked `quorum-PORT.lock` uses the
+//! file.
 
 use super::commit_note::CommitNote;
 use crate::os::log::log;
@@ -20,9 +21,9 @@ pub struct VoterFile {
     path: PathBuf,
     pub(super) commit_note: CommitNote,
     lock: Option<Handle>,
-    /// `aof-require-lock`: without it, the operator vouches that a folder without locks has one server.
+    /// The option `aof-require-lock`. By turning it off, the operator vouches that only one server uses a folder that cannot be locked.
     requires_lock: bool,
-    /// The last error in the log. The member retries each second.
+    /// The last error that was logged, so that it is not logged again when the member retries each second.
     reported: Option<String>,
 }
 
@@ -43,7 +44,7 @@ impl VoterFile {
         !matches!(found(RealDisk.stat(&self.path)), Ok(None))
     }
 
-    /// Makes the file this process's, unless it is another's.
+    /// Locks the voter file for this process. Fails if another process holds the lock.
     fn lock(&mut self) -> io::Result<()> {
         if self.lock.is_none() {
             match RealDisk.lock(&self.path.with_extension("lock")) {
@@ -60,7 +61,7 @@ impl VoterFile {
 
     fn read(&mut self) -> io::Result<Vec<u8>> {
         self.lock()?;
-        // The last run may have ended between replacing the file and syncing that. A power cut would then bring the older file back,
+        // The last run may have ended between replacing the file and syncing the folder. A power cut would then bring the older file back,
         // after this run has acted on the newer one.
         RealDisk.sync_dir(parent(&self.path))?;
         let stat = RealDisk.stat(&self.path)?;
@@ -86,11 +87,12 @@ impl VoterFile {
                 Vec::new()
             })
         });
-        // Without the lock another server could write the append-only file, so that supports no claim.
+        // Without the lock another server could write the append-only file. So the boot ID is withheld, and the voter file states no
+        // durability.
         let boot_id = disk::read_text("/proc/sys/kernel/random/boot_id").ok().filter(|_| config.aof_require_lock);
-        // The file's claims are about these files, whatever addresses the server has.
+        // The voter file's durability describes these append-only files, whatever addresses the server has.
         let owner = format!("{}/{}", config.appenddirname.0, config.appendfilename.0).escape_default().to_string();
-        // Earlier releases named the first address of `bind`.
+        // Earlier releases wrote the first address of `bind` as the owner.
         let bound = config.bind.0.iter().map(|word| word.trim_start_matches('-'));
         let bound = bound.chain(config.bind.0.is_empty().then_some("*"));
         Start {
@@ -104,12 +106,12 @@ impl VoterFile {
         }
     }
 
-    /// Replaces or removes the file, and returns whether that is on the disk.
+    /// Replaces the file, or removes it if `text` is `None`. Returns whether the change is durable.
     pub fn store(&mut self, text: Option<&str>) -> bool {
         let result = match text {
             Some(text) => self.lock().and_then(|()| datafiles::files::replace(&self.path, text.as_bytes())),
             None if !self.exists() => return true,
-            // Another server's file claims nothing for this one.
+            // The file belongs to another server, so it states no durability for this server and can stay.
             None if self.lock().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) => return true,
             None => found(RealDisk.remove(&self.path)).and_then(|_| RealDisk.sync_dir(parent(&self.path))),
         };

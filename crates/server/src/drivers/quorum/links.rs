@@ -14,13 +14,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::net::SocketAddr;
 
-/// No reply of a member is longer, so a longer one closes the link.
+/// The maximum length of a member's reply. A longer line closes the link.
 const LINE_BYTES_MAX: usize = 4096;
 
 /// A peer's name has been resolved for this link.
 pub struct Resolved(u64, io::Result<Vec<SocketAddr>>);
 
-/// What a line answers.
+/// The request that a reply line answers.
 #[derive(Debug)]
 enum Awaited {
     Login,
@@ -35,12 +35,12 @@ enum Awaited {
 #[derive(Debug)]
 struct Link {
     address: HostPort,
-    /// The one of its addresses that is used.
+    /// The resolved address that the link connects to.
     dialed: Option<SocketAddr>,
     conn: Option<ConnId>,
     is_open: bool,
     login: Option<Login>,
-    /// The refusal of a new login is in the log.
+    /// The refusal of a new login has been logged.
     is_refusal_logged: bool,
     awaited: VecDeque<Awaited>,
     input: Vec<u8>,
@@ -92,7 +92,7 @@ impl Links {
         }
     }
 
-    /// Connects to one of the addresses that a name has.
+    /// Connects to the first address that the peer's name has resolved to.
     pub fn resolved(&mut self, cx: &mut Context, Resolved(number, addresses): Resolved) {
         let Some(link) = self.all.get_mut(&number) else { return };
         let (host, config) = (&link.address.0, cx.engine.config());
@@ -124,7 +124,7 @@ impl Links {
         self.flush(cx, conn);
     }
 
-    /// The member has few requests open on a link, so the output is small.
+    /// Sends a request. The output needs no limit, because the member has few requests outstanding on a link.
     pub(super) fn send(&mut self, cx: &mut Context, number: u64, words: &[String]) {
         let Some(link) = self.all.get_mut(&number) else { return };
         resp::encode_command(&mut link.output, words.iter().map(String::as_bytes));
@@ -208,7 +208,7 @@ impl Links {
         }
     }
 
-    /// The next link to this one's name prefers another address.
+    /// Makes the next link to the same host name prefer another address.
     pub(super) fn avoid(&self, number: u64) {
         if let Some(Link { address, dialed: Some(dialed), .. }) = self.all.get(&number) {
             dialer::avoid(address, *dialed);

@@ -25,12 +25,12 @@ pub struct Quorum {
 }
 
 impl Quorum {
-    /// No connection yet. The voter file keeps the name that the options of the start give it.
+    /// No connection yet. The voter file's name comes from the options at startup, and does not change.
     pub fn new(config: &Config, threads: LoopHandle<Resolved>) -> Self {
         Self { links: Links::new(threads), file: VoterFile::new(config), busy: busy::Watcher::default() }
     }
 
-    /// Does what the member asks for.
+    /// Carries out a quorum action of the member.
     pub fn run(&mut self, cx: &mut Context, action: Action) {
         match action {
             Action::Open { link, address } => self.links.open(cx, link, address),
@@ -57,9 +57,9 @@ fn close_clients(cx: &mut Context) {
     let clients = cx.engine.clients().iter().filter(|(key, _)| is_client(*key));
     for (key, flags) in clients.map(|(key, client)| (key, client.flags)).collect::<Vec<_>>() {
         if flags.any(ClientFlags::MOVING) && !flags.any(ClientFlags::BLOCKED) {
-            // It runs nothing more here. The commit gate closes it if it has a reply in doubt.
+            // This client runs nothing more on this server. The commit gate closes it if it has a reply in doubt.
         } else if flags.any(ClientFlags::BLOCKED) {
-            // A script is still running: it is this client's, or it could wake this client.
+            // A script is still running. It either belongs to this client or could wake this client.
             cx.engine.close(key);
         } else if !flags.any(ClientFlags::VOTER | ClientFlags::CLOSE_AFTER_REPLY) {
             cx.engine.clients_mut().close_after_reply(key);

@@ -5,13 +5,13 @@ use engine::engine::Engine;
 use relay::{Applied, Data, History, Kind, Position, Read, Reason, UsedKey};
 use resp::Args;
 
-/// The engine's data, and the member's word on how far that is.
+/// The engine's data, and the member, which knows the data's position in the replication stream.
 pub struct ReplicaData<'a> {
     pub engine: &'a mut Engine,
     pub membership: &'a Membership,
 }
 
-/// The end of what the server has applied, if its data has a place in a stream.
+/// The position up to which the server has applied the replication stream, if its data has a position.
 pub fn position(membership: &Membership) -> Option<Position> {
     let (id, offset) = membership.position()?;
     Some(Position { history: History::parse(id.as_str().as_bytes())?, offset })

@@ -1,5 +1,5 @@
-//! The limits of clients, for the buffers that a relay holds. The primary applies its limits to the part that it holds, but it may be
-//! gone, or have nothing left to send.
+//! Applies the limits of clients to the buffers that a relay holds. The primary applies its limits to its own buffers, but that is not
+//! enough: the primary may be gone, or have nothing left to send.
 
 use crate::dispatch::stuck::STUCK_MS;
 use crate::io::PeerEnd;
@@ -12,14 +12,14 @@ use std::fmt;
 /// A session whose client has made no progress since the last check.
 #[derive(Clone, Copy, Debug)]
 pub struct Stalled {
-    /// For how long, milliseconds.
+    /// How long the client has made no progress, in milliseconds.
     pub for_ms: i64,
     pub usage: Usage,
-    /// All its unsent replies.
+    /// The bytes of all the session's unsent replies.
     pub output_bytes: usize,
-    /// The memory of all its buffers.
+    /// The memory of all the session's buffers.
     pub memory_bytes: usize,
-    /// How its link has ended, if it has.
+    /// How the session's link to the primary has ended, if it has.
     pub link_end: Option<PeerEnd>,
 }
 
@@ -48,7 +48,7 @@ impl fmt::Display for Breach {
 }
 
 impl Stalled {
-    /// The limit that the session has passed, if any.
+    /// The limit that the session has exceeded, if any.
     pub fn breach(&self, config: &Config) -> Option<Breach> {
         let (timeout_ms, is_stuck) = (config.timeout.get() * 1000, self.for_ms >= STUCK_MS);
         let maxmemory = config.maxmemory.get() as usize;

@@ -38,10 +38,10 @@ use std::os::fd::AsRawFd;
 const LINGER_MS: i64 = 10_000;
 /// How often the memory of the sessions is measured, milliseconds.
 const MEASURE_EVERY_MS: i64 = 100;
-/// Nobody waits for the end of a send, unless more is to follow.
+/// Flags for a send whose completion need not wake the event loop. The relay asks for completions when more is to be sent.
 const QUIETLY: SendFlags = SendFlags { quiet: true, more: false };
 
-/// A session's way to the primary.
+/// A session's link to the primary.
 #[derive(Debug)]
 enum Link {
     None,
@@ -66,7 +66,7 @@ impl Sockets {
         connections.get(self.client).is_some_and(Conn::is_sending)
     }
 
-    /// The memory of the buffers that the core does not have, in bytes.
+    /// The memory of the session's buffers outside the core, in bytes.
     fn memory_bytes(&self, connections: &Connections) -> usize {
         let spare = connections.get(self.client).map_or(0, Conn::spare_capacity);
         let link = if let Link::Open { conn, .. } = self.link { connections.get(conn) } else { None };
@@ -75,8 +75,9 @@ impl Sockets {
     }
 }
 
-/// What the relay's view is made of, in a form that is cheap to compare: whether the server serves, its attempt to follow a primary,
-/// whether that has succeeded, its replication ID, and its commit quorum. `reads` is here because it applies at once.
+/// The inputs of the relay's view, in a form that is cheap to compare: whether this server serves sessions, its attempt to follow a
+/// primary, whether that link is up, its replication ID, and its commit quorum. `reads` is included so that a change of
+/// `primary-port-reads` applies at once.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Sight {
     serves: bool,
@@ -92,12 +93,12 @@ pub struct Relay {
     core: relay::Relay,
     names: Names,
     sessions: Vec<Option<Sockets>>,
-    /// The link over which local reads ask the primary.
+    /// The link on which local reads send their questions to the primary.
     questions: Link,
     /// The session of each link, by the link's index.
     owners: Vec<SessionId>,
     sight: Option<Sight>,
-    /// The links of other relays that have got their report, and when they are closed.
+    /// The links of other relays that have been sent their session's report, each with the time at which it is closed.
     reported: VecDeque<(ConnId, i64)>,
     /// The memory of all sessions in bytes, and when it is measured again.
     memory_bytes: usize,
@@ -148,7 +149,8 @@ impl Relay {
         }
     }
 
-    /// Moves sessions and follows the member. The commit gate must have seen all output, because what it does not hold leaves with them.
+    /// Moves sessions between the engine and the relay, and updates the relay's view from the member. The commit gate must have seen all
+    /// output first, because a session takes along any output that the gate does not hold.
     #[inline]
     pub fn end_round(&mut self, cx: &mut Context) {
         if !self.core.is_empty() || !cx.engine.sessions().moving.is_empty() {
@@ -201,7 +203,7 @@ impl Relay {
         }
     }
 
-    /// Follows the options, applies the limits of clients, and closes the links that other relays have left open.
+    /// Applies the current options and the limits of clients, and closes the links that other relays have left open.
     pub fn each_second(&mut self, cx: &mut Context) {
         if !self.core.is_empty() {
             self.configure(cx);
@@ -252,7 +254,7 @@ impl Relay {
         }
     }
 
-    /// Describes a session if its client has sent no first request, or has read nothing since the last check.
+    /// Returns a session as stalled if its client has sent no first request, or has read nothing since the last check.
     fn check_progress(&mut self, cx: &mut Context, id: SessionId) -> Option<Stalled> {
         let (now_ms, usage, memory_bytes) =
             (cx.engine.steady_ms(), self.core.usage(id), self.memory_of(cx.connections, id));
@@ -355,7 +357,7 @@ impl Relay {
         let ([requests, replies], Some(sockets)) = (io, self.sessions[id].take()) else { return };
         let (conn, is_sending) = (sockets.client, sockets.is_sending(cx.connections));
         if self.forget(cx, id).is_none() {
-            // `CLIENT KILL` has chosen it in this round.
+            // `CLIENT KILL` has killed the session in this round.
             return cx.discard(conn);
         }
         let engine = &mut *cx.engine;
@@ -381,15 +383,15 @@ impl Relay {
             log!(Verbose, "primary-port closes {}: {unfit}", engine.clients()[key].addr);
             engine.clients_mut().close_after_reply(key);
         } else if engine.store().is_replica {
-            // The relay's view is that of the last round's end.
+            // The relay's view dates from the end of the last round, and this server has become a replica since.
             engine.move_sessions(cx.membership.history().id.as_str());
         }
     }
 
-    /// A session has left the core. Returns what the engine knew of it, unless `CLIENT KILL` has chosen it.
+    /// A session has left the core. Returns the engine's record of the session, unless `CLIENT KILL` has killed it.
     fn forget(&mut self, cx: &mut Context, id: SessionId) -> Option<Relayed> {
         if !self.core.has_sessions() {
-            // No further round may measure it.
+            // Reset the figure now, because without sessions no further round may measure it.
             self.memory_bytes = 0;
         }
         cx.engine.sessions_mut().relayed.remove(id)
@@ -406,7 +408,7 @@ impl Relay {
         }
     }
 
-    /// The link of a session that is still there, or that of the questions.
+    /// The link of a session that still exists, or for `QUESTIONS` the link that local reads use.
     fn link(&mut self, id: SessionId) -> Option<&mut Link> {
         if id == QUESTIONS { Some(&mut self.questions) } else { Some(&mut self.sessions[id].as_mut()?.link) }
     }
@@ -482,7 +484,7 @@ impl Relay {
         self.tend(cx, id);
     }
 
-    // What the relay asks for.
+    // The actions of the relay's core.
 
     #[inline]
     fn run(&mut self, cx: &mut Context) {

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 
 /// How long an answer is used before the name is resolved again, milliseconds. A restarted container has a new address.
 const FRESH_MS: i64 = 1000;
-/// The names that are remembered.
+/// The most names that are cached.
 const NAMES_MAX: usize = 64;
 
 /// A name has been resolved.
@@ -17,7 +17,7 @@ pub struct Resolved(HostPort, io::Result<Vec<SocketAddr>>);
 
 #[derive(Debug, Default)]
 struct Name {
-    /// The last answer. It serves while the next is on its way, so a slow resolver delays no session.
+    /// The addresses of the last answer. They stay in use during the next lookup, so a slow resolver delays no session.
     addresses: Vec<SocketAddr>,
     /// Why the last answer has no address.
     error: Option<String>,
@@ -36,8 +36,8 @@ impl Names {
         Self { threads, all: BTreeMap::new() }
     }
 
-    /// The address to try, or why there is none. `None` until [`Names::resolved`] has been called. A member of a
-    /// commit quorum checks whom it has reached, so it may use old addresses.
+    /// The address to try, or why there is none. `None` until [`Names::resolved`] has been called. A member of a commit quorum verifies
+    /// which server it has reached, so it may use stale addresses.
     pub fn find(&mut self, now_ms: i64, target: &HostPort, is_member: bool) -> Option<Result<SocketAddr, String>> {
         if let Some(address) = dialer::literal(target) {
             return Some(Ok(address));
@@ -56,7 +56,7 @@ impl Names {
         Some(address.ok_or_else(|| name.error.clone().unwrap_or("the name has no address".into())))
     }
 
-    /// Takes an answer, and returns its name.
+    /// Stores the result of a lookup, and returns the name that was looked up.
     pub fn resolved(&mut self, now_ms: i64, Resolved(target, addresses): Resolved) -> HostPort {
         let name = self.all.entry(target.clone()).or_default();
         (name.is_asked, name.answered_ms) = (false, Some(now_ms));
@@ -65,7 +65,7 @@ impl Names {
         target
     }
 
-    /// No link could be made to this address, or it led to a stranger, so the name's next one is tried.
+    /// This address was unreachable or led to a server of another group, so the name's next address is tried first.
     pub fn failed(&mut self, address: SocketAddr) {
         for (target, name) in &mut self.all {
             if name.addresses.first() == Some(&address) {

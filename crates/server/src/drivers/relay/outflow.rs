@@ -6,20 +6,21 @@ use engine::clients::Client;
 use net::ConnId;
 use resp::Out;
 
-/// The buffer that the socket has.
+/// The sizes of the buffer that is being sent.
 #[derive(Clone, Copy, Debug, Default)]
 struct Sending {
     bytes: usize,
-    /// How many of these are strings that are shared with the data.
+    /// How many of the bytes are strings that are shared with the data.
     shared_bytes: usize,
-    /// The capacity of the buffer that holds the others.
+    /// The capacity of the buffer that holds the unshared bytes.
     capacity: usize,
 }
 
-/// The way from the relay to one client.
+/// The relay's output to one client.
 #[derive(Debug)]
 pub struct Outflow {
-    /// The replies that the session brought from the engine, if they have long values. A copy of those could take any amount of memory.
+    /// The replies that the session brought from the engine, if they have long values. They are not copied into the core, because the copy
+    /// could take any amount of memory.
     backlog: Option<Box<Out>>,
     /// The last send. It is over unless the connection is still sending.
     sending: Sending,
@@ -28,7 +29,7 @@ pub struct Outflow {
 }
 
 impl Outflow {
-    /// Takes over what the engine was sending to a client. Returns the replies that the core can take, which follow.
+    /// Takes over the engine's output to a client. Also returns the replies that go to the core, which are sent after this output.
     pub fn take_over(client: &mut Client) -> (Self, Vec<u8>) {
         let traffic = &client.traffic;
         let sending = Sending {
@@ -56,13 +57,13 @@ impl Outflow {
         }
     }
 
-    /// Whether replies wait that come before those of the core.
+    /// Whether replies from the engine are waiting, which must be sent before the core's replies.
     #[inline]
     pub fn has_backlog(&self) -> bool {
         self.backlog.is_some()
     }
 
-    /// Sends those replies. No send may be under way.
+    /// Sends the replies that the session brought from the engine. No send may be under way.
     #[cold]
     pub fn send_backlog(&mut self, connections: &mut Connections, client: ConnId) {
         let Some(mut backlog) = self.backlog.take() else { return };
@@ -93,13 +94,13 @@ impl Outflow {
         self.backlog.as_ref().map_or(0, |backlog| backlog.len()) + if is_sending { self.sending.bytes } else { 0 }
     }
 
-    /// The length of the shared strings among them.
+    /// The length of the shared strings in the unsent replies.
     pub fn shared_bytes(&self, is_sending: bool) -> usize {
         let waiting = self.backlog.as_ref().map_or(0, |backlog| backlog.shared_len());
         waiting + if is_sending { self.sending.shared_bytes } else { 0 }
     }
 
-    /// The memory of their buffers in bytes, without the shared strings.
+    /// The memory of the unsent replies' buffers in bytes, without the shared strings.
     pub fn memory_bytes(&self, is_sending: bool) -> usize {
         let waiting = self.backlog.as_ref().map_or(0, |backlog| backlog.buf.capacity());
         waiting + if is_sending { self.sending.capacity } else { 0 }

@@ -15,7 +15,7 @@ const PATIENCE_MS: i64 = 1000;
 pub struct Candidates {
     untried: VecDeque<SocketAddr>,
     silent: VecDeque<SocketAddr>,
-    /// Addresses that the name no longer has. A silent one is not waited for.
+    /// Addresses that the name no longer resolves to. A former address that stays silent is not retried.
     former: Vec<SocketAddr>,
     /// The address that is being tried, and since when.
     current: Option<(SocketAddr, i64)>,

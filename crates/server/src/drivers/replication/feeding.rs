@@ -25,7 +25,7 @@ fn feed_replica(cx: &mut Context, spill: &Spill, replica: ReplicaId, may_flush: 
     let Some(key) = client_of(cx.engine, replica) else { return };
     let Some(id) = cx.conn_of(key) else { return };
     if !cx.engine.clients()[key].out.buf.is_empty() {
-        // Its replies come before the stream.
+        // The replica's replies come before the stream.
         cx.flush(id);
     }
     loop {

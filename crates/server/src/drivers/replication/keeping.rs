@@ -3,7 +3,7 @@
 //! ```text
 //!   the new data is whole ─► NAME.keeping, synced ─► renamed, folder synced ─► surplus copies go ─► the old data and its files go
 //! ```
-//! So a kill at any step leaves the old files or the copy, and a transfer that breaks off makes no copy.
+//! With this order, a kill at any step leaves either the old files or the copy, and a transfer that breaks off makes no copy.
 
 use super::WorkerEvent;
 use super::kept_files::Place;
@@ -24,12 +24,13 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
-/// How often the waiting thread looks whether the sync is still wanted.
+/// How often the waiting thread checks whether the full sync was cancelled.
 const POLL: Duration = Duration::from_millis(100);
 /// Bytes of a data file that are copied at once.
 const CHUNK_BYTES: usize = 256 << 10;
 
-/// The temporary file has one name, so that kills leave no pile of them. The thread of a cancelled attempt may still be using it.
+/// The lock of the temporary file. The file has a fixed name, so that kills do not leave many such files behind, and the thread of a
+/// cancelled attempt may still be using it.
 static TEMPORARY_FILE: Mutex<()> = Mutex::new(());
 
 /// A copy that is still to be written.
@@ -43,19 +44,19 @@ pub struct Keeping {
 }
 
 impl Keeping {
-    /// Holds on to the data as it is now.
+    /// Prepares a copy of the current data, and takes a snapshot if that data is in memory.
     pub fn prepare(engine: &mut Engine, at_risk: AtRisk, threads: LoopHandle<WorkerEvent>) -> Self {
         let snapshot = match at_risk {
             AtRisk::Memory => Some(engine.store().keyspace.snapshot()),
             AtRisk::DataFile => None,
         };
-        // Without a position, a server that opens the copy belongs to no group.
+        // The copy gets no replication position, so a server that opens it belongs to no group.
         let options = engine.save_options(keyspace::memory::used_memory(), None);
         let files_max = engine.config().repl_keep_replaced_files.get() as usize;
         Self { snapshot, options, place: Place::of(engine), files_max, threads }
     }
 
-    /// Returns when the copy is durable. Another thread writes it, so that this one can `beat` however slow the disk is.
+    /// Returns when the copy is durable. Another thread writes the copy, so that this thread can call `beat` however slow the disk is.
     pub fn run(mut self, cancelled: &AtomicBool, mut beat: impl FnMut()) -> Result<(), Failure> {
         let folder = self.place.folder().display().to_string();
         let failure = |error: io::Error| {
@@ -138,7 +139,7 @@ impl Keeping {
     }
 }
 
-/// A hard link would have the time of the last save, and the time of a copy decides its series.
+/// Copies a file byte by byte. A hard link would keep the modification time of the last save, and a copy's time decides its series.
 fn copy(from: &Path, mut to: Appender) -> io::Result<()> {
     let mut source = Cursor::new(RealDisk.open(from, Mode::Read)?);
     let mut chunk = vec![0; CHUNK_BYTES];

@@ -17,7 +17,7 @@ const LOOK_MS: i64 = 2000;
 /// Where a server's copies are.
 pub struct Place {
     folder: PathBuf,
-    /// How their names begin.
+    /// The common prefix of the copies' file names.
     stem: String,
 }
 
@@ -62,18 +62,18 @@ impl Place {
 /// What `INFO` says about the copies.
 #[derive(Debug, Default)]
 pub struct Summary {
-    /// How many there are.
+    /// The number of copies.
     pub count: usize,
-    /// Their total size.
+    /// The total size of the copies.
     pub bytes: u64,
-    /// The file name of the newest.
+    /// The file name of the newest copy.
     pub newest: Option<String>,
 }
 
 /// The copies as they were last seen.
 pub struct KeptFiles {
     summary: Summary,
-    /// When to read the folder again. A look that is under way sets no time, so a disk that hangs holds only one thread.
+    /// When to read the folder again. `None` while a read is under way, so a disk that hangs blocks only one thread.
     look_at_ms: Option<i64>,
 }
 
@@ -90,14 +90,14 @@ impl KeptFiles {
         files
     }
 
-    /// What was last seen.
+    /// The result of the last read of the folder.
     pub fn summary(&self) -> &Summary {
         &self.summary
     }
 
-    /// The folder has been read, or could not be.
+    /// Takes the result of a read of the folder. `summary` is `None` if the read failed.
     pub(super) fn seen(&mut self, now_ms: i64, summary: Option<Summary>) {
-        // One more look follows the last removal, in case its report has overtaken that of a new copy.
+        // Read once more after the last copy has gone, in case that report has overtaken the report of a new copy.
         let had_copies = self.summary.count > 0;
         if let Some(summary) = summary {
             self.summary = summary;

@@ -1,4 +1,4 @@
-//! The socket and the threads behind the link to our primary. The member decides when to try it and what to send.
+//! The socket and the threads of the link to our primary. The member decides when to connect and what to send.
 //!
 //! ```text
 //!   find (a thread resolves the name) ─► connect ─► handshake ─┬─► the stream, run like a client's requests
@@ -32,17 +32,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// What belongs to the current attempt to follow the primary.
+/// The state of the current attempt to follow the primary.
 pub struct PrimaryLink {
     threads: LoopHandle<WorkerEvent>,
     freer: Freer,
-    /// The data file of the start. `CONFIG SET` may name another one later.
+    /// The data file that the server started with. `CONFIG SET` may name another one later.
     start_file: PathBuf,
     attempt: u64,
     conn: Option<ConnId>,
     /// The primary's addresses, while the attempt is connecting.
     candidates: Candidates,
-    /// The primary and the address last tried for it, until that address has sent the stream.
+    /// The primary's name and the address last tried for it. Cleared once that address begins to send the stream.
     unproven: Option<(member::HostPort, SocketAddr)>,
     /// Whether the attempt's connection is encrypted.
     is_encrypted: bool,
@@ -61,7 +61,7 @@ pub struct PrimaryLink {
 /// Why a replica needed a full sync.
 #[derive(Clone, Copy, Debug)]
 pub enum SyncReason {
-    /// It had no position to continue from.
+    /// The replica had no replication position to continue from.
     NoData,
     /// The primary refused a partial resync.
     Refused,
@@ -71,7 +71,7 @@ impl SyncReason {
     /// All reasons, in their order.
     pub const ALL: [Self; 2] = [Self::NoData, Self::Refused];
 
-    /// Its name in INFO and in labels.
+    /// The reason's name in `INFO` and in metric labels.
     pub fn name(self) -> &'static str {
         match self {
             Self::NoData => "nodata",
@@ -80,10 +80,10 @@ impl SyncReason {
     }
 }
 
-/// A sum of full syncs.
+/// The totals of several full syncs.
 #[derive(Debug, Default)]
 pub struct SyncTotal {
-    /// How many there were.
+    /// The number of full syncs.
     pub count: u64,
     /// How long they took together, milliseconds.
     pub took_ms: i64,
@@ -94,7 +94,7 @@ pub struct SyncTotal {
 pub struct LastSync {
     /// Why it was needed.
     pub reason: SyncReason,
-    /// Where the data went on its way: `disk` or `memory`.
+    /// How the data was received: through the `disk`, or straight into `memory`.
     pub way: &'static str,
     /// How long it took, from the announcement to the first byte of the stream, milliseconds.
     pub took_ms: i64,
@@ -138,7 +138,7 @@ impl PrimaryLink {
         }
     }
 
-    /// How far the full sync is that is being received.
+    /// The progress of the full sync that is being received.
     pub fn arrival(&self) -> Option<&Arrival> {
         self.reception.as_ref().map(|incoming| &*incoming.arrival)
     }
@@ -155,7 +155,8 @@ impl PrimaryLink {
         if let Some(address) = dialer::literal(&primary) {
             return self.resolved(cx, attempt, Ok(vec![address]));
         }
-        // Only a member of a commit quorum proves whose data it takes.
+        // A cached address may be stale. Only a member of a commit quorum verifies whose data it takes, so any other replica needs a fresh
+        // lookup.
         let age = if cx.membership.group().is_some() { Age::Any } else { Age::Fresh };
         dialer::start(&self.threads, primary, age, move |result| WorkerEvent::Resolved(attempt, result));
     }
@@ -173,8 +174,9 @@ impl PrimaryLink {
         }
     }
 
-    /// After the primary's name has led nowhere, a voter also tries where it led before. Otherwise a wrong record would stop the group:
-    /// the primary's own links still work, so it would win each election and never commit. A voter takes no data from a stranger.
+    /// Chooses the addresses to try. If an address of the primary's name has just failed, a voter also tries the name's former addresses.
+    /// Otherwise a wrong DNS record would stop the group: the primary's outgoing links still work, so it would win each election and never
+    /// commit. This is safe because a voter takes no data from a server outside its group.
     fn choose_candidates(&mut self, cx: &Context, addresses: Vec<SocketAddr>) -> Candidates {
         let Some((name, failed)) = self.unproven.take() else { return Candidates::new(addresses) };
         let has_name_failed = cx.membership.primary() == Some(&name) && addresses.contains(&failed);
@@ -316,14 +318,14 @@ impl PrimaryLink {
         self.send_acknowledgement(cx, None);
     }
 
-    /// `received` is the end of the bytes that have arrived, if the primary is to know it.
+    /// Sends `REPLCONF ACK`. `received` is the offset up to which the stream has arrived, if the primary should be told that.
     pub(super) fn send_acknowledgement(&self, cx: &mut Context, received: Option<u64>) {
         let (Some(id), Some(key)) = (self.conn, cx.membership.stream_client()) else {
             return;
         };
         let ((member::quorum::Holding { offset, is_stored }, epoch), priority) =
             (cx.membership.acknowledgement(), crate::config::member::priority(cx.engine.config()));
-        // Primaries of other products read no further than FACK.
+        // Primaries of other products ignore the options after `FACK`.
         let options = [
             ("ACK", Some(offset as i64)),
             ("FACK", cx.membership.synced_offset().map(|offset| offset as i64)),
@@ -348,7 +350,7 @@ impl PrimaryLink {
 
     // A new login.
 
-    /// Begins to change the login of a working link, unless it has this one.
+    /// Begins to change the login of a working link, unless the link already uses `login`.
     pub fn renew_login(&mut self, cx: &mut Context, login: &Login) {
         self.renewal.begin(cx, &self.threads, login);
     }
@@ -388,7 +390,7 @@ impl PrimaryLink {
         self.close(cx);
     }
 
-    /// Drops a link in plain text once `tls-replication` is on, so that the option holds from now on. The next attempt is encrypted.
+    /// Drops an unencrypted link once `tls-replication` is on, so that the option takes effect at once. The next attempt is encrypted.
     pub fn drop_if_unencrypted(&self, cx: &mut Context) {
         let is_open = self.conn.is_some() || self.reception.is_some();
         if cx.engine.config().tls_replication && is_open && !self.is_encrypted {
@@ -418,7 +420,8 @@ impl PrimaryLink {
         self.is_announced = attempt == self.attempt;
     }
 
-    /// If the primary has announced its data, a thread takes the socket over and builds it. Returns whether it was announced.
+    /// If the primary has announced a full sync, hands the socket to a thread that receives and builds the data. Returns whether a full
+    /// sync was announced.
     #[inline]
     pub fn begin_reception(&mut self, cx: &mut Context) -> bool {
         if !self.is_announced {

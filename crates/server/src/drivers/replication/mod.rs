@@ -47,7 +47,7 @@ use transfers::Transfers;
 pub enum WorkerEvent {
     /// The primary's name has been resolved for this attempt.
     Resolved(u64, io::Result<Vec<SocketAddr>>),
-    /// The data file of the start has been kept.
+    /// A copy of the data file that the server started with has been kept.
     StartFileKept,
     /// The copies of replaced data have been listed, or could not be.
     CopiesSeen(Option<kept_files::Summary>),
@@ -59,7 +59,7 @@ pub enum WorkerEvent {
     LoginTried(renewal::Trial),
     /// The primary has been asked whether it is another product.
     ProductFound(product::Finding),
-    /// A replica does not take over, for this reason.
+    /// The replica that was asked to take over has refused or was unreachable, for this reason.
     SuccessorRefused(String),
     /// The file for a replica's full sync is written, and is being sent.
     TransferSending(ReplicaId),
@@ -68,7 +68,7 @@ pub enum WorkerEvent {
 }
 
 impl WorkerEvent {
-    /// Whether handling it replaces the data.
+    /// Whether handling this event replaces the data.
     pub fn replaces_data(&self) -> bool {
         matches!(self, Self::SyncReceived(..) | Self::SyncLoaded(..))
     }
@@ -112,7 +112,7 @@ impl Replication {
         self.link.ask_product(cx);
     }
 
-    /// Does what the member asks for.
+    /// Carries out a replication action of the member.
     pub fn run(&mut self, cx: &mut Context, action: Action) {
         match action {
             Action::Log { level, text } => log::write(level.into(), &text),
@@ -135,13 +135,14 @@ impl Replication {
             }
             Action::Transfer => self.transfers.begin(cx),
             Action::ReleaseTransfer(replica) => self.transfers.release(replica),
-            // The role may have changed since.
+            // The role may have changed since the action was queued.
             Action::Append(signal) if cx.engine.propagation().enabled => {
                 cx.engine.propagate_raw(&signal.encode(cx.engine.store().now_ms));
                 cx.membership.catch_up(cx.engine);
             }
             Action::Append(_) => {}
-            // With its old file a restarted server would take back a role that it gave away, or follow the server that gave it one.
+            // With the old configuration file, a restarted server would take back the primary role that it handed over, or replicate from
+            // the server that handed the role to it.
             Action::SaveRole => {
                 if cx.engine.config().file.is_some()
                     && !cx.engine.is_cluster()
@@ -153,7 +154,8 @@ impl Replication {
             Action::AskToTakeOver(host, port) => successor::ask(cx, &self.threads, host, port),
             Action::KeepAlive(replica) => {
                 let (Some(key), Some(id)) = (client_of(cx.engine, replica), conn_of(cx, replica)) else { return };
-                // Its transfer may have begun since. The line would then follow the data, and count as a byte of the stream.
+                // The replica's transfer may have begun since the action was queued. The newline would then follow the data, and count as a
+                // byte of the stream.
                 let is_waiting = cx.membership.replicas().reader(replica).is_some_and(repl::Progress::is_waiting);
                 if is_waiting && cx.engine.clients()[key].out.buf.is_empty() {
                     cx.engine.clients_mut()[key].out.raw(b"\n");
@@ -182,7 +184,7 @@ impl Replication {
         None
     }
 
-    /// Each tick.
+    /// The timers that run on each tick.
     pub fn tick(&mut self, cx: &mut Context) {
         self.link.skip_silent_address(cx);
         self.kept.tick(cx.engine, &self.threads);
@@ -204,13 +206,13 @@ impl Replication {
     pub fn trim_log(&mut self, cx: &mut Context) {
         let mut feeder = cx.membership.feeder();
         if let Some(window) = feeder.trim() {
-            // A data file is smaller than the data in memory.
+            // Reserve disk space for a save. The memory in use is an upper bound for the size of a data file.
             let reserve = cx.engine.store().meter.used() as u64;
             self.spill.move_out(&mut feeder, window, cx.engine.config().dir.get(), reserve);
         }
     }
 
-    /// The memory of former parts of the log that are on their way to the disk, bytes.
+    /// The memory, in bytes, of blocks that have left the log and are still to be written to the spill file.
     #[inline]
     pub fn spilling_bytes(&self, log: &repl::Log) -> usize {
         self.spill.lent_bytes(log)
@@ -223,7 +225,7 @@ pub fn replica_attached(cx: &mut Context, key: ClientKey) {
     if let Some(conn) = cx.connections.get_mut(id) {
         conn.peer = Peer::Replica;
     }
-    // The event loop sends the stream itself, so that it leaves before the replies to clients.
+    // Take the socket back from its I/O thread, so that the stream is sent before the replies to clients.
     cx.connections.net_mut().recall(id);
     if cx.engine.config().repl_disable_tcp_nodelay
         && let Some(Err(error)) = cx.connections.net().fd(id).map(|fd| net::set_nodelay(fd, false))
@@ -233,7 +235,8 @@ pub fn replica_attached(cx: &mut Context, key: ClientKey) {
     cx.connections.touch(id);
 }
 
-/// A replica offers its vote only in its handshake, so one whose user has just got the right to vote connects again.
+/// Disconnects the replicas whose user has just been given the right to vote. A replica offers to be a voter only in its handshake, so it
+/// must connect again.
 fn reconnect_new_voters(cx: &mut Context) {
     let clients = cx.membership.replicas_without_right().filter_map(|replica| client_of(cx.engine, replica));
     let allowed: Vec<ClientKey> = clients.filter(|key| cx.engine.client_may_replace_primary(*key)).collect();
@@ -244,7 +247,7 @@ fn reconnect_new_voters(cx: &mut Context) {
     }
 }
 
-/// Old append-only files that are kept for replicas must give way before the disk fills.
+/// Tells the member the free disk space, so that old append-only files kept for replicas are removed before the disk fills.
 fn report_disk_room(cx: &mut Context) {
     if cx.membership.aof().retained_bytes() == 0 {
         return;
@@ -252,7 +255,7 @@ fn report_disk_room(cx: &mut Context) {
     let folder = RealDisk.open(cx.engine.config().appenddirname.0.as_ref(), Mode::Read);
     // A disk that cannot be measured counts as full.
     let free_bytes = folder.and_then(|folder| folder.space()).unwrap_or(0);
-    // A data file is smaller than the data in memory.
+    // Reserve disk space for a save. The memory in use is an upper bound for the size of a data file.
     cx.handle(Event::DiskRoom(free_bytes.saturating_sub(cx.engine.store().meter.used() as u64)));
 }
 

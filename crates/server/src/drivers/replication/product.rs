@@ -1,7 +1,7 @@
-//! Asks whether the primary is another product, after a partial resync of a replica that has shared entries.
+//! Asks whether the primary is another product, after a partial resync of a replica that has shared users or options.
 //!
-//! The stream does not show that a Redis or Valkey has taken over from a primary that shared. The replica would keep refusing changes of
-//! users, and send the client to a primary that does not pass them on.
+//! The stream does not show that a Redis or Valkey server has taken over from a primary that shared users or options. The replica would
+//! keep refusing changes of users, and refer clients to a primary that does not replicate such changes.
 
 use super::WorkerEvent;
 use super::renewal::{Renewal, Way, try_login};
@@ -10,13 +10,13 @@ use crate::os::log::log;
 use crate::os::worker::{self, LoopHandle};
 use shared::Kind;
 
-/// The outcome of the question. `is_other` is `None` if the primary has not answered.
+/// The answer to whether the primary is another product. `is_other` is `None` if the primary has not answered.
 pub struct Finding {
     link: u64,
     is_other: Option<bool>,
 }
 
-/// The question about the present link.
+/// The state of the product check for the current link.
 #[derive(Default)]
 pub(super) struct Product {
     /// Counts the links, so that a late answer about an earlier one is ignored.
@@ -26,13 +26,13 @@ pub(super) struct Product {
 }
 
 impl Product {
-    /// A link begins to stream. After a full sync the data shows what the primary shares.
+    /// A link begins to stream. Only a partial resync needs the check: after a full sync the data shows what the primary shares.
     pub fn reset(&mut self, cx: &mut Context, is_partial: bool) {
         (self.link, self.is_due) = (self.link + 1, is_partial);
         cx.engine.sharing_mut().set_follows_other_product(false);
     }
 
-    /// Asks on a connection of its own, if that is due.
+    /// Asks the primary on a separate connection, if the check is due.
     pub fn ask(&mut self, cx: &Context, threads: &LoopHandle<WorkerEvent>, renewal: &Renewal) {
         let (config, table) = (cx.engine.config(), cx.engine.sharing().table());
         let refuses_changes =
@@ -56,7 +56,7 @@ impl Product {
         });
     }
 
-    /// Takes the outcome.
+    /// Takes the primary's answer.
     pub fn found(&mut self, cx: &mut Context, Finding { link, is_other }: Finding) {
         if link != self.link {
             return;

@@ -1,7 +1,7 @@
 //! Gives a working link to the primary a new login, so that the primary may drop the old password.
 //!
-//! A thread tries the login on a connection of its own first, because a refusal on the link would end it. Then `AUTH` goes over the link,
-//! and the stream never stops. A primary that would answer it there gets a new link instead, with a partial resync.
+//! A thread tries the login on a separate connection first, because a refusal on the link would end the link. Then `AUTH` goes over the
+//! link, and the stream never stops. A primary that would reply to `AUTH` in the stream gets a new link instead, with a partial resync.
 
 use super::WorkerEvent;
 use crate::config::Login;
@@ -18,16 +18,16 @@ use std::time::{Duration, Instant};
 const STEP: Duration = Duration::from_secs(2);
 const REPLY_BYTES_MAX: usize = 4096;
 
-/// How a link can take a login that works.
+/// How a link can switch to a login that has passed its trial.
 #[derive(Clone, Copy, Debug)]
 pub enum Way {
     /// The primary takes `AUTH` from a replica, and does not reply.
     OnLink,
-    /// It is another product, or an earlier release.
+    /// The link must reconnect, because the primary is another product or an earlier release.
     Reconnect,
 }
 
-/// A login has been tried.
+/// The result of trying a login on a separate connection.
 pub struct Trial {
     attempt: u64,
     login: Login,
@@ -37,17 +37,17 @@ pub struct Trial {
 /// The login of the link, and the trials of the next one.
 #[derive(Default)]
 pub(super) struct Renewal {
-    /// Where the link leads. A name could lead a trial to another server.
+    /// The address that the link is connected to. A trial uses it because the host name could resolve to another server.
     pub address: Option<SocketAddr>,
-    /// How the link has logged in.
+    /// The link's current login.
     pub login: Option<Login>,
     is_trying: bool,
-    /// The last failure that is in the log.
+    /// The last failure that was logged.
     failure: Option<String>,
 }
 
 impl Renewal {
-    /// Tries `login`, unless the link has it.
+    /// Begins a trial of `login`, unless the link already uses it.
     pub fn begin(&mut self, cx: &Context, threads: &LoopHandle<WorkerEvent>, login: &Login) {
         let (Some(address), Some((host, _))) = (self.address, cx.membership.primary()) else { return };
         if self.is_trying || !cx.membership.is_linked() || self.login.as_ref() == Some(login) {
@@ -64,7 +64,7 @@ impl Renewal {
         });
     }
 
-    /// Takes the end of a trial. If the link is to change its login now, returns how, and the request that does it.
+    /// Takes the result of a trial. If the link must change its login now, returns the way to do so and the login request.
     pub fn end(&mut self, cx: &Context, Trial { attempt, login, outcome }: Trial) -> Option<(Way, Vec<u8>)> {
         self.is_trying = false;
         if attempt != cx.membership.attempt() || !cx.membership.is_linked() {
@@ -91,7 +91,8 @@ impl Renewal {
     }
 }
 
-/// Logs in on a new connection with the request `login`, which may be empty, and asks how a link could do so.
+/// Logs in on a new connection with the request `login`, which may be empty, and asks whether the primary accepts `AUTH` on a replication
+/// link.
 pub(super) fn try_login(address: SocketAddr, connector: Option<tls::Connector>, login: &[u8]) -> io::Result<Way> {
     let mut primary = Connection::to_address(address, Some(STEP))?;
     primary.set_timeout(STEP)?;

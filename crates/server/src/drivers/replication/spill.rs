@@ -59,7 +59,8 @@ struct Open {
     discarded: u64,
     progress: Arc<Progress>,
     blocks: SyncSender<(u64, Arc<Vec<u8>>)>,
-    /// The blocks that the thread has still to write, by position. The event loop frees them, so `maxmemory` knows how long they live.
+    /// The blocks that the thread has still to write, by position. The event loop frees them, so that the accounting for `maxmemory` knows
+    /// when they go.
     lent: VecDeque<(u64, Arc<Vec<u8>>)>,
 }
 
@@ -128,7 +129,7 @@ impl Spill {
         log.held() - log.first()
     }
 
-    /// Whether the log moves to the disk when it gets long.
+    /// Whether spilling works: neither creating the file nor writing to it has failed.
     pub fn works(&self) -> bool {
         !self.refused && self.open.as_ref().is_none_or(|open| !open.progress.failed.load(Ordering::Acquire))
     }
@@ -186,7 +187,7 @@ impl Spill {
         }
     }
 
-    /// A log that was restarted has nothing in the file.
+    /// Drops the file if the log has restarted, because a restarted log has nothing in it.
     fn follow_log(&mut self, log: &Log) {
         if self.open.as_ref().is_some_and(|open| open.restarts != log.restarts()) {
             *self = Self::default();

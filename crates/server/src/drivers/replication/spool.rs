@@ -177,7 +177,8 @@ impl persist::Sink for Writer {
         Ok(())
     }
 
-    /// If replicas receive the data about as fast as it is read, compression would only slow the transfer.
+    /// Compresses only if sending lags: when replicas receive the data about as fast as it is read, compression would only slow the
+    /// transfer.
     fn saves_bytes(&self) -> bool {
         self.far_ahead || self.refused
     }

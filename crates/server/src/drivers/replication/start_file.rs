@@ -7,7 +7,7 @@ use persist::disk::{Disk, found, parent};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Gives the file a second name, or copies it where that is not possible.
+/// Keeps the file under a second name: as a hard link, or as a copy where that is not possible.
 ///
 /// # Errors
 /// If neither works. The full sync must not begin then.

@@ -53,9 +53,9 @@ pub fn ask(cx: &Context, threads: &LoopHandle<WorkerEvent>, host: String, port: 
     worker::start("rk-successor", threads.clone(), work, |why| vec![WorkerEvent::SuccessorRefused(why.to_owned())]);
 }
 
-/// Tries each address of the replica. They share one step's time, because the next replica needs some too.
+/// Tries each address of the replica. The addresses share one `STEP`, to leave time for asking the next replica.
 fn connect(replica: &member::HostPort) -> io::Result<Connection> {
-    // The request does not prove whom it has reached, so an old address must not stand in.
+    // The request does not verify which server it has reached, so a stale cached address must not be used.
     let addresses = dialer::look_up(replica, Age::Fresh)?;
     let mut failure = io::Error::other("the name has no address");
     for &address in &addresses {

@@ -50,7 +50,7 @@ struct Planned {
     targets: Vec<Target>,
     /// The lease for the temporary file.
     lease: Lease,
-    /// The thread sends nothing before this has a message.
+    /// If set, the thread sends nothing until this channel gets a message.
     release: Option<Receiver<()>>,
 }
 
@@ -74,7 +74,7 @@ struct Running {
     /// The bytes that the replica's socket has taken since the member was last told.
     sent: Arc<AtomicU64>,
     group: Arc<Group>,
-    /// Lets a snapshot go that waits to be committed. Dropping it ends the thread instead.
+    /// Releases a snapshot that is held until it is committed. Dropping the sender ends the thread instead.
     release: Option<Sender<()>>,
 }
 
@@ -117,7 +117,7 @@ impl Transfers {
     /// Lets the thread send an archiver's snapshot, which is committed now.
     pub(super) fn release(&mut self, id: ReplicaId) {
         if let Some(release) = self.running.get_mut(&id).and_then(|running| running.release.take()) {
-            // A thread that could not start has reported that.
+            // The send fails only if the thread could not start, which has already been reported.
             let _ = release.send(());
         }
     }
@@ -132,7 +132,8 @@ impl Transfers {
         cx.engine.begin_log_reader();
         let replicas = cx.membership.replicas();
         let waiting: Vec<ReplicaId> = replicas.readers().filter(|(_, r)| r.is_waiting()).map(|(id, _)| id).collect();
-        // A replica whose connection is about to come back from an I/O thread is to share the transfer. The next tick asks again.
+        // Wait for a replica whose connection is about to come back from an I/O thread, so that it can share the transfer. The next tick
+        // asks again.
         for id in waiting.iter().filter_map(|id| super::conn_of(cx, *id)).collect::<Vec<_>>() {
             if cx.connections.get(id).is_some_and(|conn| !conn.is_sending())
                 && cx.connections.net_mut().is_delegated(id)
@@ -171,7 +172,7 @@ impl Transfers {
             cx.membership.change(cx.engine, |member, now| member.begin_transfer(now, id)).ok_or(Delay::NotReady)?;
         let cancel = Arc::new(AtomicBool::new(false));
         let parts = cx.membership.replicas().contact(id).map_or(Parts::All, |contact| contact.parts);
-        // A backup becomes a file, so the option for files decides.
+        // A backup becomes a file, so `rdb-dialect`, the option for files, decides its format.
         let files_are_valkey = cx.engine.config().rdb_dialect == RdbDialect::Valkey;
         let contact = cx.membership.replicas().contact(id);
         let for_valkey = contact.is_some_and(|contact| {
@@ -234,7 +235,7 @@ impl Transfers {
         self.set_timeout(cx.engine.config());
         let waiting: Vec<ReplicaId> = targets.iter().map(|target| target.id).collect();
         let dir = cx.engine.config().dir.get().to_owned();
-        // A data file is smaller than the data in memory.
+        // Reserve disk space for a save. The memory in use is an upper bound for the size of a data file.
         let reserve = cx.engine.store().meter.used() as u64;
         let nice = cx.engine.config().background_nice.get();
         log!(Notice, "Background RDB transfer started by thread rk-sync");
@@ -290,7 +291,7 @@ impl Transfers {
         }
     }
 
-    /// Each tick: tells the member whose snapshot flows.
+    /// Each tick: tells the member how many bytes each replica's transfer has sent since the last tick.
     pub(super) fn report_flow(&self, cx: &mut Context) {
         for (&replica, running) in &self.running {
             let bytes = running.sent.swap(0, Ordering::Relaxed);
@@ -328,8 +329,8 @@ struct Target {
     has_begun: Arc<Mutex<bool>>,
     line: String,
     sent: Arc<AtomicU64>,
-    /// The replica's socket, or why the replica was dropped. Dropping it frees its descriptor at once, however long the
-    /// others take.
+    /// The replica's socket, or why the replica was dropped. Dropping the socket frees its descriptor at once, however long the other
+    /// replicas take.
     socket: Result<(BlockingWriter, Lease), TransferError>,
 }
 

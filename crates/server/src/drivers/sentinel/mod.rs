@@ -37,7 +37,7 @@ use std::path::{Path, PathBuf};
 const CLOCK_START_MS: u64 = 1_000_000;
 /// How often password files are read.
 const PASSWORDS_MS: u64 = 1000;
-/// Links that open within this time share one reading.
+/// Links that open within this many milliseconds share one read of the password files.
 const LOGINS_MS: u64 = 50;
 
 /// The state machine and its I/O.
@@ -135,11 +135,11 @@ impl Driver {
         &self.machine
     }
 
-    /// SENTINEL, PUBLISH and ROLE of a client.
+    /// Runs a client's `SENTINEL`, `PUBLISH` or `ROLE` command.
     pub fn command(&mut self, engine: &mut Engine, args: &Args) -> Result {
         let id = ClientId(engine.client().id);
         self.handle(Event::Command { client: id, args: args.iter().map(<[u8]>::to_vec).collect() });
-        // The command may have named another password file, which the links that it has closed need.
+        // The command may have named another password file. The links that it has closed need the new password when they reconnect.
         if self.todo.iter().any(|action| matches!(action, Action::Save { .. } | Action::Close { .. })) {
             self.read_passwords(0);
         }

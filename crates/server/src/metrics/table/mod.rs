@@ -20,7 +20,7 @@ use crate::services::Services;
 
 /// A part of the table.
 pub struct Section {
-    /// Its title in INFO. The exporter tells sections apart by it.
+    /// The section's title in `INFO`. redis_exporter tells sections apart by their titles.
     pub title: &'static str,
     /// When INFO prints it.
     pub listed: Listed,
@@ -35,11 +35,11 @@ pub enum Listed {
     Always,
     /// By default, on a server that has certificates.
     WithTls,
-    /// For `all` or its title.
+    /// For `INFO all`, or when the section is named.
     InAll,
-    /// Only for its title.
+    /// Only when the section is named.
     ByTitle,
-    /// Other commands show these values.
+    /// Never, because other commands show these values.
     Never,
 }
 

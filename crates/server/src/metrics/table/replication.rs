@@ -1,7 +1,7 @@
 //! Metrics of replication, on both sides.
 //!
-//! Charts search this section with `grep role` and `grep master_link_status`, so no other field may contain these words. Operators take
-//! the fields of `slaveN` by position.
+//! Helm charts search this section with `grep role` and `grep master_link_status`, so no other field may contain these words. Operators
+//! take the fields of `slaveN` by position.
 
 use super::{Labels, RECORD_ID, Snapshot, Source, Value, quorum, rows, sharing};
 use crate::drivers::replication::link::SyncReason;
@@ -51,7 +51,7 @@ pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut
         if !link.is_up() {
             rows!(out, "master_link_down_since_seconds" => link.down_s(now_ms, report.is_watched););
         }
-        // Redis's sentinels know of no other way to pass over a replica that would refuse its promotion.
+        // A replica that would refuse its promotion reports priority 0, because that is the only way to make Redis's sentinels skip it.
         let is_in_group = group.state != State::Off;
         let may_lead = if is_in_group { group.can_stand } else { !report.has_lost_data_to_sync };
         rows!(out,

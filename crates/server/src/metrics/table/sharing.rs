@@ -1,4 +1,5 @@
-//! Metrics of the users and options that a group shares. They are part of the section Replication, so that one reply has a digest and its offset.
+//! Metrics of the users and options that a group shares. They are part of the section Replication, so that one reply has both a digest and
+//! the offset that it belongs to.
 
 use super::{Snapshot, Source, rows};
 use shared::Kind;

@@ -1,4 +1,4 @@
-//! A source's connection to the client port of a target.
+//! The connection from a slot migration's source to the client port of its target.
 
 use super::outflow::{Outflow, SnapshotFailed};
 use crate::dispatch::Context;
@@ -9,12 +9,12 @@ use resp::Value;
 use std::io;
 use std::net::SocketAddr;
 
-/// A target sends only short messages and errors.
+/// The limit of buffered input. A target sends only short messages and errors.
 const INPUT_BYTES_MAX: usize = 64 << 10;
-/// The chunks that one round sends, so that clients get their turn.
+/// The most chunks that one round sends, so that clients get their turn.
 const SENDS_PER_ROUND: usize = 4;
 
-/// What the target's next bytes are.
+/// What the export expects next from the target.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Awaited {
     Connection,
@@ -29,9 +29,9 @@ pub struct Export {
     conn: Option<ConnId>,
     awaited: Awaited,
     input: Vec<u8>,
-    /// The queue's length as the core knows it.
+    /// The length of the queue in bytes, as last reported to the core.
     told_bytes: Option<u64>,
-    /// `PAUSED` waits for a `MIGRATE` that began before the writers were held, and has yet to delete its keys.
+    /// The message `PAUSED` is delayed by a `MIGRATE` that began before writes were paused and has yet to delete its keys.
     pub owes_paused: bool,
     /// What is to be sent.
     pub outflow: Outflow,
@@ -42,7 +42,7 @@ fn unreachable(error: &io::Error) -> JobEvent {
 }
 
 impl Export {
-    /// [`Export::flush`] connects.
+    /// An export that is not connected yet. [`Export::flush`] connects it.
     pub fn new(address: SocketAddr) -> Self {
         let (awaited, outflow) = (Awaited::Connection, Outflow::default());
         Self { address, conn: None, awaited, input: Vec::new(), told_bytes: None, owes_paused: false, outflow }

@@ -1,6 +1,6 @@
-//! The streams of atomic slot migration. The core decides (`cluster::moves`); this does what it says, and collects what it has to hear.
+//! The streams of atomic slot migration. The core decides (`cluster::moves`); this module carries out its actions and collects its events.
 //!
-//! A source's stream is a connection of its own (`export.rs`). A target's stream is a client, whose writes the engine applies.
+//! On the source, a stream is a separate connection (`export.rs`). On the target, it is a client whose writes the engine applies.
 
 mod export;
 mod outflow;
@@ -22,7 +22,7 @@ const HEARD_MS: i64 = 100;
 struct Import {
     key: ClientKey,
     id: u64,
-    /// What it had sent when the core was last told, and when that was.
+    /// The bytes that the client had sent when the core was last told, and the time of that report.
     heard: (u64, i64),
 }
 
@@ -32,7 +32,7 @@ impl Import {
     }
 }
 
-/// The streams of all jobs, and the events that the core has yet to hear.
+/// The streams of all jobs, and the events that are queued for the core.
 pub struct Streams {
     exports: BTreeMap<JobId, Export>,
     imports: BTreeMap<JobId, Import>,
@@ -66,7 +66,7 @@ impl Streams {
         self.exports.values().map(|export| export.outflow.memory_bytes()).sum()
     }
 
-    /// The next thing that the core has to hear.
+    /// The next event for the core.
     pub fn next_event(&mut self, engine: &mut Engine) -> Option<MoveEvent> {
         if let Some(news) = engine.take_move_news() {
             for (id, why) in news.failed {
@@ -80,7 +80,7 @@ impl Streams {
         self.events.pop_front()
     }
 
-    /// Queues an event behind those of the streams.
+    /// Queues an event after the streams' own events.
     pub fn queue(&mut self, event: MoveEvent) {
         self.events.push_back(event);
     }
@@ -92,7 +92,7 @@ impl Streams {
         self.imports.iter().find(|(_, import)| import.id == client).map(|(job, _)| *job)
     }
 
-    /// The running client is the stream of a new job.
+    /// Makes the running client the stream of a new import job.
     pub fn adopt(&mut self, engine: &mut Engine, job: JobId) {
         let (key, id) = (engine.current(), engine.client().id);
         self.imports.insert(job, Import { key, id, heard: (0, 0) });
@@ -135,7 +135,7 @@ impl Streams {
 
     // The core's actions.
 
-    /// Does what needs no socket, and leaves the rest to [`Streams::flush`].
+    /// Carries out the part of an action that needs no socket, and leaves the rest to [`Streams::flush`].
     pub fn carry_out(&mut self, engine: &mut Engine, action: MoveAction) {
         self.has_orders = true;
         match action {
@@ -166,7 +166,7 @@ impl Streams {
             }
             MoveAction::Empty(_, slots) => engine.drop_slots(&slots),
             MoveAction::Restrict { held, sealed, hidden } => engine.restrict_slots(&held, &sealed, &hidden),
-            // The node keeps these until the stream may grow.
+            // The node holds these actions until it may append to the replication stream.
             MoveAction::ListImports(_) | MoveAction::Replicate(_) => {}
         }
     }

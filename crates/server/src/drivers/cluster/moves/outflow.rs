@@ -1,7 +1,7 @@
-//! What a source has yet to send for one job, in order: messages, the snapshot, and the writes since.
+//! The send queue of one migration job on its source. In order: messages, the snapshot, and the writes since the snapshot.
 //!
-//! A thread encodes the snapshot, and waits while the socket does not take its chunks. The writes queue up behind it. They may grow by half
-//! of what is sent, and beyond that their writers wait, so the queue always runs empty.
+//! A thread encodes the snapshot, and waits while the socket does not take its chunks. Writes queue up behind the snapshot. They may add
+//! half as many bytes as have been sent; beyond that the writers wait, so the queue always drains in the end.
 
 use crate::os::log::log;
 use crate::os::{process, worker};
@@ -17,12 +17,12 @@ use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
 
 /// The size of one send, unless a single write is larger.
 const CHUNK_BYTES: usize = 128 << 10;
-/// The chunks that the thread may be ahead.
+/// How many chunks the thread may encode ahead of the socket.
 const CHUNKS_AHEAD: usize = 8;
 
 enum Piece {
     Bytes(Vec<u8>),
-    /// The chunks of the snapshot. An empty one is the last.
+    /// The chunks of the snapshot. An empty chunk marks the end.
     Snapshot(Receiver<Vec<u8>>),
 }
 
@@ -41,7 +41,7 @@ pub struct Outflow {
     queued_bytes: u64,
     /// The bytes of the snapshot that the thread has encoded ahead.
     ahead_bytes: Arc<AtomicUsize>,
-    /// All bytes that were ever queued, and all that were sent, which include the snapshot.
+    /// The totals of bytes ever queued and ever sent. Only `sent_bytes` includes the snapshot.
     added_bytes: u64,
     sent_bytes: u64,
 }
@@ -63,7 +63,7 @@ impl Outflow {
         }
     }
 
-    /// Queues the keys that the slots have now, behind their size.
+    /// Queues a snapshot of the keys in these slots, preceded by an announcement of its size.
     pub fn push_snapshot(&mut self, engine: &Engine, slots: Box<SlotSet>, waker: &Waker) {
         let (snapshot, options) = (engine.store().keyspace.snapshot(), engine.save_options(0, None));
         let (sender, receiver) = sync_channel(CHUNKS_AHEAD);
@@ -88,12 +88,12 @@ impl Outflow {
         self.slots = Some(slots);
     }
 
-    /// The slots whose writes belong here.
+    /// The slots whose writes this queue takes.
     pub fn slots(&self) -> Option<&SlotSet> {
         self.slots.as_deref()
     }
 
-    /// Queues a write to one of those slots.
+    /// Queues a write to one of this queue's slots.
     pub fn push_write(&mut self, db: usize, command: &[u8]) {
         if self.selected.replace(db) != Some(db) {
             self.push_words([b"SELECT", db.to_string().as_bytes()].into_iter());
@@ -132,17 +132,18 @@ impl Outflow {
         self.queued_bytes
     }
 
-    /// The memory of all that waits, the snapshot's chunks too, in bytes.
+    /// The memory of everything that is queued, including the snapshot's chunks, in bytes.
     pub fn memory_bytes(&self) -> usize {
         self.queued_bytes as usize + self.ahead_bytes.load(Ordering::Relaxed)
     }
 
-    /// Whether all of the snapshot has left.
+    /// Whether the whole snapshot has been sent.
     pub fn has_sent_snapshot(&self) -> bool {
         self.has_sent_snapshot
     }
 
-    /// Whether the writers have to wait. A queue of `lag_bytes` is always allowed, and none beyond `limit_bytes`, unless that is 0.
+    /// Whether writers have to wait. They never wait while the queue has at most `lag_bytes`. Above that they wait if they outrun the
+    /// socket, or if the queue exceeds `limit_bytes` (0 for no limit).
     pub fn is_behind(&self, lag_bytes: u64, limit_bytes: u64) -> bool {
         let is_too_fast = self.added_bytes > lag_bytes.saturating_add(self.sent_bytes / 2);
         self.queued_bytes > lag_bytes && (is_too_fast || (limit_bytes > 0 && self.queued_bytes > limit_bytes))

@@ -18,12 +18,12 @@ const CONNECT_MAX: Duration = Duration::from_secs(2);
 const REPLY_MAX: Duration = Duration::from_secs(10);
 /// A longer reply is rejected.
 const REPLY_BYTES_MAX: usize = 16 << 10;
-/// So much of an error is quoted.
+/// The most characters of an error that are quoted.
 const QUOTED_CHARS_MAX: usize = 300;
-/// The codes of errors that end without an operator.
+/// The codes of transient errors, which clear without an operator.
 const PASSING: &[&str] = &["BUSY", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "READONLY", "TRYAGAIN"];
 
-/// The end of an exchange.
+/// The result of an exchange.
 pub struct Answered {
     pub(super) from: NodeId,
     pub(super) exchange: u64,
@@ -80,7 +80,7 @@ fn call(connection: &mut Connection, words: &[&[u8]]) -> Result<Value, Trouble> 
 }
 
 impl Exchange {
-    /// Runs it on a thread, which reports [`Answered`] with this number.
+    /// Runs the exchange on a thread, which reports [`Answered`] with the number `exchange`.
     pub fn start(self, threads: LoopHandle<Answered>, exchange: u64) {
         let from = self.to;
         let work = move |handle: &LoopHandle<_>| handle.send(Answered { from, exchange, answer: self.run() });
@@ -105,8 +105,8 @@ impl Exchange {
             Err(Trouble::Refused(why)) => Err(Trouble::Refused(login_error.take().unwrap_or(why))),
             answer => answer,
         };
-        // The empty record goes first, so that hashes reach only the right node. Also, a server closes a connection that sends a long
-        // request without a login, and would not say why.
+        // The empty record goes first, so that password hashes reach only the right node. Also, a server closes a connection that sends a
+        // long request without a login, and would not say why.
         let answer = merge(&self.probe)?;
         self.record.as_ref().map_or(Ok(answer), merge)
     }

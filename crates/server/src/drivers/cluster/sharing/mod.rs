@@ -1,6 +1,6 @@
-//! Brings shared users, options and functions to the other primaries. [`shared::spread`] has the rules, and `exchange.rs` the connections.
+//! Spreads shared users, options and functions to the other primaries. [`shared::spread`] has the rules, and `exchange.rs` the connections.
 //!
-//! They go to the client port, because the bus has no login.
+//! The connections go to the client port, because the bus has no authentication.
 
 mod exchange;
 
@@ -21,7 +21,7 @@ use shared::spread::{Action, Event, Primary, Shortfall, Spreader, Standing, Trou
 
 /// The spreader's timers run at most this often.
 const TICK_MS: i64 = 50;
-/// An idle server ends a round at each of its ticks, which are at most a second apart.
+/// The shortest lease. It must exceed the gap between the rounds of an idle server, whose ticks are at most a second apart.
 const LEASE_MS_MIN: i64 = 1500;
 
 /// The driver of a [`Spreader`].
@@ -31,13 +31,13 @@ pub struct Sharing {
     /// The version of the cluster's view that the spreader has. `None` while this node spreads nothing.
     view: Option<u64>,
     next_tick_ms: i64,
-    /// If no round has ended by then, this node has stalled.
+    /// The end of the lease: if no round has ended by this time, this node has stalled.
     lease_ms: i64,
     /// The answers since the last round.
     answers: Vec<Answered>,
 }
 
-/// What this node is to its cluster.
+/// This node's place in its cluster: a replica, a primary, or a lone node without slots.
 pub fn place(core: &Cluster) -> Place {
     if core.myself().is_replica() {
         Place::Replica
@@ -48,7 +48,7 @@ pub fn place(core: &Cluster) -> Place {
     }
 }
 
-/// The address that a replica of this node would use.
+/// The address of `node` that a replica would connect to.
 fn address(node: &Node, config: &Config) -> Option<(String, u16)> {
     let endpoint = node.endpoint();
     Some((endpoint.host?.to_string(), if config.tls_replication { endpoint.tls_port } else { endpoint.tcp_port }))
@@ -63,7 +63,8 @@ fn name_of(core: &Cluster, config: &Config, id: NodeId) -> String {
     address_of(core, config, id).map_or(id.to_string(), |(host, port)| format!("{host}:{port} ({id})"))
 }
 
-/// Long enough for a primary that has just died to be flagged, so that the reply is then a success.
+/// How long a reply waits for the other primaries. A primary that has just died is flagged as failing within this time, so the reply is
+/// then a success.
 fn patience_ms(config: &Config) -> i64 {
     let timeout_ms = config.cluster_node_timeout.get();
     timeout_ms.saturating_add(timeout_ms / 2).saturating_add(2000)
@@ -110,12 +111,12 @@ impl Sharing {
         }
     }
 
-    /// The other primaries in figures.
+    /// How many other primaries are not known to have the shared entries, by reason.
     pub fn standing(&self) -> Standing {
         self.spreader.standing()
     }
 
-    /// An exchange has ended. It counts at the end of the round, when the spreader has the present view.
+    /// Queues the result of an exchange. The spreader gets it at the end of the round, when it has the current view of the cluster.
     pub fn answered(&mut self, answered: Answered) {
         self.answers.push(answered);
     }
@@ -135,7 +136,7 @@ impl Sharing {
         if std::mem::replace(&mut self.view, view) != view {
             events.push(if view.is_some() { primaries(core) } else { Event::Stopped });
         }
-        // The others flag a node after the whole timeout.
+        // The lease is half of `cluster-node-timeout`, because other nodes flag this node as failing after the whole timeout.
         let lease_ms = now_ms + (engine.config().cluster_node_timeout.get() / 2).max(LEASE_MS_MIN);
         if now_ms >= std::mem::replace(&mut self.lease_ms, lease_ms) {
             events.push(Event::Stalled);
