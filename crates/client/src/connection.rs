@@ -72,7 +72,7 @@ pub struct Connection {
     socket: Socket,
     input: Vec<u8>,
     at: usize,
-    /// A tool has connected over TCP without TLS and has received nothing yet.
+    /// A tool has connected over TCP without TLS and has received nothing yet, so a failure may mean that the port expects TLS.
     may_need_tls: bool,
 }
 
@@ -274,7 +274,7 @@ impl Connection {
         self.reply_with(&Self::fill)
     }
 
-    /// Reads one reply, which must be complete by `deadline` however it trickles in, and no longer than about `bytes_max`.
+    /// Reads one reply. Fails if the reply is not complete by `deadline`, even if bytes keep arriving, or is longer than about `bytes_max`.
     pub fn reply_by(&mut self, deadline: Instant, bytes_max: usize) -> io::Result<Value> {
         self.reply_with(&|connection| {
             let left = deadline.saturating_duration_since(Instant::now());

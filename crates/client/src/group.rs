@@ -1,7 +1,7 @@
-//! Which servers of a [`Topology`] belong to the group that a tool has met before, and which of them is the primary. It has no I/O.
+//! Decides which servers of a [`Topology`] belong to the group that a tool has met before, and which server is the primary. No I/O.
 //!
-//! A discovery asks whoever is named, so it finds other groups too: through a replica that was given another primary, or at an address
-//! that has a new owner. The first row that applies decides about a server.
+//! A discovery asks every node that is named, so it can find other groups too: through a replica that was given another primary, or at an
+//! address that has a new owner. The first matching row of this table classifies a server.
 //!
 //! | the server has | it is |
 //! |---|---|
@@ -18,28 +18,28 @@ use crate::topology::{ClusterView, Node, Question, Standing, Topology};
 use base::text::as_line;
 use std::fmt;
 
-/// How many histories and node IDs are remembered beside the present ones.
+/// How many former replication IDs and node IDs are remembered besides the current ones.
 const FORMER_IDS_MAX: usize = 64;
-/// The same for addresses. They are fewer, because whoever has one now may be sent the group's password.
+/// How many former addresses are remembered. The limit is lower, because an address's new owner may be sent the group's password.
 const FORMER_PLACES_MAX: usize = 8;
 const WORD_BYTES_MAX: usize = 300;
 
 /// What is known of a group. `Display` writes it as lines of text, which [`Identity::parse`] reads.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Identity {
-    /// The ID of its commit quorum.
+    /// The ID of the group's commit quorum.
     id: Option<String>,
-    /// Its `group-name`.
+    /// The group's `group-name`.
     name: Option<String>,
-    /// The name under which sentinels watch it.
+    /// The name under which sentinels watch the group.
     watched_as: Option<String>,
-    /// Its replication IDs, oldest first.
+    /// The group's replication IDs, oldest first.
     histories: Vec<String>,
-    /// The IDs of its nodes, if it is a cluster.
+    /// The node IDs, if the group is a cluster.
     node_ids: Vec<String>,
-    /// Where its servers and sentinels were, oldest first.
+    /// The addresses at which the group's servers and sentinels were seen, oldest first.
     places: Vec<Question>,
-    /// Its last primary, and that primary's replication ID.
+    /// The group's last primary, and that primary's replication ID.
     primary: Option<(Address, String)>,
 }
 
@@ -51,14 +51,14 @@ enum Evidence {
     History,
 }
 
-/// Why a server is no member.
+/// Why a server is not a member of the group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Objection {
-    /// It belongs to the commit quorum with this ID.
+    /// The server belongs to another commit quorum, which has this ID.
     OtherId(String),
-    /// It has this `group-name`.
+    /// The server has this other `group-name`.
     OtherName(String),
-    /// Nothing connects it with the group.
+    /// Nothing connects the server with the group.
     Unrelated,
 }
 
@@ -75,15 +75,15 @@ impl fmt::Display for Objection {
 /// What a survey shows.
 #[derive(Clone, Debug, Default)]
 pub struct Verdict {
-    /// The group's primary, or all primaries of a cluster, as positions in the topology.
+    /// The group's primary, or all primaries of a cluster, as indices into the topology's nodes.
     pub primaries: Vec<usize>,
     /// The primaries of other groups.
     pub strangers: Vec<(Address, Objection)>,
-    /// Some server is a member by more than its address.
+    /// At least one server is a member by stronger evidence than its address.
     pub has_members: bool,
 }
 
-/// A field that can be remembered as one word.
+/// Returns the text if it can be stored as one word: printable ASCII without spaces, and of limited length.
 fn word(text: &str) -> Option<&str> {
     let is_word = (1..=WORD_BYTES_MAX).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
     is_word.then_some(text)
@@ -101,12 +101,13 @@ fn cluster_view(node: &Node) -> Option<&ClusterView> {
     node.report.as_ref().ok()?.cluster.as_deref()
 }
 
-/// A voter that has not joined yet shows a dash. In a cluster each shard has a commit quorum of its own, so its ID does not name the group.
+/// The ID of a server's commit quorum. A voter that has not joined yet shows a dash. In a cluster each shard has its own commit quorum, so
+/// the ID does not identify the group.
 fn group_id(node: &Node) -> Option<&str> {
     word(node.field("quorum_group")).filter(|id| *id != "-" && cluster_view(node).is_none())
 }
 
-/// A server's replication IDs, the older one first. One of zeros means none.
+/// A server's replication IDs, the older one first. An ID of all zeros means none.
 fn histories(node: &Node) -> impl Iterator<Item = &str> {
     let ids = ["master_replid2", "master_replid"].into_iter().filter_map(|field| word(node.field(field)));
     ids.filter(|id| id.bytes().any(|byte| byte != b'0'))
@@ -116,7 +117,7 @@ fn has_address(node: &Node, address: &Address) -> bool {
     node.asked_at == *address || node.address == *address || node.aliases.contains(address)
 }
 
-/// A server, the one that it follows, and so on.
+/// The replication chain upwards from a server: the server itself, the server that it replicates from, and so on.
 fn upwards(topology: &Topology, start: usize) -> impl Iterator<Item = usize> {
     let nodes = &topology.nodes;
     std::iter::successors(Some(start), |at| nodes[*at].link.map(|link| link.primary)).take(nodes.len())
@@ -135,7 +136,7 @@ fn most_common<T: PartialEq + Copy>(items: &[T]) -> Option<T> {
     items.iter().copied().max_by_key(|item| items.iter().filter(|other| *other == item).count())
 }
 
-/// Adds the present items, and drops the oldest of the others.
+/// Adds the `present` items to `known`, and keeps only the newest `former_max` of the other items.
 fn remember<T: PartialEq + Clone>(known: &mut Vec<T>, present: &[T], former_max: usize) {
     for item in present {
         if !known.contains(item) {
@@ -151,7 +152,7 @@ fn remember<T: PartialEq + Clone>(known: &mut Vec<T>, present: &[T], former_max:
 }
 
 impl Identity {
-    /// Whether nothing is known yet. The first group that it meets is then its own.
+    /// Whether nothing is known yet. A blank identity adopts the first group that it meets.
     pub fn is_blank(&self) -> bool {
         self.histories.is_empty() && self.node_ids.is_empty() && self.id.is_none() && self.name.is_none()
     }
@@ -163,7 +164,7 @@ impl Identity {
         }
     }
 
-    /// The operator has named another server, which then counts for more than the last primary.
+    /// Forgets the last primary. Call this when the operator has named another server, which then takes precedence.
     pub fn forget_primary(&mut self) {
         self.primary = None;
     }
@@ -173,7 +174,8 @@ impl Identity {
         &self.places
     }
 
-    /// Whom the survey after `last` begins with: the members that have answered, and all remembered places if none was a primary.
+    /// The nodes with which the survey after `last` begins: the members that have answered, and all remembered addresses if no primary was
+    /// found.
     pub fn seeds(&self, last: &Topology, verdict: &Verdict) -> Vec<Question> {
         let answered = last.nodes.iter().filter(|node| node.report.is_ok() && node.standing != Standing::First);
         let mut seeds: Vec<Question> =
@@ -196,7 +198,8 @@ impl Identity {
 
     /// Judges a survey, and remembers the group as it is now. The report of each stranger is replaced by [`Failure::Stranger`].
     ///
-    /// `given` is the operator's address. Pass it only until the group has been found, because it may get a new owner later.
+    /// `given` is the address that the operator gave. Pass it only until the group has been found, because the address may get a new owner
+    /// later.
     pub fn follow(&mut self, topology: &mut Topology, given: Option<&Address>) -> Verdict {
         let mut verdict = Verdict::default();
         if !self.is_blank() && !breaks(Mutant::StrangersAreMembers) {
@@ -216,7 +219,7 @@ impl Identity {
         verdict
     }
 
-    /// Whether nothing but its history and its addresses tells the group from others.
+    /// Whether the group can be told from others only by its replication IDs and its addresses.
     fn trusts_addresses(&self) -> bool {
         self.id.is_none() && self.name.is_none() && self.node_ids.is_empty() && !breaks(Mutant::OnlyHistoryCounts)
     }
@@ -249,7 +252,8 @@ impl Identity {
             || nodes.iter().zip(&judged).filter(|(_, judged)| **judged == Ok(Evidence::History)).map(|(node, _)| node);
         let has_known_primary = known().any(is_primary);
         let owners: Vec<u64> = known().filter_map(cluster_view).map(|view| view.owners_hash).collect();
-        // A new node of a cluster shows its membership by knowing the same owners of slots. A copy of the cluster can have its name.
+        // A new cluster node proves its membership by reporting the same slot owners. The name is not enough: a copy of the cluster can
+        // have it too.
         if let Some(owners) = most_common(&owners) {
             for (node, judged) in nodes.iter().zip(&mut judged) {
                 if let (Some(view), Ok(Evidence::Label) | Err(Objection::Unrelated)) = (cluster_view(node), &judged) {
@@ -269,7 +273,7 @@ impl Identity {
         {
             judged[chosen] = Ok(Evidence::Address);
         }
-        // A sentinel has no history, and belongs to the group of the server that it names.
+        // A sentinel has no replication ID, and belongs to the group of the server that it names as the primary.
         for (at, node) in nodes.iter().enumerate().filter(|(_, node)| !node.is_server()) {
             let is_member = self.remembers(node) || vote(topology, node).is_some_and(|named| judged[named].is_ok());
             if is_member && judged[at] == Err(Objection::Unrelated) {
@@ -287,7 +291,8 @@ impl Identity {
         }
     }
 
-    /// The leader of a commit quorum; else the choice of most sentinels; else the last primary, or the server that has taken its place.
+    /// Chooses the primary, in this order: the leader of a commit quorum, the server that most sentinels name, and the last primary or its
+    /// successor.
     fn choose_primary(&self, topology: &Topology, given: Option<&Address>) -> Option<usize> {
         let nodes = &topology.nodes;
         let leaders = (0..nodes.len()).filter(|at| nodes[*at].field("quorum_state") == "leading");
@@ -295,7 +300,7 @@ impl Identity {
         let leader = if self.is_blank() || breaks(Mutant::StrangersAreMembers) {
             leaders.max_by_key(epoch)
         } else {
-            // A copy of the group has its ID, and may have a higher epoch.
+            // A copy of the group has the same group ID and may have a higher epoch, so prefer a leader at a remembered address.
             let is_own = |at: &usize| self.id.is_some() && self.id.as_deref() == group_id(&nodes[*at]);
             leaders.filter(is_own).max_by_key(|at| (self.remembers(&nodes[*at]), epoch(at)))
         };
@@ -324,7 +329,8 @@ impl Identity {
         given.and_then(above).or_else(|| replicas.find_map(|at| root(topology, at)))
     }
 
-    /// Only the primaries' word counts for the labels and the history: a replica may be on its way to another group.
+    /// Updates the identity from a survey. The group ID, the `group-name` and the replication IDs come only from the primaries, because a
+    /// replica may be on its way to another group.
     fn learn(&mut self, topology: &Topology, primaries: &[usize], is_cluster: bool) {
         let nodes = &topology.nodes;
         let chosen = || primaries.iter().map(|at| &nodes[*at]);
@@ -362,7 +368,7 @@ impl Identity {
         remember(&mut self.places, &present, FORMER_PLACES_MAX);
     }
 
-    /// Reads what `Display` has written. Lines that it does not know are ignored.
+    /// Parses the output of `Display`. Unknown lines are ignored.
     pub fn parse(text: &str) -> Self {
         let mut identity = Self::default();
         for line in text.lines() {

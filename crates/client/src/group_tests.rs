@@ -44,7 +44,7 @@ fn survey(nodes: &[(u16, &str)]) -> Topology {
     crawl.finish()
 }
 
-/// The ports of the primaries in the second survey, for an identity that has met the first and has been stored.
+/// Returns the ports of the primaries that an identity chooses in the survey `after`, once it has learned from the survey `before`.
 fn chosen(before: &[(u16, &str)], after: &[(u16, &str)]) -> Vec<u16> {
     let mut identity = Identity::default();
     assert!(!identity.follow(&mut survey(before), Some(&address(before[0].0))).primaries.is_empty());

@@ -32,7 +32,7 @@ impl Info {
         part(self.get(field), name)
     }
 
-    /// The fields such as `slave0` and `db15` that consist of this prefix and a number: the number, and the field's name.
+    /// Lists the fields whose name is this prefix and a number, such as `slave0` and `db15`. Each item is the number and the field's name.
     pub fn numbered<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (u32, &'a str)> {
         self.names().filter_map(move |name| Some((name.strip_prefix(prefix)?.parse().ok()?, name)))
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 
-/// Where a node takes clients.
+/// The address at which a node accepts clients.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Address {
     /// A name or an IP address.
@@ -21,12 +21,12 @@ impl Address {
         Some(Self { host: host.trim_matches(['[', ']']).into(), port: port.parse().ok()? })
     }
 
-    /// `host:port`, with an IPv6 address in brackets, as the tools' arguments have it. `Display` omits them, as Redis does.
+    /// `host:port`, with an IPv6 address in brackets, as in the tools' arguments. `Display` omits the brackets, as Redis does.
     pub fn bracketed(&self) -> String {
         if self.host.contains(':') { format!("[{}]:{}", self.host, self.port) } else { self.to_string() }
     }
 
-    /// Whether the host means the machine of whoever connects to it.
+    /// Whether the host is `localhost`, a loopback address or an unspecified address, and so means the connecting machine itself.
     pub fn is_loopback(&self) -> bool {
         let is_local = |ip: IpAddr| ip.is_loopback() || ip.is_unspecified();
         self.host.eq_ignore_ascii_case("localhost")
@@ -40,25 +40,25 @@ impl fmt::Display for Address {
     }
 }
 
-/// One node, as some node sees it.
+/// One line of `CLUSTER NODES`: a node, as the answering node sees it.
 #[derive(Clone, Debug)]
 pub struct Line {
-    /// Its id in the cluster.
+    /// The node ID.
     pub id: String,
-    /// Where it takes clients.
+    /// The address at which the node accepts clients.
     pub address: Address,
-    /// The port of its bus.
+    /// The port of the node's cluster bus.
     pub bus_port: u16,
     flags: Vec<String>,
-    /// The id of its primary.
+    /// The ID of the node's primary, if the node is a replica.
     pub primary: Option<String>,
-    /// Its config epoch.
+    /// The node's config epoch.
     pub epoch: u64,
-    /// The slots that it owns.
+    /// The slots that the node owns.
     pub slots: SlotSet,
-    /// Open slots, with the id of their target.
+    /// The slots that the node is migrating, each with the ID of its target.
     pub migrating: BTreeMap<Slot, String>,
-    /// Open slots, with the id of their source.
+    /// The slots that the node is importing, each with the ID of its source.
     pub importing: BTreeMap<Slot, String>,
 }
 
@@ -105,22 +105,22 @@ impl Line {
         text.lines().filter(|line| !line.is_empty()).map(Self::parse).collect()
     }
 
-    /// Its flags, such as `myself` and `fail`.
+    /// The node's flags, such as `myself` and `fail`.
     pub fn flags(&self) -> impl Iterator<Item = &str> {
         self.flags.iter().map(String::as_str)
     }
 
-    /// Whether it has this flag.
+    /// Whether the node has this flag.
     pub fn has_flag(&self, flag: &str) -> bool {
         self.flags.iter().any(|own| own == flag)
     }
 
-    /// Whether it follows no other node.
+    /// Whether the node is a primary.
     pub fn is_primary(&self) -> bool {
         self.primary.is_none() && !self.has_flag("slave")
     }
 
-    /// Whether it imports or migrates this slot.
+    /// Whether the node is importing or migrating this slot.
     pub fn is_open(&self, slot: Slot) -> bool {
         self.migrating.contains_key(&slot) || self.importing.contains_key(&slot)
     }

@@ -5,12 +5,12 @@
 pub enum Mutant {
     /// Every server that a survey finds counts as a member, and the leader with the highest epoch wins.
     StrangersAreMembers,
-    /// Only a known history makes a server a member.
+    /// Only a known replication ID or node ID makes a server a member.
     OnlyHistoryCounts,
 }
 
 impl Mutant {
-    /// All of them.
+    /// All mutants.
     pub const ALL: [Self; 2] = [Self::StrangersAreMembers, Self::OnlyHistoryCounts];
 }
 

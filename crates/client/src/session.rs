@@ -1,4 +1,4 @@
-//! A connection that has logged in, whose replies are bounded in time and size. The tools that examine servers use it.
+//! A logged-in connection whose replies are bounded in time and size. The tools that examine servers use it.
 
 use crate::uri::Target;
 use crate::{Connection, reason};
@@ -6,7 +6,7 @@ use resp::Value;
 use std::time::Instant;
 use std::{fmt, io};
 
-/// The longest reply. `CLUSTER NODES` of a thousand nodes has a tenth of that.
+/// The maximum size of a reply. `CLUSTER NODES` of a thousand nodes is a tenth of this size.
 const REPLY_BYTES_MAX: usize = 2 << 20;
 /// How much of an error's text is kept.
 const ERROR_BYTES_MAX: usize = 200;
@@ -36,7 +36,7 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    /// The refusal that this error is.
+    /// Creates a refusal from a command's error reply.
     pub fn new(command: &'static str, error: &[u8]) -> Self {
         let text = String::from_utf8_lossy(&error[..error.len().min(ERROR_BYTES_MAX)]);
         Self { command, text: base::text::as_line(text.trim_end()).into_owned() }
@@ -78,7 +78,7 @@ impl fmt::Display for Refusal {
     }
 }
 
-/// Why a server has not told what it was asked for.
+/// Why a server has not provided the requested information.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
     /// The connection failed or timed out, for this reason.
@@ -89,9 +89,9 @@ pub enum Failure {
     LoginRefused,
     /// The server has refused a command.
     Refused(Refusal),
-    /// The time for all servers ran out before this one's turn.
+    /// The deadline for all servers passed before this server was asked.
     NotAsked,
-    /// A survey has not connected to it, because no trusted word makes it a member of the group.
+    /// No trusted source shows that the server belongs to the group. A server's own survey does not connect to such a server.
     Stranger,
 }
 
@@ -122,14 +122,14 @@ impl fmt::Display for Failure {
     }
 }
 
-/// How a server has let a session in.
+/// How a server has admitted a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
-    /// It demands a password, and has accepted one.
+    /// The server demands a password, and has accepted one.
     ByPassword,
-    /// It serves clients without a password.
+    /// The server serves clients without a password.
     Open,
-    /// It has refused the offered user, but serves clients without a password.
+    /// The server has refused the offered user, but serves clients without a password.
     OpenAfterRefusal,
 }
 
@@ -148,7 +148,7 @@ impl Session {
         Self::open_with(target, None, logins, deadline)
     }
 
-    /// Opens a session as [`Session::open`] does. A connector encrypts it as a server encrypts its links.
+    /// Opens a session as [`Session::open`] does. With a `connector`, the session uses TLS in the same way as a server's own links.
     pub(crate) fn open_with(
         target: &Target,
         connector: Option<tls::Connector>,
@@ -169,7 +169,7 @@ impl Session {
         let mut session = Self { connection, deadline, admission: Admission::Open };
         let error = Refusal::check("ping", session.call(&["PING"])?).err();
         let is_open = match error.as_ref().map(|refusal| (refusal.text.split(' ').next(), refusal)) {
-            // A server checks the password before any of these.
+            // A server checks for a login before it returns any of these errors, so they show that no password is needed.
             None | Some((Some("NOPERM" | "LOADING" | "MASTERDOWN" | "MISCONF" | "BUSY"), _)) => true,
             Some((Some("NOAUTH"), _)) => false,
             Some((_, refusal)) => return Err(refusal.clone().into()),
@@ -178,7 +178,7 @@ impl Session {
         for login in logins.iter().filter(|login| !is_open || login.user.is_some()) {
             let words: Vec<&str> =
                 [Some("AUTH"), login.user.as_deref(), Some(&login.password)].into_iter().flatten().collect();
-            // The error's text is dropped: the one for an unknown command quotes the password.
+            // Drop the error's text: if `AUTH` is an unknown command, the error quotes the password.
             was_refused = matches!(session.call(&words)?, Value::Error(_));
             if !was_refused {
                 break;
@@ -194,7 +194,7 @@ impl Session {
         Ok(session)
     }
 
-    /// How the server has let the session in.
+    /// How the server has admitted the session.
     pub fn admission(&self) -> Admission {
         self.admission
     }
@@ -222,7 +222,7 @@ impl Session {
         self.deadline = deadline;
     }
 
-    /// The connection, for requests that these bounds do not suit.
+    /// Returns the plain connection, for requests that do not fit the session's limits on time and size.
     pub fn into_connection(self) -> Connection {
         self.connection
     }

@@ -1,7 +1,7 @@
 //! Decides whom a discovery asks next and with which password, and joins the answers into a [`Topology`]. It has no I/O.
 //!
-//! Any client of a server can publish a sentinel's hello, and so put an address of its choice among the sentinels. Therefore the
-//! servers' password follows only the word of the first address and of other servers: see [`Standing`].
+//! Any client of a server can publish a sentinel's hello, and so add an address of its choice to the sentinels. Therefore the servers'
+//! password is sent only to nodes that the first address or another member has named: see [`Standing`].
 
 use super::report::member_address;
 use super::{Answer, Hello, Link, LinkState, Node, Report, Role, Shard, Topology};
@@ -15,22 +15,22 @@ pub const NODES_MAX: usize = 1024;
 /// Who has named a node, in rising order of trust.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Standing {
-    /// A server that only sentinels other than the first address have named. It gets no password.
+    /// A server that no trusted node has named, such as one that only discovered sentinels list. It gets no password.
     Hearsay,
-    /// A hello or a sentinel has named it as a sentinel. It gets the sentinels' password, as it does from the sentinels themselves.
+    /// A node that a hello or a sentinel has named as a sentinel. It gets the sentinels' password, which the sentinels send it too.
     Sentinel,
-    /// The first address, or another member, has named it as a server. It gets the servers' password.
+    /// A node that the first address or another member has named as a server. It gets the servers' password.
     Member,
-    /// The user has named it. It may be of either kind, so it is offered both passwords.
+    /// The node that the user has named. It may be a server or a sentinel, so it is offered both passwords.
     First,
 }
 
 /// A node to ask.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Question {
-    /// Its address.
+    /// The node's address.
     pub address: Address,
-    /// Which password it may get.
+    /// Decides which password the node may get.
     pub standing: Standing,
 }
 
@@ -38,17 +38,18 @@ pub struct Question {
 struct Entry {
     standing: Standing,
     is_due: bool,
-    /// Another node has used this address.
+    /// Another node has named this address.
     is_named: bool,
     report: Result<Report, Failure>,
 }
 
-/// Whom the word of a member makes a member.
+/// Which of the nodes that a member names become members too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Vouching {
-    /// Every server that it names.
+    /// Every server that the member names.
     All,
-    /// Of its replicas, only those that have logged in as the user who asks; if that user has a password to lose, with a password.
+    /// Like `All`, but a replica counts only if it has logged in as the same user as the discovery. With `has_password`, the replica must
+    /// also have used a password.
     Peers { has_password: bool },
     /// Nobody.
     Closed,
@@ -59,13 +60,13 @@ enum Vouching {
 pub struct Crawl {
     entries: BTreeMap<Address, Entry>,
     name: Option<String>,
-    /// The first `CLUSTER NODES` that has come, and who has sent it.
+    /// The first `CLUSTER NODES` reply that has arrived, and the address of its sender.
     listing: Option<(Address, Vec<Line>)>,
     is_truncated: bool,
     vouching: Vouching,
 }
 
-/// The address that `teller` means. To a node on another machine, a loopback address is that machine, and never ours.
+/// Resolves an address that the node at `teller` has named. A loopback address from a remote node means that node's machine, not this one.
 pub(super) fn as_meant(teller: &Address, named: &Address) -> Address {
     let host = if named.is_loopback() && !teller.is_loopback() { &teller.host } else { &named.host };
     Address { host: host.clone(), port: named.port }
@@ -78,7 +79,7 @@ fn listed_address(teller: &Address, line: &Line) -> Option<Address> {
 }
 
 impl Crawl {
-    /// Begins at the user's address. `name` chooses among the groups of sentinels.
+    /// Begins at the user's address. `name` chooses the group if sentinels watch several.
     pub fn new(first: Address, name: Option<String>) -> Self {
         let entry = Entry { standing: Standing::First, is_due: true, is_named: false, report: Err(Failure::NotAsked) };
         Self {
@@ -90,7 +91,7 @@ impl Crawl {
         }
     }
 
-    /// Begins at a server that looks at its own group, with or without a password for the others.
+    /// Begins at a server that surveys its own group. `has_password` says whether that server has a password for the other servers.
     pub(super) fn of_own_group(first: Address, name: Option<String>, has_password: bool) -> Self {
         Self { vouching: Vouching::Peers { has_password }, ..Self::new(first, name) }
     }
@@ -100,7 +101,7 @@ impl Crawl {
         self.vouching = Vouching::Closed;
     }
 
-    /// Begins at the user's address and at all nodes that answered last time, so that a group outlives its first address.
+    /// Begins at the user's address and at all nodes that answered last time, so that the group is found even if the first address is gone.
     pub fn resume(first: Address, last: &Topology) -> Self {
         let mut crawl = Self::new(first, last.name.clone());
         for node in last.nodes.iter().filter(|node| node.report.is_ok() && node.standing != Standing::First) {
@@ -130,7 +131,7 @@ impl Crawl {
         questions
     }
 
-    /// The servers on which hellos would tell of sentinels, primaries first. There are none in a cluster, or if a sentinel is known.
+    /// The servers on which to listen for sentinels' hellos, primaries first. Empty in a cluster, or if a sentinel is already known.
     pub fn places_to_listen(&self) -> Vec<Question> {
         let mut places = Vec::new();
         for (address, entry) in &self.entries {
@@ -185,14 +186,14 @@ impl Crawl {
         self.handle_report(teller, report);
     }
 
-    /// Takes a node's report, and follows none of its words.
+    /// Stores a node's report, without adding the nodes that the report names.
     pub(super) fn handle_report(&mut self, address: &Address, report: Result<Report, Failure>) {
         if let Some(entry) = self.entries.get_mut(address) {
             entry.report = report;
         }
     }
 
-    /// Takes the hellos that were heard on a server, or its refusal to let the discovery listen.
+    /// Takes the hellos that were heard on a server, or the server's refusal to let the discovery listen.
     pub fn handle_hellos(&mut self, server: &Address, heard: Result<Vec<Hello>, Refusal>) {
         match (heard, self.entries.get_mut(server).map(|entry| &mut entry.report)) {
             (Ok(hellos), _) => {
@@ -235,7 +236,7 @@ impl Crawl {
     }
 }
 
-/// One node for all addresses that answer with the same run id, in the order of addresses.
+/// Merges all addresses that answer with the same run ID into one node. The nodes are sorted by address.
 fn merged(entries: BTreeMap<Address, Entry>) -> Vec<Node> {
     let mut nodes: BTreeMap<Address, Node> = BTreeMap::new();
     let mut by_run_id: BTreeMap<String, (Address, bool)> = BTreeMap::new();

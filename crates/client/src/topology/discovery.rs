@@ -15,7 +15,7 @@ use std::{fmt, io};
 const THREADS_MAX: usize = 32;
 /// How many sessions stay open, well below the usual limit of open files.
 const SESSIONS_MAX: usize = 256;
-/// A whole discovery may take this many timeouts: nodes that do not answer can cost one on each level of a chain.
+/// A whole discovery may take this many timeouts, because silent nodes can cost one timeout on each level of a replication chain.
 const TIMEOUTS_MAX: u32 = 6;
 /// Sentinels send a hello every two seconds.
 const HELLO_WAIT: Duration = Duration::from_millis(2500);
@@ -24,7 +24,7 @@ const HELLOS_MAX: usize = 256;
 /// How many servers are searched for hellos. Sentinels subscribe on the primary and on all of its direct replicas.
 const PLACES_MAX: usize = 3;
 
-/// The sections of `INFO` that a survey reads. Only Rekindle has `group`, and other servers pass over it.
+/// The sections of `INFO` that a survey reads. Only Rekindle has `group`, and other servers ignore that name.
 pub const SURVEYED_SECTIONS: [&str; 9] =
     ["server", "clients", "memory", "stats", "replication", "cluster", "keyspace", "sentinel", "group"];
 
@@ -41,9 +41,9 @@ pub struct Discovery {
     pub sentinel_login: Option<Login>,
     /// The group's name, for sentinels that watch several.
     pub name: Option<String>,
-    /// How long one node may take in all.
+    /// The total time limit for one node.
     pub timeout: Duration,
-    /// The sessions of earlier questions. Begin with the default.
+    /// The sessions that are kept open from earlier questions. Initialize this field with `Sessions::default()`.
     pub sessions: Sessions,
 }
 
@@ -70,7 +70,7 @@ impl fmt::Debug for Sessions {
 }
 
 impl Sessions {
-    /// The same sessions, for a server that has few descriptors to spare.
+    /// A handle to the same sessions with other limits, for a server that has few file descriptors to spare.
     pub(super) fn limited(&self, connector: Option<tls::Connector>, kept_max: usize, threads_max: usize) -> Self {
         Self { kept: self.kept.clone(), kept_max, threads_max, connector }
     }
@@ -80,7 +80,7 @@ impl Sessions {
         self.lock().retain(|question, _| topology.find(&question.address).is_some());
     }
 
-    /// Whether threads that were left behind have piled up. Each thread holds the sessions until it ends.
+    /// Whether too many abandoned threads are still running. Each thread holds a reference to `kept` until it ends.
     fn has_too_many_threads(&self) -> bool {
         Arc::strong_count(&self.kept) > 2 * self.threads_max
     }
@@ -90,7 +90,7 @@ impl Sessions {
     }
 }
 
-/// One node's turn.
+/// All that a thread needs to ask one node.
 struct Turn {
     question: Question,
     target: Target,
@@ -126,9 +126,9 @@ impl Turn {
 /// Why there is no topology.
 #[derive(Debug)]
 pub enum DiscoveryError {
-    /// The first address has not told what it is.
+    /// The node at the first address has not answered, for this reason.
     First(Address, Failure),
-    /// The first address is a sentinel, and the name does not choose one of these groups that it watches.
+    /// The first address is a sentinel, and the given name selects none of the groups that it watches, which are listed here.
     Name(Vec<String>),
 }
 
@@ -148,7 +148,7 @@ impl fmt::Display for DiscoveryError {
 pub(super) type Visit<T> = Arc<dyn Fn(&mut Session) -> Result<T, Failure> + Send + Sync>;
 
 impl Discovery {
-    /// Finds the group. That takes at most six timeouts, and 2.5 seconds more to hear of sentinels.
+    /// Discovers the group. That takes at most six timeouts, plus 2.5 seconds to listen for sentinels' hellos.
     pub fn discover(&self) -> Result<Topology, DiscoveryError> {
         let mut deadline = Instant::now() + self.timeout * TIMEOUTS_MAX;
         let mut crawl = Crawl::new(self.first.clone(), self.name.clone());
@@ -181,7 +181,7 @@ impl Discovery {
         topology
     }
 
-    /// Asks the first address and these remembered nodes of the group that sentinels call `name`. It does not listen for hellos.
+    /// Asks the first address and the remembered nodes in `seeds`. `name` is the group's name among sentinels. Does not listen for hellos.
     pub fn revisit(&self, seeds: &[Question], name: Option<&str>) -> Topology {
         let mut crawl = Crawl::new(self.first.clone(), self.name.as_deref().or(name).map(str::to_owned));
         for seed in seeds {
@@ -227,7 +227,7 @@ impl Discovery {
 
     /// Servers do not list their sentinels, so the discovery listens for hellos as sentinels do.
     fn listen(&self, crawl: &mut Crawl, deadline: Instant) {
-        // A session that has subscribed is of no use afterwards.
+        // Use separate sessions, because a session that has subscribed cannot be reused.
         let patient = Self { timeout: self.timeout + HELLO_WAIT, sessions: Sessions::default(), ..self.clone() };
         for place in crawl.places_to_listen().chunks(1).take(PLACES_MAX) {
             let mut heard = Err(Failure::NotAsked);
@@ -240,8 +240,8 @@ impl Discovery {
         }
     }
 
-    /// Visits the nodes, and passes on each outcome with the node's position. Nodes whose turn comes after `deadline` have none.
-    /// A thread that overruns its time is left behind, because nothing else bounds a name's resolution or a slow TLS handshake.
+    /// Visits the nodes, and passes each outcome to `take` with the index of its question. A node that is not reached before `deadline`
+    /// gets no outcome. A thread that overruns its time is abandoned, because nothing else bounds a DNS lookup or a slow TLS handshake.
     pub(super) fn in_parallel<T: Send + 'static>(
         &self,
         questions: &[Question],
@@ -299,8 +299,8 @@ fn spawn(body: Box<dyn FnOnce() + Send>) -> io::Result<()> {
     std::thread::Builder::new().name("rk-discovery".into()).spawn(body).map(drop)
 }
 
-/// Asks a node what it is and whom it knows. A sentinel's answer comes with the names of all groups that it watches.
-/// A survey has the list of a cluster's nodes already, and does not make every node write it each second.
+/// Asks a node for its role and the nodes that it knows. A sentinel's answer comes with the names of all groups that it watches. A survey
+/// skips `CLUSTER NODES`: it already has that list, and should not make every node generate the list each second.
 pub(super) fn asking(name: Option<&str>, is_survey: bool) -> Visit<(Answer, Vec<String>)> {
     let name = name.map(str::to_owned);
     Arc::new(move |session| {

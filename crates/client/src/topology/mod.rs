@@ -7,7 +7,7 @@
 //!        └──────────────────── Question ────────────────────┘
 //! ```
 //!
-//! `survey.rs` is the discovery that a server runs for its live picture.
+//! `survey.rs` is the discovery that a server runs repeatedly for the live picture of its own group.
 //!
 //! Only `discovery.rs` has I/O. Texts in a [`Topology`] come from other machines: escape them for the place where they are shown.
 
@@ -49,21 +49,21 @@ pub struct Topology {
 /// A server or a sentinel.
 #[derive(Clone, Debug)]
 pub struct Node {
-    /// The address by which the other nodes know it.
+    /// The address by which the other nodes know this node.
     pub address: Address,
-    /// The address at which it was asked.
+    /// The address at which the node was asked.
     pub asked_at: Address,
-    /// Its further addresses.
+    /// The node's other addresses.
     pub aliases: Vec<Address>,
-    /// Who has named it, which decides the password that it gets.
+    /// Who has named the node, which decides the password that the node gets.
     pub standing: Standing,
-    /// What it says it is, or else what the others say.
+    /// The role that the node reports, or else the role that other nodes report for it.
     pub role: Role,
-    /// Whether it votes in a commit quorum.
+    /// Whether the node is a voter of a commit quorum.
     pub is_voter: bool,
-    /// Its link to its primary, if it is a replica.
+    /// The node's replication link, if the node is a replica.
     pub link: Option<Link>,
-    /// What it has told, or why it has not.
+    /// The node's report, or why there is none.
     pub report: Result<Report, Failure>,
 }
 
@@ -80,10 +80,10 @@ pub enum Role {
     Unknown,
 }
 
-/// How a replica follows a server.
+/// A replica's replication link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Link {
-    /// The server that it follows, which may be a replica too.
+    /// The index of the server that the replica replicates from, which may be a replica too.
     pub primary: usize,
     /// Whether writes flow.
     pub state: LinkState,
@@ -98,20 +98,20 @@ pub struct Link {
 /// Whether writes flow over a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkState {
-    /// They do.
+    /// The link is up.
     Up,
     /// A full sync is running.
     Syncing,
-    /// They do not, or neither end has said so.
+    /// The link is down, or neither end has reported that it is up.
     Down,
 }
 
-/// A primary of a cluster with its slots. Its replicas are the nodes that have a link to it.
+/// A primary of a cluster with its slots. The shard's replicas are the nodes that have a link to that primary.
 #[derive(Clone, Debug)]
 pub struct Shard {
-    /// `None` if the cluster has lost its address.
+    /// The index of the primary, or `None` if the cluster has lost the primary's address.
     pub primary: Option<usize>,
-    /// Its slots.
+    /// The shard's slots.
     pub slots: SlotSet,
     /// The cluster has agreed that the primary is down.
     pub is_failed: bool,
@@ -130,12 +130,12 @@ impl Role {
 }
 
 impl Node {
-    /// A field of its `INFO`. It is empty if the field is missing or the node has not answered.
+    /// A field of the node's `INFO`. Empty if the field is missing or the node has not answered.
     pub fn field(&self, name: &str) -> &str {
         self.report.as_ref().map_or("", |report| report.info.get(name))
     }
 
-    /// Whether it is a server, whatever its role.
+    /// Whether the node is a server of any role, and not a sentinel.
     pub fn is_server(&self) -> bool {
         self.role != Role::Sentinel
     }
@@ -162,8 +162,8 @@ impl Topology {
         self.nodes.iter().any(|node| node.field("cluster_enabled") == "1")
     }
 
-    /// The trees of servers. Each lists its nodes with their depth, every node before its replicas. Every server is in exactly
-    /// one tree: of replicas that follow each other in a circle, one stands in as the root.
+    /// The replication trees. Each tree lists its nodes with their depth, every node before its replicas. Every server is in exactly one
+    /// tree: if replicas form a cycle, one of them stands in as the root.
     pub fn trees(&self) -> Vec<Vec<(usize, usize)>> {
         let servers = || (0..self.nodes.len()).filter(|at| self.nodes[*at].is_server());
         let owners = self.shards.iter().filter_map(|shard| shard.primary);

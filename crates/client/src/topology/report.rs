@@ -1,4 +1,4 @@
-//! What one node tells of itself and of others, parsed from its replies. Nothing here has I/O, and no text makes it panic.
+//! What one node reports about itself and other nodes, parsed from its replies. This module has no I/O, and no input makes it panic.
 
 use crate::listing::{Address, Line};
 use crate::{Admission, Info, Refusal};
@@ -7,9 +7,9 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 /// The longest name that DNS allows.
 const HOST_BYTES_MAX: usize = 253;
-/// A line of `CLUSTER NODES` takes 2 kB once it is parsed, so a reply may have no more than this many.
+/// The maximum number of lines in a `CLUSTER NODES` reply. Each line takes 2 kB once it is parsed.
 const LINES_MAX: usize = 4096;
-/// Twice what a server of ours remembers.
+/// Twice the number of events that a Rekindle server remembers.
 const EVENTS_MAX: usize = 64;
 
 /// A node's replies to a discovery.
@@ -21,45 +21,45 @@ pub struct Answer {
     pub listing: Vec<Line>,
 }
 
-/// What a node has told.
+/// What a node has reported.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// Its `INFO`.
+    /// The node's `INFO`.
     pub info: Info,
-    /// How it has let the discovery in.
+    /// How the node has admitted the discovery's session.
     pub admission: Admission,
     /// What a sentinel knows of the group, unless it does not watch the group.
     pub watch: Option<Watch>,
     /// What a cluster node knows of the cluster.
     pub cluster: Option<Box<ClusterView>>,
-    /// The commands that it has refused, so that parts of the above are missing.
+    /// The commands that the node has refused. The fields above lack what those commands would have returned.
     pub refusals: Vec<Refusal>,
 }
 
-/// How far the archive of a server is behind. Only Rekindle tells it.
+/// How far the archive of a server is behind. Only Rekindle reports this lag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ArchiveLag {
     /// The age of the oldest write that the archive may lack, milliseconds.
     pub ms: u64,
-    /// The bytes that it lacks, which are unknown until a snapshot is stored.
+    /// The bytes of the stream that the archive lacks. Unknown until a snapshot is stored.
     pub bytes: Option<u64>,
     /// An archiver is connected.
     pub has_archiver: bool,
 }
 
 impl ArchiveLag {
-    /// Whether it is more than a slow request to the store explains. The alert `RekindleArchiveStalls` has the same limit.
+    /// Whether the lag is more than a slow request to the store explains. The alert `RekindleArchiveStalls` has the same limit.
     pub fn is_stalled(self) -> bool {
         self.ms > 60_000
     }
 }
 
-/// Who makes a server.
+/// The product that a server runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Product {
-    /// Ours.
+    /// Rekindle.
     Rekindle,
-    /// Redis, and whatever names no other maker.
+    /// Redis, or any server that identifies itself as neither Rekindle nor Valkey.
     Redis,
     /// Valkey.
     Valkey,
@@ -89,14 +89,14 @@ pub struct Watch {
 pub struct Peer {
     /// Its address.
     pub address: Address,
-    /// The sentinel finds it down (sdown).
+    /// The sentinel considers the node down (sdown).
     pub is_down: bool,
 }
 
 /// What a cluster node knows of the cluster.
 #[derive(Clone, Debug)]
 pub struct ClusterView {
-    /// Its own line of `CLUSTER NODES`.
+    /// The node's own line of `CLUSTER NODES`.
     pub myself: Line,
     /// A hash of the owners of all slots. Nodes that agree on the owners have the same one.
     pub owners_hash: u64,
@@ -120,7 +120,7 @@ pub struct Event<'a> {
     pub at_ms: u64,
     /// What happened, such as `promoted` or `full-sync`.
     pub name: &'a str,
-    /// The primary that it is about: after a promotion the former one.
+    /// The primary that the event is about. For a promotion, the former primary.
     pub primary: Option<Address>,
     /// For how long the link had been down before a promotion.
     pub down_ms: Option<u64>,
@@ -141,15 +141,15 @@ pub(super) struct Listed {
     pub silent_s: Option<u64>,
 }
 
-/// The address, if a client could connect to it. Tools that copy a server appear as replicas with port 0, and a voter that follows
-/// nobody names the host `?`.
+/// Parses an address, if a client could connect to it. That excludes tools that copy a server, which appear as replicas with port 0, and
+/// the host `?`, which a voter without a primary reports.
 fn address(host: &str, port: &str) -> Option<Address> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:%".contains(&byte);
     let is_host = (1..=HOST_BYTES_MAX).contains(&host.len()) && host.bytes().all(is_plain);
     Some(Address { host: host.to_owned(), port: port.parse().ok().filter(|port| *port != 0 && is_host)? })
 }
 
-/// The address in a line of `CLUSTER NODES`, unless the node is no member yet or has none.
+/// The address in a line of `CLUSTER NODES`, unless the node is still in its handshake or has no address.
 pub(super) fn member_address(line: &Line) -> Option<Address> {
     let is_member = !line.has_flag("handshake") && !line.has_flag("noaddr");
     address(&line.address.host, &line.address.port.to_string()).filter(|_| is_member)
@@ -198,7 +198,7 @@ impl Report {
         ["redis_mode", "server_mode"].iter().any(|field| self.info.get(field) == "sentinel")
     }
 
-    /// Who makes it, and that maker's version.
+    /// The node's product, and that product's version.
     pub fn product(&self) -> (Product, &str) {
         let own = [(Product::Rekindle, "rekindle_version"), (Product::Valkey, "valkey_version")];
         let mut versions = own.into_iter().map(|(product, field)| (product, self.info.get(field)));
@@ -210,12 +210,12 @@ impl Report {
         self.info.get(field).parse().unwrap_or(0)
     }
 
-    /// The bytes of memory that it has allocated.
+    /// The bytes of memory that the node has allocated.
     pub fn memory_bytes(&self) -> u64 {
         self.count("used_memory")
     }
 
-    /// The commands that it has run per second, over the last second or two.
+    /// The node's commands per second, over the last second or two.
     pub fn ops_per_s(&self) -> u64 {
         self.count("instantaneous_ops_per_sec")
     }
@@ -235,7 +235,8 @@ impl Report {
         counts.fold(0, u64::saturating_add)
     }
 
-    /// The code of the error that writes get, or `PAUSED`. Only Rekindle tells it to a survey; of other servers the figures show two causes.
+    /// The error code that writes currently get, or `PAUSED`. Only Rekindle reports this code, and only to a survey. For other servers,
+    /// `OOM` and `NOREPLICAS` are inferred from `INFO`.
     pub fn write_obstacle(&self) -> Option<&str> {
         let (limit, policy) = (self.count("maxmemory"), self.info.get("maxmemory_policy"));
         let used = self.memory_bytes().saturating_sub(self.count("mem_not_counted_for_evict"));
@@ -248,7 +249,7 @@ impl Report {
         }
     }
 
-    /// How far its archive is behind, if it has had an archiver.
+    /// How far the node's archive is behind, if the node has had an archiver.
     pub fn archive_lag(&self) -> Option<ArchiveLag> {
         Some(ArchiveLag {
             ms: self.info.get("archive_lag_ms").parse().ok()?,
@@ -257,7 +258,7 @@ impl Report {
         })
     }
 
-    /// What it remembers, if a survey has asked.
+    /// The role changes and syncs that the node remembers. Only a survey asks for them.
     pub fn events(&self) -> Vec<Event<'_>> {
         let event = |(_, field)| {
             let part = |name| self.info.part(field, name);
@@ -281,7 +282,7 @@ impl Report {
         self.info.numbered("group_peer").filter(counts).filter_map(|(_, field)| self.address_in(field)).collect()
     }
 
-    /// Its own address in the list of voters.
+    /// The node's own address in the list of voters.
     pub(super) fn own_voter(&self) -> Option<Address> {
         let is_own = |(_, field): &(u32, &str)| self.info.part(field, "id") == self.info.get("quorum_id");
         self.address_in(self.info.numbered("quorum_voter").find(is_own)?.1)
@@ -291,7 +292,7 @@ impl Report {
         address(self.info.part(field, "host"), self.info.part(field, "port"))
     }
 
-    /// The server that it follows.
+    /// The server that the node replicates from.
     pub(super) fn primary(&self) -> Option<Address> {
         address(self.info.get("master_host"), self.info.get("master_port"))
     }

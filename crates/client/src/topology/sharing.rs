@@ -2,7 +2,7 @@
 
 use super::{LinkState, Node, Role, Topology};
 
-/// The options that make a server follow shared entries, each with its field of `INFO`.
+/// The options that make a server apply shared entries, each with its field of `INFO`.
 pub const SHARING_OPTIONS: [(&str, &str); 3] = [
     ("replicate-acl", "replicate_acl"),
     ("replicate-config", "replicate_config"),
@@ -12,20 +12,20 @@ pub const SHARING_OPTIONS: [(&str, &str); 3] = [
 /// How a server departs from what its group shares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Drift {
-    /// It has this option off, and another server has it on.
+    /// The server has this option off, and another server has it on.
     OptionOff(&'static str),
-    /// Its table is not that of the primary at this position, and its offset is behind.
+    /// The server's shared table differs from that of the primary at this index, and the server's replication offset is behind.
     Lags(usize),
-    /// The same, although its offset is not behind.
+    /// The server's shared table differs from that of the primary at this index, although its replication offset is not behind.
     Differs(usize),
-    /// It cannot apply this many entries.
+    /// The server cannot apply this many entries.
     Unapplied(u64),
-    /// It is a primary, and what has spread to it is not what most primaries of its cluster have, such as the one at this position.
+    /// The server is a primary whose cluster digest differs from the most common digest, which the primary at this index has.
     ShardDiffers(usize),
 }
 
 impl Topology {
-    /// The drifts, each with its server. Nodes answer at different moments, so a change that is under way can show as one.
+    /// All drifts, each with the index of its server. Nodes answer at different moments, so a change in progress can show as a drift.
     pub fn drifts(&self) -> Vec<(usize, Drift)> {
         let mut drifts = Vec::new();
         for (option, field) in SHARING_OPTIONS {
@@ -67,7 +67,7 @@ impl Topology {
         primaries.retain(|at| SHARING_OPTIONS.iter().any(|(_, field)| self.nodes[*at].field(field) == "1"));
         let digest = |at: usize| self.nodes[at].field("shared_cluster_digest");
         let holders = |at: &usize| primaries.iter().filter(|other| digest(**other) == digest(*at)).count();
-        // Of equal maxima the last one wins, and the model should be the first.
+        // `max_by_key` returns the last of equal items, so reverse the list to get the first.
         let Some(model) = primaries.iter().copied().rev().max_by_key(holders) else { return Vec::new() };
         primaries.retain(|at| digest(*at) != digest(model));
         primaries.into_iter().map(|at| (at, Drift::ShardDiffers(model))).collect()

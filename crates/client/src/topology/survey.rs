@@ -1,5 +1,5 @@
-//! A discovery that a server runs for its own group, again and again. Nobody has chosen its addresses by hand, and it carries the
-//! server's passwords, so it connects only to these:
+//! A discovery that a server runs repeatedly for its own group. No operator has chosen the addresses, and the survey carries the server's
+//! passwords, so it connects only to these nodes:
 //!
 //! | node | named by | gets |
 //! |---|---|---|
@@ -8,7 +8,7 @@
 //! | a sentinel | this process | the sentinels' login |
 //! | a former member, for a minute; its words make nobody a member | the last survey | the servers' login |
 //!
-//! Every other node appears with [`Failure::Stranger`] and what the others tell of it.
+//! Every other node appears with [`Failure::Stranger`], and with what other nodes report about it.
 
 use super::discovery::asking;
 use super::report::member_address;
@@ -26,26 +26,26 @@ const THREADS_MAX: usize = 8;
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// How long all members may take.
 const TIME_MAX: Duration = Duration::from_secs(3);
-/// How long a member is still asked after the last member has named it. A failover cuts the group apart for a while.
+/// How long a former member is still asked after any member last named it. A failover splits the group for a while.
 const FORMER_FOR: Duration = Duration::from_secs(60);
 
 /// What the process that runs a survey knows without a connection.
 pub struct Own {
-    /// What it would answer.
+    /// The answer that this process would give to a discovery.
     pub answer: Answer,
-    /// How it is shown if no other node names it.
+    /// The address that is shown for this process if no other node names it.
     pub address: Address,
-    /// Whether an address is one at which it listens.
+    /// Tells whether this process listens at an address.
     pub listens_at: Box<dyn Fn(&Address) -> bool + Send>,
-    /// The name of its group among sentinels.
+    /// The name under which sentinels watch this process's group.
     pub name: Option<String>,
-    /// The sentinels that it trusts with `sentinel_login`.
+    /// The sentinels that this process trusts with `sentinel_login`.
     pub sentinels: Vec<Address>,
     /// The login for servers.
     pub login: Option<Login>,
     /// The login for sentinels.
     pub sentinel_login: Option<Login>,
-    /// How its links are encrypted, if they are.
+    /// The TLS connector of this process's links, if they are encrypted.
     pub connector: Option<tls::Connector>,
 }
 
@@ -53,16 +53,17 @@ pub struct Own {
 #[derive(Debug, Default)]
 pub struct Survey {
     sessions: Sessions,
-    /// The logins for servers and for sentinels with which the rest was found.
+    /// The logins for servers and for sentinels with which `sessions` and `members` were established.
     logins: [Option<Login>; 2],
     /// When each member was last named.
     members: BTreeMap<Address, Instant>,
 }
 
-/// Asks nodes, and passes on each outcome with the node's position.
+/// Asks nodes, and passes on each outcome with the index of its question.
 type Ask<'a> = &'a mut dyn FnMut(&[Question], &mut dyn FnMut(usize, Result<Answer, Failure>));
 
-/// The first address of a survey. No node can name it, and as a loopback address it changes none of the addresses that it tells.
+/// The placeholder for this process as the first address of a survey. No node can name it, because its port is 0. It is a loopback address,
+/// so `as_meant` leaves the addresses that this process reports unchanged.
 fn here() -> Address {
     Address { host: "localhost".into(), port: 0 }
 }
@@ -70,7 +71,7 @@ fn here() -> Address {
 impl Survey {
     /// Asks the group once, within four seconds. The process itself is the node with [`Standing::First`].
     pub fn run(&mut self, own: &Own) -> Topology {
-        // What a node has proved under the old login does not earn it the new one.
+        // Start over when a login changes: trust that a node earned under the old login must not get it the new password.
         let logins = [own.login.clone(), own.sentinel_login.clone()];
         if logins != self.logins {
             *self = Self { logins, ..Self::default() };
@@ -115,7 +116,7 @@ impl Survey {
 }
 
 impl Own {
-    /// Asks until no question is left; returns the other members among the nodes.
+    /// Asks until no question is left. Returns the addresses of the members that were asked, without this process.
     fn ask_all(&self, crawl: &mut Crawl, ask: Ask) -> Vec<Address> {
         let myself = self.answer.report.cluster.as_ref().and_then(|view| member_address(&view.myself));
         let announced = myself.or_else(|| self.answer.report.own_voter());

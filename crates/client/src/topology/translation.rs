@@ -5,7 +5,8 @@ use super::{Node, Report};
 use crate::Failure;
 use crate::listing::Address;
 
-/// Makes each silent address that the links prove to be an answering server an alias of that server.
+/// Where the replication links prove that a silent address belongs to a server that has answered, makes that address an alias of the
+/// server.
 pub(super) fn join(nodes: &mut Vec<Node>) {
     while let Some((silent, answering)) = primary_twice(nodes).or_else(|| replica_twice(nodes)) {
         let alias = nodes[silent].address.clone();
@@ -29,7 +30,8 @@ fn primary_of(nodes: &[Node], replica: &Node) -> Option<usize> {
     find(nodes, replica, &report.primary()?)
 }
 
-/// A replica follows a silent address, and a primary of the same history has that very replica online.
+/// Finds a primary that appears under two addresses: a replica follows a silent address, and a primary with the same replication ID lists
+/// that replica as online. Returns the indices of the silent node and the answering node.
 fn primary_twice(nodes: &[Node]) -> Option<(usize, usize)> {
     for (at, replica) in nodes.iter().enumerate() {
         let Some(silent) = primary_of(nodes, replica).filter(|primary| is_silent(&nodes[*primary])) else { continue };
@@ -46,8 +48,9 @@ fn primary_twice(nodes: &[Node]) -> Option<(usize, usize)> {
     None
 }
 
-/// A replica's link is up, so its primary lists it. If no listed address is the replica's, one of the silent ones is: the only one,
-/// or the only one with its port.
+/// Finds a replica that appears under two addresses. If a replica's link is up, its primary lists it. If no listed address is known as the
+/// replica's, then the replica has the only silent listed address, or the only one with the replica's port. Returns the indices of the
+/// silent node and the answering node.
 fn replica_twice(nodes: &[Node]) -> Option<(usize, usize)> {
     for (at, replica) in nodes.iter().enumerate() {
         let Some(primary) = primary_of(nodes, replica).map(|primary| &nodes[primary]) else { continue };
