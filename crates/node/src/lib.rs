@@ -35,10 +35,10 @@ pub trait Host {
     /// The node.
     fn node(&self) -> &DataNode;
 
-    /// The node, for a change.
+    /// The node, mutably.
     fn node_mut(&mut self) -> &mut DataNode;
 
-    /// Calls the member with all changes of the data in its log, and then applies its status to the data.
+    /// Moves all pending changes of the data into the log, runs `call` on the member, and then applies the member's status to the engine.
     fn change<T>(&mut self, call: impl FnOnce(&mut Member, Now) -> T) -> T;
 
     /// Gives the member an event. Its actions wait for the next step of the round.
@@ -85,7 +85,7 @@ impl DataNode {
         self.parts().1.core_mut()
     }
 
-    /// The cluster's core with what the node keeps for it, in cluster mode.
+    /// The cluster's core and the node's state around it, in cluster mode.
     #[inline]
     pub fn cluster_state(&self) -> Option<&ClusterState> {
         self.cluster.as_deref()

@@ -11,7 +11,7 @@ use crate::{Host, clustered};
 use member::{Action, Event, Now, Start};
 use repl::ClusterOrder;
 
-/// The I/O of a round. A host implements the provided methods only if it has what they are about.
+/// The I/O of a round. A host overrides a provided method only if it has the feature that the method serves.
 pub trait RoundHost: Host {
     /// The time of this round, as the member takes it.
     fn now(&self) -> Now;
@@ -24,7 +24,7 @@ pub trait RoundHost: Host {
         false
     }
 
-    /// Tells those owners.
+    /// Tells the owners of closed connections that those connections have closed.
     fn report_departures(&mut self) {}
 
     /// Whether commands have left work that needs more than the data, such as closing a client.
@@ -32,10 +32,10 @@ pub trait RoundHost: Host {
         false
     }
 
-    /// Does that work. It calls `run_actions` wherever the member's actions cannot wait for the rest.
+    /// Does the work that commands have left. Calls `run_actions` wherever the member's actions cannot wait for the rest of that work.
     fn apply_effects(&mut self, _run_actions: impl Fn(&mut Self)) {}
 
-    /// Calls [`clustered::tick`] in cluster mode. Returns whether it has.
+    /// Calls [`clustered::tick`] in cluster mode. Returns whether it made the call.
     fn tick_cluster(&mut self) -> bool {
         false
     }
@@ -59,10 +59,10 @@ pub trait RoundHost: Host {
     /// Calls [`Member::commit`](member::Member::commit), and shows the commit gate all new replies.
     fn hold_replies(&mut self);
 
-    /// Looks for a job of the append-only file that has ended, unless the host gets those as inputs.
+    /// Checks whether a job of the append-only file has ended, unless the host receives job completions as inputs.
     fn begin_appends(&mut self) {}
 
-    /// Reports such a job, and has the member append to the file.
+    /// Reports a finished job of the append-only file, and has the member append to the file.
     fn append(&mut self) {
         self.handle(Event::Append);
     }
@@ -102,8 +102,8 @@ pub fn begin(host: &mut impl RoundHost, now_ms: i64) {
     }
 }
 
-/// Has `take` handle one input that is no command, and carries out what follows from it. The next input may depend on that: the last
-/// answer of a handshake turns a link into a client.
+/// Has `take` handle one input that is not a command, and carries out the resulting actions. The next input may depend on those actions:
+/// for example, the last answer of a handshake turns a link into a client.
 #[inline]
 pub fn input<H: RoundHost>(host: &mut H, take: impl FnOnce(&mut H)) {
     take(host);
@@ -138,8 +138,8 @@ pub fn end_batch(host: &mut impl RoundHost) {
     run_effects(host);
 }
 
-/// The second half of [`end`]. Its order makes a reply a promise: the append-only file, then the replicas, then the clients. So an
-/// acknowledged write is on its way to the replicas even if the process is killed.
+/// The second half of [`end`]. It serves the append-only file first, then the replicas, then the clients. So an acknowledged write is on
+/// its way to the replicas even if the process is killed.
 #[inline]
 pub fn commit_and_reply(host: &mut impl RoundHost) {
     if !host.node().member.is_idle() {
@@ -189,7 +189,7 @@ fn commit(host: &mut impl RoundHost, waits: bool) {
     });
 }
 
-/// Does what commands and the member have asked for, and what follows from that.
+/// Applies the effects of commands and carries out the member's actions, until neither are left.
 #[inline(always)]
 fn run_effects(host: &mut impl RoundHost) {
     if host.has_effects() || has_actions(host) {

@@ -1,8 +1,8 @@
 //! The core's actions that wait for the end of a suspended script.
 //!
-//! The bus is served while a long script runs, so a node can lose its role or its slots in the middle of one. A script is atomic: it ends
-//! with the role, the routes and the data that it began with, and all its writes are in the log of that role. No other client runs
-//! a command on the data meanwhile, so the delay shows to nobody else.
+//! The bus is served while a long script runs, so a node can lose its role or its slots in the middle of a script. A script is atomic: it
+//! ends with the role, the routes and the data that it began with, and all its writes are in the log of that role. No other client runs a
+//! command on the data meanwhile, so no other client can notice the delay.
 
 use cluster::Action;
 use std::collections::VecDeque;
@@ -32,7 +32,8 @@ impl Deferred {
     }
 }
 
-/// Whether an action has to wait. A pause does too, because its end must not come before the routes that send its writers elsewhere.
+/// Whether an action has to wait for the script. Pausing and resuming writes wait too: writes must not resume before the new routes
+/// redirect the paused writers.
 pub fn changes_role_or_data(action: &Action) -> bool {
     match action {
         Action::Changed

@@ -6,8 +6,8 @@
 //!   member: offset, link, role ───┤                    └─► routes, replies, messages     (the host)
 //!   threads: saved; the clock ────┘
 //! ```
-//! The core hears the state of the data before each event. Each step carries the core's actions out before it returns, so the next
-//! command sees them (`deferred.rs` has the exception). The steps panic outside cluster mode.
+//! The core is told the state of the data before each event. Each step carries out the core's actions before it returns, so the next
+//! command sees their effects (`deferred.rs` has the exception). The steps panic outside cluster mode.
 
 mod data;
 mod deferred;
@@ -34,7 +34,7 @@ pub trait ClusterHost: Host {
     /// The steady clock at the beginning of this round, milliseconds.
     fn round_ms(&self) -> i64;
 
-    /// The node, and what its core may ask during a command.
+    /// The node, and the facts that its core may look up during a command.
     fn node_with_facts(&mut self) -> (&mut DataNode, impl Facts);
 
     /// Whether there are any keys or functions.
@@ -58,13 +58,13 @@ pub trait ClusterHost: Host {
     /// Whether keys of these slots are still to be deleted.
     fn is_dropping(&self, slots: &SlotSet) -> bool;
 
-    /// The open slots that a full sync has brought since the last call.
+    /// The list of open slots that a full sync has delivered since the last call, if any.
     fn take_synced_slots(&mut self) -> Option<String>;
 
-    /// The oldest event of slot migration that the core has not heard.
+    /// Takes the oldest slot migration event that the core has not handled yet.
     fn next_move_event(&mut self) -> Option<MoveEvent>;
 
-    /// Queues such an event behind the others.
+    /// Appends a slot migration event to the queue.
     fn queue_move_event(&mut self, event: MoveEvent);
 
     /// Puts a command that changes no key into the replication stream.
@@ -85,26 +85,26 @@ pub trait ClusterHost: Host {
 pub enum StreamCommand {
     /// `CLUSTER` with these words, which restate an open slot.
     SetSlot(Vec<String>),
-    /// The list of its imports.
+    /// The list of the primary's slot imports.
     Imports(String),
     /// `CLUSTER SYNCSLOTS` with these words.
     SyncSlots(Vec<String>),
 }
 
-/// A time of the steady clock, on the core's clock.
+/// Converts a time of the steady clock to the core's clock.
 pub fn moment(steady_ms: i64) -> u64 {
     (CLOCK_START_MS + steady_ms).max(0) as u64
 }
 
 // Events.
 
-/// Gives the core an event, and does what follows from it.
+/// Gives the core an event, and carries out the resulting actions.
 pub fn handle(host: &mut impl ClusterHost, event: Event<'_>) {
     report_data(host);
     call(host, |host, now| host.node_mut().cluster_mut().handle(now, event));
 }
 
-/// Has `call` use [`DataNode::cluster_mut`], and does what follows from that.
+/// Runs `call`, which may use [`DataNode::cluster_mut`], and then carries out the core's actions.
 pub fn call<H: ClusterHost, T>(host: &mut H, call: impl FnOnce(&mut H, Millis) -> T) -> T {
     let now = host.clock();
     let result = call(host, now);
@@ -117,7 +117,7 @@ pub fn report_data(host: &mut impl ClusterHost) {
     if let Some(list) = host.take_synced_slots() {
         call(host, |host, now| host.node_mut().cluster_mut().handle(now, Event::Synced(list.as_bytes())));
     }
-    // Until a deferred change of role is made, the offset is that of another history.
+    // Until a deferred change of role is carried out, the member's offset belongs to another history.
     if !state(host).deferred.is_empty() {
         return;
     }
@@ -134,13 +134,13 @@ pub fn report_data(host: &mut impl ClusterHost) {
     run_actions(host);
 }
 
-/// The data of the start is installed, so the node may join the bus.
+/// Reports that the data loaded at startup is installed, so the node may join the bus.
 pub fn loaded(host: &mut impl ClusterHost, slots_with_keys: &SlotSet) {
     let offset = data::of(&host.node().member, || host.has_data()).offset;
     handle(host, Event::Loaded { slots_with_keys, offset });
 }
 
-/// The options may have changed.
+/// Passes the settings to the core if they have changed.
 pub fn configure(host: &mut impl ClusterHost, settings: Settings) {
     if settings != state(host).settings {
         handle(host, Event::Settings(&settings));
@@ -157,8 +157,9 @@ pub fn prepare_command(host: &mut impl ClusterHost) {
     report_moves(host);
 }
 
-/// Runs a subcommand of `CLUSTER`; `words` begins with its name. `propagate` puts the request into the stream, if the replicas are to
-/// get it first. `respond` takes the answer before the core's actions run, because one of them may be the reply that was put off.
+/// Runs a subcommand of `CLUSTER`; `words` begins with the subcommand's name. `propagate` puts the request into the replication stream, if
+/// the replicas must get it first. `respond` takes the answer before the core's actions run, because one of those actions may be the
+/// postponed reply.
 pub fn command<H: ClusterHost, T>(
     host: &mut H,
     caller: Caller,
@@ -178,7 +179,8 @@ pub fn command<H: ClusterHost, T>(
     })
 }
 
-/// The proposal of a `MIGRATE` and its commit status. One that has no proposal yet makes one: see [`cluster::Cluster::begin_migrate`].
+/// Returns the proposal of a `MIGRATE` and the proposal's commit status. If `proposal` is `None`, a new one is made: see
+/// [`cluster::Cluster::begin_migrate`].
 pub fn confirm_migrate(
     host: &mut impl ClusterHost,
     slot: u16,
@@ -190,7 +192,7 @@ pub fn confirm_migrate(
     Some((proposal, state(host).core().commit_status(proposal)))
 }
 
-/// That `MIGRATE` has ended: see [`cluster::Cluster::end_migrate`].
+/// Reports that the `MIGRATE` with this proposal has ended: see [`cluster::Cluster::end_migrate`].
 pub fn end_migrate(host: &mut impl ClusterHost, proposal: ProposalId, slot: u16, is_sure: bool) {
     catch_up(host);
     report_data(host);

@@ -33,7 +33,8 @@ impl Moves {
     }
 }
 
-/// Reports a change of the online replicas. One that comes online may have missed the list of imports in a full sync or a restart.
+/// Reports a change in the set of online replicas. A replica that comes online may have missed the list of imports, because of a full sync
+/// or a restart.
 pub fn watch_replicas(host: &mut impl ClusterHost) {
     let (member, state) = host.node_mut().parts();
     let replicas = member.replicas();

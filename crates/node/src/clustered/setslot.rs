@@ -30,7 +30,8 @@ impl SetSlots {
     }
 }
 
-/// Has `propagate` stream a command, if it is a `SETSLOT` that the replicas are to get. Returns whether it waits for them.
+/// If the command is a `SETSLOT` that the replicas must get, has `propagate` put it into the replication stream. Returns whether the
+/// command waits for the replicas' acknowledgements.
 pub fn begin<H: ClusterHost>(host: &mut H, caller: Caller, words: &[&[u8]], propagate: impl FnOnce(&mut H)) -> bool {
     let setslot = {
         let (node, facts) = host.node_with_facts();

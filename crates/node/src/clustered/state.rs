@@ -1,4 +1,4 @@
-//! The cluster's core, with what it was last told and what waits on its behalf.
+//! The cluster's core, the state that was last reported to the core, and the work that is pending for it.
 
 use super::deferred::Deferred;
 use super::moves::Moves;
@@ -13,11 +13,11 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub struct ClusterState {
     core: Cluster,
-    /// The settings, the data and the slot ownership as the core has last heard of them.
+    /// The settings, the state of the data and the slot ownership, as last reported to the core.
     pub(super) settings: Settings,
     data: Data,
     ownership: Option<Arc<str>>,
-    /// Writes are paused, and the core has not heard the final offset yet.
+    /// Writes are paused, and the final offset has not been reported to the core yet.
     pub(super) owes_offset: bool,
     pub(super) deferred: Deferred,
     pub(super) setslots: SetSlots,
@@ -25,11 +25,11 @@ pub struct ClusterState {
 }
 
 impl ClusterState {
-    /// Builds the core from `nodes.conf`, or as a new node, and has `save` write that file before it returns. A node shows its id to
-    /// nobody before that is on the disk, and one that cannot save could never vote.
+    /// Builds the core from `nodes.conf`, or as a new node, and has `save` write that file before returning. A node must not reveal its ID
+    /// before the ID is on the disk, and a node that cannot save could never vote.
     ///
     /// # Errors
-    /// Those of `save`.
+    /// Any error that `save` returns.
     pub fn open<E>(
         clock: impl Fn() -> Millis,
         settings: Settings,
@@ -72,7 +72,7 @@ impl ClusterState {
         &mut self.core
     }
 
-    /// The primary that the core names.
+    /// The address of this node's primary, according to the core.
     pub fn primary(&self) -> Option<HostPort> {
         let id = self.core.myself().primary()?;
         let endpoint = self.core.nodes().find(|node| node.id() == id)?.endpoint();
@@ -80,7 +80,7 @@ impl ClusterState {
         Some((endpoint.host?.to_string(), port))
     }
 
-    /// The node's place in a commit quorum, as the core has last heard it.
+    /// The node's role in a commit quorum, as last reported to the core.
     pub fn group_role(&self) -> Option<GroupRole> {
         self.data.group_role
     }
@@ -93,7 +93,7 @@ impl ClusterState {
 
     /// Milliseconds from `steady_ms` until the core needs a round, if it needs one. With `is_timed` false its timers do not count.
     pub fn wakes_in_ms(&self, member: &Member, steady_ms: i64, is_timed: bool) -> Option<u64> {
-        // A commit or an election ends after the core's part of a round.
+        // A commit or an election can finish after the core has had its turn in the round. The core then needs another round at once.
         if data::group_role(member) != self.data.group_role && self.deferred.is_empty() {
             return Some(0);
         }
@@ -102,7 +102,7 @@ impl ClusterState {
         Some(deadline.saturating_sub(moment(steady_ms)))
     }
 
-    /// Returns the slot ownership in the member's data, if the core has yet to hear it.
+    /// Returns the slot ownership in the member's data if it has changed since the last call.
     #[inline]
     pub(super) fn note_ownership(&mut self, member: &Member) -> Option<Option<Arc<str>>> {
         let (_, ownership) = member.shard();
@@ -113,7 +113,7 @@ impl ClusterState {
         Some(self.ownership.clone())
     }
 
-    /// Returns whether the core has yet to hear this.
+    /// Remembers `data`, and returns whether it has changed since the last call.
     #[inline]
     pub(super) fn note_data(&mut self, data: Data) -> bool {
         std::mem::replace(&mut self.data, data) != data
