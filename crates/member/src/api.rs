@@ -42,11 +42,11 @@ impl Now {
 /// The options that a member acts on.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Settings {
-    /// Those of replication.
+    /// The replication options.
     pub replication: repl::Settings,
-    /// Those of the append-only file.
+    /// The options of the append-only file.
     pub aof: aof::Settings,
-    /// Those of the commit quorum.
+    /// The options of the commit quorum.
     pub quorum: quorum::Settings,
     /// `replica-read-only`.
     pub replica_read_only: bool,
@@ -95,13 +95,13 @@ pub struct Start {
     pub follows: Option<HostPort>,
     /// `sentinel-hint`: the sentinels' name for the primary, and their addresses.
     pub hint: Option<(String, Vec<HostPort>)>,
-    /// What its last run stored.
+    /// The sentinels and replicas that the server's last run stored.
     pub recalled: Recalled,
-    /// What it knows about its commit quorum.
+    /// What the server knows about its commit quorum.
     pub quorum: quorum::Start,
 }
 
-/// What the files of the start say. The driver keeps the data until [`Action::InstallData`].
+/// What the server has found in its files at startup. The driver keeps the data until [`Action::InstallData`].
 #[derive(Debug, Default)]
 pub struct Loaded {
     /// The replication position of the data, if the files prove one.
@@ -123,15 +123,15 @@ pub enum Event {
     Start(Box<Start>),
     /// A sentinel has answered [`Action::AskSentinels`], or the driver has given up on it.
     SentinelAnswered(HostPort, Answer),
-    /// The time of [`Action::AskSentinels`] is up. The driver times it, and queues this behind the answers that came in time: the member's
-    /// own clock would discard them whenever the driver is late.
+    /// The time limit of [`Action::AskSentinels`] has passed. The driver measures the limit, and queues this event behind the answers that
+    /// came in time. If the member used its own clock, it would discard those answers whenever the driver is late.
     SentinelsTimedOut,
     /// The result of [`Action::MatchPrimary`].
     PrimaryMatched {
-        /// The primary is one of the replicas.
+        /// The primary that the sentinels name was a replica of this server in its last run.
         was_replica: bool,
     },
-    /// The files of the start have been read, or there are none.
+    /// The data files have been read at startup, or there are none.
     Loaded(Box<Loaded>),
     /// [`Action::InstallData`] is done.
     Installed {
@@ -150,7 +150,7 @@ pub enum Event {
         /// A client subscribes to the sentinels' hello channel.
         has_sentinel_subscriber: bool,
     },
-    /// The actions of the tick are done, so its heartbeat is in the stream and a stop waits for that too.
+    /// The tick's actions are done. The tick's heartbeat is now in the stream, so a stop also waits for replicas to acknowledge it.
     TickDone,
 
     /// `REPLICAOF host port`.
@@ -170,7 +170,7 @@ pub enum Event {
     ReplicaSynced(ReplicaId, u64),
     /// An archiver's store has everything up to this offset.
     ArchiverStored(ReplicaId, u64),
-    /// An archiver's newest base is this old.
+    /// An archiver has reported the age of its newest base.
     ArchiverBase(ReplicaId, repl::BaseAge),
     /// An archiver is archiving this server's group.
     GroupIsArchived,
@@ -194,7 +194,7 @@ pub enum Event {
 
     /// A sentinel has introduced itself.
     SentinelHello {
-        /// Its name for the primary.
+        /// The sentinel's name for the primary.
         name: String,
         /// Its run ID.
         run_id: String,
@@ -203,7 +203,7 @@ pub enum Event {
     },
     /// [`Action::StoreSentinels`] is done.
     SentinelsStored {
-        /// As in the action.
+        /// The `at_once` of the action.
         at_once: bool,
         /// The file is on the disk.
         is_stored: bool,
@@ -227,7 +227,7 @@ pub enum Event {
     },
     /// The base of the rewrite with this number has been written.
     BaseWritten(u64, Result<(), persist::SinkError>),
-    /// The disk of the append-only file has this many more bytes free than a rewrite needs.
+    /// The free space on the append-only file's disk beyond what a rewrite needs, in bytes.
     DiskRoom(u64),
     /// `BGREWRITEAOF`.
     Rewrite,
@@ -245,7 +245,7 @@ pub enum Action {
     Log(Level, String),
     /// Ask these sentinels for the primary, and report [`Event::SentinelAnswered`] for each, then [`Event::SentinelsTimedOut`].
     AskSentinels {
-        /// Their name for the primary.
+        /// The sentinels' name for the primary.
         name: String,
         /// Their addresses.
         sentinels: Vec<HostPort>,
@@ -261,7 +261,7 @@ pub enum Action {
     },
     /// Give the loaded data to the engine, and report [`Event::Installed`].
     InstallData,
-    /// The start is over.
+    /// Startup is complete.
     Ready,
     /// Store the known sentinels for the next start, and report [`Event::SentinelsStored`].
     StoreSentinels {
@@ -276,13 +276,13 @@ pub enum Action {
     Quorum(quorum::Action),
     /// Work for the driver of the append-only file.
     Aof(aof::Action),
-    /// The append-only file is synced further.
+    /// The synced offset of the append-only file has changed.
     AofSynced,
     /// The append-only file has begun to fail.
     AofFailed,
-    /// More output of the client in this slot may leave.
+    /// More of the output of the client in this slot may be sent.
     Release(u32),
-    /// Output of a client must never leave.
+    /// Part of a client's output must never be sent.
     Refuse(Refused),
     /// A step of stopping.
     Stop(StopAction),
@@ -293,13 +293,13 @@ pub enum Action {
 pub struct SyncRequest<'a> {
     /// The client.
     pub client: ReplicaId,
-    /// The address that it comes from.
+    /// The IP address that the client connects from.
     pub seen_ip: &'a str,
-    /// The replication ID of its data.
+    /// The replication ID of the client's data.
     pub id: &'a [u8],
-    /// The first byte that it lacks.
+    /// The offset of the first byte that the client lacks.
     pub offset: i64,
-    /// The newest feature in our data, which its release may not read.
+    /// The newest feature in this server's data. The client's release may be unable to read it.
     pub newest_feature: Option<Feature>,
 }
 
@@ -308,25 +308,25 @@ pub struct SyncRequest<'a> {
 pub struct Reception {
     /// What has arrived, and what becomes of the old data.
     pub sync: repl::Reception,
-    /// The data file must first be kept in this way. Report [`Event::StartFileKept`].
+    /// How the data file must be preserved before the sync replaces it, if at all. Report [`Event::StartFileKept`] afterwards.
     pub keeps: Option<Keep>,
 }
 
 /// Why a replica does not become a primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PromoteError {
-    /// It has dropped its data, and is receiving a full sync.
+    /// The replica has dropped its data, and is receiving a full sync.
     Loading,
-    /// It has dropped its data for a full sync that failed.
+    /// The replica has dropped its data for a full sync that failed.
     DataMissing,
-    /// It is in a commit quorum, and cannot campaign.
+    /// The replica is in a commit quorum, and cannot campaign.
     Quorum(quorum::CommandError),
 }
 
 /// Why a client is not served as a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SyncError {
-    /// Replication refuses it.
+    /// Replication refuses the request.
     Refused(PsyncError),
     /// This server just started empty, and the replica has data.
     StartedEmpty,
@@ -351,13 +351,13 @@ impl fmt::Display for SyncError {
 
 impl std::error::Error for SyncError {}
 
-/// How far a replica's data must be for a read that may not be stale.
+/// The position that a replica's data must reach before the replica may serve a read that must not be stale.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadOffset {
     /// The history in which the offset counts.
     pub history: repl::ReplicationId,
     /// No client has been shown a later change.
     pub offset: u64,
-    /// A commit quorum has committed exactly that much.
+    /// `offset` is the commit offset of a commit quorum.
     pub is_committed: bool,
 }

@@ -1,6 +1,6 @@
 //! The readings of a member's clocks. Each clock has a type of its own, so that a reading cannot be compared with another clock's.
 //!
-//! All three meet only in the commit quorum. Replication and the append-only file have the round's clock alone, and take it as a number.
+//! Only the commit quorum uses all three clocks. Replication and the append-only file use only the round's clock, as a plain number.
 
 use std::ops::{Add, Sub};
 
@@ -41,13 +41,13 @@ macro_rules! clock {
 }
 
 clock! {
-    /// A steady clock that is read for each call. The commit quorum's timers use it, because a vote reports the time since the last
+    /// A steady clock that is read for each call. The commit quorum's timers use it, because a promise reports the time since the last
     /// probe, and the round's reading may be too old for that.
     FreshTime
 }
 
 clock! {
-    /// A clock that continues while the machine is suspended. Leases use it, so that none outlives a suspension.
+    /// A clock that keeps running while the machine is suspended. Leases use it, so that a suspension cannot extend a lease.
     BootTime
 }
 

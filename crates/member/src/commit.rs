@@ -15,8 +15,8 @@
 //!   output   │ may leave │ segment, seq 7 │ free │ segment, seq 9 │ free │
 //!                        ▲ everything from the first segment on stays
 //! ```
-//! The gate knows output only by its boundaries, and never reads it. The append-only file says what is synced, and the commit
-//! quorum what a majority has. In a quorum each reply in the first four rows also waits for a probe, and is never replaced by an error.
+//! The gate knows output only by its boundaries, and never reads it. The append-only file reports what is synced, and the commit quorum
+//! reports what a majority has. In a quorum, each reply in the first four rows also waits for a probe, and is never replaced by an error.
 
 use crate::api::Action;
 use crate::clocks::FreshTime;
@@ -51,22 +51,22 @@ pub struct Output {
     pub end: usize,
     /// The length of the long strings that belong between these bytes, and are shared with the data.
     pub shared_bytes: usize,
-    /// It is the reply to one request, so one error can take its place.
+    /// The range holds the reply to a single request, so one error can replace it.
     pub is_one_reply: bool,
 }
 
-/// Output that depends on changes which may never be committed. Neither it nor anything behind it may leave.
+/// Output that depends on changes which may never be committed. Neither this output nor any later output of the client may be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Refused {
     /// The client's slot.
     pub client: u32,
     /// The first refused range.
     pub output: Output,
-    /// The changes may still commit, so no error is true: close the connection after the output before this range.
+    /// The changes may still commit, so an error reply could be false. Send the output before this range, and then close the connection.
     pub closes: bool,
 }
 
-/// A point in a commit quorum's progress: an offset that a majority has, and a probe that it has answered.
+/// A point in a commit quorum's progress: an offset that a majority has, and the number of a probe that a majority has answered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct CommitPoint {
     pub offset: u64,
@@ -119,7 +119,7 @@ struct Pending {
     barrier: ReplyBarrier,
     output: Output,
     since_ns: u64,
-    /// The sum of [`Output::shared_bytes`] over what was pending before it.
+    /// The sum of [`Output::shared_bytes`] over the client's earlier pending output.
     shared_before: usize,
 }
 
@@ -127,9 +127,9 @@ struct Pending {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Held {
     pub bytes: usize,
-    /// Since when the oldest waits, by [`Now::ns`](crate::Now::ns) in milliseconds.
+    /// When the oldest held output began to wait, by [`Now::ns`](crate::Now::ns) in milliseconds.
     pub since_ms: Option<FreshTime>,
-    /// The latest probe that any of it waits for.
+    /// The latest probe that any held output waits for.
     pub probe: u64,
 }
 
@@ -138,7 +138,7 @@ pub(crate) struct Held {
 pub(crate) struct CommitGate {
     /// The last change to each key, by the key's hash. That hash is seeded, so the map needs no seed of its own.
     keys: HashMap<u64, Change, BuildHasherDefault<AHasher>>,
-    /// The oldest number in `keys`, or an older one.
+    /// A lower bound of the changes in `keys`.
     oldest_key: Change,
     /// The last change that may have touched any key.
     any_key: Change,
@@ -149,7 +149,7 @@ pub(crate) struct CommitGate {
     pending: Vec<VecDeque<Pending>>,
     /// The slots whose queues are not empty.
     waiting: Vec<u32>,
-    /// As of the last release.
+    /// The output that was still held after the last call of `release`.
     held: Held,
     /// The longest wait for a commit quorum among the replies that were released since the driver asked, nanoseconds.
     longest_wait_ns: Option<u64>,
@@ -164,7 +164,7 @@ impl CommitGate {
         commit_point: CommitPoint,
         latest: ReplyBarrier,
     ) -> Option<Gate<'a>> {
-        // A refusal of the file has reached its replies already, but those of a commit quorum still need their majority.
+        // When the append-only file fails, the affected replies are refused at once. Later replies must still wait for the commit quorum.
         let waits = |barrier: ReplyBarrier| {
             aof.verdict(barrier.change.seq) == Verdict::Wait
                 || !commit_point.covers(CommitPoint { offset: barrier.change.offset, probe: barrier.probe })
@@ -221,7 +221,7 @@ impl CommitGate {
         }
     }
 
-    /// Releases the output whose changes are committed, and refuses that whose sync has failed.
+    /// Releases the output whose changes are committed, and refuses the output whose sync has failed.
     pub fn release(&mut self, now_ns: u64, aof: &Aof, commit_point: CommitPoint, cx: &mut Context) {
         self.held = Held::default();
         self.waiting.retain(|&client| {
@@ -255,7 +255,7 @@ impl CommitGate {
         });
     }
 
-    /// Held output leaves in order.
+    /// Checks that each client's held output is in order.
     pub fn check_invariants(&self) {
         for &client in &self.waiting {
             let pending = &self.pending[client as usize];
@@ -279,7 +279,7 @@ impl CommitGate {
         });
     }
 
-    /// The server no longer leads a commit quorum. The next time that it does, offsets may count another history.
+    /// Called when the server no longer leads a commit quorum. When it leads again, offsets may belong to another history.
     pub fn forget_offsets(&mut self) {
         let others = [&mut self.oldest_key, &mut self.any_key, &mut self.last_change, &mut self.users];
         for change in self.keys.values_mut().chain(others) {
@@ -316,7 +316,7 @@ pub struct Gate<'a> {
 }
 
 impl Gate<'_> {
-    /// A key or some of its fields expired, or it was evicted. `None` stands for any key.
+    /// Notes that a key or some of its fields expired, or that the key was evicted. `None` stands for any key.
     pub fn removed(&mut self, key: Option<u64>) {
         if breaks(Mutant::GateIgnoresRemovals) {
             return;
@@ -329,8 +329,8 @@ impl Gate<'_> {
         self.state.users = self.latest.change;
     }
 
-    /// There is output that answers no request of the batch: a message, or the reply to a command that had to wait. Nothing shows what
-    /// it has changed or depends on. Returns what it waits for.
+    /// Notes output that answers no request of the batch: a message, or the reply to a command that had to wait. The gate cannot tell what
+    /// such output depends on, and treats it as a write to any key. Returns the barrier that the output waits for.
     pub fn unprompted(&mut self) -> ReplyBarrier {
         let barrier = self.request(Access::Write(None));
         if breaks(Mutant::QuorumMessageNotHeld) {
@@ -372,7 +372,7 @@ impl Gate<'_> {
     pub fn hold(&mut self, client: u32, mut barrier: ReplyBarrier, output: Output) {
         let mut verdict = barrier.verdict(self.aof, self.commit_point);
         if verdict == Verdict::Refuse {
-            // That failure has refused the replies of its own time. Later ones wait only for the commit quorum.
+            // The file's failure has already refused the replies that were pending then. Later replies wait only for the commit quorum.
             barrier.change.seq = CommitSeq::default();
             verdict = barrier.verdict(self.aof, self.commit_point);
         }

@@ -15,12 +15,12 @@ pub(crate) struct Committer {
     group_commit: GroupCommit,
     /// The driver is waiting for everything to be synced, so no rewrite begins and no sync waits for more writers.
     is_flushing: bool,
-    /// What the driver was last told.
+    /// The synced offset that was last reported to the driver.
     synced_offset: Option<u64>,
     has_failed: bool,
     /// The last change that the file has seen.
     latest: CommitSeq,
-    /// The gate has changes with offsets.
+    /// The server has led a commit quorum, so the gate's changes carry offsets that must be cleared after a step-down.
     has_led: bool,
 }
 
@@ -37,7 +37,7 @@ pub(crate) fn aof_context(now: Now, cx: &Context, can_snapshot: bool) -> aof::Co
 }
 
 impl Committer {
-    /// Continues the files of the start.
+    /// Continues with the append-only file that was opened at startup.
     pub fn resume(&mut self, now: Now, cx: &mut Context, opened: aof::Opened) {
         let context = aof_context(now, cx, false);
         self.aof = Aof::resume(opened, cx.settings.aof, &mut cx.node, &context);
@@ -71,7 +71,7 @@ impl Committer {
         self.gate.open(now.ns, &self.aof, quorum.role_state.commit_point(), latest)
     }
 
-    /// The commit quorum's part of a round, after the file's.
+    /// Runs the commit quorum's part of a round, which follows the append-only file's part.
     pub fn advance_quorum(&mut self, now: Now, quorum: &mut Quorum, is_stopping: bool, cx: &mut Context) {
         self.give_up_if_due(quorum, cx);
         quorum.count(now, &self.aof, cx);

@@ -1,12 +1,12 @@
 //! Role discovery: a restarted primary asks its sentinels for the primary before it serves.
 //!
-//! They may have promoted another server meanwhile. Until they reach this one, it would take writes that are discarded when it becomes a
-//! replica.
+//! The sentinels may have promoted another server meanwhile. Until they reach the restarted server, it would take writes that are discarded
+//! when it becomes a replica.
 //!
-//! | it asks | it follows | for at most |
+//! | the server asks | it follows the primary named by | it waits at most |
 //! |---|---|---|
-//! | the sentinels that `sentinel-hint` names | whom a majority of those that answer names | [`Timer::AskNamedSentinels`] |
-//! | otherwise, those that watched it before | whom a majority of *all* of them names, if that was its replica | [`Timer::AskKnownSentinels`] |
+//! | the sentinels that `sentinel-hint` names | a majority of the sentinels that answer | [`Timer::AskNamedSentinels`] |
+//! | otherwise, its earlier sentinels | a majority of *all* of them, if that primary was its replica | [`Timer::AskKnownSentinels`] |
 //!
 //! Without a decision the server serves as configured, because a start must never need a sentinel. But a sentinel that refuses to answer
 //! is running and may have chosen another primary, so the role is [`Verdict::Unconfirmed`] then.
@@ -21,13 +21,13 @@ use base::restart_timers::Timer;
 pub enum Answer {
     /// This server is the primary.
     Ours,
-    /// Another server is.
+    /// Another server is the primary.
     Other(HostPort),
-    /// It names no primary, for this reason.
+    /// The sentinel names no primary, for this reason.
     Nobody(String),
-    /// It is running, and refuses the question for this reason.
+    /// The sentinel is running, and refuses to answer for this reason.
     Refused(String),
-    /// It could not be reached.
+    /// The sentinel could not be reached.
     Silent,
     /// The driver could not try, for this reason.
     Unasked(String),
@@ -47,17 +47,17 @@ impl Answer {
 pub(crate) enum Verdict {
     /// The sentinels agree that this server is the primary.
     Primary,
-    /// They have not named a primary.
+    /// The sentinels have not named a primary.
     Silent,
-    /// They could not be asked, although they may be running.
+    /// The sentinels could not be asked, although they may be running.
     Unconfirmed,
-    /// They name a server that this one does not know.
+    /// The sentinels name a server that this server does not know.
     Stranger,
-    /// They name this server's successor.
+    /// The sentinels name this server's successor.
     Follow(HostPort),
 }
 
-/// A question that is under way.
+/// A role discovery in progress.
 #[derive(Debug)]
 pub(crate) struct Discovery {
     /// The sentinels' name for the primary.
@@ -65,7 +65,7 @@ pub(crate) struct Discovery {
     /// How many sentinels were asked.
     asked: usize,
     is_timed_out: bool,
-    /// The only servers that may be followed. `None` under `sentinel-hint`, which is trusted with any.
+    /// The only servers that may be followed. `None` with `sentinel-hint`, whose sentinels may name any server.
     replicas: Option<Vec<HostPort>>,
     answers: Vec<Answer>,
     /// The majority's primary, while the driver resolves names to compare it with `replicas`.

@@ -13,13 +13,14 @@ pub struct Feeder<'a> {
 }
 
 impl Feeder<'_> {
-    /// Begins a round of feeding, and returns `may_flush` for the other calls. Poll the member before feeding: it may cut a replica off.
+    /// Begins a round of feeding, and returns `may_flush` for the other calls. Poll the member before feeding, because this call may cut a
+    /// replica off.
     #[inline]
     pub fn begin(&mut self, now: Now) -> bool {
         self.node.begin_feeding(now.ms, now.ns)
     }
 
-    /// The replica after `last` that is to be sent something.
+    /// The next replica after `last` that has something to be sent.
     #[inline]
     pub fn next_due(&self, last: Option<ReplicaId>, may_flush: bool) -> Option<ReplicaId> {
         self.node.next_due(last, may_flush)
@@ -56,7 +57,7 @@ impl Feeder<'_> {
         self.node.trim()
     }
 
-    /// The driver has written the log up to `position` to a file, so it may leave the memory.
+    /// Notes that the driver has written the log up to `position` to a file, so that part may be dropped from memory.
     pub fn stored(&mut self, position: u64) {
         self.node.stored(position);
     }

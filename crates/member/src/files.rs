@@ -4,7 +4,7 @@
 //! |---|---|
 //! | no manifest | the RDB file if there is one, which becomes the first base |
 //! | a manifest | the append-only file |
-//! | a manifest from before `appendonly` was off | the RDB file if its snapshot is the later one, else the append-only file |
+//! | a manifest from before `appendonly` was turned off | the RDB file if its snapshot is the later one, else the append-only file |
 
 use aof::Found;
 use base::restart_timers::Timer;
@@ -31,11 +31,11 @@ pub struct SnapshotHeader {
     pub was_appended: bool,
 }
 
-/// Chooses the file to start from. `rdb_modified` is the time of the RDB file, if it is a regular file. `load_rdb` is called only where
-/// that file can win, and returns `None` if there is none.
+/// Chooses the file to start from. `rdb_modified` is the RDB file's modification time, if it is a regular file. `load_rdb` is called only
+/// if the RDB file can win, and returns `None` if there is no such file.
 ///
 /// # Errors
-/// Those of `load_rdb`. An unreadable file is not a missing one: starting without it would lose its data.
+/// Any error of `load_rdb`. An unreadable file is not treated as missing: starting without it would lose its data.
 pub fn choose<T, E>(
     aof: Option<Found>,
     rdb_modified: Option<SystemTime>,
@@ -60,7 +60,7 @@ pub fn choose<T, E>(
 }
 
 impl SnapshotHeader {
-    /// A save that ended after the last append may still have taken its snapshot before.
+    /// Whether the snapshot is no newer than the last append. A save that ended after that append may have taken its snapshot before it.
     fn predates(self, last_append: SystemTime) -> bool {
         if breaks(Mutant::LateSaveBeatsAof) {
             return false;
@@ -70,13 +70,14 @@ impl SnapshotHeader {
     }
 }
 
-/// Whether the next start finds all data. With `appendonly yes` it does not read the final snapshot, so that does not count.
+/// Whether the next start will find all data. With `appendonly yes` a start does not read the final snapshot, so the snapshot does not
+/// count.
 pub(crate) fn is_clean_stop(appendonly: bool, aof_has_all: bool, has_final_snapshot: bool) -> bool {
     aof_has_all || has_final_snapshot && !appendonly
 }
 
-/// Whether the loaded data is that of a clean stop at `stopped_at`. An operator, or another server of the folder, may have replaced the
-/// data file since.
+/// Whether the loaded data includes everything up to the clean stop at `stopped_at`. An operator, or another server that uses the same
+/// folder, may have replaced the data file since.
 pub(crate) fn is_whole(stopped_at: Option<u64>, offset: u64) -> bool {
     if breaks(Mutant::CleanStopExcusesOldFile) {
         return stopped_at.is_some();
@@ -86,13 +87,13 @@ pub(crate) fn is_whole(stopped_at: Option<u64>, offset: u64) -> bool {
 
 /// The name under which a full sync keeps the data file that a primary started from.
 ///
-/// Sentinels cannot tell a restore from a loss of data: they promote a replica, and the restored server copies from that one. Nor can the
-/// server always tell, so it keeps every file that it did not save itself at a clean stop.
+/// Sentinels cannot tell a restore from a loss of data: they promote a replica, and the restored server takes a full sync from that
+/// replica. The server cannot always tell either, so it keeps every file that it did not save itself at a clean stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keep {
     /// `dump.rdb.restored-N`, which is never replaced. The file has no replication position, like those of `rekindle restore`.
     Restored,
-    /// `dump.rdb.replaced`, until the next time. The file is a backup, or the last save before a crash.
+    /// `dump.rdb.replaced`, which the next such copy overwrites. The file is a backup, or the last save before a crash.
     Replaced,
 }
 

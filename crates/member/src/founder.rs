@@ -20,7 +20,7 @@ impl Founder<'_> {
         self.quorum.order_founding(self.cx)
     }
 
-    /// `REPLICAOF NO ONE FORCE`: the server founds its group again, with the furthest data that it can reach.
+    /// `REPLICAOF NO ONE FORCE`: the server founds its group again, with the most recent data that it can reach.
     ///
     /// # Errors
     /// If it knows of no group, has dropped its data, might overlook a member's data, or the group has a primary.
@@ -36,7 +36,7 @@ impl Founder<'_> {
         self.quorum.sightings()
     }
 
-    /// `QUORUM FORGET`: the server stops calling the members that `FORCE` has left behind. Returns their number.
+    /// `QUORUM FORGET`: the server stops contacting the members that `FORCE` has left behind. Returns their number.
     pub fn forget_abandoned(self) -> usize {
         std::mem::take(&mut self.quorum.role_state.local.abandoned).addresses().len()
     }

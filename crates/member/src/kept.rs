@@ -1,7 +1,8 @@
-//! The names of the copies that full syncs keep of replaced data, and which copies go when there are too many.
+//! Names the copies of data that a full sync has replaced, and chooses which copies to delete when there are too many.
 //!
-//! Copies that follow each other within a day form a *series*. A primary in a crash loop causes a long one, and only its first copy has
-//! the data from before the trouble. The series is part of the name, so the folder alone is the state, and a restart forgets nothing.
+//! Copies that follow each other within a day form a *series*. A primary in a crash loop causes a long series, and only the first copy in
+//! it has the data from before the trouble. The series is part of the file name, so the folder holds all state, and a restart forgets
+//! nothing.
 
 use std::cmp::Reverse;
 use std::fmt;
@@ -56,7 +57,8 @@ pub struct KeptCopy {
     pub made: SystemTime,
 }
 
-/// The copies to remove so that `max` remain. The newest stays, then the first of its series, then the largest.
+/// The copies to remove so that `max` remain. In order of priority, the newest copy stays, then the first of the newest series, then the
+/// largest copies.
 pub fn surplus(mut copies: Vec<KeptCopy>, max: usize) -> Vec<KeptCopy> {
     let suffixes = || copies.iter().map(|copy| copy.suffix);
     let Some(newest) = suffixes().max() else { return copies };

@@ -24,8 +24,8 @@ use std::time::Duration;
 
 /// One data server's part in its group. `node::round` has the order in which a driver calls it.
 ///
-/// Before any call that takes a [`Now`], all changes must be recorded and [`Member::set_engine_state`] must be current. After it the status
-/// may have changed. The driver does what [`Member::poll`] returns before the next step.
+/// Before any call that takes a [`Now`], all changes must be recorded and [`Member::set_engine_state`] must be current. After such a call
+/// the status may have changed. The driver carries out what [`Member::poll`] returns before the next step.
 #[derive(Debug)]
 pub struct Member {
     cx: Context,
@@ -34,7 +34,7 @@ pub struct Member {
     restart: Restart,
     sentinels: Sentinels,
     stop: Stop,
-    /// The data file of the start, while it may be one that an operator has restored.
+    /// The data file that was loaded at startup, for as long as it may be a file that an operator has restored.
     start_file: Option<StartFile>,
     /// Writes wait for a slow replica.
     is_slowed: bool,
@@ -76,7 +76,7 @@ impl Member {
 
     #[inline]
     fn check_after_event(&self) {
-        // A planted fault is for the simulator's checkers to find.
+        // Skip the check while a fault is planted: the simulator's checkers must find that fault.
         if cfg!(debug_assertions) && !repl::mutants::is_any_broken() {
             self.check_invariants();
         }
@@ -128,7 +128,7 @@ impl Member {
                 quorum.role_state.obey(now, cx);
                 cx.node.follow(now.ms, host, port);
             }
-            // For a member of a commit quorum the command only says where the group is. It takes `FORCE` to give the data up.
+            // For a member of a commit quorum, `REPLICAOF` only says where the group is. Giving up the data requires `FORCE`.
             Event::OperatorChosePrimary if quorum.role_state.is_bound() => {}
             Event::OperatorChosePrimary => cx.node.consent_to_replacement(),
             Event::Replication(repl::Event::Cluster(order)) if !shard::obeys(&quorum.role_state, &order) => {}
@@ -205,13 +205,14 @@ impl Member {
         self.committer.aof.poll_action().map(Action::Aof).or_else(|| self.cx.poll())
     }
 
-    /// The hot path of [`Event::RoundBegins`], which leaves the status alone. After a stall it returns false, and the event is needed.
+    /// The fast path of [`Event::RoundBegins`], which leaves the status unchanged. Returns false after a stall, and the driver must then
+    /// send the event.
     #[inline]
     pub fn begin_round(&mut self, now_ms: i64) -> bool {
         self.restart.wake_on_time(now_ms)
     }
 
-    /// Whether [`Member::poll`] has anything. Most rounds have nothing, and this is cheaper to ask.
+    /// Whether [`Member::poll`] would return an action. Most rounds have none, and this check is cheaper than a poll.
     #[inline]
     pub fn has_actions(&self) -> bool {
         self.committer.aof.has_actions() || self.cx.has_actions()
@@ -244,7 +245,7 @@ impl Member {
         self.cx.node.offset()
     }
 
-    /// The history and the offset of the data, if they are known.
+    /// The replication ID and the offset of the data, if they are known.
     pub fn position(&self) -> Option<(ReplicationId, u64)> {
         self.cx.node.lineage().position()
     }
@@ -287,7 +288,7 @@ impl Member {
         self.cx.node.link()
     }
 
-    /// Whether the stream of a primary flows.
+    /// Whether the link to the primary is up and streaming.
     pub fn is_linked(&self) -> bool {
         self.cx.node.is_linked()
     }
@@ -319,7 +320,7 @@ impl Member {
         &self.committer.aof
     }
 
-    /// Whether the data is there.
+    /// Whether the data is loaded, and if not, why.
     pub fn loading(&self) -> Loading {
         Loading::of(&self.cx, &self.restart)
     }
@@ -330,7 +331,7 @@ impl Member {
     }
 
     /// Whether the server is a primary that has taken no write since its start, and whose files may lack writes of its last run. A commit
-    /// quorum has rules of its own for that.
+    /// quorum has its own rules for such a restart.
     pub fn may_have_old_data(&self) -> bool {
         self.restart.may_have_old_data(&self.cx)
     }
@@ -340,13 +341,13 @@ impl Member {
         self.restart.discovery().is_some()
     }
 
-    /// The sentinels that have introduced themselves, if there are any, after their name for the primary.
+    /// The sentinels' name for the primary, and the addresses of the sentinels that have introduced themselves, if there are any.
     pub fn known_sentinels(&self) -> Option<(String, Vec<HostPort>)> {
         let known = self.sentinels.known();
         (!known.is_empty()).then(|| (known.name().to_owned(), known.sentinels()))
     }
 
-    /// If a stop is under way, when it continues without the replicas.
+    /// If a stop is under way, the time at which it gives up waiting for the replicas.
     pub fn stop_deadline_ms(&self) -> Option<i64> {
         self.stop.deadline_ms()
     }
@@ -379,18 +380,18 @@ impl Member {
         (shard::seat_of(role_state), role_state.local.affiliation.config().and_then(|config| config.ownership.as_ref()))
     }
 
-    /// Slot ownerships of earlier epochs than this are from before a `FORCE` that the server has heard of.
+    /// Slot ownerships with an epoch below this value predate a `FORCE` that the server has heard of.
     #[inline]
     pub fn forced_since(&self) -> u64 {
         shard::forced_since(&self.quorum.role_state)
     }
 
-    /// Whether the server is to campaign, or does. It may have left the primary that it names.
+    /// Whether the server is campaigning, or has been ordered to. It may already have dropped the link to the primary that it names.
     pub fn is_candidate(&self) -> bool {
         self.quorum.role_state.is_campaigning()
     }
 
-    /// Whether the list of the commit quorum names this server.
+    /// Whether this server is in the commit quorum's list of voters.
     pub fn is_voter(&self) -> bool {
         self.quorum.role_state.local.is_listed()
     }
@@ -428,7 +429,7 @@ impl Member {
         self.cx.node.note_change(state.script_suspended);
     }
 
-    /// Appends changes to the log, while [`Status::records`].
+    /// Appends changes to the log. Call this only while [`Status::records`] is set.
     #[inline]
     pub fn record(&mut self, bytes: &[u8]) {
         self.cx.node.record(bytes);
@@ -447,20 +448,20 @@ impl Member {
         self.cx.node.stream_arrived(now_ms, bytes);
     }
 
-    /// Takes note of this round's changes: those in the log, and the `local` ones, which it drains. If they are not committed yet, the
-    /// driver must show the gate all new replies. `boot_ms` is a clock that also counts a suspension, read after the batch.
+    /// Takes note of this round's changes: those in the log, and those in `local`, which is drained. If the changes are not committed yet,
+    /// the driver must show all new replies to the returned gate. `boot_ms` must be read after the batch.
     pub fn commit(&mut self, now: Now, boot_ms: BootTime, local: &mut Vec<(u64, Vec<u8>)>) -> Option<Gate<'_>> {
         self.committer.commit(now, boot_ms, &mut self.quorum, &mut self.cx, local)
     }
 
-    /// How many bytes of a client's output may leave, unless all may.
+    /// How many bytes of a client's output may be sent. `None` means all of it.
     #[inline]
     pub fn sendable(&self, client: u32) -> Option<usize> {
         self.committer.gate.sendable(client)
     }
 
-    /// The front of a client's output is gone: the `bytes` that [`Member::sendable`] allowed were sent. With `None` the engine has taken all
-    /// of it back, and nothing that follows may leave before the replies that were pending.
+    /// Notes that the first `bytes` of a client's output were sent, as [`Member::sendable`] allowed. `None` means that the engine has taken
+    /// the whole output back; later output must still wait for the replies that were pending.
     pub fn shift_output(&mut self, client: u32, bytes: Option<usize>) {
         self.committer.gate.shift(client, bytes);
     }
@@ -474,11 +475,11 @@ impl Member {
 
     // Commands that are answered at once.
 
-    /// `REPLICAOF NO ONE`. After a sentinel's command and a crash the server may have to follow its old primary again. After an operator's
-    /// command it has left its group. In a commit quorum it only becomes a candidate.
+    /// `REPLICAOF NO ONE`. If a sentinel sent the command, the server may have to follow its old primary again after a crash. If an
+    /// operator sent it, the server leaves its group. In a commit quorum the server only becomes a candidate.
     ///
     /// # Errors
-    /// If it would be a primary without data.
+    /// If the server would be a primary without data, or cannot campaign in its commit quorum.
     pub fn promote(&mut self, now: Now, by_sentinel: bool) -> Result<(), PromoteError> {
         let Self { cx, quorum, sentinels, .. } = self;
         if quorum.role_state.is_bound() {
@@ -504,7 +505,7 @@ impl Member {
         Founder { quorum: &mut self.quorum, cx: &mut self.cx }
     }
 
-    /// The replicas that offer to vote, and whose user may not. They introduce themselves only when they connect.
+    /// The replicas that offer to vote, but whose user lacks the permission. Replicas introduce themselves only when they connect.
     pub fn replicas_without_right(&self) -> impl Iterator<Item = ReplicaId> {
         self.quorum.replicas_without_right()
     }
@@ -522,7 +523,7 @@ impl Member {
     /// Whether `quorum-voters` may be set to this.
     ///
     /// # Errors
-    /// If the group's record decides it.
+    /// If this server may not change the value, because the group's record decides it.
     pub fn may_set_voters(&self, voters: u8) -> Result<(), CommandError> {
         self.quorum.role_state.may_set_size(voters)
     }
@@ -542,8 +543,8 @@ impl Member {
         answer
     }
 
-    /// `REPLCONF read-offset`: how far a replica's data must be for a local read, unless this server cannot tell now. The reply is an
-    /// [`Access::Offset`](crate::Access::Offset).
+    /// `REPLCONF read-offset`: the position that a replica's data must reach for a local read, or `None` if this server cannot tell now.
+    /// The reply is an [`Access::Offset`](crate::Access::Offset).
     pub fn read_offset(&mut self, now: Now) -> Option<ReadOffset> {
         let status = self.status(now.ms);
         if !status.takes_sessions() || !status.records {
@@ -626,7 +627,7 @@ impl Member {
         self.cx.node.contact_mut(client, seen_ip)
     }
 
-    // The steps of a full sync, which hand data over and so are answered at once. Each fails if the sync is no longer wanted.
+    // The steps of a full sync. They hand data over, so they are direct calls and not events. Each fails if the sync is no longer wanted.
 
     /// A full sync to a waiting replica begins, with the data as it is now.
     pub fn begin_transfer(&mut self, now: Now, replica: ReplicaId) -> Option<Transfer> {
@@ -645,7 +646,7 @@ impl Member {
         self.cx.node.data_is_whole(attempt)
     }
 
-    /// The primary's data is in memory, and the driver is about to install it. It has this record of a commit quorum.
+    /// The primary's data is in memory, and the driver is about to install it. `config_entry` is the commit quorum's record in that data.
     pub fn data_is_built(&mut self, now: Now, attempt: u64, config_entry: Option<&str>) -> bool {
         let is_wanted = self.cx.node.data_is_built(now.ms, attempt);
         if is_wanted {
@@ -657,7 +658,7 @@ impl Member {
 
     fn start(&mut self, now: Now, Start { follows, mut hint, mut recalled, quorum }: Start) {
         if self.quorum.start(now, quorum) {
-            // The voters know who leads.
+            // In a commit quorum the voters know who leads, so no sentinel is asked.
             hint = None;
             recalled = Recalled::Nothing;
         }
@@ -681,7 +682,7 @@ impl Member {
         }
     }
 
-    /// The role is known and the files are read: this server, or its replicas, can resume from their position.
+    /// Installs the data once the role is known and the files are read. This server, or its replicas, can resume from the files' position.
     fn install(&mut self, now: Now, Loaded { position, aof, has_snapshot_keys, is_replayed, config_entry }: Loaded) {
         let started_as_primary = self.restart.started_as_primary(&self.cx);
         let offset = position.map(|(_, offset)| offset).filter(|offset| *offset <= repl::OFFSET_MAX);
@@ -740,7 +741,7 @@ impl Member {
 
     fn end_tick(&mut self, now: Now) {
         self.advance_stop(now);
-        // A write in the background could overtake the record of a clean stop.
+        // A background write of the sentinels' file could overwrite the note of a clean stop.
         if !self.stop.is_closing() {
             self.sentinels.store_changes(&mut self.cx);
         }
@@ -752,7 +753,7 @@ impl Member {
         self.stop.tick(now.ms, &mut self.cx, files);
     }
 
-    /// Tells the node what archivers may get.
+    /// Tells the node how much of the stream is committed, which limits what archivers are sent.
     #[inline]
     fn note_committed(&mut self) {
         self.cx.node.set_committed(self.quorum.role_state.committed());

@@ -15,7 +15,7 @@ pub struct ReplicationReport {
     pub is_paused_by_cluster: bool,
     /// The data was dropped for a full sync, which has not brought the new data yet.
     pub is_data_missing: bool,
-    /// That full sync has failed, so the server refuses a promotion.
+    /// The data was dropped for a full sync that has failed, so the server refuses a promotion.
     pub has_lost_data_to_sync: bool,
     /// For how long the server has served, if it has been a primary since its start, milliseconds.
     pub started_as_primary_ms_ago: Option<i64>,

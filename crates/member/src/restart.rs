@@ -7,13 +7,13 @@
 //!   Serving or Fenced ── a stall ─► CheckingLeadership ────────┴ a replica has left     │
 //!                                          └── all replicas answer, or time up ─────────┘
 //! ```
-//! **The write fence.** A primary that did not stop cleanly may have less data than a replica, and one that stalled may have been replaced.
-//! Its writes would be lost when a sentinel demotes it, so it refuses them until the sentinels have had time to decide.
+//! **The write fence.** A primary that did not stop cleanly may have less data than a replica, and a primary that stalled may have been
+//! replaced. Its writes would be lost when a sentinel demotes it, so it refuses writes until the sentinels have had time to decide.
 //!
 //! **The leadership check.** A promoted replica has left its old primary. So after a stall (SIGSTOP, a paused VM, a very slow command)
 //! writes wait until every replica has acknowledged something new.
 //!
-//! Limits: the batch that a stall interrupts is still acknowledged, and so are writes until a running failover promotes a replica.
+//! Limits: the batch that a stall interrupts is still acknowledged. So are writes during a failover that has not promoted a replica yet.
 
 use crate::api::{Action, Loaded, SyncError};
 use crate::context::Context;
@@ -68,17 +68,17 @@ struct EmptyStart {
     is_behind: bool,
 }
 
-/// What the last run of a server has left for this one to go by.
+/// What the server knows about its last run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LastRun {
-    /// Sentinels watched it, and it had replicas.
+    /// Sentinels watched the server, and it had replicas.
     pub was_watched_primary: bool,
     pub replicas: usize,
-    /// It stopped cleanly, and the loaded data is that of the stop.
+    /// The server stopped cleanly, and the loaded data includes everything up to that stop.
     pub is_whole: bool,
 }
 
-/// How many replicas a primary of a cluster defers. It keeps refusing further ones until its first write.
+/// The most deferred sync requests that a primary in a cluster tracks. It keeps refusing any further requests until its first write.
 const DEFERRED_MAX: usize = 64;
 
 /// The guards of a server that starts or has stalled, and the state that each is in.
@@ -86,7 +86,7 @@ const DEFERRED_MAX: usize = 64;
 pub(crate) struct Restart {
     /// The server has started as a primary, from files that may lack writes of its last run, and has been one since.
     has_old_files: bool,
-    /// The offsets that replicas with more data have asked a primary of a cluster for, each with the time of the first request.
+    /// The offsets that replicas with more data have requested from this primary in a cluster, each with the time of the first request.
     deferred: Vec<(i64, i64)>,
     state: State,
     empty_start: Option<EmptyStart>,
@@ -99,7 +99,7 @@ impl Restart {
         Self { has_old_files: false, deferred: Vec::new(), state: State::Loading(None), empty_start: None, awake_ms: 0 }
     }
 
-    /// How far the start is, unless it is over.
+    /// The current stage of startup, or `None` once the server serves.
     pub fn loading(&self) -> Option<Loading> {
         match self.state {
             State::AskingSentinels(_, Some(_)) => Some(Loading::AwaitingSentinels),
@@ -108,7 +108,7 @@ impl Restart {
         }
     }
 
-    /// The question to the sentinels, while it is open.
+    /// The role discovery, while it is in progress.
     pub fn discovery(&self) -> Option<&Discovery> {
         if let State::AskingSentinels(discovery, _) = &self.state { Some(discovery) } else { None }
     }
@@ -141,7 +141,8 @@ impl Restart {
 
     // The start.
 
-    /// A server that is configured as a primary begins. `is_unreadable`: it was watched, and does not know by whom.
+    /// Begins the start of a server that is configured as a primary. `is_unreadable` means that sentinels watched the server, but the file
+    /// that lists them cannot be read.
     pub fn begin(&mut self, discovery: Option<Discovery>, is_unreadable: bool) {
         assert!(matches!(self.state, State::Loading(None)), "a server starts once");
         self.state = match discovery {
@@ -150,7 +151,7 @@ impl Restart {
         };
     }
 
-    /// Advances the question to the sentinels, if it is open. Returns the files of the start if they waited for the verdict.
+    /// Advances role discovery, if it is in progress. Returns the loaded files if they were waiting for the verdict.
     pub fn discover(
         &mut self,
         now_ms: i64,
@@ -231,13 +232,13 @@ _ if cx.node.is_replica() => None,
         }
     }
 
-    /// The files of a primary's start have been read. An append-only file without a position is another product's: it has every write
-    /// that a kill leaves, and no offset to compare.
+    /// Notes whether the files that a primary has loaded may lack writes. An append-only file without a position was written by another
+    /// product: it has every write that survives a kill, and no offset to compare.
     pub fn note_files(&mut self, cx: &Context, is_replayed: bool, has_position: bool) {
         self.has_old_files = !cx.node.is_replica() && (has_position || !is_replayed);
     }
 
-    /// A commit quorum decides whose data counts.
+    /// Turns the guards off, because a commit quorum decides whose data counts.
     pub fn join_quorum(&mut self) {
         self.has_old_files = false;
         self.disable_guards();
@@ -248,7 +249,8 @@ _ if cx.node.is_replica() => None,
         self.has_old_files && !cx.engine.has_written && !cx.node.is_replica()
     }
 
-    /// In a cluster the bus decides whether this primary stands back. Its packets get time to overtake a replica's request.
+    /// Whether to defer the sync request of a replica that is ahead. In a cluster the bus decides whether this primary steps down, and the
+    /// delay gives the bus's packets time to arrive first.
     fn defers_for_bus(&mut self, now_ms: i64, cx: &Context, offset: i64) -> bool {
         let is_ahead = offset > cx.node.history().second_offset.max(1);
         if !cx.node.is_clustered() || !is_ahead || !self.may_have_old_data(cx) {
@@ -306,8 +308,8 @@ _ if cx.node.is_replica() => None,
         if (is_unknown || refusal == Refusal::BeyondSecondId) && self.defers_for_bus(now_ms, cx, offset) {
             return Err(SyncError::StartedWithLess);
         }
-        // A replica that asks for the first byte has no data either. Offsets keep counting under a new replication ID, so they show who
-        // has more even if the data file is older than the replica's ID.
+        // A replica that asks for the first byte has no data either. Offsets keep counting under a new replication ID, so they show which
+        // server has more data even if the data file is older than the replica's replication ID.
         let (error, has) = if is_unknown && offset > 0 && self.has_just_started_empty(now_ms, cx) {
             (SyncError::StartedEmpty, "has data and this server has started without any".to_owned())
         } else if (is_unknown || refusal == Refusal::BeyondSecondId)
@@ -323,7 +325,7 @@ _ if cx.node.is_replica() => None,
             return Ok(());
         };
         if cx.node.replicas().contact(replica).is_some_and(|contact| contact.capabilities.archiver) {
-            // It waits too, but no sentinel can promote it, so writers need not wait any longer.
+            // An archiver must retry too. But no sentinel can promote an archiver, so the write fence is not extended.
             return Err(error);
         }
         let name = cx.node.replicas().name(replica);
@@ -355,7 +357,7 @@ _ if cx.node.is_replica() => None,
         }
     }
 
-    /// Does all that [`Restart::wake`] would and returns true, unless there was a stall.
+    /// The fast path of [`Restart::wake`]. Returns false, and does nothing, if there was a stall.
     #[inline]
     pub fn wake_on_time(&mut self, now_ms: i64) -> bool {
         let is_on_time = now_ms - self.awake_ms < Timer::Stall.ms();
@@ -376,7 +378,7 @@ _ if cx.node.is_replica() => None,
         let check =
             LeadershipCheck { replicas, offset: cx.node.offset(), until_ms: now_ms + Timer::LeadershipCheck.ms() };
         self.state = State::CheckingLeadership(check, self.fence());
-        // Replicas acknowledge what precedes the question.
+        // Replicas acknowledge only the bytes before the request for an acknowledgement, so a heartbeat goes first.
         cx.push(Action::Replication(repl::Action::Append(Signal::Heartbeat)));
         cx.node.ask_replicas();
     }

@@ -3,8 +3,8 @@
 //! ```text
 //!   a sentinel of ours ── REPLCONF sentinel-hello ──► KnownSentinels ── after each change ──► Action::StoreSentinels
 //! ```
-//! The hello is the message that sentinels publish, but anybody may publish. `REPLCONF sentinel-hello` is for users who may also run
-//! `REPLICAOF`, and so gain nothing by it. Other makers' sentinels do not send it, and are not remembered.
+//! The hello is the message that sentinels publish, but any client may publish. `REPLCONF sentinel-hello` is limited to users who may also
+//! run `REPLICAOF`, so a forged hello gains them nothing. Other products' sentinels do not send the command, and are not remembered.
 //!
 //! The file is text, and safe to delete: the next start then asks nobody. It also records the offset of a clean stop.
 
@@ -16,7 +16,7 @@ use std::fmt::Write;
 
 const KEPT_MS: i64 = Timer::ForgetPeer.ms();
 const SILENT_MS: i64 = Timer::SentinelNameChange.ms();
-/// More are not remembered.
+/// The most sentinels that are remembered.
 const SENTINELS_MAX: usize = 64;
 const REPLICAS_MAX: usize = 256;
 
@@ -32,7 +32,7 @@ pub enum Recalled {
     /// Nothing: no sentinel watched it.
     #[default]
     Nothing,
-    /// This.
+    /// The sentinels and replicas that the last run knew.
     Known(KnownSentinels),
     /// A file that cannot be read. So the server was watched, and does not know by whom.
     Unreadable,
@@ -46,7 +46,7 @@ pub(crate) struct Sentinels {
     is_changed: bool,
     /// A thread is writing the file.
     is_storing: bool,
-    /// Until then a restarted replica assumes that they watch it.
+    /// Until this time, a restarted replica assumes that its sentinels still watch it.
     expected_until_ms: i64,
 }
 
@@ -63,7 +63,8 @@ impl Sentinels {
         }
     }
 
-    /// The server begins to serve. Returns the offset of the last run's clean stop, which the file must not claim for this run.
+    /// Called when the server begins to serve. Returns the offset of the last run's clean stop, and removes it from the file, where it
+    /// would be taken for a clean stop of this run.
     pub fn begin_to_serve(&mut self, now_ms: i64, cx: &mut Context) -> Option<u64> {
         // The sentinels need a moment to reconnect, and a replica's first request to its primary does not wait for them.
         if cx.node.is_replica() && !self.known.sentinels.is_empty() {
@@ -90,8 +91,8 @@ impl Sentinels {
         self.is_changed |= self.known.add_replica(replica, now_ms);
     }
 
-    /// This server takes over from `old_primary`. The file says so before the first write is acknowledged: after a crash the server has to
-    /// ask its sentinels and wait for its replicas.
+    /// This server takes over from `old_primary`. The file lists the old primary as a replica before the first write is acknowledged,
+    /// because after a crash the server has to ask its sentinels and wait for its replicas.
     pub fn take_over_from(&mut self, now_ms: i64, cx: &mut Context, old_primary: HostPort) {
         self.add_replica(now_ms, old_primary);
         if self.is_changed && !self.known.is_empty() && !self.is_storing {
@@ -138,11 +139,12 @@ impl Sentinels {
 pub struct KnownSentinels {
     /// The sentinels' name for the primary.
     name: String,
-    /// By run ID: the address of each, and when it was last heard.
+    /// The address of each sentinel and when it was last heard from, by run ID.
     sentinels: BTreeMap<String, (HostPort, i64)>,
-    /// When each was last connected.
+    /// When each replica was last connected.
     replicas: BTreeMap<HostPort, i64>,
-    /// The server stopped cleanly, and saved its data up to this offset. Earlier releases did not record the offset: 0.
+    /// The server stopped cleanly, and saved its data up to this offset. The value is 0 in files of earlier releases, which lack the
+    /// offset.
     stopped_at: Option<u64>,
 }
 
@@ -304,7 +306,7 @@ mod tests {
         for bad in ["", "server a:6379", "name ", "name m\nreplica h", "name m\nreplica h 0"] {
             assert_eq!(KnownSentinels::read(&format!("server a:6379\n{bad}"), "a:6379", 7), None, "{bad:?}");
         }
-        // Whatever a crash or a hand made of it, it is read or refused.
+        // A file that was cut off by a crash or an edit is either read or refused, and never causes a panic.
         for cut in 0..text.len() {
             KnownSentinels::read(&text[..cut], "a:6379", 7);
         }

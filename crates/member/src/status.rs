@@ -12,7 +12,7 @@ use repl::{Link, OldData, Stage};
 pub struct Status {
     /// Primary or replica.
     pub role: Role,
-    /// Whether the data is there.
+    /// Whether the data is loaded, and if not, why.
     pub loading: Loading,
     /// Changes go into the replication log.
     pub records: bool,
@@ -24,9 +24,9 @@ pub struct Status {
     pub aof_is_complete: bool,
     /// Replies wait for a commit quorum, so the gate wants to know of expiry and eviction.
     pub leads_quorum: bool,
-    /// The server has yet to found its commit quorum. It takes changes of users, since its voters may need them.
+    /// The server has yet to found its commit quorum. It still accepts changes to users, since its voters may need those users to log in.
     pub awaits_founding: bool,
-    /// Sentinels may take this server for the primary, and are to count it as down.
+    /// Sentinels may take this server for the primary, and should count it as down.
     pub fails_sentinel_pings: bool,
     /// `quorum-voters`, which follows the group's record.
     pub quorum_voters: u8,
@@ -39,25 +39,25 @@ pub struct Status {
 /// Whose writes a server takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Those of clients.
+    /// The server takes writes from clients.
     Primary,
-    /// Those of its primary.
+    /// The server takes writes from its primary.
     Replica {
-        /// The number of the current attempt to follow. It changes with the primary, too.
+        /// The number of the current attempt to follow the primary. It also changes when the server follows another primary.
         attempt: u64,
     },
 }
 
-/// Whether the data is there.
+/// Whether the data is loaded, and if not, why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loading {
-    /// It is.
+    /// The data is loaded.
     No,
-    /// The files of the start are being read.
+    /// The data files are being read at startup.
     Files,
     /// The files are read, and only the sentinels' answers are missing.
     AwaitingSentinels,
-    /// A full sync is being received, and this happens to the old data meanwhile.
+    /// A full sync is being received. The field says what happens to the old data meanwhile.
     FullSync(OldData),
     /// The data was dropped for a full sync that failed.
     Missing,
@@ -113,7 +113,7 @@ pub enum Reason {
     AofFailed,
     /// The last background save failed.
     SaveFailed,
-    /// The server has restarted or stalled, and a replica may have more data or its role.
+    /// The server has restarted or stalled, and a replica may have more data or may have been promoted.
     Fenced,
     /// The server leads a commit quorum in which no majority can store writes. Nothing expires.
     NoStorage,
@@ -197,7 +197,7 @@ impl Status {
         self.reasons & reason.bit_if(true) != 0
     }
 
-    /// Whether the sessions of `primary-port` are to begin here: the server is the primary, has its data and is sure of its role.
+    /// Whether this server accepts sessions of `primary-port`: it is the primary, has its data and is sure of its role.
     pub fn takes_sessions(&self) -> bool {
         let doubts = [Reason::Loading, Reason::NoQuorum, Reason::Fenced];
         self.role == Role::Primary && !doubts.into_iter().any(|reason| self.has(reason))

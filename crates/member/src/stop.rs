@@ -6,8 +6,8 @@
 //! ```
 //! Writes wait during a handover and while replicas catch up, so none is acknowledged and then lost. [`repl::Node`] decides these two steps.
 //!
-//! The server cannot stop while the append-only file lacks its base. `SHUTDOWN` then fails, and its client can try again. Nobody sends a
-//! signal twice, so a signal waits for the base.
+//! The server cannot stop while the append-only file lacks its base. `SHUTDOWN` then fails, and its client can try again. A signal is
+//! usually not repeated, so a stop by signal waits for the base.
 
 use crate::api::Action;
 use crate::context::Context;
@@ -41,9 +41,9 @@ pub enum StopEvent {
     Signal {
         /// Its name.
         name: &'static str,
-        /// What the options say for it.
+        /// The stop mode that the options set for this signal.
         mode: StopMode,
-        /// It is SIGINT, which ends the process at once if a signal has come before.
+        /// The signal is SIGINT, which ends the process at once if an earlier signal is pending.
         is_interrupt: bool,
         /// Ticks are suspended, and the stop begins with the next one.
         waits_for_tick: bool,
@@ -87,9 +87,10 @@ pub enum StopAction {
 enum Phase {
     /// The next tick begins the stop.
     Due,
-    /// It waits until a spare of its commit quorum has taken its place as a voter. A handover would scatter the spares, so it comes later.
+    /// The server waits until a spare of its commit quorum has replaced it as a voter. A handover would disconnect the spares, so the
+    /// handover comes later.
     Leaving,
-    /// It hands over, or waits for replicas, a script or a save.
+    /// The server hands over, or waits for replicas, a script or a save.
     Begun,
     /// Only the base of the append-only file is missing. Writes wait, so the replicas stay in sync.
     AwaitsBase,
@@ -102,10 +103,10 @@ enum Phase {
 #[derive(Clone, Copy, Debug)]
 struct Pending {
     mode: StopMode,
-    /// When the stop continues without the replicas.
+    /// The time at which the stop gives up waiting for the replicas.
     deadline_ms: i64,
     phase: Phase,
-    /// A signal has asked for it, too.
+    /// A signal has asked for this stop, possibly in addition to a command.
     is_signalled: bool,
     /// The driver has been told to close the files.
     is_closing: bool,
@@ -226,7 +227,8 @@ impl Stop {
         }
     }
 
-    /// A stop that is under way continues as it began. But one that waits for a script, which may never end, can be told not to save.
+    /// Begins a stop. A stop that is already under way keeps its mode. The exception is a stop that waits for a script, which may never
+    /// end: a later request can tell it not to save.
     fn request(&mut self, now_ms: i64, cx: &mut Context, files: Files, mut mode: StopMode, mut is_signalled: bool) {
         let mut deadline_ms = now_ms + cx.settings.shutdown_timeout_ms;
         if let Some(pending) = &mut self.0 {

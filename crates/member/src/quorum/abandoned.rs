@@ -1,7 +1,7 @@
 //! The members that `FORCE` has left behind (rule 14).
 //!
-//! They may be running behind a broken link, and a majority of them keeps taking writes until it hears of the new epoch. So the members
-//! of the forced group remember their addresses, and the primary sends a probe to each that answers.
+//! These members may still run behind a broken link, and a majority of them keeps taking writes until it hears of the new epoch. So the
+//! members of the forced group remember their addresses, and the primary probes each address that answers.
 
 use super::config_entry::{ConfigEntry, VOTERS_MAX};
 use super::identity::is_forced_since;
@@ -10,7 +10,7 @@ use super::wire::PeerState;
 use crate::api::HostPort;
 use repl::mutants::{Mutant, breaks};
 
-/// The most addresses that are remembered: a list, and the other members that `FORCE` knows of.
+/// The most addresses that are remembered: enough for a list of voters and the other members that `FORCE` knows of.
 pub const ABANDONED_MAX: usize = 3 * VOTERS_MAX;
 
 /// The addresses of members that may not have heard of a `FORCE`.
@@ -18,7 +18,7 @@ pub const ABANDONED_MAX: usize = 3 * VOTERS_MAX;
 pub struct Abandoned {
     /// The newest first.
     addresses: Vec<HostPort>,
-    /// Those at which a server answers that the group may claim.
+    /// The addresses at which a server answers that the group may claim as a member.
     reachable: Vec<HostPort>,
 }
 
@@ -39,8 +39,9 @@ impl Abandoned {
         &self.reachable
     }
 
-    /// Looks at the last answers. While the list is short, a server outside any group may be the replacement of a voter, so it is claimed
-    /// (rule 27). Afterwards an address is forgotten once it shows the forced group's data, or a stranger.
+    /// Updates the addresses from the latest answers. While the list of voters is short, a server outside any group may be the replacement
+    /// of a voter, so the group claims it (rule 27). Once the list is full, an address is forgotten when its server has the forced group's
+    /// data, or does not belong to this group.
     pub fn review(&mut self, config: &ConfigEntry, peers: &Peers) {
         let is_short = config.voters.len() < config.size.into();
         let is_ours = |state: &PeerState| state.open_group() == Some(config.group);

@@ -27,7 +27,7 @@ pub enum Affiliation {
         config: ConfigEntry,
         /// The record ends at this offset or before.
         config_end: u64,
-        /// The latest position that the data has had. It outlasts the data, which a failed full sync may have taken.
+        /// The latest position that the data has reached. It is kept even if a failed full sync has dropped the data.
         floor: Position,
     },
     /// The group has ended with this record.
@@ -35,7 +35,7 @@ pub enum Affiliation {
 }
 
 impl Affiliation {
-    /// The server has this record, in data that ends at `offset`.
+    /// The affiliation of a member whose data has this record and ends at `offset`.
     pub fn member(config: ConfigEntry, offset: u64) -> Self {
         Self::Member { floor: Position { epoch: config.epoch, offset }, config, config_end: offset }
     }
@@ -73,14 +73,14 @@ impl Affiliation {
         self.last_config().filter(|_| is_known).map(|config| Position { epoch: config.epoch, offset: node.offset() })
     }
 
-    /// Remembers the position before any of it is acknowledged.
+    /// Raises the floor to the current position. This must happen before any of that data is acknowledged.
     pub fn raise_floor(&mut self, node: &Node) {
         if let (Some(position), Self::Member { floor, .. }) = (self.position(node), self) {
             *floor = position.max(*floor);
         }
     }
 
-    /// Whether data with this record holds all of the group's that this server has acknowledged.
+    /// Whether data with the record `new`, which ends at `offset`, holds everything that this server has acknowledged in its group.
     pub fn is_continued_by(&self, new: Option<&ConfigEntry>, offset: u64) -> bool {
         match (self, new) {
             (Self::Outside | Self::Joining { .. }, _) => true,
@@ -113,19 +113,19 @@ impl Affiliation {
         }
     }
 
-    /// Whether a server with this state has every acknowledged write of this member. Elections guarantee that for any later position.
-    /// `FORCE` does not, and an epoch shows only that it was used, not when. A source that has only heard of a `FORCE`
-    /// may take the forced group's data before its full sync begins.
+    /// Whether a source with this state has every write that this member has acknowledged. Elections guarantee that for any later position,
+    /// but `FORCE` does not. An epoch shows only that `FORCE` was used, not when. And a source that has only heard of a `FORCE` may take
+    /// the forced group's data before its full sync to this member begins.
     pub fn is_covered_by(&self, source: &PeerState) -> bool {
         let (Self::Member { floor, .. }, Some(position)) = (self, source.position) else { return false };
         source.open_group() == self.group() && position >= *floor && !may_follow_force(source.promised)
     }
 
-    /// Whether the server takes data from one with this state. `None` stands for another product.
+    /// Whether this server may take data from a source with this state. `None` stands for another product.
     pub fn judge(&self, source: Option<&PeerState>) -> SourceVerdict {
         let (group, position) = source.map_or((None, None), |source| (source.group, source.position));
         let Some(own) = self.group() else {
-            // A partial resync might begin behind the record, and the server would never learn that it is a member.
+            // A partial resync might begin after the record, and the server would never learn that it is a member.
             let lacks_record = source.and_then(PeerState::open_group).is_some();
             return if lacks_record { SourceVerdict::Copy } else { SourceVerdict::Resume };
         };
@@ -149,7 +149,7 @@ impl Affiliation {
     }
 }
 
-/// Rule 2: data replaces a member's only if it is at least as far as that has ever been.
+/// Rule 2: new data replaces a member's data only if it reaches the latest position that the member has ever had.
 fn reaches_floor(position: Position, floor: Position) -> bool {
     if breaks(Mutant::QuorumCopiesOlderData) {
         return true;

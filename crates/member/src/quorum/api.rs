@@ -8,7 +8,7 @@ use crate::api::HostPort;
 use repl::ReplicaId;
 use std::fmt;
 
-/// How a primary makes sure that it still is one: `quorum-reads`.
+/// How a primary confirms that it is still the primary: `quorum-reads`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Reads {
     /// A majority has answered a probe of the last half second.
@@ -18,7 +18,7 @@ pub enum Reads {
     Confirm,
 }
 
-/// The options, apart from `quorum-voters`: that one belongs to the group.
+/// The commit quorum's options, apart from `quorum-voters`, which belongs to the group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// `quorum-timeout`, milliseconds.
@@ -33,7 +33,7 @@ pub struct Settings {
     pub priority: u32,
     /// `quorum-bootstrap`.
     pub bootstraps: bool,
-    /// No option lets the data differ from the stream. Otherwise the server only follows.
+    /// No option lets this server's data differ from the stream. If an option does, the server only follows, and cannot be a member.
     pub is_exact: bool,
 }
 
@@ -59,21 +59,22 @@ pub struct Start {
     pub voters: u8,
     /// `quorum-group`, or nothing.
     pub group: String,
-    /// The voter file, if there is one. An unreadable one is empty.
+    /// The content of the voter file, if there is one. An unreadable file counts as empty.
     pub voter_file: Option<Vec<u8>>,
     /// The commit note, or nothing.
     pub commit_note: Vec<u8>,
     /// One word that tells this server's voter file from that of another server in the same folder.
     pub owner: String,
-    /// The words that earlier releases may have written for that.
+    /// Values of `owner` that earlier releases may have written.
     pub former_owners: Vec<String>,
-    /// One word that changes whenever the kernel restarts, if the system has one and no other server can write our append-only file.
+    /// One word that changes whenever the kernel restarts. `None` if the system has no boot ID, or if another server can write this
+    /// server's append-only file.
     pub boot_id: Option<String>,
 }
 
 impl Start {
-    /// Whether the last run was a voter that ended without a clean stop, and that has acknowledged nothing after the last position mark
-    /// of its append-only file. After any other run, what follows that mark may be another server's writes.
+    /// Whether the append-only file may be truncated to its last position mark. That holds if the last run was a voter that ended without a
+    /// clean stop, and acknowledged nothing after that mark. After any other run, the bytes after the mark may be another server's writes.
     pub fn may_cut_to_mark(&self) -> bool {
         self.own_voter_file().is_some_and(|file| matches!(file.durability, Durability::Boot(_) | Durability::Synced))
     }
@@ -90,27 +91,27 @@ impl Start {
 pub enum Event {
     /// Where other servers reach this one.
     Address {
-        /// The announced host. If it is empty, the address of a connection serves.
+        /// The announced host. If it is empty, the address of a connection is used instead.
         host: String,
         /// The announced port.
         port: u16,
     },
-    /// The primary's stream has had this record.
+    /// This record has arrived in the primary's stream.
     ConfigEntry(String),
     /// A replica's acknowledgement names an epoch.
     Acknowledged {
         /// The replica.
         replica: ReplicaId,
-        /// What it has, as safely as its voter file claims.
+        /// How much data the replica has, at the durability that its voter file states.
         holding: Holding,
-        /// The last epoch that it has promised.
+        /// The last epoch that the replica has promised.
         epoch: u64,
     },
     /// A replica's acknowledgement says that a command is still arriving.
     Arriving {
         /// The replica.
         replica: ReplicaId,
-        /// The end of the bytes that it has received. They count for no commit.
+        /// The end of the bytes that the replica has received. These bytes do not count towards a commit.
         offset: u64,
     },
     /// A peer has answered the oldest open request of a link.
@@ -153,7 +154,7 @@ pub enum Action {
         /// The command.
         words: Vec<String>,
     },
-    /// A link has led to the wrong server, so the next one prefers another address of the name.
+    /// A link has reached the wrong server, so the next link should prefer another address of the host name.
     Avoid {
         /// The link.
         link: u64,
@@ -169,21 +170,22 @@ pub enum Action {
     NoteCommit {
         /// All notes have the same length.
         text: String,
-        /// The process is about to end. Otherwise nothing may wait for the disk.
+        /// The process is about to end, so write the note now. Otherwise the write must not block the event loop.
         at_once: bool,
     },
-    /// Close all clients but peers, after the output that may leave. They took this server for the primary.
+    /// Close all clients except peers, after sending their released output. These clients took this server for the primary.
     CloseClients,
     /// From now on send this notice, or none, while the event loop is busy.
     NotifyWhenBusy(Option<BusyNotice>),
 }
 
-/// What another thread sends while the event loop stays in one round and keeps using the processor. The replies are of no interest.
+/// The notice that another thread sends while the event loop stays in one round and keeps using the processor. Replies to the notice are
+/// ignored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BusyNotice {
     /// The command.
     pub words: Vec<String>,
-    /// Who gets it, with the credentials and the encryption of the replication link.
+    /// The voters that get the notice, over connections with the credentials and the encryption of the replication link.
     pub voters: Vec<HostPort>,
 }
 
@@ -197,11 +199,11 @@ impl BusyNotice {
 pub struct Introduction<'a> {
     /// Its state.
     pub state: &'a [u8],
-    /// The address that it comes from.
+    /// The IP address that the client connects from.
     pub seen_ip: &'a str,
     /// The address at which it has reached this server.
     pub own_ip: &'a str,
-    /// It may run `REPLICAOF`. Otherwise it only follows.
+    /// The client may run `REPLICAOF`. Without that permission it only follows, and cannot vote.
     pub has_right: bool,
 }
 
@@ -210,9 +212,9 @@ pub struct Introduction<'a> {
 pub struct PeerRequest<'a> {
     /// The words after `QUORUM`.
     pub words: &'a [&'a [u8]],
-    /// The address that it comes from.
+    /// The IP address that the client connects from.
     pub seen_ip: &'a str,
-    /// It may run `REPLICAOF`.
+    /// The client may run `REPLICAOF`.
     pub has_right: bool,
 }
 
@@ -230,19 +232,19 @@ pub enum PeerAnswer {
 /// Why a peer's message changes nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PeerError {
-    /// It does not have this form.
+    /// The message does not have the expected form, which the field gives.
     Malformed(&'static str),
-    /// Its sender may not run `REPLICAOF`.
+    /// The sender may not run `REPLICAOF`.
     NoRight,
-    /// It is for a group that this server is not in.
+    /// The message is for a group that this server is not in.
     OtherGroup,
-    /// Its epoch is not the one that this server is in, or so far ahead that no election could follow.
+    /// The message's epoch is not this server's epoch, or is so far ahead that no election could follow.
     Epoch,
     /// The server has not loaded its data yet.
     Loading,
-    /// Another running server has its sender's voter ID.
+    /// Another running server has the sender's voter ID.
     DuplicateId,
-    /// Its sender's release cannot read the record of a lone voter, and would ask for one full sync after another.
+    /// The sender's release cannot read the record of a lone voter, and would ask for one full sync after another.
     EarlierRelease,
 }
 
@@ -312,21 +314,21 @@ impl std::error::Error for CommandError {}
 /// A server's part in a commit quorum, as `INFO` names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// It is in no group, and is not to found one.
+    /// The server is in no group, and is not configured to found one.
     Off,
-    /// It is a primary that waits for enough replicas, or for all of them to have the first record.
+    /// The server is a primary that waits for enough replicas, or for all of them to have the first record.
     Founding,
-    /// It knows of a group or is to join one, and has none of its data.
+    /// The server knows of a group or waits to join one, and has none of the group's data.
     Joining,
-    /// It is a member and a replica.
+    /// The server is a member and a replica.
     Following,
-    /// It campaigns.
+    /// The server is campaigning.
     Candidate,
-    /// It is a primary that cannot commit, or a former one that follows nobody yet.
+    /// The server is a primary that cannot commit, or a former primary that follows nobody yet.
     NoQuorum,
-    /// It is the primary, and the promise holds.
+    /// The server is the primary, and serves with the commit quorum's guarantee.
     Leading,
-    /// It is the primary, and the record that ends the group is not committed yet.
+    /// The server is the primary, and the record that ends the group is not committed yet.
     Closing,
 }
 
@@ -363,9 +365,9 @@ impl State {
 pub struct Counts {
     /// The epochs that this server has stood for.
     pub elections: u64,
-    /// The epochs that it has won.
+    /// The epochs that this server has won.
     pub elections_won: u64,
-    /// How often it could not commit for `quorum-timeout`.
+    /// How often this server could not commit within `quorum-timeout`.
     pub timeouts: u64,
 }
 
@@ -380,27 +382,27 @@ pub struct Report {
     pub id: String,
     /// The epoch of the last record.
     pub epoch: u64,
-    /// The last epoch that it has promised.
+    /// The last epoch that this server has promised.
     pub promised_epoch: u64,
     /// What is known to be committed.
     pub commit_offset: u64,
-    /// The ids and addresses of the list.
+    /// The IDs and addresses of the voters.
     pub voters: Vec<(String, HostPort)>,
-    /// On the primary, the voters that store, acknowledge and answer its probes, itself included.
+    /// On the primary, the number of voters that store writes, acknowledge them and answer probes, including the primary itself.
     pub voters_up: usize,
     /// On the primary, whether the other voters could elect one of themselves now.
     pub survives_primary_loss: bool,
     /// On the primary, whether writes are refused because no majority can store them.
     pub lacks_storage: bool,
-    /// On the primary, the last server that it has refused for having another's voter ID, while that one keeps trying.
+    /// On the primary, the last server that was refused for having a duplicate voter ID, for as long as that server keeps trying.
     pub duplicate: Option<HostPort>,
-    /// The list has this server's id.
+    /// This server's ID is in the list of voters.
     pub is_voter: bool,
-    /// The addresses of members that `FORCE` has left behind, which this server keeps calling.
+    /// The addresses of members that `FORCE` has left behind, which this server keeps contacting.
     pub abandoned: Vec<HostPort>,
-    /// `REPLICAOF NO ONE` would make it a candidate.
+    /// `REPLICAOF NO ONE` would make this server a candidate.
     pub can_stand: bool,
-    /// Another server may be restarted: this one is in the committed list, or that list does not need it.
+    /// It is safe to restart another server: this server is in the committed list of voters, or that list does not need it.
     pub is_settled: bool,
     /// The size of the replies that wait, bytes.
     pub held_bytes: usize,

@@ -25,9 +25,10 @@ pub enum Outcome {
 #[derive(Debug)]
 pub struct Fetch {
     pub source: HostPort,
-    /// How far the stream had arrived when that last changed, and that time.
+    /// The offset up to which the stream has arrived, and when that offset last changed.
     moved: (u64, FreshTime),
-    /// The source's keepalives so far. It sends them while it writes the file of a full sync, or waits for `repl-diskless-sync-delay`.
+    /// The number of keepalives from the source so far. The source sends them while it writes the file of a full sync, or waits for
+    /// `repl-diskless-sync-delay`.
     keepalives: u64,
 }
 
@@ -38,7 +39,7 @@ impl Fetch {
         Self { source, moved: (cx.node.offset(), now_ms), keepalives: 0 }
     }
 
-    /// Whether data has stopped coming. A full sync watches the time itself.
+    /// Whether data has stopped arriving. A full sync has its own timeout, and never counts as stalled here.
     pub fn is_stalled(&mut self, now_ms: FreshTime, cx: &Context) -> bool {
         let arrived =
             if breaks(Mutant::QuorumFetchIgnoresArrivingBytes) { cx.node.offset() } else { cx.node.arrived_offset() };
@@ -56,11 +57,11 @@ impl Fetch {
     }
 }
 
-/// One candidacy for one epoch: the votes so far, and the fetch of missing data.
+/// One candidacy for one epoch: the promises so far, and the fetch of missing data.
 #[derive(Debug)]
 pub struct Ballot {
     pub epoch: u64,
-    /// The record at the beginning.
+    /// The record that was current when the candidacy began.
     first: ConfigEntry,
     /// The addresses that have been asked, and when.
     asked: BTreeMap<HostPort, FreshTime>,
@@ -74,17 +75,17 @@ pub struct Ballot {
     pub fetch: Option<Fetch>,
 }
 
-/// What the votes so far allow.
+/// What the promises so far allow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Tally {
-    /// A majority has voted, and none of it is ahead of the candidate.
+    /// A majority has promised, and no voter in that majority is ahead of the candidate.
     Covered,
-    /// A majority has voted, and the candidate must first fetch what some of it has.
+    /// A majority has promised, but the candidate must first fetch data from a voter that is ahead.
     Behind,
     NoMajority,
 }
 
-/// Rule 9: whether the candidate's data has all of a voter's.
+/// Rule 9: whether the candidate's data includes all of a voter's data.
 fn covers(own: Position, voter: Position) -> bool {
     if breaks(Mutant::QuorumWinsWithoutCatchUp) {
         return true;
@@ -96,7 +97,7 @@ fn covers(own: Position, voter: Position) -> bool {
 }
 
 impl Ballot {
-    /// The server has promised itself this epoch.
+    /// Begins a candidacy for `epoch`, which the server has promised to itself.
     pub fn new(epoch: u64, first: ConfigEntry, alive: Vec<HostPort>, local: &LocalVoter) -> Self {
         Self {
             epoch,
@@ -128,7 +129,7 @@ impl Ballot {
         }
     }
 
-    /// Asks for votes, fetches, and decides. Returns nothing while the candidacy continues.
+    /// Asks for promises, fetches, and decides. Returns `None` while the candidacy continues.
     pub fn advance(
         &mut self,
         now_ms: FreshTime,
@@ -142,7 +143,7 @@ impl Ballot {
         if let Some(why) = self.why_epoch_is_taken(&config, local) {
             return Some(Outcome::Lost(why));
         }
-        // Rule 8: the candidate's own vote must be on its disk before it asks for others.
+        // Rule 8: the candidate's own promise must be on its disk before it asks other voters.
         if !local.identity.is_vote_safe() {
             return (!local.identity.is_storing()).then_some(Outcome::Lost("its voter file cannot be written"));
         }
@@ -174,7 +175,7 @@ impl Ballot {
         None
     }
 
-    /// Rules 5 and 8: an epoch has one primary, and none after a later epoch has been promised.
+    /// Rules 5 and 8: an epoch has at most one primary, and cannot be won once the candidate has promised a later epoch.
     fn why_epoch_is_taken(&self, config: &ConfigEntry, local: &LocalVoter) -> Option<&'static str> {
         if breaks(Mutant::QuorumWinsTakenEpoch) && config.epoch.max(local.identity.promised()) == self.epoch {
             return None;
@@ -188,7 +189,7 @@ impl Ballot {
         None
     }
 
-    /// Rule 7: asks each voter once. The source of a fetch is asked again and again, which shows that it is still there.
+    /// Rule 7: asks each voter once. The source of a fetch is asked repeatedly, to check that it is still running.
     fn request_votes(&mut self, now_ms: FreshTime, group: Id, local: &mut LocalVoter, cx: &mut Context) {
         let request = Request::Elect { group, epoch: self.epoch, candidate: local.id() };
         for address in local.voter_addresses() {
@@ -225,7 +226,7 @@ impl Ballot {
         latest
     }
 
-    /// Rule 9.
+    /// Rule 9: counts the promises.
     fn tally(&self, config: &ConfigEntry, own_id: Id, position: Position) -> Tally {
         let list = self.counted_list(config);
         let votes_of = |id: Id| self.promises.values().filter(move |(voter, _)| *voter == id);
@@ -238,8 +239,8 @@ impl Ballot {
         }
     }
 
-    /// A candidate that could win waits briefly for the other voters, and for the data of one that is ahead. Safety needs neither, but
-    /// a voter that is ahead of the winner needs a full sync.
+    /// A candidate that could win waits briefly for the other voters, and for the data of any voter that is ahead. Safety requires neither
+    /// wait, but a voter that is ahead of the winner would need a full sync.
     fn waits_before_winning(&mut self, now_ms: FreshTime, is_any_ahead: bool, local: &LocalVoter) -> bool {
         let waited_ms = now_ms - *self.able_ms.get_or_insert(now_ms);
         let has_stragglers = self.alive.iter().any(|address| self.awaits_vote(address, local));
@@ -251,7 +252,7 @@ impl Ballot {
             && self.refused_ms.is_none_or(|at_ms| now_ms - at_ms < Timer::AfterRefusal.ms())
     }
 
-    /// The link to this peer has ended. A full sync from it would notice that only after `repl-timeout`.
+    /// Whether the peer link to the source of the fetch has failed. A full sync would notice the loss only after `repl-timeout`.
     pub fn has_lost_source(&self, local: &LocalVoter) -> bool {
         self.fetch.as_ref().is_some_and(|fetch| local.peers.is_failing(&fetch.source))
     }

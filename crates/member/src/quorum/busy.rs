@@ -13,7 +13,7 @@ use crate::clocks::FreshTime;
 use crate::context::Context;
 use repl::mutants::{Mutant, breaks};
 
-/// The time from which a timeout counts, if the wait began at `since_ms` and a notice last explained it at `noticed_ms`.
+/// The time from which a timeout counts, if the wait began at `since_ms` and the last busy notice came at `noticed_ms`.
 pub fn postponed(since_ms: FreshTime, noticed_ms: Option<FreshTime>) -> FreshTime {
     let Some(noticed_ms) = noticed_ms else { return since_ms };
     if breaks(Mutant::QuorumWaitsForBusyForEver) {
@@ -27,7 +27,7 @@ pub fn postponed(since_ms: FreshTime, noticed_ms: Option<FreshTime>) -> FreshTim
 pub struct Silence {
     /// When the server last answered a probe, or started.
     probed_ms: FreshTime,
-    /// When the primary last said that it was busy, or its stream arrived although its probe was late.
+    /// When the primary last sent a busy notice, or when its stream last arrived while its probe was late.
     noticed_ms: Option<FreshTime>,
     /// The end of this server's first stall since it last heard from the primary.
     woke_ms: Option<FreshTime>,
@@ -66,7 +66,7 @@ impl Silence {
         self.woke_ms.get_or_insert(now_ms);
     }
 
-    /// A lease can only have begun with a probe, so notices do not count here (rule 16).
+    /// When the last probe was answered. Busy notices do not count here, because only a probe can begin a lease (rule 16).
     pub fn probed_ms(&self) -> FreshTime {
         self.probed_ms
     }
@@ -96,14 +96,14 @@ impl Silence {
 /// Keeps the driver supplied with the notice to send, since the member cannot be asked while the server is busy.
 #[derive(Debug, Default)]
 pub struct Notifier {
-    /// The epoch, and whether the server led it, at the last update.
+    /// The epoch, and whether the server was its primary, at the last update.
     role: (u64, bool),
-    /// The notice that the driver has, and when it got that.
+    /// The notice that the driver has, and when it was given to the driver.
     given: Option<(BusyNotice, FreshTime)>,
 }
 
 impl Notifier {
-    /// Each round: a slow command may follow at once on a change of the role.
+    /// Updates the notice if the role has changed. Called each round, because a slow command may follow a change of role at once.
     #[inline]
     pub fn follow_role(&mut self, now_ms: FreshTime, leads: bool, local: &LocalVoter, cx: &mut Context) {
         if self.role != (local.identity.promised(), leads) {
@@ -111,7 +111,7 @@ impl Notifier {
         }
     }
 
-    /// Each tick. An unchanged notice is repeated, so that the driver takes up a new login or certificate.
+    /// Updates the notice. Called each tick. An unchanged notice is repeated, so that the driver picks up new credentials or certificates.
     pub fn update(&mut self, now_ms: FreshTime, leads: bool, local: &LocalVoter, cx: &mut Context) {
         let epoch = local.identity.promised();
         self.role = (epoch, leads);

@@ -3,7 +3,7 @@
 use crate::context::Context;
 use std::collections::BTreeSet;
 
-/// Beyond this many nothing more is logged, so that no sender can fill the log or the memory.
+/// The most complaints that are logged, so that no sender can fill the log or the memory.
 const COMPLAINTS_MAX: usize = 256;
 const SHOWN_BYTES_MAX: usize = 200;
 
@@ -12,7 +12,7 @@ const SHOWN_BYTES_MAX: usize = 200;
 pub struct Complaints(BTreeSet<(String, String)>);
 
 impl Complaints {
-    /// A message of `sender`, with these words, changes nothing for this reason.
+    /// Logs that the message `words` from `sender` is ignored, and why.
     pub fn log(&mut self, cx: &mut Context, sender: &str, why: String, words: &[&[u8]]) {
         if self.0.len() < COMPLAINTS_MAX && self.0.insert((sender.to_owned(), why.clone())) {
             let bytes = words.iter().flat_map(|word| word.iter().chain(b" ")).take(SHOWN_BYTES_MAX);

@@ -3,8 +3,9 @@
 //! ```text
 //!   quorum <group> <epoch> <size> <id>@<host>:<port> … [deed=<word>]
 //! ```
-//! The size is `quorum-voters`. A size of 0 ends the group. An empty list, which `FORCE` writes, can neither commit nor elect. A list of one
-//! comes from `FORCE ALONE`. Only a shard of a cluster has `deed=`, its ownership of slots, which each record inherits until the cluster changes it.
+//! The size is `quorum-voters`. A size of 0 ends the group. An empty list of voters, which `FORCE` writes, can neither commit nor elect. A
+//! list with one voter comes from `FORCE ALONE`. Only a shard of a cluster has `deed=`, which holds the shard's slot ownership. Each record
+//! inherits the ownership until the cluster changes it.
 
 use crate::api::HostPort;
 use std::fmt;
@@ -69,7 +70,7 @@ impl fmt::Display for Position {
     }
 }
 
-/// An entry of the list.
+/// A voter in a record's list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Voter {
     pub id: Id,
@@ -90,7 +91,7 @@ impl fmt::Display for Voter {
     }
 }
 
-/// A configuration entry of the log, which the formats and the log call a record: the group's epoch and voters from here on.
+/// A record: the group's epoch and voters from this point of the stream on. Raft calls it a configuration entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigEntry {
     pub group: Id,
@@ -120,7 +121,7 @@ impl ConfigEntry {
         Some(config)
     }
 
-    /// The same limits as those of [`ConfigEntry::parse`], so that every other member accepts the entry.
+    /// Checks the same limits as [`ConfigEntry::parse`], so that every other member accepts the record.
     pub fn check_invariants(&self) {
         assert!(self.epoch > 0, "epochs count from 1");
         assert!(self.voters.len() <= VOTERS_MAX, "a list has at most {VOTERS_MAX} voters");
@@ -129,13 +130,13 @@ impl ConfigEntry {
         }
     }
 
-    /// As the stream has it: a plain `PING` to other products.
+    /// Encodes the record for the replication stream. Other products see a plain `PING`.
     pub fn encode(&self) -> Vec<u8> {
         let text = self.to_string();
         format!("*2\r\n$4\r\nPING\r\n${}\r\n{text}\r\n", text.len()).into_bytes()
     }
 
-    /// For the log, where the ownership would be too long.
+    /// A copy for log messages, in which the ownership would be too long.
     pub fn without_ownership(&self) -> Self {
         Self { ownership: None, ..self.clone() }
     }
@@ -153,7 +154,7 @@ impl ConfigEntry {
         self.voters.len() / 2 + 1
     }
 
-    /// Whether this holds for a majority of the list.
+    /// Whether `holds` is true for a majority of the voters.
     pub fn has_majority(&self, holds: impl Fn(Id) -> bool) -> bool {
         self.voters.iter().filter(|voter| holds(voter.id)).count() >= self.majority()
     }

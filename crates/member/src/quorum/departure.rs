@@ -14,7 +14,7 @@ pub enum Departure {
     /// No stop waits.
     #[default]
     Staying,
-    /// `LEAVE` has no answer yet. The field says whether an earlier one got `WAIT`.
+    /// `LEAVE` has no answer yet. The field says whether an earlier `LEAVE` was answered with `WAIT`.
     Asked(bool),
     /// The primary is replacing this voter.
     Waiting,
@@ -32,7 +32,8 @@ impl Departure {
         }
     }
 
-    /// Each tick of a follower whose stop waits. It does not wait for a primary that is unreachable, or that does not know `LEAVE`.
+    /// Asks the primary to replace this voter. Called each tick on a follower whose stop is waiting. The stop does not wait for a primary
+    /// that is unreachable, or that does not know `LEAVE`.
     pub fn ask_primary(&mut self, now_ms: FreshTime, local: &mut LocalVoter, cx: &mut Context) {
         let (Some(group), Some(primary)) = (local.affiliation.group(), cx.node.primary().cloned()) else {
             return *self = Self::Free;

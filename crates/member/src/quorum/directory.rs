@@ -1,10 +1,10 @@
 //! Where the other members are now, and which of them reach each other (rules 25 and 26).
 //!
 //! An address in the record is only a hint: after a restart it may lead nowhere, or to another voter. So each member regularly sends
-//! `PEERS` to the addresses that it knows. The request tells where its sender is, and the answer where its sender has found the voters.
-//! What others tell is a hint too. A voter is at an address only once its id has answered there ([`Peers::locate`]).
+//! `PEERS` to the addresses that it knows. The request carries the sender's address, and the answer lists where the answering member has
+//! found the voters. These reports are hints too. A voter is at an address only once its ID has answered there ([`Peers::locate`]).
 //!
-//! Nothing here can break safety, because votes and acknowledgements are counted by id.
+//! Nothing here can break safety, because promises and acknowledgements are counted by ID.
 
 use super::config_entry::{ConfigEntry, Id, VOTERS_MAX, Voter};
 use super::peers::{Contact, Peers};
@@ -16,10 +16,10 @@ use crate::context::Context;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// The most hints about servers outside the list. Those about voters always have room.
+/// The most hints about servers that are not voters. Hints about voters are always kept.
 const OTHER_HINTS_MAX: usize = 2 * VOTERS_MAX;
 
-/// Something that another member has told, and when.
+/// Something that another member has reported, and when.
 #[derive(Debug)]
 struct Told<T> {
     what: T,
@@ -36,7 +36,7 @@ pub struct Survey<'a> {
     pub listed: Vec<HostPort>,
     /// The members that `FORCE` has left behind.
     pub abandoned: &'a [HostPort],
-    /// The address at which it takes itself to be.
+    /// This server's own address, as far as it knows.
     pub own_address: Option<HostPort>,
     pub request: Request,
 }
@@ -80,7 +80,7 @@ impl Directory {
         self.hints.values().map(|told| &told.what)
     }
 
-    /// Whether one member reaches another. A member of an earlier release does not say, and is believed to.
+    /// Whether one member reaches another. A member of an earlier release does not report that, and is assumed to reach everybody.
     fn reaches(&self, from: Id, to: Id) -> bool {
         self.reaches.get(&from).is_none_or(|told| told.what.iter().any(|voter| voter.id == to))
     }
@@ -125,7 +125,7 @@ impl Directory {
         }
     }
 
-    /// The other voters' addresses. While one of them is not found, also every other address that it may have.
+    /// The other voters' addresses. While a voter is not found at its listed address, also every other address that it may have.
     fn addresses_to_ask(&self, survey: &Survey, peers: &Peers, cx: &Context) -> Vec<HostPort> {
         let voters = survey.config.map_or(&[][..], |config| &config.voters);
         let others = || voters.iter().filter(|voter| voter.id != survey.own_id);

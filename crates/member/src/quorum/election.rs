@@ -20,7 +20,7 @@ use crate::context::Context;
 use repl::mutants::{Mutant, breaks};
 use std::cmp::Reverse;
 
-/// After so many polls in a row that show a later epoch and not its primary, a server takes its data from another member.
+/// After this many consecutive polls that show a later epoch but not its primary, a server takes its data from another member.
 const SEARCHES_MAX: usize = 4;
 
 /// Why a server campaigns although the primary may be well.
@@ -30,7 +30,7 @@ pub enum Order {
     Command,
     /// The other shards of a cluster have found the primary failed.
     Verdict,
-    /// The primary of this epoch has stepped down for it.
+    /// The primary of this epoch has stepped down to hand over to this server.
     Handover(u64),
     /// `REPLICAOF NO ONE FORCE`.
     Force(Force),
@@ -66,7 +66,7 @@ enum Phase {
     Polling(Poll),
     /// The second field is the primary that the server followed before.
     Candidate(Box<Ballot>, Option<HostPort>),
-    /// It fetches up to this position before it founds the group again.
+    /// The server fetches up to this position before it founds the group again.
     Forcing(Fetch, Position, Option<HostPort>),
 }
 
@@ -101,21 +101,21 @@ pub struct ElectionInputs {
     pub is_stopping: bool,
 }
 
-/// A follower's way to an election: its polls (Raft's pre-vote), an order to campaign, and its candidacy.
+/// A follower's election state: its polls (Raft's pre-vote), an order to campaign, and its candidacy.
 #[derive(Debug, Default)]
 pub struct Election {
     phase: Phase,
     order: Option<Ordered>,
     next_ms: FreshTime,
-    /// How often in a row the server has left the candidacy to a better one.
+    /// How often in a row the server has held back so that a better candidate can campaign first.
     deferrals: usize,
-    /// How many polls in a row have shown a later epoch and not its primary.
+    /// How many polls in a row have shown a later epoch but not its primary.
     searches: usize,
     /// The last poll had an answer from every voter of a full list.
     has_seen_all: bool,
-    /// Since when no poll has had that.
+    /// Since when no poll has had an answer from every voter of a full list.
     lacks_voter_ms: Option<FreshTime>,
-    /// Since when all polls show that no election can be won, and whether the log says so.
+    /// Since when every poll has shown that no election can be won, and whether that has been logged.
     blocked: Option<(FreshTime, bool)>,
 }
 
@@ -150,7 +150,7 @@ impl Election {
     pub fn order(&mut self, now_ms: FreshTime, round: RoundTime, order: Order, local: &LocalVoter, cx: &mut Context) {
         let is_repeated = self.order.is_some_and(|ordered| ordered.order == order);
         if is_repeated && matches!(self.phase, Phase::Forcing(..)) {
-            // Beginning again would discard the fetch, and a script that repeats the command would never let it end.
+            // Starting over would discard the fetch, so a script that repeats the command would keep the fetch from ever finishing.
             return;
         }
         if order.is_force() {
@@ -165,7 +165,7 @@ impl Election {
         }
     }
 
-    /// The server has another link now, or none: whatever was under way is over. It does not poll before `next_ms`.
+    /// Cancels any poll, order or candidacy, because the server's link has changed. The next poll begins no earlier than `next_ms`.
     pub fn cancel(&mut self, next_ms: FreshTime) {
         *self = Self { next_ms, ..Self::default() };
     }
@@ -309,7 +309,7 @@ impl Election {
         }
     }
 
-    /// Ends a poll or a candidacy, and takes up the link that the server had before.
+    /// Ends a poll or a candidacy, and returns to the primary that the server followed before.
     fn abort_candidacy(&mut self, round: RoundTime, cx: &mut Context) {
         match std::mem::take(&mut self.phase) {
             Phase::Candidate(_, Some((host, port))) | Phase::Forcing(_, _, Some((host, port))) => {
@@ -388,7 +388,7 @@ impl Election {
         None
     }
 
-    /// Rules 7 and 8: the server votes for itself in the next epoch, and leaves its primary.
+    /// Rules 7 and 8: the server promises the next epoch to itself, and leaves its primary.
     fn campaign(
         &mut self,
         at: ElectionInputs,
@@ -428,7 +428,7 @@ impl Election {
         else {
             return self.force().map(Decision::Found);
         };
-        // The promise makes the source serve this server, although it has no primary.
+        // Once the source has promised the epoch to this server, it serves the fetch even though it has no primary.
         let request = Request::Elect { group: local.affiliation.group()?, epoch: promised + 1, candidate: local.id() };
         local.peers.ask(at.now_ms, cx, source, request);
         let former_primary = cx.node.primary().cloned();
@@ -463,7 +463,7 @@ impl Election {
         health == Health::Leaderless
     }
 
-    /// Rule 14: whether the fetched data names members that may have more.
+    /// Rule 14: whether the fetched record lists members that may have more data.
     fn must_poll_again(&self, local: &LocalVoter, cx: &Context) -> bool {
         if breaks(Mutant::QuorumForcesPastLoading) {
             return false;
@@ -479,7 +479,7 @@ impl Election {
         let ordered = self.order.as_mut().expect("FORCE is an order");
         let sightings = force::sightings(local);
         if sightings.iter().any(|sighting| sighting.finding == Finding::Loading) {
-            // Loading takes as long as it takes, and ends by itself.
+            // Loading has no time limit and ends by itself, so the order must not expire meanwhile.
             ordered.progress_ms = now_ms;
             return true;
         }
@@ -489,7 +489,7 @@ impl Election {
         missed_poll || ordered.order == Order::Force(Force::IfAllAnswer) && force::may_overlook_data(local, &sightings)
     }
 
-    /// Logs once why polls lead to no primary, if that lasts.
+    /// Logs once why the polls lead to no primary, if the obstacle persists.
     fn explain(&mut self, now_ms: FreshTime, poll: &Poll, local: &LocalVoter, cx: &mut Context) {
         let Some(why) = obstacle(poll, self.is_ordered(), local, cx) else {
             self.blocked = None;
@@ -503,7 +503,8 @@ impl Election {
         }
     }
 
-    /// The member to follow, if the server `is_lost` and the primary has joined the list after its last record.
+    /// The member to follow if this server `is_lost`: the primary may have become a voter after this server's last record, so that polls do
+    /// not reach it.
     fn search(&mut self, poll: &Poll, is_lost: bool, local: &LocalVoter, cx: &Context) -> Option<HostPort> {
         let promised = local.identity.promised();
         let has_source = cx.node.link().is_some_and(|link| link.is_up() || link.receiving().is_some());
@@ -515,7 +516,7 @@ impl Election {
         source.filter(|_| self.searches >= SEARCHES_MAX)
     }
 
-    /// Why the server campaigns, if it does. A majority has answered, and no later primary or candidate is among it.
+    /// Why the server campaigns, if it does. The caller has checked that a majority has answered, with no later primary or rival candidate.
     fn reason(
         &mut self,
         at: ElectionInputs,
@@ -530,7 +531,8 @@ impl Election {
         if at.is_stopping {
             return None;
         }
-        // Without its append-only file a primary still serves reads, which is better than none.
+        // A primary whose append-only file fails still serves reads, which is better than no primary. So campaign only if no other voter
+        // can.
         if local.aof_failed_ms.is_some() && poll.states().any(|state| may_campaign(state) && config.lists(state.id)) {
             return None;
         }
@@ -575,7 +577,7 @@ fn obstacle(poll: &Poll, is_ordered: bool, local: &LocalVoter, cx: &Context) -> 
         return None;
     }
     if !local.has_data(cx) && poll.states().any(|state| state.position.is_some()) {
-        // Those that have data will report it.
+        // The servers that have data will log the obstacle.
         return None;
     }
     if local.is_abandoned() {

@@ -25,7 +25,7 @@ struct Handshake {
 #[derive(Debug, Default)]
 pub struct Follower {
     handshake: Option<Handshake>,
-    /// The attempt and the content of the acknowledgement.
+    /// The last acknowledgement: the link attempt that it belongs to, and its content.
     acknowledged: Option<(u64, Holding)>,
     /// The latest epoch whose primary the server has followed, or has been told to leave.
     followed_epoch: u64,
@@ -33,7 +33,7 @@ pub struct Follower {
     commit: (u64, u64),
     /// The data may end in writes of this server that never commit.
     is_deposed: bool,
-    /// The address that the protocol, and no operator, has last made it follow.
+    /// The last address that the protocol, rather than an operator, has made this server follow.
     followed_address: Option<HostPort>,
     /// Since when each probe has found this voter linked to a replica.
     chained_ms: Option<FreshTime>,
@@ -44,18 +44,18 @@ fn offer(state: &PeerState) -> (Id, bool) {
 }
 
 impl Follower {
-    /// The server was the primary.
+    /// The state of a server that has just stopped being the primary.
     pub fn deposed() -> Self {
         Self { is_deposed: true, ..Self::default() }
     }
 
-    /// Whether it serves no data, since it has not followed anybody since it was the primary.
+    /// Whether the server is a former primary that has not followed anybody yet, and so serves no data.
     #[inline]
     pub fn is_deposed(&self) -> bool {
         self.is_deposed
     }
 
-    /// The stream of a primary flows.
+    /// Notes that a primary's stream is arriving.
     pub fn note_link(&mut self) {
         self.is_deposed = false;
     }
@@ -79,16 +79,18 @@ impl Follower {
         self.present(cx).is_some_and(|handshake| handshake.source == Some(None))
     }
 
-    /// Whether the primary knows this server under another id, or with another offer.
+    /// Whether this server's ID or its offer to vote has changed since it introduced itself to the primary.
     pub fn is_misknown(&self, state: &PeerState, cx: &Context) -> bool {
         cx.node.is_linked() && self.present(cx).is_some_and(|at| at.offer != offer(state)) && !self.follows_stranger(cx)
     }
 
-    /// The latest epoch whose primary is no reason to change the link. A server that `is_needed` as a voter leaves a chain for it.
+    /// The latest epoch whose primary is no reason to change the link. A server that `is_needed` as a voter leaves a chain of replicas to
+    /// follow the primary directly.
     pub fn followed_epoch(&self, round: RoundTime, is_needed: bool, local: &LocalVoter, cx: &Context) -> u64 {
         let source = self.present(cx).and_then(|handshake| handshake.source.flatten());
         let data_epoch = local.affiliation.config().map_or(0, |config| config.epoch);
-        // No operator makes a chain in a cluster. There one is left by a winner that was replaced before the bus heard of it.
+        // In a cluster, operators do not chain replicas. A chain there is left over from a winner that was replaced before the bus heard of
+        // it.
         let may_be_chained = !(local.is_listed() || is_needed && cx.settings.quorum.votes || cx.node.is_clustered());
         let by_link = match (cx.node.link().map(|link| (link.state(), link.heard_ms())), source) {
             // The old data is gone, and the new data needs no link to be built.
@@ -120,8 +122,9 @@ impl Follower {
         self.chained_ms = None;
     }
 
-    /// A probe has come from the primary of the epoch that the server follows already. Returns whether its link does not lead there: the
-    /// primary has learned of another address of its own, or a name or an operator has led this voter to a replica (rule 25).
+    /// Called for a probe from the primary of the epoch that the server already follows. Returns whether the replication link leads
+    /// somewhere else. That happens if the primary has a new address, or if a host name or an operator has pointed this voter at a replica
+    /// (rule 25).
     pub fn is_misled(&mut self, now_ms: FreshTime, primary: &HostPort, local: &LocalVoter, cx: &Context) -> bool {
         let source = self.present(cx).and_then(|handshake| handshake.source.flatten());
         let is_chained =
@@ -138,7 +141,7 @@ impl Follower {
         self.followed_epoch = self.followed_epoch.max(epoch);
     }
 
-    /// Its group has ended. The next one counts from 1 again.
+    /// Forgets the epochs of a group that has ended. The next group counts from 1 again.
     pub fn forget_epochs(&mut self) {
         self.followed_epoch = 0;
         self.commit = (0, 0);
@@ -153,7 +156,7 @@ impl Follower {
         if self.commit.0 == epoch { self.commit.1 } else { 0 }
     }
 
-    /// Acknowledges `holding` unasked if it is new. Without one, acknowledgements name no epoch.
+    /// Sends an unsolicited acknowledgement if `holding` has changed. While `holding` is `None`, acknowledgements name no epoch.
     #[inline]
     pub fn acknowledge(&mut self, holding: Option<Holding>, local: &LocalVoter, cx: &mut Context) {
         let is_known = self.present(cx).is_some_and(|handshake| handshake.offer.0 == local.id());

@@ -1,5 +1,5 @@
-//! What `REPLICAOF NO ONE FORCE` knows of the other members (rule 14). All servers take the data that it founds the group with, so it
-//! must not overlook a server that has more.
+//! What `REPLICAOF NO ONE FORCE` knows of the other members (rule 14). All servers take the data with which `FORCE` founds the group, so
+//! `FORCE` must not overlook a server that has more data.
 
 use super::config_entry::Position;
 use super::identity::{FORCE_EPOCHS, FREE_EPOCHS};
@@ -15,11 +15,11 @@ use std::fmt;
 /// What `FORCE` does about a known member that does not answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Force {
-    /// It does not begin, since that member may have more data.
+    /// `FORCE` does not begin, since that member may have more data.
     IfAllAnswer,
     /// `ANYWAY`: the operator gives that member's data up.
     Anyway,
-    /// `ALONE`: the same, and the server continues as the only voter until spares arrive.
+    /// `ALONE`: like `ANYWAY`, and the server continues as the only voter until spares arrive.
     Alone,
 }
 
@@ -55,9 +55,9 @@ impl fmt::Display for Finding {
 /// An address of another known member, and what has answered there last.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sighting {
-    /// Where.
+    /// The member's address.
     pub address: HostPort,
-    /// What.
+    /// What was last found at the address.
     pub finding: Finding,
 }
 
@@ -84,12 +84,12 @@ pub(super) fn sightings(local: &LocalVoter) -> Vec<Sighting> {
     all
 }
 
-/// Whether a member may have data that none of those that answer has.
+/// Whether a member that does not answer, or that is unknown, may have more data than the members that answer.
 pub(super) fn may_overlook_data(local: &LocalVoter, sightings: &[Sighting]) -> bool {
     /// No group has fewer voters.
     const VOTERS_MIN: usize = 3;
-    // A server that has lost its voter file too knows only those who have called on it. It gets the list with a member's data, and
-    // looks again then.
+    // A server that has also lost its voter file knows only the members that have contacted it. It gets the list of voters with a member's
+    // data, and checks again then.
     let knows_list = local.affiliation.config().is_some() || local.affiliation.addresses().len() >= VOTERS_MIN;
     let has_data = |sighting: &Sighting| matches!(sighting.finding, Finding::Data { .. } | Finding::Loading);
     let gets_list = sightings.len() + 1 >= VOTERS_MIN && sightings.iter().any(has_data);
@@ -97,7 +97,7 @@ pub(super) fn may_overlook_data(local: &LocalVoter, sightings: &[Sighting]) -> b
     misses_members || sightings.iter().any(|sighting| sighting.finding == Finding::Silent)
 }
 
-/// Whether the list in the data that `FORCE` has fetched names a member that it must hear first.
+/// Whether the record that `FORCE` has fetched lists a member that must be polled before the group is founded again.
 pub(super) fn must_look_again(force: Force, local: &LocalVoter, position: Option<Position>) -> bool {
     sightings(local).iter().any(|sighting| match sighting.finding {
         Finding::Silent => force == Force::IfAllAnswer,
@@ -122,7 +122,7 @@ fn recent_state(now_ms: FreshTime, address: &HostPort, local: &LocalVoter) -> Op
     local.peers.live_state_since(now_ms + -(Timer::Survey.ms() + Timer::Poll.ms()), address)
 }
 
-/// A primary with a majority commits while `FORCE` is under way, and those writes would be lost.
+/// Whether the group has a primary with a majority. Such a primary would commit writes during `FORCE`, and those writes would be lost.
 pub(super) fn health(now_ms: FreshTime, local: &LocalVoter) -> Health {
     if breaks(Mutant::QuorumForcesHealthyGroup) {
         return Health::Leaderless;
@@ -160,8 +160,8 @@ pub(super) fn missing_servers(now_ms: FreshTime, size: u8, local: &LocalVoter) -
     usize::from(size).saturating_sub(1 + sightings(local).into_iter().filter(may_vote).count())
 }
 
-/// The epoch of a `FORCE`: far beyond all that the server knows. The time of day lets it also end an earlier `FORCE` that the server has
-/// not heard of, and the random part separates two at the same time.
+/// The epoch of a `FORCE`, far beyond all epochs that the server knows. It grows with the time of day, so it also supersedes an earlier
+/// `FORCE` that the server has not heard of. The random part separates two simultaneous commands.
 pub(super) fn next_epoch(now: Now, local: &mut LocalVoter) -> u64 {
     let by_clock = u64::try_from(now.unix_s).unwrap_or(0).saturating_mul(FORCE_EPOCHS).min(FREE_EPOCHS / 2);
     by_clock.max(local.identity.promised() + FORCE_EPOCHS) + local.random_ms(FORCE_EPOCHS as i64 / 4) as u64

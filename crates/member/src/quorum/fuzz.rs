@@ -29,12 +29,12 @@ pub fn fuzz_record(data: &[u8]) {
 /// # Panics
 /// If not.
 pub fn fuzz_voter_file(data: &[u8]) {
-    // The commit note lies beside it.
+    // The same input also serves as a commit note.
     _ = super::known_commit::parse_note(data);
     if let Some(file) = VoterFile::parse(data) {
         assert_eq!(VoterFile::parse(file.write().as_bytes()), Some(file));
     }
-    // The fuzzer would not find a checksum.
+    // Parse the body alone, because the fuzzer would never guess a valid checksum.
     let Some(file) = str::from_utf8(data).ok().and_then(VoterFile::parse_body) else { return };
     let mut bytes = file.write().into_bytes();
     assert_eq!(VoterFile::parse(&bytes), Some(file));
@@ -133,7 +133,7 @@ impl Server {
     /// Whether the server becomes the primary when it is told to, and both other voters are behind it and agree.
     fn can_win(&mut self) -> bool {
         for _ in 0..100 {
-            // After the epoch of a `FORCE` only another one helps.
+            // Once the server has seen the epoch of a `FORCE`, only another `FORCE` makes it the primary.
             let now = self.now();
             let report = self.member.quorum_report(now);
             if is_forced_since(report.epoch, report.promised_epoch) {
@@ -159,7 +159,8 @@ impl Server {
     }
 }
 
-/// A link begins with `REPLCONF group-name`, which the member does not see. The line is both the name in it and the error in reply.
+/// A link begins with `REPLCONF group-name`, which the member does not see. `line` is used both as the name in that request and as the
+/// error in reply.
 fn compare_names(line: &[u8]) {
     let local = GroupName::parse(b"shop").expect("it is a name");
     if let Ok(theirs) = GroupName::parse(line) {
@@ -170,11 +171,11 @@ fn compare_names(line: &[u8]) {
     assert!(!(group_name::is_unknown_request(line) && line.starts_with(group_name::REFUSAL.as_bytes())));
 }
 
-/// Each line is a message to a member, of the kind that its first byte says. Afterwards the member can still win an election, and so
-/// it can after a restart.
+/// Each line is a message to a member, and its first byte selects the kind of message. Afterwards the member must still be able to win an
+/// election, also after a restart.
 ///
 /// # Panics
-/// If it cannot, or a message that is refused has changed it.
+/// If the member cannot win, or a refused message has changed its state.
 pub fn fuzz_messages(data: &[u8]) {
     let mut server = Server::start(None);
     let client = ReplicaId { number: 1, slot: 1 };

@@ -1,6 +1,6 @@
-//! A server's commit quorum as a whole: it judges what comes in, gives it to the [`RoleState`], and orders the steps of a round.
+//! A server's commit quorum as a whole. It validates incoming messages, passes them to the [`RoleState`], and orders the steps of a round.
 //!
-//! Outside a group the node decides its role as it does without the option, and nothing here runs in a round.
+//! Outside a group the node decides its role as it does without `quorum-voters`, and nothing here runs in a round.
 
 use super::affiliation::Affiliation;
 use super::api::{Action, CommandError, Event, Introduction, PeerAnswer, PeerError, PeerRequest, Report, Start};
@@ -32,7 +32,7 @@ use aof::Aof;
 use repl::mutants::{Mutant, breaks};
 use repl::{ReplicaId, Stage};
 
-/// While more replies than this wait, and one has waited for [`Timer::Congestion`], data commands are refused. Bytes.
+/// Data commands are refused while more than this many bytes of replies are held, and one reply has waited for [`Timer::Congestion`].
 const HELD_BYTES_MAX: usize = 256 << 20;
 
 /// What a round's last step needs to know about the rest of the server.
@@ -48,7 +48,7 @@ pub(crate) struct Process<'a> {
 enum Life {
     Loading,
     Running,
-    /// The voter file names the position of the stop.
+    /// The server has stopped. After a clean stop, the voter file names the position of the stop.
     Stopped,
 }
 
@@ -64,10 +64,10 @@ pub(crate) struct Quorum {
     departure: Departure,
     /// The commit note of the last run, until the data is loaded.
     commit_note: Vec<u8>,
-    /// The last round, and the end of the last stall.
+    /// The time of the last round. `awake_ms` is the end of the last stall.
     round_ms: FreshTime,
     awake_ms: FreshTime,
-    /// The clock of leases after the last batch.
+    /// The lease clock, as read after the last batch.
     boot_ms: BootTime,
 }
 
@@ -117,7 +117,7 @@ impl Quorum {
         at_ms.map(|at_ms| (at_ms - now_ms).max(0))
     }
 
-    /// The other members that `FORCE` would ask, and what they have answered last.
+    /// The other members that `FORCE` would ask, and the last answer of each.
     pub fn sightings(&self) -> Result<Vec<Sighting>, CommandError> {
         if self.role_state.is_bound() {
             Ok(force::sightings(&self.role_state.local))
@@ -175,7 +175,7 @@ impl Quorum {
 
     // The start and the stop.
 
-    /// Returns whether the last run was in a group.
+    /// Takes the options and the voter file at startup. Returns whether the last run was in a group.
     pub fn start(&mut self, now: Now, mut start: Start) -> bool {
         self.commit_note = std::mem::take(&mut start.commit_note);
         self.role_state.size = start.voters;
@@ -189,13 +189,13 @@ impl Quorum {
         } else if let Some(group) = remembered {
             self.role_state.local.affiliation = Affiliation::Joining { group, peers: Vec::new() };
         } else if has_file {
-            // Without a record nothing else would keep the server from serving what is left.
+            // The voter file is unusable. Without a record, only this intent keeps the server from serving its leftover data.
             self.role_state.intent = Intent::AwaitGroup;
         }
         has_file
     }
 
-    /// The files are read, and the node is about to restore their position, which ends at `offset`.
+    /// Called when the files are read, before the node restores their position. The data ends at `offset`, and `text` is its last record.
     pub fn loaded(&mut self, now: Now, text: Option<&str>, offset: Option<u64>, is_replayed: bool, cx: &mut Context) {
         let local = &self.role_state.local;
         let config =
@@ -217,7 +217,7 @@ impl Quorum {
         }
     }
 
-    /// Rule 1: the loaded data has this entry, and ends at `offset`.
+    /// Rule 1: adopts the record in the loaded data, which ends at `offset`.
     fn restore_config(&mut self, config: ConfigEntry, offset: u64, cx: &Context) {
         let local = &mut self.role_state.local;
         if local.affiliation.group() != Some(config.group) {
@@ -275,7 +275,7 @@ impl Quorum {
         self.role_state.has_news = self.is_active();
     }
 
-    /// The process is about to end. If it `is_clean`, its files hold all data.
+    /// Called when the process is about to end. `is_clean` means that the files hold all data.
     pub fn stop(&mut self, is_clean: bool, cx: &mut Context) {
         let was_running = std::mem::replace(&mut self.life, Life::Stopped) == Life::Running;
         self.role_state.note_commit(cx);
@@ -328,7 +328,7 @@ impl Quorum {
         self.role_state.has_news = self.is_active();
     }
 
-    /// Rules 5 and 6. Returns whether the server is a primary that has looked at the acknowledgement.
+    /// Rules 5 and 6: handles a replica's acknowledgement. Returns false if it was ignored, or if this server is not the primary.
     #[inline]
     fn hear_acknowledgement(
         &mut self,
@@ -353,7 +353,7 @@ impl Quorum {
         true
     }
 
-    /// Another member has answered a request of this one.
+    /// Handles another member's answer to a request from this server.
     fn hear_answer(&mut self, now: Now, exchange: Exchange, cx: &mut Context) {
         if let Some(state) = exchange.reply.state() {
             self.role_state.observe_peer(now, state, cx);
@@ -385,7 +385,7 @@ impl Quorum {
 
     // The link to the primary.
 
-    /// What the handshake says about this server.
+    /// This server's state, which the handshake sends to the primary.
     pub fn introduction(&mut self, now: Now, cx: &Context) -> String {
         let state = self.role_state.peer_state(now.fresh(), cx);
         if let Role::Follower(follower, _) = &mut self.role_state.role {
@@ -429,7 +429,7 @@ impl Quorum {
             return Err(PeerError::Loading);
         }
         if let Some(error) = self.why_no_member(&state, from.has_right) {
-            // The replica still gets the answer, since it may follow without a vote.
+            // The replica still gets the answer, since it may follow without being a voter.
             if self.role_state.size > 0 {
                 self.complaints.log(cx, from.seen_ip, error.to_string(), &[b"REPLCONF quorum", from.state]);
             }
@@ -459,7 +459,7 @@ impl Quorum {
         (state.open_group()? != ours).then_some(PeerError::OtherGroup)
     }
 
-    /// Why a primary does not let a member follow it at all.
+    /// Why this primary refuses a member even as a replica, if it does.
     fn why_refused(&mut self, now: Now, client: ReplicaId, state: &PeerState, cx: &Context) -> Option<PeerError> {
         let local = &self.role_state.local;
         let config = local.affiliation.config().filter(|_| self.role_state.leads())?;
@@ -478,7 +478,7 @@ impl Quorum {
         }
     }
 
-    /// Whether this client is the candidate that has our promise (rule 9).
+    /// Whether this client is the candidate that has this server's promise (rule 9).
     pub fn may_fetch(&self, client: ReplicaId) -> bool {
         self.role_state.is_bound()
             && self.voters.id_of(client).is_some_and(|id| self.role_state.local.identity.candidate() == Some(id))
@@ -496,7 +496,7 @@ impl Quorum {
         }) {
             Ok(answer) => answer,
             Err(PeerError::OtherGroup) if !is_handover => {
-                // A first probe may overtake the first entry, and a last one the closing entry.
+                // The first probe may overtake the group's first record, and the last probe may arrive after the closing record.
                 if self.role_state.is_bound() || !cx.node.is_linked() {
                     self.complain(&request, PeerError::OtherGroup, cx);
                 }
@@ -592,7 +592,7 @@ impl Quorum {
         };
         let confirmed = leader.probes.confirmed();
         leader.probe(now_ms, self.boot_ms, held, local, cx);
-        // A lone voter confirms its own probe, and no answer brings the round that releases the replies.
+        // A lone voter confirms its own probe. No answer will trigger the round that releases the replies, so request that round here.
         *has_news |= leader.probes.confirmed() > confirmed;
         let has_waited = held.since_ms.is_some_and(|at_ms| now_ms - at_ms >= Timer::Congestion.ms());
         *is_congested = held.bytes > HELD_BYTES_MAX && has_waited;
@@ -618,13 +618,13 @@ impl Quorum {
         if !cx.node.is_replica() {
             if !cx.engine.script_suspended {
                 cx.node.resign(now.ms, None);
-                // The script's reply may have come after the others were given up.
+                // The script's reply may have been produced after the other replies were given up.
                 cx.push(api::Action::Quorum(Action::CloseClients));
             }
             return;
         }
         if process.aof.awaits_snapshot() {
-            // A win changes the data's position, so it waits for the next round.
+            // Winning an election changes the data's position, so the election waits for the next round, after the snapshot.
             self.role_state.has_news = true;
             return;
         }
@@ -657,7 +657,7 @@ impl Quorum {
         self.role_state.local.store_commit_note(false, cx);
         let is_awake = now_ms - self.awake_ms >= Timer::Stall.ms() && now_ms - self.round_ms <= Timer::Stall.ms();
         let local = &mut self.role_state.local;
-        // A damaged voter file is all that keeps the next start from serving outside its group, so it stays.
+        // Keep a damaged voter file: nothing else stops the next start from serving outside its group.
         if local.affiliation.is_bound() || self.role_state.intent != Intent::AwaitGroup {
             local.store_changes(now_ms, aof, cx);
         }
@@ -678,7 +678,8 @@ impl Quorum {
         let now_ms = now.fresh();
         let is_bound = self.role_state.is_bound();
         let Role::Follower(follower, election) = &mut self.role_state.role else { unreachable!("the server follows") };
-        // After a stall the round's clock is behind, so the bytes would seem too young. A candidate's bytes come from no primary.
+        // After a stall the round's clock is behind, so the bytes would seem more recent than they are. A candidate's bytes do not come
+        // from a primary.
         if let Some(link) = cx.node.link().filter(|link| link.is_up() && is_awake && !election.is_candidate()) {
             self.role_state.local.silence.note_stream(now_ms + (link.heard_ms() - now.ms));
         }
@@ -704,7 +705,8 @@ impl Quorum {
         }
     }
 
-    /// Rule 13: asks the replicas that offer to vote for their states. It does so before `QUORUM FOUND`, whose reply names those that refuse.
+    /// Rule 13: asks the replicas that offer to vote for their states. This runs even before `QUORUM FOUND`, whose reply names the replicas
+    /// that refuse the request.
     fn call_offers(&mut self, now_ms: FreshTime, cx: &mut Context) {
         let local = &mut self.role_state.local;
         for Voter { id, address } in self.voters.streaming_offers(local, &cx.node) {
@@ -715,7 +717,7 @@ impl Quorum {
         }
     }
 
-    /// Rule 13.
+    /// Rule 13: founds a group if enough replicas have caught up and answer.
     fn found(&mut self, now: Now, cx: &mut Context) {
         let now_ms = now.fresh();
         let Ok(voters) = self.voters.first_list(now, self.role_state.size, &self.role_state.local, &cx.node) else {
@@ -742,7 +744,7 @@ impl Quorum {
         );
     }
 
-    /// A primary changes the list (rule 12), or makes way if it cannot commit (rule 18).
+    /// A primary changes the list of voters (rule 12), or steps down if it cannot commit (rule 18).
     fn tick_leader(&mut self, now: Now, is_awake: bool, cx: &mut Context) {
         let (Role::Leader(leader), Some(config)) =
             (&mut self.role_state.role, self.role_state.local.affiliation.config())
@@ -757,7 +759,7 @@ impl Quorum {
         if self.voters.is_copying(config, &cx.node) {
             leader.note_full_sync(now_ms);
         }
-        // Stepping down for the disk's sake would only end the reads too, unless another voter can do better.
+        // Step down for a failing disk only if another voter can do better. Otherwise stepping down would merely stop the reads too.
         let local = &self.role_state.local;
         let failed_ms = local.aof_failed_ms.filter(|at_ms| local.has_fit_successor(*at_ms));
         let failed = failed_ms.map(|since_ms| (since_ms, "its append-only file fails"));

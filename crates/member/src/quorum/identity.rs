@@ -1,7 +1,8 @@
-//! Who a server is in its group, what it has promised, and how much of that a restart would find (rules 3 to 5 and 8).
+//! A server's identity in its group, what it has promised, and how much of both would survive a restart (rules 3 to 5 and 8).
 //!
-//! A server that could come back with the same id and less than it has acknowledged or promised breaks every majority that counted it.
-//! So it acknowledges only what the claim *on the disk* covers, and a promise leaves only when the file has it or has no claim.
+//! A server that could come back with the same ID, but with less than it has acknowledged or promised, breaks every majority that counted
+//! it. So a server acknowledges only what the durability in the voter file *on the disk* covers. It sends a promise only when the file has
+//! that promise, or when the file states no durability.
 
 use super::api::Start;
 use super::config_entry::{Id, Position};
@@ -16,15 +17,15 @@ use repl::mutants::{Mutant, breaks};
 
 /// How far `FORCE` goes beyond all epochs that it knows.
 pub const FORCE_EPOCHS: u64 = 1 << 20;
-/// Any epoch up to here is believed. Beyond it only small steps are, so that no message can use the numbers up.
+/// Any epoch up to this value is accepted. Beyond it only small steps are accepted, so that no message can exhaust the epoch numbers.
 pub const FREE_EPOCHS: u64 = 1 << 61;
 
-/// Whether `FORCE` lies between two epochs of a group. No run of elections covers half of its step.
+/// Whether a `FORCE` lies between two epochs of a group. No series of elections advances the epoch by half of `FORCE_EPOCHS`.
 pub fn is_forced_since(earlier: u64, later: u64) -> bool {
     later.saturating_sub(earlier) > FORCE_EPOCHS / 2
 }
 
-/// What the files of the start hold.
+/// What the server has found in its data files at startup.
 #[derive(Clone, Copy, Debug)]
 pub struct Found {
     /// The group and the position of the data.
@@ -33,39 +34,39 @@ pub struct Found {
     pub is_replayed: bool,
 }
 
-/// The latest epoch in which the server can no longer vote, and the candidate that got its vote, if that is known.
+/// The latest epoch that the server can no longer promise, and the candidate that got the promise, if that is known.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Vote {
     epoch: u64,
     candidate: Option<Id>,
 }
 
-/// What a restart could find.
+/// What a restart could find in the voter file.
 #[derive(Debug)]
 struct OnDisk {
     /// The file, unless it is unknown: unreadable, another server's, or in doubt after a failure.
     known: Option<Option<VoterFile>>,
-    /// The strongest claim that it may make for our id.
+    /// The strongest durability that the file on the disk may state for this server's ID.
     durability: Durability,
-    /// The least that it has promised, if it makes a claim.
+    /// The lowest promised epoch that the file on the disk may have, if it states any durability.
     promised: u64,
     /// The change that the driver is making.
     storing: Option<Option<VoterFile>>,
     retry_ms: FreshTime,
 }
 
-/// A voter's persistent state: its id, its epoch and vote, and what the voter file guarantees of them.
+/// A voter's persistent state: its ID, its epoch and promise, and what the voter file guarantees of them.
 #[derive(Debug)]
 pub struct Identity {
     id: Id,
     owner: String,
     boot_id: Option<Id>,
-    /// The latest epoch that the server has met. It acknowledges nothing for an earlier one.
+    /// The latest epoch that the server has seen. The server acknowledges nothing for an earlier epoch.
     promised: u64,
     vote: Vote,
-    /// The latest epoch that it knows to have had a primary.
+    /// The latest epoch that the server knows to have had a primary.
     with_primary: u64,
-    /// The most that it has acknowledged of its present data.
+    /// The highest offset that the server has acknowledged in its current data.
     acknowledged: u64,
     /// A full sync has replaced the data, and the append-only file may not have the new data yet.
     awaits_base: bool,
@@ -110,7 +111,8 @@ impl Identity {
         Some(file)
     }
 
-    /// Takes the id of the voter file if its claim holds. Otherwise returns why the server has a new one.
+    /// Takes over the ID in the voter file if the file's durability holds for the loaded data. Otherwise returns why the server has a new
+    /// ID.
     pub fn resume(&mut self, Found { data, is_replayed }: Found) -> Result<(), &'static str> {
         let file = self.disk.known.as_ref().ok_or("the voter file is damaged or another server's")?;
         let file = file.as_ref().ok_or("there is no voter file")?;
@@ -156,7 +158,7 @@ impl Identity {
         self.boot_id == Some(boot_id)
     }
 
-    /// The server no longer has what it has acknowledged, so it is somebody else. In another group, epochs begin again.
+    /// Gives the server a new ID, because it no longer has what it has acknowledged. Unless it `keeps_group`, the epochs start over too.
     pub fn renew(&mut self, id: Id, keeps_group: bool) {
         self.id = id;
         self.acknowledged = 0;
@@ -183,7 +185,7 @@ impl Identity {
         assert!(self.with_primary <= self.promised, "the epoch of a known primary has been promised");
     }
 
-    /// Whether the server has promised this epoch, or as much of it as one message can make it believe.
+    /// Whether the server has promised this epoch, or at least `FREE_EPOCHS`, which is as far as one message is sure to raise the epoch.
     pub fn has_observed(&self, epoch: u64) -> bool {
         epoch.min(FREE_EPOCHS) <= self.promised
     }
@@ -197,7 +199,7 @@ impl Identity {
         FREE_EPOCHS.max(self.promised + 2 * FORCE_EPOCHS)
     }
 
-    /// Somebody has promised this epoch. The server may still give it to the candidate.
+    /// Notes that some server has promised this epoch. This server may still promise the epoch to a candidate.
     pub fn observe_epoch(&mut self, epoch: u64) {
         self.promised = self.promised.max(epoch.min(self.epoch_max()));
     }
@@ -215,7 +217,7 @@ impl Identity {
         self.with_primary
     }
 
-    /// Promises an epoch to a candidate, unless another one has it. Asking twice is harmless.
+    /// Promises an epoch to a candidate, unless it is promised to another candidate. Asking twice is harmless.
     pub fn grant_vote(&mut self, epoch: u64, candidate: Id) -> bool {
         if epoch < self.promised || !self.is_vote_free(epoch, candidate) {
             return false;
@@ -225,7 +227,7 @@ impl Identity {
         true
     }
 
-    /// Rule 8: one vote in each epoch.
+    /// Rule 8: an epoch is promised to at most one candidate.
     fn is_vote_free(&self, epoch: u64, candidate: Id) -> bool {
         if breaks(Mutant::QuorumPromisesTwice) && self.vote.candidate.is_some_and(|other| other != self.id) {
             return true;
@@ -233,21 +235,21 @@ impl Identity {
         epoch > self.vote.epoch || self.vote == Vote { epoch, candidate: Some(candidate) }
     }
 
-    /// The candidate that has the latest epoch from this server.
+    /// The candidate to which this server has promised the latest epoch.
     pub fn candidate(&self) -> Option<Id> {
         self.vote.candidate.filter(|_| self.vote.epoch == self.promised)
     }
 
-    /// Whether the server would come back with its last promise, or as somebody else.
+    /// Whether the last promise is safe across a restart: the server would either remember the promise, or come back with a new ID.
     pub fn is_vote_safe(&self) -> bool {
         self.disk.durability == Durability::Nothing
             || self.vote.candidate.is_none()
             || self.disk.promised >= self.vote.epoch
     }
 
-    // Claims.
+    // Durability.
 
-    /// The strongest claim that the append-only file supports.
+    /// The strongest durability that the append-only file supports.
     fn possible_durability(&self, aof: &Aof, settings: &aof::Settings) -> Durability {
         match self.boot_id {
             Some(_) if !aof.is_healthy() || !settings.enabled => Durability::Nothing,
@@ -257,7 +259,7 @@ impl Identity {
         }
     }
 
-    /// How much of the data the server may acknowledge now, which it takes as done.
+    /// Returns how much of the data the server may acknowledge now, and counts that much as acknowledged.
     pub fn acknowledge(&mut self, aof: &Aof, settings: &aof::Settings, node: &Node) -> Option<Holding> {
         self.awaits_base = self.is_writing_base(aof, settings, node);
         self.has_failed = settings.enabled && !aof.is_healthy() && (self.has_failed || is_failing(aof));
@@ -269,7 +271,7 @@ impl Identity {
         Some(Holding { offset, is_stored: !self.has_failed })
     }
 
-    /// Rule 34: whether the server stores what it gets, as its options promise.
+    /// Rule 34: whether the server can store what it receives as durably as its options require.
     pub fn can_store(&self) -> bool {
         !self.has_failed && !self.awaits_base
     }
@@ -287,7 +289,7 @@ impl Identity {
         if breaks(Mutant::QuorumAcksBeforeAppend) {
             return self.claimed_offset(aof, node).and(Some(node.offset()));
         }
-        // Keeping within what the options promise also lets the voter file catch up with them.
+        // Acknowledging no more than the options guarantee also lets the voter file's durability catch up with the options.
         let promised = if syncs_always(settings) { aof.synced_offset_in(node) } else { aof.written_offset_in(node) };
         let possible = promised.filter(|_| aof.is_healthy() && settings.enabled).unwrap_or(node.offset());
         Some(possible.min(self.claimed_offset(aof, node)?))
@@ -307,8 +309,9 @@ impl Identity {
         self.awaits_base = true;
     }
 
-    /// Whether the data of a full sync is on its way into the append-only file. An acknowledgement from memory would count as a copy that
-    /// survives a kill. A disk that fails is another matter: the voter gives up its claim, and acknowledges what it holds.
+    /// Whether the data of a full sync is still being written to the append-only file. An acknowledgement from memory would wrongly count
+    /// as a copy that survives a kill. A failing disk is different: the voter then gives up its durability, and acknowledges what it holds
+    /// in memory.
     fn is_writing_base(&self, aof: &Aof, settings: &aof::Settings, node: &Node) -> bool {
         (self.awaits_base || node.lineage().is_missing())
             && settings.enabled
@@ -317,8 +320,8 @@ impl Identity {
             && !is_failing(aof)
     }
 
-    /// Whether the claim stays during a full sync. The files of the old data remain until the new base replaces them, and they hold
-    /// all that the server has acknowledged.
+    /// Whether the voter file keeps its durability during a full sync. The files of the old data remain until the new base replaces them,
+    /// and they hold all that the server has acknowledged.
     pub fn keeps_durability(&self, aof: &Aof, settings: &aof::Settings, node: &Node) -> bool {
         if breaks(Mutant::QuorumAcksBeforeBase) {
             return false;
@@ -331,7 +334,8 @@ impl Identity {
         is_kept && self.is_writing_base(aof, settings, node)
     }
 
-    /// The claim that the file is to make while the server runs. It grows only when it covers all that was acknowledged.
+    /// The durability that the voter file should state while the server runs. It is raised only when the stronger durability covers
+    /// everything that was acknowledged.
     pub fn due_durability(&self, aof: &Aof, settings: &aof::Settings, node: &Node) -> Durability {
         let possible = self.possible_durability(aof, settings);
         match covered(possible, aof, node) {
@@ -341,20 +345,20 @@ impl Identity {
         }
     }
 
-    /// Whether the file's claim differs from what the append-only file supports. This is cheap enough for each round.
+    /// Whether the voter file's durability differs from what the append-only file supports. This is cheap enough for each round.
     pub fn is_durability_stale(&self, aof: &Aof, settings: &aof::Settings) -> bool {
         self.possible_durability(aof, settings) != self.disk.durability
     }
 
-    // The file.
+    // The voter file.
 
-    /// The file for a server of this group.
+    /// The content of the voter file for this server as a member of `group`.
     pub fn file(&self, durability: Durability, group: Id, peers: Vec<HostPort>, abandoned: Vec<HostPort>) -> VoterFile {
         let (owner, id, promised) = (self.owner.clone(), self.id, self.promised);
         VoterFile { owner, id, promised, durability, group, peers, abandoned }
     }
 
-    /// Whether there is no file, and it is time to write one. Without it a restart would know nothing of the group.
+    /// Whether there is no voter file, and it is time to write one. Without the file a restart would know nothing of the group.
     pub fn lacks_file(&self, now_ms: FreshTime) -> bool {
         matches!(self.disk.known, Some(None)) && now_ms >= self.disk.retry_ms
     }
@@ -367,8 +371,9 @@ impl Identity {
         self.disk.durability
     }
 
-    /// Whether the disk is to be changed to this. Epochs that were only met need no write: the data holds those that matter.
-    /// The epoch of a `FORCE` is an exception, or an abandoned voter would take writes again after a restart.
+    /// Whether the voter file must be replaced by `wanted` now. An epoch that the server has merely seen needs no write, because the data
+    /// holds the epochs that matter. The epoch of a `FORCE` is an exception: without it, an abandoned voter would take writes again after a
+    /// restart.
     pub fn must_store(&self, now_ms: FreshTime, wanted: &Option<VoterFile>) -> bool {
         let is_same = |known: &Option<VoterFile>| match (known, wanted) {
             (Some(known), Some(wanted)) => {
@@ -381,7 +386,7 @@ impl Identity {
         !is_current && self.disk.storing.is_none() && now_ms >= self.disk.retry_ms
     }
 
-    /// The driver is about to store this. Returns its text.
+    /// Notes that the driver is about to store this voter file. Returns the file's text.
     pub fn begin_store(&mut self, file: Option<VoterFile>) -> Option<String> {
         if let Some(file) = file.as_ref().filter(|file| file.durability > self.disk.durability) {
             if self.disk.durability == Durability::Nothing {
@@ -392,7 +397,8 @@ impl Identity {
         self.disk.storing.insert(file).as_ref().map(VoterFile::write)
     }
 
-    /// The store has ended. Returns whether the file is now to be removed: a full disk allows that, and no file claims nothing.
+    /// Notes that the store has ended. Returns whether the voter file must now be removed, after a failed store. Removing works even on a
+    /// full disk, and a missing file states no durability.
     pub fn end_store(&mut self, now_ms: FreshTime, is_stored: bool) -> bool {
         let Some(file) = self.disk.storing.take() else { return false };
         if !is_stored {
@@ -416,7 +422,7 @@ fn is_failing(aof: &Aof) -> bool {
     aof.failure().is_some() || aof.stats().failed_rewrites > 0
 }
 
-/// How much of the data a claim covers.
+/// How much of the data has this durability.
 fn covered(durability: Durability, aof: &Aof, node: &Node) -> Option<u64> {
     match durability {
         Durability::Nothing => Some(node.offset()),

@@ -21,7 +21,7 @@ pub struct KnownCommit {
 }
 
 impl KnownCommit {
-    /// What a note says about data of this group that ends at `data`.
+    /// Reads the commit note of the last run. The note counts only for data of its own group; the data ends at `data`.
     pub fn recall(note: &[u8], group: Id, data: Position) -> Self {
         let position = parse_note(note).filter(|(noted, at)| *noted == group && at.epoch <= data.epoch);
         Self { position: position.map(|(_, at)| Position { offset: at.offset.min(data.offset), ..at }), is_noted: true }

@@ -33,7 +33,7 @@ pub struct Acknowledged {
     pub at_ms: FreshTime,
 }
 
-/// The offset that a primary waits for: the end of the stream when its last wait ended.
+/// The offset that a primary waits to commit: the end of the stream at the time when the previous wait ended.
 #[derive(Clone, Copy, Debug)]
 struct Behind {
     target: u64,
@@ -47,9 +47,9 @@ struct Behind {
 struct BusyVoters {
     /// When each voter last said that it was busy.
     noticed_ms: BTreeMap<Id, FreshTime>,
-    /// When a majority for the overdue probe last lacked only busy voters, or the link was last seen to be full.
+    /// When busy voters were last the only obstacle to a majority for the overdue probe, or when the link was last seen to be congested.
     probe_ms: Option<FreshTime>,
-    /// When a majority for the awaited offset last lacked only busy voters.
+    /// When busy voters were last the only obstacle to a majority for the awaited offset.
     stream_ms: Option<FreshTime>,
 }
 
@@ -58,37 +58,38 @@ struct BusyVoters {
 pub struct Leader {
     origin: Origin,
     since_ms: FreshTime,
-    /// The end of the last record. Nothing before it is committed without it: only a voter that has the record knows that it counts.
+    /// The end of the last record. The commit offset does not advance until the record itself commits, because only a voter that has the
+    /// record knows that it is a voter.
     config_end: u64,
-    /// The first probe that left after the last record.
+    /// The number of the first probe that was sent after the last record.
     config_probe: u64,
-    /// The end of its first record.
+    /// The end of this epoch's first record.
     first_end: u64,
-    /// Nothing, until the first record is committed.
+    /// The commit offset. `None` until the first record is committed.
     commit: Option<u64>,
-    /// Replies may leave up to here: a majority has stored all changes of this epoch before it (rule 34).
+    /// Replies may leave up to this offset: a majority has stored all of this epoch's changes before it (rule 34).
     stored_commit: u64,
     pub storage: Storage,
-    /// What a majority has. That is more than is committed while a founding waits for all voters.
+    /// The offset that a majority has. It can exceed the commit offset while a founding waits for all voters.
     majority_has: u64,
     acknowledged: BTreeMap<Id, Acknowledged>,
-    /// What this server has as a voter.
+    /// The offset that this server itself has acknowledged as a voter.
     own_offset: Option<u64>,
     busy: BusyVoters,
     pub probes: Probes,
     behind: Option<Behind>,
     /// When the stream last brought a voter closer to the awaited offset. A full sync does not count here: no reply should wait for one.
     streamed_ms: FreshTime,
-    /// The primary has timed out, and serves again when this offset and this probe are through.
+    /// The primary has timed out. It serves again when this offset is committed and this probe is confirmed.
     stall: Option<CommitPoint>,
-    /// It has made no progress for `quorum-timeout`, and has not committed yet.
+    /// The primary has not committed anything yet, and has made no progress for `quorum-timeout`.
     is_overdue: bool,
-    /// What [`Leader::count`] has last seen, unless an acknowledgement has come since.
+    /// The inputs of the last [`Leader::count`], unless an acknowledgement has arrived since.
     counted: Option<(u64, Option<Holding>)>,
     /// The numbers of the last slot ownership that was appended, and of the last one that is committed.
     appended_ownership: u64,
     committed_ownership: u64,
-    /// Since when a `FAILOVER` waits.
+    /// When the current `FAILOVER` began to wait.
     handover_ms: Option<FreshTime>,
 }
 
@@ -133,7 +134,7 @@ impl Leader {
 
     /// Appends a record, which applies at once.
     pub fn append(&mut self, now_ms: FreshTime, config: ConfigEntry, local: &mut LocalVoter, cx: &mut Context) {
-        // This stays on in release builds: other members would ignore a malformed entry, and keep counting the old list.
+        // This check stays on in release builds: other members would ignore a malformed record, and keep counting the old list.
         config.check_invariants();
         cx.node.record(&config.encode());
         self.config_end = cx.node.offset();
@@ -144,7 +145,7 @@ impl Leader {
         local.affiliation = Affiliation::member(config, self.config_end);
     }
 
-    /// The stream ends at `end`.
+    /// Checks the primary's invariants. The stream ends at `end`.
     pub fn check_invariants(&self, end: u64) {
         assert!(self.first_end <= self.config_end && self.config_end <= end, "the entries are in the stream, in order");
         assert!(self.majority_has <= end, "no majority has more than the primary");
@@ -174,8 +175,8 @@ impl Leader {
         self.commit >= Some(self.config_end)
     }
 
-    /// Whether a majority has the last record, so that no election can count an earlier list. That holds for a founding too: its voters
-    /// may have elected another primary already.
+    /// Whether the list of voters may change. A majority must have the last record, so that no election can count an earlier list. The rule
+    /// also applies during a founding, whose voters may have elected another primary already.
     pub fn may_change_list(&self) -> bool {
         if breaks(Mutant::QuorumChangesOverlap) && self.commit.is_some() {
             return true;
@@ -191,7 +192,8 @@ impl Leader {
         self.commit.is_none() && !matches!(self.origin, Origin::Elected { .. })
     }
 
-    /// Whether a replica at this offset lacks the record that founded the group. Its epoch may be that of a group which was closed.
+    /// Whether a replica at this offset lacks the record that founded the group. Such a replica's epoch may belong to an earlier, closed
+    /// group.
     pub fn predates_group(&self, offset: u64) -> bool {
         matches!(self.origin, Origin::Founded { .. }) && offset < self.first_end
     }
@@ -202,21 +204,21 @@ impl Leader {
         self.stall.is_none() && (self.commit.is_some() || matches!(self.origin, Origin::Founded { was_serving: true }))
     }
 
-    /// Whether it is only waiting for its first commit, as every new primary does. Sentinels that counted this time as downtime would
-    /// replace each winner before the old lease has ended.
+    /// Whether the primary is merely waiting for its first commit, as every new primary does. If sentinels counted this time as downtime,
+    /// they would replace each winner before the old lease has ended.
     #[inline]
     pub fn is_warming_up(&self) -> bool {
         self.commit.is_none() && self.stall.is_none() && !self.is_overdue
     }
 
-    /// The replies that may leave.
+    /// The point up to which replies may leave.
     #[inline]
     pub fn commit_point(&self) -> CommitPoint {
         let stored = CommitPoint { offset: self.stored_commit, probe: self.confirmed_probe() };
         if self.commit.is_some() { stored } else { CommitPoint::NOTHING }
     }
 
-    /// Rule 16.
+    /// Rule 16: the last probe that a majority has answered.
     #[inline]
     fn confirmed_probe(&self) -> u64 {
         if breaks(Mutant::QuorumReadsWithoutProbe) {
@@ -244,7 +246,7 @@ impl Leader {
         self.probes.has_answered(id, self.config_probe)
     }
 
-    /// Whether a majority has answered a probe within the time of a lease, and has not been lost since.
+    /// Whether a majority of the voters has answered a probe within the duration of a lease, and is still connected.
     pub fn has_live_majority(&self, now_ms: FreshTime, local: &LocalVoter) -> bool {
         let config = local.affiliation.config().expect("a primary has its entry");
         let is_lost = |id| config.voters.iter().any(|voter| voter.id == id && !local.peers.is_linked_to(voter));
@@ -276,7 +278,8 @@ impl Leader {
         }
     }
 
-    /// The stream has brought a voter closer to the awaited offset. If that takes long, the link is full and probes are late too.
+    /// Notes that the stream has brought a voter closer to the awaited offset. If the wait is long, the link is congested, which delays
+    /// probes too.
     #[inline]
     fn note_stream(&mut self, now_ms: FreshTime) {
         let Some(behind) = &mut self.behind else { return };
@@ -294,8 +297,8 @@ impl Leader {
         }
     }
 
-    /// A voter is busy with a command. That explains a wait only if the busy voters would complete a majority. Otherwise the cause is
-    /// elsewhere, as in this server's disk.
+    /// Notes that a voter is busy with a command. That explains a wait only if the busy voters would complete a majority. Otherwise the
+    /// cause lies elsewhere, for example in this server's disk.
     pub fn note_busy_voter(&mut self, now_ms: FreshTime, sender: Id, local: &LocalVoter) {
         if breaks(Mutant::QuorumIgnoresBusyVoter) {
             return;
@@ -365,7 +368,7 @@ impl Leader {
         self.watch_progress(now_ms, end, cx);
     }
 
-    /// How many voters a commit needs: a majority (rule 6), and all for a group's first entry (rule 13).
+    /// How many voters a commit needs: a majority (rule 6), or all of them for a group's first record (rule 13).
     #[inline]
     fn needed_voters(&self, config: &ConfigEntry) -> usize {
         if breaks(Mutant::QuorumReplyBeforeMajority) && !self.is_founding() {
@@ -377,7 +380,8 @@ impl Leader {
         if self.is_founding() { config.voters.len() } else { config.majority() }
     }
 
-    /// Rule 6: enough voters have `reached`. As in Raft, inherited writes commit only together with an entry of this epoch.
+    /// Rule 6: commits up to `reached`, which enough voters have. As in Raft, inherited writes commit only together with a record of this
+    /// epoch.
     #[inline]
     fn commit_up_to(&mut self, reached: u64, epoch: u64, cx: &mut Context) {
         if breaks(Mutant::QuorumCommitsInheritedTail) && self.commit.is_none() && !self.is_founding() && reached > 0 {
@@ -392,8 +396,9 @@ impl Leader {
         self.commit = self.commit.max(Some(reached));
     }
 
-    /// Rule 34: a majority has stored the stream up to `stored`. Records, heartbeats and inherited data only have to be held, so reads
-    /// continue on full disks. A slot ownership stands for all writes before it, so it waits for them.
+    /// Rule 34: releases the replies up to `stored`, which a majority has stored. Records, heartbeats and inherited data only have to be
+    /// held in memory, so reads continue on full disks. A slot ownership vouches for all writes before it, so it waits until those writes
+    /// are stored.
     #[inline]
     fn release_stored(&mut self, stored: u64, cx: &Context) {
         let Some(commit) = self.commit else { return };
@@ -405,7 +410,8 @@ impl Leader {
         }
     }
 
-    /// Rule 34: begins or ceases to refuse writes. Returns whether the held replies are to be given up, as they may never be stored.
+    /// Rule 34: starts or stops refusing writes. Returns whether the held replies must be given up, because their writes may never be
+    /// stored.
     #[inline]
     pub fn review_storage(&mut self, now_ms: FreshTime, local: &LocalVoter, cx: &mut Context) -> bool {
         if self.storage.is_complete() && !self.storage.lacks_majority() || self.commit.is_none() {
@@ -451,8 +457,8 @@ impl Leader {
         self.probes.advance(now_ms, boot_ms, held.probe, self.commit.unwrap_or(0), local, cx);
     }
 
-    /// Whether a `FAILOVER` waits, and the replies from before it have left. Stepping down would close their clients. Later replies do not
-    /// count, because reads continue and might never end.
+    /// Whether a `FAILOVER` is waiting, and all replies from before it have been sent. Stepping down earlier would close the clients of
+    /// those replies. Later replies do not count, because reads continue and the wait might never end.
     #[inline]
     pub fn has_answered_for_handover(&mut self, now_ms: FreshTime, is_handing_over: bool, held: Held) -> bool {
         self.handover_ms = is_handing_over.then(|| self.handover_ms.unwrap_or(now_ms));
@@ -469,7 +475,7 @@ impl Leader {
 
     /// Since when a reply that was held at `held_ms` has waited without progress.
     fn reply_stuck_since(&self, held_ms: FreshTime) -> FreshTime {
-        // While the primary does not serve, nothing else checks that the progress is of use to the reply.
+        // While the primary does not serve, progress does not extend the wait: nothing would check that the progress helps this reply.
         if !self.serves() || breaks(Mutant::QuorumGivesUpDespiteProgress) {
             return held_ms;
         }

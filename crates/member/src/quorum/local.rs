@@ -1,4 +1,4 @@
-//! What the roles of a member share: who it is, its group, its peers, and its clock.
+//! The state that all roles of a member share: its identity, its group, its peers, and its timers.
 
 use super::abandoned::Abandoned;
 use super::affiliation::Affiliation;
@@ -32,7 +32,7 @@ pub struct LocalVoter {
     /// The announced address. Its host may be empty.
     pub announced: HostPort,
     pub silence: Silence,
-    /// Since when its append-only file fails.
+    /// Since when the server's append-only file has been failing.
     pub aof_failed_ms: Option<FreshTime>,
     rng: Rng,
 }
@@ -72,7 +72,7 @@ impl LocalVoter {
         self.affiliation.position(&cx.node)
     }
 
-    /// Whether the list in the data has this server's id.
+    /// Whether this server's ID is in the list of voters in its data.
     pub fn is_listed(&self) -> bool {
         self.affiliation.config().is_some_and(|config| config.lists(self.id()))
     }
@@ -135,7 +135,8 @@ impl LocalVoter {
         located.filter(|voter| self.peers.is_at(voter.id, &voter.address)).collect()
     }
 
-    /// Whether another voter could campaign by itself, although this server's append-only file has failed at this time.
+    /// Whether another voter could campaign without an order, judging by its state after this server's append-only file failed at
+    /// `failed_ms`.
     pub fn has_fit_successor(&self, failed_ms: FreshTime) -> bool {
         if breaks(Mutant::QuorumLeavesForNobody) {
             return true;
@@ -145,7 +146,7 @@ impl LocalVoter {
         self.found_voters().iter().filter_map(state).any(is_fit)
     }
 
-    /// Keeps the time since which the append-only file fails.
+    /// Tracks since when the append-only file has been failing.
     pub fn observe_aof(&mut self, now_ms: FreshTime, aof: &Aof) {
         self.aof_failed_ms = if aof.failure().is_some() { self.aof_failed_ms.or(Some(now_ms)) } else { None };
     }
@@ -193,7 +194,7 @@ impl LocalVoter {
         }
     }
 
-    /// The voter file with this claim. A server outside a group has none.
+    /// The voter file with this durability. A server outside a group has none.
     pub fn file(&self, durability: Durability) -> Option<VoterFile> {
         let abandoned = self.abandoned.addresses().to_vec();
         Some(self.identity.file(durability, self.affiliation.group()?, self.affiliation.addresses(), abandoned))

@@ -7,14 +7,14 @@
 //! |---|---|
 //! | `config_entry.rs`, `wire.rs`, `voter_file.rs` | the formats |
 //! | `timers.rs` | all durations, and their relations |
-//! | `affiliation.rs`, `identity.rs`, `local.rs` | the group and whose data is taken; the id, its vote and their durability; both together |
+//! | `affiliation.rs`, `identity.rs`, `local.rs` | the group and whose data is taken; the ID, the promise and their durability; both |
 //! | `leader.rs`, `probes.rs`, `voters.rs` | a primary: the commit offset, leases, the list |
 //! | `follower.rs`, `upstream.rs` | a replica: its acknowledgements; what it accepts from its primary |
 //! | `election.rs`, `poll.rs`, `ballot.rs` | when a replica campaigns; the pre-vote; one candidacy |
 //! | `busy.rs` | the notices of a server that runs a slow command, and what they postpone |
 //! | `role.rs` | the changes between these roles |
 //! | `directory.rs` | where the other members are now, and which of them reach each other |
-//! | `force.rs`, `abandoned.rs` | what `FORCE` knows of the other members; those that it has left behind |
+//! | `force.rs`, `abandoned.rs` | what `FORCE` knows of the other members; the members that it has left behind |
 //! | `storage.rs` | the voters whose disks fail |
 //! | `known_commit.rs` | how much of its data a member knows to be committed |
 //! | `shortfall.rs` | what a founding still lacks |

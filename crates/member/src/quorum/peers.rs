@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 const OPEN_REQUESTS_MAX: usize = 16;
 
-/// What has last come from an address.
+/// The result of the last contact with an address.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Contact {
     /// No state so far, or the last request has failed.
@@ -30,20 +30,20 @@ struct Peer {
     open: VecDeque<(Request, FreshTime)>,
     opened_ms: Option<FreshTime>,
     used_ms: FreshTime,
-    /// Who has answered here last.
+    /// The voter ID that last answered at this address.
     id: Option<Id>,
     contact: Contact,
-    /// When the request for its last state left.
+    /// When the request was sent that returned the peer's last state.
     asked_ms: FreshTime,
     /// The server on the present link is of a release that does not know `PEERS`.
     is_earlier_release: bool,
-    /// It has refused this server's login or rights, and has not answered since.
+    /// The peer has refused this server's credentials or permissions, and has not answered since.
     denies_right: bool,
-    /// Its trouble is in the log, and it has not answered since.
+    /// A failure of this peer has been logged, and the peer has not answered since.
     is_reported: bool,
 }
 
-/// A request that has ended.
+/// A request, together with its reply.
 #[derive(Debug)]
 pub struct Exchange {
     pub address: HostPort,
@@ -103,7 +103,7 @@ impl Peers {
         true
     }
 
-    /// Whether this peer owes an answer to such a request.
+    /// Whether this peer has an unanswered request for which `is` returns true.
     pub fn awaits(&self, address: &HostPort, is: impl Fn(&Request) -> bool) -> bool {
         self.all.get(address).is_some_and(|peer| peer.open.iter().any(|(request, _)| is(request)))
     }
@@ -128,7 +128,7 @@ impl Peers {
         if let Contact::Answers(state) = peer.contact { Some(state) } else { None }
     }
 
-    /// The same, unless the link has ended since, as it does at once when the server's process ends.
+    /// Like `state_since`, but `None` if the link has closed since. A link closes at once when the peer's process ends.
     pub fn live_state_since(&self, time_ms: FreshTime, address: &HostPort) -> Option<PeerState> {
         self.state_since(time_ms, address).filter(|_| self.all[address].link.is_some())
     }
@@ -207,7 +207,7 @@ impl Peers {
             } else if matches!(request, Request::Peers { .. }) && line.starts_with(b"-ERR expected") {
                 peer.is_earlier_release = true;
             } else if matches!(request, Request::Leave { .. }) && line.starts_with(b"-ERR expected") {
-                // An earlier release replaces no voter before its stop.
+                // An earlier release does not know `LEAVE`, and does not replace a voter before that voter stops.
             } else {
                 let hint = if lacks_right { " (check masterauth and masteruser)" } else { "" };
                 let what = format!("was to answer QUORUM {}, and said '{}'{hint}", request.words()[1], shown());
@@ -215,7 +215,7 @@ impl Peers {
             }
             peer.denies_right = lacks_right;
             if lacks_right {
-                // The next link logs in with the credentials of its own time.
+                // Close the link, so that the next link logs in with the credentials that are current then.
                 peer.close(cx);
             }
             return None;

@@ -55,7 +55,7 @@ impl Poll {
         self.answers.values()
     }
 
-    /// The address of the first server for whose state this holds.
+    /// The address of the first server whose state satisfies `holds`.
     pub fn find(&self, holds: impl Fn(&PeerState) -> bool) -> Option<HostPort> {
         self.answers.iter().find(|(_, state)| holds(state)).map(|(address, _)| address.clone())
     }
@@ -75,7 +75,7 @@ impl Poll {
         config.voters.len() >= config.size.into() && config.voters.iter().all(|voter| self.state_of(voter.id).is_some())
     }
 
-    /// The furthest server, if as many as a majority have the closing entry after this server's position.
+    /// The server with the most data, if a majority of the voters has a closing record beyond this server's position.
     pub fn ended_at(&self, local: &LocalVoter, cx: &Context) -> Option<HostPort> {
         let has_ended = |state: &PeerState| state.role == PeerRole::Closed && state.position > local.position(cx);
         let ended = self.answers.iter().filter(|(_, state)| has_ended(state));
@@ -85,7 +85,7 @@ impl Poll {
         ended.max_by_key(|(_, state)| state.position).map(|(address, _)| address.clone())
     }
 
-    /// Whether a majority of the list, this server included, has its data and a state for which this holds.
+    /// Whether a majority of the voters has the group's data and a state that satisfies `holds`. This server always counts.
     pub fn has_majority(&self, local: &LocalVoter, holds: impl Fn(&PeerState) -> bool) -> bool {
         let counts =
             |id| id == local.id() || self.state_of(id).is_some_and(|state| state.position.is_some() && holds(state));

@@ -1,7 +1,8 @@
-//! The probes by which a primary makes sure that no later one has answered a client (rule 16).
+//! The probes by which a primary makes sure that no later primary has answered a client (rule 16).
 //!
-//! Probes have numbers. A reply waits for a number: under `confirm` the next one, under `lease` the first that left at most
-//! [`Timer::Lease`] before the reply's command ended. A voter has one probe in flight, and its answer stands for all earlier ones.
+//! Probes are numbered, and each reply waits for one probe. With `quorum-reads confirm` that is the next probe. With `lease` it is the
+//! first probe that was sent at most [`Timer::Lease`] before the reply's command ended. Each voter has at most one probe in flight, and an
+//! answer also counts for all earlier probes.
 
 use super::api::Reads;
 use super::config_entry::{ConfigEntry, Id};
@@ -17,23 +18,23 @@ use std::collections::{BTreeMap, VecDeque};
 #[derive(Debug, Default)]
 pub struct Probes {
     number: u64,
-    /// The probes that may still hold a lease, each with the time before it left, by the clock that counts a suspension.
+    /// The probes that may still grant a lease, each with the time just before it was sent.
     recent: VecDeque<(u64, BootTime)>,
     next_ms: FreshTime,
-    /// The last number that each address was sent.
+    /// The number of the last probe that was sent to each address.
     sent: BTreeMap<HostPort, u64>,
     /// The last number that each voter has answered, and when.
     answers: BTreeMap<Id, (u64, FreshTime)>,
     /// The last number that a majority has answered.
     confirmed: u64,
-    /// A probe that no majority has answered, and when it left.
+    /// A probe that no majority has answered yet, and when it was sent.
     overdue: Option<(u64, FreshTime)>,
-    /// Every address has been sent the last number.
+    /// The latest probe has been offered to every address.
     is_sent: bool,
 }
 
 impl Probes {
-    /// The number that the replies of a batch wait for. `boot_ms` was read after the batch.
+    /// The number of the probe that the replies of a batch wait for. `boot_ms` was read after the batch.
     #[inline]
     pub fn needed(&mut self, reads: Reads, boot_ms: BootTime) -> u64 {
         while self.recent.front().is_some_and(|(_, sent_ms)| boot_ms - *sent_ms >= Timer::Lease.ms()) {
@@ -111,7 +112,7 @@ impl Probes {
                 self.recent.push_back((self.number, boot_ms));
             }
             if let Some(config) = local.affiliation.config().filter(|config| config.voters.len() == 1) {
-                // A lone voter gets no answer that would make it count.
+                // A lone voter gets no answer that would trigger the count, so count now.
                 self.count(now_ms, config, local.id());
             }
         }
@@ -120,7 +121,8 @@ impl Probes {
         }
     }
 
-    /// A peer has answered or a link has ended, so an address that was passed over may be free.
+    /// Has the next round send the latest probe to the addresses that were skipped. Called when a peer has answered or the list has
+    /// changed.
     pub fn retry(&mut self) {
         self.is_sent = false;
     }

@@ -66,7 +66,7 @@ pub fn serve(
     }
 }
 
-/// Rule 33: a voter is about to stop.
+/// Rule 33: answers the `LEAVE` of a voter that is about to stop.
 pub fn answer_leave(now: Now, sender: Id, role_state: &RoleState, voters: &mut Voters, cx: &Context) -> Reply {
     let Role::Leader(leader) = &role_state.role else { return Reply::Ok };
     if breaks(Mutant::QuorumStopsBeforeReplacement) {
@@ -79,7 +79,7 @@ pub fn answer_leave(now: Now, sender: Id, role_state: &RoleState, voters: &mut V
     if is_replaced || has_new_size { Reply::Wait } else { Reply::Ok }
 }
 
-/// Rule 32. The notice also keeps the replication link open, whose loss would soon make the primary step down.
+/// Rule 32: handles a busy notice. The notice also keeps the replication link open, whose loss would soon make the primary step down.
 fn hear_busy_notice(now: Now, sender: Id, leads: bool, role_state: &mut RoleState, voters: &Voters, cx: &mut Context) {
     let RoleState { role, local, .. } = role_state;
     match role {
@@ -99,7 +99,7 @@ fn hear_busy_notice(now: Now, sender: Id, leads: bool, role_state: &mut RoleStat
     }
 }
 
-/// No message may use the epochs up.
+/// Refuses an epoch that is too far ahead, so that no message can exhaust the epoch numbers.
 fn check_epoch(epoch: u64, role_state: &RoleState) -> Result<(), PeerError> {
     if epoch > role_state.local.identity.epoch_max() { Err(PeerError::Epoch) } else { Ok(()) }
 }
@@ -113,7 +113,7 @@ fn join_if_claimed(now: Now, group: Id, epoch: u64, role_state: &mut RoleState, 
     if role_state.is_bound() || cx.node.is_linked() || !cx.settings.quorum.is_exact {
         return;
     }
-    // The closing entry of a deposed primary may never have committed.
+    // The closing record of a deposed primary may never have committed.
     let last = role_state.local.affiliation.last_config();
     let was_reopened = cx.node.is_replica() && last.is_some_and(|last| last.group == group && last.epoch < epoch);
     let is_receiving = cx.node.link().and_then(repl::Link::receiving).is_some();
@@ -134,7 +134,7 @@ fn accept_handover(now: Now, epoch: u64, role_state: &mut RoleState, cx: &mut Co
     Ok(())
 }
 
-/// Rule 25.
+/// Rule 25: answers `PEERS` with the voters that this server has found.
 fn answer_peers(
     now: Now,
     group: Id,
@@ -157,7 +157,8 @@ fn answer_peers(
     Reply::Peers(state, local.found_voters())
 }
 
-/// Rules 13 and 27: a replica of `group` has introduced itself. A primary outside any group joins that one, or at least founds no other.
+/// Rules 13 and 27: a replica of `group` has introduced itself. A primary outside any group joins `group`, or at least founds no other
+/// group.
 pub fn observe_replica_of(now: Now, group: Id, seen_ip: &str, role_state: &mut RoleState, cx: &mut Context) {
     if breaks(Mutant::QuorumFoundsBesideGroup) {
         return;

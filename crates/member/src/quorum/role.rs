@@ -1,4 +1,4 @@
-//! What a server is in its group, and every change of that.
+//! A server's role in its group, and all transitions between roles.
 //!
 //! ```text
 //!   Outside ── founds ──────────────► Leader ── closing record committed ─► Outside
@@ -27,7 +27,7 @@ use repl::mutants::{Mutant, breaks};
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "a server has one")]
 pub enum Role {
-    /// It is not a primary of the group. It may be one outside.
+    /// The server is not the primary of a group. It may be a primary outside any group.
     Follower(Follower, Election),
     Leader(Box<Leader>),
 }
@@ -35,20 +35,20 @@ pub enum Role {
 /// Whether a server outside a group serves data as a primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Intent {
-    /// It does, until it has founded a group if `quorum-voters` asks for one.
+    /// The server serves data. If `quorum-voters` is set, it does so until it has founded a group.
     Serve,
-    /// It has started with the option, and serves only in a group.
+    /// The server has started with `quorum-voters`, and serves only in a group.
     AwaitGroup,
-    /// It does, and founds no group, since it has met one.
+    /// The server serves data, and founds no group, since it has met an existing group.
     Refrain,
 }
 
 /// Whether a server that waits for a group may found one (rule 13).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Founding {
-    /// If `quorum-bootstrap` allows it.
+    /// The server may found a group if `quorum-bootstrap` allows it.
     ByOption,
-    /// Not by itself: a group has taken it for a member, and only its data has kept it from joining.
+    /// The server founds no group without a command: a group has taken it for a member, and only its own data has kept it from joining.
     Barred,
     /// The operator has sent `QUORUM FOUND`.
     Ordered,
@@ -63,15 +63,15 @@ pub struct RoleState {
     pub founding: Founding,
     /// The server has keys, or has had a primary's data since its start.
     pub has_keys: bool,
-    /// `quorum-voters`: the operator's on a primary, otherwise the record's.
+    /// `quorum-voters`: the operator's value on a primary, otherwise the value in the record.
     pub size: u8,
-    /// The held replies are to be given up, with those of this round.
+    /// The held replies must be given up, together with this round's replies.
     pub gives_up: bool,
     /// Too many replies are held.
     pub is_congested: bool,
     /// Until when a server that has the closing record acknowledges it.
     pub farewell_until_ms: Option<FreshTime>,
-    /// When it last stepped down.
+    /// When the server last stepped down.
     pub stepped_down_ms: FreshTime,
     /// Something has happened since the last round's end.
     pub has_news: bool,
@@ -190,7 +190,7 @@ impl RoleState {
         }
     }
 
-    /// Somebody of this server's group has promised this epoch (rule 5).
+    /// Rule 5: a member of this server's group has promised this epoch. A primary of an earlier epoch steps down.
     pub fn observe_epoch(&mut self, now: Now, epoch: u64, who: &str, cx: &mut Context) {
         if epoch > self.local.identity.promised() {
             self.local.identity.observe_epoch(epoch);
@@ -204,8 +204,8 @@ impl RoleState {
         }
     }
 
-    /// A group has this server's address, and the server is in none. Returns whether it joins (rule 27). The address may have been another
-    /// server's, so one with data does not. A node of a cluster joins only the group of the primary that the bus names.
+    /// Returns whether this server, which is in no group, joins a group that lists its address (rule 27). The address may have belonged to
+    /// another server, so a server with data does not join. A node of a cluster joins only the group of the primary that the bus names.
     pub fn accept_claim(&mut self, group: Id, cx: &mut Context) -> bool {
         if self.intent != Intent::AwaitGroup || cx.node.is_clustered() {
             return false;
@@ -258,7 +258,7 @@ impl RoleState {
         Ok(())
     }
 
-    /// A server outside any group has met one.
+    /// Joins a group that this server, which is in no group, has met.
     pub fn join_group(&mut self, now: Now, group: Id, cx: &mut Context) {
         cx.notice(format!(
             "Commit quorum: joining the group {group} as {}, without any of its data so far",
@@ -275,7 +275,7 @@ impl RoleState {
         }
     }
 
-    /// Rule 10. The node follows when no script is halfway through its changes.
+    /// Rule 10: steps down. The node becomes a replica only when no script is halfway through its changes.
     pub fn step_down(&mut self, now: Now, why: &str, successor: Option<HostPort>, cx: &mut Context) {
         let Some(config) = self.local.affiliation.config().filter(|_| self.leads()).cloned() else { return };
         cx.warn(format!("Commit quorum: no longer leading epoch {}, since {why}", config.epoch));
@@ -318,7 +318,7 @@ impl RoleState {
         self.release(cx);
     }
 
-    /// The server is somebody else from now on, and in no group.
+    /// Leaves the group, if there is one, and takes a new voter ID.
     pub fn leave(&mut self, why: &str, cx: &mut Context) {
         if let Some(group) = self.local.affiliation.group() {
             cx.warn(format!("Commit quorum: leaving the group {group}, since {why}"));
@@ -352,7 +352,7 @@ impl RoleState {
         cx.node.set_elective(false);
     }
 
-    /// The data has this record now (rule 1).
+    /// Rule 1: applies a record that is now in the data.
     pub fn adopt(&mut self, now: Now, config: ConfigEntry, cx: &mut Context) {
         let (was_bound, local) = (self.is_bound(), &mut self.local);
         if config.is_closing() && !was_bound {
@@ -390,7 +390,7 @@ impl RoleState {
         cx.node.set_elective(true);
     }
 
-    /// Rule 8.
+    /// Rule 8: answers a candidate's request for a promise. `None` is a refusal.
     pub fn promise(&mut self, now: Now, epoch: u64, candidate: Id, cx: &mut Context) -> Option<PeerAnswer> {
         if candidate == self.local.id() {
             return None;
@@ -410,7 +410,7 @@ impl RoleState {
             }
         }
         if self.local.identity.is_vote_safe() {
-            // The winner waits for the lease that the last probe has given.
+            // Report the time since the last probe, because the winner must wait out the lease which that probe has granted.
             let silent_ms = (now.fresh() - self.local.silence.probed_ms()).max(0) as u64;
             let state = PeerState { silent_ms, ..self.peer_state(now.fresh(), cx) };
             return Some(PeerAnswer::Line(Reply::Promise(state).to_string()));
@@ -420,7 +420,7 @@ impl RoleState {
         may_store.then(|| self.local.identity.begin_store(file)).flatten().map(PeerAnswer::AfterStore)
     }
 
-    /// Rules 5 and 9. Returns whether the probe is answered.
+    /// Rules 5 and 9: handles a probe. Returns whether the probe is accepted.
     pub fn hear_probe(&mut self, now: Now, epoch: u64, primary: HostPort, commit: u64, cx: &mut Context) -> bool {
         if epoch < self.local.identity.promised() {
             if breaks(Mutant::QuorumAcksOldEpoch) {
@@ -435,7 +435,7 @@ impl RoleState {
         follower.note_commit(epoch, commit);
         election.observe_primary(epoch, cx);
         let is_free = cx.node.is_replica() && !election.is_ordered() && is_address(&primary);
-        // Probes go to the addresses of voters, so this server is one or is to take the place of one.
+        // Probes go to the addresses of voters, so this server is a voter or is about to replace one.
         let followed_epoch = follower.followed_epoch(now.round(), true, &self.local, cx);
         let is_misled = follower.is_misled(now.fresh(), &primary, &self.local, cx);
         if is_free && (epoch > followed_epoch || election.is_candidate() || is_misled) {
@@ -446,7 +446,8 @@ impl RoleState {
         true
     }
 
-    /// A primary becomes a replica. If it was waiting for a group, its clients take it for the primary of one, and must read nothing more.
+    /// Called when a primary becomes a replica. If the server was waiting for a group, its clients take it for that group's primary. They
+    /// must not read anything more, so they are closed.
     pub fn stop_waiting(&mut self, cx: &mut Context) {
         let is_done = matches!(&self.role, Role::Follower(follower, _) if follower.is_deposed());
         if !self.is_bound() && self.intent == Intent::AwaitGroup && !is_done {
@@ -507,7 +508,7 @@ impl RoleState {
         }
     }
 
-    /// Whether the link is not what `REPLICAOF` with the same address would make it.
+    /// Whether the server is campaigning, or has been ordered to. `REPLICAOF` with the current address is then not a no-op.
     pub fn is_campaigning(&self) -> bool {
         matches!(&self.role, Role::Follower(_, election) if election.is_ordered() || election.is_candidate())
     }
@@ -529,7 +530,7 @@ impl RoleState {
         if !self.is_bound() && is_new && size > 0 && !cx.node.is_replica() {
             cx.notice(format!("Commit quorum: a group is founded when {} replicas that vote have caught up", size - 1));
         }
-        // Nothing was promised yet, and the missing voter may never come.
+        // Close a group that is still being founded at once: no client has its guarantee yet, and the missing voter may never come.
         if let (Role::Leader(leader), Some(config), 0) = (&mut self.role, self.local.affiliation.config(), size)
             && leader.is_founding()
         {
@@ -547,7 +548,7 @@ impl RoleState {
         }
     }
 
-    /// The replies that may leave.
+    /// The point up to which replies may leave.
     #[inline]
     pub fn commit_point(&self) -> CommitPoint {
         match &self.role {
@@ -557,7 +558,7 @@ impl RoleState {
         }
     }
 
-    /// What no later primary can lack. A follower is never told, and a server that waits for its group has no data to speak of.
+    /// The part of the stream that no later primary can lack. It is unknown on a follower, and on a server that waits for its group.
     #[inline]
     pub fn committed(&self) -> repl::Committed {
         match &self.role {
@@ -567,7 +568,7 @@ impl RoleState {
         }
     }
 
-    /// Whether the held replies are to be given up. The gate has seen all replies so far.
+    /// Returns whether the held replies must be given up, and resets the flag. The gate must have seen all replies so far.
     #[inline]
     pub fn take_giving_up(&mut self, cx: &Context) -> bool {
         // A former primary that waits for its script still changes its data.
@@ -575,12 +576,13 @@ impl RoleState {
         std::mem::replace(&mut self.gives_up, is_changing)
     }
 
-    /// Rule 11. The replicas at the addresses `leaving` are about to stop.
+    /// Rule 11: hands over to a successor, if one is ready. The replicas at the addresses in `leaving` are about to stop, and are passed
+    /// over.
     pub fn hand_over(&mut self, now: Now, has_all: bool, leaving: Vec<HostPort>, cx: &mut Context) {
         if cx.node.failover_stage() != repl::Stage::WaitForSync {
             return;
         }
-        // Nobody leads from the step down until the successor has got STAND, so it must be known to answer.
+        // The group has no primary from the step-down until the successor receives `STAND`, so the successor must be known to answer.
         let voters = self.local.affiliation.config().map_or(&[][..], |config| &config.voters[..]);
         let lost = voters.iter().filter(|voter| voter.id != self.local.id() && self.local.peers.has_lost(voter));
         cx.node.pass_over(now.ms, lost.map(|voter| voter.address.clone()).chain(leaving).collect());
@@ -593,7 +595,7 @@ impl RoleState {
             return;
         };
         if leader.commit().is_none() || cx.engine.script_suspended {
-            // STAND tells the successor that no earlier primary has a lease, and only a commit shows that.
+            // `STAND` tells the successor that no earlier primary has a lease, and only a commit shows that.
             return cx.node.abort_failover(now.ms, "this primary has not committed yet, or a script is running");
         }
         self.step_down(now, &format!("it hands over to {}:{}", successor.0, successor.1), Some(successor.clone()), cx);
@@ -647,7 +649,8 @@ impl RoleState {
         let mut voters = Vec::new();
         if force == Force::Alone {
             cx.warn("Commit quorum: this server is the only voter. Until spares join, each write has one copy");
-            // The first replica that connects shows the missing host. A server without a port has no replicas.
+            // If the host is unknown, the first replica that connects reveals it. A server without a port has no replicas, so any port will
+            // do.
             let address = local.address().unwrap_or_else(|| (SEEN_HOST.into(), local.announced.1.max(1)));
             voters.push(Voter { id: local.id(), address });
         }

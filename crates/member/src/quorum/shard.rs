@@ -14,9 +14,9 @@ use repl::{ClusterOrder, FailoverRequest};
 /// A server's place in the group of its shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ShardRole {
-    /// It does not lead.
+    /// The server is not the primary.
     Follows,
-    /// It has won or founded this epoch.
+    /// The server has won or founded this epoch.
     Leads {
         /// The group's epoch.
         epoch: u64,
@@ -34,21 +34,21 @@ pub enum ShardOrder {
         epoch: u64,
         /// The slot ownership's number within the epoch.
         number: u64,
-        /// One word, which the group keeps unread.
+        /// The ownership as one word, which the group stores without parsing it.
         ownership: String,
     },
     /// Campaign, since an operator asks for it.
     Campaign,
     /// Campaign, since the other shards have marked the primary as failed. Only a voter with a priority does so.
     Verdict {
-        /// The primary's epoch. The order holds only while that is the latest.
+        /// The failed primary's epoch. The order applies only while that epoch is the latest.
         epoch: u64,
-        /// For how long the primary has been marked.
+        /// For how long the primary has been marked as failed.
         age_ms: u64,
     },
     /// Hand the role over, as `FAILOVER` does.
     HandOver {
-        /// The names and the port of the successor; otherwise the priorities decide.
+        /// The host names and the port of the successor. Without them the replicas' priorities decide.
         to: Option<(Vec<String>, u16)>,
         /// How long writers may wait.
         timeout_ms: u64,
@@ -60,7 +60,7 @@ pub enum ShardOrder {
     },
     /// Leave the group. If the server `founds_anew`, it serves again only in a group of the same size.
     Leave {
-        /// It is a primary next.
+        /// The server will be a primary afterwards.
         founds_anew: bool,
     },
 }
@@ -75,13 +75,13 @@ pub(crate) fn seat_of(role_state: &RoleState) -> Option<ShardRole> {
     })
 }
 
-/// Rule 22: the slot ownerships of earlier epochs than this are from before a `FORCE` that the server has heard of.
+/// Rule 22: slot ownerships with an epoch below this value predate a `FORCE` that the server has heard of.
 pub(crate) fn forced_since(role_state: &RoleState) -> u64 {
     role_state.local.identity.promised().saturating_sub(FORCE_EPOCHS / 2)
 }
 
-/// Whether an order of the bus applies. A voter finds its primary by the group's rules. Other members get no probes, and would stay
-/// behind a primary that has become a replica.
+/// Whether the server obeys an order of the cluster bus. A voter finds its primary by the group's rules. Other members must obey: they get
+/// no probes, and would keep following a primary that has become a replica.
 pub(crate) fn obeys(role_state: &RoleState, order: &ClusterOrder) -> bool {
     match order {
         ClusterOrder::Follow { .. } => {
@@ -139,7 +139,8 @@ pub(crate) fn carry_out(role_state: &mut RoleState, now: Now, order: ShardOrder,
     }
 }
 
-/// Rule 32: a busy primary answers no ping of the bus, and its mark outlasts the command.
+/// Rule 32: whether the primary was marked as failed only because it was busy. A busy primary answers no ping of the bus, and the mark
+/// outlasts the slow command.
 fn is_verdict_on_busy_primary(now: Now, age_ms: i64, local: &LocalVoter) -> bool {
     if breaks(Mutant::QuorumObeysVerdictOnBusyPrimary) {
         return false;
@@ -171,7 +172,8 @@ fn next_voter(role_state: &RoleState, now: Now, cx: &Context) -> Option<HostPort
     None
 }
 
-/// A replica may announce another address to its primary than on the bus. Then its port identifies it, if no other has the same.
+/// The host under which the primary knows a replica. A replica may announce a different address to its primary than on the bus. Its port
+/// then identifies it, unless another replica has the same port.
 fn host_of_replica(hosts: &[String], port: u16, cx: &Context) -> String {
     let replicas = cx.node.replicas();
     let contacts = replicas.iter().filter_map(|(id, _)| replicas.contact(id));

@@ -3,10 +3,10 @@
 use crate::api::HostPort;
 use std::fmt;
 
-/// Why a group does not begin to serve yet. The order holds, and takes effect once this is mended.
+/// Why a group does not serve yet. The command stays in force, and takes effect once the shortfall is resolved.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Shortfall {
-    /// How many more servers that vote the group needs.
+    /// How many more voting servers the group needs.
     pub servers: usize,
     /// The replicas whose user may not run `REPLICAOF` on this server.
     pub without_right: Vec<HostPort>,

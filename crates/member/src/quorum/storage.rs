@@ -1,7 +1,7 @@
 //! What a primary knows of its voters' disks (rule 34).
 //!
-//! A voter has two offsets: what it *holds*, and what it has *stored* as its options promise. They differ only after its append-only
-//! file has failed, so only such voters have an entry here.
+//! A voter has two offsets: what it *holds*, and what it has *stored* as durably as its options require. The two differ only after the
+//! voter's append-only file has failed, so only such voters are tracked here.
 
 use super::config_entry::{ConfigEntry, Id};
 use crate::clocks::FreshTime;
@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 /// What a voter has acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Holding {
-    /// It holds the stream up to here.
+    /// The voter holds the stream up to this offset.
     pub offset: u64,
-    /// It has also stored that as its options promise.
+    /// The voter has also stored the stream up to `offset`, as durably as its options require.
     pub is_stored: bool,
 }
 
@@ -21,7 +21,7 @@ pub struct Holding {
 #[derive(Clone, Copy, Debug)]
 struct Unstored {
     stored: u64,
-    /// Since when it cannot store. `None` while it catches up afterwards.
+    /// Since when the voter has been unable to store. `None` while it catches up after a failure.
     failing_ms: Option<FreshTime>,
 }
 
@@ -45,7 +45,7 @@ impl Storage {
         self.lacks_majority
     }
 
-    /// A voter acknowledges. It has held the stream up to `held` before.
+    /// Notes a voter's acknowledgement. `held` is the offset of the voter's previous acknowledgement.
     #[inline]
     pub fn acknowledge(&mut self, now_ms: FreshTime, id: Id, held: u64, new: Holding) {
         if !new.is_stored && !breaks(Mutant::QuorumRepliesFromMemory) {
@@ -69,7 +69,7 @@ impl Storage {
         self.voters.get(&id)?.failing_ms
     }
 
-    /// Looks whether a majority can store. Returns the answer if it has changed. Voters that are only down are a matter for rule 17.
+    /// Checks whether a majority can store writes, and returns the answer if it has changed. Rule 17 covers voters that are merely down.
     pub fn review(&mut self, config: &ConfigEntry, is_up: impl Fn(Id) -> bool) -> Option<bool> {
         let is_failing = |id| self.failing_since(id).is_some();
         let lacks_majority = config.voters.iter().any(|voter| is_failing(voter.id))

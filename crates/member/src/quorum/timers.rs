@@ -6,77 +6,77 @@ pub enum Timer {
     // Probes and leases.
     /// The longest gap between two probes of a primary.
     Probe,
-    /// A probe confirms replies for this long after it has left.
+    /// A probe confirms replies for this long after it was sent.
     Lease,
-    /// A winner waits for the old primary's lease to end: a tenth more for the clocks' rates, and their rounding.
+    /// How long a winner waits for the old primary's lease to end. It adds a tenth for clock drift, and a little for rounding.
     LeaseWait,
-    /// A voter counts as up after an acknowledgement and an answer. It acknowledges at least each second.
+    /// A voter counts as up for this long after an acknowledgement and an answer to a probe. Voters acknowledge at least once a second.
     VoterUp,
-    /// A voter believes in a primary after a probe. A primary that steps down gives its successor as long.
+    /// A voter assumes for this long after a probe that the primary is alive. A primary that steps down gives its successor as long.
     PrimaryAlive,
 
     // Elections.
     /// The longest wait of a poll.
     Poll,
-    /// A poll or a candidacy that has a majority waits for the other voters, since one that is ahead would need a full sync.
+    /// How long a poll or a candidacy that has a majority waits for the other voters. A voter that is ahead would need a full sync.
     Stragglers,
     /// The shortest pause between two polls. A random time is added.
     PollPause,
     /// The period of the polls of a server that cannot campaign, and only looks for the primary.
     PrimarySearch,
-    /// The log reports why no election succeeds only after this, since servers that start together do not find each other at once.
+    /// The delay before the log reports why no election succeeds. Servers that start together do not find each other at once.
     Explain,
-    /// A candidate waits for missing votes after a refusal.
+    /// How long a candidate waits for the missing promises after a refusal.
     AfterRefusal,
-    /// A candidate that could win fetches from a voter that is further ahead.
+    /// How long a candidate that could already win keeps fetching from a voter that is further ahead.
     OptionalFetch,
     /// The period with which a candidate makes sure that its source is still there.
     SourceCheck,
     /// A fetch that brings nothing for this long has failed.
     FetchStall,
-    /// `FAILOVER` counts as under way after the step-down.
+    /// How long a `FAILOVER` counts as under way after the step-down.
     Handover,
 
     // Links and addresses.
-    /// A link without an answer is opened anew after this. After a partition TCP would wait far longer.
+    /// A link is reopened if a request has no answer for this long. After a partition TCP would wait far longer.
     Answer,
     /// The shortest gap between two attempts to open a link.
     Reopen,
-    /// A link without a request is closed after this.
+    /// A link is closed if it has had no request for this long.
     UnusedLink,
     /// The period with which a member is asked where the voters are.
     Survey,
-    /// The same period for an address that has not answered with the expected id.
+    /// The period with which an address that has not answered is asked where the voters are.
     VoterSearch,
-    /// What another member has reported is forgotten after this.
+    /// What another member has reported is forgotten after this long.
     Hint,
-    /// A handshake this young may be with the sender of a probe, under another name.
+    /// A handshake younger than this is left alone when a probe arrives: it may be with the probe's sender, under another host name.
     YoungHandshake,
-    /// A voter that follows a replica while a primary sends it probes follows that primary after this.
+    /// A voter that follows a replica while a primary probes it switches to that primary after this long.
     Chained,
 
     // The server.
     /// After a gap this long between two rounds, answers may be waiting unread. Timeouts then wait as long.
     Stall,
-    /// A probe or a commit that takes this long may be waiting on a full link.
+    /// A probe or a commit that takes this long may be waiting on a congested link.
     Late,
     /// The period of a busy server's notices.
     Notice,
-    /// The longest time for which those notices, or a full link, postpone a timeout.
+    /// The longest time by which busy notices, or a congested link, postpone a timeout.
     Busy,
     /// Too many held replies stop data commands once one of them has waited this long.
     Congestion,
     /// The pause after the voter file could not be changed.
     StoreRetry,
-    /// A write that has failed on this disk reaches the other disks within this time.
+    /// A write that has failed on this server's disk reaches the other voters' disks within this time.
     WriteSpread,
     /// A replica whose data is at most this old has caught up for a founding.
     CaughtUp,
-    /// A server still acknowledges as a voter after the closing entry.
+    /// How long a server keeps acknowledging as a voter after the closing record.
     Farewell,
-    /// A voter counts as leaving after its last `LEAVE`. Its stop may have been aborted.
+    /// How long a voter counts as leaving after its last `LEAVE`. After that its stop may have been aborted.
     Leaving,
-    /// A server with another's voter ID is reported for this long after its last attempt.
+    /// A server with a duplicate voter ID is reported for this long after its last attempt.
     Duplicate,
 }
 
@@ -136,7 +136,7 @@ const _: () = {
     // A server that has stalled gets a probe or a notice before its timeouts count again.
     assert!(Timer::Stall.outlasts(Timer::Probe, 2));
     assert!(Timer::Stall.outlasts(Timer::Notice, 2));
-    // The last write of a healthy primary does not find its probe late.
+    // A healthy primary's probe does not count as late when its last write arrives.
     assert!(Timer::Late.outlasts(Timer::Probe, 2));
     // A voter that waits for an answer to its `LEAVE` does not become a spare meanwhile.
     assert!(Timer::Leaving.outlasts(Timer::Answer, 1));

@@ -1,4 +1,4 @@
-//! What comes over a follower's link to its primary: the answer of the handshake, configuration entries, and full syncs (rules 1 and 2).
+//! What arrives over a follower's link to its primary: the answer to the handshake, records, and full syncs (rules 1 and 2).
 
 use super::affiliation::Affiliation;
 use super::complaints::Complaints;
@@ -25,7 +25,7 @@ impl Upstream {
         self.may_differ |= !cx.settings.quorum.is_exact && cx.node.is_replica();
     }
 
-    /// Rule 1: the stream has brought this entry.
+    /// Rule 1: applies a record that has arrived in the stream.
     pub fn config_arrived(&self, now: Now, config: ConfigEntry, role_state: &mut RoleState, cx: &mut Context) {
         if role_state.local.affiliation.group().is_some_and(|group| group != config.group) {
             // The group has ended and another one was founded, both within one batch.
@@ -39,7 +39,7 @@ impl Upstream {
         }
     }
 
-    /// Rule 3: a full sync has replaced the data, which now has this entry. The server keeps its id only if it has lost nothing.
+    /// Rule 3: a full sync has replaced the data, which now has this record. The server keeps its ID only if it has lost nothing.
     pub fn data_replaced(
         &mut self,
         now: Now,
@@ -63,7 +63,7 @@ impl Upstream {
     }
 }
 
-/// Parses an entry that came `from` there, and reports one that is malformed.
+/// Parses a record, and logs a complaint if it is malformed. `from` names the record's source for the log.
 pub fn read_config(
     text: &str,
     from: &str,
@@ -78,7 +78,7 @@ pub fn read_config(
     config
 }
 
-/// The entry of the primary's stream or data, unless this server only follows.
+/// Parses a record from the primary's stream or snapshot. Returns `None` if this server only follows, and cannot be a member.
 pub fn accept_config(
     text: &str,
     role_state: &RoleState,
@@ -168,7 +168,7 @@ fn judge_as_member(now: Now, source: Option<PeerState>, role_state: &mut RoleSta
     affiliation.judge(source.as_ref())
 }
 
-/// A server outside any group joins that of its primary, if the primary has the group's data.
+/// A server outside any group joins its primary's group, if the primary has that group's data.
 fn join_group_of(now: Now, source: &PeerState, role_state: &mut RoleState, cx: &mut Context) {
     let Some(group) = source.open_group() else { return };
     if source.position.is_none() || role_state.is_bound() {

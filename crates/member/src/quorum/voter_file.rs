@@ -1,4 +1,4 @@
-//! The voter file: who a server is in its group, and what its data files are good for (rule 3).
+//! The voter file: a server's identity in its group, and the durability of its data files (rule 3).
 //!
 //! ```text
 //!   rekindle-voter 1
@@ -20,16 +20,17 @@ use std::fmt::Write;
 
 const HEADER: &str = "rekindle-voter 1";
 
-/// When the data files hold all that the server has acknowledged. The later a claim stands here, the less may be acknowledged under it.
+/// The condition under which the data files hold all that the server has acknowledged. The variants are ordered by strength: the stronger
+/// the durability, the less may be acknowledged under it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Durability {
-    /// Never.
+    /// The files guarantee nothing.
     Nothing,
     /// Until the kernel with this boot id restarts: the append-only file is complete.
     Boot(Id),
     /// Always: the append-only file is complete, and synced before each acknowledgement.
     Synced,
-    /// If they load to this position, at which the server has stopped.
+    /// The files hold everything if they load to this position, at which the server has stopped.
     Stopped(Position),
 }
 
@@ -50,7 +51,7 @@ pub struct VoterFile {
     pub abandoned: Vec<HostPort>,
 }
 
-/// The voter that a voter file describes, for a start that looks whether this voter runs elsewhere.
+/// The voter that a voter file describes. A starting server uses it to check whether this voter already runs elsewhere.
 #[derive(Clone, Debug)]
 pub struct StoredVoter(VoterFile);
 
@@ -60,12 +61,12 @@ impl StoredVoter {
         VoterFile::parse(bytes).map(Self)
     }
 
-    /// The addresses of the group's voters, among which is this one's.
+    /// The addresses of the group's voters, including this voter's own.
     pub fn addresses(&self) -> &[HostPort] {
         &self.0.peers
     }
 
-    /// Whether this reply to `QUORUM STATUS` comes from that voter.
+    /// Whether this reply to `QUORUM STATUS` comes from the voter that the file describes.
     pub fn has_sent(&self, status: &[u8]) -> bool {
         PeerState::parse(status).is_some_and(|state| state.id == self.0.id)
     }
@@ -100,7 +101,7 @@ impl VoterFile {
         body + &checksum
     }
 
-    /// Reads a file that is exactly as it was written.
+    /// Parses a voter file, and verifies its checksum.
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let text = str::from_utf8(bytes).ok()?;
         let (body, checksum) = text.split_at(text.rfind("checksum ")?);

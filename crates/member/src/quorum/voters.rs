@@ -1,4 +1,4 @@
-//! Who could vote, and how a primary changes the list (rules 12 and 13).
+//! The replicas that could vote, and how a primary changes the list of voters (rules 12 and 13).
 
 use super::config_entry::{ConfigEntry, Id, Voter, is_address};
 use super::leader::Leader;
@@ -54,11 +54,12 @@ impl Removal {
 #[derive(Debug)]
 struct Introduced {
     state: PeerState,
-    /// The address at which it has reached this server.
+    /// The IP address at which the replica has reached this server.
     own_ip: String,
-    /// When it has introduced itself, by [`Now::ms`].
+    /// When the replica introduced itself, by [`Now::ms`].
     at_ms: i64,
-    /// It has acknowledged as a member on this connection. After a full sync that waits for its append-only file.
+    /// The replica has acknowledged as a member on this connection. After a full sync, it does so only once its append-only file has the
+    /// data.
     has_acknowledged: bool,
 }
 
@@ -66,20 +67,20 @@ struct Introduced {
 #[derive(Debug, Default)]
 pub struct Voters {
     introduced: BTreeMap<ReplicaId, Introduced>,
-    /// The clients that offer to vote, and whose user may not.
+    /// The clients that offer to vote, but whose user lacks the permission.
     without_right: BTreeSet<ReplicaId>,
-    /// When each server that is about to stop has last said so.
+    /// When each server that is about to stop last sent `LEAVE`.
     leaving: BTreeMap<Id, FreshTime>,
-    /// The last server that was refused for having another's ID, and when.
+    /// The last server that was refused for having a duplicate ID, and when.
     duplicate: Option<(HostPort, FreshTime)>,
-    /// The commit offset at the last tick. Under load a spare never has the present one.
+    /// The commit offset at the last tick, which a spare must have reached. Under load a spare never has the current commit offset.
     mark: u64,
 }
 
 impl Voters {
     pub fn introduce(&mut self, now: Now, client: ReplicaId, state: PeerState, own_ip: &str) {
         self.without_right.remove(&client);
-        // A server that has restarted is no longer stopping. One that still is says so again.
+        // A server that has restarted is no longer stopping. A server that is still stopping will send `LEAVE` again.
         self.leaving.remove(&state.id);
         self.introduced
             .insert(client, Introduced { state, own_ip: own_ip.to_owned(), at_ms: now.ms, has_acknowledged: false });
@@ -116,7 +117,8 @@ impl Voters {
         leaving.map(|(.., voter)| voter.address).collect()
     }
 
-    /// Rule 33: a server is about to stop. Returns whether it should wait, because the list is changing or can do without it.
+    /// Rule 33: notes that a server is about to stop. Returns whether that server should wait, because the list of voters is changing or
+    /// can do without it.
     pub fn replaces(&mut self, now_ms: FreshTime, id: Id, leader: &Leader, local: &LocalVoter, cx: &Context) -> bool {
         let config = local.affiliation.config().expect("a primary has its entry");
         if !config.lists(id) && !self.leaving.contains_key(&id) {
@@ -144,13 +146,13 @@ impl Voters {
         if is_duplicate && is_address(&address) {
             self.duplicate = Some((address, now.fresh()));
         } else {
-            // It was one server that has moved, and its old connection is gone now.
+            // The apparent duplicate was a single server that has moved, and its old connection is gone now.
             self.duplicate.take_if(|(refused, _)| *refused == address);
         }
         is_duplicate
     }
 
-    /// Rule 36: a replica that was admitted while another with its ID was silent, if that one answers again.
+    /// Rule 36: a replica that was admitted while an earlier replica with the same ID was silent, if the earlier replica answers again.
     pub fn later_twin(&self, node: &Node) -> Option<ReplicaId> {
         let address = |client| node.replicas().contact(client).map(|contact| (contact.ip(), contact.port));
         for (&client, later) in &self.introduced {
@@ -212,7 +214,7 @@ impl Voters {
             .any(|(state, progress, _)| config.lists(state.id) && progress.state() != ReplicaState::Streaming)
     }
 
-    /// This server as an entry of the list.
+    /// This server's ID and address, for the list of voters.
     fn own_entry(&self, local: &LocalVoter) -> Option<Voter> {
         let is_loopback = |ip: &&String| ip.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
         let seen = self.introduced.values().map(|replica| &replica.own_ip).min_by_key(is_loopback);
@@ -242,7 +244,7 @@ impl Voters {
         self.offers(local, node, |_, _| true)
     }
 
-    /// The first list of a group with `size` voters, or how many replicas are ready so far.
+    /// The first list of a group with `size` voters. The error is the number of replicas that are ready so far.
     pub fn first_list(&self, now: Now, size: u8, local: &LocalVoter, node: &Node) -> Result<Vec<Voter>, usize> {
         let offers =
             self.offers(local, node, |_, replica| replica.has_all(0) && replica.lag_ms(now.ms) <= Timer::CaughtUp.ms());
@@ -279,7 +281,7 @@ impl Voters {
         review.change_address().or_else(|| review.remove_voter()).or_else(|| review.add_voter())
     }
 
-    /// A spare is ready if it has acknowledged `mark`.
+    /// Begins a review of the list of voters. A spare is ready if it has acknowledged `mark`.
     fn review<'a>(
         &'a self,
         now_ms: FreshTime,
@@ -299,7 +301,8 @@ impl Voters {
     }
 }
 
-/// A primary's look at its list. Each change that it proposes touches one voter, so that any two successive majorities overlap (rule 12).
+/// A primary's review of its list of voters. Each proposed change touches one voter, so that any two successive majorities overlap (rule
+/// 12).
 struct Review<'a> {
     now_ms: FreshTime,
     config: &'a ConfigEntry,
@@ -342,7 +345,7 @@ impl Review<'_> {
         id == self.local.id() || is_connected && self.leader.is_up(self.now_ms, id)
     }
 
-    /// Whether each voter is known to be running or down. One whose machine has just failed still looks up.
+    /// Whether each voter is known to be either running or down. A voter whose machine has just failed still appears to be up.
     fn knows_who_runs(&self) -> bool {
         if breaks(Mutant::QuorumDropsRunningVoter) {
             return true;
@@ -351,7 +354,8 @@ impl Review<'_> {
         others.all(|voter| self.leader.has_answered_since_record(voter.id) || !self.is_up(voter.id))
     }
 
-    /// The list without a voter, if a majority of the rest is up. Only `FORCE ALONE` makes a list of one.
+    /// The list without `voter`, if a majority of the remaining voters is up. At least two must remain: only `FORCE ALONE` makes a list of
+    /// one.
     fn without(&self, voter: &Voter) -> Option<ConfigEntry> {
         let rest = self.with(self.config.voters.iter().filter(|other| other.id != voter.id).cloned().collect());
         (rest.voters.len() >= 2 && rest.has_majority(|id| self.is_up(id))).then_some(rest)
@@ -381,7 +385,7 @@ impl Review<'_> {
         None
     }
 
-    /// A voter leaves only a list that is too long, or for a spare that is ready.
+    /// Whether this reason for removal applies. A voter is removed only if the list is too long, or if a spare is ready.
     fn applies(&self, removal: Removal, voter: &Voter) -> bool {
         let (has_spare, makes_room) = (self.spare().is_some(), self.makes_room());
         match removal {
@@ -412,7 +416,7 @@ impl Review<'_> {
     fn is_replaced(&self, voter: &Voter) -> bool {
         let peers = &self.local.peers;
         let offering = self.offers.iter().find(|offer| offer.address == voter.address).map(|offer| offer.id);
-        // Another voter at its address shows only that the addresses have changed.
+        // If another listed voter has the address, the voters have merely swapped addresses.
         let has_newcomer = offering.or(peers.id_at(&voter.address)).is_some_and(|id| !self.config.lists(id));
         let located = peers.locate(voter);
         let has_moved = located != &voter.address && peers.is_at(voter.id, located);

@@ -22,7 +22,7 @@ use std::fmt;
 /// The form of a state, for errors.
 pub const STATE_FORM: &str =
     "<group|-> <id> <promised> <epoch> <offset> <follower|candidate|primary|closed> <0|1> <priority> <ms>";
-/// The host of a probe whose sender does not know its own.
+/// The placeholder for the host in a request whose sender does not know its own host.
 pub const SEEN_HOST: &str = "-";
 
 /// What a server is to its peers.
@@ -31,7 +31,7 @@ pub enum PeerRole {
     Follower,
     Candidate,
     Primary,
-    /// Its last record has ended the group. A member that missed that record may still fetch it here.
+    /// The server's last record has ended the group. A member that missed that record may still fetch it from this server.
     Closed,
 }
 
@@ -52,7 +52,7 @@ pub struct PeerState {
     pub role: PeerRole,
     pub votes: bool,
     pub priority: u32,
-    /// Since it last heard from a primary, or started. In a promise only probes count.
+    /// Milliseconds since the server last heard from a primary, or since it started. In a promise only probes count.
     pub silent_ms: u64,
 }
 
@@ -73,7 +73,7 @@ impl PeerState {
         })
     }
 
-    /// Its group, unless that has ended.
+    /// The server's group, unless that group has ended.
     pub fn open_group(&self) -> Option<Id> {
         self.group.filter(|_| self.role != PeerRole::Closed)
     }
