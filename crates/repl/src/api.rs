@@ -1,24 +1,24 @@
 //! What goes into a node and what comes out of it: the whole interface between replication and the world.
 //!
-//! The driver owns sockets, threads, files and the clock. It tells what happened with [`Event`]s, asks what a client's command asks
-//! with the methods of [`crate::Node`], and does what [`Action`]s say, in their order.
+//! The driver owns sockets, threads, files and the clock. It reports what happened as [`Event`]s, calls the methods of [`crate::Node`] for
+//! clients' commands, and carries out the [`Action`]s in order.
 //!
-//! Times are milliseconds on a clock that nobody sets, counted from wherever the driver likes.
+//! Times are milliseconds on a steady clock, whose origin the driver chooses.
 //!
-//! An *attempt* is one try to follow the primary: one connection, and the thread that receives a full sync over it. Its number is
-//! never used again, so what still arrives for an attempt that was given up is ignored, and the driver needs no care for such races.
+//! An *attempt* is one try to follow the primary: one connection, and the thread that receives a full sync over it. An attempt's number is
+//! never reused, so late events of an abandoned attempt are ignored, and the driver need not guard against such races.
 
 use crate::handshake::Identity;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// A client that follows us or may come to do so, as the driver numbers them. Ordered by age.
+/// The driver's ID for a client that is a replica or may become one. IDs are ordered by the client's age.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReplicaId {
     /// The client's number, never used twice.
     pub number: u64,
-    /// Where the driver finds it.
+    /// The client's slot in the driver's table.
     pub slot: u32,
 }
 
@@ -34,7 +34,7 @@ pub enum Level {
 /// What happened outside. Events of an attempt that was given up are ignored.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// Time has passed: tell it about ten times a second.
+    /// Time has passed. Send this about ten times a second.
     Tick,
     /// The cluster has decided something.
     Cluster(crate::ClusterOrder),
@@ -42,31 +42,31 @@ pub enum Event {
     SuccessorRefused(String),
     /// The connection to the primary is made.
     LinkOpened {
-        /// The attempt it was made for.
+        /// The attempt that the connection belongs to.
         attempt: u64,
-        /// Who we are, as the settings say now.
+        /// This replica's identity, according to the current settings.
         identity: Identity,
     },
     /// The connection to the primary could not be made, or its socket failed during the handshake.
     LinkFailed {
-        /// The attempt it was made for.
+        /// The attempt that the connection belongs to.
         attempt: u64,
     },
     /// The primary has sent something during the handshake.
     LinkData {
-        /// The attempt it came for.
+        /// The attempt that the connection belongs to.
         attempt: u64,
-        /// What came.
+        /// The bytes that have arrived.
         bytes: Vec<u8>,
     },
-    /// The kernel has taken what [`Action::Send`] asked for.
+    /// The kernel has accepted the bytes of an [`Action::Send`].
     LinkSent {
-        /// The attempt it was sent for.
+        /// The attempt that the connection belongs to.
         attempt: u64,
     },
     /// The connection to the primary has ended.
     LinkClosed {
-        /// The attempt it was made for.
+        /// The attempt that the connection belongs to.
         attempt: u64,
         /// The error that ended it, if any.
         error: Option<String>,
@@ -78,16 +78,16 @@ pub enum Event {
     },
     /// The data of a full sync could not be received or built.
     ReceptionFailed {
-        /// The attempt it was received for.
+        /// The attempt that the full sync belongs to.
         attempt: u64,
         /// What went wrong, for the log.
         error: String,
-        /// Whether the next attempt will most likely fail alike.
+        /// Whether the next attempt will most likely fail in the same way.
         lasting: bool,
     },
-    /// The operator has changed what an attempt to follow the primary depends on.
+    /// The operator has changed a setting that affects the link to the primary.
     LinkSettingsChanged,
-    /// The data file for a full sync is made; it is being sent now.
+    /// The RDB file for a full sync is written, and is being sent now.
     TransferSending {
         /// The replica that gets it.
         replica: ReplicaId,
@@ -111,7 +111,7 @@ pub enum Event {
 /// Why a full sync to a replica failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TransferError {
-    /// The replica took nothing for longer than `repl-timeout`.
+    /// The replica read nothing for longer than `repl-timeout`.
     Stalled(String),
     /// The file for a disk-based sync could not be written.
     NoFile(String),
@@ -119,7 +119,7 @@ pub enum TransferError {
     Failed(String),
 }
 
-/// What is to be done outside.
+/// What the driver must do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Write a line to the log.
@@ -129,33 +129,34 @@ pub enum Action {
         /// The line.
         text: String,
     },
-    /// Find the primary's address and connect to it; report the link opened or failed.
+    /// Resolve the primary's address and connect to it. Report `LinkOpened` or `LinkFailed`.
     Connect {
-        /// To be named in the reports.
+        /// The attempt to name in the events.
         attempt: u64,
     },
-    /// Send these bytes to the primary; report them sent.
+    /// Send these bytes to the primary, and report `LinkSent`.
     Send {
-        /// The attempt whose connection takes them.
+        /// The attempt whose connection to use.
         attempt: u64,
         /// The bytes.
         bytes: Vec<u8>,
     },
-    /// The primary is about to send its data: once what has come in is told, take its socket over and ask [`crate::Node::receive_data`].
+    /// The primary is about to send its snapshot. Report any input that has already arrived, then take the socket over and call
+    /// [`crate::Node::receive_data`].
     Receive {
-        /// The attempt whose connection brings it.
+        /// The attempt whose connection carries the snapshot.
         attempt: u64,
     },
-    /// The stream flows over the attempt's connection from here on: run what it brings.
+    /// The attempt's connection carries the replication stream from here on: run its commands.
     Stream {
-        /// The attempt whose connection brings it.
+        /// The attempt whose connection carries the stream.
         attempt: u64,
-        /// What has come of it already.
+        /// The bytes of the stream that have already arrived.
         rest: Vec<u8>,
     },
-    /// Close the connection to the primary and stop the thread that receives its data, where there is one.
+    /// Close the connection to the primary, and stop the thread that receives a full sync, if there is one.
     CloseLink,
-    /// Tell the primary how far we are.
+    /// Send the replication offset to the primary with `REPLCONF ACK`.
     Acknowledge,
     /// Acknowledge, and add that the stream has arrived up to this offset.
     ReportArrival(u64),
@@ -163,17 +164,18 @@ pub enum Action {
     CloseReplica(ReplicaId),
     /// Close a replica's connection, since it is further behind than the output limits allow.
     CutOff(ReplicaId),
-    /// Begin a full sync to those who wait: [`crate::Node::begin_transfer`].
+    /// Begin a full sync for the replicas that wait for one: see [`crate::Node::begin_transfer`].
     Transfer,
     /// Send the snapshot that [`crate::Transfer::is_held`] kept back.
     ReleaseTransfer(ReplicaId),
     /// Put a command into the stream that changes no data.
     Append(Signal),
-    /// A role was handed over, from this server or to it: write the present one into the configuration file, so that a restart does not undo it.
+    /// The server's role has changed by a failover. Write the current role into the configuration file, so that a restart does not undo the
+    /// change.
     SaveRole,
     /// Send `CLUSTER FAILOVER` to the replica at this address. Report [`Event::SuccessorRefused`] unless it agrees.
     AskToTakeOver(String, u16),
-    /// Send an empty line to a replica that waits for its full sync, so that it sees that we live.
+    /// Send an empty line to a replica that waits for its full sync, so that the replica does not time out.
     KeepAlive(ReplicaId),
 }
 
@@ -183,14 +185,15 @@ const UNIX_MS_MAX: i64 = 9_999_999_999_999;
 /// A command of the stream that changes no data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signal {
-    /// `PING` with the time, which replicas of all products take for a plain one: we live, and ours tell by it how old their data is.
+    /// `PING` with a timestamp. Replicas of other products treat it as a plain `PING`. Rekindle's replicas compute the age of their data
+    /// from it.
     Heartbeat,
-    /// `REPLCONF GETACK *`: tell at once how far you are.
+    /// `REPLCONF GETACK *`, which asks the replicas to acknowledge at once.
     AskAcknowledgement,
 }
 
 impl Signal {
-    /// As replicas get it. `unix_ms` is the time now.
+    /// Encodes the command for the replication stream. `unix_ms` is the current time.
     pub fn encode(self, unix_ms: i64) -> Vec<u8> {
         match self {
             Self::Heartbeat => {

@@ -182,7 +182,7 @@ fn the_lag_is_the_age_of_the_oldest_write_that_is_not_stored() {
     assert_eq!(lag(&node, 1500), Some((Some(0), 0)));
     write(&mut node, 1600, b"abc");
     write(&mut node, 1900, b"de");
-    // The store is away, and the archiver keeps reporting.
+    // The store is unreachable, and the archiver keeps reporting.
     report(&mut node, 60_000, 0);
     assert_eq!(lag(&node, 60_100), Some((Some(5), 58_500)));
     report(&mut node, 61_000, 3);

@@ -1,8 +1,9 @@
 //! Archivers: readers of the stream that store it elsewhere, and how far that archive is behind.
 //!
-//! An archiver says `REPLCONF capa archiver` before `PSYNC`. It is fed like a replica, with two differences:
-//! - It counts for nothing. [`Replicas::iter`](crate::Replicas::iter) and all that is built on it leave it out.
-//! - It gets only what is committed, since an archive cannot take bytes back. Its snapshot is taken at once, and sent when all of it is.
+//! An archiver sends `REPLCONF capa archiver` before `PSYNC`. It is fed like a replica, with two differences:
+//! - It never counts as a replica. [`Replicas::iter`](crate::Replicas::iter) and everything built on that method leave it out.
+//! - It gets only committed data, since an archive cannot take bytes back. Its snapshot is taken at once, but is sent only when all writes
+//!   in the snapshot are committed.
 
 use crate::api::{Action, ReplicaId};
 use crate::node::Node;
@@ -25,11 +26,11 @@ pub enum Committed {
 /// How far the archive is behind this server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ArchiveLag {
-    /// The bytes of the stream that it lacks. They are unknown until a snapshot of this history is stored.
+    /// The bytes of the stream that the archive lacks. Unknown until a snapshot of this history is stored.
     pub bytes: Option<u64>,
-    /// The age of the oldest write that it may lack, milliseconds.
+    /// The age of the oldest write that the archive may lack, milliseconds.
     pub ms: i64,
-    /// Its newest base, if an archiver has reported one.
+    /// The age of the archive's newest base, if an archiver has reported one.
     pub base: Option<BaseAge>,
 }
 
@@ -38,20 +39,22 @@ pub struct ArchiveLag {
 pub struct BaseAge {
     /// Its age, milliseconds.
     pub ms: i64,
-    /// For how long the archiver has tried to renew it, milliseconds. An idle server needs no new one, however old it is.
+    /// For how long the archiver has tried to renew the base, milliseconds. An idle server needs no new base, however old the last one is.
     pub overdue_ms: i64,
 }
 
-/// What archivers have reported of their store. It outlives their connections. Of several archivers the furthest one counts.
+/// What archivers have reported about their store. This state outlives their connections. Of several archivers, the one that is furthest
+/// ahead counts.
 #[derive(Debug)]
 pub(crate) struct Archive {
     stored: Option<u64>,
     reported_ms: i64,
-    /// The archive has all that was written before this time. Until the first report it is when an archiver first came.
+    /// The archive has everything that was written before this time. Until the first report, this is the time when an archiver first
+    /// connected.
     complete_ms: i64,
     /// The newest base, and when it was reported.
     base: Option<(BaseAge, i64)>,
-    /// The replicas' timeline would get coarse while a store is away.
+    /// A separate timeline, because sharing the replicas' timeline would make that one coarse while a store is unreachable.
     timeline: Timeline,
 }
 
@@ -66,7 +69,7 @@ impl Archive {
         self.timeline.mark(now_ms, end);
     }
 
-    /// Writes no longer move the offset, so it says nothing about what the archive lacks.
+    /// Forgets the stored offset. Writes no longer move the replication offset, so it says nothing about what the archive lacks.
     pub(crate) fn lose_offset(&mut self) {
         self.stored = None;
     }
@@ -93,7 +96,8 @@ impl Archive {
 }
 
 impl Node {
-    /// Tells what is committed. It must be current when a client asks for the stream, when a transfer begins, and when readers are fed.
+    /// Sets how much of the stream is committed. The value must be current when a client asks for the stream, when a transfer begins, and
+    /// when readers are fed.
     #[inline]
     pub fn set_committed(&mut self, committed: Committed) {
         self.committed = committed;
@@ -120,7 +124,8 @@ impl Node {
         }
     }
 
-    /// An archiver tells of its newest base (`REPLCONF ACK … BASE-AGE ms BASE-DUE ms`). Of several archivers the newest base counts.
+    /// An archiver reports the age of its newest base (`REPLCONF ACK … BASE-AGE ms BASE-DUE ms`). Of several archivers' bases, the newest
+    /// counts.
     pub fn acknowledge_base(&mut self, now_ms: i64, id: ReplicaId, base: BaseAge) {
         let is_archiver = self.replicas.reader(id).is_some_and(Progress::is_archiver);
         let Some(archive) = self.replicas.archive.as_mut().filter(|_| is_archiver) else { return };
@@ -135,7 +140,8 @@ impl Node {
         self.replicas.archived_ms = Some(now_ms);
     }
 
-    /// How far the archive is behind, if this server has had an archiver, or is a primary now and has heard of one before.
+    /// How far the archive is behind. Known if this server has had an archiver, or if it heard of an archiver as a replica and is a primary
+    /// now.
     pub fn archive_lag(&self, now_ms: i64) -> Option<ArchiveLag> {
         if let Some(archive) = &self.replicas.archive {
             return Some(archive.lag(now_ms, self.offset()));
@@ -151,7 +157,7 @@ impl Node {
         }
     }
 
-    /// Once a second: sends away the archivers that this server cannot serve, so that they look for the primary.
+    /// Once a second: disconnects the archivers that this server cannot serve, so that they look for the primary.
     pub(crate) fn tick_archivers(&mut self, now_ms: i64) {
         if self.is_replica() && self.replicas.archivers().next().is_none() {
             // The primary reports the lag now. This server reports it again if it is promoted.

@@ -1,7 +1,7 @@
 //! How much of the stream has arrived at a replica, including the part that it cannot run yet.
 //!
-//! The offset moves only when a whole command or transaction has run. A big one takes long on a slow link, and the primary of a commit
-//! quorum would take that for a standstill. So a member reports the bytes that arrive meanwhile.
+//! The offset moves only when a whole command or transaction has run. A big command takes long to arrive on a slow link, and the primary of
+//! a commit quorum would take that for a standstill. So a member reports the bytes that arrive meanwhile.
 
 /// The bytes that have arrived on one link.
 #[derive(Clone, Copy, Debug, Default)]

@@ -1,7 +1,8 @@
-//! Streams of a primary that broke, and the pause before the full sync that follows each.
+//! Tracks breaks of the primary's stream, and computes the pause before the full sync that follows each break.
 //!
-//! A full sync repairs the data but not the cause, so the next such write breaks the stream again, maybe minutes later. Each full sync
-//! makes a Redis primary fork. So the pause doubles with each break, and only a stream that stays whole for long resets it.
+//! A full sync repairs the data but not the cause, so the next write of the same kind breaks the stream again, maybe minutes later. Each
+//! full sync makes a Redis primary fork. So the pause doubles with each break, and is reset only when the stream has stayed intact for a
+//! long time.
 
 use crate::link::RETRY_MS;
 use alloc::string::String;
@@ -14,7 +15,7 @@ const FORGOTTEN_MS: i64 = 60 * 60 * 1000;
 /// The breaks of a primary's stream, which decide the pause before the next full sync.
 #[derive(Debug, Default)]
 pub struct Breakage {
-    /// Why the stream broke, until it flows again.
+    /// Why the stream broke. Cleared when the link is up again.
     reason: Option<String>,
     count: u64,
     /// The last pause and its end, milliseconds.

@@ -1,4 +1,4 @@
-//! Replication in a node of a cluster, where the cluster's own protocol gives and takes the roles.
+//! Replication in a node of a cluster, where the cluster's own protocol assigns the roles.
 //!
 //! A primary never hands over by `PSYNC FAILOVER` here, because the slots would stay behind. Before a stop it asks a replica to run
 //! `CLUSTER FAILOVER`, and waits until the cluster has made it a replica.
@@ -26,14 +26,14 @@ pub enum ClusterOrder {
     Follow {
         /// Its address.
         primary: (String, u16),
-        /// Its id in the cluster.
+        /// The primary's node ID.
         id: String,
-        /// The data belongs to the primary's shard. Otherwise it has no position until a full sync has replaced it.
+        /// The data belongs to the primary's shard. If not, the data has no position until a full sync has replaced it.
         keeps_history: bool,
     },
     /// Be a primary, even without data.
     Promote,
-    /// Writes and heartbeats wait, or go on again.
+    /// Pause writes and heartbeats, or resume them.
     Pause(bool),
 }
 
@@ -61,7 +61,8 @@ impl Node {
                 self.notice(format!("Connecting to MASTER {host}:{port}"));
                 let has_handed_over = keeps_history && self.is_paused_by_cluster() && !self.is_replica();
                 self.follow(now_ms, host, port);
-                // It has all that its successor began with, so it may stand again if that fails before the first sync.
+                // The old primary has all the data that its successor began with, so it may stand for election if the successor fails
+                // before the first sync.
                 if let Some(link) = self.link.as_mut().filter(|_| has_handed_over) {
                     link.down_since_ms = Some(now_ms);
                 }
@@ -80,7 +81,8 @@ impl Node {
         }
     }
 
-    /// Asks the replica with the best priority, and of those the furthest, to take over. The error says why there is none.
+    /// Asks the replica with the best priority to take over. The highest acknowledged offset breaks ties. The error says why no replica can
+    /// be asked.
     pub(crate) fn ask_successor(&mut self) -> Result<(), &'static str> {
         if self.is_replica() {
             return Err("this server is a replica");

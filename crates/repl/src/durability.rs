@@ -6,7 +6,7 @@
 //!      └────────────────┴───────────────────┴──────────┴────────────┘
 //!       a partial resync may start anywhere │ replicas get none of this yet
 //! ```
-//! While the reader is registered a primary records its changes even without replicas.
+//! While the append-only file is registered as a reader, a primary records its changes even without replicas.
 
 use crate::api::ReplicaId;
 use crate::history::Decision;
@@ -18,7 +18,7 @@ use crate::node::Node;
 pub struct AofReader {
     /// The log keeps everything from here on in memory. `None` while no file is being written.
     pub unwritten: Option<u64>,
-    /// Replicas get nothing from here on. `None` does not hold them back.
+    /// Replicas are sent nothing from this offset on. `None` does not hold them back.
     pub released: Option<u64>,
     /// The files hold the stream from here to at least the start of the log.
     pub archived: Option<u64>,
@@ -56,12 +56,13 @@ impl Node {
         }
     }
 
-    /// Counts the times the data changed in a way that the log does not show, as in a full sync. A copy of the log is useless beyond a gap.
+    /// Counts how often the data changed in a way that the log does not show, as in a full sync. A copy of the log is useless beyond such a
+    /// gap.
     pub fn gaps(&self) -> u64 {
         self.log().restarts() + self.unlogged_changes
     }
 
-    /// Whether another server may know this history: this one has had a replica or a primary, or has loaded a position.
+    /// Whether another server may know this history: this server has had a replica or a primary, or has loaded a position.
     pub fn is_shared(&self) -> bool {
         self.is_shared
     }

@@ -1,7 +1,7 @@
-//! What a commit quorum needs of a node. The quorum's rules are the caller's; the node only stops deciding roles by itself.
+//! What a commit quorum needs from a node. The caller implements the quorum's rules; the node only stops deciding roles by itself.
 //!
-//! An elective node becomes a primary only by [`Node::promote`], also after a fail-over that was aborted. It never stops recording, holds
-//! nothing back from its replicas, and keeps its position for as long as a full sync allows.
+//! An *elective* node is a node in a commit quorum. It becomes a primary only through [`Node::promote`], even after an aborted failover. It
+//! never stops recording, never delays the stream to its replicas, and keeps its position for as long as a full sync allows.
 
 use crate::api::Action;
 use crate::failover::{Failover, Stage};
@@ -13,13 +13,13 @@ use alloc::string::String;
 /// What a replica does with the server that has answered its introduction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SourceVerdict {
-    /// It asks for the stream, from where its data stands.
+    /// The replica asks for a partial resync from its current position.
     Resume,
-    /// It asks for a full sync.
+    /// The replica asks for a full sync.
     Copy,
-    /// It asks again soon, for this reason.
+    /// The replica retries soon, for this reason.
     NotYet(String),
-    /// It asks again, less and less often, for this reason.
+    /// The replica retries with a growing backoff, for this reason.
     Refuse(String),
 }
 
@@ -35,8 +35,8 @@ impl Node {
         self.is_elective
     }
 
-    /// The server is a replica of nobody from now on. A fail-over ends, unless it has a `successor`: then it lasts until the server
-    /// follows again.
+    /// Makes the server a replica without a primary. A failover in progress ends, unless there is a `successor`: then the failover lasts
+    /// until the server follows a primary again.
     pub fn resign(&mut self, now_ms: i64, successor: Option<(String, u16)>) {
         if successor.is_none() && self.failover.stage == Stage::WaitForSync {
             self.abort_failover(now_ms, "this server is no longer the primary");
@@ -50,7 +50,8 @@ impl Node {
         self.check_role();
     }
 
-    /// Closes the link to the primary. The next attempt begins after `wait_ms`, or without it only after another call.
+    /// Closes the link to the primary. The next attempt begins after `wait_ms`. With `None` the link stays idle until another call restarts
+    /// it.
     pub fn drop_link(&mut self, now_ms: i64, wait_ms: Option<i64>) {
         match wait_ms.filter(|_| self.primary().is_some()) {
             Some(wait_ms) => self.retry_link(now_ms, wait_ms),

@@ -1,4 +1,4 @@
-//! Handing the role of primary to a replica without losing a write, and stopping without losing one.
+//! Handing the primary's role to a replica, and stopping, both without losing a write.
 //!
 //! ```text
 //!   None ─► WaitForSync ─────────────► InProgress ─────────────► None, as a replica
@@ -7,29 +7,31 @@
 //!               │ time-out or ABORT         │ refused or ABORT
 //!               └──────► None ◄─────────────┘  as the primary that we were
 //! ```
-//! While writes wait the stream grows by nothing but requests for acknowledgements, so a replica that has acknowledged its end has
-//! everything. The target becomes a primary when it gets our `PSYNC`; the two histories join there, and nobody needs a copy.
+//! While writes wait, the stream grows only by requests for acknowledgements, so a replica that has acknowledged the stream's end has
+//! everything. The target becomes a primary when it gets this server's `PSYNC`. The two histories join at that offset, so no server needs a
+//! full sync.
 //!
-//! Where the operator names no target, the replicas' priorities choose, as they do for sentinels: the lowest first, 0 never. A replica that
-//! has everything does not wait for long for a preferred one that is late. If the chosen one cannot be reached within a second or refuses,
-//! the next one is asked, and only after the last one the primary takes its role back.
+//! If the operator names no target, `replica-priority` decides, as it does for sentinels: the lowest value first, and 0 never. A replica
+//! that has caught up waits only briefly for a preferred replica that lags. If the chosen replica refuses or cannot be reached within a
+//! second, the next replica is asked. The primary takes its role back only after the last replica has failed.
 //!
-//! Where the connection is lost before the answer comes the target may be the primary or not. Redis takes its role back then, and there may
-//! be two. Here the target is asked once more: one that has taken over says that it is a primary, and is followed as such.
+//! If the connection is lost before the answer arrives, the target may or may not have become the primary. Redis takes its role back then,
+//! which can leave two primaries. Rekindle asks the target again: a target that has taken over answers that it is a primary, and this
+//! server then follows it.
 //!
-//! A server that stops hands over first, where that is asked for, then waits until its replicas have everything.
+//! A server that stops hands over first, if the stop asks for that, and then waits until its replicas have everything.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 
-/// How far a fail-over is.
+/// The stage of a failover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Stage {
-    /// There is none.
+    /// No failover is under way.
     #[default]
     None,
-    /// A replica is to reach the end of the stream.
+    /// The primary waits for a replica to reach the end of the stream.
     WaitForSync,
     /// The target is told to take over.
     InProgress,
@@ -46,59 +48,59 @@ impl Stage {
     }
 }
 
-/// The fail-over that is under way, if any.
+/// The failover that is under way, if any.
 #[derive(Debug, Default)]
 pub(crate) struct Failover {
     pub stage: Stage,
-    /// Who is to take over; nobody in particular until one has caught up.
+    /// The replica that is to take over. If the operator named none, this is `None` until a replica has caught up.
     pub target: Option<(String, u16)>,
     /// The operator has named the target: nobody else takes over.
     pub is_named: bool,
-    /// Until then a replica that has everything waits for one with a better priority.
+    /// Until this time, a replica that has caught up waits for a replica with a better priority.
     pub prefer_until_ms: i64,
-    /// From then on a target that has not been asked gives way to another replica.
+    /// From this time on, a target that could not be asked yet gives way to another replica.
     pub reach_until_ms: i64,
-    /// Who could not take over, of those that were chosen.
+    /// The replicas that could not take over, and are not chosen again.
     pub passed_over: Vec<(String, u16)>,
-    /// When waiting ends.
+    /// When the wait for a replica to catch up ends.
     pub deadline_ms: Option<i64>,
-    /// At that time the target takes over whether it has everything or not.
+    /// At the deadline the target takes over, whether or not it has caught up.
     pub force: bool,
-    /// The attempt in which the target was first told to take over. It may have done so though no answer came.
+    /// The attempt in which the target was first told to take over. The target may have done so even if no answer came.
     pub asked_in: Option<u64>,
 }
 
 /// What `FAILOVER` asks for.
 #[derive(Clone, Debug, Default)]
 pub struct FailoverRequest {
-    /// Who is to take over; nothing: the replicas' priorities decide.
+    /// The replica that is to take over. With `None` the replicas' priorities decide.
     pub target: Option<(String, i64)>,
-    /// How long it may take, milliseconds; nothing: for ever.
+    /// The time limit in milliseconds, if there is one.
     pub timeout_ms: Option<i64>,
-    /// After that time the target takes over whether it has everything or not.
+    /// When the time is up, the target takes over whether or not it has caught up.
     pub force: bool,
 }
 
-/// Why a fail-over does not begin.
+/// Why `FAILOVER` is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailoverError {
-    /// There is none to abort.
+    /// There is no failover to abort.
     NoneToAbort,
-    /// Another one is under way.
+    /// Another failover is under way.
     InProgress,
-    /// We are a replica.
+    /// This server is a replica.
     IsReplica,
-    /// We have no replica.
+    /// This server has no replicas.
     NoReplicas,
     /// No target is named, and all replicas have the priority 0.
     NoCandidates,
     /// `FORCE` without a target or a time limit.
     ForceAlone,
-    /// No replica of ours has that address.
+    /// No replica of this server has the target's address.
     UnknownTarget,
-    /// The target has not all data yet.
+    /// The target has not finished its full sync.
     TargetNotOnline,
-    /// The target is not a member of our commit quorum.
+    /// The target is not a member of this server's commit quorum.
     TargetNotMember,
 }
 
@@ -125,13 +127,13 @@ impl core::error::Error for FailoverError {}
 /// How a stop deals with replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StopPlan {
-    /// When it goes on without them.
+    /// When the stop gives up waiting for the replicas.
     pub deadline_ms: i64,
     /// A replica is to take over first.
     pub hand_over: bool,
     /// Replicas are given time to catch up.
     pub wait: bool,
-    /// A change that is under way is given up: nobody waits for its end.
+    /// The stop does not wait for a change that is under way, such as a running script.
     pub abandons_change: bool,
 }
 
@@ -149,17 +151,18 @@ pub(crate) enum StopStep {
     HandOver,
     /// A replica was asked to take over by the cluster's own failover.
     AwaitsDemotion {
-        /// When the stop continues without that.
+        /// When the stop gives up waiting for the demotion.
         until_ms: i64,
     },
-    /// One has confirmed that it did.
+    /// A replica has confirmed that it has taken over.
     TakenOver,
-    /// That was told. Those whose writes waited, and sentinels, hear that this is a replica now before their connections end.
+    /// The handover has been reported to the caller. The server lingers, so that sentinels and paused writers learn that it is a replica
+    /// before their connections close.
     HandedOver {
-        /// When they have had the time.
+        /// When the lingering ends.
         until_ms: i64,
     },
-    /// Replicas are to reach the end.
+    /// The stop waits for the replicas to reach the end of the stream.
     CatchUp,
 }
 
@@ -168,8 +171,8 @@ pub(crate) enum StopStep {
 pub enum StopAdvice {
     /// Wait: ask again with the next tick.
     Wait,
-    /// A replica has taken over. Told once; then wait.
+    /// A replica has taken over. This advice is given once; keep waiting afterwards.
     HandedOver,
-    /// Save and end.
+    /// Save and exit.
     Go,
 }

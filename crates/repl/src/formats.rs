@@ -1,12 +1,12 @@
 //! Which replicas can load data that has hash fields with an expiry, or streams with the state of Redis 8.6 and 8.8.
 //!
-//! Such fields need RDB 12 (Redis 7.4) or RDB 80 (Valkey 9). A replica that reads neither would fail to load it and ask again at
-//! once, forever. Valkey and Rekindle announce their version, so old ones are refused. Redis announces none: it gets RDB 12, and
-//! after three full syncs without an acknowledgement it has to wait a minute for the next, then twice as long, up to an hour.
-//! It is never refused for good, because the syncs may have failed for another reason, or it may be upgraded.
+//! Such fields need RDB 12 (Redis 7.4) or RDB 80 (Valkey 9). A replica that reads neither format would fail to load the snapshot and ask
+//! again at once, forever. Valkey and Rekindle announce their version, so old versions are refused. Redis announces no version, and gets
+//! RDB 12. After three full syncs without an acknowledgement, such a replica must wait a minute for the next sync, then twice as long, up
+//! to an hour. It is never refused for good, because the syncs may have failed for another reason, or the replica may be upgraded.
 //!
-//! Such streams need RDB 13 or 14. Rekindle reads those and Valkey 9 does not, and both announce version 9, so both are treated as
-//! Redis is.
+//! Such streams need RDB 13 or 14. Rekindle reads these formats and Valkey 9 does not. Both announce version 9, so both get the same
+//! backoff as Redis.
 
 use crate::api::ReplicaId;
 use crate::history::Decision;
@@ -26,17 +26,18 @@ const RECORDS_MAX: usize = 1024;
 /// The format in which a replica reads the expiries of hash fields.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FieldFormat {
-    /// It has announced no version, as Redis does, and gets RDB 12.
+    /// The replica has announced no version, like Redis, and gets RDB 12.
     #[default]
     Unknown,
     /// RDB 80.
     Valkey,
-    /// It is too old for either.
+    /// The replica is too old for either format.
     Neither,
 }
 
 impl FieldFormat {
-    /// The version that we announce to a primary. Valkey sends expiring fields only to 9 or later, and Redis ignores it.
+    /// The version that this server announces to a primary. Valkey sends expiring fields only to version 9 or later; Redis ignores the
+    /// version.
     pub const ANNOUNCED: &str = "9.0.0";
 
     /// The format for the argument of `REPLCONF version`.
@@ -97,7 +98,7 @@ impl Node {
     /// Call before [`Node::psync`] while the data has a feature that old servers lack.
     ///
     /// # Errors
-    /// The client needs a full sync, and cannot load it or has failed to repeatedly.
+    /// If the client needs a full sync, and cannot load it or has repeatedly failed to load it.
     pub fn check_format(
         &mut self,
         now_ms: i64,
@@ -143,7 +144,7 @@ impl Node {
         Err(PsyncError::UnreadableFormat(feature))
     }
 
-    /// Call when the stream first has a command for `feature`: warns once of each of the replicas that may not know it.
+    /// Call when the stream first has a command for `feature`. Logs one warning for each replica that may not know the feature.
     pub fn warn_of_old_replicas(&mut self, feature: Feature) {
         let mut ids: alloc::vec::Vec<_> = self.replicas.iter().map(|(id, _)| id).collect();
         ids.retain(|id| {

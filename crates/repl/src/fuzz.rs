@@ -1,4 +1,4 @@
-//! Any bytes as the lines of a primary's handshake: whatever it says, and whenever, there is an answer or an error that says why.
+//! Feeds arbitrary bytes to the handshake as the primary's lines. Whatever the primary says, the result is a next step or an error.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -6,13 +6,13 @@ use base::group_name::GroupName;
 
 use crate::{Handshake, Identity, ReplicationId, Step};
 
-/// A handshake has no more steps than these, whatever is said.
+/// The most steps that a handshake may take, whatever the primary says.
 const STEPS_MAX: usize = 8;
 
-/// The entry of the fuzz target `handshake`: a byte that chooses what the replica brings along, and the lines that it hears.
+/// The entry of the fuzz target `handshake`. The first byte chooses the replica's options, and the rest are the primary's lines.
 ///
 /// # Panics
-/// If a handshake does not end, or sends what is no request.
+/// If a handshake does not end, or sends anything but requests.
 pub fn fuzz_handshake(data: &[u8]) {
     let Some((&how, lines)) = data.split_first() else { return };
     let text = |on: bool, text: &str| if on { String::from(text) } else { String::new() };
@@ -44,7 +44,7 @@ pub fn fuzz_handshake(data: &[u8]) {
     }
 }
 
-/// Whole requests, at least one.
+/// Asserts that `bytes` are one or more complete requests.
 fn assert_requests(mut bytes: &[u8]) {
     assert!(!bytes.is_empty());
     while !bytes.is_empty() {

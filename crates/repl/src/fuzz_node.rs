@@ -1,5 +1,5 @@
-//! Any bytes as what happens to a node: clients that ask for its stream, a primary that says anything, roles that change, a log that is trimmed and
-//! moved to the disk meanwhile. Whatever the order is, the node's invariants hold, and each replica is sent exactly the stream of its history.
+//! Turns arbitrary bytes into events for a node: sync requests, arbitrary answers from a primary, changes of role, and trimming and
+//! spilling of the log. In any order of events the node's invariants hold, and each replica is sent exactly the stream of its history.
 
 use crate::{Event, FailoverRequest, Feed, Identity, Node, ReplicaId, Settings, TransferError};
 use alloc::string::String;
@@ -50,7 +50,7 @@ pub fn fuzz_node(data: &[u8]) {
     let mut choices = Choices(data);
     let backlog_bytes = u64::from(choices.byte()) << 10;
     let mut node = Node::new([7; 20], Settings { backlog_bytes, ..Settings::default() });
-    // The stored inputs have a byte here.
+    // Skip one unused byte, which the inputs in the corpus have here.
     choices.byte();
     node.begin_to_serve(0);
     let (first, restarts) = (node.log().end(), node.log().restarts());
@@ -132,7 +132,7 @@ impl World {
         ReplicaId { number: self.numbers[slot as usize], slot: slot as u32 }
     }
 
-    /// `PSYNC` with one of the ids that there are, or any bytes, and an offset near one that matters.
+    /// Sends `PSYNC` with a known replication ID or arbitrary bytes, and with an offset near a boundary.
     fn ask(&mut self, client: ReplicaId, choices: &mut Choices) {
         let history = *self.node.history();
         let id = match choices.byte() % 4 {

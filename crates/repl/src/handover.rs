@@ -1,4 +1,4 @@
-//! Giving the role of primary away, and stopping: [`crate::failover`] has the picture.
+//! Handing over the primary's role, and stopping. [`crate::failover`] has the overview.
 
 use crate::api::{Action, ReplicaId};
 use crate::failover::{Failover, FailoverError, FailoverRequest, Stage, Stop, StopAdvice, StopPlan, StopStep};
@@ -12,20 +12,20 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// How long a server that has handed over before a stop still answers its sentinels, milliseconds: they learn from it who is the primary,
-/// where otherwise they would have to find it down first.
+/// How long a server that has handed over before a stop keeps answering its sentinels, milliseconds. The sentinels learn the new primary
+/// from it, and would otherwise have to detect first that the server is down.
 const TELL_MS: i64 = 300;
-/// For so long a replica that has everything waits for one with a better priority, milliseconds: writes wait as well.
+/// How long a replica that has caught up waits for a replica with a better priority, milliseconds. Writes wait meanwhile.
 const PREFER_MS: i64 = 200;
-/// How long it may take to reach a chosen replica while another one could take over, milliseconds. Writes wait, and a resolver or a
-/// lost packet can take much longer.
+/// How long it may take to reach the chosen replica while another replica could take over, milliseconds. Writes wait meanwhile, and a slow
+/// resolver or a lost packet can take much longer.
 const REACH_MS: i64 = 1000;
 
 impl Node {
     /// `FAILOVER`: a replica is to take over.
     ///
     /// # Errors
-    /// When there is nobody who can.
+    /// If no replica can take over.
     pub fn request_failover(&mut self, now_ms: i64, request: FailoverRequest) -> Result<(), FailoverError> {
         if self.failover.stage != Stage::None {
             return Err(FailoverError::InProgress);
@@ -68,7 +68,7 @@ impl Node {
     /// `FAILOVER ABORT`.
     ///
     /// # Errors
-    /// When there is none.
+    /// If no failover is under way.
     pub fn request_abort(&mut self, now_ms: i64) -> Result<(), FailoverError> {
         if self.failover.stage == Stage::None {
             return Err(FailoverError::NoneToAbort);
@@ -91,7 +91,7 @@ impl Node {
         self.check_role();
     }
 
-    /// Ends a fail-over that cannot or shall not go on; a server that has already given its role away takes it back.
+    /// Aborts the failover. Outside a commit quorum, a server that has already given its role away takes the role back.
     pub fn abort_failover(&mut self, now_ms: i64, why: &str) {
         let stage = self.failover.stage;
         if stage == Stage::None {
@@ -108,7 +108,7 @@ impl Node {
         self.check_role();
     }
 
-    /// Whether a replica has caught up, or the time for that is over. All that was written before is in the log.
+    /// Advances the failover if a replica has caught up or the time is up. All earlier writes must be in the log.
     pub fn advance_failover(&mut self, now_ms: i64) {
         if self.failover.stage == Stage::WaitForSync
             && !self.is_elective
@@ -118,13 +118,13 @@ impl Node {
         }
     }
 
-    /// The caller cannot reach the replicas at these addresses, so they could not be told to take over. The failover is aborted if that
-    /// leaves nobody.
+    /// Excludes the replicas at these addresses from the failover, because the caller cannot reach them. The failover is aborted if no
+    /// candidate is left.
     pub fn pass_over(&mut self, now_ms: i64, unreachable: Vec<(String, u16)>) {
         if breaks(Mutant::QuorumHandsOverToLostVoter) {
             return;
         }
-        // A target that an operator has named may only have missed one request, and there is no other to choose.
+        // A target that an operator has named may only have missed one request, and no other replica may be chosen instead.
         if self.failover.target.is_some() {
             return;
         }
@@ -134,8 +134,8 @@ impl Node {
         }
     }
 
-    /// The replica that is to take over now. Unless the caller `is_ready`, only the end of the time counts. Without a successor in time
-    /// the fail-over is aborted.
+    /// The replica that is to take over now, if any. Unless the caller `is_ready`, only the deadline is checked. The failover is aborted if
+    /// there is no successor by the deadline.
     pub fn choose_successor(&mut self, now_ms: i64, is_ready: bool) -> Option<(String, u16)> {
         if self.failover.stage != Stage::WaitForSync {
             return None;
@@ -175,14 +175,14 @@ impl Node {
         None
     }
 
-    /// Those that may take over without being named, online or not.
+    /// The replicas that may take over without being named, whether or not they are online.
     fn candidates(&self) -> impl Iterator<Item = (ReplicaId, &Progress, &Contact)> {
         let known = self.replicas.iter().filter_map(|(id, progress)| Some((id, progress, self.replicas.contact(id)?)));
         known.filter(|(_, _, contact)| contact.priority() != 0 && (contact.is_member || !self.is_elective))
     }
 
-    /// The replica that can take over now: the one that was named, or the one with the best priority of those that have everything. Before
-    /// it `is_late`, it is no worse than any that is online.
+    /// The replica that can take over now: the named target, or the replica with the best priority among those that have caught up. Unless
+    /// the failover `is_late`, that priority must also be the best among all online candidates.
     fn ready_target(&self, is_late: bool) -> Option<(String, u16)> {
         if self.is_changing {
             return None;
@@ -206,7 +206,7 @@ impl Node {
         replica.has_all(self.offset())
     }
 
-    /// Those that could be asked to take over, and were not.
+    /// The online candidates that have not been passed over.
     pub(crate) fn online_candidates(&self) -> impl Iterator<Item = (&Progress, &Contact)> {
         let failed = |contact: &Contact| {
             self.failover.passed_over.iter().any(|(host, port)| (host.as_str(), *port) == (contact.ip(), contact.port))
@@ -227,7 +227,7 @@ impl Node {
             && self.online_candidates().any(|(replica, contact)| !is_target(contact) && replica.has_all(self.offset()))
     }
 
-    /// The target of a fail-over cannot take over, and has not: the next replica does, or we take the role back.
+    /// Called when the failover's target has not taken over and cannot. The next replica is asked, or this server takes its role back.
     pub(crate) fn target_failed(&mut self, now_ms: i64, why: &str) {
         if self.failover.is_named {
             return self.abort_failover(now_ms, why);
@@ -237,7 +237,7 @@ impl Node {
             self.failover.passed_over.extend(failed);
         }
         let Some((host, port)) = self.ready_target(true) else {
-            // The others may have everything and not have said so yet.
+            // The other replicas may have caught up without having acknowledged yet.
             if now_ms < self.failover.prefer_until_ms && self.online_candidates().next().is_some() {
                 return self.retry_link(now_ms, 0);
             }
@@ -257,13 +257,13 @@ impl Node {
         self.check_role();
     }
 
-    /// `PSYNC id offset FAILOVER`: our primary asks us to take its role.
+    /// `PSYNC id offset FAILOVER`: this server's primary asks it to take over.
     ///
-    /// It has chosen a replica that had everything. One that was started again since then may have less, from its data file, so it has to
-    /// follow again first; the primary takes its role back.
+    /// The primary has chosen a replica that had caught up. A replica that has restarted since then may have loaded less from its data
+    /// file, so it refuses until it has followed the primary again. The primary then takes its role back.
     ///
     /// # Errors
-    /// When we are not its replica.
+    /// If this server is not the sender's replica, or may not take over in this way.
     pub fn take_role_over(&mut self, now_ms: i64, id: &[u8]) -> Result<(), PsyncError> {
         self.notice(format!("Failover request received for replid {}.", String::from_utf8_lossy(id)));
         if !self.is_replica() {
@@ -302,7 +302,7 @@ impl Node {
         self.link.as_ref().is_some_and(Link::was_ever_up)
     }
 
-    /// The target answers as our primary, if there is a fail-over.
+    /// Completes the failover, if there is one, because the target has answered as the new primary.
     pub(crate) fn end_failover(&mut self) {
         if core::mem::take(&mut self.failover).stage != Stage::InProgress {
             return;
@@ -316,13 +316,13 @@ impl Node {
     /// Whether writes wait for a stop.
     pub fn stop_holds_writes(&self) -> bool {
         self.stop.is_some_and(|stop| {
-            // The cluster may elect it again in its last moments, and no replica would get those writes.
+            // The cluster may elect this server again just before it exits, and no replica would get the writes that it took then.
             let is_back = matches!(stop.step, StopStep::HandedOver { .. }) && self.is_clustered() && !self.is_replica();
             is_back || (stop.step == StopStep::CatchUp && stop.plan.wait)
         })
     }
 
-    /// The server is to stop. All that was written before is in the log.
+    /// Begins a stop. All earlier writes must be in the log.
     pub fn begin_stop(&mut self, now_ms: i64, plan: StopPlan) -> StopAdvice {
         if plan.hand_over {
             let step = if self.is_clustered() && !self.is_elective {
@@ -343,8 +343,8 @@ impl Node {
         self.catch_up(now_ms, plan)
     }
 
-    /// Hands the role to a replica that has everything. A fail-over that is under way already serves as well. The error says why
-    /// there is nobody to hand over to.
+    /// Hands the role to a replica that has caught up. A failover that is already under way is used instead of a new one. The error says
+    /// why there is no replica to hand over to.
     fn hand_over_before_stop(&mut self, now_ms: i64, deadline_ms: i64) -> Result<(), &'static str> {
         if self.failover.stage != Stage::None {
             return Ok(());
@@ -363,7 +363,7 @@ impl Node {
         Ok(())
     }
 
-    /// The stop goes on as soon as the replicas have everything.
+    /// Begins the wait for the replicas to catch up, if the stop needs one.
     fn catch_up(&mut self, now_ms: i64, plan: StopPlan) -> StopAdvice {
         let waits = self.must_wait_for_replicas(now_ms, plan);
         self.stop = Some(Stop { plan: StopPlan { wait: waits, ..plan }, step: StopStep::CatchUp });
@@ -384,12 +384,12 @@ impl Node {
         plan.wait && now_ms < plan.deadline_ms && !self.replicas_caught_up(plan)
     }
 
-    /// Whether the replicas have all that was written, and all that is being written, where the stop waits for that.
+    /// Whether the replicas have all writes. A change that is still under way counts as missing, unless the plan abandons it.
     fn replicas_caught_up(&self, plan: StopPlan) -> bool {
         (!self.is_changing || plan.abandons_change) && self.replicas.lagging(self.offset()) == 0
     }
 
-    /// With each tick while the server stops: what it does next.
+    /// What a stopping server does next. Call this with each tick.
     pub fn advance_stop(&mut self, now_ms: i64) -> StopAdvice {
         let Some(Stop { plan, step }) = self.stop else { return StopAdvice::Wait };
         match step {
@@ -409,7 +409,7 @@ impl Node {
             // Being a replica now proves no handover: somebody may have aborted the failover and sent `REPLICAOF`.
             Stage::None => self.stop_without_successor(now_ms, plan),
             Stage::InProgress | Stage::WaitForSync if now_ms < plan.deadline_ms => StopAdvice::Wait,
-            // The target may be the primary already. Taking the role back would make two, so the paused writes get no reply.
+            // The target may be the primary already. Taking the role back would make two primaries, so the paused writes get no reply.
             Stage::InProgress => {
                 self.warn(
                     "The replica has not confirmed in time that it took over: shutting down all the same.".into(),
@@ -439,7 +439,7 @@ impl Node {
         self.catch_up(now_ms, plan)
     }
 
-    /// The replica that was asked to take over does not, so the next one is asked. After the last one the stop no longer waits.
+    /// The replica that was asked to take over has refused, so the next replica is asked. After the last replica the stop no longer waits.
     pub(crate) fn successor_refused(&mut self, now_ms: i64, why: &str) {
         let Some(Stop { plan, step: StopStep::AwaitsDemotion { until_ms } }) = self.stop else { return };
         self.warn(format!("The replica did not accept CLUSTER FAILOVER: {why}"));
@@ -448,7 +448,7 @@ impl Node {
         }
     }
 
-    /// The server goes on after all.
+    /// Cancels the stop: the server keeps running.
     pub fn cancel_stop(&mut self, now_ms: i64) {
         if self.stop.take().is_some_and(|stop| stop.step == StopStep::HandOver) {
             self.abort_failover(now_ms, "the shutdown is aborted");

@@ -16,7 +16,7 @@
 //!                          ◄───  $length | $EOF:mark | -ERR
 //! ```
 //!
-//! It owns no socket: lines come in, bytes to be sent and the outcome go out.
+//! The handshake owns no socket. It takes lines, and returns the bytes to send and the outcome.
 
 use crate::history::{History, OFFSET_MAX, ReplicationId};
 use crate::mutants::{Mutant, breaks};
@@ -33,19 +33,19 @@ const TLS_ALERT: &str = "\x15\x03";
 /// Who the replica is, as it tells its primary.
 #[derive(Clone, Debug, Default)]
 pub struct Identity {
-    /// The port on which clients and sentinels reach it.
+    /// The port on which clients and sentinels reach the replica.
     pub port: u16,
-    /// The address to announce; empty: the one the primary sees.
+    /// The address to announce. If it is empty, the primary uses the address that it sees.
     pub announce_ip: String,
-    /// The user for `AUTH`; empty: the default user.
+    /// The user for `AUTH`, or empty for the default user.
     pub user: String,
-    /// The password for `AUTH`; empty: none is sent.
+    /// The password for `AUTH`. If it is empty, `AUTH` is not sent.
     pub password: String,
     /// The version to report.
     pub version: String,
-    /// Its state in a commit quorum; empty: none is sent.
+    /// The replica's state for `REPLCONF quorum`. If it is empty, that command is not sent.
     pub introduction: String,
-    /// The id that its primary has in a cluster; empty: the primary is not asked.
+    /// The primary's node ID in a cluster. If it is empty, the ID is not checked.
     pub primary_id: String,
     /// Its `group-name`.
     pub group_name: GroupName,
@@ -54,68 +54,68 @@ pub struct Identity {
 /// What a replica can handle, as `REPLCONF capa` tells.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Capabilities {
-    /// An RDB whose end is a mark and not known by its length.
+    /// An RDB that ends with an EOF mark instead of having a known length.
     pub eof: bool,
-    /// `+CONTINUE` with a new id.
+    /// `+CONTINUE` with a new replication ID.
     pub psync2: bool,
     /// `+FULLRESYNC` with the second replication ID and its end.
     pub replid2: bool,
     /// A commit quorum's record that lists only one voter.
     pub lone_voter: bool,
-    /// It is no replica: it stores the stream in an archive.
+    /// The client is not a replica: it stores the stream in an archive.
     pub archiver: bool,
 }
 
-/// What comes of a line.
+/// The result of handling one line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Send these bytes, then wait for the next line.
     Send(Vec<u8>),
     /// Wait for the next line.
     Wait,
-    /// The primary sends everything.
+    /// The primary begins a full sync.
     FullResync(Offer),
     /// The primary answers `SYNC`: this line is the header of its data, which has no replication ID and no offset.
     Sync,
-    /// The stream goes on where we left it, maybe under a new id.
+    /// The primary grants a partial resync, possibly under a new replication ID.
     Continue {
-        /// The id under which it goes on, where the primary names one.
+        /// The replication ID under which the stream continues, if the primary names one.
         id: Option<ReplicationId>,
     },
 }
 
-/// Why the handshake failed: what was awaited, what came.
+/// Why the handshake failed. Each variant has the primary's reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HandshakeError {
     /// The primary did not answer PING as a Redis server does.
     Ping(String),
-    /// It refused our password.
+    /// The primary refused the password.
     Auth(String),
-    /// It has another `group-name`, or does not let us compare the names.
+    /// The primary has another `group-name`, or does not allow comparing the names.
     Group(String),
-    /// It is not the node of the cluster that this replica belongs to.
+    /// The server is not the cluster node that this replica is meant to follow.
     Stranger {
         /// The id of the right node.
         expected: String,
-        /// Its reply to `CLUSTER MYID`.
+        /// The server's reply to `CLUSTER MYID`.
         reply: String,
     },
-    /// It cannot serve replicas now; trying again later may work.
+    /// The primary cannot serve replicas now. Trying again later may work.
     NotYet(String),
-    /// It is asked to become a primary, and is one.
+    /// The target of a failover is a primary already.
     IsPrimary(String),
-    /// It answered `PSYNC` with something else.
+    /// The primary gave an unexpected answer to `PSYNC`.
     Psync(String),
-    /// It names an offset that no stream reaches.
+    /// The primary names an offset that no stream can reach.
     Offset(String),
-    /// It has no command `PSYNC` or `SYNC`: it serves no data, as a sentinel.
+    /// The server lacks the command `PSYNC` or `SYNC`, so it serves no data. It may be a sentinel.
     NoData(String),
-    /// It refused `PSYNC`, and then answered `SYNC` with this.
+    /// The primary refused `PSYNC`, and then gave this answer to `SYNC`.
     Sync(String),
 }
 
 impl HandshakeError {
-    /// Whether the next attempt will most likely fail alike, until somebody changes something: then it has time.
+    /// Whether the next attempt will most likely fail in the same way until somebody changes something. The retry then backs off.
     pub fn is_lasting(&self) -> bool {
         match self {
             Self::Auth(_) | Self::IsPrimary(_) | Self::Psync(_) | Self::Offset(_) => true,
@@ -162,7 +162,7 @@ impl fmt::Display for HandshakeError {
 
 impl core::error::Error for HandshakeError {}
 
-/// What is awaited.
+/// The reply that the handshake waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Await {
     Pong,
@@ -179,9 +179,9 @@ enum Await {
 #[derive(Clone, Debug)]
 pub struct Handshake {
     identity: Identity,
-    /// What we have: the id of our data and the first offset that we lack.
+    /// The replication ID of the replica's data, and the first offset that the replica lacks.
     have: Option<(ReplicationId, u64)>,
-    /// The other side is our replica and is to become the primary.
+    /// The other side is this server's replica, and is asked to become the primary.
     failover: bool,
     awaiting: Await,
     /// The answer to the introduction, until it is judged.
@@ -193,8 +193,8 @@ fn command(out: &mut Vec<u8>, words: &[&[u8]]) {
 }
 
 impl Handshake {
-    /// Begins one; the bytes are to be sent first. `have` names the data that we hold: with
-    /// it a partial resync is asked for. With `failover` the other side is asked to become a primary first.
+    /// Begins a handshake, and returns the first bytes to send. With `have`, the position of the replica's data, it asks for a partial
+    /// resync. With `failover` the other side is asked to become a primary first.
     pub fn begin(identity: Identity, have: Option<(ReplicationId, u64)>, failover: bool) -> (Self, Vec<u8>) {
         let mut first = Vec::new();
         command(&mut first, &[b"PING"]);
@@ -211,7 +211,7 @@ impl Handshake {
         self.awaiting == Await::Pong
     }
 
-    /// What the log calls the state.
+    /// The name of the state, for the log.
     pub fn state(&self) -> &'static str {
         match self.awaiting {
             Await::Pong => "receive_ping_reply",
@@ -241,7 +241,7 @@ impl Handshake {
             Await::Group if line.starts_with(b"-NOAUTH") => Err(HandshakeError::Auth(text())),
             Await::Group => Err(HandshakeError::Group(text())),
             Await::NodeId if line == b"$40" => Ok(Step::Wait),
-            // Redis's replicas do not ask, so a user that was made for them may lack the right to.
+            // Redis's replicas do not send `CLUSTER MYID`, so an ACL user that was made for them may lack the permission.
             Await::NodeId if line == self.identity.primary_id.as_bytes() || is_denied(line) || is_unknown(line) => {
                 Ok(Step::Send(self.replconf()))
             }
@@ -271,13 +271,13 @@ impl Handshake {
             Await::Sync if is_temporary(line) => Err(HandshakeError::NotYet(text())),
             Await::Sync if is_unknown(line) => Err(HandshakeError::NoData(text())),
             Await::Sync => Err(HandshakeError::Sync(text())),
-            // Who has asked for everything cannot go on with what it has not.
+            // `+CONTINUE` is an error if the replica has asked for a full sync.
             Await::Psync => psync_answer(line).filter(|step| self.may_follow(step)).ok_or_else(|| psync_error(line)),
         }
     }
 
-    /// A warning if the next line refuses all of `REPLCONF`. The handshake continues, as in Redis, but the acknowledgements will be
-    /// refused too, and the primary then closes the link without a word.
+    /// A warning if `line` shows that the primary refuses `REPLCONF` altogether. The handshake continues, as in Redis. But the
+    /// acknowledgements will be refused too, and the primary then closes the link without an error.
     pub(crate) fn warning_about(&self, line: &[u8]) -> Option<String> {
         let is_refusal = line.starts_with(b"-NOPERM") || is_unknown(line);
         (self.awaiting == (Await::ReplConf { left: 1 }) && is_refusal).then(|| {
@@ -291,7 +291,7 @@ impl Handshake {
         (self.awaiting == Await::Verdict).then_some(&self.source)
     }
 
-    /// The request for the stream. Unless it `may_resume`, it asks for everything.
+    /// Builds the `PSYNC` request. Without `may_resume` it asks for a full sync.
     pub(crate) fn psync(&mut self, may_resume: bool) -> Vec<u8> {
         self.awaiting = Await::Psync;
         self.have = self.have.filter(|_| may_resume);
@@ -307,7 +307,7 @@ impl Handshake {
         out
     }
 
-    /// Whether this can be the answer to what was asked.
+    /// Whether `step` is a valid answer to the `PSYNC` that was sent.
     fn may_follow(&self, step: &Step) -> bool {
         match step {
             Step::Continue { .. } => self.have.is_some(),
@@ -377,8 +377,8 @@ impl Handshake {
     }
 }
 
-/// Whether a reply to `PING` comes from a Redis server. A demand for a password proves that too. So does the complaint of a server
-/// whose disk fails, which still serves its data, and may be the only one that has all of it.
+/// Whether a reply to `PING` comes from a Redis server. A demand for a password proves that too. So does `-MISCONF` from a server whose
+/// disk fails: that server still serves its data, and may be the only server that has all of the data.
 fn is_redis_reply(line: &[u8]) -> bool {
     let has_failing_disk = line.starts_with(b"-MISCONF") && !breaks(Mutant::QuorumFetchStopsAtFullDisk);
     line.starts_with(b"+") || has_failing_disk || is_denied(line) || line.starts_with(b"-ERR operation not permitted")

@@ -1,8 +1,8 @@
-//! Whose data this is: replication ids, and whether a replica's data is a prefix of ours.
+//! Replication IDs, and whether a replica's data is a prefix of this server's data.
 //!
-//! A primary's data at offset `n` is named by the pair (id, n). A promoted replica starts a
-//! new id and remembers the old one as its second, valid up to the offset of the change: those
-//! who followed the old primary up to there can go on without a full copy.
+//! A primary's data at offset `n` is named by the pair (replication ID, n). A promoted replica starts a new ID, and keeps the old ID as its
+//! second ID, valid up to the offset of the promotion. Replicas that followed the old primary no further than that offset can continue
+//! without a full sync.
 //!
 //! ```text
 //!   id A:  ──────────────────────●──────────  (old primary went on, that part is lost)
@@ -13,8 +13,8 @@
 use crate::mutants::{Mutant, breaks};
 use core::fmt;
 
-/// The greatest offset that is believed when others name it, in an answer or a data file: a stream gets there in 146 years at a gigabyte a
-/// second, and whatever is written after it still can be counted.
+/// The greatest offset that is accepted from a primary's answer or a data file. A stream needs 146 years at a gigabyte a second to reach
+/// it, and later writes still cannot overflow the offset.
 pub const OFFSET_MAX: u64 = 1 << 62;
 
 /// Forty hexadecimal digits that name a history.
@@ -22,10 +22,10 @@ pub const OFFSET_MAX: u64 = 1 << 62;
 pub struct ReplicationId([u8; 40]);
 
 impl ReplicationId {
-    /// The id that is none: forty zeros.
+    /// The placeholder for no ID: forty zeros.
     pub const NONE: Self = Self([b'0'; 40]);
 
-    /// An id from twenty bytes of chance.
+    /// An ID made from twenty random bytes.
     pub fn from_random(bytes: [u8; 20]) -> Self {
         const HEX: &[u8; 16] = b"0123456789abcdef";
         Self(core::array::from_fn(|i| {
@@ -34,7 +34,7 @@ impl ReplicationId {
         }))
     }
 
-    /// Reads an id; nothing where it is none: it has forty letters and digits, and they are not all zeros.
+    /// Parses an ID, which must be forty letters and digits, and not all zeros.
     pub fn parse(text: &[u8]) -> Option<Self> {
         let id = text.try_into().ok().map(Self)?;
         (id != Self::NONE && text.iter().all(u8::is_ascii_alphanumeric)).then_some(id)
@@ -58,52 +58,52 @@ impl fmt::Display for ReplicationId {
     }
 }
 
-/// The names under which this server's data may be asked for.
+/// The replication IDs under which replicas may ask for this server's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct History {
     /// The current id.
     pub id: ReplicationId,
     /// The id before the last change of primary.
     pub second_id: ReplicationId,
-    /// The first offset that the second id does not cover; -1 where there is none.
+    /// The first offset that the second ID does not cover, or -1 if there is no second ID.
     pub second_offset: i64,
 }
 
 /// How a `PSYNC` is answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// The stream goes on at this log position.
+    /// A partial resync from this position of the log.
     Continue {
         /// The position of the first byte to send.
         position: u64,
     },
-    /// Everything must be copied.
+    /// A full sync is needed, for this reason.
     FullResync(Refusal),
 }
 
-/// Why a replica cannot simply go on.
+/// Why a replica gets no partial resync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// It did not ask to.
+    /// The replica did not ask for a partial resync.
     NotAsked,
-    /// Its history is not ours.
+    /// The replica's replication ID is neither of this server's IDs.
     UnknownId,
-    /// It has gone beyond the point where our history left the one it names.
+    /// The replica names the second ID, and is beyond the offset at which this server's history forked from that ID.
     BeyondSecondId,
     /// There is no backlog.
     NoBacklog,
-    /// What it lacks is no longer in the backlog, or not in it yet.
+    /// The requested offset is no longer in the backlog, or not in it yet.
     OutsideBacklog,
 }
 
 impl History {
-    /// A history of our own.
+    /// A new history without a second ID.
     pub fn new(id: ReplicationId) -> Self {
         Self { id, second_id: ReplicationId::NONE, second_offset: -1 }
     }
 
-    /// The current history ends here at `offset` and a new one goes on from it: a replica is
-    /// promoted, or a primary's data gets a new name.
+    /// Ends the current history at `offset`, and continues under the replication ID `id`. The old ID becomes the second ID. This happens
+    /// when a replica is promoted, or when its primary reports a new ID.
     pub fn shift(&mut self, id: ReplicationId, offset: u64) {
         self.second_id = self.id;
         self.second_offset = Self::fork_offset(offset);

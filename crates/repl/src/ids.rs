@@ -1,7 +1,7 @@
-//! New names for histories.
+//! Generates replication IDs.
 //!
-//! The driver gives twenty random bytes once. Each new id differs from them by a sequence that never repeats, so two servers have the
-//! same id only if the operating system gave both of them related bytes.
+//! The driver supplies twenty random bytes once. Each new ID combines these bytes with a sequence that never repeats, so two servers have
+//! the same ID only if the operating system gave them related bytes.
 
 use crate::history::ReplicationId;
 use base::rng::Rng;
@@ -14,12 +14,12 @@ pub struct Ids {
 }
 
 impl Ids {
-    /// Ids that come from these random bytes.
+    /// A generator that is seeded with these random bytes.
     pub fn new(entropy: [u8; 20]) -> Self {
         Self { entropy, sequence: Rng::new(1) }
     }
 
-    /// An id that was never given before.
+    /// An ID that this generator has never returned before.
     pub fn fresh(&mut self) -> ReplicationId {
         let mut bytes = self.entropy;
         for chunk in bytes.chunks_mut(8) {

@@ -20,8 +20,8 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// A replica that shows no progress for this long reads nothing, milliseconds. It acknowledges once a second, and on a slow link the
-/// kernel takes the stream in bursts.
+/// A replica that shows no progress for this long counts as not reading, milliseconds. The time is generous because a replica acknowledges
+/// only once a second, and on a slow link the kernel takes the stream in bursts.
 const IDLE_MS: i64 = 5000;
 /// A tick counts for at most this long, milliseconds. The rest of a longer gap is this server's own stall.
 const TICK_MS_MAX: i64 = 200;
@@ -57,7 +57,7 @@ pub(crate) struct Room {
 /// Whether a replica keeps reading, and how fast.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Intake {
-    /// The bytes of its snapshot and of the stream that it was sent.
+    /// The bytes of snapshot and stream that were sent to the replica.
     sent_bytes: u64,
     has_progressed: bool,
     idle_ms: i64,
@@ -90,11 +90,11 @@ impl Intake {
     }
 }
 
-/// The full syncs in a row after which a replica has not caught up.
+/// Counts a replica's consecutive full syncs after which it did not catch up.
 #[derive(Clone, Copy, Debug, Default)]
 struct Overruns {
     count: u32,
-    /// Its next full sync waits until this time.
+    /// The replica's next full sync waits until this time.
     until_ms: i64,
 }
 
@@ -107,14 +107,14 @@ pub(crate) struct Lag {
     /// For how long the log in memory has been over the limit without shrinking, milliseconds.
     overflow_ms: i64,
     tick_ms: i64,
-    /// By the replicas' addresses.
+    /// The failed catch-ups, by the replica's address.
     overruns: BTreeMap<(String, u16), Overruns>,
-    /// The growth of the stream, and the restart of the log that it is measured in.
+    /// The growth rate of the stream, and the log's restart count when the measurement began.
     write_rate: (Rate, u64),
 }
 
 impl Node {
-    /// Whether the driver can move the older part of the log to the disk. Until it says so, the output limits apply to all replicas.
+    /// Sets whether the driver can move the older part of the log to the disk. Until that is set, the output limits apply to all replicas.
     pub fn set_can_spill(&mut self, can_spill: bool) {
         self.replicas.lag.can_spill = can_spill;
     }
@@ -124,7 +124,7 @@ impl Node {
         self.replicas.lag.write_rate.0.per_s()
     }
 
-    /// Each tick: finds out who keeps reading, and whether the log is on the disk.
+    /// Each tick: finds out which replicas keep reading, and whether the log is on the disk.
     pub(crate) fn tick_lag(&mut self, now_ms: i64) {
         let elapsed_ms = (now_ms - core::mem::replace(&mut self.replicas.lag.tick_ms, now_ms)).min(TICK_MS_MAX);
         self.measure_room(elapsed_ms);
@@ -191,7 +191,8 @@ impl Node {
         format!("{} bytes per second are written, and its link carries {link}", self.written_bytes_per_s())
     }
 
-    /// A replica is about to be disconnected for its lag. If it has not caught up since its full sync, the next one may fail in the same way.
+    /// Called before a replica is disconnected for its lag. If the replica has not caught up since its full sync, the next full sync may
+    /// fail in the same way, so repeated failures delay it.
     pub(crate) fn note_overrun(&mut self, now_ms: i64, id: ReplicaId) {
         let is_catching_up = self.replicas.get(id).is_some_and(|replica| replica.is_catching_up());
         let Some(address) = self.address_of(id).filter(|_| is_catching_up) else { return };
@@ -214,12 +215,12 @@ impl Node {
         }
     }
 
-    /// Whether a replica's full sync waits, because its last ones were in vain.
+    /// Whether a replica's full sync is delayed, because the replica did not catch up after its last full syncs.
     pub(crate) fn is_full_sync_paused(&self, now_ms: i64, id: ReplicaId) -> bool {
         if breaks(Mutant::FullSyncsRepeatAtOnce) {
             return false;
         }
-        // A quorum that cannot commit takes no more writes, so the replica can catch up, and the quorum may need its vote.
+        // A quorum that cannot commit takes no more writes, so the replica can catch up. The quorum may also need it as a voter.
         let is_needed = match self.committed {
             Committed::All => false,
             Committed::UpTo(offset) => self.replicas.timeline.age_ms(now_ms, offset) > COMMIT_LATE_MS,

@@ -1,4 +1,4 @@
-//! Replication as a state machine: where a server's data stands, who follows it, whom it follows.
+//! Replication as a state machine: the position of a server's data, its replicas, and its primary.
 //!
 //! ```text
 //!   writes ─► Lineage ── Log ─┬─► replica A (cursor)        one stream of bytes, one offset,
@@ -9,9 +9,8 @@
 //! ```
 //! Begin with [`Node`]; `api.rs` has all that goes in and out.
 //!
-//! Positions count the bytes written before them; Redis's offsets are the same number: the
-//! offset of a primary is the position after its last byte. A replica that has applied
-//! everything up to offset `n` asks for `n + 1`, the first byte that it lacks.
+//! A position is the number of bytes written before it. Redis's offsets are the same numbers: a primary's offset is the position after its
+//! last byte. A replica that has applied everything up to offset `n` asks for `n + 1`, the first byte that it lacks.
 //!
 //! Source: the Redis documentation, "Redis replication"; the exchange as Redis 7.2 speaks it.
 #![no_std]

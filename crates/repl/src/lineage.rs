@@ -1,7 +1,7 @@
 //! Where a server's data stands: its role, the history that the data is part of, and the stream of that history.
 //!
-//! Why: role, replication ids, offset, backlog and "is this data what the offset says" are one fact. Kept in separate fields that
-//! every caller sets by hand, one forgotten assignment lets a replica go on from data that it does not have.
+//! The role, the replication IDs, the offset, the backlog and whether the data matches the offset must change together. If every caller set
+//! them by hand, one forgotten assignment would let a replica resume from data that it does not have.
 //!
 //! ```text
 //!   transition        from                                  to
@@ -16,12 +16,12 @@
 //!   drop_data         Replica                               Replica, missing
 //!   promote           Replica, known or unknown             Primary
 //! ```
-//! Data is *known* if it is exactly what the first `offset` bytes of the history made. Only known data has a [position], which goes into
-//! data files and into `PSYNC`, and only known data is continued by others. Data is *missing* from the moment at which a full sync takes its place
-//! until that has succeeded, however many attempts it takes: what the server holds then is nobody's data, so it is neither saved nor served.
+//! Data is *known* if it is exactly the result of the first `offset` bytes of the history. Only known data has a [position], which goes
+//! into data files and into `PSYNC`, and only known data can be the base of another server's partial resync. Data is *missing* from the
+//! moment a full sync drops it until a full sync has succeeded, however many attempts that takes. Whatever the server holds meanwhile is
+//! neither saved nor served.
 //!
-//! Limits: a replica passes on what it receives, so whoever follows a replica whose data is unknown is refused by the link's state, not
-//! here.
+//! Limits: this module does not refuse the replicas of a replica whose data is unknown. The node refuses them because its link is down.
 //!
 //! [position]: Lineage::position
 
@@ -33,11 +33,11 @@ use alloc::vec::Vec;
 /// What a replica holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Data {
-    /// What the first `offset` bytes of the history made.
+    /// Exactly the result of the first `offset` bytes of the history.
     Known,
-    /// Something else.
+    /// Data that may differ from what the offset says.
     Unknown,
-    /// Nothing: it was dropped for other data, which has not come yet.
+    /// No data: it was dropped for a full sync that has not finished.
     Missing,
 }
 
@@ -52,23 +52,23 @@ enum Role {
     Replica(Data),
 }
 
-/// The state. A server's role, its replication IDs and its replication log, which change only together.
+/// A server's role, its replication IDs and its replication log, which change only together.
 #[derive(Debug)]
 pub struct Lineage {
     role: Role,
     history: History,
     log: Log,
-    /// What a replica has received of a transaction that has not ended: neither in the data nor in the log.
+    /// The bytes that a replica has received of an unfinished transaction. They are neither in the data nor in the log yet.
     transaction: Vec<u8>,
 }
 
 impl Lineage {
-    /// A primary whose data nobody has followed yet. Its history has this name until one is recorded.
+    /// A primary that has had no replica yet. `id` is its replication ID until it begins to record.
     pub fn new(id: ReplicationId) -> Self {
         Self { role: Role::Unrecorded, history: History::new(id), log: Log::default(), transaction: Vec::new() }
     }
 
-    /// The names of the history.
+    /// The replication IDs.
     pub fn history(&self) -> &History {
         &self.history
     }
@@ -78,13 +78,13 @@ impl Lineage {
         &self.log
     }
 
-    /// The replication offset: the bytes of the stream that the data has behind it.
+    /// The replication offset: how many bytes of the stream the data reflects.
     #[inline]
     pub fn offset(&self) -> u64 {
         self.log.end()
     }
 
-    /// Whether it follows a primary.
+    /// Whether the server is a replica.
     pub fn is_replica(&self) -> bool {
         matches!(self.role, Role::Replica(_))
     }
@@ -103,12 +103,12 @@ impl Lineage {
         }
     }
 
-    /// Whether there is no data to save or to serve: it was dropped for other data, which has not come yet.
+    /// Whether there is no data to save or to serve, because it was dropped for a full sync that has not finished.
     pub fn is_missing(&self) -> bool {
         self.role == Role::Replica(Data::Missing)
     }
 
-    /// The name of the history and the offset in it that the data stands at; nothing where the data is not known to be that.
+    /// The replication ID and the offset of the data, or `None` if the data is not known to match them.
     pub fn position(&self) -> Option<(ReplicationId, u64)> {
         self.has_backlog().then(|| (self.history.id, self.offset()))
     }
@@ -136,16 +136,16 @@ impl Lineage {
         self.transaction.len()
     }
 
-    /// A data file with a position has been loaded: the data is that of a replica that has gone so far. What the server is to be, a replica or
-    /// a primary, is told next, by [`Lineage::follow`] or [`Lineage::promote`].
+    /// Restores the position of a loaded data file, as if the server were a replica at that offset. The caller sets the real role next,
+    /// with [`Lineage::follow`] or [`Lineage::promote`].
     pub fn restore(&mut self, id: ReplicationId, offset: u64) {
         assert!(self.role != Role::Primary, "a primary whose changes are recorded takes no data from a file");
         self.become_replica_at(id, offset);
         self.check();
     }
 
-    /// A primary begins to record, before the first replica is served. The earlier changes are in no log, so the data gets a new name.
-    /// Says whether it has begun now.
+    /// Has a primary begin to record, before its first replica is served. The earlier changes are in no log, so the data gets a new
+    /// replication ID. Returns whether this call began the recording.
     pub fn begin_recording(&mut self, id: ReplicationId) -> bool {
         if self.role != Role::Unrecorded {
             return false;
@@ -159,7 +159,7 @@ impl Lineage {
         true
     }
 
-    /// A primary that nobody follows no longer records its changes. Nobody can go on from here, so the data gets a new name.
+    /// Has a primary without replicas stop recording. No replica can resume from here, so the data gets a new replication ID.
     pub fn stop_recording(&mut self, id: ReplicationId) {
         assert!(self.role == Role::Primary, "only a primary records");
         self.role = Role::Unrecorded;
@@ -170,13 +170,14 @@ impl Lineage {
         self.check();
     }
 
-    /// A primary's changes, encoded as its replicas get them.
+    /// Appends a primary's changes to the log, encoded as its replicas get them.
     pub fn record(&mut self, bytes: &[u8]) {
         assert!(self.role == Role::Primary, "only a primary whose changes are recorded has a stream of its own");
         self.log.push(bytes);
     }
 
-    /// The server follows a primary from now on, this or another one. Data that was recorded stays known: it may be a part of the primary's.
+    /// Makes the server a replica, or switches it to another primary. Recorded data stays known, because it may be a prefix of the
+    /// primary's data.
     pub fn follow(&mut self) {
         self.role = Role::Replica(self.data_as_replica());
         self.transaction.clear();
@@ -195,7 +196,7 @@ impl Lineage {
         }
     }
 
-    /// The bytes of a command of the primary that has been run, or, within a transaction, that waits for its end.
+    /// Takes the bytes of a command from the primary, which has run or is queued in a transaction.
     #[inline]
     pub fn receive(&mut self, bytes: &[u8], in_transaction: bool) {
         assert!(self.role == Role::Replica(Data::Known), "a stream continues known data");
@@ -220,7 +221,7 @@ impl Lineage {
         }
     }
 
-    /// The stream of a replica turned out not to be one: what it holds is not what the offset says.
+    /// Marks a replica's data as unknown: it may no longer match the offset, for example after a broken stream.
     pub fn lose_data(&mut self) {
         assert!(self.is_replica(), "a primary's data is what it says it is");
         if !self.is_missing() {
@@ -230,7 +231,7 @@ impl Lineage {
         self.check();
     }
 
-    /// The data of a replica is dropped for the data of its primary, which is still to come.
+    /// Marks a replica's data as missing: it is dropped for a full sync that has not finished.
     pub fn drop_data(&mut self) {
         assert!(self.is_replica(), "only a replica takes another server's data");
         self.role = Role::Replica(Data::Missing);
@@ -238,20 +239,20 @@ impl Lineage {
         self.check();
     }
 
-    /// The data that was dropped will not be replaced: the server goes on with what it has.
+    /// Gives up waiting for the full sync that was to replace the dropped data. The server continues with what it has.
     pub fn accept_missing(&mut self) {
         assert!(self.is_missing(), "only dropped data is missing");
         self.role = Role::Replica(Data::Unknown);
     }
 
-    /// The primary has sent everything: the data is that of `id` at `offset`.
+    /// A full sync has finished: the data is at `offset` of the history `id`.
     pub fn adopt(&mut self, id: ReplicationId, offset: u64) {
         assert!(self.is_replica(), "only a replica takes another server's data");
         self.become_replica_at(id, offset);
         self.check();
     }
 
-    /// The primary grants a partial resync, and names the history where that has got a new name. Says whether it has.
+    /// The primary has granted a partial resync, possibly under a new replication ID. Returns whether the ID has changed.
     pub fn continue_as(&mut self, id: Option<ReplicationId>) -> bool {
         assert!(self.role == Role::Replica(Data::Known), "a partial resync continues known data");
         let renamed = id.filter(|new| *new != self.history.id);
@@ -262,8 +263,8 @@ impl Lineage {
         renamed.is_some()
     }
 
-    /// The replica is a primary from now on, and its data the beginning of a history `id`. Where the data was known, those who have no more of
-    /// it than this server may go on under its old name, which is returned.
+    /// Promotes the replica to a primary with the new replication ID `id`. If the data was known, the old ID is returned, and replicas that
+    /// are not ahead of this server may resume under that old ID.
     pub fn promote(&mut self, id: ReplicationId) -> Option<ReplicationId> {
         let Role::Replica(data) = self.role else { panic!("only a replica can be promoted") };
         assert!(data != Data::Missing, "a primary has data");
@@ -289,7 +290,7 @@ impl Lineage {
         fresh
     }
 
-    /// The history gets another name, and its old ones are forgotten: nobody can go on.
+    /// Takes a new replication ID and forgets the old IDs, so no replica can resume.
     pub fn rename(&mut self, id: ReplicationId) {
         self.history = History::new(id);
         self.check();
@@ -300,7 +301,7 @@ impl Lineage {
         self.log.trim(readers);
     }
 
-    /// What lies before `position` is stored elsewhere and leaves the memory.
+    /// Drops the log before `position` from memory, because that part is stored elsewhere.
     pub fn stored(&mut self, position: u64) {
         self.log.stored(position);
     }
@@ -312,7 +313,7 @@ impl Lineage {
         self.transaction.clear();
     }
 
-    /// What holds after every transition.
+    /// Checks the invariants that hold after every transition.
     fn check(&self) {
         assert!(self.transaction.is_empty() || self.is_replica(), "only a replica has a transaction of its primary");
         let second = self.history.second_offset;

@@ -27,7 +27,7 @@ fn unrecorded_data_has_no_position_and_is_continued_by_nobody() {
     let mut node = Lineage::new(id(1));
     assert_eq!((node.position(), node.is_recording(), node.has_backlog()), (None, false, false));
     assert_eq!(asks(&node, id(1), 0), Decision::FullResync(Refusal::NoBacklog));
-    // Its changes were in no log, so that what is recorded from now on is another history.
+    // The earlier changes were in no log, so recording begins another history.
     assert!(node.begin_recording(id(2)));
     assert!(!node.begin_recording(id(3)), "it records already");
     assert_eq!(node.position(), Some((id(2), 0)));
@@ -195,7 +195,7 @@ enum Happening {
     Write(usize),
     /// One more byte of the stream comes to a replica.
     Feed(usize),
-    /// A replica connects to whom it follows, and gets a full sync that fails half-way where that is said.
+    /// A replica connects to its primary. If the flag is set, its full sync fails halfway.
     Link(usize, bool),
     Unlink(usize),
     Follow(usize, usize),
@@ -289,8 +289,8 @@ impl World {
                 self.servers[n].node.stop_recording(new);
             }
             Happening::BrokenStream(n) if self.servers[n].linked => {
-                // Something else than the primary sent has been run. Its own replicas get no more than its log has, but here they
-                // are fed from the list of writes.
+                // The replica has run something that the primary did not send. Its own replicas would get only what its log has, but this
+                // model feeds them from the list of writes, so it disconnects them.
                 self.cut_off_followers(n);
                 self.names += 1;
                 let server = &mut self.servers[n];
@@ -377,7 +377,7 @@ impl World {
         }
     }
 
-    /// Who is linked has a prefix of its primary's data, and who has the same position has the same data.
+    /// Checks that each linked replica has a prefix of its primary's data, and that servers with the same position have the same data.
     fn check(&self) {
         for (n, server) in self.servers.iter().enumerate() {
             if server.linked {

@@ -1,14 +1,15 @@
-//! The link to the primary: when it is tried, how the primary is asked, what becomes of the data meanwhile.
+//! The link to the primary: when to connect, the stages of an attempt, and what becomes of the old data during a full sync.
 //!
 //! ```text
 //!   Idle ─► Waiting ─► Connecting ─► Handshake ─┬─► Announced ─► Receiving ─► Up
 //!              ▲                                └──── partial resync ─────────▲
 //!              └──────────── any failure: again after a second, or later ─────┘
 //! ```
-//! `Idle` lasts while the data of the start is being loaded. An attempt that fails for a reason that most likely stays is followed by
-//! ever longer pauses, so that a primary is not asked for everything each second in vain.
+//! `Idle` lasts while the server loads its data at startup. When attempts fail for a reason that is likely to persist, the pauses between
+//! them grow, so that the primary is not asked for a futile full sync each second.
 //!
-//! Limits: a line of the handshake has 4 KiB at most; a primary that does not read what it is asked may send 64 KiB meanwhile.
+//! Limits: a line of the handshake has at most 4 KiB. A primary that does not read the replica's requests may send at most 64 KiB
+//! meanwhile.
 
 use crate::arrival::Arrival;
 use crate::breakage::Breakage;
@@ -21,72 +22,72 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// A line of the handshake longer than this is none.
+/// The maximum length of a line in the handshake.
 pub(crate) const LINE_BYTES_MAX: usize = 4096;
-/// So much may come from the primary while it has not read what it is asked.
+/// The most bytes that the primary may send while it has not read the replica's request.
 pub(crate) const EARLY_BYTES_MAX: usize = 64 << 10;
 /// How long after a failure the next attempt begins.
 pub(crate) const RETRY_MS: i64 = 1000;
-/// The same while the primary may be starting again.
+/// The shorter retry delay that applies while the primary may be restarting.
 const SOON_MS: i64 = 100;
-/// For how long after the loss of the link that is so.
+/// For how long after the loss of the link the primary may be restarting.
 const RESTART_MS: i64 = 2000;
-/// How long it waits at most where attempts fail for a reason that stays.
+/// The longest retry delay when attempts fail for a reason that persists.
 pub(crate) const RETRY_MS_MAX: i64 = 60_000;
-/// The same where the primary has refused the handshake, which costs it nothing.
+/// The longest retry delay when the primary has refused the handshake, which costs the primary nothing.
 pub(crate) const REFUSED_MS_MAX: i64 = 5000;
 
-/// How far the link is.
+/// The state of the link.
 #[derive(Debug)]
 pub enum LinkState {
     /// No attempt is due: the server has not begun to serve, follows nobody, or stands for election.
     Idle,
     /// The next attempt begins at this time.
     Waiting {
-        /// When.
+        /// The time of the next attempt.
         until_ms: i64,
     },
     /// The primary is being looked up and connected to.
     Connecting,
-    /// The primary is being asked.
+    /// The handshake is under way.
     Handshake {
         /// Where the exchange stands.
         exchange: Box<Handshake>,
-        /// What the primary has sent and was not read yet.
+        /// Bytes from the primary that have not been read yet.
         input: Vec<u8>,
-        /// Our last words are still on their way.
+        /// The replica's last request is still being sent.
         sending: bool,
     },
-    /// The primary is about to send everything.
+    /// The primary has announced a full sync.
     Announced {
-        /// Where its data stands.
+        /// The position of the primary's snapshot.
         offer: Offer,
-        /// What has come beyond the announcement.
+        /// The bytes that have arrived after the announcement.
         input: Vec<u8>,
     },
-    /// Its data is being received and built.
+    /// The primary's snapshot is being received and loaded.
     Receiving {
-        /// Where its data stands.
+        /// The position of the primary's snapshot.
         offer: Offer,
         /// What becomes of the old data meanwhile.
         old_data: OldData,
-        /// Since when.
+        /// When the reception began.
         since_ms: i64,
     },
-    /// The stream flows.
+    /// The link is up, and carries the replication stream.
     Up,
 }
 
 /// What a full sync leaves of the old data while it is under way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OldData {
-    /// It is served; the new data goes into a file.
+    /// The old data is still served, while the new data goes into a file.
     Kept,
-    /// It is served, since it has the same history; the new data is built beside it.
+    /// The old data is still served, since it has the same history. The new data is built beside it.
     Served,
-    /// It is kept and not served; the new data is built beside it.
+    /// The old data is kept but not served. The new data is built beside it.
     Hidden,
-    /// It is gone.
+    /// The old data is dropped.
     Dropped,
 }
 
@@ -120,35 +121,35 @@ impl OldData {
 #[derive(Debug)]
 pub struct Link {
     pub(crate) primary: (String, u16),
-    /// A former primary of a commit quorum has a link to nobody.
+    /// Whether `primary` names a real server. It does not on a former primary of a commit quorum that follows nobody yet.
     pub(crate) is_named: bool,
     pub(crate) state: LinkState,
-    /// When anything was last heard.
+    /// When the primary was last heard from.
     pub(crate) heard_ms: i64,
     pub(crate) arrival: Arrival,
     /// The empty lines that the primary has sent while it prepared a full sync.
     pub(crate) keepalives: u64,
-    /// Since when no stream flows, whoever sent the last one; nothing if none ever did.
+    /// Since when the link has been down, even if the primary has changed since. `None` if it was never up.
     pub(crate) down_since_ms: Option<i64>,
     /// The server has started as this primary's replica, with data that most likely came from it.
     pub(crate) from_start: bool,
-    /// When this primary's stream began to flow; nothing if it never did.
+    /// When the link to this primary last came up. `None` if it never did.
     pub(crate) up_since_ms: Option<i64>,
-    /// Those that came since it is up, or was up last.
+    /// The heartbeats since the link last came up.
     pub(crate) heartbeats: Heartbeats,
-    /// Since when it offers another history that ends before our data.
+    /// Since when the primary has been offering another history that ends before this server's data.
     shorter_since_ms: Option<i64>,
-    /// When it last answered that it cannot serve replicas.
+    /// When the primary last answered that it cannot serve replicas.
     idle_at_ms: Option<i64>,
-    /// For how long it has answered so since the link went down.
+    /// For how long in total the primary has given that answer since the link went down.
     idle_ms: i64,
-    /// Attempts in a row that failed for a reason that most likely stays; a link that was up for long ends the row.
+    /// Consecutive attempts that failed for a reason that is likely to persist. Reset by a link that stays up for long.
     refusals: u32,
-    /// How often its stream broke, and why.
+    /// How often the primary's stream broke, and why.
     pub(crate) breakage: Breakage,
     /// Full syncs that have broken off since the link was up.
     broken_receptions: u8,
-    /// A link that was lost has been tried again at once. The next time it waits, unless it was up for a while.
+    /// A lost link has already been retried at once. The next retry waits, unless the link was up for a while.
     retried_at_once: bool,
 }
 
@@ -180,22 +181,22 @@ impl Link {
         &self.primary
     }
 
-    /// How far it is.
+    /// The state of the link.
     pub fn state(&self) -> &LinkState {
         &self.state
     }
 
-    /// How often its stream broke, and why it is broken now.
+    /// How often the primary's stream broke, and why it is broken now.
     pub fn breakage(&self) -> &Breakage {
         &self.breakage
     }
 
-    /// When anything was last heard.
+    /// When the primary was last heard from.
     pub fn heard_ms(&self) -> i64 {
         self.heard_ms
     }
 
-    /// Since when no stream flows, whoever sent the last one; nothing if none ever did.
+    /// Since when the link has been down, even if the primary has changed since. `None` if it was never up.
     pub fn down_since_ms(&self) -> Option<i64> {
         self.down_since_ms
     }
@@ -220,7 +221,7 @@ impl Link {
         }
     }
 
-    /// How old our data is, milliseconds; nothing while the primary has not told the time. It does so every `period_ms` as a rule.
+    /// The age of this replica's data in milliseconds, or `None` before the first heartbeat. Heartbeats are expected every `period_ms`.
     pub fn data_age_ms(&self, now_ms: i64, period_ms: i64) -> Option<i64> {
         self.heartbeats.age_ms(now_ms, period_ms)
     }
@@ -230,18 +231,18 @@ impl Link {
         self.keepalives
     }
 
-    /// Whether the stream flows.
+    /// Whether the link is up and streaming.
     #[inline]
     pub fn is_up(&self) -> bool {
         matches!(self.state, LinkState::Up)
     }
 
-    /// Whether the stream has flowed since we began to follow this primary.
+    /// Whether the link has been up since the server began to follow this primary.
     pub(crate) fn was_ever_up(&self) -> bool {
         self.up_since_ms.is_some()
     }
 
-    /// What becomes of the old data while everything is received; nothing at other times.
+    /// During a full sync, what becomes of the old data. `None` at other times.
     pub fn receiving(&self) -> Option<OldData> {
         if let LinkState::Receiving { old_data, .. } = self.state { Some(old_data) } else { None }
     }
@@ -283,8 +284,9 @@ impl Link {
         self.breakage.end();
     }
 
-    /// The primary offers another history, which may end before our data. Returns since when it is known to lack some of that, which its
-    /// new writes do not make up for; nothing where it never had the history of our data.
+    /// Notes that the primary offers another history. `is_shorter` means that this history ends before the replica's data. Returns since
+    /// when the primary is known to lack some of that data, which its later writes do not make up for. Returns `None` if the data did not
+    /// come from this primary.
     pub(crate) fn offers_history(&mut self, now_ms: i64, is_shorter: bool) -> Option<i64> {
         if is_shorter && (self.was_ever_up() || self.from_start) {
             self.shorter_since_ms.get_or_insert(now_ms);
@@ -292,21 +294,21 @@ impl Link {
         self.shorter_since_ms
     }
 
-    /// A full sync has broken off: how long the next attempt waits, milliseconds. The pause grows from the third time in a row.
+    /// Notes that a full sync has broken off, and returns the delay before the next attempt, milliseconds. The delay grows from the third
+    /// consecutive failure on.
     pub(crate) fn reception_broke(&mut self) -> i64 {
         self.broken_receptions = self.broken_receptions.saturating_add(1);
         (RETRY_MS * (i64::from(self.broken_receptions) - 1)).clamp(RETRY_MS, REFUSED_MS_MAX)
     }
 
-    /// An attempt has failed for a reason that most likely stays: how long the next one waits, milliseconds, of which there are `max_ms` at
-    /// most.
+    /// Notes a failure that is likely to persist, and returns the delay before the next attempt: at most `max_ms` milliseconds.
     pub(crate) fn refused(&mut self, max_ms: i64) -> i64 {
         let wait_ms = (RETRY_MS << self.refusals.min(10)).min(max_ms);
         self.refusals += 1;
         wait_ms
     }
 
-    /// The primary can't be reached, or is not ready: how long the next attempt waits, milliseconds.
+    /// The delay before the next attempt when the primary is unreachable or not ready, milliseconds.
     pub(crate) fn reconnect_delay_ms(&self, now_ms: i64) -> i64 {
         if self.down_since_ms.is_some_and(|since_ms| now_ms - since_ms < RESTART_MS) { SOON_MS } else { RETRY_MS }
     }
@@ -316,7 +318,7 @@ impl Link {
         !core::mem::replace(&mut self.retried_at_once, true)
     }
 
-    /// What made attempts fail may have changed: the next one begins now.
+    /// Retries at once, because the cause of the failures may have changed.
     pub(crate) fn retry_now(&mut self, now_ms: i64) {
         self.refusals = 0;
         if let LinkState::Waiting { until_ms } = &mut self.state {

@@ -7,11 +7,11 @@
 //!            ▲ slow replica's cursor        ▲ backlog begins   ▲ others
 //! ```
 //!
-//! Readers hold a position, not a copy: a slow replica costs the blocks back to its position
-//! and nothing else. The backlog is a reader, too. [`Log::trim`] asks all of them alike what they [need](Needs), and drops whole blocks.
+//! Readers hold a position, not a copy: a slow replica costs the blocks back to its position and nothing else. The backlog is a reader too.
+//! [`Log::trim`] asks each reader what it [needs](Needs), and drops whole blocks.
 //!
-//! The oldest blocks may live elsewhere, on a disk: whoever keeps them there takes full blocks by [`Log::lend`] and says by
-//! [`Log::stored`] how far he has come. They stay part of the log, but are read from there.
+//! The oldest blocks may be spilled to a disk. The driver takes full blocks with [`Log::lend`], and reports its progress with
+//! [`Log::stored`]. Spilled blocks stay part of the log, but are read from the disk.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -23,11 +23,11 @@ const BLOCK_BYTES: usize = 16 << 10;
 /// What a reader of the log needs kept, in memory or on the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Needs {
-    /// Nothing: it has not begun to read, or takes what there is.
+    /// Nothing: the reader has not begun to read, or takes whatever is there.
     Nothing,
-    /// All from this position on, which it has not read yet.
+    /// Everything from this position on, which the reader has not read yet.
     From(u64),
-    /// The last so many bytes, for others who may come.
+    /// This many bytes at the end of the log, as a backlog for replicas that may reconnect.
     Last(u64),
 }
 
@@ -53,7 +53,7 @@ pub struct Log {
     held: u64,
     /// The position after the last byte.
     end: u64,
-    /// How often it was restarted.
+    /// How often the log was restarted.
     restarts: u64,
 }
 
@@ -79,7 +79,7 @@ impl Log {
         self.held
     }
 
-    /// How often it was restarted: what was stored elsewhere before that is no part of it.
+    /// How often the log was restarted. Blocks that were stored elsewhere before a restart are no longer part of the log.
     pub fn restarts(&self) -> u64 {
         self.restarts
     }
@@ -94,9 +94,9 @@ impl Log {
         self.len() == 0
     }
 
-    /// Bytes of memory that it takes.
+    /// The bytes of memory that the log uses.
     pub fn memory_bytes(&self) -> usize {
-        /// The counts and the vector's handle in front of each block, as the allocator rounds them.
+        /// The reference counts and the `Vec` header in front of each block, as the allocator rounds them.
         const HEADER_BYTES: usize = 48;
         let slots = if self.blocks.is_empty() { 0 } else { self.blocks.capacity() * size_of::<usize>() };
         self.blocks.len() * (BLOCK_BYTES + HEADER_BYTES) + slots
@@ -118,7 +118,7 @@ impl Log {
         }
     }
 
-    /// Bytes from `position` on, as many as lie together; empty at the end.
+    /// The contiguous bytes from `position` to the end of its block. Empty at the end of the log.
     ///
     /// # Panics
     /// When `position` is not in memory any more or lies beyond the end.
@@ -163,12 +163,12 @@ impl Log {
         (skip.is_multiple_of(BLOCK_BYTES as u64) && block.len() == BLOCK_BYTES).then(|| block.clone())
     }
 
-    /// What lies before `position` has been stored elsewhere and leaves the memory.
+    /// Drops the blocks before `position` from memory, because they have been stored elsewhere.
     pub fn stored(&mut self, position: u64) {
         self.release(position);
     }
 
-    /// Forgets everything and goes on at `position`: another history begins.
+    /// Discards everything and continues at `position`, because another history begins.
     pub fn restart(&mut self, position: u64) {
         *self = Self { restarts: self.restarts + 1, ..Self::starting_at(position) };
     }
@@ -217,7 +217,7 @@ mod tests {
         assert_eq!((log.first(), log.held()), (500 + block, 500 + 3 * block));
         log.trim([Needs::From(500 + 5 * block), Needs::Last(1)].into_iter());
         assert_eq!((log.first(), log.held()), (500 + 5 * block, 500 + 5 * block));
-        // A block that was lent is still written whole by whoever has it.
+        // A block that was lent stays complete, so its borrower can still write all of it.
         let lent = log.lend(log.held()).unwrap();
         log.push(&[1, 2, 3]);
         assert_eq!(lent.len(), BLOCK_BYTES);

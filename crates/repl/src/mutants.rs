@@ -1,7 +1,7 @@
 //! Faults that are put into the rules on purpose, one at a time, to show that the simulator would find them.
 //!
-//! Each rule that can be broken asks [`breaks`]. That is the constant `false` unless the feature `mutants` is on, which nothing but the tests
-//! of `crates/sim` asks for, so that it costs the server nothing.
+//! Each rule that can be broken calls [`breaks`]. That function is the constant `false` unless the feature `mutants` is on, so it costs the
+//! server nothing. Only the tests of `crates/sim` turn the feature on.
 
 /// A rule that is broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -10,23 +10,23 @@ pub enum Mutant {
     AskOneByteTooFar,
     /// A replica says that it has one byte more than it has.
     AdoptOneByteTooMuch,
-    /// The old name of a history is good for what came after its end.
+    /// The second replication ID is accepted for offsets beyond its end.
     SecondIdForEver,
-    /// The old name of a history is good for one byte less than it covers.
+    /// The second replication ID is accepted for one byte less than it covers.
     SecondIdTooShort,
-    /// A server that forgets its stream, and begins another one later, keeps the name of its history.
+    /// A server that stops recording, and later records again, keeps its replication ID.
     UnrecordedKeepsName,
     /// Data that nobody has recorded is taken for a part of the history.
     UnrecordedIsKnown,
-    /// A replica that is promoted, also at its start, goes on under the name of the old history.
+    /// A replica that is promoted, also at startup, keeps the old replication ID.
     PromotedKeepsName,
     /// A transaction that has not ended counts as received.
     HalfTransaction,
     /// A transaction that was cut off stays, and is received once more.
     CutTransactionStays,
-    /// The data is taken for known after a stream that was none.
+    /// The data still counts as known after a broken stream.
     BrokenStreamIsKnown,
-    /// The data is taken for known while it is given up.
+    /// The data still counts as known after it was dropped.
     DroppedIsKnown,
     /// The old data goes before the new data is there.
     OldDataGoesFirst,
@@ -38,53 +38,53 @@ pub enum Mutant {
     SyncIgnoresFork,
     /// An operator's `REPLICAOF` excuses all later full syncs.
     SyncConsentLasts,
-    /// Our replicas stay when the data is replaced.
+    /// A server's replicas stay connected when its data is replaced.
     ReplicasOutliveData,
-    /// Our replicas stay when the history gets another name.
+    /// A server's replicas stay connected when its replication ID changes.
     ReplicasOutliveName,
     /// A replica does not tell its `group-name`.
     FollowsAnyGroup,
     /// A server without a link to its primary serves replicas.
     ServeWithoutLink,
-    /// The stream follows a full sync by mark at once.
+    /// After a full sync that ends with an EOF mark, the stream follows without waiting for an acknowledgement.
     StreamBeforeMark,
     /// The stream after a full sync begins where the replica asked for it.
     StreamFromRequest,
-    /// Who was sent everything has acknowledged it.
+    /// A replica that was sent a full sync counts as having acknowledged it.
     SentIsAcknowledged,
     /// The log is dropped although a replica has not read it.
     TrimPastReplica,
-    /// What the kernel keeps back is never let go.
+    /// Bytes that the kernel holds back are never flushed.
     KeepBackForEver,
-    /// A fail-over does not wait until the target has everything.
+    /// A failover does not wait until the target has caught up.
     FailOverAtOnce,
     /// A replica takes the role of a primary that is not its own.
     TakeAnyRole,
-    /// A replica that was started again takes the role although it may have lost something.
+    /// A restarted replica takes over although it may have lost data.
     RestartedTakesRole,
     /// A target that says that it has taken over is not believed.
     DenySuccessor,
-    /// A fail-over does not end when the target has taken over.
+    /// A failover does not end when the target has taken over.
     FailOverForEver,
     /// A stop does not wait for replicas.
     StopAtOnce,
     /// A link that has failed is not tried again.
     NoRetry,
-    /// A primary that says nothing any more is followed all the same.
+    /// A replica never times out on a silent primary.
     SilentPrimaryStays,
-    /// A replica that says nothing any more is kept all the same.
+    /// A primary never disconnects a silent replica.
     SilentReplicaStays,
     /// A primary sends no heartbeats.
     NoHeartbeats,
-    /// A replica that waits for its full sync hears nothing.
+    /// A replica that waits for its full sync gets no keepalives.
     NoSignsOfLife,
-    /// What comes from an attempt that was given up counts.
+    /// Events of an abandoned attempt are not ignored.
     OldAttemptCounts,
     /// A replica that keeps reading is cut off at its output limit, although the log is on the disk.
     CutsOffReadingReplica,
     /// A full sync is broken off when the log outgrows its size on disk.
     CutsOffFlowingSnapshot,
-    /// Full syncs that were in vain are repeated without a pause.
+    /// Full syncs after which the replica did not catch up are repeated without a pause.
     FullSyncsRepeatAtOnce,
     /// The append-only file counts as synced without a sync.
     AofNoSync,
@@ -136,7 +136,7 @@ pub enum Mutant {
     CleanStopExcusesOldFile,
     /// An RDB file always wins over the append-only file.
     SnapshotBeatsAof,
-    /// An append-only file from before `appendonly` was off wins over a later RDB file.
+    /// An append-only file from before `appendonly` was turned off wins over a later RDB file.
     OutdatedAofBeatsSnapshot,
     /// An RDB file wins because its save ended after the last append, although its snapshot is older.
     LateSaveBeatsAof,
@@ -144,9 +144,9 @@ pub enum Mutant {
     QuorumOffsetOnly,
     /// A member takes data from an earlier position.
     QuorumCopiesOlderData,
-    /// A member reports the epoch of the primary that it has reached, before it has that one's record.
+    /// A member reports the epoch of the primary that it has reached, before it has that primary's record.
     QuorumEpochFromHandshake,
-    /// A server keeps its id although the claim of its voter file does not hold.
+    /// A server keeps its ID although the durability in its voter file does not hold.
     QuorumAmnesiacKeepsId,
     /// A voter acknowledges, and answers probes, for an epoch before the one that it has promised.
     QuorumAcksOldEpoch,
@@ -174,9 +174,9 @@ pub enum Mutant {
     QuorumReadsWithoutProbe,
     /// A primary tells a replica its commit offset without a probe.
     QuorumOffsetWithoutProbe,
-    /// A voter acknowledges more than its voter file's claim covers.
+    /// A voter acknowledges more than its voter file's durability covers.
     QuorumClaimWeakenedLate,
-    /// The claim `boot` is believed after the kernel has restarted.
+    /// The durability `boot` is trusted after the kernel has restarted.
     QuorumBootBelieved,
     /// A voter acknowledges what its append-only file lacks.
     QuorumAcksBeforeAppend,
@@ -240,7 +240,7 @@ pub enum Mutant {
     QuorumForcesHealthyGroup,
     /// The voters that `FORCE` has left behind campaign in the epoch after it.
     QuorumUndoesForce,
-    /// A forced group stops calling the abandoned voters once its list is full.
+    /// A forced group stops contacting the abandoned voters once its list is full.
     QuorumForgetsAbandonedVoters,
     /// A voter stops at once although a spare is ready.
     QuorumStopsBeforeReplacement,
@@ -250,7 +250,7 @@ pub enum Mutant {
     QuorumRepliesFromMemory,
     /// A handshake fails if the source's disk does.
     QuorumFetchStopsAtFullDisk,
-    /// Under `everysec` a voter gives up its claim until it has written the base of a full sync.
+    /// Under `everysec` a voter gives up its durability until it has written the base of a full sync.
     QuorumLosesIdInFullSync,
     /// A member trusts every winner of an election to have the writes that it knows to be committed.
     QuorumDiscardsCommittedWrites,

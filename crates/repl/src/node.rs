@@ -8,14 +8,15 @@
 //!   writes ───────►│ failover  handing the role over; stopping            │
 //!                  └───────────────────────────────────────────────────────┘
 //! ```
-//! It owns no socket, file, thread or clock. The driver calls [`Node::handle`] for what happens, the other methods for what clients ask and
-//! for the stream's bytes, and does what [`Node::poll_action`] gives until there is nothing left.
+//! The node owns no socket, file, thread or clock. The driver calls [`Node::handle`] for events, and the other methods for clients'
+//! commands and for the stream's bytes. It then carries out the actions from [`Node::poll_action`] until none are left.
 //!
-//! What holds after each call: who has a primary is a replica, and nobody else is; the data is given a position only where it is what
-//! that position says ([`crate::Lineage`]); what is acknowledged was in the log.
+//! After each call these invariants hold:
+//! - A server is a replica exactly if it has a link to a primary.
+//! - The data has a position only if it matches that position ([`crate::Lineage`]).
+//! - Every acknowledged byte was in the log.
 //!
-//! Files: `primary.rs` has the part of a primary, `replica.rs` that of a replica, `handover.rs` that of one that gives its role away or
-//! stops.
+//! `primary.rs` has the primary's side, `replica.rs` the replica's side, and `handover.rs` failovers and stops.
 
 use crate::api::{Action, Event, Level};
 use crate::archivers::Committed;
@@ -42,22 +43,22 @@ pub struct Node {
     pub(crate) ids: Ids,
     pub(crate) lineage: Lineage,
     pub(crate) replicas: Replicas,
-    /// There is one as long as we are a replica.
+    /// The link to the primary. It exists exactly while the server is a replica.
     pub(crate) link: Option<Link>,
-    /// Counts attempts to follow a primary: what comes from an earlier one is of no interest.
+    /// The number of the current attempt to follow a primary. Events of earlier attempts are ignored.
     pub(crate) attempt: u64,
     pub(crate) guard: Guard,
     pub(crate) failover: Failover,
     pub(crate) stop: Option<Stop>,
-    /// The data of the start is loaded: others are served.
+    /// The data is loaded, and the server has begun to serve.
     pub(crate) serves: bool,
     /// Sentinels watch this server.
     pub(crate) is_watched: bool,
-    /// When it began to serve, if it has been a primary ever since.
+    /// When the server began to serve, if it has been a primary ever since.
     pub(crate) primary_from_start_ms: Option<i64>,
-    /// A change is under way whose end is not in the log.
+    /// A long change, such as a script, is under way and not yet complete in the log.
     pub(crate) is_changing: bool,
-    /// When the heartbeats were last looked at, and how many seconds were counted.
+    /// When the once-a-second work last ran. `seconds` counts those runs.
     pub(crate) second_ms: i64,
     pub(crate) seconds: i64,
     /// The append-only file as a reader, and how often the log had restarted when it last reported.
@@ -71,7 +72,7 @@ pub struct Node {
     /// What archivers may get.
     pub(crate) committed: Committed,
     pub(crate) clustered: Clustered,
-    /// The id of the node that the cluster has last told this one to follow.
+    /// The ID of the node that the cluster has last told this server to follow.
     pub(crate) primary_id: String,
     pub(crate) actions: VecDeque<Action>,
 }
@@ -113,17 +114,17 @@ impl Node {
         self.settings = settings;
     }
 
-    /// What is in force.
+    /// The settings in force.
     pub fn settings(&self) -> &Settings {
         &self.settings
     }
 
-    /// What the data is part of, and the stream.
+    /// The role, the history and the log of the data.
     pub fn lineage(&self) -> &Lineage {
         &self.lineage
     }
 
-    /// The names of the data's history.
+    /// The replication IDs of the data.
     pub fn history(&self) -> &History {
         self.lineage.history()
     }
@@ -140,29 +141,29 @@ impl Node {
         self.lineage.offset()
     }
 
-    /// Whoever follows us.
+    /// This server's replicas.
     #[inline]
     pub fn replicas(&self) -> &Replicas {
         &self.replicas
     }
 
-    /// The link to our primary, if we are a replica.
+    /// The link to the primary, if this server is a replica.
     pub fn link(&self) -> Option<&Link> {
         self.link.as_ref()
     }
 
-    /// The primary that we follow, as it was named.
+    /// The primary that this server follows, as it was named.
     pub fn primary(&self) -> Option<&(String, u16)> {
         self.link.as_ref().filter(|link| link.is_named).map(Link::primary)
     }
 
-    /// Whether we are a replica.
+    /// Whether this server is a replica.
     #[inline]
     pub fn is_replica(&self) -> bool {
         self.link.is_some()
     }
 
-    /// Whether the stream of a primary flows.
+    /// Whether the link to the primary is up and streaming.
     pub fn is_linked(&self) -> bool {
         self.link.as_ref().is_some_and(Link::is_up)
     }
@@ -172,12 +173,12 @@ impl Node {
         self.attempt
     }
 
-    /// How far a fail-over is.
+    /// The stage of the current failover.
     pub fn failover_stage(&self) -> Stage {
         self.failover.stage
     }
 
-    /// The data of the start is loaded, or there is none: from now on others are served, and a primary is followed.
+    /// Called when the data is loaded, or there is none. From now on the server serves replicas, and connects to its primary if it has one.
     pub fn begin_to_serve(&mut self, now_ms: i64) {
         self.serves = true;
         self.primary_from_start_ms = self.link.is_none().then_some(now_ms);
@@ -188,12 +189,12 @@ impl Node {
         self.check_role();
     }
 
-    /// For how long it has served, milliseconds, if it has been a primary since it started.
+    /// For how long the server has served, in milliseconds, if it has been a primary since it started.
     pub fn started_as_primary_ms_ago(&self, now_ms: i64) -> Option<i64> {
         self.primary_from_start_ms.map(|since_ms| now_ms - since_ms)
     }
 
-    /// Whether sentinels watch this server: told with each tick.
+    /// Sets whether sentinels watch this server. Call this with each tick.
     pub fn watch(&mut self, is_watched: bool) {
         self.is_watched = is_watched && !self.is_clustered();
     }
@@ -203,13 +204,14 @@ impl Node {
         self.is_watched
     }
 
-    /// Whether a long change is under way, a script's, that will be in the log when it ends. Until then no replica has everything.
+    /// Sets whether a long change, such as a script, is under way. The change is in the log only when it ends, so until then no replica
+    /// counts as caught up.
     pub fn note_change(&mut self, is_changing: bool) {
         self.is_changing = is_changing;
     }
 
-    /// The data of the start was loaded from a file that says what it is: those who followed us, or whom we followed, can go on from there.
-    /// An offset beyond [`OFFSET_MAX`] is not believed.
+    /// Restores the position that the data file names, so that this server or its replicas can resume from there. An offset beyond
+    /// [`OFFSET_MAX`] is ignored.
     pub fn restore(&mut self, id: ReplicationId, offset: u64) {
         self.restore_with_backlog(id, offset, &[]);
     }
@@ -235,7 +237,7 @@ impl Node {
         self.check_role();
     }
 
-    /// The history gets another name, and its old ones are forgotten: nobody can go on.
+    /// Takes a new replication ID and forgets the old IDs, so no replica can resume.
     pub fn rename_history(&mut self) {
         let new = self.ids.fresh();
         self.lineage.rename(new);
@@ -290,7 +292,7 @@ impl Node {
         self.check_role();
     }
 
-    /// Whether something comes from the present attempt to follow the primary.
+    /// Whether an event belongs to the current attempt to follow the primary.
     fn is_current_attempt(&self, attempt: u64) -> bool {
         if breaks(Mutant::OldAttemptCounts) {
             return true;
@@ -298,7 +300,7 @@ impl Node {
         attempt == self.attempt
     }
 
-    /// The next thing to be done outside, in order.
+    /// The next action for the driver.
     #[inline]
     pub fn poll_action(&mut self) -> Option<Action> {
         self.actions.pop_front()
@@ -318,7 +320,7 @@ impl Node {
         self.actions.push_back(Action::Log { level: Level::Warning, text });
     }
 
-    /// What holds after every transition.
+    /// Checks the invariants that hold after every transition.
     pub(crate) fn check_role(&self) {
         assert_eq!(
             self.link.is_some(),

@@ -22,12 +22,12 @@ pub(crate) fn primary(n: u8) -> Node {
     node(n, Settings::default())
 }
 
-/// What is to be done, without the lines of the log.
+/// The node's pending actions, without the log lines.
 pub(crate) fn actions(node: &mut Node) -> Vec<Action> {
     core::iter::from_fn(|| node.poll_action()).filter(|action| !matches!(action, Action::Log { .. })).collect()
 }
 
-/// The lines of the log; whatever else is to be done is dropped.
+/// The node's pending log lines. All other actions are dropped.
 fn lines(node: &mut Node) -> Vec<String> {
     let text = |action| if let Action::Log { text, .. } = action { Some(text) } else { None };
     core::iter::from_fn(|| node.poll_action()).filter_map(text).collect()
@@ -351,7 +351,7 @@ fn the_time_without_a_primary_goes_on_when_another_one_is_named() {
     node.handle(1000, Event::LinkClosed { attempt: node.attempt(), error: None });
     node.follow(3000, "10.0.0.8".into(), 6379);
     assert_eq!(down_since_ms(&node), Some(1000));
-    // That one has never been heard, so it cannot hand its role over to us.
+    // The new primary has never been reached, so it cannot hand its role over to this server.
     assert_eq!(node.take_role_over(3000, HISTORY.as_bytes()), Err(PsyncError::NoPrimaryLink));
     let mut node = synced(2, Settings::default(), HISTORY, 500);
     node.follow(3000, "10.0.0.8".into(), 6379);
@@ -524,11 +524,11 @@ fn with_priorities(a: u32, b: u32) -> Node {
 
 #[test]
 fn priorities_choose_who_takes_over_where_nobody_is_named() {
-    // The priorities, when each has everything, when and to whom the role goes.
+    // The two priorities, the times at which the replicas catch up, and when and to which port the role goes.
     for (a, b, has_all_ms, expected) in [
         (100, 10, [0, 0], Some((0, 7001))),
         (10, 100, [0, 0], Some((0, 7000))),
-        // The better one is waited for, but not for long.
+        // The failover waits for the replica with the better priority, but not for long.
         (100, 10, [0, 150], Some((150, 7001))),
         (100, 10, [0, 999], Some((200, 7000))),
         (0, 10, [0, 400], Some((400, 7001))),
@@ -572,7 +572,7 @@ fn where_the_chosen_replica_cannot_take_over_the_next_one_does() {
             assert_eq!(node.primary().unwrap().1, 7000);
             fail(&mut node);
             if named {
-                // Who is named is tried again, or the fail-over ends.
+                // A named target is tried again, or the failover ends.
                 assert!(node.primary().is_none_or(|(_, port)| *port == 7000));
                 continue;
             }
@@ -604,7 +604,7 @@ fn a_replica_knows_how_old_its_data_is() {
     assert_eq!(age(&node, 0), None);
     node.heartbeat(10, 7);
     assert_eq!((age(&node, 10), age(&node, 3010)), (Some(7), Some(3007)));
-    // Of what came before the link was lost nothing is known after it.
+    // Once the link is back, the heartbeats from before its loss no longer count.
     node.handle(3010, Event::LinkClosed { attempt: node.attempt(), error: None });
     node.heartbeat(3010, 1);
     assert_eq!(age(&node, 4010), Some(4007));

@@ -1,11 +1,11 @@
-//! When the bytes that replicas are sent leave the machine.
+//! Decides when the kernel flushes the stream to the replicas.
 //!
-//! What is written goes to the kernel with the batch that wrote it, before that batch is answered: whoever kills the process
-//! cannot take it back. But letting it go costs the primary as much as ten small writes: the way through the network stack,
-//! waking the replica. While little is written the kernel lets each batch go at once, so that replicas lag by one hop. While
-//! much is written it keeps what does not fill a segment (`MSG_MORE`) until the first batch after a fraction of a millisecond:
-//! nobody can tell the difference in lag, which queues of such a load hide anyway, but each write gets cheaper. A clock is
-//! only needed where no batch follows; waking for that each time would cost more than is saved.
+//! Writes go to the kernel with the batch that made them, before that batch is answered, so killing the process cannot take them back. But
+//! a flush costs the primary as much as ten small writes, for the pass through the network stack and for waking the replica.
+//!
+//! At a low write rate each batch is flushed at once, so replicas lag by one hop. At a high rate the kernel holds back bytes that do not
+//! fill a segment (`MSG_MORE`), until the first batch after a fraction of a millisecond. The queues at such a load hide the extra lag, and
+//! each write gets cheaper. A timer is needed only if no batch follows: waking for every flush would cost more than it saves.
 //!
 //! ```text
 //!   batches  ▪  ▪   ▪      ▪ ▪ ▪ ▪ ▪ ▪ ▪ ▪ ▪ ▪ ▪ ▪ ▪ ▪ ▪
@@ -13,29 +13,29 @@
 //!            few: at once   many: after HOLD, with a batch   after ALONE, if none follows
 //! ```
 
-/// How long what is written may be kept back while much is written, if a batch follows that can take it along; nanoseconds.
+/// How long bytes may be held back at a high write rate if another batch follows, nanoseconds.
 const HOLD_NS: u64 = 300_000;
-/// How long what is written may be kept back while much is written, if no batch follows; nanoseconds.
+/// How long bytes may be held back at a high write rate if no batch follows, nanoseconds.
 const ALONE_NS: u64 = 2_000_000;
-/// From this rate on, "much" is written: bytes per second.
+/// The write rate that counts as high, bytes per second.
 const MUCH_BYTES_PER_S: u64 = 6 << 20;
-/// Over how long the rate is measured, nanoseconds.
+/// The window over which the write rate is measured, nanoseconds.
 const WINDOW_NS: u64 = 10_000_000;
 
 /// When the stream to replicas is flushed, and when it is held back to fill a packet.
 #[derive(Debug, Default)]
 pub struct Pace {
-    /// When the rate began to be measured, and the log's end then.
+    /// When the current window began, and the log's end at that time.
     window: (u64, u64),
     much: bool,
-    /// When what was there was last let go, and the log's end then.
+    /// When the stream was last flushed, and the log's end at that time.
     pushed: (u64, u64),
-    /// Something waits until this moment.
+    /// The time by which the held bytes must be flushed, if any are held.
     held_until: Option<u64>,
 }
 
 impl Pace {
-    /// Whether the kernel is to let go now what it gets, the log up to `end`. What it keeps waits until [`Pace::held_ns`] has passed.
+    /// Whether the log up to `end` should be flushed now. If not, the kernel holds the bytes back until [`Pace::held_ns`] has passed.
     pub fn may_flush(&mut self, now_ns: u64, end: u64) -> bool {
         let passed = now_ns.saturating_sub(self.window.0);
         if passed >= WINDOW_NS {
@@ -44,7 +44,8 @@ impl Pace {
             self.window = (now_ns, end);
         }
         if end == self.pushed.1 {
-            // Nothing new: who is behind goes on as fast as it takes it, and the next write does not wait for a send that was none.
+            // Nothing is new. A lagging replica gets the stream as fast as it reads. This does not count as a flush, so the next write is
+            // not delayed.
             self.held_until = None;
             return true;
         }
@@ -58,17 +59,17 @@ impl Pace {
         true
     }
 
-    /// There is nobody to send to.
+    /// Cancels the pending flush, because nothing is held back.
     pub fn clear_deadline(&mut self) {
         self.held_until = None;
     }
 
-    /// What is in the log is to be let go whatever the pace: somebody waits for it to arrive.
+    /// Has the next batch flushed whatever the write rate, because somebody waits for it to arrive.
     pub fn flush_next_batch(&mut self) {
         self.pushed.0 = 0;
     }
 
-    /// In how many nanoseconds something that waits is to be let go.
+    /// Nanoseconds until the held bytes must be flushed.
     pub fn held_ns(&self, now_ns: u64) -> Option<u64> {
         self.held_until.map(|until| until.saturating_sub(now_ns))
     }
@@ -78,8 +79,8 @@ impl Pace {
 mod tests {
     use super::*;
 
-    /// Writes `bytes` each `every_ns` for a second; how often the kernel let something go, how often the clock was needed
-    /// for it, and the longest time that a byte waited.
+    /// Writes `bytes` every `every_ns` for a second. Returns the number of flushes, how many of them needed the timer, and the longest time
+    /// that a byte waited.
     fn play(bytes: u64, every_ns: u64) -> (usize, usize, u64) {
         let mut pace = Pace::default();
         let mut times = 0;

@@ -1,4 +1,4 @@
-//! The part of a primary, or of a replica that has replicas of its own: answering `PSYNC`, full syncs, feeding from the log, time-outs.
+//! The side of a primary, or of a replica with replicas of its own: answering `PSYNC`, full syncs, feeding from the log, and timeouts.
 
 use crate::api::{Action, ReplicaId, Signal, TransferError};
 use crate::archivers::{Archive, Committed};
@@ -16,12 +16,12 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use base::kind::Feature;
 
-/// The backlog keeps at least so much, whatever `repl-backlog-size` says, as in Redis.
+/// The minimum size of the backlog, whatever `repl-backlog-size` says, as in Redis.
 const BACKLOG_BYTES_MIN: u64 = 16 << 10;
 
 /// The pause after the file for a full sync could not be written, milliseconds. It doubles with each further failure.
 const FILE_RETRY_MS: i64 = 2000;
-/// How often it doubles at most.
+/// How often that pause doubles at most.
 const FILE_RETRY_DOUBLINGS: u32 = 4;
 
 /// How `PSYNC` is answered.
@@ -31,7 +31,7 @@ pub enum PsyncAnswer {
     Continue(String),
     /// The client is a replica now, and gets a full sync, which begins with a line of its own.
     FullSync {
-        /// It had asked for a partial resync.
+        /// The client had asked for a partial resync.
         refused: bool,
     },
 }
@@ -39,19 +39,19 @@ pub enum PsyncAnswer {
 /// Why a client is not served as a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PsyncError {
-    /// We are a replica that has no link to its own primary.
+    /// This server is a replica whose link to its own primary is down.
     NoPrimaryLink,
-    /// It is an archiver, and we do not know what our commit quorum has committed.
+    /// The client is an archiver, and this server does not know what its commit quorum has committed.
     NothingCommitted,
-    /// It needs a full sync in a format that it does not read.
+    /// The client needs a full sync in a format that it cannot read.
     UnreadableFormat(Feature),
-    /// It asks us to take its role, and we are a primary already.
+    /// The client asks this server to take over, but this server is a primary already.
     FailoverToPrimary,
-    /// It asks us to take its role, and our data is not of its history.
+    /// The client asks this server to take over, but this server's data belongs to another history.
     FailoverOfAnotherHistory,
-    /// It asks us to take its role, and we become a primary only by election.
+    /// The client asks this server to take over, but a member of a commit quorum becomes a primary only by election.
     FailoverInQuorum,
-    /// It asks us to take its role, and only the cluster gives roles.
+    /// The client asks this server to take over, but only the cluster assigns roles.
     FailoverInCluster,
 }
 
@@ -79,10 +79,10 @@ impl core::error::Error for PsyncError {}
 /// A full sync that begins for one replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transfer {
-    /// What it is told before the data: the history and the offset.
+    /// The `+FULLRESYNC` line that precedes the data, with the replication ID and the offset. Empty for `SYNC`.
     pub line: String,
-    /// A mark tells the end, and the data goes straight to the socket; else a file is made first. Whoever makes it sends the replica an
-    /// empty line each second meanwhile: it leaves a primary that is silent.
+    /// The sync is diskless: the data goes straight to the socket, and ends with an EOF mark. Otherwise a file is written first. Meanwhile
+    /// the driver must send the replica an empty line each second, or the replica times out.
     pub by_mark: bool,
     /// The data has writes that are not committed: nothing but empty lines is sent before [`Action::ReleaseTransfer`].
     pub is_held: bool,
@@ -93,26 +93,26 @@ pub struct Transfer {
 pub enum Feed {
     /// Nothing.
     Nothing,
-    /// Nothing new, but what the kernel keeps back is to go now.
+    /// There is nothing new, but the bytes that the kernel holds back must be flushed now.
     LetGo,
     /// The bytes that were put into the buffer.
     Bytes {
         /// More follows at once.
         more: bool,
-        /// The kernel may keep the last of it back.
+        /// The kernel may hold the last bytes back (`MSG_MORE`).
         keep_back: bool,
     },
-    /// First `len` bytes from this position of the log on, which are on the disk: [`Node::fed`] tells that they were read.
+    /// The next `len` bytes of the log are on the disk. The driver reads them from there, and reports that with [`Node::fed`].
     Stored {
-        /// The position of the first one.
+        /// The position of the first byte.
         position: u64,
-        /// How many.
+        /// The number of bytes.
         len: usize,
     },
 }
 
 impl Node {
-    /// What a client says of itself by `REPLCONF`. `seen_ip` is where it comes from.
+    /// What a client has announced with `REPLCONF`. `seen_ip` is the address that the client connects from.
     pub fn contact_mut(&mut self, client: ReplicaId, seen_ip: &str) -> &mut Contact {
         self.replicas
             .contacts
@@ -120,10 +120,10 @@ impl Node {
             .or_insert_with(|| Contact { seen_ip: seen_ip.into(), ..Contact::default() })
     }
 
-    /// `PSYNC id offset [FAILOVER]` of a client. All that was written before is in the log.
+    /// Answers a client's `PSYNC id offset [FAILOVER]`. All earlier writes must be in the log.
     ///
     /// # Errors
-    /// When it cannot be served; it stays what it was.
+    /// If the client cannot be served. It stays an ordinary client.
     pub fn psync(
         &mut self,
         now_ms: i64,
@@ -161,10 +161,10 @@ impl Node {
         }
     }
 
-    /// `SYNC` of a client: everything, without an answer line.
+    /// Answers a client's `SYNC`: a full sync without a `+FULLRESYNC` line.
     ///
     /// # Errors
-    /// When it cannot be served; it stays what it was.
+    /// If the client cannot be served. It stays an ordinary client.
     pub fn sync(&mut self, now_ms: i64, client: ReplicaId, seen_ip: &str) -> Result<(), PsyncError> {
         self.contact_mut(client, seen_ip);
         self.can_serve_replicas()?;
@@ -173,10 +173,10 @@ impl Node {
         Ok(())
     }
 
-    /// Whether others can be served: a replica without a link does not know whether its data is still its primary's.
+    /// Whether this server can serve replicas. A replica whose link is down does not know whether its data still matches its primary's.
     ///
     /// # Errors
-    /// If it is such a replica.
+    /// If this server is a replica whose link is down.
     pub fn can_serve_replicas(&self) -> Result<(), PsyncError> {
         if breaks(Mutant::ServeWithoutLink) {
             return Ok(());
@@ -235,7 +235,7 @@ impl Node {
         self.replicas.table.remove(&client);
     }
 
-    /// A replica says how far it is.
+    /// Handles a replica's acknowledgement of `offset`.
     pub fn acknowledge(&mut self, now_ms: i64, id: ReplicaId, offset: i64) {
         self.confirm_format(id);
         let end = self.offset();
@@ -252,25 +252,25 @@ impl Node {
         }
     }
 
-    /// A replica has sent an empty line, which says that it lives: it is busy with the data that it was sent.
+    /// A replica has sent an empty line as a keepalive, while it loads its snapshot.
     pub fn hear_replica(&mut self, now_ms: i64, replica: ReplicaId) {
         if let Some(replica) = self.replicas.table.get_mut(&replica) {
             replica.hear(now_ms);
         }
     }
 
-    /// Changes to the data, encoded as replicas get them; only while [`crate::Lineage::is_recording`].
+    /// Appends changes to the log, encoded as replicas get them. Call this only while [`crate::Lineage::is_recording`].
     #[inline]
     pub fn record(&mut self, bytes: &[u8]) {
         self.lineage.record(bytes);
     }
 
-    /// A replica waits for what has been written, so the kernel must not keep that back.
+    /// Has the next batch flushed at once, because a replica waits for it.
     pub fn flush_next_batch(&mut self) {
         self.replicas.pace.flush_next_batch();
     }
 
-    /// Somebody waits for replicas to have what has been written: they are asked to acknowledge at once.
+    /// Asks the replicas to acknowledge at once, because somebody waits for them to catch up.
     pub fn ask_replicas(&mut self) {
         if self.lineage.is_recording() && !self.replicas.is_empty() {
             self.actions.push_back(Action::Append(Signal::AskAcknowledgement));
@@ -278,7 +278,7 @@ impl Node {
         }
     }
 
-    /// Asks for full syncs to begin if somebody has waited long enough for others to join.
+    /// Asks the driver to begin full syncs, if a replica has waited long enough for other replicas to share the sync.
     pub(crate) fn schedule_full_syncs(&mut self, now_ms: i64) {
         if !self.serves || self.actions.contains(&Action::Transfer) {
             return;
@@ -325,7 +325,7 @@ impl Node {
         }
     }
 
-    /// A full sync to this replica begins, with the data as it is now; nothing where it does not wait for one.
+    /// Begins a full sync to this replica, with the current data. Returns `None` if the replica is not waiting for one.
     pub fn begin_transfer(&mut self, now_ms: i64, replica: ReplicaId) -> Option<Transfer> {
         let end = self.offset();
         let History { id, second_id, second_offset } = *self.history();
@@ -390,8 +390,8 @@ impl Node {
         }
     }
 
-    /// After each batch, where there are replicas: cuts off those that are too far behind, and says whether what the kernel gets or
-    /// keeps back is to go at once. `now_ns` is on a clock that never goes back.
+    /// Called after each batch. Cuts off the replicas that are too far behind, and returns whether the stream is to be flushed now.
+    /// `now_ns` is a steady clock.
     pub fn begin_feeding(&mut self, now_ms: i64, now_ns: u64) -> bool {
         let end = self.offset();
         if let Some(archive) = &mut self.replicas.archive {
@@ -416,7 +416,7 @@ impl Node {
             self.limit_lag(now_ms, id, verdict);
         }
         if self.is_elective {
-            // Replies wait for these bytes.
+            // In a commit quorum replies wait for these bytes, so always flush.
             self.replicas.pace.clear_deadline();
             return true;
         }
@@ -427,7 +427,7 @@ impl Node {
     /// How far replicas may be behind.
     pub(crate) fn lag_limit(&self) -> LagLimit {
         let mut limit = self.settings.lag_limit;
-        // Lower ones would cut off those who have just been granted a partial resync.
+        // A limit below the backlog's size would cut off replicas that have just been granted a partial resync.
         for bytes in [&mut limit.hard_bytes, &mut limit.soft_bytes] {
             if *bytes > 0 {
                 *bytes = (*bytes).max(self.settings.backlog_bytes as i64);
@@ -438,7 +438,7 @@ impl Node {
 
     /// After each batch: whether writes wait for a moment, so that a replica which is slow is not cut off.
     pub fn apply_backpressure(&mut self, now_ms: i64) -> bool {
-        // What a replica passes on is written elsewhere.
+        // A replica cannot slow the writers down: they write to its primary.
         if self.replicas.is_empty() || self.is_replica() {
             return false;
         }
@@ -453,12 +453,12 @@ impl Node {
         self.replicas.backpressure.until_ms()
     }
 
-    /// In how many nanoseconds something that the kernel keeps back is to go, if nothing else happens.
+    /// Nanoseconds until the bytes that the kernel holds back must be flushed, unless a batch flushes them first.
     pub fn held_ns(&self, now_ns: u64) -> Option<u64> {
         self.replicas.pace.held_ns(now_ns)
     }
 
-    /// The replica after `last` that is to be sent something.
+    /// The next replica after `last` that has something to be sent.
     pub fn next_due(&self, last: Option<ReplicaId>, may_flush: bool) -> Option<ReplicaId> {
         use core::ops::Bound::{Excluded, Unbounded};
         let rest = self.replicas.table.range((last.map_or(Unbounded, Excluded), Unbounded));
@@ -471,7 +471,7 @@ impl Node {
         if reader.is_archiver() { self.archivable().unwrap_or(0) } else { self.released() }
     }
 
-    /// Puts what a replica is sent next into `buf`, until that has `bytes_max` or a little more.
+    /// Puts the next bytes for a replica into `buf`, until `buf` has `bytes_max` bytes or a little more.
     pub fn feed(&mut self, id: ReplicaId, may_flush: bool, bytes_max: usize, buf: &mut Vec<u8>) -> Feed {
         let (log, released, archivable) = (self.lineage.log(), self.released(), self.archivable());
         let Some(replica) = self.replicas.table.get_mut(&id) else { return Feed::Nothing };
@@ -500,15 +500,15 @@ impl Node {
         Feed::Bytes { more: replica.cursor() < end, keep_back: replica.send(end, may_flush) }
     }
 
-    /// A replica gets so many bytes that [`Feed::Stored`] named.
+    /// Notes that the driver has read this many bytes of a [`Feed::Stored`] for a replica.
     pub fn fed(&mut self, id: ReplicaId, bytes: usize) {
         if let Some(replica) = self.replicas.table.get_mut(&id) {
             replica.take(bytes);
         }
     }
 
-    /// Drops what neither the backlog nor a replica needs of the log. Called after each batch, so that a flood of writes leaves no more
-    /// behind than that. Says how many bytes the backlog is to have; nothing where the log is shorter.
+    /// Drops the part of the log that neither the backlog nor a reader needs. Called after each batch, so that a flood of writes leaves
+    /// nothing more in memory. Returns the size of the backlog, or `None` if the log is no longer than that.
     pub fn trim(&mut self) -> Option<u64> {
         // Nobody can resume from a history that only the append-only file has read, and a backlog counts against `maxmemory`.
         let is_private = self.aof.is_some() && !self.is_shared;
@@ -527,12 +527,12 @@ impl Node {
         self.log().held() - readers.map(Progress::cursor).fold(self.log().first(), u64::min)
     }
 
-    /// What lies before `position` of the log is on the disk and leaves the memory.
+    /// Drops the log before `position` from memory, because that part is on the disk.
     pub fn stored(&mut self, position: u64) {
         self.lineage.stored(self.aof_reader().unwritten.map_or(position, |unwritten| unwritten.min(position)));
     }
 
-    /// Once a second: heartbeats, time-outs, whether the stream is still to be recorded.
+    /// Once a second: sends heartbeats, checks timeouts, and frees an unused backlog.
     pub(crate) fn tick_replicas(&mut self, now_ms: i64) {
         if self.is_heartbeat_due() {
             self.actions.push_back(Action::Append(Signal::Heartbeat));

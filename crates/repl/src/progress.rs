@@ -5,8 +5,8 @@
 //!                                    │ length known before ────────▲
 //!   PSYNC granted ─────────────────────────────────────────────────┘
 //! ```
-//! A full sync whose end is told by a mark is followed by the stream only after the replica's first acknowledgement, since it would
-//! take what follows for data until it has seen the mark.
+//! After a full sync that ends with an EOF mark, the stream begins only with the replica's first acknowledgement. Until the replica has
+//! seen the mark, it would read the stream as part of the snapshot.
 
 use crate::lag::{Intake, Room, Verdict};
 use crate::log::Needs;
@@ -17,79 +17,79 @@ use crate::timeline::Timeline;
 /// How often replicas acknowledge without being asked, milliseconds.
 pub(crate) const ACK_PERIOD_MS: i64 = 1000;
 
-/// How far a replica is.
+/// The stage of a replica's synchronization.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicaState {
-    /// It has asked for everything and waits for its full sync to begin.
+    /// The replica waits for its full sync to begin.
     Waiting {
-        /// Since when.
+        /// When the wait began.
         since_ms: i64,
-        /// It used the old `SYNC`: no answer line comes before the data.
+        /// The replica used the old `SYNC`, so no `+FULLRESYNC` line precedes the data.
         old_sync: bool,
     },
-    /// It is being sent everything.
+    /// The replica is being sent its snapshot.
     Transferring {
-        /// Since when.
+        /// When the transfer began.
         since_ms: i64,
-        /// Whether a mark tells the end.
+        /// Whether the sync is diskless, and ends with an EOF mark.
         by_mark: bool,
-        /// Whether the data file is made and on its way; always false where there is none.
+        /// Whether the RDB file is written and being sent. Always false in a diskless sync.
         sending: bool,
     },
-    /// It has been sent everything; the stream begins with its first acknowledgement.
+    /// The replica has been sent its snapshot. The stream begins with its first acknowledgement.
     AwaitingAck,
-    /// It gets the stream.
+    /// The replica gets the stream.
     Streaming,
 }
 
-/// Who takes nothing for so long is taken for standing still, milliseconds.
+/// A replica that reads nothing for this long counts as stalled, milliseconds.
 const STALL_MS: i64 = 1000;
 
-/// Whether a replica has reached the present since its full sync.
+/// Whether a replica has caught up since its full sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CatchUp {
     Pending,
-    /// It has, or it needed no full sync.
+    /// The replica has caught up, or needed no full sync.
     Done,
-    /// It cannot: the log after its snapshot was dropped. It gets no stream.
+    /// The replica cannot catch up, because the log after its snapshot was dropped. It gets no stream.
     LostLog,
 }
 
 /// What only an archiver has.
 #[derive(Clone, Copy, Debug, Default)]
 struct Archiving {
-    /// Its snapshot has writes that are not committed yet.
+    /// The archiver's snapshot has writes that are not committed yet.
     is_held: bool,
-    /// The offset of the snapshot that it was sent, or 0.
+    /// The offset of the snapshot that the archiver was sent, or 0.
     snapshot: u64,
-    /// The offset up to which its store has everything.
+    /// The offset up to which the archiver's store has everything.
     stored: Option<u64>,
 }
 
-/// A primary's record of one replica: its state, and what it was sent and has acknowledged.
+/// What a primary knows about one replica: its state, what it was sent, and what it has acknowledged.
 #[derive(Clone, Debug)]
 pub struct Progress {
     state: ReplicaState,
-    /// The position of the next byte that it gets.
+    /// The position of the next byte to send to the replica.
     cursor: u64,
-    /// The kernel may keep the last bytes back, to let them go with others.
+    /// The kernel may be holding the last bytes back, to send them together with later bytes.
     is_corked: bool,
-    /// TCP merges what it is sent, so that nobody tells the kernel when to let it go.
+    /// TCP merges small segments by itself (`repl-disable-tcp-nodelay`), so the socket is never corked or flushed.
     tcp_merges: bool,
-    /// The offset up to which it has said to have everything; nothing until it has said so.
+    /// The offset that the replica has acknowledged, or `None` before its first acknowledgement.
     acknowledged: Option<u64>,
     acknowledged_ms: i64,
-    /// The offset up to which it has synced its append-only file.
+    /// The offset up to which the replica has synced its append-only file.
     fsynced: Option<u64>,
-    /// What it lacks before this offset comes from the append-only file, which costs no memory, so output limits ignore it.
+    /// Bytes before this offset come from the append-only file and cost no memory, so the output limits ignore them.
     lag_from: u64,
-    /// When it last said anything.
+    /// When the replica was last heard from.
     heard_ms: i64,
-    /// How old the oldest write was that it lacked when it last acknowledged, milliseconds.
+    /// The age of the oldest write that the replica lacked at its last acknowledgement, milliseconds.
     lag_ms: i64,
-    /// Since when it is behind by more than the soft limit.
+    /// Since when the replica's lag has been over the soft limit.
     over_soft_limit_since_ms: Option<i64>,
-    /// The cursor when the limit was last looked at, and when that had moved.
+    /// The cursor at the last check of the limit, and when the cursor last moved.
     moved: (u64, i64),
     intake: Intake,
     catch_up: CatchUp,
@@ -117,12 +117,12 @@ impl Progress {
         }
     }
 
-    /// One that was granted a partial resync from `position` on: it has said that it has what lies before.
+    /// A replica that was granted a partial resync from `position`. Its request counts as an acknowledgement of everything before.
     pub(crate) fn streaming(position: u64, now_ms: i64, tcp_merges: bool) -> Self {
         Self::new(ReplicaState::Streaming, position, Some(position), now_ms, tcp_merges)
     }
 
-    /// One that needs everything: it has nothing until it says so, however long ago all was sent.
+    /// A replica that needs a full sync. It counts as having nothing until it acknowledges, however long ago its snapshot was sent.
     pub(crate) fn waiting(old_sync: bool, end: u64, now_ms: i64, tcp_merges: bool) -> Self {
         let state = ReplicaState::Waiting { since_ms: now_ms, old_sync };
         if breaks(Mutant::SentIsAcknowledged) {
@@ -136,7 +136,7 @@ impl Progress {
         Self { archiving: Some(Archiving::default()), ..self }
     }
 
-    /// Whether it is an archiver, and so no replica.
+    /// Whether this reader is an archiver, and so not a replica.
     #[inline]
     pub fn is_archiver(&self) -> bool {
         self.archiving.is_some()
@@ -147,7 +147,8 @@ impl Progress {
         self.archiving?.stored
     }
 
-    /// Takes an archiver's word for what is stored, unless the offset can only be one of another history. Says whether it did.
+    /// Accepts an archiver's report of what is stored, unless the offset can only belong to another history. Returns whether it was
+    /// accepted.
     pub(crate) fn acknowledge_stored(&mut self, offset: u64) -> bool {
         let (is_online, cursor) = (self.is_online(), self.cursor);
         let is_possible = |archiving: &&mut Archiving| is_online && (archiving.snapshot..=cursor).contains(&offset);
@@ -162,35 +163,35 @@ impl Progress {
         self.archiving?.is_held.then_some(since_ms)
     }
 
-    /// Ends that wait if archivers may get everything up to `archivable`. Says whether it did.
+    /// Releases an archiver's held snapshot if `archivable` covers it. Returns whether this call released it.
     #[inline]
     pub(crate) fn release_snapshot(&mut self, archivable: Option<u64>) -> bool {
         let Some(archiving) = &mut self.archiving else { return false };
         Some(archiving.snapshot) <= archivable && core::mem::take(&mut archiving.is_held)
     }
 
-    /// How far it is.
+    /// The stage of the replica's synchronization.
     pub fn state(&self) -> ReplicaState {
         self.state
     }
 
-    /// The position of the next byte that it gets.
+    /// The position of the next byte to send to the replica.
     pub fn cursor(&self) -> u64 {
         self.cursor
     }
 
-    /// The offset up to which it has said to have everything; 0 before it has said anything.
+    /// The offset that the replica has acknowledged, or 0 before its first acknowledgement.
     pub fn acknowledged(&self) -> u64 {
         self.acknowledged.unwrap_or(0)
     }
 
-    /// Whether it follows the stream and has said that it has everything up to `offset`. One that was sent everything may still be
-    /// reading it, and has nothing then, not even what lies before the stream.
+    /// Whether the replica is online and has acknowledged at least `offset`. A replica that was sent a snapshot may still be loading it, so
+    /// before its first acknowledgement this is false even for the offset 0.
     pub fn has_all(&self, offset: u64) -> bool {
         self.is_online() && self.acknowledged.is_some_and(|acknowledged| acknowledged >= offset)
     }
 
-    /// The offset up to which it has synced its append-only file, if it keeps one.
+    /// The offset up to which the replica has synced its append-only file, if it has one.
     pub fn fsynced(&self) -> Option<u64> {
         self.fsynced.filter(|_| self.is_online())
     }
@@ -203,19 +204,20 @@ impl Progress {
         self.lag_from = offset;
     }
 
-    /// When it last said so.
+    /// When the replica last acknowledged.
     pub fn acknowledged_ms(&self) -> i64 {
         self.acknowledged_ms
     }
 
-    /// By how much its data is behind, milliseconds: the age of the oldest write that it lacked when it last acknowledged. Where the next
-    /// acknowledgement is late, one of the two stands still, and it may lack all that was written since the last one.
+    /// The replica's lag in milliseconds: the age of the oldest write that it lacked at its last acknowledgement. If the next
+    /// acknowledgement is late, the replica or this server has stalled. The replica may then lack all writes since, so the silence is
+    /// added.
     pub fn lag_ms(&self, now_ms: i64) -> i64 {
         let silent_ms = now_ms - self.acknowledged_ms;
         if silent_ms > ACK_PERIOD_MS * 3 / 2 { self.lag_ms + silent_ms } else { self.lag_ms }
     }
 
-    /// Whether it has all data and follows the stream.
+    /// Whether the replica has been sent its snapshot, or needed none.
     pub fn is_online(&self) -> bool {
         match self.state {
             ReplicaState::AwaitingAck | ReplicaState::Streaming => true,
@@ -223,12 +225,12 @@ impl Progress {
         }
     }
 
-    /// Whether it waits for its full sync to begin.
+    /// Whether the replica waits for its full sync to begin.
     pub fn is_waiting(&self) -> bool {
         matches!(self.state, ReplicaState::Waiting { .. })
     }
 
-    /// Whether it is being sent everything, by a thread that has its socket.
+    /// Whether the replica is being sent its snapshot, by a thread that owns its socket.
     pub fn is_transferring(&self) -> bool {
         matches!(self.state, ReplicaState::Transferring { .. })
     }
@@ -242,7 +244,7 @@ impl Progress {
         }
     }
 
-    /// What it needs kept of the log: nothing before its full sync has begun.
+    /// The part of the log that must be kept for the replica: nothing before its full sync has begun.
     pub(crate) fn needs(&self) -> Needs {
         if breaks(Mutant::TrimPastReplica) {
             return Needs::Nothing;
@@ -250,7 +252,7 @@ impl Progress {
         if self.is_waiting() || self.has_lost_log() { Needs::Nothing } else { Needs::From(self.cursor) }
     }
 
-    /// Its full sync begins: it will have everything up to `end`. Says whether it had used the old `SYNC`.
+    /// Begins the replica's full sync, with a snapshot at the offset `end`. Returns whether the replica used the old `SYNC`.
     pub(crate) fn begin_transfer(&mut self, end: u64, by_mark: bool, now_ms: i64) -> bool {
         let ReplicaState::Waiting { old_sync, .. } = self.state else { panic!("only who waits is sent everything") };
         self.state = ReplicaState::Transferring { since_ms: now_ms, by_mark, sending: false };
@@ -263,19 +265,19 @@ impl Progress {
         old_sync
     }
 
-    /// The data file is on its way.
+    /// The RDB file is written, and is being sent.
     pub(crate) fn transfer_sending(&mut self) {
         if let ReplicaState::Transferring { sending, .. } = &mut self.state {
             *sending = true;
         }
     }
 
-    /// Its socket has taken more of the snapshot.
+    /// The replica's socket has taken more of the snapshot.
     pub(crate) fn transfer_flows(&mut self, bytes: u64) {
         self.intake.add_sent(bytes);
     }
 
-    /// It has been sent everything. Says how long that took, milliseconds.
+    /// The whole snapshot has been sent. Returns how long that took, milliseconds.
     pub(crate) fn end_transfer(&mut self, now_ms: i64) -> i64 {
         let ReplicaState::Transferring { since_ms, by_mark, .. } = self.state else {
             panic!("only a transfer that has begun can end")
@@ -295,18 +297,18 @@ impl Progress {
         if by_mark { ReplicaState::AwaitingAck } else { ReplicaState::Streaming }
     }
 
-    /// It lives, but says nothing about what it has: it is loading.
+    /// Notes a sign of life without an offset, as a replica sends while it loads.
     pub(crate) fn hear(&mut self, now_ms: i64) {
         self.intake.note_progress();
         self.heard_ms = now_ms;
     }
 
-    /// When it last said anything.
+    /// When the replica was last heard from.
     pub(crate) fn heard_ms(&self) -> i64 {
         self.heard_ms
     }
 
-    /// It says that it has everything up to `offset`. What lies beyond `end` cannot be true, and is read as `end`.
+    /// Notes an acknowledgement of `offset`. An offset beyond the log's `end` cannot be true, and is read as `end`.
     pub(crate) fn acknowledge(&mut self, offset: i64, end: u64, now_ms: i64, timeline: &Timeline) {
         let offset = u64::try_from(offset).unwrap_or(0).min(end);
         if Some(offset) > self.acknowledged || offset == end {
@@ -321,7 +323,7 @@ impl Progress {
         }
     }
 
-    /// Whether it is to be sent something, given the log's end and whether what is kept back is to go.
+    /// Whether the replica has anything to be sent: bytes before `end`, or held bytes if `may_flush` is set.
     #[inline]
     pub(crate) fn is_due(&self, end: u64, may_flush: bool) -> bool {
         self.state == ReplicaState::Streaming
@@ -329,21 +331,21 @@ impl Progress {
             && !self.has_lost_log()
     }
 
-    /// It gets the next `bytes` of the log.
+    /// Advances the cursor by `bytes`.
     #[inline]
     pub(crate) fn take(&mut self, bytes: usize) {
         self.cursor += bytes as u64;
         self.intake.add_sent(bytes as u64);
     }
 
-    /// What it was given goes to the kernel now. Says whether the kernel may keep the last of it back.
+    /// Called when the replica's bytes go to the kernel. Returns whether the kernel may hold the last bytes back.
     #[inline]
     pub(crate) fn send(&mut self, end: u64, may_flush: bool) -> bool {
         self.is_corked = (self.cursor < end || !may_flush) && !self.tcp_merges;
         self.is_corked
     }
 
-    /// Whether the kernel holds something back that is to go now.
+    /// Returns whether the kernel holds bytes back that must be flushed now, and counts them as flushed.
     #[inline]
     pub(crate) fn take_flush(&mut self, may_flush: bool) -> bool {
         if breaks(Mutant::KeepBackForEver) {
@@ -353,13 +355,13 @@ impl Progress {
         may_flush && core::mem::take(&mut self.is_corked)
     }
 
-    /// How fast it was sent its snapshot or the stream in the last few seconds, bytes per second.
+    /// How fast the snapshot or the stream was sent to the replica in the last few seconds, bytes per second.
     pub fn sent_bytes_per_s(&self) -> u64 {
         self.intake.bytes_per_s()
     }
 
     pub(crate) fn tick(&mut self, now_ms: i64, elapsed_ms: i64) {
-        // It has nothing to read while it waits, or while the file of its snapshot is being written.
+        // The replica has nothing to read while it waits, or while the file of its snapshot is being written.
         if self.is_waiting() || matches!(self.state, ReplicaState::Transferring { by_mark: false, sending: false, .. })
         {
             self.intake.note_progress();
@@ -367,12 +369,12 @@ impl Progress {
         self.intake.tick(now_ms, elapsed_ms);
     }
 
-    /// Whether it has had a full sync, and has not reached the present since.
+    /// Whether the replica needed a full sync, and has not caught up since.
     pub(crate) fn is_catching_up(&self) -> bool {
         self.catch_up != CatchUp::Done
     }
 
-    /// Returns whether it has just caught up after its full sync, which it has once it is sent the stream up to `offset`.
+    /// Returns true once, when the replica has caught up after its full sync: it has acknowledged, and was sent the stream up to `offset`.
     pub(crate) fn take_caught_up(&mut self, offset: u64) -> bool {
         let has_caught_up = self.catch_up == CatchUp::Pending && self.has_all(0) && self.cursor >= offset;
         if has_caught_up {
@@ -394,7 +396,7 @@ impl Progress {
         end.saturating_sub(self.cursor.max(self.lag_from))
     }
 
-    /// What becomes of it, given the log's end. `lag.rs` has the rules.
+    /// Decides what happens to the replica for its lag behind `end`. `lag.rs` has the rules.
     #[inline]
     pub(crate) fn judge_lag(&mut self, limit: &LagLimit, room: &Room, end: u64, now_ms: i64) -> Verdict {
         if !self.is_over(limit, end, now_ms) || self.has_lost_log() {
@@ -406,12 +408,12 @@ impl Progress {
         if self.lag_bytes(end) < room.disk_bytes {
             return Verdict::Stays;
         }
-        // Its first acknowledgement shows that it has loaded the snapshot.
+        // The replica's first acknowledgement shows that it has loaded the snapshot.
         let needs_snapshot = self.is_transferring() || self.acknowledged.is_none();
         if needs_snapshot && !breaks(Mutant::CutsOffFlowingSnapshot) { Verdict::LosesLog } else { Verdict::IsCutOff }
     }
 
-    /// Whether it is further behind `end` than the output limit allows.
+    /// Whether the replica is further behind `end` than the output limit allows.
     fn is_over(&mut self, limit: &LagLimit, end: u64, now_ms: i64) -> bool {
         if self.is_waiting() {
             return false;
@@ -429,8 +431,8 @@ impl Progress {
         soft || (limit.hard_bytes > 0 && lag >= limit.hard_bytes)
     }
 
-    /// How much it has used up of the second half of what the limit allows, percent. Nothing if it has taken nothing for a while: it does not catch up
-    /// however long others wait.
+    /// The percentage of the second half of its limit that the replica has used up. It is 0 for a replica that has read nothing for a
+    /// while, because that replica will not catch up however long the writers wait.
     pub(crate) fn pressure(&self, limit: &LagLimit, room: &Room, end: u64, now_ms: i64) -> i64 {
         if self.is_waiting() || self.has_lost_log() || now_ms - self.moved.1 > STALL_MS {
             return 0;
@@ -445,7 +447,7 @@ impl Progress {
         if on_output_limit == 0 || room.disk_bytes == 0 {
             return on_output_limit;
         }
-        // The output limit cuts it off only once it has outgrown the disk's room, or the disk does not keep up.
+        // The output limit cuts the replica off only once its lag exceeds the room on the disk, or the disk does not keep up.
         let on_disk = part(lag_bytes, room.disk_bytes as i64).max(part(room.unspilled_bytes as i64, limit.hard_bytes));
         on_output_limit.min(on_disk)
     }

@@ -1,8 +1,8 @@
 //! Whether a full sync may replace the data, and what must be kept of it first. The rule is the same in every mode.
 //!
-//! A full sync erases nothing if the replica is empty or the primary provably has all its writes. An operator who names a primary
-//! accepts the loss. In every other case this may be the last copy, so it goes into a file first. Under sentinels the replica also waits
-//! a while, because a failover to it is better than a file.
+//! A full sync erases nothing if the replica is empty or the primary provably has all of the replica's writes. An operator who names a
+//! primary accepts the loss. In every other case the replica's data may be the last copy, so it is saved to a file first. Under sentinels
+//! the replica also waits a while, because a failover to this replica is better than a file.
 
 use crate::history::{History, ReplicationId};
 use crate::lineage::Lineage;
@@ -11,20 +11,20 @@ use crate::mutants::{Mutant, breaks};
 use crate::node::Node;
 use alloc::format;
 
-/// For so long a replica that sentinels watch keeps its data when its primary is back with less, milliseconds.
+/// How long a replica that sentinels watch keeps its data when its primary comes back with less, milliseconds.
 const KEEP_MS: i64 = base::restart_timers::Timer::ReplicaKeepsData.ms();
 
 /// The data that a primary announces for a full sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Offer {
-    /// Its replication IDs. Only Rekindle tells the second one.
+    /// The primary's replication IDs. Only Rekindle reports the second ID.
     pub history: History,
     /// The offset at which the stream continues after the data.
     pub offset: u64,
 }
 
 impl Offer {
-    /// Whether it has the first `offset` bytes of the history `id`.
+    /// Whether the offered data has the first `offset` bytes of the history `id`.
     fn reaches(&self, id: ReplicationId, offset: u64) -> bool {
         let History { id: current, second_id, .. } = self.history;
         (id == current && offset <= self.offset) || (id == second_id && self.is_before_fork(offset))
@@ -38,9 +38,9 @@ impl Offer {
         i128::from(offset) < i128::from(self.history.second_offset)
     }
 
-    /// Whether it provably has every write of the data at this position.
+    /// Whether the offered data provably has every write of the data at this position.
     fn contains(&self, history: &History, offset: u64) -> bool {
-        // A restarted primary takes a new ID. Until its first write, the old one names its data too.
+        // A restarted primary takes a new replication ID. Until its first write, the old ID also names its data.
         let is_at_fork = i128::from(offset) + 1 == i128::from(history.second_offset);
         self.reaches(history.id, offset) || (is_at_fork && self.reaches(history.second_id, offset))
     }
@@ -58,18 +58,18 @@ pub enum AtRisk {
 /// What the rule needs to know besides the two positions.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Guard {
-    /// An operator has named this primary, and its stream has not flowed since.
+    /// An operator has named this primary, and the link has not come up since.
     has_consent: bool,
-    /// The attempt whose primary should have all that our commit quorum has acknowledged.
+    /// The attempt whose primary should have every write that this server's commit quorum has acknowledged.
     vouched_attempt: Option<u64>,
-    /// Our data up to this offset is known to be committed.
+    /// This server's data up to this offset is known to be committed.
     committed: Option<u64>,
     /// The offer for which the data was last dropped.
     dropped_for: Option<Offer>,
 }
 
 impl Guard {
-    /// The operator's word covers one sync with one primary, and not whatever that address holds later.
+    /// Ends the operator's consent. It covers one sync with one primary, and not whatever that address holds later.
     pub fn end_consent(&mut self) {
         if breaks(Mutant::SyncConsentLasts) {
             return;
@@ -110,13 +110,14 @@ impl Guard {
 }
 
 impl Node {
-    /// An operator has just named the primary, so its data may replace ours.
+    /// An operator has just named the primary, so the primary's data may replace this server's data.
     pub fn consent_to_replacement(&mut self) {
         self.guard.has_consent = true;
     }
 
-    /// The primary of the present attempt has every write that our commit quorum has acknowledged. The rest was promised to nobody.
-    /// Old files under a voter can break that rule, so its offer must also reach the offset that is known to be `committed`.
+    /// Declares that the primary of the current attempt has every write that the commit quorum has acknowledged. No client was told that
+    /// any later write succeeded. Restoring old files on a voter can break that guarantee, so the primary's offer must also reach the
+    /// offset that is known to be `committed`.
     pub fn vouch_for_source(&mut self, committed: Option<u64>) {
         self.guard.committed = committed;
         self.guard.vouched_attempt = Some(self.attempt);
@@ -140,9 +141,9 @@ impl Node {
         Some(at_risk)
     }
 
-    /// Whether our data is kept for now: the primary that it came from is back with another history that ends before it, so the primary
-    /// has most likely lost its own. Sentinels get time to make a primary of a server that still has the data. Says when to ask again,
-    /// in milliseconds: less and less often, since each time the primary begins to send everything.
+    /// Whether to refuse the full sync for now. The primary that the data came from is back with another, shorter history, so it has most
+    /// likely lost its own data. Sentinels get time to promote a server that still has the data. Returns the delay before the next attempt,
+    /// in milliseconds. The delay grows, because each attempt makes the primary begin a full sync.
     pub(crate) fn waits_for_sentinels(&mut self, now_ms: i64, offset: u64) -> Option<i64> {
         let (_, own) = self.lineage.position()?;
         let link = self.link.as_mut().filter(|_| self.is_watched && !self.is_elective)?;

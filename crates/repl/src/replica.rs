@@ -1,4 +1,4 @@
-//! The part of a replica: following a primary, asking it, receiving everything, going on with the stream, becoming a primary.
+//! The replica's side: following a primary, the handshake, full syncs, partial resyncs, and promotion.
 
 use crate::api::Action;
 use crate::failover::{Failover, Stage};
@@ -17,20 +17,19 @@ use alloc::vec::Vec;
 /// A full sync that begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reception {
-    /// What has come of it already.
+    /// The bytes of the snapshot that have already arrived.
     pub input: Vec<u8>,
     /// What becomes of the old data.
     pub old_data: OldData,
-    /// A partial resync was asked for and refused; else there was nothing to continue from.
+    /// The replica asked for a partial resync, and was refused. If false, it had no position to resume from.
     pub was_refused: bool,
-    /// What must be durable in a file of its own before [`Node::data_is_whole`] and [`Node::data_is_built`]. If that fails, so does the
-    /// reception.
+    /// The old data that must be saved durably to a separate file before [`Node::data_is_whole`] and [`Node::data_is_built`]. If saving
+    /// fails, the reception fails too.
     pub to_keep: Option<AtRisk>,
 }
 
 impl Node {
-    /// Follows another primary, or begins to follow one. All that was written before is in the log. Where the server does not serve yet,
-    /// the link is made when it does.
+    /// Begins to follow this primary. All earlier writes must be in the log. If the server does not serve yet, it connects once it does.
     pub fn follow(&mut self, now_ms: i64, host: String, port: u16) {
         self.become_replica(now_ms, (host, port));
         if self.serves {
@@ -49,7 +48,7 @@ impl Node {
             // Only the append-only file has read this history, so no primary can continue it.
             self.lineage.lose_data();
         }
-        // Sentinels ask for how long the data has been without a primary: a new one that never answers does not change that.
+        // Sentinels ask for how long the data has been without a primary. Naming a new primary that never answers does not reset that time.
         let down_since_ms = self.link.as_ref().and_then(Link::down_since_ms);
         self.link = Some(Link::new(primary, down_since_ms));
     }
@@ -73,7 +72,7 @@ impl Node {
                 ));
             }
         }
-        // They ask again at once and learn the new id; they go on without a copy.
+        // The replicas reconnect at once, learn the new replication ID, and continue with a partial resync.
         if !breaks(Mutant::ReplicasOutliveName) {
             self.close_replicas();
         }
@@ -83,8 +82,8 @@ impl Node {
         self.check_role();
     }
 
-    /// The role was given up within a transaction: its first changes are in the data and will be in no log. A server that is a primary again
-    /// begins another history, so that nobody continues without them.
+    /// Notes a change of the data that will be in no log, for example because the role was given up in the middle of a transaction. A
+    /// replica's data loses its position. A primary begins another history, so that no replica resumes without the change.
     pub fn data_differs(&mut self, now_ms: i64) {
         self.unlogged_changes += 1;
         if self.is_linked() {
@@ -99,8 +98,9 @@ impl Node {
         self.check_role();
     }
 
-    /// The bytes of a command of the primary that has been run, or, within a transaction, that waits for its end: they go on to our own
-    /// replicas as they came. Those of a transaction wait, so that the log's end is always a place where a snapshot or a new link may begin.
+    /// Takes the bytes of a command from the primary, which has run or is queued in a transaction. They are forwarded unchanged to this
+    /// server's own replicas. A transaction's bytes are held until it ends, so that a snapshot or a new link can always begin at the log's
+    /// end.
     #[inline]
     pub fn receive(&mut self, bytes: &[u8], in_transaction: bool) {
         self.lineage.receive(bytes, in_transaction);
@@ -136,14 +136,14 @@ impl Node {
         }
     }
 
-    /// A heartbeat of the primary is run that was written `age_ms` ago.
+    /// Notes a heartbeat that the primary wrote `age_ms` ago.
     pub fn heartbeat(&mut self, now_ms: i64, age_ms: i64) {
         if let Some(link) = self.link.as_mut().filter(|link| link.is_up()) {
             link.heartbeats.hear(now_ms, age_ms);
         }
     }
 
-    /// Gives the present attempt up. What comes from it is of no interest any more.
+    /// Abandons the current attempt. Its later events are ignored.
     pub(crate) fn leave_link(&mut self, now_ms: i64) {
         self.attempt += 1;
         let Some(link) = &mut self.link else { return };
@@ -162,7 +162,7 @@ impl Node {
         self.actions.push_back(Action::Connect { attempt: self.attempt });
     }
 
-    /// Gives the present attempt up; the next one begins after `wait_ms`.
+    /// Abandons the current attempt, and begins the next one after `wait_ms`.
     pub(crate) fn retry_link(&mut self, now_ms: i64, wait_ms: i64) {
         self.leave_link(now_ms);
         if let Some(link) = &mut self.link {
@@ -170,7 +170,7 @@ impl Node {
         }
     }
 
-    /// The present attempt has failed for a reason that most likely stays.
+    /// Retries with a backoff, because the current attempt has failed for a reason that is likely to persist.
     pub(crate) fn retry_link_later(&mut self, now_ms: i64, max_ms: i64) {
         let wait_ms = self.link.as_mut().map_or(RETRY_MS, |link| link.refused(max_ms));
         self.announce_retry(now_ms, wait_ms);
@@ -202,7 +202,7 @@ impl Node {
                 self.warn("MASTER timeout: no data nor PING received...".into());
                 self.retry_link(now_ms, RETRY_MS);
             }
-            // The thread that receives the data watches the time.
+            // The thread that receives the snapshot has its own timeout.
             LinkState::Receiving { .. } => {}
             LinkState::Idle
             | LinkState::Waiting { .. }
@@ -226,7 +226,7 @@ impl Node {
         self.failover.stage == Stage::InProgress && !self.is_elective
     }
 
-    /// Whether the primary is the target of a fail-over that we have chosen, and was never asked to take over.
+    /// Whether the primary is a failover target that this server has chosen by priority, and has not yet asked to take over.
     fn is_unasked_target(&self) -> bool {
         self.hands_role_over() && !self.failover.is_named && self.failover.asked_in.is_none()
     }
@@ -246,7 +246,7 @@ impl Node {
             Some((history, next)) => format!("Trying a partial resynchronization (request {history}:{next})."),
             None => "Partial resynchronization not possible (no cached master)".into(),
         });
-        // A member of a commit quorum chooses its source by itself, and checks that one's group.
+        // A member of a commit quorum chooses its source by itself, and checks the source's group instead of its node ID.
         let primary_id = if self.is_elective { String::new() } else { self.primary_id.clone() };
         let identity = Identity { primary_id, ..identity };
         let (exchange, first) = Handshake::begin(identity, have, self.hands_role_over());
@@ -276,7 +276,7 @@ impl Node {
         }
     }
 
-    /// The kernel has taken what was sent to the primary: answers that have come meanwhile are read.
+    /// The kernel has accepted the request to the primary, so the answers that have arrived meanwhile can be read.
     pub(crate) fn link_sent(&mut self, now_ms: i64) {
         if let Some(LinkState::Handshake { sending, .. }) = self.link.as_mut().map(|link| &mut link.state) {
             *sending = false;
@@ -284,8 +284,8 @@ impl Node {
         }
     }
 
-    /// Reads the primary's answers, one for each step of the handshake. A primary may answer before it is asked, so no answer is read
-    /// while our last words are still on their way.
+    /// Reads the primary's answers, one for each step of the handshake. A primary may answer before it is asked, so no answer is read while
+    /// the last request is still being sent.
     fn read_answers(&mut self, now_ms: i64) {
         while let Some(Link { state: LinkState::Handshake { exchange, input, sending }, keepalives, .. }) =
             &mut self.link
@@ -351,8 +351,8 @@ impl Node {
     /// The primary answers `SYNC`, whose data has neither a replication ID nor an offset.
     fn fall_back_to_sync(&mut self, input: Vec<u8>) {
         self.warn_of_primary("The master refuses PSYNC: using SYNC, so every lost link costs a full sync");
-        // No other server has this ID. Offsets that count from 0 are never above the primary's own, so an acknowledgement never claims
-        // too much.
+        // No other server has this ID. Offsets that count from 0 are never above the primary's own, so an acknowledgement never overstates
+        // what the replica has.
         let id = self.ids.fresh();
         self.announced(Offer { history: History::new(id), offset: 0 }, input);
     }
@@ -412,7 +412,7 @@ impl Node {
         self.actions.push_back(Action::Receive { attempt: self.attempt });
     }
 
-    /// The primary grants a partial resync, and names the history where that has got a new name.
+    /// The primary has granted a partial resync, possibly under a new replication ID.
     fn continue_stream(&mut self, now_ms: i64, id: Option<ReplicationId>, rest: Vec<u8>) {
         if !breaks(Mutant::FailOverForEver) {
             self.end_failover();
@@ -433,8 +433,8 @@ impl Node {
         self.notice("MASTER <-> REPLICA sync: Master accepted a Partial Resynchronization.".into());
     }
 
-    /// The primary's socket was taken over, and its data is received from now on; nothing where `attempt` was given up. `is_empty`: there
-    /// is no old data.
+    /// Begins to receive the primary's snapshot, after the driver has taken the socket over. `is_empty` means that there is no old data.
+    /// Returns `None` if `attempt` was abandoned.
     pub fn receive_data(&mut self, now_ms: i64, attempt: u64, is_empty: bool) -> Option<Reception> {
         let link = self.link.as_mut().filter(|_| attempt == self.attempt)?;
         let LinkState::Announced { offer, input } = &mut link.state else { return None };
@@ -445,7 +445,7 @@ impl Node {
         let old_data = self.choose_old_data(&offer, is_empty, to_keep.is_some());
         self.link.as_mut()?.state = LinkState::Receiving { offer, old_data, since_ms: now_ms };
         if old_data == OldData::Dropped {
-            // An empty server that never had any has lost nothing, whatever becomes of this.
+            // An empty server loses nothing even if this full sync fails, so its data does not count as missing.
             self.give_up_data(!is_empty);
             if !is_empty {
                 self.guard.note_drop(offer);
@@ -472,7 +472,7 @@ impl Node {
         self.lineage.is_missing() && self.link.as_ref().and_then(Link::receiving).is_none()
     }
 
-    /// The data of a full sync lies in a file and is whole: the old data gives way to it. Says whether it is still wanted.
+    /// The snapshot of a full sync is complete in a file, so the old data is dropped. Returns whether the sync is still wanted.
     pub fn data_is_whole(&mut self, attempt: u64) -> bool {
         let link = self.link.as_mut().filter(|_| attempt == self.attempt);
         let Some(LinkState::Receiving { offer, old_data, .. }) = link.map(|link| &mut link.state) else { return false };
@@ -483,13 +483,13 @@ impl Node {
         true
     }
 
-    /// The data of a full sync is built and takes the place of the old. Says whether it is still wanted; then the stream follows it.
+    /// The data of a full sync is loaded, and replaces the old data. Returns whether the sync is still wanted; if so, the stream follows.
     pub fn data_is_built(&mut self, now_ms: i64, attempt: u64) -> bool {
         let Some(link) = self.link.as_mut().filter(|_| attempt == self.attempt) else { return false };
         let LinkState::Receiving { offer, .. } = link.state else { return false };
         self.guard.end_consent();
         link.come_up(now_ms);
-        // Those who followed the old data begin anew.
+        // This server's own replicas have the old data, and must sync again.
         if !breaks(Mutant::ReplicasOutliveData) {
             self.close_replicas();
         }
@@ -501,7 +501,7 @@ impl Node {
         true
     }
 
-    /// The data is no longer part of the history that it had a part in; where it `goes` there is none until other data has come.
+    /// The data loses its position. If it `goes`, it also counts as missing until a full sync has replaced it.
     fn give_up_data(&mut self, goes: bool) {
         self.close_replicas();
         if breaks(Mutant::DroppedIsKnown) {
@@ -543,8 +543,8 @@ impl Node {
         self.notice(format!("Reconnecting to MASTER {host}:{port}"));
     }
 
-    /// Where the stream went wrong cannot be known, so what we hold is not asked to be continued: the next link begins with a full sync.
-    /// Nor is it given to others: who followed us, or waited for a full sync, begins anew.
+    /// Handles a broken stream. There is no telling where the stream went wrong, so the data loses its position, and the next link begins
+    /// with a full sync. This server's own replicas are disconnected, including those that wait for a full sync.
     pub(crate) fn stream_broken(&mut self, now_ms: i64, what: &str) {
         let Some(link) = self.link.as_mut().filter(|link| link.is_up()) else { return };
         let ((host, port), wait_ms) = (link.primary.clone(), link.breakage.note(now_ms, what));

@@ -1,4 +1,4 @@
-//! All replicas as their primary sees them, and what clients have said of themselves before they became replicas.
+//! All replicas as their primary sees them, and what clients have announced with `REPLCONF` before they became replicas.
 
 use crate::api::ReplicaId;
 use crate::archivers::Archive;
@@ -12,7 +12,7 @@ use crate::timeline::Timeline;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 
-/// What of the data a replica wants.
+/// Which parts of the data a replica wants.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Parts {
     /// Everything.
@@ -20,56 +20,56 @@ pub enum Parts {
     All,
     /// The libraries of functions, and no keys.
     Functions,
-    /// Neither of them.
+    /// Neither functions nor keys.
     Nothing,
 }
 
-/// Who a client is, as it tells by `REPLCONF`.
+/// What a client has announced about itself with `REPLCONF`.
 #[derive(Clone, Debug, Default)]
 pub struct Contact {
-    /// The address that we see.
+    /// The address that the client connects from.
     pub seen_ip: String,
-    /// The address that it announces; empty: the one that we see.
+    /// The address that the client announces. If it is empty, `seen_ip` is used.
     pub announced_ip: String,
-    /// The port it listens on.
+    /// The port that the client listens on.
     pub port: u16,
-    /// What it can handle.
+    /// What the client can handle.
     pub capabilities: Capabilities,
-    /// How it reads the expiries of hash fields.
+    /// The format in which the client reads the expiries of hash fields.
     pub field_format: FieldFormat,
-    /// The form of listpacks that it reads, if it has announced its version.
+    /// The form of listpacks that the client reads, if it has announced its version.
     pub backlen: Option<base::listpack::Backlen>,
-    /// It is Valkey 9 or later, which wants `CLUSTER SYNCSLOTS` in the stream to know of an import.
+    /// The client is Valkey 9 or later, which needs `CLUSTER SYNCSLOTS` in the stream to know of an import.
     pub knows_syncslots: bool,
-    /// For each feature: the log has said that it may not know its commands.
+    /// For each feature, whether a warning was logged that this replica may not know the feature's commands.
     pub is_warned_of: [bool; base::kind::Feature::COUNT],
-    /// It wants the data and no stream (`redis-cli --rdb`).
+    /// The client wants only the snapshot, and no stream (`redis-cli --rdb`).
     pub data_only: bool,
-    /// What of the data it wants (`redis-cli --functions-rdb`).
+    /// Which parts of the data the client wants (`redis-cli --functions-rdb`).
     pub parts: Parts,
-    /// Its `replica-priority`, where it tells it.
+    /// The client's `replica-priority`, if it has announced one.
     pub priority: Option<u32>,
-    /// It has acknowledged as a member of our commit quorum, so it can stand for election.
+    /// The client has acknowledged as a member of this server's commit quorum, so it can stand for election.
     pub is_member: bool,
-    /// It is the candidate that we have promised an epoch, and may fetch our data although we have no primary.
+    /// The client is the candidate that has this server's promise. It may fetch the data even though this server has no primary.
     pub may_fetch: bool,
 }
 
-/// The priority of a replica that tells none: the default of `replica-priority`, which replicas do not tell.
+/// The priority of a replica that announces none: the default of `replica-priority`.
 pub const PRIORITY: u32 = 100;
 
 impl Contact {
-    /// The address by which it is known as a replica.
+    /// The address under which the replica is known.
     pub fn ip(&self) -> &str {
         if self.announced_ip.is_empty() { &self.seen_ip } else { &self.announced_ip }
     }
 
-    /// Whether it is a server that others can reach at its address.
+    /// Whether the client is a server that others can reach at its address.
     pub fn is_listening(&self) -> bool {
         self.port != 0 && !self.capabilities.archiver
     }
 
-    /// Among replicas that could take over, the lowest one does; 0: this one never does.
+    /// The replica's priority. Of the replicas that could take over, the one with the lowest value does. 0 means never.
     pub fn priority(&self) -> u32 {
         self.priority.unwrap_or(PRIORITY)
     }
@@ -88,7 +88,7 @@ impl core::fmt::Display for Contact {
 pub struct Replicas {
     pub(crate) table: BTreeMap<ReplicaId, Progress>,
     pub(crate) contacts: BTreeMap<ReplicaId, Contact>,
-    /// Since when the stream is recorded and nobody follows.
+    /// Since when the stream has been recorded without any reader.
     pub(crate) none_since_ms: Option<i64>,
     /// How often in a row the file for a full sync could not be written, and when it is tried again.
     pub(crate) file_retry: Option<(u32, i64)>,
@@ -98,12 +98,12 @@ pub struct Replicas {
     pub(crate) lag: Lag,
     pub(crate) timeline: Timeline,
     pub(crate) archive: Option<Archive>,
-    /// When an archiver last said that it archives the group. It outlasts changes of role.
+    /// When an archiver last said that it archives the group. The time is kept across changes of role.
     pub(crate) archived_ms: Option<i64>,
 }
 
 impl Replicas {
-    /// Whether there is none.
+    /// Whether there are no replicas.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.iter().next().is_none()
@@ -115,17 +115,17 @@ impl Replicas {
         !self.table.is_empty()
     }
 
-    /// How many there are.
+    /// The number of replicas.
     pub fn len(&self) -> usize {
         self.iter().count()
     }
 
-    /// How long writes have waited for those who were slow, milliseconds in all.
+    /// How long writes have waited for slow replicas in total, milliseconds.
     pub fn backpressure_ms(&self) -> i64 {
         self.backpressure.total_ms()
     }
 
-    /// One of them.
+    /// The replica with this ID.
     pub fn get(&self, id: ReplicaId) -> Option<&Progress> {
         self.reader(id).filter(|reader| !reader.is_archiver())
     }
@@ -135,7 +135,7 @@ impl Replicas {
         self.table.get(&id)
     }
 
-    /// All of them, the oldest first.
+    /// All replicas, the oldest first.
     pub fn iter(&self) -> impl Iterator<Item = (ReplicaId, &Progress)> {
         self.readers().filter(|(_, reader)| !reader.is_archiver())
     }
@@ -150,19 +150,19 @@ impl Replicas {
         self.table.iter().map(|(id, progress)| (*id, progress))
     }
 
-    /// Who a client is.
+    /// What a client has announced with `REPLCONF`.
     pub fn contact(&self, id: ReplicaId) -> Option<&Contact> {
         self.contacts.get(&id)
     }
 
-    /// How many have acknowledged within `max_lag_s` seconds: to the millisecond, since so much can be lost when they are cut off.
-    /// Healthy ones acknowledge each second, so a limit of one second leaves them half a second more.
+    /// How many replicas have acknowledged within `max_lag_s` seconds. The limit is exact to the millisecond, because it bounds the writes
+    /// that a partition can lose. Healthy replicas acknowledge once a second, so the limit is at least one and a half seconds.
     pub fn good(&self, now_ms: i64, max_lag_s: i64) -> usize {
         let max_lag_ms = (max_lag_s * 1000).max(ACK_PERIOD_MS * 3 / 2);
         self.iter().filter(|(_, r)| r.is_online() && now_ms - r.acknowledged_ms() <= max_lag_ms).count()
     }
 
-    /// What those that follow the stream have acknowledged; who has not said anything yet is left out.
+    /// The acknowledged offsets of the online replicas. Replicas that have not acknowledged yet are left out.
     pub fn acknowledged(&self) -> impl Iterator<Item = u64> {
         self.iter().filter(|(_, r)| r.has_all(0)).map(|(_, r)| r.acknowledged())
     }
@@ -172,7 +172,7 @@ impl Replicas {
         self.table.values().any(|r| r.is_transferring() && r.state_name() != "send_bulk")
     }
 
-    /// Those that follow the stream and lack a part of its first `end` bytes.
+    /// The number of online replicas that have not acknowledged up to `end`.
     pub(crate) fn lagging(&self, end: u64) -> usize {
         self.iter().filter(|(_, r)| r.is_online() && !r.has_all(end)).count()
     }
@@ -185,7 +185,7 @@ impl Replicas {
         })
     }
 
-    /// A replica as the log shows it.
+    /// A replica's name in log messages.
     pub fn name(&self, id: ReplicaId) -> String {
         self.contacts.get(&id).map_or_else(|| String::from("(unknown)"), |contact| alloc::format!("{contact}"))
     }

@@ -3,9 +3,9 @@
 /// When a replica that is behind is cut off; `client-output-buffer-limit replica`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LagLimit {
-    /// At once from this many bytes on; 0: never.
+    /// A replica is cut off at once when it lags by this many bytes. 0 means no limit.
     pub hard_bytes: i64,
-    /// From this many bytes on for longer than `soft_ms`; 0: never.
+    /// A replica is cut off when it lags by this many bytes for longer than `soft_ms`. 0 means no limit.
     pub soft_bytes: i64,
     /// See `soft_bytes`.
     pub soft_ms: i64,
@@ -14,13 +14,13 @@ pub struct LagLimit {
 /// What becomes of the old data while a full sync is received; `repl-diskless-load`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DataPolicy {
-    /// It stays until the new data lies in a file and is whole.
+    /// The old data stays until the new data is complete in a file.
     Disabled,
-    /// The same, unless there is no old data: then no file is needed.
+    /// Like `Disabled`, except that no file is needed if there is no old data.
     OnEmptyDb,
-    /// It is served or kept beside the new data until that is complete.
+    /// The old data stays beside the new data until the new data is complete.
     SwapDb,
-    /// It goes first.
+    /// The old data is dropped first.
     FlushBeforeLoad,
 }
 
@@ -29,23 +29,23 @@ pub enum DataPolicy {
 pub struct Settings {
     /// How long either side may be silent, milliseconds; `repl-timeout`.
     pub timeout_ms: i64,
-    /// Every how many seconds the stream gets a heartbeat; `repl-ping-replica-period`.
+    /// The interval between heartbeats in the stream, seconds; `repl-ping-replica-period`.
     pub heartbeat_s: i64,
     /// Bytes of the stream that are kept for partial resyncs; `repl-backlog-size`.
     pub backlog_bytes: u64,
-    /// How long a stream that nobody follows is recorded, milliseconds, 0 for ever; `repl-backlog-ttl`.
+    /// How long the backlog is kept without any replica, milliseconds, or 0 for ever; `repl-backlog-ttl`.
     pub backlog_ttl_ms: i64,
-    /// Whether full syncs go straight to the sockets of replicas that can take it; `repl-diskless-sync`.
+    /// Whether full syncs go straight to the sockets of replicas that support that; `repl-diskless-sync`.
     pub diskless_sync: bool,
     /// How long a replica waits for others to share its full sync, milliseconds; `repl-diskless-sync-delay`.
     pub sync_delay_ms: i64,
-    /// How many replicas end that waiting, 0 for any number; `repl-diskless-sync-max-replicas`.
+    /// The number of waiting replicas that ends the delay early, or 0 for no such number; `repl-diskless-sync-max-replicas`.
     pub sync_replicas_max: usize,
     /// When a replica that is behind is cut off.
     pub lag_limit: LagLimit,
-    /// How far a replica that keeps reading may lag beyond that limit while the log is on the disk; `repl-backlog-disk-size`.
+    /// How far a replica that keeps reading may lag, despite `lag_limit`, while the log is on the disk; `repl-backlog-disk-size`.
     pub disk_bytes: u64,
-    /// For how much of the time writes may wait for a replica that is near that limit, percent; `repl-backpressure`.
+    /// The percentage of the time that writes may wait for a replica that is near its limit; `repl-backpressure`.
     pub backpressure_percent: i64,
     /// Whether TCP merges small segments to replicas; `repl-disable-tcp-nodelay`.
     pub tcp_merges: bool,

@@ -5,7 +5,7 @@ use crate::{Action, ClusterOrder, Event, Node, ReplicaId, Settings, StopAdvice, 
 
 const PLAN: StopPlan = StopPlan { deadline_ms: 10_000, hand_over: true, wait: true, abandons_change: false };
 
-/// It prefers the replica at port 7000 to the one at 7001.
+/// A primary that prefers the replica at port 7000 to the one at 7001.
 fn primary_with_two_replicas() -> Node {
     let mut node = primary(1);
     for slot in 0..2 {

@@ -1,15 +1,15 @@
-//! When which part of the stream was written, so that a replica's lag can be told in milliseconds without a word in the protocol.
+//! Records when each part of the stream was written, so that a replica's lag can be given in milliseconds without changing the protocol.
 //!
 //! ```text
 //!   written at   100 ms      101 ms      105 ms
 //!   up to        offset 40   offset 90   offset 300        who has acknowledged 60 lacks what was written at 101 ms
 //! ```
-//! There is at most one mark for each millisecond in which something was written. Where marks become too many, every second one is
-//! forgotten and new ones are made half as often: a long lag is known to about a thousandth of it.
+//! There is at most one mark for each millisecond in which something was written. When there are too many marks, every second mark is
+//! dropped, and new marks are made half as often. So a long lag is accurate to about a thousandth of its length.
 
 use alloc::collections::VecDeque;
 
-/// Marks that are kept.
+/// The most marks that are kept.
 const MARKS_MAX: usize = 4096;
 
 /// The times at which the parts of the stream were written.
@@ -17,7 +17,7 @@ const MARKS_MAX: usize = 4096;
 pub struct Timeline {
     /// The time, and the stream's end when the next mark was made.
     marks: VecDeque<(i64, u64)>,
-    /// How far marks are apart at least, milliseconds.
+    /// The minimum time between two marks, milliseconds.
     step_ms: i64,
 }
 
@@ -40,7 +40,7 @@ impl Timeline {
 
     fn push(&mut self, now_ms: i64, end: u64) {
         if self.marks.len() == MARKS_MAX {
-            // Of two neighbours the later end stays with the earlier time, so that no lag looks shorter than it is.
+            // Merge each pair of marks into the earlier time and the later end, so that no lag looks shorter than it is.
             let pairs = core::mem::take(&mut self.marks).into_iter().collect::<alloc::vec::Vec<_>>();
             self.marks = pairs.chunks(2).map(|pair| (pair[0].0, pair[pair.len() - 1].1)).collect();
             self.step_ms *= 2;
@@ -54,7 +54,7 @@ impl Timeline {
         self.marks.get(next).map_or(0, |(at_ms, _)| (now_ms - at_ms).max(0))
     }
 
-    /// Everybody has what lies before `offset`.
+    /// Drops the marks up to `offset`, which all readers have.
     pub fn forget(&mut self, offset: u64) {
         while self.marks.front().is_some_and(|(_, end)| *end <= offset) && self.marks.len() > 1 {
             self.marks.pop_front();
@@ -64,7 +64,7 @@ impl Timeline {
         }
     }
 
-    /// Another history begins.
+    /// Drops all marks, because another history begins.
     pub fn clear(&mut self) {
         *self = Self::default();
     }
