@@ -149,8 +149,8 @@ impl Election {
 
     pub fn order(&mut self, now_ms: FreshTime, round: RoundTime, order: Order, local: &LocalVoter, cx: &mut Context) {
         let is_repeated = self.order.is_some_and(|ordered| ordered.order == order);
-        if is_repeated && matches!(self.phase, Phase::Forcing(..)) {
-            // Starting over would discard the fetch, so a script that repeats the command would keep the fetch from ever finishing.
+        if is_repeated && order.is_force() && matches!(self.phase, Phase::Polling(_) | Phase::Forcing(..)) {
+            // Starting over would discard the poll or the fetch, so a script that repeats the command would keep them from ever finishing.
             return;
         }
         if order.is_force() {
