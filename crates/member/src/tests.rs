@@ -205,14 +205,16 @@ fn writes_are_refused_for_a_second_when_a_replica_has_left_during_a_stall() {
 
 #[test]
 fn a_founding_waits_for_a_replica_that_has_fallen_silent() {
-    for (silent_ms, is_asked) in [(100, true), (5000, false)] {
+    for (silent_ms, is_founded) in [(100, true), (5000, false)] {
         // As in the server, the two steady clocks have different origins.
         let at = |ms: i64| Now { ms: 1_700_000_000_000 + ms, ns: ms as u64 * 1_000_000, unix_s: 0 };
         let mut member = started(Start::default(), Some(500), &[]);
         member.handle(at(0), Event::Quorum(quorum::Event::Address { host: "10.0.0.1".into(), port: 6379 }));
         member.set_voters(at(0), 3);
-        for (client, seen_ip) in [(A, "10.0.0.2"), (B, "10.0.0.3")] {
-            let state = format!("- {:016} 0 0 0 follower 1 100 0", client.number);
+        let replicas = [(A, "10.0.0.2"), (B, "10.0.0.3")];
+        let state_of = |client: ReplicaId| format!("- {:016} 0 0 0 follower 1 100 0", client.number);
+        for (client, seen_ip) in replicas {
+            let state = state_of(client);
             let from = quorum::Introduction { state: state.as_bytes(), seen_ip, own_ip: "10.0.0.1", has_right: true };
             member.contact_mut(client, seen_ip).port = 6379;
             member.introduce(at(0), client, from).unwrap();
@@ -222,9 +224,20 @@ fn a_founding_waits_for_a_replica_that_has_fallen_silent() {
             member.handle(at(0), Event::ReplicaAcknowledged(client, 500));
         }
         member.handle(at(silent_ms), Event::Tick { has_sentinel_subscriber: false });
-        let mut actions = std::iter::from_fn(|| member.poll());
-        let opens_link = actions.any(|action| matches!(action, Action::Quorum(quorum::Action::Open { .. })));
-        assert_eq!(opens_link, is_asked, "after {silent_ms} ms");
+        // Both replicas answer on their peer links, so only the age of their acknowledgements can delay the founding.
+        let actions: Vec<Action> = std::iter::from_fn(|| member.poll()).collect();
+        let mut answers = 0;
+        for action in actions {
+            let Action::Quorum(quorum::Action::Open { link, address: (host, _) }) = action else { continue };
+            let (client, _) = replicas.into_iter().find(|(_, ip)| *ip == host).unwrap();
+            let line = format!("+{}", state_of(client)).into_bytes();
+            member.handle(at(silent_ms), Event::Quorum(quorum::Event::Answered { link, line }));
+            answers += 1;
+        }
+        assert_eq!(answers, 2);
+        member.handle(at(silent_ms + 1), Event::Tick { has_sentinel_subscriber: false });
+        let has_group = member.quorum_report(at(silent_ms + 1)).epoch > 0;
+        assert_eq!(has_group, is_founded, "after {silent_ms} ms");
     }
 }
 
