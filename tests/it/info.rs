@@ -63,6 +63,8 @@ const ONLY_OURS: &[&str] = &[
     "shared_cluster_digest",
     "shared_unapplied",
     "shared_local_users",
+    "shared_files_granting",
+    "shared_files_lacking",
 ];
 
 #[test]
