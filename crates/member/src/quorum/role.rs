@@ -634,8 +634,14 @@ impl RoleState {
         };
         cx.node.promote(now.ms);
         cx.push(api::Action::Replication(repl::Action::SaveRole));
+        let is_forced = matches!(origin, Origin::Forced);
         self.lead(now_ms, origin, config, cx);
         self.local.review_abandoned();
+        if is_forced {
+            // The next tick would be too late: a lone voter acknowledges writes at once, and after a crash only the file names the members
+            // that were left behind.
+            self.local.store(cx, self.local.file(self.local.identity.durability()));
+        }
     }
 
     /// Rule 14: the first record after `FORCE`. It keeps the slot ownership, so that an interrupted move of slots is settled.
