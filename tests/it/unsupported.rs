@@ -159,6 +159,7 @@ fn another_value(option: &OptionSpec) -> Option<String> {
         "127.0.0.1",
         "m h:1",
         "normal 1mb 2mb 3",
+        "maxmemory-policy",
         "x",
     ]
     .map(str::to_owned)
