@@ -244,12 +244,22 @@ fn a_slow_command_causes_no_election_in_a_shard() {
 
 /// Server 2 is forced with the spares 3 and 4, while the other two voters of its shard are cut off and keep running.
 pub fn a_forced_shard_serves_and_the_old_side_joins_it() -> Verdict {
-    [Order::ForceAnyway, Order::ForceAlone].into_iter().try_for_each(|order| {
+    /// Far fewer than the clients send in the six seconds until the cut ends, and more than fit into the rest of the run.
+    const WRITES_MIN: u64 = 20;
+    let cases = [(Order::ForceAnyway, false), (Order::ForceAlone, false), (Order::ForceAnyway, true)];
+    cases.into_iter().try_for_each(|(order, is_spare_late)| {
         let mut plan = Plan { promise: Promise::Nothing, ..Plan::quiet(&[5, 3], 3) };
         plan.stage.servers[3..5].iter_mut().for_each(|spare| spare.priority = 200);
         let cut = Fault { ms: 9000, ..fault(0, Target::Any(0), Kind::Strike(FaultKind::Isolate(1 << 1, Way::Both))) };
-        let counts = count(plan, &[cut, fault(3000, Target::Any(2), Kind::Strike(FaultKind::Order(order)))])?;
-        if counts.forces == 1 && counts.abandoned_returns >= 1 && counts.recoveries == 1 && counts.forced_writes > 0 {
+        let mut faults = vec![cut];
+        if is_spare_late {
+            // Spare 3 reaches server 2 only after the FORCE, and still has the old ownership record then.
+            faults.push(Fault { ms: 600, ..fault(2900, Target::Any(3), Kind::Strike(FaultKind::Cut(7, Way::Both))) });
+        }
+        faults.push(fault(3000, Target::Any(2), Kind::Strike(FaultKind::Order(order))));
+        let counts = count(plan, &faults)?;
+        let has_served = counts.forced_writes >= WRITES_MIN;
+        if counts.forces == 1 && counts.abandoned_returns >= 1 && counts.recoveries == 1 && has_served {
             return Ok(());
         }
         Err(Violation { at: 0, what: format!("the forced shard does not serve: {counts:?}") })
