@@ -48,6 +48,13 @@ fn older_state_gives_no_revoked_login_back() {
 }
 
 #[test]
+fn saved_users_win_against_an_older_snapshot_that_is_equal_or_from_before_a_loss_of_data() {
+    for seed in [2274, 2725] {
+        assert_eq!(revocations::run(seed), Ok(()));
+    }
+}
+
+#[test]
 fn the_world_of_revocations_finds_each_way_in_which_older_state_would_win() {
     for (mutant, user, first) in [
         (Mutant::LoadUsesOwnRequirepass, "default", 0),

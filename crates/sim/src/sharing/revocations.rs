@@ -318,6 +318,8 @@ impl World {
         }
         // The replica gives its own users up for those of a table that may lag.
         self.nodes[replica].knows = Knowledge::default();
+        // A part from an earlier time of sharing tells it nothing, since it ignores the users of that time after a restart.
+        self.shards[0].stream.iter_mut().for_each(|(_, known)| known.clear());
     }
 
     // Faults.

@@ -55,6 +55,24 @@ fn has_users(table: &Table) -> bool {
     table.iter().any(|entry| entry.key.is_user())
 }
 
+/// The changes from a cluster's table to a newer copy that a merge does not make. They concern the users that have no version in the copy:
+/// those that stay within the shard, and all users of a shard that has lost its data since.
+fn unmerged_changes(copy: &Table, table: &Table) -> Vec<Entry> {
+    let (mut changes, mut drops_version) = (Vec::new(), false);
+    for own in table.iter().filter(|own| own.key.is_user() && own.value.is_some()) {
+        let saved = copy.get(&own.key).cloned().unwrap_or_else(|| Entry::removal(own.key.clone()));
+        if saved.version == 0 && saved != *own {
+            drops_version |= own.version > 0;
+            changes.push(saved);
+        }
+    }
+    if drops_version && copy.get(&Key::horizon()).is_none() && table.get(&Key::horizon()).is_some() {
+        // With a horizon, the table would refuse the other shards' entries of these users as forgotten.
+        changes.push(Entry::removal(Key::horizon()));
+    }
+    changes
+}
+
 impl Saved {
     /// Whether the table lacks something that was saved.
     pub fn is_ahead(&self) -> bool {
@@ -95,11 +113,10 @@ impl Saved {
         }
         if is_cluster {
             let merged = table.merge(copy.sealed(copy.for_cluster()), false, super::conflicts::combine);
-            // A merge leaves out the users that stay within the shard. The merged entries come last, and so win against them.
-            let differs = |entry: &&Entry| table.get(&entry.key).is_some_and(|own| own.version == 0 && own != *entry);
-            let own = copy.iter().filter(|entry| is_newer && entry.version == 0).filter(differs).cloned();
-            let gone = users.filter(|entry| is_newer && entry.version == 0 && copy.get(&entry.key).is_none());
-            return own.chain(gone.map(removal)).chain(merged.map_or(Vec::new(), |record| record.entries)).collect();
+            // The merged entries come last, and so win against the others.
+            let mut lacking = if is_newer { unmerged_changes(copy, table) } else { Vec::new() };
+            lacking.extend(merged.map_or(Vec::new(), |record| record.entries));
+            return lacking;
         }
         let changed = copy.iter().filter(|entry| table.get(&entry.key) != Some(entry)).cloned();
         users.filter(|entry| copy.get(&entry.key).is_none()).map(removal).chain(changed).collect()
@@ -118,7 +135,9 @@ impl Saved {
             lacking.clear();
         }
         let old = std::mem::replace(&mut self.missing, lacking.into_iter().map(|e| (e.key.clone(), e)).collect());
-        if self.missing.is_empty() && has_users(table) {
+        // An older table can equal the copy by chance, and the stream may then replay a grant that was revoked before the copy was made.
+        let is_older = !is_cluster && self.ahead.as_ref().is_some_and(|copy| copy.newest() > table.newest());
+        if self.missing.is_empty() && has_users(table) && !is_older {
             self.ahead = None;
         }
         let keys = old.keys().chain(self.missing.keys()).filter(|key| old.get(key) != self.missing.get(key));
