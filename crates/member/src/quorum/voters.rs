@@ -128,7 +128,13 @@ impl Voters {
         if !leader.serves() || leader.is_founding() || config.is_closing() {
             return false;
         }
-        let review = self.review(now_ms, self.mark, leader, local, cx);
+        // The mark may be only a moment old. A spare that is still acknowledging will reach it, and is worth the wait.
+        let mut review = self.review(now_ms, 0, leader, local, cx);
+        review.offers.retain(|offer| match leader.acknowledged(offer.id) {
+            _ if offer.id == local.id() => true,
+            Some(last) => last.offset >= self.mark || now_ms - last.at_ms < Timer::VoterUp.ms(),
+            None => false,
+        });
         if !leader.is_settled() || review.add_voter().is_some() {
             return true;
         }

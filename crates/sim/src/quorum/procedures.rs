@@ -135,7 +135,7 @@ impl World {
         let others: Vec<usize> = self.processes().map(|(s, _)| s).filter(|s| *s != primary).collect();
         let [full, lagging] = others[..] else { return };
         if self.servers[lagging].machine.options.priority == 0
-            || self.report(primary).is_none_or(|report| report.voters_up != 3)
+            || self.report(primary).is_none_or(|report| report.voters_up != 3 || report.voters.len() != 3)
         {
             return;
         }

@@ -91,7 +91,8 @@ impl World {
     pub(super) fn try_when_calm(&mut self, trial: Trial) {
         // A slow command can make a spare fetch the write later than the voters. Behind a long queue the voters would then get neither
         // bytes nor probes, which no rule can tell from a cut.
-        if trial.cost.ms > 0 {
+        // So can a write that outlasts `repl-timeout`: a spare behind another replica gets only whole commands, and reconnects.
+        if trial.cost.ms > 0 || trial.duration_ms() >= self.plan.replication_timeout_ms {
             self.wire.queue_ms = self.wire.queue_ms.min(SHORT_QUEUE_MS);
         }
         if self.is_calm() {

@@ -22,6 +22,12 @@ fn random_groups_hold() {
     explore::seeds_must_hold::<Plan>(SEEDS);
 }
 
+/// Two voters are stopped just after a tick, when no spare has acknowledged that tick's commit offset yet.
+#[test]
+fn a_stop_waits_for_a_spare_that_lags_by_a_round_trip() {
+    run(&Plan::from_seed(7193), false).unwrap();
+}
+
 /// Prints a world and what happens in it.
 #[test]
 fn one_seed() {
