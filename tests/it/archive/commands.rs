@@ -13,6 +13,8 @@ fn a_bad_flushall_is_found_in_the_log_and_undone() {
         twin.wait_for_link();
         let mut archive = Archive::of(&server, &[]);
         let mut client = server.client();
+        // The log learns a database only from a `SELECT` in the archived stream, and an expiry may have selected 3 before the base.
+        client.ok(&["SET", "in-db-0", "1"]);
         for line in ["SELECT 3", "RPUSH list a", "MULTI", "INCR user:1", "RPUSH list b", "EXEC", "SET long 1 EX 1000"] {
             client.call(&line.split(' ').collect::<Vec<_>>());
         }
