@@ -23,7 +23,8 @@ pub(super) fn quorum(Source { e, .. }: Source, report: Report, out: &mut Snapsho
             );
         });
     }
-    let is_primary = report.voters_up > 0;
+    // A primary counts no voter as up while every disk is full.
+    let is_primary = report.voters_up > 0 || report.lacks_storage;
     rows!(out,
         "quorum_group" => report.group;
         "quorum_id" => report.id;
