@@ -12,7 +12,7 @@ use crate::SLACK_MS;
 use crate::mutants::{Mutant, breaks};
 use crate::name::TIME_MAX_MS;
 
-/// A difference up to this size is not a jump. The archive's time follows it at once if it is forward, and stands still otherwise.
+/// A difference up to this size is not a jump. The archive's time follows it at once if it is forward, and pauses otherwise.
 const TOLERANCE_MS: i64 = 1000;
 const SLOWDOWN: i64 = 10;
 const WAIT_MAX_MS: i64 = 86_400_000;

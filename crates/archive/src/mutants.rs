@@ -50,7 +50,7 @@ pub enum Mutant {
     FailedMergeEndsRound,
     /// A snapshot that began before the archiver asked for it is offered as the moment of its arrival.
     OldSnapshotIsTimely,
-    /// The timers stand still after the clock was set back.
+    /// The timers stall after the clock was set back.
     TimersUseTimeOfDay,
     /// Names and retention follow a clock that jumps ahead.
     JumpIsFollowed,

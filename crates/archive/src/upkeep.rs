@@ -199,7 +199,7 @@ impl Upkeep {
         if let (Err(Fault::Store(error)), Task::Merge { output, .. }) = (&outcome, &task)
             && !breaks(Mutant::FailedMergeEndsRound)
         {
-            // Go on to retention, which alone makes room in a full store. The output may exist although its upload has failed.
+            // Retention still runs, since it alone makes room in a full store. The output may exist although its upload has failed.
             self.tasks.retain(|task| !matches!(task, Task::Merge { .. }));
             self.damaged.push(*output);
             self.report.merge_failure = Some(error.clone());

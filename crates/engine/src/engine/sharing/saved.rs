@@ -135,7 +135,7 @@ impl Saved {
             lacking.clear();
         }
         let old = std::mem::replace(&mut self.missing, lacking.into_iter().map(|e| (e.key.clone(), e)).collect());
-        // An older table can equal the copy by chance, and the stream may then replay a grant that was revoked before the copy was made.
+        // An older table may equal the copy, and the stream may then replay a grant that was revoked before the copy was made.
         let is_older = !is_cluster && self.ahead.as_ref().is_some_and(|copy| copy.newest() > table.newest());
         if self.missing.is_empty() && has_users(table) && !is_older {
             self.ahead = None;

@@ -109,7 +109,7 @@ struct Freeze {
     /// When the process reached that point.
     since: Option<Time>,
     until: Time,
-    /// Only the event loop stands still, in a slow command.
+    /// Only the event loop stalls, in a slow command.
     is_busy: bool,
 }
 
