@@ -1,0 +1,65 @@
+//! The rights that each kind of client needs. Servers with `group-secrets`, `rekindle group found` and the manual all read this table.
+
+/// What a user is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// The servers, when they log in to each other.
+    Server,
+    /// The operator and the tools.
+    Admin,
+    /// An application.
+    App,
+    /// `rekindle archive run`.
+    Archiver,
+    /// `rekindle doctor`, `top` and other monitoring.
+    Monitor,
+    /// A sentinel, when it logs in to a server.
+    Sentinel,
+}
+
+impl Role {
+    /// All roles, in the manual's order.
+    pub const ALL: [Self; 6] = [Self::Server, Self::Admin, Self::App, Self::Archiver, Self::Monitor, Self::Sentinel];
+
+    /// The user's name.
+    pub const fn user(self) -> &'static str {
+        match self {
+            Self::Server => "server",
+            Self::Admin => "admin",
+            Self::App => "app",
+            Self::Archiver => "archiver",
+            Self::Monitor => "monitor",
+            Self::Sentinel => "sentinel",
+        }
+    }
+
+    /// The user's ACL rules, separated by spaces, without `on` and without a password.
+    pub const fn rules(self) -> &'static str {
+        match self {
+            Self::Server => "+ping +info +psync +replconf +replicaof +quorum",
+            Self::Admin => "allkeys allchannels allcommands",
+            Self::App => "allkeys allchannels +@all -@admin -@dangerous +info +role -function -script|flush",
+            Self::Archiver => "+ping +info +psync +replconf +cluster|nodes",
+            Self::Monitor => {
+                "&__sentinel__:hello +ping +info +config|get +acl|list +acl|dryrun +client|list +pubsub|numsub +subscribe \
+                 +cluster|nodes +cluster|info"
+            }
+            Self::Sentinel => {
+                "allchannels +multi +slaveof +ping +exec +subscribe +config|rewrite +role +publish +info +client|setname \
+                 +client|kill +client|pause +client|unpause +failover +script|kill +replconf"
+            }
+        }
+    }
+
+    /// Who logs in as the user, for the manual.
+    pub const fn purpose(self) -> &'static str {
+        match self {
+            Self::Server => "the servers, to each other",
+            Self::Admin => "you, and the tools",
+            Self::App => "applications",
+            Self::Archiver => "the archiver",
+            Self::Monitor => "monitoring",
+            Self::Sentinel => "sentinels, to the servers",
+        }
+    }
+}
