@@ -3,9 +3,9 @@
 //! These members may still run behind a broken link, and a majority of them keeps taking writes until it hears of the new epoch. So the
 //! members of the forced group remember their addresses, and the primary probes each address that answers.
 
-use super::config_entry::{ConfigEntry, VOTERS_MAX};
 use super::identity::is_forced_since;
 use super::peers::{Contact, Peers};
+use super::record::{ConfigEntry, VOTERS_MAX};
 use super::wire::PeerState;
 use crate::api::HostPort;
 use repl::mutants::{Mutant, breaks};

@@ -6,8 +6,8 @@
 //!      └──────────────── a first record ──────────────────┘ └── FORCE ─► Outside        └─ as Outside
 //! ```
 
-use super::config_entry::{ConfigEntry, Id, Position, VOTERS_MAX};
 use super::identity::FORCE_EPOCHS;
+use super::record::{ConfigEntry, Id, Position, VOTERS_MAX};
 use super::wire::PeerState;
 use crate::api::HostPort;
 use repl::mutants::{Mutant, breaks};

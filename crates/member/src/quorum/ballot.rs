@@ -1,7 +1,7 @@
 //! A candidate's attempt at one epoch: it collects promises, fetches what it lacks, and wins (rules 7 to 9).
 
-use super::config_entry::{ConfigEntry, Id, Position};
 use super::local::LocalVoter;
+use super::record::{ConfigEntry, Id, Position};
 use super::timers::Timer;
 use super::wire::{PeerState, Reply, Request};
 use crate::api::HostPort;

@@ -6,8 +6,8 @@
 //!
 //! Nothing here can break safety, because promises and acknowledgements are counted by ID.
 
-use super::config_entry::{ConfigEntry, Id, VOTERS_MAX, Voter};
 use super::peers::{Contact, Peers};
+use super::record::{ConfigEntry, Id, VOTERS_MAX, Voter};
 use super::timers::Timer;
 use super::wire::{Request, SEEN_HOST};
 use crate::api::HostPort;

@@ -7,11 +7,11 @@
 //! ```
 
 use super::ballot::{Ballot, Fetch, Outcome};
-use super::config_entry::{ConfigEntry, Position};
 use super::force::{self, Finding, Force, Health};
 use super::local::LocalVoter;
 use super::peers::Exchange;
 use super::poll::Poll;
+use super::record::{ConfigEntry, Position};
 use super::timers::Timer;
 use super::wire::{PeerRole, PeerState, Reply, Request};
 use crate::api::HostPort;

@@ -1,7 +1,7 @@
 //! A member as a replica: whose stream it takes, and what it acknowledges (rules 4, 5 and 10).
 
-use super::config_entry::Id;
 use super::local::LocalVoter;
+use super::record::Id;
 use super::storage::Holding;
 use super::timers::Timer;
 use super::wire::{PeerRole, PeerState};

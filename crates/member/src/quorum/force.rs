@@ -1,10 +1,10 @@
 //! What `REPLICAOF NO ONE FORCE` knows of the other members (rule 14). All servers take the data with which `FORCE` founds the group, so
 //! `FORCE` must not overlook a server that has more data.
 
-use super::config_entry::Position;
 use super::identity::{FORCE_EPOCHS, FREE_EPOCHS};
 use super::local::LocalVoter;
 use super::peers::Contact;
+use super::record::Position;
 use super::timers::Timer;
 use super::wire::{PeerRole, PeerState};
 use crate::api::{HostPort, Now};

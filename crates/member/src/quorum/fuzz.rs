@@ -1,7 +1,7 @@
 //! What the fuzz targets of the commit quorum run: `quorum_messages`, `quorum_record` and `voter_file`.
 
-use super::config_entry::ConfigEntry;
 use super::identity::is_forced_since;
+use super::record::ConfigEntry;
 use super::voter_file::VoterFile;
 use super::{Action, Event, Force, Holding, Introduction, PeerAnswer, PeerRequest, State};
 use crate::{Loaded, Member, Now, Settings, Start};

@@ -5,7 +5,7 @@
 //! that promise, or when the file states no durability.
 
 use super::api::Start;
-use super::config_entry::{Id, Position};
+use super::record::{Id, Position};
 use super::storage::Holding;
 use super::timers::Timer;
 use super::voter_file::{self, Durability, VoterFile};

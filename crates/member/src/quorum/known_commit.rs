@@ -8,7 +8,7 @@
 //! ```
 //! A missing, old or damaged note only means that the member knows less.
 
-use super::config_entry::{Id, Position, parse_number};
+use super::record::{Id, Position, parse_number};
 
 /// A note is padded to this length, so that it can be overwritten in place.
 const NOTE_BYTES: usize = 64;

@@ -2,9 +2,9 @@
 
 use super::affiliation::Affiliation;
 use super::busy::postponed;
-use super::config_entry::{ConfigEntry, Id};
 use super::local::LocalVoter;
 use super::probes::Probes;
+use super::record::{ConfigEntry, Id};
 use super::storage::{Holding, Storage};
 use super::timers::Timer;
 use crate::clocks::{BootTime, FreshTime};

@@ -5,7 +5,7 @@
 //!
 //! | file | has |
 //! |---|---|
-//! | `config_entry.rs`, `wire.rs`, `voter_file.rs` | the formats |
+//! | `record.rs`, `wire.rs`, `voter_file.rs` | the formats |
 //! | `timers.rs` | all durations, and their relations |
 //! | `affiliation.rs`, `identity.rs`, `local.rs` | the group and whose data is taken; the ID, the promise and their durability; both |
 //! | `leader.rs`, `probes.rs`, `voters.rs` | a primary: the commit offset, leases, the list |
@@ -29,7 +29,6 @@ mod api;
 mod ballot;
 mod busy;
 mod complaints;
-mod config_entry;
 mod departure;
 mod directory;
 mod election;
@@ -45,6 +44,7 @@ mod local;
 mod peers;
 mod poll;
 mod probes;
+mod record;
 mod report;
 mod requests;
 mod role;

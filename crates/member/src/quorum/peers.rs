@@ -1,7 +1,7 @@
 //! A member's own connections to other members: which are open, and which requests wait for an answer.
 
 use super::api::Action;
-use super::config_entry::{Id, Voter};
+use super::record::{Id, Voter};
 use super::timers::Timer;
 use super::wire::{PeerState, Reply, Request};
 use crate::api::{self, HostPort};

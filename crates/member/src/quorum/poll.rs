@@ -1,7 +1,7 @@
 //! A poll asks the voters for their states and changes nothing on them. It is Raft's pre-vote, and also finds the primary (rule 7).
 
-use super::config_entry::{Id, Position};
 use super::local::LocalVoter;
+use super::record::{Id, Position};
 use super::timers::Timer;
 use super::wire::{PeerRole, PeerState, Request};
 use crate::api::HostPort;

@@ -5,8 +5,8 @@
 //! answer also counts for all earlier probes.
 
 use super::api::Reads;
-use super::config_entry::{ConfigEntry, Id};
 use super::local::LocalVoter;
+use super::record::{ConfigEntry, Id};
 use super::timers::Timer;
 use super::wire::{Request, SEEN_HOST};
 use crate::api::HostPort;

@@ -2,11 +2,11 @@
 
 use super::affiliation::Affiliation;
 use super::api::{Report, State};
-use super::config_entry::{ConfigEntry, Voter};
 use super::election::Election;
 use super::follower::Follower;
 use super::leader::Leader;
 use super::local::LocalVoter;
+use super::record::{ConfigEntry, Voter};
 use super::role::{Intent, Role, RoleState};
 use super::voters::Voters;
 use crate::api::Now;

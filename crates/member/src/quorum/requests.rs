@@ -1,8 +1,8 @@
 //! What other members ask of this one: the introduction of a replica, and the subcommands of `QUORUM`.
 
 use super::api::{PeerAnswer, PeerError};
-use super::config_entry::{Id, Voter, is_address};
 use super::election::Order;
+use super::record::{Id, Voter, is_address};
 use super::role::{Intent, Role, RoleState};
 use super::voters::Voters;
 use super::wire::{Reply, Request, SEEN_HOST};

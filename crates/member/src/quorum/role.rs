@@ -8,13 +8,13 @@
 
 use super::affiliation::Affiliation;
 use super::api::{Action, CommandError, PeerAnswer};
-use super::config_entry::{ConfigEntry, Id, Voter, is_address};
 use super::election::{Decision, Election, Order};
 use super::follower::Follower;
 use super::force::{self, Force, Health};
 use super::identity::is_forced_since;
 use super::leader::{Leader, Origin};
 use super::local::LocalVoter;
+use super::record::{ConfigEntry, Id, Voter, is_address};
 use super::storage::Holding;
 use super::timers::Timer;
 use super::wire::{PeerRole, PeerState, Reply, Request, SEEN_HOST};

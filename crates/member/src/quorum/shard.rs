@@ -1,9 +1,9 @@
 //! What the cluster asks of a group that is one of its shards. The rules of the group stay as they are.
 
-use super::config_entry::ConfigEntry;
 use super::election::Order;
 use super::identity::FORCE_EPOCHS;
 use super::local::LocalVoter;
+use super::record::ConfigEntry;
 use super::role::{Intent, Role, RoleState};
 use super::timers::Timer;
 use crate::api::{HostPort, Now};

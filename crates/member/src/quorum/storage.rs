@@ -3,7 +3,7 @@
 //! A voter has two offsets: what it *holds*, and what it has *stored* as durably as its options require. The two differ only after the
 //! voter's append-only file has failed, so only such voters are tracked here.
 
-use super::config_entry::{ConfigEntry, Id};
+use super::record::{ConfigEntry, Id};
 use crate::clocks::FreshTime;
 use repl::mutants::{Mutant, breaks};
 use std::collections::BTreeMap;

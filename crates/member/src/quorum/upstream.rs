@@ -2,8 +2,8 @@
 
 use super::affiliation::Affiliation;
 use super::complaints::Complaints;
-use super::config_entry::{CONFIG_FORM, ConfigEntry, is_address};
 use super::local::LocalVoter;
+use super::record::{CONFIG_FORM, ConfigEntry, is_address};
 use super::role::{Role, RoleState};
 use super::timers::Timer;
 use super::wire::{PeerRole, PeerState};

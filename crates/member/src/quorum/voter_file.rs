@@ -12,7 +12,7 @@
 //! ```
 
 use super::abandoned::ABANDONED_MAX;
-use super::config_entry::{Id, Position, VOTERS_MAX, parse_address, parse_number};
+use super::record::{Id, Position, VOTERS_MAX, parse_address, parse_number};
 use super::wire::PeerState;
 use crate::api::HostPort;
 use crc_fast::{CrcAlgorithm, checksum};

@@ -1,8 +1,8 @@
 //! The replicas that could vote, and how a primary changes the list of voters (rules 12 and 13).
 
-use super::config_entry::{ConfigEntry, Id, Voter, is_address};
 use super::leader::Leader;
 use super::local::LocalVoter;
+use super::record::{ConfigEntry, Id, Voter, is_address};
 use super::shortfall::Shortfall;
 use super::timers::Timer;
 use super::wire::PeerState;

@@ -15,7 +15,7 @@
 //! A server whose data has no position names the epoch 0. The host `-` stands for the address that the request comes from.
 
 use super::api::PeerError;
-use super::config_entry::{Id, Position, VOTERS_MAX, Voter, parse_host_port, parse_number};
+use super::record::{Id, Position, VOTERS_MAX, Voter, parse_host_port, parse_number};
 use crate::api::HostPort;
 use std::fmt;
 
