@@ -133,7 +133,7 @@ fn a_record_comes_only_from_the_primary_and_has_a_limit() {
         (primary, &format!("{longest}x"), false),
     ] {
         s.send(client, &["PING", text]);
-        assert_eq!(s.engine.take_config_entry().as_deref(), arrives.then_some(text));
+        assert_eq!(s.engine.take_quorum_record().as_deref(), arrives.then_some(text));
     }
 }
 

@@ -113,7 +113,7 @@ pub struct Loaded {
     /// The data came from the append-only file.
     pub is_replayed: bool,
     /// The last record of a commit quorum in the data.
-    pub config_entry: Option<String>,
+    pub quorum_record: Option<String>,
 }
 
 /// What happened outside.

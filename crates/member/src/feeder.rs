@@ -36,7 +36,7 @@ impl Feeder<'_> {
     ///
     /// # Errors
     /// If the append-only files cannot be read. The replica needs a full sync then.
-    pub fn read_archive(
+    pub fn read_aof(
         &mut self,
         disk: &dyn Disk,
         position: u64,

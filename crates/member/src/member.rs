@@ -369,15 +369,15 @@ impl Member {
     }
 
     /// The last record of a commit quorum, which a snapshot with a position must carry.
-    pub fn config_entry_text(&self) -> Option<String> {
-        self.quorum.role_state.config_entry_text()
+    pub fn quorum_record_text(&self) -> Option<String> {
+        self.quorum.role_state.quorum_record_text()
     }
 
     /// The server's place in the commit quorum of its shard, and the slot ownership in its data.
     #[inline]
     pub fn shard(&self) -> (Option<ShardRole>, Option<&Arc<str>>) {
         let role_state = &self.quorum.role_state;
-        (shard::seat_of(role_state), role_state.local.affiliation.config().and_then(|config| config.ownership.as_ref()))
+        (shard::seat_of(role_state), role_state.local.affiliation.record().and_then(|record| record.ownership.as_ref()))
     }
 
     /// Slot ownerships with an epoch below this value predate a `FORCE` that the server has heard of.
@@ -513,7 +513,7 @@ impl Member {
     /// `REPLICAOF host port FORCE`: the server leaves its commit quorum, and takes whatever data that primary has.
     pub fn leave(&mut self, now: Now, (host, port): HostPort) {
         let was_bound = self.quorum.role_state.is_bound();
-        self.quorum.role_state.force_out(now, &mut self.cx);
+        self.quorum.role_state.leave_by_force(now, &mut self.cx);
         self.cx.node.follow(now.ms, host, port);
         if was_bound {
             self.cx.node.data_differs(now.ms);
@@ -646,12 +646,12 @@ impl Member {
         self.cx.node.data_is_whole(attempt)
     }
 
-    /// The primary's data is in memory, and the driver is about to install it. `config_entry` is the commit quorum's record in that data.
-    pub fn data_is_built(&mut self, now: Now, attempt: u64, config_entry: Option<&str>) -> bool {
+    /// The primary's data is in memory, and the driver is about to install it. `quorum_record` is the commit quorum's record in that data.
+    pub fn data_is_built(&mut self, now: Now, attempt: u64, quorum_record: Option<&str>) -> bool {
         let is_wanted = self.cx.node.data_is_built(now.ms, attempt);
         if is_wanted {
             self.restart.data_replaced();
-            self.quorum.data_replaced(now, config_entry, &mut self.cx);
+            self.quorum.data_replaced(now, quorum_record, &mut self.cx);
         }
         is_wanted
     }
@@ -683,10 +683,10 @@ impl Member {
     }
 
     /// Installs the data once the role is known and the files are read. This server, or its replicas, can resume from the files' position.
-    fn install(&mut self, now: Now, Loaded { position, aof, has_snapshot_keys, is_replayed, config_entry }: Loaded) {
+    fn install(&mut self, now: Now, Loaded { position, aof, has_snapshot_keys, is_replayed, quorum_record }: Loaded) {
         let started_as_primary = self.restart.started_as_primary(&self.cx);
         let offset = position.map(|(_, offset)| offset).filter(|offset| *offset <= repl::OFFSET_MAX);
-        self.quorum.loaded(now, config_entry.as_deref(), offset, is_replayed, &mut self.cx);
+        self.quorum.loaded(now, quorum_record.as_deref(), offset, is_replayed, &mut self.cx);
         self.restart.note_files(&self.cx, is_replayed, position.is_some());
         if let Some((id, offset)) = position {
             self.cx.node.restore_with_backlog(id, offset, aof.as_ref().map_or(&[], |opened| &opened.backlog));

@@ -200,7 +200,7 @@ impl Stop {
                 cx.notice("Calling fsync() on the AOF file.");
                 cx.push(Action::Stop(StopAction::FlushAof));
             }
-            StopEvent::AofFlushed if self.may_leave_aof(cx, files.aof) => return self.save_or_exit(cx, files),
+            StopEvent::AofFlushed if self.check_aof_for_exit(cx, files.aof) => return self.save_or_exit(cx, files),
             StopEvent::AofFlushed => self.fail(now_ms, cx),
             StopEvent::Saved { is_saved } if is_saved || self.0?.mode.force => return self.finish(cx, files, is_saved),
             StopEvent::Saved { .. } => {
@@ -293,7 +293,7 @@ impl Stop {
     }
 
     /// Whether the next start would load all data from the append-only file, or the mode accepts that it would not.
-    fn may_leave_aof(&self, cx: &mut Context, aof: &Aof) -> bool {
+    fn check_aof_for_exit(&self, cx: &mut Context, aof: &Aof) -> bool {
         let mode = self.0.map(|pending| pending.mode).unwrap_or_default();
         let (problem, may_exit) = match aof.failure() {
             None if aof.is_healthy() => return true,

@@ -175,7 +175,7 @@ pub enum Mutant {
     /// A primary tells a replica its commit offset without a probe.
     QuorumOffsetWithoutProbe,
     /// A voter acknowledges more than its voter file's durability covers.
-    QuorumClaimWeakenedLate,
+    QuorumDurabilityWeakenedLate,
     /// The durability `boot` is trusted after the kernel has restarted.
     QuorumBootBelieved,
     /// A voter acknowledges what its append-only file lacks.

@@ -203,12 +203,12 @@ impl Sentinel {
         }
         // One vote in each epoch, and none in a past epoch.
         if self.at(id).primary().vote.epoch < epoch && self.current_epoch <= epoch {
-            self.grant_vote(id, epoch, candidate);
+            self.grant_promise(id, epoch, candidate);
         }
         self.at(id).primary().vote.clone()
     }
 
-    fn grant_vote(&mut self, id: InstanceId, epoch: u64, candidate: &str) {
+    fn grant_promise(&mut self, id: InstanceId, epoch: u64, candidate: &str) {
         self.at_mut(id).primary_mut().vote = Vote { leader: Some(candidate.to_string()), epoch };
         self.epoch_changed();
         self.emit_text(LogLevel::Warning, "+vote-for-leader", id, format!("{candidate} {epoch}"));

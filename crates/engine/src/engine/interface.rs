@@ -259,8 +259,8 @@ impl Engine {
 
     /// Takes the last configuration entry of a commit quorum that the primary's stream has brought.
     #[inline]
-    pub fn take_config_entry(&mut self) -> Option<String> {
-        self.config_entry.take()
+    pub fn take_quorum_record(&mut self) -> Option<String> {
+        self.quorum_record.take()
     }
 
     // The server's own memory.

@@ -109,7 +109,7 @@ pub struct Engine {
     conditions: Conditions,
     status: Status,
     /// The last configuration entry of a commit quorum that the primary's stream has brought, until the server takes it.
-    config_entry: Option<String>,
+    quorum_record: Option<String>,
     acl: Acl,
     sharing: Sharing,
     routing: Routing,
@@ -144,7 +144,7 @@ impl Engine {
             renamed: config.renames(),
             conditions: Conditions::default(),
             status: Status::at_start(&config),
-            config_entry: None,
+            quorum_record: None,
             sharing: Sharing::new(&acl.users, &config),
             acl,
             routing: Routing::default(),

@@ -85,12 +85,12 @@ impl Replayer {
 
     /// The last record of a commit quorum so far.
     pub fn record(&self) -> Option<&str> {
-        self.engine.config_entry.as_deref()
+        self.engine.quorum_record.as_deref()
     }
 
     /// Starts from the data of an RDB file.
     pub fn start_from(&mut self, loaded: Loaded) {
-        self.engine.config_entry = loaded.replication.and_then(|position| position.quorum);
+        self.engine.quorum_record = loaded.replication.and_then(|position| position.quorum);
         self.engine.store.replace_data(loaded.keyspace);
         self.engine.store.deviation = crate::store::deviation::Deviation::adopted(loaded.deviation);
         self.engine.replace_shared(&loaded.shared);

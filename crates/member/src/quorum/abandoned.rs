@@ -5,7 +5,7 @@
 
 use super::identity::is_forced_since;
 use super::peers::{Contact, Peers};
-use super::record::{ConfigEntry, VOTERS_MAX};
+use super::record::{Record, VOTERS_MAX};
 use super::wire::PeerState;
 use crate::api::HostPort;
 use repl::mutants::{Mutant, breaks};
@@ -42,10 +42,10 @@ impl Abandoned {
     /// Updates the addresses from the latest answers. While the list of voters is short, a server outside any group may be the replacement
     /// of a voter, so the group claims it (rule 27). Once the list is full, an address is forgotten when its server has the forced group's
     /// data, or does not belong to this group.
-    pub fn review(&mut self, config: &ConfigEntry, peers: &Peers) {
-        let is_short = config.voters.len() < config.size.into();
-        let is_ours = |state: &PeerState| state.open_group() == Some(config.group);
-        let has_joined = |state: &PeerState| state.position.is_some_and(|at| !is_forced_since(at.epoch, config.epoch));
+    pub fn review(&mut self, record: &Record, peers: &Peers) {
+        let is_short = record.voters.len() < record.size.into();
+        let is_ours = |state: &PeerState| state.open_group() == Some(record.group);
+        let has_joined = |state: &PeerState| state.position.is_some_and(|at| !is_forced_since(at.epoch, record.epoch));
         if !is_short && breaks(Mutant::QuorumForgetsAbandonedVoters) {
             self.addresses.clear();
         }

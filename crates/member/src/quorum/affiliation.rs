@@ -7,7 +7,7 @@
 //! ```
 
 use super::identity::FORCE_EPOCHS;
-use super::record::{ConfigEntry, Id, Position, VOTERS_MAX};
+use super::record::{Id, Position, Record, VOTERS_MAX};
 use super::wire::PeerState;
 use crate::api::HostPort;
 use repl::mutants::{Mutant, breaks};
@@ -24,20 +24,20 @@ pub enum Affiliation {
     /// The server knows of a group, and has none of its data.
     Joining { group: Id, peers: Vec<HostPort> },
     Member {
-        config: ConfigEntry,
+        record: Record,
         /// The record ends at this offset or before.
-        config_end: u64,
+        record_end: u64,
         /// The latest position that the data has reached. It is kept even if a failed full sync has dropped the data.
         floor: Position,
     },
     /// The group has ended with this record.
-    Closed(ConfigEntry),
+    Closed(Record),
 }
 
 impl Affiliation {
     /// The affiliation of a member whose data has this record and ends at `offset`.
-    pub fn member(config: ConfigEntry, offset: u64) -> Self {
-        Self::Member { floor: Position { epoch: config.epoch, offset }, config, config_end: offset }
+    pub fn member(record: Record, offset: u64) -> Self {
+        Self::Member { floor: Position { epoch: record.epoch, offset }, record, record_end: offset }
     }
 
     /// Whether the rules of a group apply.
@@ -49,28 +49,28 @@ impl Affiliation {
     /// The group whose rules apply.
     pub fn group(&self) -> Option<Id> {
         match self {
-            Self::Joining { group, .. } | Self::Member { config: ConfigEntry { group, .. }, .. } => Some(*group),
+            Self::Joining { group, .. } | Self::Member { record: Record { group, .. }, .. } => Some(*group),
             Self::Outside | Self::Closed(_) => None,
         }
     }
 
     /// The record of a member.
-    pub fn config(&self) -> Option<&ConfigEntry> {
-        if let Self::Member { config, .. } = self { Some(config) } else { None }
+    pub fn record(&self) -> Option<&Record> {
+        if let Self::Member { record, .. } = self { Some(record) } else { None }
     }
 
     /// The last record in the data.
-    pub fn last_config(&self) -> Option<&ConfigEntry> {
-        if let Self::Closed(config) = self { Some(config) } else { self.config() }
+    pub fn last_record(&self) -> Option<&Record> {
+        if let Self::Closed(record) = self { Some(record) } else { self.record() }
     }
 
     /// Where the data stands in its group, if that is known.
     pub fn position(&self, node: &Node) -> Option<Position> {
         let is_known = node.lineage().has_backlog();
         if !is_known && breaks(Mutant::QuorumPromisesWithoutData) {
-            return self.config().map(|_| Position { epoch: 1, offset: 0 });
+            return self.record().map(|_| Position { epoch: 1, offset: 0 });
         }
-        self.last_config().filter(|_| is_known).map(|config| Position { epoch: config.epoch, offset: node.offset() })
+        self.last_record().filter(|_| is_known).map(|record| Position { epoch: record.epoch, offset: node.offset() })
     }
 
     /// Raises the floor to the current position. This must happen before any of that data is acknowledged.
@@ -81,11 +81,11 @@ impl Affiliation {
     }
 
     /// Whether data with the record `new`, which ends at `offset`, holds everything that this server has acknowledged in its group.
-    pub fn is_continued_by(&self, new: Option<&ConfigEntry>, offset: u64) -> bool {
+    pub fn is_continued_by(&self, new: Option<&Record>, offset: u64) -> bool {
         match (self, new) {
             (Self::Outside | Self::Joining { .. }, _) => true,
-            (Self::Member { config, floor, .. }, Some(new)) => {
-                new.group == config.group && reaches_floor(Position { epoch: new.epoch, offset }, *floor)
+            (Self::Member { record, floor, .. }, Some(new)) => {
+                new.group == record.group && reaches_floor(Position { epoch: new.epoch, offset }, *floor)
             }
             (Self::Member { .. }, None) | (Self::Closed(_), _) => false,
         }
@@ -95,7 +95,7 @@ impl Affiliation {
     pub fn addresses(&self) -> Vec<HostPort> {
         let mut all = match self {
             Self::Joining { peers, .. } => peers.clone(),
-            Self::Member { config, .. } => config.voters.iter().map(|voter| voter.address.clone()).collect(),
+            Self::Member { record, .. } => record.voters.iter().map(|voter| voter.address.clone()).collect(),
             Self::Outside | Self::Closed(_) => Vec::new(),
         };
         all.sort();

@@ -97,7 +97,7 @@ pub enum Event {
         port: u16,
     },
     /// This record has arrived in the primary's stream.
-    ConfigEntry(String),
+    Record(String),
     /// A replica's acknowledgement names an epoch.
     Acknowledged {
         /// The replica.

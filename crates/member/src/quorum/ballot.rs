@@ -1,7 +1,7 @@
 //! A candidate's attempt at one epoch: it collects promises, fetches what it lacks, and wins (rules 7 to 9).
 
 use super::local::LocalVoter;
-use super::record::{ConfigEntry, Id, Position};
+use super::record::{Id, Position, Record};
 use super::timers::Timer;
 use super::wire::{PeerState, Reply, Request};
 use crate::api::HostPort;
@@ -40,7 +40,7 @@ impl Fetch {
     }
 
     /// Whether data has stopped arriving. A full sync has its own timeout, and never counts as stalled here.
-    pub fn is_stalled(&mut self, now_ms: FreshTime, cx: &Context) -> bool {
+    pub fn check_stalled(&mut self, now_ms: FreshTime, cx: &Context) -> bool {
         let arrived =
             if breaks(Mutant::QuorumFetchIgnoresArrivingBytes) { cx.node.offset() } else { cx.node.arrived_offset() };
         let keepalives = cx.node.link().map_or(0, Link::keepalives);
@@ -62,7 +62,7 @@ impl Fetch {
 pub struct Ballot {
     pub epoch: u64,
     /// The record that was current when the candidacy began.
-    first: ConfigEntry,
+    first: Record,
     /// The addresses that have been asked, and when.
     asked: BTreeMap<HostPort, FreshTime>,
     promises: BTreeMap<HostPort, (Id, Position)>,
@@ -98,7 +98,7 @@ fn covers(own: Position, voter: Position) -> bool {
 
 impl Ballot {
     /// Begins a candidacy for `epoch`, which the server has promised to itself.
-    pub fn new(epoch: u64, first: ConfigEntry, alive: Vec<HostPort>, local: &LocalVoter) -> Self {
+    pub fn new(epoch: u64, first: Record, alive: Vec<HostPort>, local: &LocalVoter) -> Self {
         Self {
             epoch,
             first,
@@ -137,24 +137,24 @@ impl Ballot {
         local: &mut LocalVoter,
         cx: &mut Context,
     ) -> Option<Outcome> {
-        let Some(config) = local.affiliation.config().cloned() else {
+        let Some(record) = local.affiliation.record().cloned() else {
             return Some(Outcome::Lost("the group has ended"));
         };
-        if let Some(why) = self.why_epoch_is_taken(&config, local) {
+        if let Some(why) = self.why_epoch_is_taken(&record, local) {
             return Some(Outcome::Lost(why));
         }
         // Rule 8: the candidate's own promise must be on its disk before it asks other voters.
-        if !local.identity.is_vote_safe() {
+        if !local.identity.is_promise_safe() {
             return (!local.identity.is_storing()).then_some(Outcome::Lost("its voter file cannot be written"));
         }
-        self.request_votes(now_ms, config.group, local, cx);
+        self.request_promises(now_ms, record.group, local, cx);
 
-        let is_stalled = self.fetch.as_mut().is_some_and(|fetch| fetch.is_stalled(now_ms, cx));
+        let is_stalled = self.fetch.as_mut().is_some_and(|fetch| fetch.check_stalled(now_ms, cx));
         let Some(position) = local.position(cx).filter(|_| !cx.engine.script_suspended) else {
             return (is_stalled || self.fetch.is_none()).then_some(Outcome::Lost("its data has no position"));
         };
         let furthest = self.furthest_ahead_of(position);
-        match self.tally(&config, local.id(), position) {
+        match self.tally(&record, local.id(), position) {
             Tally::Covered => {
                 if !self.waits_before_winning(now_ms, furthest.is_some(), local) {
                     return Some(Outcome::Won { not_before_ms: self.not_before_ms });
@@ -164,7 +164,7 @@ impl Ballot {
                 return Some(Outcome::Lost("the furthest voter sends no data"));
             }
             Tally::Behind => {}
-            Tally::NoMajority if self.expects_votes(now_ms, local) => return None,
+            Tally::NoMajority if self.expects_promises(now_ms, local) => return None,
             Tally::NoMajority => return Some(Outcome::Lost("no majority has promised")),
         }
         if let Some(source) = furthest
@@ -176,35 +176,35 @@ impl Ballot {
     }
 
     /// Rules 5 and 8: an epoch has at most one primary, and cannot be won once the candidate has promised a later epoch.
-    fn why_epoch_is_taken(&self, config: &ConfigEntry, local: &LocalVoter) -> Option<&'static str> {
-        if breaks(Mutant::QuorumWinsTakenEpoch) && config.epoch.max(local.identity.promised()) == self.epoch {
+    fn why_epoch_is_taken(&self, record: &Record, local: &LocalVoter) -> Option<&'static str> {
+        if breaks(Mutant::QuorumWinsTakenEpoch) && record.epoch.max(local.identity.highest_epoch()) == self.epoch {
             return None;
         }
-        if config.epoch >= self.epoch {
+        if record.epoch >= self.epoch {
             return Some("its data has a record of that epoch or a later one");
         }
-        if local.identity.promised() != self.epoch || local.identity.candidate() != Some(local.id()) {
+        if local.identity.highest_epoch() != self.epoch || local.identity.candidate() != Some(local.id()) {
             return Some("another server has that epoch or a later one");
         }
         None
     }
 
     /// Rule 7: asks each voter once. The source of a fetch is asked repeatedly, to check that it is still running.
-    fn request_votes(&mut self, now_ms: FreshTime, group: Id, local: &mut LocalVoter, cx: &mut Context) {
+    fn request_promises(&mut self, now_ms: FreshTime, group: Id, local: &mut LocalVoter, cx: &mut Context) {
         let request = Request::Elect { group, epoch: self.epoch, candidate: local.id() };
         for address in local.voter_addresses() {
             let is_due = match self.asked.get(&address) {
                 Some(&asked_ms) => self.fetches_from(&address) && now_ms - asked_ms >= Timer::SourceCheck.ms(),
                 None => true,
             };
-            if is_due && !self.awaits_vote(&address, local) {
+            if is_due && !self.awaits_promise(&address, local) {
                 local.peers.ask(now_ms, cx, &address, request.clone());
                 self.asked.insert(address, now_ms);
             }
         }
     }
 
-    fn awaits_vote(&self, address: &HostPort, local: &LocalVoter) -> bool {
+    fn awaits_promise(&self, address: &HostPort, local: &LocalVoter) -> bool {
         local.peers.awaits(address, |request| matches!(request, Request::Elect { epoch, .. } if *epoch == self.epoch))
     }
 
@@ -219,7 +219,7 @@ impl Ballot {
     }
 
     /// Rule 9: a fetch may bring a later list, and the latest one counts.
-    fn counted_list<'a>(&'a self, latest: &'a ConfigEntry) -> &'a ConfigEntry {
+    fn counted_list<'a>(&'a self, latest: &'a Record) -> &'a Record {
         if breaks(Mutant::QuorumCountsOldList) {
             return &self.first;
         }
@@ -227,12 +227,12 @@ impl Ballot {
     }
 
     /// Rule 9: counts the promises.
-    fn tally(&self, config: &ConfigEntry, own_id: Id, position: Position) -> Tally {
-        let list = self.counted_list(config);
-        let votes_of = |id: Id| self.promises.values().filter(move |(voter, _)| *voter == id);
-        if list.has_majority(|id| id == own_id || votes_of(id).any(|(_, at)| covers(position, *at))) {
+    fn tally(&self, record: &Record, own_id: Id, position: Position) -> Tally {
+        let list = self.counted_list(record);
+        let promises_of = |id: Id| self.promises.values().filter(move |(voter, _)| *voter == id);
+        if list.has_majority(|id| id == own_id || promises_of(id).any(|(_, at)| covers(position, *at))) {
             Tally::Covered
-        } else if list.has_majority(|id| id == own_id || votes_of(id).next().is_some()) {
+        } else if list.has_majority(|id| id == own_id || promises_of(id).next().is_some()) {
             Tally::Behind
         } else {
             Tally::NoMajority
@@ -243,12 +243,12 @@ impl Ballot {
     /// wait, but a voter that is ahead of the winner would need a full sync.
     fn waits_before_winning(&mut self, now_ms: FreshTime, is_any_ahead: bool, local: &LocalVoter) -> bool {
         let waited_ms = now_ms - *self.able_ms.get_or_insert(now_ms);
-        let has_stragglers = self.alive.iter().any(|address| self.awaits_vote(address, local));
+        let has_stragglers = self.alive.iter().any(|address| self.awaits_promise(address, local));
         has_stragglers && waited_ms < Timer::Stragglers.ms() || is_any_ahead && waited_ms < Timer::OptionalFetch.ms()
     }
 
-    fn expects_votes(&self, now_ms: FreshTime, local: &LocalVoter) -> bool {
-        self.asked.keys().any(|address| self.awaits_vote(address, local))
+    fn expects_promises(&self, now_ms: FreshTime, local: &LocalVoter) -> bool {
+        self.asked.keys().any(|address| self.awaits_promise(address, local))
             && self.refused_ms.is_none_or(|at_ms| now_ms - at_ms < Timer::AfterRefusal.ms())
     }
 

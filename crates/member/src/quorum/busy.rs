@@ -106,14 +106,14 @@ impl Notifier {
     /// Updates the notice if the role has changed. Called each round, because a slow command may follow a change of role at once.
     #[inline]
     pub fn follow_role(&mut self, now_ms: FreshTime, leads: bool, local: &LocalVoter, cx: &mut Context) {
-        if self.role != (local.identity.promised(), leads) {
+        if self.role != (local.identity.highest_epoch(), leads) {
             self.update(now_ms, leads, local, cx);
         }
     }
 
     /// Updates the notice. Called each tick. An unchanged notice is repeated, so that the driver picks up new credentials or certificates.
     pub fn update(&mut self, now_ms: FreshTime, leads: bool, local: &LocalVoter, cx: &mut Context) {
-        let epoch = local.identity.promised();
+        let epoch = local.identity.highest_epoch();
         self.role = (epoch, leads);
         let notice = local.affiliation.group().filter(|_| leads || local.is_listed()).map(|group| BusyNotice {
             words: Request::Busy { group, epoch, sender: local.id(), leads }.words(),

@@ -7,7 +7,7 @@
 //! Nothing here can break safety, because promises and acknowledgements are counted by ID.
 
 use super::peers::{Contact, Peers};
-use super::record::{ConfigEntry, Id, VOTERS_MAX, Voter};
+use super::record::{Id, Record, VOTERS_MAX, Voter};
 use super::timers::Timer;
 use super::wire::{Request, SEEN_HOST};
 use crate::api::HostPort;
@@ -31,7 +31,7 @@ struct Told<T> {
 pub struct Survey<'a> {
     pub own_id: Id,
     /// The record in its data, if it has the group's data.
-    pub config: Option<&'a ConfigEntry>,
+    pub record: Option<&'a Record>,
     /// The addresses of the record, or of the voter file.
     pub listed: Vec<HostPort>,
     /// The members that `FORCE` has left behind.
@@ -54,17 +54,17 @@ pub struct Directory {
 
 impl Directory {
     /// A member of this group is said to be at this address.
-    pub fn add_hint(&mut self, now_ms: FreshTime, Voter { id, address }: Voter, config: Option<&ConfigEntry>) {
-        let is_voter = config.is_some_and(|config| config.lists(id));
+    pub fn add_hint(&mut self, now_ms: FreshTime, Voter { id, address }: Voter, record: Option<&Record>) {
+        let is_voter = record.is_some_and(|record| record.lists(id));
         if is_voter || self.hints.contains_key(&id) || self.hints.len() < OTHER_HINTS_MAX {
             self.hints.insert(id, Told { what: address, at_ms: now_ms });
         }
     }
 
     /// A member of this group has answered `PEERS`.
-    pub fn hear(&mut self, now_ms: FreshTime, from: Id, found: Vec<Voter>, config: Option<&ConfigEntry>) {
+    pub fn hear(&mut self, now_ms: FreshTime, from: Id, found: Vec<Voter>, record: Option<&Record>) {
         for voter in &found {
-            self.add_hint(now_ms, voter.clone(), config);
+            self.add_hint(now_ms, voter.clone(), record);
         }
         self.reaches.insert(from, Told { what: found, at_ms: now_ms });
     }
@@ -86,9 +86,9 @@ impl Directory {
     }
 
     /// Whether the other voters could elect one of themselves and commit, if this server were lost now.
-    pub fn survives_loss_of(&self, own_id: Id, config: &ConfigEntry, peers: &Peers) -> bool {
+    pub fn survives_loss_of(&self, own_id: Id, record: &Record, peers: &Peers) -> bool {
         let mut others = Vec::new();
-        for voter in config.voters.iter().filter(|voter| voter.id != own_id) {
+        for voter in record.voters.iter().filter(|voter| voter.id != own_id) {
             if let Contact::Answers(state) = peers.contact(peers.locate(voter))
                 && state.id == voter.id
                 && state.position.is_some()
@@ -98,7 +98,7 @@ impl Directory {
         }
         others.iter().filter(|candidate| candidate.priority > 0).any(|candidate| {
             let is_linked = |id: Id| self.reaches(candidate.id, id) && self.reaches(id, candidate.id);
-            config.has_majority(|id| id == candidate.id || others.iter().any(|state| state.id == id) && is_linked(id))
+            record.has_majority(|id| id == candidate.id || others.iter().any(|state| state.id == id) && is_linked(id))
         })
     }
 
@@ -109,7 +109,7 @@ impl Directory {
         let addresses = self.addresses_to_ask(&survey, peers, cx);
         self.asked_ms.retain(|address, _| addresses.contains(address));
         for address in addresses {
-            let listed = survey.config.and_then(|config| config.voters.iter().find(|voter| voter.address == address));
+            let listed = survey.record.and_then(|record| record.voters.iter().find(|voter| voter.address == address));
             let is_wrong = listed.zip(peers.id_at(&address)).is_some_and(|(voter, id)| voter.id != id);
             if is_wrong && address.0.parse::<IpAddr>().is_err() {
                 // The name may lead to the right server by now, but an open link keeps the address that it had.
@@ -127,7 +127,7 @@ impl Directory {
 
     /// The other voters' addresses. While a voter is not found at its listed address, also every other address that it may have.
     fn addresses_to_ask(&self, survey: &Survey, peers: &Peers, cx: &Context) -> Vec<HostPort> {
-        let voters = survey.config.map_or(&[][..], |config| &config.voters);
+        let voters = survey.record.map_or(&[][..], |record| &record.voters);
         let others = || voters.iter().filter(|voter| voter.id != survey.own_id);
         let mut addresses = survey.listed.clone();
         if !voters.is_empty() && others().all(|voter| peers.is_at(voter.id, &voter.address)) {

@@ -11,7 +11,7 @@ use super::force::{self, Finding, Force, Health};
 use super::local::LocalVoter;
 use super::peers::Exchange;
 use super::poll::Poll;
-use super::record::{ConfigEntry, Position};
+use super::record::{Position, Record};
 use super::timers::Timer;
 use super::wire::{PeerRole, PeerState, Reply, Request};
 use crate::api::HostPort;
@@ -234,7 +234,7 @@ impl Election {
                 None
             }
             Phase::Polling(poll) => {
-                if !poll.is_over(at.now_ms, patience_ms, local) {
+                if !poll.check_over(at.now_ms, patience_ms, local) {
                     return None;
                 }
                 let Phase::Polling(poll) = std::mem::take(&mut self.phase) else { unreachable!("it was polling") };
@@ -256,7 +256,7 @@ impl Election {
                 if local.position(cx) >= Some(*target) && !cx.engine.script_suspended {
                     return self.finish_force(at, local, cx);
                 }
-                if fetch.is_stalled(at.now_ms, cx) {
+                if fetch.check_stalled(at.now_ms, cx) {
                     self.abort_candidacy(at.round, cx);
                 }
                 None
@@ -342,14 +342,14 @@ impl Election {
         self.explain(at.now_ms, poll, local, cx);
 
         // Rule 7: a candidacy needs a majority that answers, and does not disturb another one.
-        let promised = local.identity.promised();
+        let promised = local.identity.highest_epoch();
         let has_rival = poll.states().any(|state| state.role == PeerRole::Candidate && state.promised == promised);
         if !local.has_data(cx) || local.is_abandoned() || !poll.has_majority(local, |_| true) || has_rival {
             return None;
         }
-        let config = local.affiliation.config().expect("a server with data has an entry").clone();
-        let why = self.reason(at, poll, &config, local, cx)?;
-        self.campaign(at, poll, config, &why, local, cx);
+        let record = local.affiliation.record().expect("a server with data has a record").clone();
+        let why = self.reason(at, poll, &record, local, cx)?;
+        self.campaign(at, poll, record, &why, local, cx);
         self.step(at, local, cx)
     }
 
@@ -365,7 +365,7 @@ impl Election {
 
     /// Rule 7: the server to follow instead of campaigning, if the poll shows one.
     fn find_source(&mut self, at: ElectionInputs, poll: &Poll, local: &LocalVoter, cx: &Context) -> Option<Decision> {
-        let promised = local.identity.promised();
+        let promised = local.identity.highest_epoch();
         let has_link = cx.node.primary().is_some();
         let known_epoch = match self.order {
             Some(ordered) => ordered.epoch,
@@ -393,22 +393,22 @@ impl Election {
         &mut self,
         at: ElectionInputs,
         poll: &Poll,
-        config: ConfigEntry,
+        record: Record,
         why: &str,
         local: &mut LocalVoter,
         cx: &mut Context,
     ) {
         let former_primary = cx.node.primary().cloned();
-        let epoch = local.identity.promised() + 1;
-        let has_own_vote = local.identity.grant_vote(epoch, local.id());
-        assert!(has_own_vote, "nobody has an epoch after the last promise");
+        let epoch = local.identity.highest_epoch() + 1;
+        let has_own_promise = local.identity.grant_promise(epoch, local.id());
+        assert!(has_own_promise, "nobody has an epoch after the last promise");
         local.counts.elections += 1;
         cx.notice(format!("Commit quorum: standing for epoch {epoch}, since {why}"));
         cx.node.drop_link(at.round.ms(), None);
-        if !local.identity.is_vote_safe() {
+        if !local.identity.is_promise_safe() {
             local.store(cx, local.file(local.identity.durability()));
         }
-        self.phase = Phase::Candidate(Box::new(Ballot::new(epoch, config, poll.addresses(), local)), former_primary);
+        self.phase = Phase::Candidate(Box::new(Ballot::new(epoch, record, poll.addresses(), local)), former_primary);
         self.deferrals = 0;
     }
 
@@ -420,10 +420,10 @@ impl Election {
         local: &mut LocalVoter,
         cx: &mut Context,
     ) -> Option<Decision> {
-        if !self.is_leaderless(at, local, cx) || self.must_wait_to_force(at.now_ms, poll, local) {
+        if !self.recheck_force(at, local, cx) || self.must_wait_to_force(at.now_ms, poll, local) {
             return None;
         }
-        let promised = local.identity.promised();
+        let promised = local.identity.highest_epoch();
         let Some((target, source)) = poll.furthest().filter(|(position, _)| Some(*position) > local.position(cx))
         else {
             return self.force().map(Decision::Found);
@@ -438,7 +438,7 @@ impl Election {
 
     /// Rule 14: the fetch has ended.
     fn finish_force(&mut self, at: ElectionInputs, local: &LocalVoter, cx: &mut Context) -> Option<Decision> {
-        if !self.is_leaderless(at, local, cx) {
+        if !self.recheck_force(at, local, cx) {
             self.abort_candidacy(at.round, cx);
             return None;
         }
@@ -454,7 +454,7 @@ impl Election {
     }
 
     /// Rule 14: whether `FORCE` may continue. It ends if the group has found a primary since the command.
-    fn is_leaderless(&mut self, at: ElectionInputs, local: &LocalVoter, cx: &mut Context) -> bool {
+    fn recheck_force(&mut self, at: ElectionInputs, local: &LocalVoter, cx: &mut Context) -> bool {
         let health = force::health(at.now_ms, local);
         if health == Health::Led {
             cx.warn("Commit quorum: FORCE is called off, since a primary with a majority answers");
@@ -506,9 +506,9 @@ impl Election {
     /// The member to follow if this server `is_lost`: the primary may have become a voter after this server's last record, so that polls do
     /// not reach it.
     fn search(&mut self, poll: &Poll, is_lost: bool, local: &LocalVoter, cx: &Context) -> Option<HostPort> {
-        let promised = local.identity.promised();
+        let promised = local.identity.highest_epoch();
         let has_source = cx.node.link().is_some_and(|link| link.is_up() || link.receiving().is_some());
-        let is_behind = local.affiliation.config().is_none_or(|config| config.epoch < promised);
+        let is_behind = local.affiliation.record().is_none_or(|record| record.epoch < promised);
         let follows_primary =
             |state: &PeerState| state.position.is_some_and(|at| at.epoch == promised) && has_live_primary(state);
         let source = if is_lost && is_behind && !has_source { poll.find(follows_primary) } else { None };
@@ -521,7 +521,7 @@ impl Election {
         &mut self,
         at: ElectionInputs,
         poll: &Poll,
-        config: &ConfigEntry,
+        record: &Record,
         local: &LocalVoter,
         cx: &Context,
     ) -> Option<String> {
@@ -533,13 +533,13 @@ impl Election {
         }
         // A primary whose append-only file fails still serves reads, which is better than no primary. So campaign only if no other voter
         // can.
-        if local.aof_failed_ms.is_some() && poll.states().any(|state| may_campaign(state) && config.lists(state.id)) {
+        if local.aof_failed_ms.is_some() && poll.states().any(|state| may_campaign(state) && record.lists(state.id)) {
             return None;
         }
         if cx.node.primary().is_some() {
-            return self.reason_from_silence(at.now_ms, poll, config, local, cx);
+            return self.reason_from_silence(at.now_ms, poll, record, local, cx);
         }
-        let has_later_primary = poll.states().any(|state| state.promised > config.epoch && has_live_primary(state));
+        let has_later_primary = poll.states().any(|state| state.promised > record.epoch && has_live_primary(state));
         (!has_later_primary).then(|| "it was the primary, and finds no other".into())
     }
 
@@ -548,7 +548,7 @@ impl Election {
         &mut self,
         now_ms: FreshTime,
         poll: &Poll,
-        config: &ConfigEntry,
+        record: &Record,
         local: &LocalVoter,
         cx: &Context,
     ) -> Option<String> {
@@ -558,7 +558,7 @@ impl Election {
             state.role != PeerRole::Primary
                 && state.silent_ms.saturating_add(Timer::Probe.ms() as u64) >= settings.failover_after_ms as u64
         };
-        let is_contender = |state: &PeerState| may_campaign(state) && config.lists(state.id) && is_silent(state);
+        let is_contender = |state: &PeerState| may_campaign(state) && record.lists(state.id) && is_silent(state);
         let own_state = PeerState { priority: settings.priority, ..local.peer_state(now_ms, cx, PeerRole::Follower) };
         if settings.failover_after_ms == 0 || !is_contender(&own_state) || !poll.has_majority(local, is_silent) {
             return None;

@@ -88,7 +88,7 @@ impl Follower {
     /// follow the primary directly.
     pub fn followed_epoch(&self, round: RoundTime, is_needed: bool, local: &LocalVoter, cx: &Context) -> u64 {
         let source = self.present(cx).and_then(|handshake| handshake.source.flatten());
-        let data_epoch = local.affiliation.config().map_or(0, |config| config.epoch);
+        let data_epoch = local.affiliation.record().map_or(0, |record| record.epoch);
         // In a cluster, operators do not chain replicas. A chain there is left over from a winner that was replaced before the bus heard of
         // it.
         let may_be_chained = !(local.is_listed() || is_needed && cx.settings.quorum.votes || cx.node.is_clustered());
@@ -125,7 +125,13 @@ impl Follower {
     /// Called for a probe from the primary of the epoch that the server already follows. Returns whether the replication link leads
     /// somewhere else. That happens if the primary has a new address, or if a host name or an operator has pointed this voter at a replica
     /// (rule 25).
-    pub fn is_misled(&mut self, now_ms: FreshTime, primary: &HostPort, local: &LocalVoter, cx: &Context) -> bool {
+    pub fn check_link_misleads(
+        &mut self,
+        now_ms: FreshTime,
+        primary: &HostPort,
+        local: &LocalVoter,
+        cx: &Context,
+    ) -> bool {
         let source = self.present(cx).and_then(|handshake| handshake.source.flatten());
         let is_chained =
             local.is_listed() && cx.node.is_linked() && source.is_some_and(|at| at.role != PeerRole::Primary);
@@ -169,10 +175,10 @@ impl Follower {
     /// What an acknowledgement says now, and its epoch.
     pub fn acknowledgement(&self, local: &LocalVoter, cx: &Context) -> Option<(Holding, u64)> {
         let (_, holding) = self.acknowledged.filter(|(attempt, _)| *attempt == cx.node.attempt())?;
-        let data_epoch = local.affiliation.last_config().map(|config| config.epoch)?;
+        let data_epoch = local.affiliation.last_record().map(|record| record.epoch)?;
         if breaks(Mutant::QuorumAcksOldEpoch) {
             return Some((holding, data_epoch));
         }
-        Some((holding, local.identity.promised()))
+        Some((holding, local.identity.highest_epoch()))
     }
 }

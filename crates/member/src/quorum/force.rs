@@ -90,7 +90,7 @@ pub(super) fn may_overlook_data(local: &LocalVoter, sightings: &[Sighting]) -> b
     const VOTERS_MIN: usize = 3;
     // A server that has also lost its voter file knows only the members that have contacted it. It gets the list of voters with a member's
     // data, and checks again then.
-    let knows_list = local.affiliation.config().is_some() || local.affiliation.addresses().len() >= VOTERS_MIN;
+    let knows_list = local.affiliation.record().is_some() || local.affiliation.addresses().len() >= VOTERS_MIN;
     let has_data = |sighting: &Sighting| matches!(sighting.finding, Finding::Data { .. } | Finding::Loading);
     let gets_list = sightings.len() + 1 >= VOTERS_MIN && sightings.iter().any(has_data);
     let misses_members = !knows_list && !gets_list;
@@ -132,18 +132,18 @@ pub(super) fn health(now_ms: FreshTime, local: &LocalVoter) -> Health {
         let state = recent_state(now_ms, &address, local);
         states.extend(state.filter(|state| state.open_group() == local.affiliation.group()));
     }
-    let epoch = states.iter().map(|state| state.promised).fold(local.identity.promised(), u64::max);
+    let epoch = states.iter().map(|state| state.promised).fold(local.identity.highest_epoch(), u64::max);
     states.retain(|state| state.promised == epoch && state.position.is_some());
     let has_primary = states.iter().any(|state| state.role == PeerRole::Primary);
-    let Some(config) = local.affiliation.config() else {
+    let Some(record) = local.affiliation.record() else {
         // Without the list the server cannot count. It gets the list by following that primary.
         return if has_primary { Health::Led } else { Health::Leaderless };
     };
     let is_recent = |silent_ms: u64| silent_ms < Timer::PrimaryAlive.ms() as u64;
     let is_led = |state: &PeerState| state.role == PeerRole::Primary || is_recent(state.silent_ms);
-    let counts_itself = local.identity.promised() == epoch && is_recent(local.silence.ms(now_ms));
+    let counts_itself = local.identity.highest_epoch() == epoch && is_recent(local.silence.ms(now_ms));
     let counts = |id| id == local.id() && counts_itself || states.iter().any(|state| state.id == id && is_led(state));
-    match (config.has_majority(counts), has_primary) {
+    match (record.has_majority(counts), has_primary) {
         (true, true) => Health::Led,
         (true, false) => Health::Unsure,
         (false, _) => Health::Leaderless,
@@ -164,5 +164,5 @@ pub(super) fn missing_servers(now_ms: FreshTime, size: u8, local: &LocalVoter) -
 /// `FORCE` that the server has not heard of. The random part separates two simultaneous commands.
 pub(super) fn next_epoch(now: Now, local: &mut LocalVoter) -> u64 {
     let by_clock = u64::try_from(now.unix_s).unwrap_or(0).saturating_mul(FORCE_EPOCHS).min(FREE_EPOCHS / 2);
-    by_clock.max(local.identity.promised() + FORCE_EPOCHS) + local.random_ms(FORCE_EPOCHS as i64 / 4) as u64
+    by_clock.max(local.identity.highest_epoch() + FORCE_EPOCHS) + local.random_ms(FORCE_EPOCHS as i64 / 4) as u64
 }

@@ -1,7 +1,7 @@
 //! What the fuzz targets of the commit quorum run: `quorum_messages`, `quorum_record` and `voter_file`.
 
 use super::identity::is_forced_since;
-use super::record::ConfigEntry;
+use super::record::Record;
 use super::voter_file::VoterFile;
 use super::{Action, Event, Force, Holding, Introduction, PeerAnswer, PeerRequest, State};
 use crate::{Loaded, Member, Now, Settings, Start};
@@ -16,12 +16,12 @@ const GROUP: &str = "00000000000000aa";
 /// # Panics
 /// If not.
 pub fn fuzz_record(data: &[u8]) {
-    let Some(config) = str::from_utf8(data).ok().and_then(ConfigEntry::parse) else { return };
-    assert_eq!(config.to_string().as_bytes(), data);
+    let Some(record) = str::from_utf8(data).ok().and_then(Record::parse) else { return };
+    assert_eq!(record.to_string().as_bytes(), data);
     assert!(
-        config.without_ownership().to_string().len() <= 4096 && config.encode().ends_with(&[data, b"\r\n"].concat())
+        record.without_ownership().to_string().len() <= 4096 && record.encode().ends_with(&[data, b"\r\n"].concat())
     );
-    config.check_invariants();
+    record.check_invariants();
 }
 
 /// A voter file that is read is written back the same, and no longer read once a byte has changed.
@@ -59,14 +59,14 @@ impl Server {
         let voter_file = server.file.clone().map(String::into_bytes);
         let quorum = super::Start { voters: 3, voter_file, owner: "owner".into(), ..super::Start::default() };
         let id = server.member.quorum_report(server.now()).id;
-        let config = Some(format!("quorum {GROUP} 1 3 {id}@a:1 0000000000000002@b:2 0000000000000003@c:3"));
+        let record = Some(format!("quorum {GROUP} 1 3 {id}@a:1 0000000000000002@b:2 0000000000000003@c:3"));
         let position = Some((ReplicationId::from_random([1; 20]), 100));
         server.handle(crate::Event::Start(Box::new(Start {
             follows: Some(("b".into(), 2)),
             quorum,
             ..Start::default()
         })));
-        server.handle(crate::Event::Loaded(Box::new(Loaded { position, config_entry: config, ..Loaded::default() })));
+        server.handle(crate::Event::Loaded(Box::new(Loaded { position, quorum_record: record, ..Loaded::default() })));
         server.handle(crate::Event::Installed { is_empty: false });
         server.handle(crate::Event::Quorum(Event::Address { host: String::new(), port: 1 }));
         server

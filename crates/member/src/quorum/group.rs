@@ -14,7 +14,7 @@ use super::identity::Found;
 use super::known_commit::KnownCommit;
 use super::leader::Origin;
 use super::peers::Exchange;
-use super::record::{ConfigEntry, Id, Position, Voter, is_address};
+use super::record::{Id, Position, Record, Voter, is_address};
 use super::role::{Intent, Role, RoleState};
 use super::shortfall::Shortfall;
 use super::storage::Holding;
@@ -198,15 +198,15 @@ impl Quorum {
     /// Called when the files are read, before the node restores their position. The data ends at `offset`, and `text` is its last record.
     pub fn loaded(&mut self, now: Now, text: Option<&str>, offset: Option<u64>, is_replayed: bool, cx: &mut Context) {
         let local = &self.role_state.local;
-        let config =
-            text.and_then(|text| upstream::read_config(text, "the data file", local, &mut self.complaints, cx));
+        let record =
+            text.and_then(|text| upstream::read_record(text, "the data file", local, &mut self.complaints, cx));
         let mut data = None;
-        if let (Some(config), Some(offset)) = (config, offset) {
-            let (group, position) = (config.group, Position { epoch: config.epoch, offset });
+        if let (Some(record), Some(offset)) = (record, offset) {
+            let (group, position) = (record.group, Position { epoch: record.epoch, offset });
             data = Some((group, position));
             self.role_state.local.known_commit =
                 KnownCommit::recall(&std::mem::take(&mut self.commit_note), group, position);
-            self.restore_config(config, offset, cx);
+            self.restore_record(record, offset, cx);
         }
         if !cx.settings.quorum.is_exact && cx.node.is_replica() {
             self.role_state.local.affiliation = Affiliation::Outside;
@@ -218,20 +218,20 @@ impl Quorum {
     }
 
     /// Rule 1: adopts the record in the loaded data, which ends at `offset`.
-    fn restore_config(&mut self, config: ConfigEntry, offset: u64, cx: &Context) {
+    fn restore_record(&mut self, record: Record, offset: u64, cx: &Context) {
         let local = &mut self.role_state.local;
-        if local.affiliation.group() != Some(config.group) {
+        if local.affiliation.group() != Some(record.group) {
             local.identity.forget_epochs();
             local.abandoned = Default::default();
         }
-        local.affiliation = if config.is_closing() {
-            Affiliation::Closed(config)
+        local.affiliation = if record.is_closing() {
+            Affiliation::Closed(record)
         } else if cx.settings.quorum.is_exact {
-            local.identity.observe_primary(config.epoch);
-            self.role_state.size = config.size;
-            Affiliation::member(config, offset)
+            local.identity.observe_primary(record.epoch);
+            self.role_state.size = record.size;
+            Affiliation::member(record, offset)
         } else {
-            Affiliation::Joining { group: config.group, peers: Vec::new() }
+            Affiliation::Joining { group: record.group, peers: Vec::new() }
         };
     }
 
@@ -296,9 +296,9 @@ impl Quorum {
         let now_ms = now.fresh();
         match event {
             Event::Address { host, port } => self.role_state.local.announced = (host, port),
-            Event::ConfigEntry(text) => {
-                if let Some(config) = upstream::accept_config(&text, &self.role_state, &mut self.complaints, cx) {
-                    self.upstream.config_arrived(now, config, &mut self.role_state, cx);
+            Event::Record(text) => {
+                if let Some(record) = upstream::accept_record(&text, &self.role_state, &mut self.complaints, cx) {
+                    self.upstream.record_arrived(now, record, &mut self.role_state, cx);
                 }
             }
             Event::Acknowledged { replica, holding, epoch } => {
@@ -308,8 +308,8 @@ impl Quorum {
             }
             Event::Arriving { replica, offset } => {
                 let RoleState { role: Role::Leader(leader), local, .. } = &mut self.role_state else { return };
-                let voter = self.voters.id_of(replica).zip(local.affiliation.config());
-                if voter.is_some_and(|(id, config)| config.lists(id)) {
+                let voter = self.voters.id_of(replica).zip(local.affiliation.record());
+                if voter.is_some_and(|(id, record)| record.lists(id)) {
                     leader.note_arrival(now_ms, offset);
                 }
             }
@@ -345,10 +345,10 @@ impl Quorum {
         let Some(id) = self.voters.note_acknowledgement(replica) else { return false };
         self.role_state.observe_epoch(now, epoch, "a replica", cx);
         let RoleState { role: Role::Leader(leader), local, .. } = &mut self.role_state else { return false };
-        let config = local.affiliation.config().expect("a primary has its entry");
-        if epoch == config.epoch && offset <= cx.node.offset() && cx.node.replicas().get(replica).is_some() {
+        let record = local.affiliation.record().expect("a primary has its record");
+        if epoch == record.epoch && offset <= cx.node.offset() && cx.node.replicas().get(replica).is_some() {
             cx.node.contact_mut(replica, "").is_member = true;
-            leader.acknowledge(now.fresh(), id, holding, config.lists(id));
+            leader.acknowledge(now.fresh(), id, holding, record.lists(id));
         }
         true
     }
@@ -362,15 +362,15 @@ impl Quorum {
         let RoleState { role, local, .. } = &mut self.role_state;
         match (role, &exchange.request, &exchange.reply) {
             (_, _, Reply::Peers(state, found)) => {
-                local.directory.hear(now_ms, state.id, found.clone(), local.affiliation.config());
+                local.directory.hear(now_ms, state.id, found.clone(), local.affiliation.record());
             }
             (_, Request::Leave { .. }, reply) if matches!(self.departure, Departure::Asked(_)) => {
                 self.departure.hear(reply, cx);
             }
             (Role::Leader(leader), &Request::Probe { group, epoch, .. }, &Reply::Alive(number, id)) => {
-                let config = local.affiliation.config().expect("a primary has its entry");
-                if group == config.group && epoch == config.epoch {
-                    leader.probes.answered(now_ms, config, local.id(), id, number);
+                let record = local.affiliation.record().expect("a primary has its record");
+                if group == record.group && epoch == record.epoch {
+                    leader.probes.answered(now_ms, record, local.id(), id, number);
                 }
                 leader.probes.retry();
             }
@@ -406,8 +406,8 @@ impl Quorum {
 
     /// A full sync has replaced the data.
     pub fn data_replaced(&mut self, now: Now, text: Option<&str>, cx: &mut Context) {
-        let config = text.and_then(|text| upstream::accept_config(text, &self.role_state, &mut self.complaints, cx));
-        self.upstream.data_replaced(now, config, &mut self.role_state, cx);
+        let record = text.and_then(|text| upstream::accept_record(text, &self.role_state, &mut self.complaints, cx));
+        self.upstream.data_replaced(now, record, &mut self.role_state, cx);
     }
 
     // Peers.
@@ -462,11 +462,11 @@ impl Quorum {
     /// Why this primary refuses a member even as a replica, if it does.
     fn why_refused(&mut self, now: Now, client: ReplicaId, state: &PeerState, cx: &Context) -> Option<PeerError> {
         let local = &self.role_state.local;
-        let config = local.affiliation.config().filter(|_| self.role_state.leads())?;
-        if config.voters.len() == 1 && !cx.node.replicas().contact(client)?.capabilities.lone_voter {
+        let record = local.affiliation.record().filter(|_| self.role_state.leads())?;
+        if record.voters.len() == 1 && !cx.node.replicas().contact(client)?.capabilities.lone_voter {
             return Some(PeerError::EarlierRelease);
         }
-        self.voters.is_duplicate(now, client, state.id, local, &cx.node).then_some(PeerError::DuplicateId)
+        self.voters.check_duplicate(now, client, state.id, local, &cx.node).then_some(PeerError::DuplicateId)
     }
 
     /// A server without the group's data finds the group through its replicas.
@@ -600,11 +600,11 @@ impl Quorum {
         *gives_up |= leader.review_storage(now_ms, local, cx);
 
         let is_handing_over = cx.node.failover_stage() == Stage::WaitForSync;
-        let has_answered = leader.has_answered_for_handover(now_ms, is_handing_over, held);
+        let has_answered = leader.poll_handover_replies(now_ms, is_handing_over, held);
         let has_committed_all = leader.commit() == Some(cx.node.offset());
-        let config = local.affiliation.config().expect("a primary has its entry");
-        if config.is_closing() && leader.is_settled() {
-            let closing = config.clone();
+        let record = local.affiliation.record().expect("a primary has its record");
+        if record.is_closing() && leader.is_settled() {
+            let closing = record.clone();
             self.role_state.close(closing, cx);
         } else if is_handing_over {
             let leaving = self.voters.leaving_addresses(&cx.node);
@@ -727,36 +727,36 @@ impl Quorum {
         if !voters[1..].iter().all(|voter| self.role_state.local.peers.is_at(voter.id, &voter.address)) {
             return;
         }
-        let config = ConfigEntry {
+        let record = Record {
             group: self.role_state.local.random_id(),
             epoch: 1,
             size: self.role_state.size,
             voters,
             ownership: None,
         };
-        cx.notice(format!("Commit quorum: founding a group, since enough replicas have caught up: {config}"));
+        cx.notice(format!("Commit quorum: founding a group, since enough replicas have caught up: {record}"));
         self.role_state.local.identity.forget_epochs();
         self.role_state.lead(
             now_ms,
             Origin::Founded { was_serving: self.role_state.intent != Intent::AwaitGroup },
-            config,
+            record,
             cx,
         );
     }
 
     /// A primary changes the list of voters (rule 12), or steps down if it cannot commit (rule 18).
     fn tick_leader(&mut self, now: Now, is_awake: bool, cx: &mut Context) {
-        let (Role::Leader(leader), Some(config)) =
-            (&mut self.role_state.role, self.role_state.local.affiliation.config())
+        let (Role::Leader(leader), Some(record)) =
+            (&mut self.role_state.role, self.role_state.local.affiliation.record())
         else {
             return;
         };
         let (now_ms, after_ms) = (now.fresh(), cx.settings.quorum.failover_after_ms);
-        leader.retain(|id| config.lists(id) || self.voters.is_connected(id));
+        leader.retain(|id| record.lists(id) || self.voters.is_connected(id));
         if let Some(twin) = self.voters.later_twin(&cx.node) {
             cx.push(api::Action::Replication(repl::Action::CloseReplica(twin)));
         }
-        if self.voters.is_copying(config, &cx.node) {
+        if self.voters.is_copying(record, &cx.node) {
             leader.note_full_sync(now_ms);
         }
         // Step down for a failing disk only if another voter can do better. Otherwise stepping down would merely stop the reads too.
@@ -769,11 +769,11 @@ impl Quorum {
             return self.role_state.step_down(now, &format!("for quorum-failover-after {why}"), None, cx);
         }
         if cx.node.failover_stage() == Stage::None
-            && let Some((config, why)) =
-                self.voters.next_config(now, self.role_state.size, leader, &self.role_state.local, cx)
+            && let Some((record, why)) =
+                self.voters.next_record(now, self.role_state.size, leader, &self.role_state.local, cx)
         {
-            cx.notice(format!("Commit quorum: {why}: {}", config.without_ownership()));
-            leader.append(now_ms, config, &mut self.role_state.local, cx);
+            cx.notice(format!("Commit quorum: {why}: {}", record.without_ownership()));
+            leader.append(now_ms, record, &mut self.role_state.local, cx);
         }
     }
 }

@@ -36,7 +36,7 @@ pub struct Found {
 
 /// The latest epoch that the server can no longer promise, and the candidate that got the promise, if that is known.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Vote {
+struct Promise {
     epoch: u64,
     candidate: Option<Id>,
 }
@@ -62,8 +62,8 @@ pub struct Identity {
     owner: String,
     boot_id: Option<Id>,
     /// The latest epoch that the server has seen. The server acknowledges nothing for an earlier epoch.
-    promised: u64,
-    vote: Vote,
+    highest_epoch: u64,
+    promise: Promise,
     /// The latest epoch that the server knows to have had a primary.
     with_primary: u64,
     /// The highest offset that the server has acknowledged in its current data.
@@ -88,8 +88,8 @@ impl Identity {
             id,
             owner: String::new(),
             boot_id: None,
-            promised: 0,
-            vote: Vote::default(),
+            highest_epoch: 0,
+            promise: Promise::default(),
             with_primary: 0,
             acknowledged: 0,
             awaits_base: false,
@@ -105,8 +105,8 @@ impl Identity {
         self.boot_id = start.boot_id.as_deref().map(voter_file::boot_id);
         let file = self.disk.known.as_ref()?.as_ref()?;
         if !breaks(Mutant::QuorumForgetsPromise) {
-            self.promised = file.promised;
-            self.vote = Vote { epoch: file.promised, candidate: None };
+            self.highest_epoch = file.promised;
+            self.promise = Promise { epoch: file.promised, candidate: None };
         }
         Some(file)
     }
@@ -169,8 +169,8 @@ impl Identity {
     }
 
     pub fn forget_epochs(&mut self) {
-        self.promised = 0;
-        self.vote = Vote::default();
+        self.highest_epoch = 0;
+        self.promise = Promise::default();
         self.with_primary = 0;
     }
 
@@ -181,36 +181,36 @@ impl Identity {
     // Epochs.
 
     pub fn check_invariants(&self) {
-        assert!(self.vote.epoch <= self.promised, "a vote implies the promise of its epoch");
-        assert!(self.with_primary <= self.promised, "the epoch of a known primary has been promised");
+        assert!(self.promise.epoch <= self.highest_epoch, "the epoch of a promise has been observed");
+        assert!(self.with_primary <= self.highest_epoch, "the epoch of a known primary has been observed");
     }
 
-    /// Whether the server has promised this epoch, or at least `FREE_EPOCHS`, which is as far as one message is sure to raise the epoch.
+    /// Whether the server has observed this epoch, or at least `FREE_EPOCHS`, which is as far as one message is sure to raise the epoch.
     pub fn has_observed(&self, epoch: u64) -> bool {
-        epoch.min(FREE_EPOCHS) <= self.promised
+        epoch.min(FREE_EPOCHS) <= self.highest_epoch
     }
 
-    pub fn promised(&self) -> u64 {
-        self.promised
+    pub fn highest_epoch(&self) -> u64 {
+        self.highest_epoch
     }
 
     /// The latest epoch that a message can name.
     pub fn epoch_max(&self) -> u64 {
-        FREE_EPOCHS.max(self.promised + 2 * FORCE_EPOCHS)
+        FREE_EPOCHS.max(self.highest_epoch + 2 * FORCE_EPOCHS)
     }
 
     /// Notes that some server has promised this epoch. This server may still promise the epoch to a candidate.
     pub fn observe_epoch(&mut self, epoch: u64) {
-        self.promised = self.promised.max(epoch.min(self.epoch_max()));
+        self.highest_epoch = self.highest_epoch.max(epoch.min(self.epoch_max()));
     }
 
     /// This epoch has a primary.
     pub fn observe_primary(&mut self, epoch: u64) {
         self.observe_epoch(epoch);
-        if epoch >= self.vote.epoch && epoch <= self.promised {
-            self.vote = Vote { epoch, candidate: None };
+        if epoch >= self.promise.epoch && epoch <= self.highest_epoch {
+            self.promise = Promise { epoch, candidate: None };
         }
-        self.with_primary = self.with_primary.max(epoch.min(self.promised));
+        self.with_primary = self.with_primary.max(epoch.min(self.highest_epoch));
     }
 
     pub fn epoch_with_primary(&self) -> u64 {
@@ -218,33 +218,33 @@ impl Identity {
     }
 
     /// Promises an epoch to a candidate, unless it is promised to another candidate. Asking twice is harmless.
-    pub fn grant_vote(&mut self, epoch: u64, candidate: Id) -> bool {
-        if epoch < self.promised || !self.is_vote_free(epoch, candidate) {
+    pub fn grant_promise(&mut self, epoch: u64, candidate: Id) -> bool {
+        if epoch < self.highest_epoch || !self.may_promise(epoch, candidate) {
             return false;
         }
-        self.promised = epoch;
-        self.vote = Vote { epoch, candidate: Some(candidate) };
+        self.highest_epoch = epoch;
+        self.promise = Promise { epoch, candidate: Some(candidate) };
         true
     }
 
     /// Rule 8: an epoch is promised to at most one candidate.
-    fn is_vote_free(&self, epoch: u64, candidate: Id) -> bool {
-        if breaks(Mutant::QuorumPromisesTwice) && self.vote.candidate.is_some_and(|other| other != self.id) {
+    fn may_promise(&self, epoch: u64, candidate: Id) -> bool {
+        if breaks(Mutant::QuorumPromisesTwice) && self.promise.candidate.is_some_and(|other| other != self.id) {
             return true;
         }
-        epoch > self.vote.epoch || self.vote == Vote { epoch, candidate: Some(candidate) }
+        epoch > self.promise.epoch || self.promise == Promise { epoch, candidate: Some(candidate) }
     }
 
     /// The candidate to which this server has promised the latest epoch.
     pub fn candidate(&self) -> Option<Id> {
-        self.vote.candidate.filter(|_| self.vote.epoch == self.promised)
+        self.promise.candidate.filter(|_| self.promise.epoch == self.highest_epoch)
     }
 
     /// Whether the last promise is safe across a restart: the server would either remember the promise, or come back with a new ID.
-    pub fn is_vote_safe(&self) -> bool {
+    pub fn is_promise_safe(&self) -> bool {
         self.disk.durability == Durability::Nothing
-            || self.vote.candidate.is_none()
-            || self.disk.promised >= self.vote.epoch
+            || self.promise.candidate.is_none()
+            || self.disk.promised >= self.promise.epoch
     }
 
     // Durability.
@@ -287,17 +287,17 @@ impl Identity {
     /// Rule 4: how much of the data a restart under this id would find.
     fn durable_offset(&self, aof: &Aof, settings: &aof::Settings, node: &Node) -> Option<u64> {
         if breaks(Mutant::QuorumAcksBeforeAppend) {
-            return self.claimed_offset(aof, node).and(Some(node.offset()));
+            return self.offset_within_durability(aof, node).and(Some(node.offset()));
         }
         // Acknowledging no more than the options guarantee also lets the voter file's durability catch up with the options.
-        let promised = if syncs_always(settings) { aof.synced_offset_in(node) } else { aof.written_offset_in(node) };
-        let possible = promised.filter(|_| aof.is_healthy() && settings.enabled).unwrap_or(node.offset());
-        Some(possible.min(self.claimed_offset(aof, node)?))
+        let guaranteed = if syncs_always(settings) { aof.synced_offset_in(node) } else { aof.written_offset_in(node) };
+        let possible = guaranteed.filter(|_| aof.is_healthy() && settings.enabled).unwrap_or(node.offset());
+        Some(possible.min(self.offset_within_durability(aof, node)?))
     }
 
     /// How much of the data is as durable as the voter file on the disk says.
-    fn claimed_offset(&self, aof: &Aof, node: &Node) -> Option<u64> {
-        if breaks(Mutant::QuorumClaimWeakenedLate) {
+    fn offset_within_durability(&self, aof: &Aof, node: &Node) -> Option<u64> {
+        if breaks(Mutant::QuorumDurabilityWeakenedLate) {
             return Some(node.offset());
         }
         covered(self.disk.durability, aof, node)
@@ -336,7 +336,7 @@ impl Identity {
 
     /// The durability that the voter file should state while the server runs. It is raised only when the stronger durability covers
     /// everything that was acknowledged.
-    pub fn due_durability(&self, aof: &Aof, settings: &aof::Settings, node: &Node) -> Durability {
+    pub fn target_durability(&self, aof: &Aof, settings: &aof::Settings, node: &Node) -> Durability {
         let possible = self.possible_durability(aof, settings);
         match covered(possible, aof, node) {
             Some(offset) if offset >= self.acknowledged || possible <= self.disk.durability => possible,
@@ -354,7 +354,7 @@ impl Identity {
 
     /// The content of the voter file for this server as a member of `group`.
     pub fn file(&self, durability: Durability, group: Id, peers: Vec<HostPort>, abandoned: Vec<HostPort>) -> VoterFile {
-        let (owner, id, promised) = (self.owner.clone(), self.id, self.promised);
+        let (owner, id, promised) = (self.owner.clone(), self.id, self.highest_epoch);
         VoterFile { owner, id, promised, durability, group, peers, abandoned }
     }
 
@@ -382,7 +382,7 @@ impl Identity {
             }
             (known, wanted) => known.is_none() && wanted.is_none(),
         };
-        let is_current = self.disk.known.as_ref().is_some_and(is_same) && self.is_vote_safe();
+        let is_current = self.disk.known.as_ref().is_some_and(is_same) && self.is_promise_safe();
         !is_current && self.disk.storing.is_none() && now_ms >= self.disk.retry_ms
     }
 

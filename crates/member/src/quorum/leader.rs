@@ -4,7 +4,7 @@ use super::affiliation::Affiliation;
 use super::busy::postponed;
 use super::local::LocalVoter;
 use super::probes::Probes;
-use super::record::{ConfigEntry, Id};
+use super::record::{Id, Record};
 use super::storage::{Holding, Storage};
 use super::timers::Timer;
 use crate::clocks::{BootTime, FreshTime};
@@ -60,9 +60,9 @@ pub struct Leader {
     since_ms: FreshTime,
     /// The end of the last record. The commit offset does not advance until the record itself commits, because only a voter that has the
     /// record knows that it is a voter.
-    config_end: u64,
+    record_end: u64,
     /// The number of the first probe that was sent after the last record.
-    config_probe: u64,
+    record_probe: u64,
     /// The end of this epoch's first record.
     first_end: u64,
     /// The commit offset. `None` until the first record is committed.
@@ -95,18 +95,12 @@ pub struct Leader {
 
 impl Leader {
     /// Appends the first record of an epoch. The node is a primary.
-    pub fn new(
-        now_ms: FreshTime,
-        origin: Origin,
-        config: ConfigEntry,
-        local: &mut LocalVoter,
-        cx: &mut Context,
-    ) -> Self {
+    pub fn new(now_ms: FreshTime, origin: Origin, record: Record, local: &mut LocalVoter, cx: &mut Context) -> Self {
         let mut leader = Self {
             origin,
             since_ms: now_ms,
-            config_end: 0,
-            config_probe: 0,
+            record_end: 0,
+            record_probe: 0,
             first_end: 0,
             commit: None,
             stored_commit: 0,
@@ -125,32 +119,32 @@ impl Leader {
             committed_ownership: 0,
             handover_ms: None,
         };
-        local.identity.observe_primary(config.epoch);
-        leader.append(now_ms, config, local, cx);
-        leader.first_end = leader.config_end;
+        local.identity.observe_primary(record.epoch);
+        leader.append(now_ms, record, local, cx);
+        leader.first_end = leader.record_end;
         cx.changes_end = 0;
         leader
     }
 
     /// Appends a record, which applies at once.
-    pub fn append(&mut self, now_ms: FreshTime, config: ConfigEntry, local: &mut LocalVoter, cx: &mut Context) {
+    pub fn append(&mut self, now_ms: FreshTime, record: Record, local: &mut LocalVoter, cx: &mut Context) {
         // This check stays on in release builds: other members would ignore a malformed record, and keep counting the old list.
-        config.check_invariants();
-        cx.node.record(&config.encode());
-        self.config_end = cx.node.offset();
-        self.config_probe = self.probes.next_number();
+        record.check_invariants();
+        cx.node.record(&record.encode());
+        self.record_end = cx.node.offset();
+        self.record_probe = self.probes.next_number();
         self.counted = None;
-        self.probes.count(now_ms, &config, local.id());
+        self.probes.count(now_ms, &record, local.id());
         self.probes.retry();
-        local.affiliation = Affiliation::member(config, self.config_end);
+        local.affiliation = Affiliation::member(record, self.record_end);
     }
 
     /// Checks the primary's invariants. The stream ends at `end`.
     pub fn check_invariants(&self, end: u64) {
-        assert!(self.first_end <= self.config_end && self.config_end <= end, "the entries are in the stream, in order");
+        assert!(self.first_end <= self.record_end && self.record_end <= end, "the records are in the stream, in order");
         assert!(self.majority_has <= end, "no majority has more than the primary");
         if let Some(commit) = self.commit {
-            assert!(self.first_end <= commit, "nothing commits before the first entry of the epoch");
+            assert!(self.first_end <= commit, "nothing commits before the first record of the epoch");
             assert!(commit <= end, "only what was written commits");
             assert!(self.stored_commit <= commit, "only what a majority holds is answered");
         }
@@ -172,7 +166,7 @@ impl Leader {
 
     /// Whether the last record is committed.
     pub fn is_settled(&self) -> bool {
-        self.commit >= Some(self.config_end)
+        self.commit >= Some(self.record_end)
     }
 
     /// Whether the list of voters may change. A majority must have the last record, so that no election can count an earlier list. The rule
@@ -184,7 +178,7 @@ impl Leader {
         if breaks(Mutant::QuorumChangesBeforeOwnRecord) && self.commit.is_none() {
             return true;
         }
-        self.majority_has >= self.config_end
+        self.majority_has >= self.record_end
     }
 
     /// Whether the first record of the group waits for all voters.
@@ -243,15 +237,15 @@ impl Leader {
 
     /// Whether a voter has shown that it runs since the last record was appended.
     pub fn has_answered_since_record(&self, id: Id) -> bool {
-        self.probes.has_answered(id, self.config_probe)
+        self.probes.has_answered(id, self.record_probe)
     }
 
     /// Whether a majority of the voters has answered a probe within the duration of a lease, and is still connected.
     pub fn has_live_majority(&self, now_ms: FreshTime, local: &LocalVoter) -> bool {
-        let config = local.affiliation.config().expect("a primary has its entry");
-        let is_lost = |id| config.voters.iter().any(|voter| voter.id == id && !local.peers.is_linked_to(voter));
+        let record = local.affiliation.record().expect("a primary has its record");
+        let is_lost = |id| record.voters.iter().any(|voter| voter.id == id && !local.peers.is_linked_to(voter));
         let has_answered = |id| self.probes.answered_ms(id).is_some_and(|at_ms| now_ms - at_ms < Timer::Lease.ms());
-        config.has_majority(|id| id == local.id() || has_answered(id) && !is_lost(id))
+        record.has_majority(|id| id == local.id() || has_answered(id) && !is_lost(id))
     }
 
     /// A server has acknowledged an offset in this epoch.
@@ -303,15 +297,15 @@ impl Leader {
         if breaks(Mutant::QuorumIgnoresBusyVoter) {
             return;
         }
-        let config = local.affiliation.config().expect("a primary has its entry");
+        let record = local.affiliation.record().expect("a primary has its record");
         self.busy.noticed_ms.insert(sender, now_ms);
-        self.busy.noticed_ms.retain(|id, at_ms| config.lists(*id) && now_ms - *at_ms < Timer::Stall.ms());
+        self.busy.noticed_ms.retain(|id, at_ms| record.lists(*id) && now_ms - *at_ms < Timer::Stall.ms());
         let is_busy = |id| self.busy.noticed_ms.contains_key(&id);
         let offset_of = |id| if id == local.id() { self.own_offset } else { self.acknowledged(id).map(|at| at.offset) };
         let target = self.behind.map(|behind| behind.target);
         let explains_probe =
-            config.has_majority(|id| id == local.id() || is_busy(id) || self.probes.has_answered_overdue(id));
-        let explains_stream = config.has_majority(|id| is_busy(id) || offset_of(id) >= target);
+            record.has_majority(|id| id == local.id() || is_busy(id) || self.probes.has_answered_overdue(id));
+        let explains_stream = record.has_majority(|id| is_busy(id) || offset_of(id) >= target);
         if explains_probe && self.probes.overdue_since_ms().is_some() {
             self.busy.probe_ms = Some(now_ms);
         }
@@ -350,34 +344,34 @@ impl Leader {
         }
         let own_offset = own.map(|own| own.offset);
         self.own_offset = own_offset;
-        let config = local.affiliation.config().expect("a primary has its entry");
-        let needed = self.needed_voters(config);
+        let record = local.affiliation.record().expect("a primary has its record");
+        let needed = self.needed_voters(record);
         let offset_of = |id| if id == local.id() { own_offset } else { self.acknowledged(id).map(|last| last.offset) };
-        let reached_by = |count| config.reached_by(count, |id| offset_of(id).unwrap_or(0));
+        let reached_by = |count| record.reached_by(count, |id| offset_of(id).unwrap_or(0));
         let reached = reached_by(needed);
-        let majority_has = if needed > config.majority() { reached_by(config.majority()) } else { reached };
+        let majority_has = if needed > record.majority() { reached_by(record.majority()) } else { reached };
         assert!(reached <= end, "only what was written commits");
         let stored = if self.storage.is_complete() {
             reached
         } else {
-            config.reached_by(config.majority(), |id| self.storage.stored(id, offset_of(id).unwrap_or(0)))
+            record.reached_by(record.majority(), |id| self.storage.stored(id, offset_of(id).unwrap_or(0)))
         };
         self.majority_has = majority_has;
-        self.commit_up_to(reached, config.epoch, cx);
+        self.commit_up_to(reached, record.epoch, cx);
         self.release_stored(stored, cx);
         self.watch_progress(now_ms, end, cx);
     }
 
     /// How many voters a commit needs: a majority (rule 6), or all of them for a group's first record (rule 13).
     #[inline]
-    fn needed_voters(&self, config: &ConfigEntry) -> usize {
+    fn needed_voters(&self, record: &Record) -> usize {
         if breaks(Mutant::QuorumReplyBeforeMajority) && !self.is_founding() {
             return 1;
         }
         if breaks(Mutant::QuorumFoundsByMajority) {
-            return config.majority();
+            return record.majority();
         }
-        if self.is_founding() { config.voters.len() } else { config.majority() }
+        if self.is_founding() { record.voters.len() } else { record.majority() }
     }
 
     /// Rule 6: commits up to `reached`, which enough voters have. As in Raft, inherited writes commit only together with a record of this
@@ -387,7 +381,7 @@ impl Leader {
         if breaks(Mutant::QuorumCommitsInheritedTail) && self.commit.is_none() && !self.is_founding() && reached > 0 {
             self.commit = Some(reached);
         }
-        if reached < self.config_end {
+        if reached < self.record_end {
             return;
         }
         if self.commit.is_none() {
@@ -405,7 +399,7 @@ impl Leader {
         let stored = stored.max(self.first_end);
         let due = if stored >= cx.changes_end { commit } else { stored.min(commit) };
         self.stored_commit = self.stored_commit.max(due);
-        if self.stored_commit >= self.config_end {
+        if self.stored_commit >= self.record_end {
             self.committed_ownership = self.appended_ownership;
         }
     }
@@ -417,9 +411,9 @@ impl Leader {
         if self.storage.is_complete() && !self.storage.lacks_majority() || self.commit.is_none() {
             return false;
         }
-        let config = local.affiliation.config().expect("a primary has its entry");
+        let record = local.affiliation.record().expect("a primary has its record");
         let mut storage = std::mem::take(&mut self.storage);
-        let can_store = storage.review(config, |id| id == local.id() || self.is_up(now_ms, id));
+        let can_store = storage.review(record, |id| id == local.id() || self.is_up(now_ms, id));
         self.storage = storage;
         match can_store {
             Some(true) => cx.notice("Commit quorum: writes are taken again, since a majority of the voters can store them"),
@@ -460,7 +454,7 @@ impl Leader {
     /// Whether a `FAILOVER` is waiting, and all replies from before it have been sent. Stepping down earlier would close the clients of
     /// those replies. Later replies do not count, because reads continue and the wait might never end.
     #[inline]
-    pub fn has_answered_for_handover(&mut self, now_ms: FreshTime, is_handing_over: bool, held: Held) -> bool {
+    pub fn poll_handover_replies(&mut self, now_ms: FreshTime, is_handing_over: bool, held: Held) -> bool {
         self.handover_ms = is_handing_over.then(|| self.handover_ms.unwrap_or(now_ms));
         self.handover_ms.is_some_and(|began_ms| held.since_ms.is_none_or(|oldest_ms| oldest_ms > began_ms))
     }

@@ -74,12 +74,12 @@ impl LocalVoter {
 
     /// Whether this server's ID is in the list of voters in its data.
     pub fn is_listed(&self) -> bool {
-        self.affiliation.config().is_some_and(|config| config.lists(self.id()))
+        self.affiliation.record().is_some_and(|record| record.lists(self.id()))
     }
 
     /// Whether the server is a member that knows its position, and so may vote and campaign.
     pub fn has_data(&self, cx: &Context) -> bool {
-        self.affiliation.config().is_some() && self.position(cx).is_some()
+        self.affiliation.record().is_some() && self.position(cx).is_some()
     }
 
     /// Rule 14: whether the server has heard of a `FORCE`, and its data is from before that. An election could undo the `FORCE`.
@@ -87,7 +87,7 @@ impl LocalVoter {
         if breaks(Mutant::QuorumUndoesForce) {
             return false;
         }
-        self.affiliation.config().is_some_and(|config| is_forced_since(config.epoch, self.identity.promised()))
+        self.affiliation.record().is_some_and(|record| is_forced_since(record.epoch, self.identity.highest_epoch()))
     }
 
     /// Where others reach this server, if it knows.
@@ -108,13 +108,13 @@ impl LocalVoter {
     }
 
     fn voters(&self) -> &[Voter] {
-        self.affiliation.config().map_or(&[], |config| &config.voters)
+        self.affiliation.record().map_or(&[], |record| &record.voters)
     }
 
     /// Where the other voters are, as far as this server knows.
     pub fn voter_addresses(&self) -> Vec<HostPort> {
         let others = self.voters().iter().filter(|voter| voter.id != self.id());
-        let mut addresses: Vec<HostPort> = match self.affiliation.config() {
+        let mut addresses: Vec<HostPort> = match self.affiliation.record() {
             Some(_) => others.map(|voter| self.peers.locate(voter).clone()).collect(),
             None => self.affiliation.addresses(),
         };
@@ -158,7 +158,7 @@ impl LocalVoter {
         let sender = Voter { id: self.id(), address: (host, self.announced.1) };
         let survey = Survey {
             own_id: self.id(),
-            config: self.affiliation.config(),
+            record: self.affiliation.record(),
             listed: self.affiliation.addresses(),
             abandoned: self.abandoned.addresses(),
             own_address: self.address(),
@@ -169,20 +169,20 @@ impl LocalVoter {
     }
 
     pub fn review_abandoned(&mut self) {
-        if let Some(config) = self.affiliation.config() {
-            self.abandoned.review(config, &self.peers);
+        if let Some(record) = self.affiliation.record() {
+            self.abandoned.review(record, &self.peers);
         }
     }
 
     /// What the server tells its peers.
     pub fn peer_state(&self, now_ms: FreshTime, cx: &Context, role: PeerRole) -> PeerState {
-        let (settings, promised, mut position) = (cx.settings.quorum, self.identity.promised(), self.position(cx));
+        let (settings, promised, mut position) = (cx.settings.quorum, self.identity.highest_epoch(), self.position(cx));
         if breaks(Mutant::QuorumEpochFromHandshake) {
             position = position.map(|at| Position { epoch: at.epoch.max(self.identity.epoch_with_primary()), ..at });
         }
-        let closed = self.affiliation.last_config().filter(|_| !self.affiliation.is_bound());
+        let closed = self.affiliation.last_record().filter(|_| !self.affiliation.is_bound());
         PeerState {
-            group: self.affiliation.group().or(closed.map(|config| config.group)),
+            group: self.affiliation.group().or(closed.map(|record| record.group)),
             id: self.id(),
             promised: promised.max(position.map_or(0, |at| at.epoch)),
             position,
@@ -205,7 +205,7 @@ impl LocalVoter {
         let durability = if self.identity.keeps_durability(aof, &cx.settings.aof, &cx.node) {
             self.identity.durability()
         } else if self.has_data(cx) {
-            self.identity.due_durability(aof, &cx.settings.aof, &cx.node)
+            self.identity.target_durability(aof, &cx.settings.aof, &cx.node)
         } else {
             Durability::Nothing
         };

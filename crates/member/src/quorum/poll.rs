@@ -33,7 +33,7 @@ impl Poll {
     }
 
     /// Whether the poll has ended. Once a majority has answered, it waits `patience_ms` for the rest.
-    pub fn is_over(&mut self, now_ms: FreshTime, patience_ms: i64, local: &LocalVoter) -> bool {
+    pub fn check_over(&mut self, now_ms: FreshTime, patience_ms: i64, local: &LocalVoter) -> bool {
         if self.has_majority(local, |_| true) {
             self.majority_ms.get_or_insert(now_ms);
         }
@@ -71,15 +71,15 @@ impl Poll {
 
     /// Whether the list is full, and each of its voters has answered.
     pub fn has_seen_all(&self, local: &LocalVoter) -> bool {
-        let Some(config) = local.affiliation.config() else { return false };
-        config.voters.len() >= config.size.into() && config.voters.iter().all(|voter| self.state_of(voter.id).is_some())
+        let Some(record) = local.affiliation.record() else { return false };
+        record.voters.len() >= record.size.into() && record.voters.iter().all(|voter| self.state_of(voter.id).is_some())
     }
 
     /// The server with the most data, if a majority of the voters has a closing record beyond this server's position.
     pub fn ended_at(&self, local: &LocalVoter, cx: &Context) -> Option<HostPort> {
         let has_ended = |state: &PeerState| state.role == PeerRole::Closed && state.position > local.position(cx);
         let ended = self.answers.iter().filter(|(_, state)| has_ended(state));
-        if ended.clone().count() < local.affiliation.config()?.majority() {
+        if ended.clone().count() < local.affiliation.record()?.majority() {
             return None;
         }
         ended.max_by_key(|(_, state)| state.position).map(|(address, _)| address.clone())
@@ -89,6 +89,6 @@ impl Poll {
     pub fn has_majority(&self, local: &LocalVoter, holds: impl Fn(&PeerState) -> bool) -> bool {
         let counts =
             |id| id == local.id() || self.state_of(id).is_some_and(|state| state.position.is_some() && holds(state));
-        local.affiliation.config().is_some_and(|config| config.has_majority(counts))
+        local.affiliation.record().is_some_and(|record| record.has_majority(counts))
     }
 }

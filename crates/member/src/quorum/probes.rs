@@ -6,7 +6,7 @@
 
 use super::api::Reads;
 use super::local::LocalVoter;
-use super::record::{ConfigEntry, Id};
+use super::record::{Id, Record};
 use super::timers::Timer;
 use super::wire::{Request, SEEN_HOST};
 use crate::api::HostPort;
@@ -74,19 +74,19 @@ impl Probes {
         self.answers.get(&id).map(|(_, at_ms)| *at_ms)
     }
 
-    pub fn answered(&mut self, now_ms: FreshTime, config: &ConfigEntry, own_id: Id, id: Id, number: u64) {
-        if config.lists(id) {
+    pub fn answered(&mut self, now_ms: FreshTime, record: &Record, own_id: Id, id: Id, number: u64) {
+        if record.lists(id) {
             let answer = self.answers.entry(id).or_default();
             *answer = (answer.0.max(number), now_ms);
-            self.count(now_ms, config, own_id);
+            self.count(now_ms, record, own_id);
         }
     }
 
     /// Counts the answers of the present list.
-    pub fn count(&mut self, now_ms: FreshTime, config: &ConfigEntry, own_id: Id) {
-        self.answers.retain(|id, _| config.lists(*id));
+    pub fn count(&mut self, now_ms: FreshTime, record: &Record, own_id: Id) {
+        self.answers.retain(|id, _| record.lists(*id));
         let answer = |id| if id == own_id { self.number } else { self.answers.get(&id).map_or(0, |answer| answer.0) };
-        self.confirmed = config.reached_by(config.majority(), answer);
+        self.confirmed = record.reached_by(record.majority(), answer);
         if self.overdue.is_some_and(|(number, _)| number <= self.confirmed) {
             self.overdue = (self.confirmed < self.number).then_some((self.number, now_ms));
         }
@@ -111,9 +111,9 @@ impl Probes {
             if cx.settings.quorum.reads == Reads::Lease {
                 self.recent.push_back((self.number, boot_ms));
             }
-            if let Some(config) = local.affiliation.config().filter(|config| config.voters.len() == 1) {
+            if let Some(record) = local.affiliation.record().filter(|record| record.voters.len() == 1) {
                 // A lone voter gets no answer that would trigger the count, so count now.
-                self.count(now_ms, config, local.id());
+                self.count(now_ms, record, local.id());
             }
         }
         if !self.is_sent {
@@ -129,7 +129,7 @@ impl Probes {
 
     fn send(&mut self, now_ms: FreshTime, commit: u64, local: &mut LocalVoter, cx: &mut Context) {
         self.is_sent = true;
-        let Some(&ConfigEntry { group, epoch, .. }) = local.affiliation.config() else { return };
+        let Some(&Record { group, epoch, .. }) = local.affiliation.record() else { return };
         let (own_address, mut addresses) = (local.address(), local.voter_addresses());
         let abandoned = local.abandoned.reachable().iter();
         addresses.extend(abandoned.filter(|address| local.peers.id_at(address) != Some(local.id())).cloned());

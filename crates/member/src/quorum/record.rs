@@ -93,7 +93,7 @@ impl fmt::Display for Voter {
 
 /// A record: the group's epoch and voters from this point of the stream on. Raft calls it a configuration entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ConfigEntry {
+pub struct Record {
     pub group: Id,
     pub epoch: u64,
     pub size: u8,
@@ -101,7 +101,7 @@ pub struct ConfigEntry {
     pub ownership: Option<Arc<str>>,
 }
 
-impl ConfigEntry {
+impl Record {
     pub fn parse(text: &str) -> Option<Self> {
         let (text, ownership) =
             text.split_once(" deed=").map_or((text, None), |(text, ownership)| (text, Some(ownership)));
@@ -112,16 +112,16 @@ impl ConfigEntry {
         let group = Id::parse(words.next()?)?;
         let epoch = parse_number(words.next()?).filter(|epoch| *epoch > 0)?;
         let size = parse_number(words.next()?).filter(|size| [0, 3, 5].contains(size))? as u8;
-        let mut config = Self { group, epoch, size, voters: Vec::new(), ownership: ownership.map(Arc::from) };
+        let mut record = Self { group, epoch, size, voters: Vec::new(), ownership: ownership.map(Arc::from) };
         for word in words {
             let voter =
-                Voter::parse(word).filter(|voter| !config.lists(voter.id) && config.voters.len() < VOTERS_MAX)?;
-            config.voters.push(voter);
+                Voter::parse(word).filter(|voter| !record.lists(voter.id) && record.voters.len() < VOTERS_MAX)?;
+            record.voters.push(voter);
         }
-        Some(config)
+        Some(record)
     }
 
-    /// Checks the same limits as [`ConfigEntry::parse`], so that every other member accepts the record.
+    /// Checks the same limits as [`Record::parse`], so that every other member accepts the record.
     pub fn check_invariants(&self) {
         assert!(self.epoch > 0, "epochs count from 1");
         assert!(self.voters.len() <= VOTERS_MAX, "a list has at most {VOTERS_MAX} voters");
@@ -170,7 +170,7 @@ impl ConfigEntry {
     }
 }
 
-impl fmt::Display for ConfigEntry {
+impl fmt::Display for Record {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "quorum {} {} {}", self.group, self.epoch, self.size)?;
         for voter in &self.voters {

@@ -6,7 +6,7 @@ use super::election::Election;
 use super::follower::Follower;
 use super::leader::Leader;
 use super::local::LocalVoter;
-use super::record::{ConfigEntry, Voter};
+use super::record::{Record, Voter};
 use super::role::{Intent, Role, RoleState};
 use super::voters::Voters;
 use crate::api::Now;
@@ -22,8 +22,8 @@ struct Progress {
 
 pub fn report(role_state: &RoleState, replicas: &Voters, now: Now, held_bytes: usize, cx: &Context) -> Report {
     let local = &role_state.local;
-    let config = local.affiliation.config();
-    let voters = config.map_or(&[][..], |config| &config.voters);
+    let record = local.affiliation.record();
+    let voters = record.map_or(&[][..], |record| &record.voters);
     let (progress, voters_up) = match &role_state.role {
         Role::Leader(leader) => {
             let is_up = |voter: &&Voter| {
@@ -38,34 +38,34 @@ pub fn report(role_state: &RoleState, replicas: &Voters, now: Now, held_bytes: u
         }
         Role::Follower(follower, election) => (of_follower(role_state, follower, election, cx), 0),
     };
-    let survives = |config: &ConfigEntry| {
+    let survives = |record: &Record| {
         let Role::Leader(leader) = &role_state.role else { return false };
-        config.has_majority(|id| id != local.id() && leader.storage.failing_since(id).is_none())
-            && local.directory.survives_loss_of(local.id(), config, &local.peers)
+        record.has_majority(|id| id != local.id() && leader.storage.failing_since(id).is_none())
+            && local.directory.survives_loss_of(local.id(), record, &local.peers)
     };
     Report {
         state: progress.state,
         group: local.affiliation.group().map_or("-".into(), |group| group.to_string()),
         id: local.id().to_string(),
-        epoch: config.map_or(0, |config| config.epoch),
-        promised_epoch: local.identity.promised(),
+        epoch: record.map_or(0, |record| record.epoch),
+        promised_epoch: local.identity.highest_epoch(),
         commit_offset: progress.commit_offset,
         voters: voters.iter().map(|voter| (voter.id.to_string(), voter.address.clone())).collect(),
         voters_up,
-        survives_primary_loss: config.is_some_and(survives),
+        survives_primary_loss: record.is_some_and(survives),
         lacks_storage: role_state.lacks_storage(),
         duplicate: replicas.duplicate(now.fresh()),
         is_voter: local.is_listed(),
         abandoned: local.abandoned.addresses().to_vec(),
         can_stand: local.has_data(cx) && !local.is_abandoned(),
-        is_settled: progress.is_settled && (config.is_none() || local.identity.can_store()),
+        is_settled: progress.is_settled && (record.is_none() || local.identity.can_store()),
         held_bytes,
         counts: local.counts,
     }
 }
 
 fn of_leader(leader: &Leader, is_list_full: bool, local: &LocalVoter, cx: &Context) -> Progress {
-    let state = if local.affiliation.config().is_some_and(ConfigEntry::is_closing) {
+    let state = if local.affiliation.record().is_some_and(Record::is_closing) {
         State::Closing
     } else if leader.is_founding() {
         State::Founding
@@ -82,7 +82,7 @@ fn of_leader(leader: &Leader, is_list_full: bool, local: &LocalVoter, cx: &Conte
 fn of_follower(role_state: &RoleState, follower: &Follower, election: &Election, cx: &Context) -> Progress {
     let without_entry = |state| Progress { state, commit_offset: 0, is_settled: state == State::Off };
     match &role_state.local.affiliation {
-        Affiliation::Member { config, config_end, .. } => {
+        Affiliation::Member { record, record_end, .. } => {
             let state = if election.is_ordered() || election.is_candidate() {
                 State::Candidate
             } else if cx.node.primary().is_some() {
@@ -90,9 +90,9 @@ fn of_follower(role_state: &RoleState, follower: &Follower, election: &Election,
             } else {
                 State::NoQuorum
             };
-            let commit_offset = follower.commit_in(config.epoch);
+            let commit_offset = follower.commit_in(record.epoch);
             let is_settled = if role_state.local.is_listed() {
-                commit_offset >= *config_end
+                commit_offset >= *record_end
             } else {
                 !cx.settings.quorum.votes || election.has_seen_all()
             };

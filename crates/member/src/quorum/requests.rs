@@ -54,7 +54,7 @@ pub fn serve(
         }
         Request::Busy { group, epoch, sender, leads } => {
             check_group(group, role_state)?;
-            if epoch == role_state.local.identity.promised() {
+            if epoch == role_state.local.identity.highest_epoch() {
                 hear_busy_notice(now, sender, leads, role_state, voters, cx);
             }
             Ok(line(Reply::Ok))
@@ -74,8 +74,8 @@ pub fn answer_leave(now: Now, sender: Id, role_state: &RoleState, voters: &mut V
     }
     // A new `quorum-voters` reaches the record only with the next tick, and would be lost with a stopping primary.
     let has_new_size =
-        leader.serves() && role_state.local.affiliation.config().is_some_and(|config| config.size != role_state.size);
-    let is_replaced = voters.replaces(now.fresh(), sender, leader, &role_state.local, cx);
+        leader.serves() && role_state.local.affiliation.record().is_some_and(|record| record.size != role_state.size);
+    let is_replaced = voters.note_leaving(now.fresh(), sender, leader, &role_state.local, cx);
     if is_replaced || has_new_size { Reply::Wait } else { Reply::Ok }
 }
 
@@ -114,7 +114,7 @@ fn join_if_claimed(now: Now, group: Id, epoch: u64, role_state: &mut RoleState, 
         return;
     }
     // The closing record of a deposed primary may never have committed.
-    let last = role_state.local.affiliation.last_config();
+    let last = role_state.local.affiliation.last_record();
     let was_reopened = cx.node.is_replica() && last.is_some_and(|last| last.group == group && last.epoch < epoch);
     let is_receiving = cx.node.link().and_then(repl::Link::receiving).is_some();
     if was_reopened || !is_receiving && role_state.accept_claim(group, cx) {
@@ -126,7 +126,7 @@ fn join_if_claimed(now: Now, group: Id, epoch: u64, role_state: &mut RoleState, 
 /// Rule 11: the primary of this epoch has stepped down for this server.
 fn accept_handover(now: Now, epoch: u64, role_state: &mut RoleState, cx: &mut Context) -> Result<(), PeerError> {
     let RoleState { role: Role::Follower(_, election), local, .. } = role_state else { return Err(PeerError::Epoch) };
-    if epoch != local.identity.promised() || !local.has_data(cx) {
+    if epoch != local.identity.highest_epoch() || !local.has_data(cx) {
         return Err(PeerError::Epoch);
     }
     local.identity.observe_primary(epoch);
@@ -152,7 +152,7 @@ fn answer_peers(
         sender.address.0 = seen_ip.to_owned();
     }
     if is_address(&sender.address) {
-        local.directory.add_hint(now.fresh(), sender, local.affiliation.config());
+        local.directory.add_hint(now.fresh(), sender, local.affiliation.record());
     }
     Reply::Peers(state, local.found_voters())
 }

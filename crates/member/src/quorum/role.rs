@@ -14,7 +14,7 @@ use super::force::{self, Force, Health};
 use super::identity::is_forced_since;
 use super::leader::{Leader, Origin};
 use super::local::LocalVoter;
-use super::record::{ConfigEntry, Id, Voter, is_address};
+use super::record::{Id, Record, Voter, is_address};
 use super::storage::Holding;
 use super::timers::Timer;
 use super::wire::{PeerRole, PeerState, Reply, Request, SEEN_HOST};
@@ -149,8 +149,8 @@ impl RoleState {
     }
 
     /// The last record, for a snapshot.
-    pub fn config_entry_text(&self) -> Option<String> {
-        self.local.affiliation.last_config().map(ConfigEntry::to_string)
+    pub fn quorum_record_text(&self) -> Option<String> {
+        self.local.affiliation.last_record().map(Record::to_string)
     }
 
     pub fn acknowledgement(&self, cx: &Context) -> Option<(Holding, u64)> {
@@ -171,15 +171,15 @@ impl RoleState {
     pub fn check_invariants(&self, cx: &Context) {
         let identity = &self.local.identity;
         identity.check_invariants();
-        if let Affiliation::Member { config, floor, config_end } = &self.local.affiliation {
-            config.check_invariants();
-            assert!(floor.epoch == config.epoch && floor.offset >= *config_end, "the floor includes the last entry");
-            assert!(identity.has_observed(config.epoch), "the epoch of the data has been observed");
+        if let Affiliation::Member { record, floor, record_end } = &self.local.affiliation {
+            record.check_invariants();
+            assert!(floor.epoch == record.epoch && floor.offset >= *record_end, "the floor includes the last record");
+            assert!(identity.has_observed(record.epoch), "the epoch of the data has been observed");
         }
         match &self.role {
             Role::Leader(leader) => {
-                let config = self.local.affiliation.config().expect("a primary has its entry");
-                assert_eq!(config.epoch, identity.promised(), "a primary has promised no later epoch");
+                let record = self.local.affiliation.record().expect("a primary has its record");
+                assert_eq!(record.epoch, identity.highest_epoch(), "a primary has promised no later epoch");
                 assert!(!cx.node.is_replica(), "a primary follows nobody");
                 leader.check_invariants(cx.node.offset());
             }
@@ -192,7 +192,7 @@ impl RoleState {
 
     /// Rule 5: a member of this server's group has promised this epoch. A primary of an earlier epoch steps down.
     pub fn observe_epoch(&mut self, now: Now, epoch: u64, who: &str, cx: &mut Context) {
-        if epoch > self.local.identity.promised() {
+        if epoch > self.local.identity.highest_epoch() {
             self.local.identity.observe_epoch(epoch);
             self.step_down(now, &format!("{who} has promised epoch {epoch}"), None, cx);
         }
@@ -277,23 +277,23 @@ impl RoleState {
 
     /// Rule 10: steps down. The node becomes a replica only when no script is halfway through its changes.
     pub fn step_down(&mut self, now: Now, why: &str, successor: Option<HostPort>, cx: &mut Context) {
-        let Some(config) = self.local.affiliation.config().filter(|_| self.leads()).cloned() else { return };
-        cx.warn(format!("Commit quorum: no longer leading epoch {}, since {why}", config.epoch));
+        let Some(record) = self.local.affiliation.record().filter(|_| self.leads()).cloned() else { return };
+        cx.warn(format!("Commit quorum: no longer leading epoch {}, since {why}", record.epoch));
         self.note_commit(cx);
         self.stepped_down_ms = now.fresh();
         let mut election = Election::default();
         election.cancel(self.stepped_down_ms + Timer::PrimaryAlive.ms().max(cx.settings.quorum.failover_after_ms));
         self.role = Role::Follower(Follower::deposed(), election);
-        self.size = config.size;
+        self.size = record.size;
         self.gives_up = true;
         self.is_congested = false;
         self.local.affiliation.raise_floor(&cx.node);
-        if !cx.engine.script_suspended || config.is_closing() {
+        if !cx.engine.script_suspended || record.is_closing() {
             cx.node.resign(now.ms, successor);
         }
         cx.push(api::Action::Quorum(Action::CloseClients));
-        if config.is_closing() {
-            self.close(config, cx);
+        if record.is_closing() {
+            self.close(record, cx);
         }
     }
 
@@ -310,9 +310,9 @@ impl RoleState {
     }
 
     /// The group has ended with this record.
-    pub fn close(&mut self, config: ConfigEntry, cx: &mut Context) {
-        cx.notice(format!("Commit quorum: the group {} has ended, and replication is asynchronous", config.group));
-        self.local.affiliation = Affiliation::Closed(config);
+    pub fn close(&mut self, record: Record, cx: &mut Context) {
+        cx.notice(format!("Commit quorum: the group {} has ended, and replication is asynchronous", record.group));
+        self.local.affiliation = Affiliation::Closed(record);
         self.size = 0;
         self.intent = Intent::Serve;
         self.release(cx);
@@ -353,40 +353,40 @@ impl RoleState {
     }
 
     /// Rule 1: applies a record that is now in the data.
-    pub fn adopt(&mut self, now: Now, config: ConfigEntry, cx: &mut Context) {
+    pub fn adopt(&mut self, now: Now, record: Record, cx: &mut Context) {
         let (was_bound, local) = (self.is_bound(), &mut self.local);
-        if config.is_closing() && !was_bound {
-            local.affiliation = Affiliation::Closed(config);
+        if record.is_closing() && !was_bound {
+            local.affiliation = Affiliation::Closed(record);
             return;
         }
         if !was_bound {
             local.identity.forget_epochs();
         }
-        local.identity.observe_primary(config.epoch);
+        local.identity.observe_primary(record.epoch);
         self.has_news = true;
-        if config.is_closing() {
+        if record.is_closing() {
             self.farewell_until_ms = Some(now.fresh() + Timer::Farewell.ms());
-            return self.close(config, cx);
+            return self.close(record, cx);
         }
-        if local.affiliation.config().is_none() {
+        if local.affiliation.record().is_none() {
             // The first probe is still to come, and silence counts from here.
             local.silence.note_probe(now.fresh());
         }
-        if local.affiliation.config().is_none() || local.is_listed() != config.lists(local.id()) {
-            let role = if config.lists(local.id()) { "a voter" } else { "a member that does not vote" };
+        if local.affiliation.record().is_none() || local.is_listed() != record.lists(local.id()) {
+            let role = if record.lists(local.id()) { "a voter" } else { "a member that does not vote" };
             cx.notice(format!(
                 "Commit quorum: {} is {role} in the group {}, by a record of epoch {}",
                 local.id(),
-                config.group,
-                config.epoch
+                record.group,
+                record.epoch
             ));
         }
-        if local.affiliation.config().is_some_and(|old| is_forced_since(old.epoch, config.epoch)) {
+        if local.affiliation.record().is_some_and(|old| is_forced_since(old.epoch, record.epoch)) {
             local.abandoned.add(local.voter_addresses());
         }
-        self.size = config.size;
+        self.size = record.size;
         self.farewell_until_ms = None;
-        local.affiliation = Affiliation::member(config, cx.node.offset());
+        local.affiliation = Affiliation::member(record, cx.node.offset());
         cx.node.set_elective(true);
     }
 
@@ -397,9 +397,9 @@ impl RoleState {
         }
         self.observe_epoch(now, epoch, &format!("the candidate {candidate}"), cx);
         // A primary that waits for its script does not know its last position yet.
-        let is_new = self.local.identity.candidate() != Some(candidate) || self.local.identity.promised() != epoch;
+        let is_new = self.local.identity.candidate() != Some(candidate) || self.local.identity.highest_epoch() != epoch;
         let Role::Follower(_, election) = &mut self.role else { return None };
-        if !self.local.has_data(cx) || !cx.node.is_replica() || !self.local.identity.grant_vote(epoch, candidate) {
+        if !self.local.has_data(cx) || !cx.node.is_replica() || !self.local.identity.grant_promise(epoch, candidate) {
             return None;
         }
         if is_new {
@@ -409,7 +409,7 @@ impl RoleState {
                 cx.node.drop_link(now.ms, Some(Timer::PrimaryAlive.ms()));
             }
         }
-        if self.local.identity.is_vote_safe() {
+        if self.local.identity.is_promise_safe() {
             // Report the time since the last probe, because the winner must wait out the lease which that probe has granted.
             let silent_ms = (now.fresh() - self.local.silence.probed_ms()).max(0) as u64;
             let state = PeerState { silent_ms, ..self.peer_state(now.fresh(), cx) };
@@ -422,7 +422,7 @@ impl RoleState {
 
     /// Rules 5 and 9: handles a probe. Returns whether the probe is accepted.
     pub fn hear_probe(&mut self, now: Now, epoch: u64, primary: HostPort, commit: u64, cx: &mut Context) -> bool {
-        if epoch < self.local.identity.promised() {
+        if epoch < self.local.identity.highest_epoch() {
             if breaks(Mutant::QuorumAcksOldEpoch) {
                 return !self.leads();
             }
@@ -437,8 +437,8 @@ impl RoleState {
         let is_free = cx.node.is_replica() && !election.is_ordered() && is_address(&primary);
         // Probes go to the addresses of voters, so this server is a voter or is about to replace one.
         let followed_epoch = follower.followed_epoch(now.round(), true, &self.local, cx);
-        let is_misled = follower.is_misled(now.fresh(), &primary, &self.local, cx);
-        if is_free && (epoch > followed_epoch || election.is_candidate() || is_misled) {
+        let check_link_misleads = follower.check_link_misleads(now.fresh(), &primary, &self.local, cx);
+        if is_free && (epoch > followed_epoch || election.is_candidate() || check_link_misleads) {
             self.follow(now, primary, epoch, cx);
         } else if followed_epoch == epoch {
             follower.note_followed(epoch);
@@ -463,13 +463,13 @@ impl RoleState {
         }
         self.step_down(now, "it was told to follow another server", None, cx);
         if let Role::Follower(follower, election) = &mut self.role {
-            follower.note_followed(self.local.affiliation.config().map_or(0, |config| config.epoch));
+            follower.note_followed(self.local.affiliation.record().map_or(0, |record| record.epoch));
             election.cancel(FreshTime::default());
         }
     }
 
     /// `REPLICAOF host port FORCE` is about to be obeyed.
-    pub fn force_out(&mut self, now: Now, cx: &mut Context) {
+    pub fn leave_by_force(&mut self, now: Now, cx: &mut Context) {
         self.obey(now, cx);
         self.leave("it was told REPLICAOF with FORCE", cx);
     }
@@ -515,7 +515,7 @@ impl RoleState {
 
     pub fn may_set_size(&self, size: u8) -> Result<(), CommandError> {
         let is_fixed =
-            self.is_bound() && !self.leads() || self.local.affiliation.config().is_some_and(ConfigEntry::is_closing);
+            self.is_bound() && !self.leads() || self.local.affiliation.record().is_some_and(Record::is_closing);
         if is_fixed && size != self.size { Err(CommandError::NotPrimary) } else { Ok(()) }
     }
 
@@ -531,12 +531,12 @@ impl RoleState {
             cx.notice(format!("Commit quorum: a group is founded when {} replicas that vote have caught up", size - 1));
         }
         // Close a group that is still being founded at once: no client has its guarantee yet, and the missing voter may never come.
-        if let (Role::Leader(leader), Some(config), 0) = (&mut self.role, self.local.affiliation.config(), size)
+        if let (Role::Leader(leader), Some(record), 0) = (&mut self.role, self.local.affiliation.record(), size)
             && leader.is_founding()
         {
-            let config = ConfigEntry { size, ..config.clone() };
-            leader.append(now.fresh(), config.clone(), &mut self.local, cx);
-            self.close(config, cx);
+            let record = Record { size, ..record.clone() };
+            leader.append(now.fresh(), record.clone(), &mut self.local, cx);
+            self.close(record, cx);
         }
     }
 
@@ -583,14 +583,13 @@ impl RoleState {
             return;
         }
         // The group has no primary from the step-down until the successor receives `STAND`, so the successor must be known to answer.
-        let voters = self.local.affiliation.config().map_or(&[][..], |config| &config.voters[..]);
+        let voters = self.local.affiliation.record().map_or(&[][..], |record| &record.voters[..]);
         let lost = voters.iter().filter(|voter| voter.id != self.local.id() && self.local.peers.has_lost(voter));
         cx.node.pass_over(now.ms, lost.map(|voter| voter.address.clone()).chain(leaving).collect());
         let Some(successor) = cx.node.choose_successor(now.ms, has_all) else { return };
         let voter = voters.iter().find(|voter| voter.address == successor);
         let located = voter.map_or(&successor, |voter| self.local.peers.locate(voter)).clone();
-        let (Role::Leader(leader), Some(&ConfigEntry { group, epoch, .. })) =
-            (&self.role, self.local.affiliation.config())
+        let (Role::Leader(leader), Some(&Record { group, epoch, .. })) = (&self.role, self.local.affiliation.record())
         else {
             return;
         };
@@ -604,7 +603,7 @@ impl RoleState {
 
     pub fn decide(&mut self, now: Now, decision: Decision, cx: &mut Context) {
         let (local, now_ms) = (&mut self.local, now.fresh());
-        let (origin, config) = match decision {
+        let (origin, record) = match decision {
             Decision::Follow { primary, epoch } => return self.follow(now, primary, epoch, cx),
             Decision::Relay { source: (host, port), why } => {
                 cx.notice(format!("Commit quorum: following {host}:{port}, since {why}"));
@@ -616,7 +615,7 @@ impl RoleState {
             }
             Decision::Lead { epoch, not_before_ms } => {
                 assert_eq!(
-                    local.identity.promised(),
+                    local.identity.highest_epoch(),
                     epoch,
                     "a candidate wins only the epoch that it has promised last"
                 );
@@ -626,16 +625,16 @@ impl RoleState {
                 ));
                 (
                     Origin::Elected { not_before_ms },
-                    ConfigEntry { epoch, ..local.affiliation.config().expect("a candidate has one").clone() },
+                    Record { epoch, ..local.affiliation.record().expect("a candidate has one").clone() },
                 )
             }
             Decision::Found(_) if cx.node.lineage().is_missing() => return,
-            Decision::Found(force) => (Origin::Forced, self.forced_config(now, force, cx)),
+            Decision::Found(force) => (Origin::Forced, self.forced_record(now, force, cx)),
         };
         cx.node.promote(now.ms);
         cx.push(api::Action::Replication(repl::Action::SaveRole));
         let is_forced = matches!(origin, Origin::Forced);
-        self.lead(now_ms, origin, config, cx);
+        self.lead(now_ms, origin, record, cx);
         self.local.review_abandoned();
         if is_forced {
             // The next tick would be too late: a lone voter acknowledges writes at once, and after a crash only the file names the members
@@ -645,7 +644,7 @@ impl RoleState {
     }
 
     /// Rule 14: the first record after `FORCE`. It keeps the slot ownership, so that an interrupted move of slots is settled.
-    fn forced_config(&mut self, now: Now, force: Force, cx: &mut Context) -> ConfigEntry {
+    fn forced_record(&mut self, now: Now, force: Force, cx: &mut Context) -> Record {
         let local = &mut self.local;
         let (group, epoch) = (local.affiliation.group().expect("FORCE needs a group"), force::next_epoch(now, local));
         cx.warn(format!(
@@ -661,13 +660,13 @@ impl RoleState {
             voters.push(Voter { id: local.id(), address });
         }
         self.size = self.size.max(3);
-        let ownership = local.affiliation.config().and_then(|config| config.ownership.clone());
-        ConfigEntry { group, epoch, size: self.size, voters, ownership }
+        let ownership = local.affiliation.record().and_then(|record| record.ownership.clone());
+        Record { group, epoch, size: self.size, voters, ownership }
     }
 
-    pub fn lead(&mut self, now_ms: FreshTime, origin: Origin, config: ConfigEntry, cx: &mut Context) {
+    pub fn lead(&mut self, now_ms: FreshTime, origin: Origin, record: Record, cx: &mut Context) {
         cx.node.set_elective(true);
-        self.role = Role::Leader(Box::new(Leader::new(now_ms, origin, config, &mut self.local, cx)));
+        self.role = Role::Leader(Box::new(Leader::new(now_ms, origin, record, &mut self.local, cx)));
         self.has_news = true;
         self.farewell_until_ms = None;
     }
@@ -699,8 +698,8 @@ mod tests {
         let mut cx = Context::new([7; 20], api::Settings::default());
         cx.node.restore(repl::ReplicationId::from_random([1; 20]), 100);
         let mut role_state = RoleState::new([7; 20]);
-        let config = ConfigEntry { group: Id(1), epoch: 1, size: 3, voters: Vec::new(), ownership: None };
-        role_state.lead(FreshTime::default(), Origin::Forced, config, &mut cx);
+        let record = Record { group: Id(1), epoch: 1, size: 3, voters: Vec::new(), ownership: None };
+        role_state.lead(FreshTime::default(), Origin::Forced, record, &mut cx);
         role_state.check_invariants(&cx);
         role_state.local.identity.observe_epoch(2);
         role_state.check_invariants(&cx);

@@ -3,7 +3,7 @@
 use super::election::Order;
 use super::identity::FORCE_EPOCHS;
 use super::local::LocalVoter;
-use super::record::ConfigEntry;
+use super::record::Record;
 use super::role::{Intent, Role, RoleState};
 use super::timers::Timer;
 use crate::api::{HostPort, Now};
@@ -66,10 +66,10 @@ pub enum ShardOrder {
 }
 
 pub(crate) fn seat_of(role_state: &RoleState) -> Option<ShardRole> {
-    Some(match (&role_state.role, role_state.local.affiliation.config()) {
+    Some(match (&role_state.role, role_state.local.affiliation.record()) {
         _ if !role_state.is_bound() => return None,
-        (Role::Leader(leader), Some(config)) => {
-            ShardRole::Leads { epoch: config.epoch, committed: leader.committed_ownership() }
+        (Role::Leader(leader), Some(record)) => {
+            ShardRole::Leads { epoch: record.epoch, committed: leader.committed_ownership() }
         }
         (Role::Leader(_) | Role::Follower(..), _) => ShardRole::Follows,
     })
@@ -77,7 +77,7 @@ pub(crate) fn seat_of(role_state: &RoleState) -> Option<ShardRole> {
 
 /// Rule 22: slot ownerships with an epoch below this value predate a `FORCE` that the server has heard of.
 pub(crate) fn forced_since(role_state: &RoleState) -> u64 {
-    role_state.local.identity.promised().saturating_sub(FORCE_EPOCHS / 2)
+    role_state.local.identity.highest_epoch().saturating_sub(FORCE_EPOCHS / 2)
 }
 
 /// Whether the server obeys an order of the cluster bus. A voter finds its primary by the group's rules. Other members must obey: they get
@@ -95,12 +95,12 @@ pub(crate) fn obeys(role_state: &RoleState, order: &ClusterOrder) -> bool {
 pub(crate) fn carry_out(role_state: &mut RoleState, now: Now, order: ShardOrder, cx: &mut Context) {
     match order {
         ShardOrder::Record { epoch, number, ownership } => {
-            let config =
-                role_state.local.affiliation.config().filter(|config| config.epoch == epoch && !config.is_closing());
-            if let (Role::Leader(leader), Some(config)) = (&mut role_state.role, config) {
+            let record =
+                role_state.local.affiliation.record().filter(|record| record.epoch == epoch && !record.is_closing());
+            if let (Role::Leader(leader), Some(record)) = (&mut role_state.role, record) {
                 leader.append(
                     now.fresh(),
-                    ConfigEntry { ownership: Some(ownership.into()), ..config.clone() },
+                    Record { ownership: Some(ownership.into()), ..record.clone() },
                     &mut role_state.local,
                     cx,
                 );
@@ -117,7 +117,7 @@ pub(crate) fn carry_out(role_state: &mut RoleState, now: Now, order: ShardOrder,
             let is_fit = local.is_listed() && local.has_data(cx) && cx.settings.quorum.priority > 0;
             if let Role::Follower(_, election) = &mut role_state.role
                 && is_fit
-                && local.identity.promised() == epoch
+                && local.identity.highest_epoch() == epoch
                 && !is_verdict_on_busy_primary(now, age_ms as i64, local)
             {
                 election.order(now.fresh(), now.round(), Order::Verdict, local, cx);
@@ -130,7 +130,7 @@ pub(crate) fn carry_out(role_state: &mut RoleState, now: Now, order: ShardOrder,
         ShardOrder::PassOn { timeout_ms } => hand_over(now, next_voter(role_state, now, cx), timeout_ms, cx),
         ShardOrder::Leave { founds_anew } => {
             let size = role_state.size;
-            role_state.force_out(now, cx);
+            role_state.leave_by_force(now, cx);
             if founds_anew && size > 0 {
                 role_state.size = size;
                 role_state.intent = Intent::AwaitGroup;
@@ -159,7 +159,7 @@ fn hand_over(now: Now, target: Option<HostPort>, timeout_ms: u64, cx: &mut Conte
 /// The first voter after this primary in the list that is up and has a priority. The list wraps around.
 fn next_voter(role_state: &RoleState, now: Now, cx: &Context) -> Option<HostPort> {
     let (Role::Leader(leader), local) = (&role_state.role, &role_state.local) else { return None };
-    let (voters, replicas) = (&local.affiliation.config()?.voters, cx.node.replicas());
+    let (voters, replicas) = (&local.affiliation.record()?.voters, cx.node.replicas());
     let own_place = voters.iter().position(|voter| voter.id == local.id())?;
     for voter in voters[own_place + 1..].iter().chain(&voters[..own_place]) {
         let mut contacts = replicas.iter().filter_map(|(id, _)| replicas.contact(id));

@@ -3,7 +3,7 @@
 //! A voter has two offsets: what it *holds*, and what it has *stored* as durably as its options require. The two differ only after the
 //! voter's append-only file has failed, so only such voters are tracked here.
 
-use super::record::{ConfigEntry, Id};
+use super::record::{Id, Record};
 use crate::clocks::FreshTime;
 use repl::mutants::{Mutant, breaks};
 use std::collections::BTreeMap;
@@ -70,10 +70,10 @@ impl Storage {
     }
 
     /// Checks whether a majority can store writes, and returns the answer if it has changed. Rule 17 covers voters that are merely down.
-    pub fn review(&mut self, config: &ConfigEntry, is_up: impl Fn(Id) -> bool) -> Option<bool> {
+    pub fn review(&mut self, record: &Record, is_up: impl Fn(Id) -> bool) -> Option<bool> {
         let is_failing = |id| self.failing_since(id).is_some();
-        let lacks_majority = config.voters.iter().any(|voter| is_failing(voter.id))
-            && !config.has_majority(|id| is_up(id) && !is_failing(id));
+        let lacks_majority = record.voters.iter().any(|voter| is_failing(voter.id))
+            && !record.has_majority(|id| is_up(id) && !is_failing(id));
         (std::mem::replace(&mut self.lacks_majority, lacks_majority) != lacks_majority).then_some(!lacks_majority)
     }
 

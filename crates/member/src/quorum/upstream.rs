@@ -3,7 +3,7 @@
 use super::affiliation::Affiliation;
 use super::complaints::Complaints;
 use super::local::LocalVoter;
-use super::record::{CONFIG_FORM, ConfigEntry, is_address};
+use super::record::{CONFIG_FORM, Record, is_address};
 use super::role::{Role, RoleState};
 use super::timers::Timer;
 use super::wire::{PeerRole, PeerState};
@@ -26,12 +26,12 @@ impl Upstream {
     }
 
     /// Rule 1: applies a record that has arrived in the stream.
-    pub fn config_arrived(&self, now: Now, config: ConfigEntry, role_state: &mut RoleState, cx: &mut Context) {
-        if role_state.local.affiliation.group().is_some_and(|group| group != config.group) {
+    pub fn record_arrived(&self, now: Now, record: Record, role_state: &mut RoleState, cx: &mut Context) {
+        if role_state.local.affiliation.group().is_some_and(|group| group != record.group) {
             // The group has ended and another one was founded, both within one batch.
             role_state.leave("the primary's stream has the record of another group", cx);
         }
-        role_state.adopt(now, config, cx);
+        role_state.adopt(now, record, cx);
         if self.may_differ && role_state.is_bound() && cx.node.is_linked() {
             cx.notice("Commit quorum: a full sync follows, since an option has allowed this replica's data to differ");
             cx.node.drop_link(now.ms, Some(0));
@@ -40,51 +40,45 @@ impl Upstream {
     }
 
     /// Rule 3: a full sync has replaced the data, which now has this record. The server keeps its ID only if it has lost nothing.
-    pub fn data_replaced(
-        &mut self,
-        now: Now,
-        config: Option<ConfigEntry>,
-        role_state: &mut RoleState,
-        cx: &mut Context,
-    ) {
+    pub fn data_replaced(&mut self, now: Now, record: Option<Record>, role_state: &mut RoleState, cx: &mut Context) {
         let affiliation = &role_state.local.affiliation;
         let is_same_group =
-            affiliation.group().is_none_or(|group| config.as_ref().is_some_and(|new| new.group == group));
-        if !is_same_group || !affiliation.is_continued_by(config.as_ref(), cx.node.offset()) {
+            affiliation.group().is_none_or(|group| record.as_ref().is_some_and(|new| new.group == group));
+        if !is_same_group || !affiliation.is_continued_by(record.as_ref(), cx.node.offset()) {
             role_state.leave("the data of the full sync does not continue its own", cx);
         }
         role_state.local.identity.data_replaced();
         role_state.local.known_commit = Default::default();
         role_state.has_keys = true;
         self.may_differ = false;
-        if let Some(config) = config {
-            role_state.adopt(now, config, cx);
+        if let Some(record) = record {
+            role_state.adopt(now, record, cx);
         }
     }
 }
 
 /// Parses a record, and logs a complaint if it is malformed. `from` names the record's source for the log.
-pub fn read_config(
+pub fn read_record(
     text: &str,
     from: &str,
     local: &LocalVoter,
     complaints: &mut Complaints,
     cx: &mut Context,
-) -> Option<ConfigEntry> {
-    let config = ConfigEntry::parse(text).filter(|config| config.epoch <= local.identity.epoch_max());
-    if config.is_none() {
+) -> Option<Record> {
+    let record = Record::parse(text).filter(|record| record.epoch <= local.identity.epoch_max());
+    if record.is_none() {
         complaints.log(cx, from, format!("expected {CONFIG_FORM}"), &[text.as_bytes()]);
     }
-    config
+    record
 }
 
 /// Parses a record from the primary's stream or snapshot. Returns `None` if this server only follows, and cannot be a member.
-pub fn accept_config(
+pub fn accept_record(
     text: &str,
     role_state: &RoleState,
     complaints: &mut Complaints,
     cx: &mut Context,
-) -> Option<ConfigEntry> {
+) -> Option<Record> {
     let Role::Follower(follower, _) = &role_state.role else { return None };
     if follower.follows_stranger(cx) {
         return None;
@@ -94,7 +88,7 @@ pub fn accept_config(
         complaints.log(cx, "the primary", why.into(), &[text.as_bytes()]);
         return None;
     }
-    read_config(text, "the primary", &role_state.local, complaints, cx)
+    read_record(text, "the primary", &role_state.local, complaints, cx)
 }
 
 /// Rule 2: judges the primary's answer to the introduction, if it has come.
@@ -132,7 +126,7 @@ fn judge_error(line: &[u8], is_bound: bool) -> Option<SourceVerdict> {
 
 /// No majority counts on a server that does not vote, so it may follow another product.
 fn leave_unless_voter(role_state: &mut RoleState, cx: &mut Context) {
-    let knows_group = role_state.is_bound() || role_state.local.affiliation.last_config().is_some();
+    let knows_group = role_state.is_bound() || role_state.local.affiliation.last_record().is_some();
     if knows_group && !role_state.local.is_listed() {
         role_state.leave("its primary is a server that knows no commit quorum", cx);
     }

@@ -160,17 +160,17 @@ mod tests {
     fn the_files_of_released_builds_are_read_whole() {
         let releases =
             std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/released")).unwrap();
-        let mut claims = Vec::new();
+        let mut durabilities = Vec::new();
         for release in releases.map(|entry| entry.unwrap().path()) {
             for name in ["nothing", "boot", "synced", "stopped"] {
                 let Ok(text) = std::fs::read_to_string(release.join(format!("{name}.voter"))) else { continue };
                 let file = VoterFile::parse(text.as_bytes()).expect(&text);
                 assert_eq!(file.write(), text);
-                claims.push(file.durability);
+                durabilities.push(file.durability);
             }
         }
-        assert!(claims.windows(4).any(|claims| matches!(
-            claims,
+        assert!(durabilities.windows(4).any(|durabilities| matches!(
+            durabilities,
             [Durability::Nothing, Durability::Boot(_), Durability::Synced, Durability::Stopped(_)]
         )));
     }

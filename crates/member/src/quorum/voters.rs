@@ -2,7 +2,7 @@
 
 use super::leader::Leader;
 use super::local::LocalVoter;
-use super::record::{ConfigEntry, Id, Voter, is_address};
+use super::record::{Id, Record, Voter, is_address};
 use super::shortfall::Shortfall;
 use super::timers::Timer;
 use super::wire::PeerState;
@@ -119,13 +119,20 @@ impl Voters {
 
     /// Rule 33: notes that a server is about to stop. Returns whether that server should wait, because the list of voters is changing or
     /// can do without it.
-    pub fn replaces(&mut self, now_ms: FreshTime, id: Id, leader: &Leader, local: &LocalVoter, cx: &Context) -> bool {
-        let config = local.affiliation.config().expect("a primary has its entry");
-        if !config.lists(id) && !self.leaving.contains_key(&id) {
+    pub fn note_leaving(
+        &mut self,
+        now_ms: FreshTime,
+        id: Id,
+        leader: &Leader,
+        local: &LocalVoter,
+        cx: &Context,
+    ) -> bool {
+        let record = local.affiliation.record().expect("a primary has its record");
+        if !record.lists(id) && !self.leaving.contains_key(&id) {
             return false;
         }
         self.leaving.insert(id, now_ms);
-        if !leader.serves() || leader.is_founding() || config.is_closing() {
+        if !leader.serves() || leader.is_founding() || record.is_closing() {
             return false;
         }
         // The mark may be only a moment old. A spare that is still acknowledging will reach it, and is worth the wait.
@@ -138,11 +145,11 @@ impl Voters {
         if !leader.is_settled() || review.add_voter().is_some() {
             return true;
         }
-        config.voters.iter().any(|voter| voter.id == id && review.makes_room() && review.without(voter).is_some())
+        record.voters.iter().any(|voter| voter.id == id && review.makes_room() && review.without(voter).is_some())
     }
 
     /// Rule 36: whether a client that introduces itself has the ID of this server, or of a replica that still answers at another address.
-    pub fn is_duplicate(&mut self, now: Now, client: ReplicaId, id: Id, local: &LocalVoter, node: &Node) -> bool {
+    pub fn check_duplicate(&mut self, now: Now, client: ReplicaId, id: Id, local: &LocalVoter, node: &Node) -> bool {
         let Some(contact) = node.replicas().contact(client) else { return false };
         let address = (contact.ip().to_owned(), contact.port);
         let is_twin = |(state, progress, voter): (&PeerState, &Progress, Voter)| {
@@ -215,13 +222,13 @@ impl Voters {
     }
 
     /// Whether a listed voter is getting or loading a full sync.
-    pub fn is_copying(&self, config: &ConfigEntry, node: &Node) -> bool {
+    pub fn is_copying(&self, record: &Record, node: &Node) -> bool {
         self.replicas(node)
-            .any(|(state, progress, _)| config.lists(state.id) && progress.state() != ReplicaState::Streaming)
+            .any(|(state, progress, _)| record.lists(state.id) && progress.state() != ReplicaState::Streaming)
     }
 
     /// This server's ID and address, for the list of voters.
-    fn own_entry(&self, local: &LocalVoter) -> Option<Voter> {
+    fn own_voter(&self, local: &LocalVoter) -> Option<Voter> {
         let is_loopback = |ip: &&String| ip.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
         let seen = self.introduced.values().map(|replica| &replica.own_ip).min_by_key(is_loopback);
         let address = local.address().or(seen.map(|ip| (ip.clone(), local.announced.1)));
@@ -255,33 +262,33 @@ impl Voters {
         let offers =
             self.offers(local, node, |_, replica| replica.has_all(0) && replica.lag_ms(now.ms) <= Timer::CaughtUp.ms());
         let (ready, size) = (offers.len(), usize::from(size));
-        let list: Vec<Voter> = self.own_entry(local).into_iter().chain(offers).take(size).collect();
+        let list: Vec<Voter> = self.own_voter(local).into_iter().chain(offers).take(size).collect();
         if list.len() == size && list[0].id == local.id() { Ok(list) } else { Err(ready) }
     }
 
     /// The next record of a primary that is to have `size` voters, and the reason for it. Call it with each tick.
-    pub fn next_config(
+    pub fn next_record(
         &mut self,
         now: Now,
         size: u8,
         leader: &Leader,
         local: &LocalVoter,
         cx: &Context,
-    ) -> Option<(ConfigEntry, String)> {
-        let config = local.affiliation.config()?;
+    ) -> Option<(Record, String)> {
+        let record = local.affiliation.record()?;
         self.leaving.retain(|_, at_ms| now.fresh() - *at_ms < Timer::Leaving.ms());
         let commit = leader.commit().unwrap_or(0);
         let mark = std::mem::replace(&mut self.mark, commit).min(commit);
-        if config.voters.is_empty() {
+        if record.voters.is_empty() {
             // `FORCE` founds a group without a list.
-            let voters = self.first_list(now, size.max(config.size), local, &cx.node).ok()?;
-            return Some((ConfigEntry { voters, ..config.clone() }, "enough replicas have caught up".into()));
+            let voters = self.first_list(now, size.max(record.size), local, &cx.node).ok()?;
+            return Some((Record { voters, ..record.clone() }, "enough replicas have caught up".into()));
         }
-        if !leader.may_change_list() || config.is_closing() {
+        if !leader.may_change_list() || record.is_closing() {
             return None;
         }
-        if size != config.size {
-            return Some((ConfigEntry { size, ..config.clone() }, format!("quorum-voters is now {size}")));
+        if size != record.size {
+            return Some((Record { size, ..record.clone() }, format!("quorum-voters is now {size}")));
         }
         let review = self.review(now.fresh(), mark, leader, local, cx);
         review.change_address().or_else(|| review.remove_voter()).or_else(|| review.add_voter())
@@ -296,14 +303,14 @@ impl Voters {
         local: &'a LocalVoter,
         cx: &'a Context,
     ) -> Review<'a> {
-        let config = local.affiliation.config().expect("a primary has its entry");
+        let record = local.affiliation.record().expect("a primary has its record");
         let can_store = |id| leader.storage.failing_since(id).is_none();
         let has_mark =
             |id, _: &Progress| can_store(id) && leader.acknowledged(id).is_some_and(|last| last.offset >= mark);
         let own_offer =
-            self.own_entry(local).filter(|_| cx.settings.quorum.votes && can_store(local.id()) || local.is_listed());
+            self.own_voter(local).filter(|_| cx.settings.quorum.votes && can_store(local.id()) || local.is_listed());
         let offers = own_offer.into_iter().chain(self.offers(local, &cx.node, has_mark)).collect();
-        Review { now_ms, config, offers, voters: self, leader, local, cx }
+        Review { now_ms, record, offers, voters: self, leader, local, cx }
     }
 }
 
@@ -311,7 +318,7 @@ impl Voters {
 /// 12).
 struct Review<'a> {
     now_ms: FreshTime,
-    config: &'a ConfigEntry,
+    record: &'a Record,
     /// The servers that offer to vote and have caught up, the best first.
     offers: Vec<Voter>,
     voters: &'a Voters,
@@ -321,20 +328,20 @@ struct Review<'a> {
 }
 
 impl Review<'_> {
-    fn with(&self, voters: Vec<Voter>) -> ConfigEntry {
-        ConfigEntry { voters, ..self.config.clone() }
+    fn with(&self, voters: Vec<Voter>) -> Record {
+        Record { voters, ..self.record.clone() }
     }
 
     fn spare(&self) -> Option<&Voter> {
-        self.offers.iter().find(|offer| !self.config.lists(offer.id) && !self.is_leaving(offer.id))
+        self.offers.iter().find(|offer| !self.record.lists(offer.id) && !self.is_leaving(offer.id))
     }
 
     fn is_full(&self) -> bool {
-        self.config.voters.len() >= self.config.size.into()
+        self.record.voters.len() >= self.record.size.into()
     }
 
     fn is_too_long(&self) -> bool {
-        self.config.voters.len() > self.config.size.into()
+        self.record.voters.len() > self.record.size.into()
     }
 
     fn is_leaving(&self, id: Id) -> bool {
@@ -356,28 +363,28 @@ impl Review<'_> {
         if breaks(Mutant::QuorumDropsRunningVoter) {
             return true;
         }
-        let mut others = self.config.voters.iter().filter(|voter| voter.id != self.local.id());
+        let mut others = self.record.voters.iter().filter(|voter| voter.id != self.local.id());
         others.all(|voter| self.leader.has_answered_since_record(voter.id) || !self.is_up(voter.id))
     }
 
     /// The list without `voter`, if a majority of the remaining voters is up. At least two must remain: only `FORCE ALONE` makes a list of
     /// one.
-    fn without(&self, voter: &Voter) -> Option<ConfigEntry> {
-        let rest = self.with(self.config.voters.iter().filter(|other| other.id != voter.id).cloned().collect());
+    fn without(&self, voter: &Voter) -> Option<Record> {
+        let rest = self.with(self.record.voters.iter().filter(|other| other.id != voter.id).cloned().collect());
         (rest.voters.len() >= 2 && rest.has_majority(|id| self.is_up(id))).then_some(rest)
     }
 
-    fn change_address(&self) -> Option<(ConfigEntry, String)> {
-        let listed = &self.config.voters;
+    fn change_address(&self) -> Option<(Record, String)> {
+        let listed = &self.record.voters;
         let has_moved = |offer: &&Voter| listed.iter().any(|old| old.id == offer.id && old.address != offer.address);
         let moved = self.offers.iter().find(has_moved)?;
         let voters = listed.iter().map(|old| if old.id == moved.id { moved } else { old });
         Some((self.with(voters.cloned().collect()), format!("{moved} has a new address")))
     }
 
-    fn remove_voter(&self) -> Option<(ConfigEntry, String)> {
+    fn remove_voter(&self) -> Option<(Record, String)> {
         for removal in Removal::ALL {
-            for voter in self.config.voters.iter().rev() {
+            for voter in self.record.voters.iter().rev() {
                 if !self.applies(removal, voter) {
                     continue;
                 }
@@ -423,7 +430,7 @@ impl Review<'_> {
         let peers = &self.local.peers;
         let offering = self.offers.iter().find(|offer| offer.address == voter.address).map(|offer| offer.id);
         // If another listed voter has the address, the voters have merely swapped addresses.
-        let has_newcomer = offering.or(peers.id_at(&voter.address)).is_some_and(|id| !self.config.lists(id));
+        let has_newcomer = offering.or(peers.id_at(&voter.address)).is_some_and(|id| !self.record.lists(id));
         let located = peers.locate(voter);
         let has_moved = located != &voter.address && peers.is_at(voter.id, located);
         has_newcomer && !has_moved
@@ -439,9 +446,9 @@ impl Review<'_> {
         newest.is_some_and(|(state, ..)| !state.votes)
     }
 
-    fn add_voter(&self) -> Option<(ConfigEntry, String)> {
+    fn add_voter(&self) -> Option<(Record, String)> {
         let spare = self.spare().filter(|_| !self.is_full())?;
-        let voters = self.config.voters.iter().chain([spare]).cloned().collect();
+        let voters = self.record.voters.iter().chain([spare]).cloned().collect();
         Some((self.with(voters), format!("{spare} is added, since it has caught up")))
     }
 }

@@ -132,8 +132,8 @@ impl Membership {
             engine.take_effects(|bytes| self.node.member_mut().record(bytes));
             debug_assert_eq!(self.offset(), engine.propagation().end_offset);
         }
-        if let Some(text) = engine.take_config_entry() {
-            self.node.member_mut().handle(now, Event::Quorum(quorum::Event::ConfigEntry(text)));
+        if let Some(text) = engine.take_quorum_record() {
+            self.node.member_mut().handle(now, Event::Quorum(quorum::Event::Record(text)));
         }
         let is_paused = engine.conditions().any(Conditions::PAUSED) && engine.pause().holds_writes(now.ms);
         let stream_db = self.stream_db(engine);
@@ -372,7 +372,7 @@ impl Membership {
         }
         let (id, offset) = self.position()?;
         let db = if self.is_replica() { self.stream_db(engine) } else { engine.propagation().selected().unwrap_or(0) };
-        Some(Position { id: id.to_string(), offset, db, quorum: self.config_entry_text() })
+        Some(Position { id: id.to_string(), offset, db, quorum: self.quorum_record_text() })
     }
 
     /// What writers get when the append-only file cannot take their writes.

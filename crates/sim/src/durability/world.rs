@@ -546,7 +546,7 @@ impl World<'_> {
         while self.process.node.member_mut().feeder().next_due(None, false).is_some() {
             let (mut feeder, mut bytes) = (self.process.node.member_mut().feeder(), Vec::new());
             if let Feed::Stored { position, len } = feeder.feed(REPLICA, true, usize::MAX, &mut bytes) {
-                let read = feeder.read_archive(&self.disk, position, len, &mut bytes);
+                let read = feeder.read_aof(&self.disk, position, len, &mut bytes);
                 feeder.fed(REPLICA, read.unwrap_or(0));
                 self.counts.archive_reads += 1;
             }

@@ -244,7 +244,7 @@ impl Machine {
         }
         let store = Store { record: snapshot.position.and(snapshot.store.record), ..snapshot.store };
         loaded.position = snapshot.position;
-        loaded.config_entry = store.record.map(|record| check.records[record].text.clone());
+        loaded.quorum_record = store.record.map(|record| check.records[record].text.clone());
         Ok((store, loaded))
     }
 }

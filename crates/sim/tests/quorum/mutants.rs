@@ -77,7 +77,7 @@ const BY_SCENARIO: &[Directed] = &[
     (Mutant::QuorumLeaseNotWaitedOut, scenarios::a_winner_waits_for_the_old_lease, "not linearizable"),
     (Mutant::QuorumClockBeforeBatch, scenarios::a_lease_ends_during_a_freeze_before_the_batch, "not linearizable"),
     (
-        Mutant::QuorumClaimWeakenedLate,
+        Mutant::QuorumDurabilityWeakenedLate,
         scenarios::a_voter_that_cannot_weaken_its_claim_acknowledges_nothing,
         "is back at",
     ),

@@ -31,7 +31,7 @@ fn read_primarys_ping(e: &mut Engine, argument: &[u8]) {
     } else if let Some(text) = argument.strip_prefix(deviation::PREFIX.as_bytes()) {
         e.store.deviation = Deviation::adopted(deviation::parse(text));
     } else if let Some(record) = crate::rdb::quorum::record_of(argument) {
-        e.config_entry = Some(record);
+        e.quorum_record = Some(record);
     } else {
         e.read_imports(argument);
     }

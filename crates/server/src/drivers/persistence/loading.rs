@@ -301,7 +301,7 @@ impl Loading {
                 aof: opened,
                 has_snapshot_keys,
                 is_replayed,
-                config_entry: record,
+                quorum_record: record,
             })),
         );
     }

@@ -37,7 +37,7 @@ fn feed_replica(cx: &mut Context, spill: &Spill, replica: ReplicaId, may_flush: 
         let mut feed = feeder.feed(replica, may_flush, FEED_BYTES, &mut buf);
         if let Feed::Stored { position, len } = feed {
             let read = if position < feeder.log().first() {
-                feeder.read_archive(&RealDisk, position, len, &mut buf).map(drop)
+                feeder.read_aof(&RealDisk, position, len, &mut buf).map(drop)
             } else {
                 spill.read(position, len, &mut buf)
             };

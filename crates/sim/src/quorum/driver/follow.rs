@@ -221,7 +221,7 @@ impl Driver<'_> {
                 let record = self.check.record_named(text);
                 self.p.store.take_record(&mut self.check.tree, record);
                 self.record_applies();
-                self.handle(Event::Quorum(quorum::Event::ConfigEntry(text.to_owned())));
+                self.handle(Event::Quorum(quorum::Event::Record(text.to_owned())));
             } else if let Some(number) = crate::sharing::number_in(&args) {
                 self.p.store.table = self.check.tables.follow(self.p.store.table, number, &args[2]);
                 self.p.store.version = self.check.tree.after(self.p.store.version, number);

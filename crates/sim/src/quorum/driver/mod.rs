@@ -526,7 +526,7 @@ impl Driver<'_> {
     }
 
     fn snapshot(&mut self) -> Snapshot {
-        let record = self.p.member().config_entry_text().map(|text| self.check.record_named(&text));
+        let record = self.p.member().quorum_record_text().map(|text| self.check.record_named(&text));
         let table = self.check.tables.through_snapshot(self.p.store.table);
         Snapshot { store: Store { record, table, ..self.p.store }, position: self.p.member().position() }
     }
