@@ -131,7 +131,7 @@ mod tests {
         for second in 1..5 {
             node.handle(second * 1000, Event::Tick);
         }
-        assert_eq!((node.log().held(), node.lineage().is_recording()), (0, true));
+        assert_eq!((node.log().first_in_memory(), node.lineage().is_recording()), (0, true));
         node.follow(5000, "primary".into(), 6379);
         assert_eq!(node.lineage().position(), None, "no other server knows this history");
     }

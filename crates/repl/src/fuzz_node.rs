@@ -92,7 +92,7 @@ impl World {
             8 => _ = node.trim(),
             9 => {
                 // What lies before the last full blocks may be on the disk.
-                let held = node.log().held();
+                let held = node.log().first_in_memory();
                 node.stored(held + u64::from(choices.byte()) * (16 << 10));
             }
             10 => node.forget_client(client),
@@ -183,7 +183,7 @@ impl World {
                     let at = (cursor - self.first) as usize;
                     assert!(self.stream[at..].starts_with(&bytes), "a replica is sent something else than the stream");
                 }
-                Feed::Nothing | Feed::LetGo => assert!(bytes.is_empty()),
+                Feed::Nothing | Feed::Flush => assert!(bytes.is_empty()),
             }
         }
     }

@@ -149,8 +149,8 @@ impl Node {
 
     fn measure_room(&mut self, elapsed_ms: i64) {
         let (log, limit) = (self.log(), self.lag_limit());
-        let unspilled_bytes =
-            (log.end() - log.held()).saturating_sub(self.settings.backlog_bytes.saturating_add(MEMORY_SLACK_BYTES));
+        let unspilled_bytes = (log.end() - log.first_in_memory())
+            .saturating_sub(self.settings.backlog_bytes.saturating_add(MEMORY_SLACK_BYTES));
         let limit_bytes = if limit.hard_bytes > 0 { limit.hard_bytes } else { limit.soft_bytes } as u64;
         let lag = &mut self.replicas.lag;
         // One big write is over the limit at once, and the disk needs a moment for it.

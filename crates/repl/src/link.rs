@@ -214,7 +214,7 @@ impl Link {
     }
 
     /// The primary answers that it cannot serve replicas.
-    pub(crate) fn found_idle(&mut self, now_ms: i64) {
+    pub(crate) fn note_cannot_serve(&mut self, now_ms: i64) {
         // After a longer gap an attempt has gone unanswered, and the primary may have taken writes meanwhile.
         if let Some(then_ms) = self.idle_at_ms.replace(now_ms).filter(|then_ms| now_ms - then_ms < 2 * RETRY_MS) {
             self.idle_ms += now_ms - then_ms;

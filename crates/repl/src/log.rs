@@ -50,7 +50,7 @@ pub struct Log {
     /// The position of the first byte that is kept.
     first: u64,
     /// The position of the first byte that is kept in memory; what lies before is stored elsewhere.
-    held: u64,
+    first_in_memory: u64,
     /// The position after the last byte.
     end: u64,
     /// How often the log was restarted.
@@ -60,7 +60,7 @@ pub struct Log {
 impl Log {
     /// An empty log whose next byte has this position.
     pub fn starting_at(position: u64) -> Self {
-        Self { blocks: VecDeque::new(), first: position, held: position, end: position, restarts: 0 }
+        Self { blocks: VecDeque::new(), first: position, first_in_memory: position, end: position, restarts: 0 }
     }
 
     /// The position after the last byte: the replication offset.
@@ -75,8 +75,8 @@ impl Log {
     }
 
     /// The position of the first byte that is in memory.
-    pub fn held(&self) -> u64 {
-        self.held
+    pub fn first_in_memory(&self) -> u64 {
+        self.first_in_memory
     }
 
     /// How often the log was restarted. Blocks that were stored elsewhere before a restart are no longer part of the log.
@@ -123,8 +123,11 @@ impl Log {
     /// # Panics
     /// When `position` is not in memory any more or lies beyond the end.
     pub fn read(&self, position: u64) -> &[u8] {
-        assert!((self.held..=self.end).contains(&position), "a reader's position is kept until it has passed");
-        let mut skip = (position - self.held) as usize;
+        assert!(
+            (self.first_in_memory..=self.end).contains(&position),
+            "a reader's position is kept until it has passed"
+        );
+        let mut skip = (position - self.first_in_memory) as usize;
         // All blocks but the first are full when they are followed by another one, and the
         // first one is only ever dropped whole.
         let (index, within) = (skip / BLOCK_BYTES, skip % BLOCK_BYTES);
@@ -135,30 +138,30 @@ impl Log {
     /// Drops what none of its readers needs.
     pub fn trim(&mut self, readers: impl Iterator<Item = Needs>) {
         let keep_from = readers.map(|needs| needs.first(self.end)).min().unwrap_or(self.end);
-        if self.first < self.held {
-            self.first = keep_from.clamp(self.first, self.held);
+        if self.first < self.first_in_memory {
+            self.first = keep_from.clamp(self.first, self.first_in_memory);
         }
-        if self.first == self.held {
+        if self.first == self.first_in_memory {
             self.release(keep_from);
-            self.first = self.held;
+            self.first = self.first_in_memory;
         }
     }
 
     /// Drops full blocks that end at `position` or before.
     fn release(&mut self, position: u64) {
         while let Some(block) = self.blocks.front() {
-            let block_end = self.held + block.len() as u64;
+            let block_end = self.first_in_memory + block.len() as u64;
             if block_end > position || self.blocks.len() == 1 {
                 break;
             }
-            self.held = block_end;
+            self.first_in_memory = block_end;
             self.blocks.pop_front();
         }
     }
 
     /// The full block that begins at `position`, to be stored elsewhere; `None` where no full block begins.
     pub fn lend(&self, position: u64) -> Option<Arc<Vec<u8>>> {
-        let skip = position.checked_sub(self.held)?;
+        let skip = position.checked_sub(self.first_in_memory)?;
         let block = self.blocks.get((skip / BLOCK_BYTES as u64) as usize)?;
         (skip.is_multiple_of(BLOCK_BYTES as u64) && block.len() == BLOCK_BYTES).then(|| block.clone())
     }
@@ -211,14 +214,14 @@ mod tests {
         assert_eq!(log.lend(500).map(|b| b.len()), Some(BLOCK_BYTES));
         assert!(log.lend(501).is_none() && log.lend(500 + 10 * block).is_none() && log.lend(499).is_none());
         log.stored(500 + 3 * block + 1);
-        assert_eq!((log.first(), log.held()), (500, 500 + 3 * block));
+        assert_eq!((log.first(), log.first_in_memory()), (500, 500 + 3 * block));
         assert_eq!(log.memory_bytes() / BLOCK_BYTES, 8);
         log.trim([Needs::From(500 + block), Needs::Nothing].into_iter());
-        assert_eq!((log.first(), log.held()), (500 + block, 500 + 3 * block));
+        assert_eq!((log.first(), log.first_in_memory()), (500 + block, 500 + 3 * block));
         log.trim([Needs::From(500 + 5 * block), Needs::Last(1)].into_iter());
-        assert_eq!((log.first(), log.held()), (500 + 5 * block, 500 + 5 * block));
+        assert_eq!((log.first(), log.first_in_memory()), (500 + 5 * block, 500 + 5 * block));
         // A block that was lent stays complete, so its borrower can still write all of it.
-        let lent = log.lend(log.held()).unwrap();
+        let lent = log.lend(log.first_in_memory()).unwrap();
         log.push(&[1, 2, 3]);
         assert_eq!(lent.len(), BLOCK_BYTES);
         assert_eq!(log.read(500 + 10 * block), [7, 7, 7, 7, 7, 7, 7, 7, 7, 1, 2, 3]);

@@ -1,7 +1,7 @@
 //! Decides when the kernel flushes the stream to the replicas.
 //!
 //! Writes go to the kernel with the batch that made them, before that batch is answered, so killing the process cannot take them back. But
-//! a flush costs the primary as much as ten small writes, for the pass through the network stack and for waking the replica.
+//! a flush costs the primary as is_high_rate as ten small writes, for the pass through the network stack and for waking the replica.
 //!
 //! At a low write rate each batch is flushed at once, so replicas lag by one hop. At a high rate the kernel holds back bytes that do not
 //! fill a segment (`MSG_MORE`), until the first batch after a fraction of a millisecond. The queues at such a load hide the extra lag, and
@@ -18,7 +18,7 @@ const HOLD_NS: u64 = 300_000;
 /// How long bytes may be held back at a high write rate if no batch follows, nanoseconds.
 const ALONE_NS: u64 = 2_000_000;
 /// The write rate that counts as high, bytes per second.
-const MUCH_BYTES_PER_S: u64 = 6 << 20;
+const HIGH_RATE_BYTES_PER_S: u64 = 6 << 20;
 /// The window over which the write rate is measured, nanoseconds.
 const WINDOW_NS: u64 = 10_000_000;
 
@@ -27,7 +27,7 @@ const WINDOW_NS: u64 = 10_000_000;
 pub struct Pace {
     /// When the current window began, and the log's end at that time.
     window: (u64, u64),
-    much: bool,
+    is_high_rate: bool,
     /// When the stream was last flushed, and the log's end at that time.
     pushed: (u64, u64),
     /// The time by which the held bytes must be flushed, if any are held.
@@ -36,11 +36,11 @@ pub struct Pace {
 
 impl Pace {
     /// Whether the log up to `end` should be flushed now. If not, the kernel holds the bytes back until [`Pace::held_ns`] has passed.
-    pub fn may_flush(&mut self, now_ns: u64, end: u64) -> bool {
+    pub fn poll_flush(&mut self, now_ns: u64, end: u64) -> bool {
         let passed = now_ns.saturating_sub(self.window.0);
         if passed >= WINDOW_NS {
             let rate = end.saturating_sub(self.window.1).saturating_mul(1_000_000_000) / passed;
-            self.much = rate >= MUCH_BYTES_PER_S;
+            self.is_high_rate = rate >= HIGH_RATE_BYTES_PER_S;
             self.window = (now_ns, end);
         }
         if end == self.pushed.1 {
@@ -50,7 +50,7 @@ impl Pace {
             return true;
         }
         let due = self.pushed.0 + HOLD_NS;
-        if self.much && now_ns < due {
+        if self.is_high_rate && now_ns < due {
             self.held_until = Some(self.pushed.0 + ALONE_NS);
             return false;
         }
@@ -98,7 +98,7 @@ mod tests {
                 waiting_since.get_or_insert(now);
             }
             if let Some(since) = waiting_since
-                && pace.may_flush(now, end)
+                && pace.poll_flush(now, end)
             {
                 times += 1;
                 alone += usize::from(!writes);
@@ -127,27 +127,28 @@ mod tests {
     #[test]
     fn what_no_batch_follows_leaves_by_the_clock() {
         let at = 10_000_000_000;
-        let mut pace = Pace { much: true, window: (at, 0), pushed: (at, 500), held_until: None };
-        assert!(!pace.may_flush(at + 100, 600));
+        let mut pace = Pace { is_high_rate: true, window: (at, 0), pushed: (at, 500), held_until: None };
+        assert!(!pace.poll_flush(at + 100, 600));
         assert_eq!(pace.held_ns(at + 100), Some(ALONE_NS - 100));
-        assert!(pace.may_flush(at + ALONE_NS, 600) && pace.held_ns(at + ALONE_NS).is_none());
+        assert!(pace.poll_flush(at + ALONE_NS, 600) && pace.held_ns(at + ALONE_NS).is_none());
     }
 
     #[test]
     fn what_was_let_go_before_is_not_held() {
         let at = 10_000_000_000;
-        let mut pace = Pace { much: true, window: (at, 0), pushed: (at, 500), held_until: None };
-        assert!(pace.may_flush(at + 100, 500) && pace.held_ns(at + 100).is_none());
-        assert!(!pace.may_flush(at + 200, 600), "the last time still counts");
-        assert!(pace.may_flush(at + HOLD_NS, 600));
-        assert!(!pace.may_flush(at + HOLD_NS + 100, 700));
+        let mut pace = Pace { is_high_rate: true, window: (at, 0), pushed: (at, 500), held_until: None };
+        assert!(pace.poll_flush(at + 100, 500) && pace.held_ns(at + 100).is_none());
+        assert!(!pace.poll_flush(at + 200, 600), "the last time still counts");
+        assert!(pace.poll_flush(at + HOLD_NS, 600));
+        assert!(!pace.poll_flush(at + HOLD_NS + 100, 700));
     }
 
     #[test]
     fn a_hurry_ends_the_waiting() {
-        let mut pace = Pace { much: true, window: (10_000_000_000, 0), pushed: (10_000_000_000, 0), held_until: None };
-        assert!(!pace.may_flush(10_000_000_100, 100));
+        let mut pace =
+            Pace { is_high_rate: true, window: (10_000_000_000, 0), pushed: (10_000_000_000, 0), held_until: None };
+        assert!(!pace.poll_flush(10_000_000_100, 100));
         pace.flush_next_batch();
-        assert!(pace.may_flush(10_000_000_200, 200));
+        assert!(pace.poll_flush(10_000_000_200, 200));
     }
 }

@@ -94,7 +94,7 @@ pub enum Feed {
     /// Nothing.
     Nothing,
     /// There is nothing new, but the bytes that the kernel holds back must be flushed now.
-    LetGo,
+    Flush,
     /// The bytes that were put into the buffer.
     Bytes {
         /// More follows at once.
@@ -421,7 +421,7 @@ impl Node {
             return true;
         }
         let released = self.released();
-        self.replicas.pace.may_flush(now_ns, released)
+        self.replicas.pace.poll_flush(now_ns, released)
     }
 
     /// How far replicas may be behind.
@@ -476,10 +476,12 @@ impl Node {
         let (log, released, archivable) = (self.lineage.log(), self.released(), self.archivable());
         let Some(replica) = self.replicas.table.get_mut(&id) else { return Feed::Nothing };
         let end = if replica.is_archiver() { archivable.unwrap_or(0) } else { released };
-        if replica.cursor() < log.held() {
-            let len =
-                log.held().min(end).saturating_sub(replica.cursor()).min(bytes_max.saturating_sub(buf.len()) as u64)
-                    as usize;
+        if replica.cursor() < log.first_in_memory() {
+            let len = log
+                .first_in_memory()
+                .min(end)
+                .saturating_sub(replica.cursor())
+                .min(bytes_max.saturating_sub(buf.len()) as u64) as usize;
             if len > 0 {
                 return Feed::Stored { position: replica.cursor(), len };
             }
@@ -495,7 +497,7 @@ impl Node {
             }
         }
         if buf.is_empty() {
-            return if replica.take_flush(may_flush) { Feed::LetGo } else { Feed::Nothing };
+            return if replica.take_flush(may_flush) { Feed::Flush } else { Feed::Nothing };
         }
         Feed::Bytes { more: replica.cursor() < end, keep_back: replica.send(end, may_flush) }
     }
@@ -524,7 +526,7 @@ impl Node {
     /// Bytes of the stream that are kept for replicas on the disk only: spilled from the log, or still to be read from the append-only file.
     pub fn stored_bytes(&self) -> u64 {
         let readers = self.replicas.table.values().filter(|replica| !replica.is_waiting() && !replica.has_lost_log());
-        self.log().held() - readers.map(Progress::cursor).fold(self.log().first(), u64::min)
+        self.log().first_in_memory() - readers.map(Progress::cursor).fold(self.log().first(), u64::min)
     }
 
     /// Drops the log before `position` from memory, because that part is on the disk.

@@ -399,7 +399,7 @@ impl Progress {
     /// Decides what happens to the replica for its lag behind `end`. `lag.rs` has the rules.
     #[inline]
     pub(crate) fn judge_lag(&mut self, limit: &LagLimit, room: &Room, end: u64, now_ms: i64) -> Verdict {
-        if !self.is_over(limit, end, now_ms) || self.has_lost_log() {
+        if !self.check_over_limit(limit, end, now_ms) || self.has_lost_log() {
             return Verdict::Stays;
         }
         if !self.intake.is_reading() || breaks(Mutant::CutsOffReadingReplica) {
@@ -414,7 +414,7 @@ impl Progress {
     }
 
     /// Whether the replica is further behind `end` than the output limit allows.
-    fn is_over(&mut self, limit: &LagLimit, end: u64, now_ms: i64) -> bool {
+    fn check_over_limit(&mut self, limit: &LagLimit, end: u64, now_ms: i64) -> bool {
         if self.is_waiting() {
             return false;
         }
@@ -538,7 +538,7 @@ mod tests {
         let limit = LagLimit { hard_bytes: 1000, soft_bytes: 300, soft_ms: 2000 };
         let mut replica = Progress::streaming(0, 0, false);
         let mut pressure = |end, now_ms| {
-            assert!(!replica.is_over(&limit, end, now_ms));
+            assert!(!replica.check_over_limit(&limit, end, now_ms));
             replica.pressure(&limit, &Room::default(), end, now_ms)
         };
         assert_eq!(
@@ -547,7 +547,7 @@ mod tests {
         );
         assert_eq!(pressure(999, 1001), 0, "it takes nothing");
         replica.take(600);
-        assert!(!replica.is_over(&limit, 999, 1500));
+        assert!(!replica.check_over_limit(&limit, 999, 1500));
         assert_eq!(
             replica.pressure(&limit, &Room::default(), 999, 1500),
             50,
@@ -562,12 +562,15 @@ mod tests {
     fn who_is_behind_for_too_long_or_too_far_is_over_the_limit() {
         let limit = LagLimit { hard_bytes: 100, soft_bytes: 50, soft_ms: 1000 };
         let mut replica = Progress::streaming(0, 0, false);
-        assert!(!replica.is_over(&limit, 49, 0) && replica.is_over(&limit, 100, 0));
-        assert!(!replica.is_over(&limit, 60, 0) && !replica.is_over(&limit, 60, 1000));
-        assert!(replica.is_over(&limit, 60, 1001));
-        assert!(!replica.is_over(&limit, 40, 2000) && !replica.is_over(&limit, 60, 2500), "its time begins anew");
-        assert!(!replica.is_over(&LagLimit::default(), u64::MAX >> 1, 9000), "no limit");
+        assert!(!replica.check_over_limit(&limit, 49, 0) && replica.check_over_limit(&limit, 100, 0));
+        assert!(!replica.check_over_limit(&limit, 60, 0) && !replica.check_over_limit(&limit, 60, 1000));
+        assert!(replica.check_over_limit(&limit, 60, 1001));
+        assert!(
+            !replica.check_over_limit(&limit, 40, 2000) && !replica.check_over_limit(&limit, 60, 2500),
+            "its time begins anew"
+        );
+        assert!(!replica.check_over_limit(&LagLimit::default(), u64::MAX >> 1, 9000), "no limit");
         let mut waiting = Progress::waiting(false, 0, 0, false);
-        assert!(!waiting.is_over(&limit, 1000, 0), "who waits needs nothing of the log yet");
+        assert!(!waiting.check_over_limit(&limit, 1000, 0), "who waits needs nothing of the log yet");
     }
 }

@@ -360,7 +360,7 @@ impl Node {
     pub(crate) fn handshake_failed(&mut self, now_ms: i64, error: &HandshakeError) {
         self.warn_of_primary(error);
         if let (HandshakeError::NotYet(_), Some(link)) = (error, &mut self.link) {
-            link.found_idle(now_ms);
+            link.note_cannot_serve(now_ms);
         }
         if matches!(error, HandshakeError::IsPrimary(_)) && self.target_was_asked_before() {
             self.end_failover();

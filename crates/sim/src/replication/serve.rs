@@ -251,7 +251,7 @@ impl World {
             }
             match feeder.feed(id, may_flush, feed_bytes, &mut buf) {
                 Feed::Nothing => break,
-                Feed::LetGo => {
+                Feed::Flush => {
                     self.let_go(conn);
                     break;
                 }
@@ -312,9 +312,12 @@ impl World {
         let Some(window) = feeder.trim() else { return };
         let log = feeder.log();
         let mut next = spill.base + spill.bytes.len() as u64;
-        if spill.restarts != log.restarts() || next < log.held() || log.first() == log.held() && next == log.held() {
+        if spill.restarts != log.restarts()
+            || next < log.first_in_memory()
+            || log.first() == log.first_in_memory() && next == log.first_in_memory()
+        {
             // Nothing of the log is in the file.
-            *spill = Spill { base: log.held(), bytes: Vec::new(), restarts: log.restarts() };
+            *spill = Spill { base: log.first_in_memory(), bytes: Vec::new(), restarts: log.restarts() };
             next = spill.base;
         }
         let written = next;

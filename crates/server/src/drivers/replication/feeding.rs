@@ -53,7 +53,7 @@ fn feed_replica(cx: &mut Context, spill: &Spill, replica: ReplicaId, may_flush: 
         }
         let Feed::Bytes { more, keep_back } = feed else {
             conn.return_spare(buf);
-            if feed == Feed::LetGo {
+            if feed == Feed::Flush {
                 cx.connections.net_mut().push(id);
             }
             return;

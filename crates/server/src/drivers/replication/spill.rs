@@ -84,7 +84,7 @@ impl Open {
 
     /// `reserve` is the number of bytes to leave free on the disk.
     fn new(dir: &Path, log: &Log, reserve: u64) -> io::Result<Open> {
-        let base = log.held();
+        let base = log.first_in_memory();
         let file = files::create_nameless(dir, "temp-log")?;
         let progress = Arc::new(Progress {
             written: AtomicU64::new(base),
@@ -126,7 +126,7 @@ impl Open {
 impl Spill {
     /// Bytes of the log that are on the disk only.
     pub fn bytes(log: &Log) -> u64 {
-        log.held() - log.first()
+        log.first_in_memory() - log.first()
     }
 
     /// Whether spilling works: neither creating the file nor writing to it has failed.
@@ -137,7 +137,11 @@ impl Spill {
     /// The memory of blocks that the log has dropped and that the thread has still to write, bytes.
     pub fn lent_bytes(&self, log: &Log) -> usize {
         let Some(open) = &self.open else { return 0 };
-        open.lent.iter().take_while(|(position, _)| *position < log.held()).map(|(_, block)| block.capacity()).sum()
+        open.lent
+            .iter()
+            .take_while(|(position, _)| *position < log.first_in_memory())
+            .map(|(_, block)| block.capacity())
+            .sum()
     }
 
     /// Moves what the log holds beyond `window` bytes to the disk, which keeps `reserve` bytes free. Called after each batch, when the log
@@ -147,7 +151,7 @@ impl Spill {
         let keep = window + SLACK_BYTES;
         let log = feeder.log();
         if self.open.is_none() {
-            if log.end() - log.held() <= keep {
+            if log.end() - log.first_in_memory() <= keep {
                 self.refused = false;
                 return;
             }
@@ -169,12 +173,12 @@ impl Spill {
         while open.lent.front().is_some_and(|(position, _)| has_failed || *position < written) {
             open.lent.pop_front();
         }
-        if written > log.held() {
+        if written > log.first_in_memory() {
             feeder.stored(written);
         }
         let log = feeder.log();
         // Bytes that were trimmed before the thread got them are not needed in the file.
-        open.next = open.next.max(log.held());
+        open.next = open.next.max(log.first_in_memory());
         while open.next + keep < log.end()
             && let Some(block) = log.lend(open.next)
         {
@@ -198,8 +202,8 @@ impl Spill {
     pub fn close_unused(&mut self, log: &Log) {
         self.follow_log(log);
         if let Some(open) = &self.open
-            && log.first() == log.held()
-            && log.held() >= open.next
+            && log.first() == log.first_in_memory()
+            && log.first_in_memory() >= open.next
             && !open.is_writing()
         {
             self.refused = open.progress.failed.load(Ordering::Acquire);

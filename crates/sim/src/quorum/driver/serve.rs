@@ -250,7 +250,7 @@ impl Driver<'_> {
                 // Small pieces let a replica get a part of what one round has appended.
                 let (mut bytes, most) = (Vec::new(), if self.wire.rng.below(8) == 0 { 50 } else { usize::MAX });
                 match self.p.node.member_mut().feeder().feed(replica, may_flush, most, &mut bytes) {
-                    Feed::Nothing | Feed::LetGo => break,
+                    Feed::Nothing | Feed::Flush => break,
                     Feed::Stored { .. } => unreachable!("this world keeps the log in memory"),
                     Feed::Bytes { more, .. } => {
                         if !self.has_crashed() {
