@@ -121,7 +121,7 @@ pub enum Action {
     Disconnect(SessionId),
     /// Poll the session, unless it has left the relay: what it has to send, which sides to read, and whether it is closing. The driver also
     /// polls a session after each of its events.
-    Tend(SessionId),
+    Poll(SessionId),
     /// The session has left the relay, and continues as a client of this server.
     RunHere {
         /// The session.

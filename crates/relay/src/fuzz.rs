@@ -23,7 +23,7 @@ pub fn fuzz_relay(data: &[u8]) {
         group_name: (piece % 2 == 0).then(|| "shop".into()),
         ..Settings::default()
     });
-    relay.see(0, View { place: Place::Via(("primary".into(), 1)), ..View::default() });
+    relay.set_view(0, View { place: Place::Via(("primary".into(), 1)), ..View::default() });
     let token = SessionToken { state: State::default().encode(), written: 0 };
     let (address, requests) = ("192.0.2.1:1".into(), b"PING\r\nPING\r\n".to_vec());
     relay.add(0, 0, Arrival { address, is_local: false, origin: Origin::New, token, requests, replies: Vec::new() });
@@ -38,7 +38,7 @@ pub fn fuzz_relay(data: &[u8]) {
                 }
                 Action::Disconnect(_) => has_link = false,
                 Action::Warn(text) | Action::Note(text) => assert!(!text.contains(['\r', '\n']), "{text:?}"),
-                Action::Avoid(_) | Action::Tend(_) | Action::RunHere { .. } => {}
+                Action::Avoid(_) | Action::Poll(_) | Action::RunHere { .. } => {}
             }
         }
         if has_link {
@@ -85,7 +85,7 @@ fn fuzz_local_reads(piece: usize, data: &[u8]) {
     let (mut pieces, mut answers) = (requests.chunks(piece), answers.get(1..).unwrap_or_default().chunks(piece));
     let mut relay = Relay::default();
     relay.configure(Settings { timeout_ms: 1000, reads_locally: true, ..Settings::default() });
-    relay.see(0, View { place: Place::Via(("primary".into(), 1)), history: HISTORY.into(), ..View::default() });
+    relay.set_view(0, View { place: Place::Via(("primary".into(), 1)), history: HISTORY.into(), ..View::default() });
     let token = SessionToken { state: State::default().encode(), written: 0 };
     let (address, origin) = ("192.0.2.1:1".into(), Origin::Moved);
     relay.add(0, 0, Arrival { address, is_local: false, origin, token, requests: Vec::new(), replies: Vec::new() });
@@ -94,7 +94,7 @@ fn fuzz_local_reads(piece: usize, data: &[u8]) {
     loop {
         let (request, answer) = (pieces.next(), answers.next());
         relay.handle(now_ms, 0, Event::FromClient(request.unwrap_or_default()));
-        relay.sort_requests(now_ms, 0, &Mirror);
+        relay.classify_requests(now_ms, 0, &Mirror);
         relay.advance_reads(now_ms, &mut Mirror);
         relay.handle(now_ms, QUESTIONS, Event::FromPrimary(answer.unwrap_or_default()));
         relay.take_requests(0, &mut forwarded);

@@ -104,9 +104,9 @@ impl Relay {
     /// Holds back a session's new requests if this server may answer them as local reads. The driver calls this before
     /// [`Relay::has_requests`].
     #[inline]
-    pub fn sort_requests(&mut self, now_ms: i64, id: SessionId, data: &impl Data) {
+    pub fn classify_requests(&mut self, now_ms: i64, id: SessionId, data: &impl Data) {
         if self.settings.reads_locally {
-            self.reads.sort(now_ms, id, self.sessions[id].as_mut().expect("the session is there"), data);
+            self.reads.classify(now_ms, id, self.sessions[id].as_mut().expect("the session is there"), data);
         }
     }
 
@@ -174,7 +174,7 @@ impl Relay {
 
     /// Whether to read the client, and whether to read the link.
     #[inline]
-    pub fn reads(&self, id: SessionId) -> (bool, bool) {
+    pub fn wants_input(&self, id: SessionId) -> (bool, bool) {
         let session = self.get(id);
         (session.requests.unforwarded_len() < BUFFER_BYTES, session.replies.len() < BUFFER_BYTES)
     }
@@ -264,7 +264,7 @@ impl Relay {
     }
 
     /// Updates the server's view of its group, and moves or closes the sessions that a change affects.
-    pub fn see(&mut self, now_ms: i64, view: View) {
+    pub fn set_view(&mut self, now_ms: i64, view: View) {
         if view == self.view {
             return;
         }
@@ -295,7 +295,7 @@ impl Relay {
                 Phase::Framed(link) if self.view.is_linked && link.history == self.view.history => {
                     if link.leave_ms.take().is_some() {
                         self.pending.remove(&id);
-                        self.actions.push_back(Action::Tend(id));
+                        self.actions.push_back(Action::Poll(id));
                     }
                 }
                 Phase::Framed(link) if link.leave_ms.is_none() && Some(&link.target) != followed.as_ref() => {
@@ -359,7 +359,7 @@ impl Relay {
                 self.wake_by(at_ms.max(now_ms));
             }
         }
-        self.actions.push_back(Action::Tend(id));
+        self.actions.push_back(Action::Poll(id));
     }
 
     fn remove(&mut self, now_ms: i64, id: SessionId) -> Box<Session> {

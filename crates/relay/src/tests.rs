@@ -100,7 +100,7 @@ impl World {
         let mut world =
             Self { rng, now_ms: 0, relay, clients: vec![], primary, epoch: 0, follows: [1; 3], runs: [0; 3] };
         world.relay.configure(settings());
-        world.relay.see(0, via(1, 0));
+        world.relay.set_view(0, via(1, 0));
         for id in 0..SESSIONS {
             let unsent = (0..REQUESTS).flat_map(|number| format!("{number}\n").into_bytes()).collect();
             world.clients.push(Client { unsent, ..Client::default() });
@@ -122,7 +122,7 @@ impl World {
                     self.clients[id].replies.extend(replies);
                     self.clients[id].rest = Some(requests);
                 }
-                Action::Tend(_) | Action::Note(_) => {}
+                Action::Poll(_) | Action::Note(_) => {}
                 Action::Warn(why) => panic!("{why}"),
             }
         }
@@ -263,7 +263,7 @@ impl World {
             0 => via(old, self.epoch),
             _ => via(next, self.epoch),
         };
-        self.relay.see(self.now_ms, view);
+        self.relay.set_view(self.now_ms, view);
         self.run_actions();
     }
 
@@ -316,7 +316,7 @@ fn crashes_close_some_sessions_and_run_no_request_twice() {
 fn answered(origin: Origin, answers: &[u8]) -> Relay {
     let mut relay = Relay::default();
     relay.configure(settings());
-    relay.see(0, via(1, 0));
+    relay.set_view(0, via(1, 0));
     relay.add(0, 0, arrival(origin, b"GET k\r\n"));
     relay.handle(0, 0, Event::Connected);
     assert!(forwarded(&mut relay).starts_with(GREETING));
@@ -349,7 +349,7 @@ fn in_a_commit_quorum_no_request_reaches_a_server_outside_it() {
     ] {
         let mut relay = Relay::default();
         relay.configure(settings());
-        relay.see(0, View { group: Some("ours".into()), ..via(1, 0) });
+        relay.set_view(0, View { group: Some("ours".into()), ..via(1, 0) });
         relay.add(0, 0, arrival(Origin::New, b"GET k\r\n"));
         relay.handle(0, 0, Event::Connected);
         assert!(forwarded(&mut relay).ends_with(b"$5\r\ngroup\r\n$4\r\nours\r\n"));
@@ -383,7 +383,7 @@ fn another_relay_is_never_relayed_however_its_greeting_arrives() {
     for cut in 0..=GREETING.len() {
         let mut relay = Relay::default();
         relay.configure(settings());
-        relay.see(0, via(1, 0));
+        relay.set_view(0, via(1, 0));
         relay.add(0, 0, arrival(Origin::New, &GREETING[..cut]));
         relay.handle(0, 0, Event::FromClient(&GREETING[cut..]));
         assert!(relay.is_closing(0) && !actions(&mut relay).iter().any(|action| matches!(action, Action::Connect(..))));
@@ -394,7 +394,7 @@ fn another_relay_is_never_relayed_however_its_greeting_arrives() {
 fn one_session_tries_for_all_until_their_time_is_up() {
     let mut relay = Relay::default();
     relay.configure(Settings { timeout_ms: 1000, ..settings() });
-    relay.see(0, via(1, 0));
+    relay.set_view(0, via(1, 0));
     (0..100).for_each(|id| relay.add(0, id, arrival(Origin::New, b"PING\r\n")));
     let (mut now_ms, mut tries) = (0, 0);
     while relay.counts().waiting > 0 {
@@ -416,7 +416,7 @@ fn one_session_tries_for_all_until_their_time_is_up() {
 fn a_silent_former_primary_keeps_a_request_in_flight_for_a_bounded_time() {
     let mut relay = answered(Origin::New, ACCEPTED);
     assert_eq!(forwarded(&mut relay), b"GET k\r\n");
-    relay.see(5, via(2, 1));
+    relay.set_view(5, via(2, 1));
     relay.handle(6, 0, Event::FromClient(b"GET l\r\n"));
     assert!(forwarded(&mut relay).is_empty() && !relay.is_closing(0));
     relay.tick(1005);
@@ -427,9 +427,9 @@ fn a_silent_former_primary_keeps_a_request_in_flight_for_a_bounded_time() {
 fn a_session_stays_when_the_server_only_follows_another_replica_of_the_same_primary() {
     let mut relay = answered(Origin::New, ACCEPTED);
     forwarded(&mut relay);
-    relay.see(5, View { is_linked: false, ..via(2, 0) });
+    relay.set_view(5, View { is_linked: false, ..via(2, 0) });
     relay.handle(6, 0, Event::FromClient(b"GET l\r\n"));
-    relay.see(7, via(2, 0));
+    relay.set_view(7, via(2, 0));
     relay.tick(5000);
     assert_eq!(forwarded(&mut relay), b"GET l\r\n");
 }
@@ -443,7 +443,7 @@ fn a_session_with_more_waiting_than_is_kept_is_closed_and_not_resumed_in_the_mid
         Framer::new(0, 0).frame(first.parts_mut(), Some(&state.encode()), 0, true);
         relay.handle(0, 0, Event::FromPrimary(&first.buf));
         relay.handle(0, 0, Event::FromClient(&vec![b'x'; len]));
-        assert!(!relay.reads(0).0);
+        assert!(!relay.wants_input(0).0);
         forwarded(&mut relay);
         let mut report = resp::Out::default();
         Framer::new(0, 0).finish(&mut report, b"", 0, b"");

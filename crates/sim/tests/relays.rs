@@ -76,7 +76,7 @@ impl World {
         let Some(port) = self.primary() else { return };
         let place = Place::Via(("192.0.2.1".into(), port));
         let view = View { place, history: self.epoch.to_string(), is_linked: true, group: Some("ours".into()) };
-        self.relay.see(self.now_ms, view);
+        self.relay.set_view(self.now_ms, view);
     }
 
     fn add_client(&mut self) {
@@ -98,7 +98,7 @@ impl World {
                 Action::Connect(id, (_, port)) => _ = self.links.insert(id, (port, false)),
                 Action::Disconnect(id) => _ = self.links.remove(&id),
                 Action::RunHere { .. } => unreachable!("the relay's server never leads"),
-                Action::Avoid(_) | Action::Tend(_) | Action::Warn(_) | Action::Note(_) => {}
+                Action::Avoid(_) | Action::Poll(_) | Action::Warn(_) | Action::Note(_) => {}
             }
         }
     }

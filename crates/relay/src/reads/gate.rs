@@ -66,7 +66,7 @@ impl Permit {
 /// What happens next with a reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step<T> {
-    /// Run the reader's reads now, and then call [`ReadGate::may_reply`].
+    /// Run the reader's reads now, and then call [`ReadGate::release_or_hold`].
     Run(T, Permit),
     /// Send the replies that were held.
     Release(T),
@@ -286,7 +286,7 @@ impl<T: Copy> ReadGate<T> {
 
     /// Returns whether the replies to a reader's reads may be sent, given that they show no change after the offset `last_change`. If not,
     /// the replies are held (rule 30).
-    pub fn may_reply(&mut self, now_ms: i64, reader: T, permit: Permit, last_change: u64) -> bool {
+    pub fn release_or_hold(&mut self, now_ms: i64, reader: T, permit: Permit, last_change: u64) -> bool {
         assert!(last_change <= permit.applied.offset, "only what is applied can be shown");
         let shown = Position { offset: last_change, ..permit.applied };
         if !permit.needs_commit || covers(self.committed, shown) || breaks(Mutant::ReadsShowUncommitted) {

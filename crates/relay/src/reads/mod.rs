@@ -101,7 +101,7 @@ impl LocalReads {
     // A session's requests.
 
     /// Decides whether a session's new requests wait at the gate, or are left to the primary.
-    pub fn sort(&mut self, now_ms: i64, id: SessionId, session: &mut Session, data: &impl Data) {
+    pub fn classify(&mut self, now_ms: i64, id: SessionId, session: &mut Session, data: &impl Data) {
         if !session.has_unsorted_requests() {
             return;
         }
@@ -197,7 +197,7 @@ impl LocalReads {
                 Ok(()) => {}
                 Err(reason) => self.relay(now_ms, session, reason, data),
             }
-            actions.push_back(Action::Tend(id));
+            actions.push_back(Action::Poll(id));
         }
         self.ask(now_ms, settings, actions);
     }
@@ -256,7 +256,7 @@ impl LocalReads {
         if has_accesses {
             self.gate.want_check();
         }
-        if run.reads > 0 && !self.gate.may_reply(now_ms, ticket, permit, last_change) {
+        if run.reads > 0 && !self.gate.release_or_hold(now_ms, ticket, permit, last_change) {
             reader.stage = Stage::Held(ticket.1, run, replies.split_off(start));
             return Ok(());
         }
@@ -291,7 +291,7 @@ impl LocalReads {
             link.ask(&mut self.accesses);
             *asked_ms = now_ms;
             self.counts.questions += 1;
-            actions.push_back(Action::Tend(QUESTIONS));
+            actions.push_back(Action::Poll(QUESTIONS));
         } else if self.link.is_none() && self.gate.deadline_ms().is_none() {
             self.target = None;
         }
@@ -362,7 +362,7 @@ impl LocalReads {
             session.reader.removals.on_primary = None;
             if !session.reader.is_relaying() {
                 session.reader.stage = Stage::Relaying;
-                actions.push_back(Action::Tend(id));
+                actions.push_back(Action::Poll(id));
             }
         }
     }

@@ -116,7 +116,7 @@ impl World {
         let mut relay = Relay::default();
         relay.configure(Settings { timeout_ms: 100_000, reads_locally: true, ..Settings::default() });
         let place = Place::Via(("primary".into(), 1));
-        relay.see(0, View { place, history: HISTORY.into(), is_linked: true, group: None });
+        relay.set_view(0, View { place, history: HISTORY.into(), is_linked: true, group: None });
         let mut world = Self {
             rng: Rng::new(seed),
             now_ms: 0,
@@ -156,7 +156,7 @@ impl World {
 
     fn deliver(&mut self, id: usize, bytes: &[u8]) {
         self.relay.handle(self.now_ms, id, Event::FromClient(bytes));
-        self.tend(id);
+        self.poll_session(id);
     }
 
     /// The end of the replica's round.
@@ -169,21 +169,21 @@ impl World {
                 Action::Connect(id, _) => {
                     self.links[id.min(last)] = Some(Link::default());
                     self.relay.handle(self.now_ms, id, Event::Connected);
-                    self.tend(id);
+                    self.poll_session(id);
                 }
                 Action::Disconnect(id) => self.links[id.min(last)] = None,
-                Action::Tend(id) => self.tend(id),
+                Action::Poll(id) => self.poll_session(id),
                 other => panic!("{other:?}"),
             }
         }
     }
 
-    fn tend(&mut self, id: usize) {
+    fn poll_session(&mut self, id: usize) {
         let link = self.links[id.min(self.clients.len())].as_mut();
         if id == QUESTIONS {
             return link.into_iter().for_each(|link| self.relay.take_questions(&mut link.up));
         }
-        self.relay.sort_requests(self.now_ms, id, &self.replica);
+        self.relay.classify_requests(self.now_ms, id, &self.replica);
         if let Some(link) = link {
             self.relay.take_requests(id, &mut link.up);
         }
@@ -247,7 +247,7 @@ impl World {
         let bytes = if is_whole { core::mem::take(&mut link.down) } else { some_of(&mut self.rng, &mut link.down) };
         let id = if slot == self.clients.len() { QUESTIONS } else { slot };
         self.relay.handle(self.now_ms, id, Event::FromPrimary(&bytes));
-        self.tend(id);
+        self.poll_session(id);
     }
 
     fn replicate(&mut self, end: usize) {
@@ -458,7 +458,7 @@ fn a_held_reply_asks_ever_more_rarely_and_is_relayed_in_the_end() {
         }
         gate.advance(now_ms, Ok(Applied { position: at(10), deviation: 0, is_in_group: true }));
         match gate.poll() {
-            Some(Step::Run((), permit)) => assert!(!gate.may_reply(now_ms, (), permit, gate.last_change(0))),
+            Some(Step::Run((), permit)) => assert!(!gate.release_or_hold(now_ms, (), permit, gate.last_change(0))),
             Some(step) => break step,
             None => now_ms = gate.deadline_ms().unwrap(),
         }
@@ -477,7 +477,7 @@ fn an_offset_counts_only_within_its_history() {
     gate.answered(0, answer(at(9)));
     gate.advance(0, applied);
     let Some(Step::Run('a', permit)) = gate.poll() else { panic!("the read may run") };
-    assert!(!gate.may_reply(0, 'a', permit, gate.last_change(0)));
+    assert!(!gate.release_or_hold(0, 'a', permit, gate.last_change(0)));
     assert_eq!((gate.wait(0, 'b'), gate.ask(0), gate.wait(0, 'c'), gate.ask(5)), (Ok(()), true, Ok(()), true));
     for (offset, reader) in [(5, 'b'), (50, 'c')] {
         gate.answered(5, answer(other(offset)));

@@ -177,7 +177,7 @@ impl Relay {
                 group: group.map(|name| format!("{name:016x}")),
             };
             self.configure(cx);
-            self.core.see(now_ms, view);
+            self.core.set_view(now_ms, view);
             self.next_measure_ms = now_ms;
         } else if self.core.wake_ms().is_some_and(|at_ms| now_ms >= at_ms) {
             self.core.tick(now_ms);
@@ -350,7 +350,7 @@ impl Relay {
         let arrival = Arrival { is_local: is_local(&address), address, origin, token, requests: replay, replies };
         self.core.add(now_ms, id, arrival);
         self.run(cx);
-        self.tend(cx, id);
+        self.poll_session(cx, id);
     }
 
     fn run_here(&mut self, cx: &mut Context, id: SessionId, address: String, token: &SessionToken, io: [Vec<u8>; 2]) {
@@ -424,13 +424,13 @@ impl Relay {
         let event = if is_client { Event::FromClient(bytes) } else { Event::FromPrimary(bytes) };
         self.core.handle(cx.engine.steady_ms(), id, event);
         self.run(cx);
-        self.tend(cx, id);
+        self.poll_session(cx, id);
     }
 
     /// The kernel has taken a buffer for either side.
     pub fn sent(&mut self, cx: &mut Context, conn: ConnId) {
         if let Some((id, _)) = self.session_of(cx, conn) {
-            self.tend(cx, id);
+            self.poll_session(cx, id);
         }
     }
 
@@ -481,7 +481,7 @@ impl Relay {
     fn report(&mut self, cx: &mut Context, id: SessionId, event: Event) {
         self.core.handle(cx.engine.steady_ms(), id, event);
         self.run(cx);
-        self.tend(cx, id);
+        self.poll_session(cx, id);
     }
 
     // The actions of the relay's core.
@@ -497,7 +497,7 @@ impl Relay {
                     }
                 }
                 Action::Disconnect(id) => self.disconnect(cx, id),
-                Action::Tend(id) => self.tend(cx, id),
+                Action::Poll(id) => self.poll_session(cx, id),
                 Action::RunHere { id, address, token, requests, replies } => {
                     self.run_here(cx, id, address, &token, [requests, replies]);
                 }
@@ -570,13 +570,17 @@ impl Relay {
     }
 
     /// Sends what waits on either side, and reads a side only while the other one keeps up.
-    fn tend(&mut self, cx: &mut Context, id: SessionId) {
+    fn poll_session(&mut self, cx: &mut Context, id: SessionId) {
         if id == QUESTIONS {
             return self.send_questions(cx);
         }
         let (core, connections) = (&mut self.core, &mut *cx.connections);
         let Some(sockets) = self.sessions[id].as_mut().filter(|_| core.has(id)) else { return };
-        core.sort_requests(cx.engine.steady_ms(), id, &ReplicaData { engine: cx.engine, membership: cx.membership });
+        core.classify_requests(
+            cx.engine.steady_ms(),
+            id,
+            &ReplicaData { engine: cx.engine, membership: cx.membership },
+        );
         let client = sockets.client;
         if sockets.outflow.has_backlog() && !sockets.is_sending(connections) {
             sockets.outflow.send_backlog(connections, client);
@@ -607,9 +611,9 @@ impl Relay {
                 awaits_send |= !*is_shut;
             }
             awaits_send |= core.has_requests(id);
-            connections.set_reading(*link, core.reads(id).1);
+            connections.set_reading(*link, core.wants_input(id).1);
         }
-        connections.set_reading(client, core.reads(id).0);
+        connections.set_reading(client, core.wants_input(id).0);
         if awaits_send {
             connections.net_mut().want_completions();
         }
