@@ -219,7 +219,7 @@ impl Archiver {
 
     fn set_time(&mut self, now: Now) -> i64 {
         self.now_ms = self.now_ms.max(now.ms);
-        if !now.is_true {
+        if !now.agrees_with_system {
             self.doubted_ms = self.now_ms;
         }
         self.now_ms

@@ -25,7 +25,7 @@ pub struct Now {
     /// The monotonic time for timers, with an arbitrary origin.
     pub steady_ms: i64,
     /// Whether `ms` agrees with the system's clock.
-    pub is_true: bool,
+    pub agrees_with_system: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +47,7 @@ pub struct Clock {
 impl Clock {
     /// Begins at the system's time.
     pub fn new(system_ms: i64, steady_ms: i64) -> Self {
-        let now = Now { ms: system_ms.clamp(0, TIME_MAX_MS), steady_ms, is_true: true };
+        let now = Now { ms: system_ms.clamp(0, TIME_MAX_MS), steady_ms, agrees_with_system: true };
         Self { now, jump: None, skips: Vec::new() }
     }
 
@@ -65,7 +65,8 @@ impl Clock {
         let is_ahead = lead_ms > 0;
         let jump = self.jump.filter(|jump| jump.is_ahead == is_ahead).unwrap_or(Jump { is_ahead, since_ms: steady_ms });
         let lasted_ms = steady_ms - jump.since_ms;
-        let (ms, is_true) = if lead_ms.abs() <= TOLERANCE_MS || (is_ahead && breaks(Mutant::JumpIsFollowed)) {
+        let (ms, agrees_with_system) = if lead_ms.abs() <= TOLERANCE_MS || (is_ahead && breaks(Mutant::JumpIsFollowed))
+        {
             (last.ms.max(system_ms), true)
         } else if is_ahead && lasted_ms >= (lead_ms / SLOWDOWN).min(WAIT_MAX_MS) {
             self.skips.push((steady_ms, lead_ms));
@@ -76,9 +77,9 @@ impl Clock {
         } else {
             (last.ms + steady_ms / SLOWDOWN - last.steady_ms / SLOWDOWN, false)
         };
-        self.jump = (!is_true).then_some(jump);
-        self.now = Now { ms: ms.min(TIME_MAX_MS), steady_ms, is_true };
-        if !is_ahead && !is_true && breaks(Mutant::TimersUseTimeOfDay) {
+        self.jump = (!agrees_with_system).then_some(jump);
+        self.now = Now { ms: ms.min(TIME_MAX_MS), steady_ms, agrees_with_system };
+        if !is_ahead && !agrees_with_system && breaks(Mutant::TimersUseTimeOfDay) {
             self.now = last;
         }
         self.now
@@ -91,7 +92,7 @@ impl Clock {
     pub fn horizon_ms(&mut self, keep_ms: i64) -> i64 {
         self.skips.retain(|(ended_ms, _)| self.now.steady_ms - ended_ms < keep_ms);
         let skipped_ms: i64 = self.skips.iter().map(|(_, length_ms)| length_ms).sum();
-        if self.now.is_true { (self.now.ms - skipped_ms).saturating_sub(keep_ms).max(0) } else { 0 }
+        if self.now.agrees_with_system { (self.now.ms - skipped_ms).saturating_sub(keep_ms).max(0) } else { 0 }
     }
 }
 
@@ -115,18 +116,18 @@ mod tests {
     fn a_clock_that_was_set_back_is_met_again_soon_after_it_has_passed_the_old_time() {
         let mut clock = Clock::new(START_MS, 0);
         let now = run(&mut clock, HOUR_MS, -HOUR_MS);
-        assert!(!now.is_true && now.ms > START_MS && clock.horizon_ms(1000) == 0);
+        assert!(!now.agrees_with_system && now.ms > START_MS && clock.horizon_ms(1000) == 0);
         let now = run(&mut clock, HOUR_MS / 8, -HOUR_MS);
-        assert_eq!((now.ms, now.is_true), (START_MS + HOUR_MS / 8, true));
+        assert_eq!((now.ms, now.agrees_with_system), (START_MS + HOUR_MS / 8, true));
     }
 
     #[test]
     fn a_jump_ahead_is_followed_only_if_it_lasts_and_then_ages_no_moment() {
         let (mut clock, month_ms, keep_ms) = (Clock::new(START_MS, 0), 720 * HOUR_MS, 48 * HOUR_MS);
         assert_eq!(run(&mut clock, HOUR_MS, month_ms).ms, START_MS + HOUR_MS);
-        assert!(run(&mut clock, 1000, 0).is_true);
+        assert!(run(&mut clock, 1000, 0).agrees_with_system);
         let now = run(&mut clock, 25 * HOUR_MS, month_ms);
-        assert_eq!((now.ms, now.is_true), (START_MS + now.steady_ms + month_ms, true));
+        assert_eq!((now.ms, now.agrees_with_system), (START_MS + now.steady_ms + month_ms, true));
         assert_eq!(clock.horizon_ms(keep_ms), START_MS + now.steady_ms - keep_ms);
         let now = run(&mut clock, keep_ms, month_ms);
         assert_eq!(clock.horizon_ms(keep_ms), now.ms - keep_ms);

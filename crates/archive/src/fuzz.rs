@@ -7,7 +7,7 @@ use crate::note::Note;
 use crate::object::{Kind, Reader, Writer};
 use crate::restore::read_pieces;
 use crate::store::Entry;
-use crate::upkeep::{Claims, Upkeep};
+use crate::upkeep::{RetentionNeeds, Upkeep};
 use std::ops::ControlFlow;
 
 /// The input is names, one a line, then an empty line and any bytes.
@@ -63,5 +63,5 @@ fn check_catalog(names: &[Name]) {
     assert!(catalog.spans().iter().all(|span| span.first_ms <= span.last_ms));
     assert!(catalog.tips().iter().all(|tip| catalog.overlaps(tip.position).len() < names.len()));
     assert!(catalog.holes().len() <= names.len());
-    Upkeep::new(&catalog, i64::MAX, 3_600_000, Claims::default(), &[]);
+    Upkeep::new(&catalog, i64::MAX, 3_600_000, RetentionNeeds::default(), &[]);
 }

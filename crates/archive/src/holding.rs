@@ -12,7 +12,7 @@ use crate::name::{Name, Period, Position, Scope};
 use crate::restore::{Snapshot, read_cuts, read_steps};
 use crate::store::{Fault, Store};
 use crate::tips::Tip;
-use crate::upkeep::Claims;
+use crate::upkeep::RetentionNeeds;
 use base::slots::SlotSet;
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -27,12 +27,12 @@ fn old_tips(catalog: &Catalog, scope: Scope, horizon_ms: i64) -> Vec<Tip> {
 }
 
 /// The ends of servers' chains that must stay restorable.
-pub(crate) fn held_tips(catalog: &Catalog, horizon_ms: i64, claims: &Claims) -> Vec<Position> {
-    let has_keys = claims.keyless.is_empty();
+pub(crate) fn held_tips(catalog: &Catalog, horizon_ms: i64, needs: &RetentionNeeds) -> Vec<Position> {
+    let has_keys = needs.keyless.is_empty();
     let has_old_successor = |tip: &Tip| {
         let mut later = catalog.bases().filter(|base| (tip.last_ms..=horizon_ms).contains(&base.at_ms));
         // Such a base may be from a copy of the server. Only an archiver's note tells when the true successor began.
-        let has_young_one = claims.left.iter().any(|(id, at_ms)| *id == tip.position.id && *at_ms > horizon_ms);
+        let has_young_one = needs.left.iter().any(|(id, at_ms)| *id == tip.position.id && *at_ms > horizon_ms);
         !has_young_one && later.any(|base| !catalog.leads(base.position, tip.position))
     };
     let held =
@@ -46,7 +46,7 @@ pub(crate) fn held_moment(
     store: &dyn Store,
     catalog: &Catalog,
     horizon_ms: i64,
-    claims: &Claims,
+    needs: &RetentionNeeds,
 ) -> Result<Option<i64>, Fault> {
     let spans: Vec<_> = catalog.spans().into_iter().filter(|span| span.end.is_none()).collect();
     // A chain's objects can end later than the last cut that refers to the chain.
@@ -68,10 +68,10 @@ pub(crate) fn held_moment(
             if slots.is_empty() && !has_ended_in_gap {
                 continue;
             }
-            let is_keyless = claims.keyless.iter().any(|slot| slots.is_empty() || slots.contains(slot));
+            let is_keyless = needs.keyless.iter().any(|slot| slots.is_empty() || slots.contains(slot));
             let is_at_risk = at_ms < horizon_ms;
             if is_at_risk
-                && (successor_ms > horizon_ms || (is_keyless && !is_blank(store, catalog, tip.position, claims)?))
+                && (successor_ms > horizon_ms || (is_keyless && !is_blank(store, catalog, tip.position, needs)?))
             {
                 held.push(at_ms);
             }
@@ -107,9 +107,9 @@ fn slots_at(
 }
 
 /// Whether the chain that ends at `tip` never had keys, so that deleting it loses nothing.
-fn is_blank(store: &dyn Store, catalog: &Catalog, tip: Position, claims: &Claims) -> Result<bool, Fault> {
+fn is_blank(store: &dyn Store, catalog: &Catalog, tip: Position, needs: &RetentionNeeds) -> Result<bool, Fault> {
     let route = catalog.route(tip, i64::MAX).filter(|route| route.base_bytes <= BLANK_BYTES_MAX);
-    let (Some(route), Some(has_no_keys)) = (route, claims.has_no_keys) else { return Ok(false) };
+    let (Some(route), Some(has_no_keys)) = (route, needs.has_no_keys) else { return Ok(false) };
     let (mut snapshot, mut bytes) = (Snapshot::open(store, &route, &|_| ())?, Vec::new());
     let is_small =
         (&mut snapshot).take(BLANK_BYTES_MAX).read_to_end(&mut bytes).is_ok_and(|len| (len as u64) < BLANK_BYTES_MAX);

@@ -5,7 +5,7 @@
 use crate::mutants::{Mutant, breaks};
 use crate::name::{Position, TIME_MAX_MS};
 use crate::store::{Store, StoreError};
-use crate::upkeep::{Claims, Policy};
+use crate::upkeep::{Policy, RetentionNeeds};
 use base::slots::{SLOTS, Slot, SlotSet};
 use repl::ReplicationId;
 use std::fmt;
@@ -229,35 +229,35 @@ impl Notes {
         running().filter(|note| running().any(|other| note.is_rival_of(other))).collect()
     }
 
-    /// Adds what all archivers need kept to the `Claims` of an upkeep round whose own retention is `keep_ms`. The note `present` replaces
+    /// Adds what all archivers need kept to the `RetentionNeeds` of an upkeep round whose own retention is `keep_ms`. The note `present` replaces
     /// the stored notes of the runs in `own`.
-    pub fn add_claims(&self, claims: &mut Claims, keep_ms: i64, present: &Note, own: &[u64]) {
-        claims.keyless.extend(present.keyless.iter());
-        claims.anchors.extend(&present.anchors);
-        claims.left.extend(&present.left);
-        let now_ms = claims.horizon_ms.saturating_add(keep_ms);
+    pub fn add_needs(&self, needs: &mut RetentionNeeds, keep_ms: i64, present: &Note, own: &[u64]) {
+        needs.keyless.extend(present.keyless.iter());
+        needs.anchors.extend(&present.anchors);
+        needs.left.extend(&present.left);
+        let now_ms = needs.horizon_ms.saturating_add(keep_ms);
         for note in self.intact.iter().filter(|note| !own.contains(&note.run) && !breaks(Mutant::NotesAreIgnored)) {
-            claims.keyless.extend(note.keyless.iter());
-            claims.left.extend(&note.left);
+            needs.keyless.extend(note.keyless.iter());
+            needs.left.extend(&note.left);
             if now_ms <= note.until_ms {
-                claims.anchors.extend(&note.anchors);
+                needs.anchors.extend(&note.anchors);
             }
             // A stopped archiver's history may be the original, and the present one a copy with a shorter retention.
             let is_other_history = note.owner_since_ms == present.owner_since_ms
                 && !note.anchors.iter().any(|anchor| present.follows(anchor.id));
             if now_ms <= note.until_ms || is_other_history && !note.has_expired(now_ms, 0) {
-                claims.horizon_ms = claims.horizon_ms.min(now_ms - note.keep_ms);
+                needs.horizon_ms = needs.horizon_ms.min(now_ms - note.keep_ms);
             }
         }
         for note in &self.intact {
             for other in self.intact.iter().filter(|other| note.run < other.run && note.is_rival_of(other)) {
                 let (first_ms, last_ms) = (note.since_ms.max(other.since_ms), note.until_ms.min(other.until_ms));
-                claims.contested.push(first_ms - crate::SLACK_MS..=last_ms);
+                needs.contested.push(first_ms - crate::SLACK_MS..=last_ms);
             }
         }
         // A damaged note may ask to keep anything, so let nothing expire.
         if self.damaged.iter().any(|run| !own.contains(run)) {
-            claims.horizon_ms = 0;
+            needs.horizon_ms = 0;
         }
     }
 }
@@ -274,9 +274,9 @@ mod tests {
         };
         let notes = Notes { intact: vec![note(1, 1, 3000)], damaged: Vec::new() };
         let horizon_at = |now_ms: i64, present: Note| {
-            let mut claims = Claims { horizon_ms: now_ms - 10, ..Claims::default() };
-            notes.add_claims(&mut claims, 10, &present, &[2]);
-            claims.horizon_ms
+            let mut needs = RetentionNeeds { horizon_ms: now_ms - 10, ..RetentionNeeds::default() };
+            notes.add_needs(&mut needs, 10, &present, &[2]);
+            needs.horizon_ms
         };
         assert_eq!(horizon_at(6000, note(2, 2, 10)), 3000);
         assert_eq!(horizon_at(9000, note(2, 2, 10)), 8990, "its last moment has expired");

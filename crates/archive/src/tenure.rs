@@ -19,7 +19,7 @@ impl Tenure {
     ///
     /// After a silence longer than `SLACK_MS`, answers are trusted again only once a later survey has confirmed the primary. A shorter
     /// silence needs no such survey: a successor's writes are still within the slack when the next regular survey has ended.
-    pub fn admits(&mut self, answered_ms: i64, chosen_ms: i64) -> bool {
+    pub fn record_answer(&mut self, answered_ms: i64, chosen_ms: i64) -> bool {
         if self.answered_ms.replace(answered_ms).is_some_and(|last_ms| answered_ms - last_ms > SLACK_MS) {
             self.returned_ms = Some(answered_ms);
         }
@@ -44,7 +44,7 @@ mod tests {
             (11_400, 9100, true),
             (14_000, 13_900, false),
         ] {
-            assert_eq!(tenure.admits(answered_ms, chosen_ms), counts, "{answered_ms}");
+            assert_eq!(tenure.record_answer(answered_ms, chosen_ms), counts, "{answered_ms}");
         }
     }
 }

@@ -22,7 +22,7 @@ const ANCHORING_MS: i64 = 5000;
 
 /// What a round must leave restorable.
 #[derive(Clone, Debug, Default)]
-pub struct Claims {
+pub struct RetentionNeeds {
     /// The retention horizon: all moments from this time on are kept.
     pub horizon_ms: i64,
     /// The positions that future objects depend on.
@@ -38,7 +38,7 @@ pub struct Claims {
     pub contested: Vec<RangeInclusive<i64>>,
 }
 
-impl Claims {
+impl RetentionNeeds {
     fn is_contested(&self, period: Period) -> bool {
         self.contested.iter().any(|times| *times.start() <= period.last_ms && period.first_ms <= *times.end())
     }
@@ -89,7 +89,7 @@ pub struct Upkeep {
     /// The objects that are not known to be damaged, with their sizes.
     entries: BTreeMap<Name, u64>,
     damaged: Vec<Name>,
-    claims: Claims,
+    needs: RetentionNeeds,
     tasks: VecDeque<Task>,
     verified: BTreeSet<Name>,
     report: Report,
@@ -144,7 +144,7 @@ fn plan_merges(mut entries: Vec<Entry>, tasks: &mut VecDeque<Task>) {
 
 impl Upkeep {
     /// Plans a round that merges within windows of `merge_ms`. `damaged` is what earlier rounds could not read.
-    pub fn new(catalog: &Catalog, now_ms: i64, merge_ms: i64, claims: Claims, damaged: &[Name]) -> Self {
+    pub fn new(catalog: &Catalog, now_ms: i64, merge_ms: i64, needs: RetentionNeeds, damaged: &[Name]) -> Self {
         let listed = catalog.entries().iter().map(|entry| entry.name);
         let damaged: Vec<Name> = listed.filter(|name| damaged.contains(name)).collect();
         let catalog = catalog.without(&damaged);
@@ -153,7 +153,7 @@ impl Upkeep {
             let history = match &entry.name {
                 Name::Base(_) => continue,
                 Name::Segment(segment) => segment.id.as_str(),
-                Name::Cuts(period) if claims.is_contested(*period) => continue,
+                Name::Cuts(period) if needs.is_contested(*period) => continue,
                 Name::Cuts(_) => "",
             };
             let window = entry.name.period().first_ms / merge_ms;
@@ -167,7 +167,7 @@ impl Upkeep {
         Self {
             entries: catalog.entries().iter().map(|entry| (entry.name, entry.bytes)).collect(),
             damaged,
-            claims,
+            needs,
             tasks,
             verified: BTreeSet::new(),
             report: Report::default(),
@@ -274,15 +274,12 @@ impl Upkeep {
         // The last moment that can be restored stays, however old it is.
         let offered = self.entries.keys().filter_map(|name| intact.offered(name));
         let last_ms = offered.map(|(period, _)| period.last_ms).max().unwrap_or(i64::MIN);
-        let horizon_ms = if breaks(Mutant::LastMomentExpires) {
-            self.claims.horizon_ms
-        } else {
-            self.claims.horizon_ms.min(last_ms)
-        };
-        self.report.held_ms = held_moment(store, &intact, horizon_ms, &self.claims)?;
+        let horizon_ms =
+            if breaks(Mutant::LastMomentExpires) { self.needs.horizon_ms } else { self.needs.horizon_ms.min(last_ms) };
+        self.report.held_ms = held_moment(store, &intact, horizon_ms, &self.needs)?;
         let horizon_ms = self.report.held_ms.unwrap_or(horizon_ms);
         let is_old = |name: &Name| name.period().last_ms < horizon_ms;
-        let mut anchors = self.claims.anchors.clone();
+        let mut anchors = self.needs.anchors.clone();
         if !self.entries.keys().chain(&self.damaged).any(is_old) {
             return Ok(());
         }
@@ -301,7 +298,7 @@ impl Upkeep {
         // Another release may be able to read an object that this release cannot. So a damaged object is kept as long as an intact one.
         let damaged = self.damaged.iter().map(|name| Entry { name: *name, bytes: 0 });
         let all = Catalog::new(intact.entries().iter().copied().chain(damaged));
-        anchors.extend([&intact, &all].into_iter().flat_map(|view| held_tips(view, horizon_ms, &self.claims)));
+        anchors.extend([&intact, &all].into_iter().flat_map(|view| held_tips(view, horizon_ms, &self.needs)));
         // Another round may have rewritten a damaged segment. So also keep the bases that are needed if only the damaged bases are
         // unusable.
         let bad_bases: Vec<Name> = self.damaged.iter().copied().filter(|name| matches!(name, Name::Base(_))).collect();

@@ -65,7 +65,7 @@ fn replay(store: &Memory, view: &mut View, plan: &Plan) -> Option<Data> {
 }
 
 /// A server's data must be as it was at one time within the slack. In a cluster each key may have a time of its own.
-fn is_true(source: &Source, at_ms: i64, data: &Data) -> bool {
+fn agrees_with_system(source: &Source, at_ms: i64, data: &Data) -> bool {
     let first = source.truth.partition_point(|(ms, _)| *ms < at_ms - SLACK_MS).saturating_sub(1);
     let states = || source.truth[first..].iter().take_while(|(ms, _)| *ms <= at_ms).map(|(_, data)| data);
     if !source.is_cluster {
@@ -141,7 +141,7 @@ impl<'a> Checker<'a> {
             let slots: usize = plan.parts.iter().filter_map(|part| Some(part.slots.as_ref()?.len())).sum();
             seen.note("restore", true);
             seen.note("two shares", slots > 4);
-            if !is_true(self.source, at_ms, &data) {
+            if !agrees_with_system(self.source, at_ms, &data) {
                 return Err(Broken::WrongData(Goal::Time(at_ms), plan, data));
             }
             positions.extend(plan.ends());

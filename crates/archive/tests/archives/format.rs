@@ -137,7 +137,7 @@ fn a_source_that_keeps_sending_unknown_commands_gets_one_new_base_an_hour() {
         base_ms: i64::MAX,
         is_command: |_| false,
     };
-    let (at, shard) = (|ms| Now { ms, steady_ms: ms, is_true: true }, ShardId(0));
+    let (at, shard) = (|ms| Now { ms, steady_ms: ms, agrees_with_system: true }, ShardId(0));
     let (mut core, mut bases) = (Archiver::new(settings, at(0), &[]), Vec::new());
     let mut position = Position { id: ReplicationId::parse(text("A").as_bytes()).unwrap(), offset: 0 };
     core.add_shard(at(0), shard, None);

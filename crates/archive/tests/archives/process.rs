@@ -9,7 +9,7 @@ use archive::name::Base;
 use archive::note::Notes;
 use archive::object::Writer;
 use archive::store::Entry;
-use archive::upkeep::{Claims, Policy, Upkeep};
+use archive::upkeep::{Policy, RetentionNeeds, Upkeep};
 use archive::{Action, Archiver, Ask, Break, Clock, FileId, Name, Now, Origin, Position, Settings, ShardId, Store};
 use base::rng::Rng;
 use std::collections::BTreeMap;
@@ -248,14 +248,14 @@ impl Process {
     }
 
     fn plan_round(&mut self, policy: Policy, entries: Vec<Entry>, notes: &Notes) -> Upkeep {
-        let mut claims = Claims {
+        let mut needs = RetentionNeeds {
             horizon_ms: self.clock.horizon_ms(policy.keep_ms),
             anchors: self.core.anchors(),
             has_no_keys: Some(<[u8]>::is_empty),
-            ..Claims::default()
+            ..RetentionNeeds::default()
         };
-        notes.add_claims(&mut claims, policy.keep_ms, &self.watch.note, &self.watch.own_runs);
-        Upkeep::new(&Catalog::new(entries), self.now.ms, policy.merge_ms, claims, &[])
+        notes.add_needs(&mut needs, policy.keep_ms, &self.watch.note, &self.watch.own_runs);
+        Upkeep::new(&Catalog::new(entries), self.now.ms, policy.merge_ms, needs, &[])
     }
 
     /// Whether retention would delete something now, if the round had no merge.

@@ -429,7 +429,7 @@ impl World {
     fn check_end(&mut self, seen: &mut Seen) -> Result<(), Broken> {
         let checker = Checker::new(&self.store, &self.source, true);
         let (last_ms, truth) = self.source.truth.last().unwrap();
-        let has_wrong_clock = matches!(&self.archivers[0], Slot::Running(process) if !process.now.is_true);
+        let has_wrong_clock = matches!(&self.archivers[0], Slot::Running(process) if !process.now.agrees_with_system);
         if !has_wrong_clock && !checker.catalog.spans().iter().any(|span| span.last_ms >= *last_ms) {
             return Err(Broken::Behind);
         }

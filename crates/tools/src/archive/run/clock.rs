@@ -20,7 +20,7 @@ pub fn now() -> Now {
     let mut state = lock(&STATE);
     let (system_ms, steady_ms) = (now_ms(), state.origin.elapsed().as_millis() as i64);
     let now = state.clock.read(system_ms, steady_ms);
-    match (std::mem::replace(&mut state.was_true, now.is_true), now.is_true) {
+    match (std::mem::replace(&mut state.was_true, now.agrees_with_system), now.agrees_with_system) {
         (true, false) => say(format_args!(
             "Warning: the system's clock has jumped {} by {}. Writes are still stored, but no moment is offered and retention pauses until the archive's time has met that clock",
             if system_ms > now.ms { "ahead" } else { "back" },

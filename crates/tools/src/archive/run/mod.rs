@@ -202,7 +202,7 @@ fn tick(hub: &Hub, is_stopped: &dyn Fn() -> bool) -> Result<(), ArchiveError> {
         let has_cuts = hub.with(|core, now| {
             core.handle_tick(now);
             // A jump of the clock has its own line in the log.
-            core.has_timely_cuts() || !now.is_true
+            core.has_timely_cuts() || !now.agrees_with_system
         });
         hub.check()?;
         if has_cuts == Some(true) || hub.scope == archive::Scope::Server {

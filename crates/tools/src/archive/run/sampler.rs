@@ -68,7 +68,7 @@ pub fn sample(hub: &Arc<Hub>, post: &Post) {
             kept.take().filter(|(own, _)| own.is(&server)).map_or_else(|| server.open(), |(_, session)| Ok(session));
         match session.and_then(|mut session| Ok((ask(&mut session, &server, hub.scope, post)?, session))) {
             Ok((sample, session)) => {
-                if let Some(sample) = sample.filter(|sample| tenure.admits(sample.answered_ms, chosen_ms)) {
+                if let Some(sample) = sample.filter(|sample| tenure.record_answer(sample.answered_ms, chosen_ms)) {
                     hub.with_shard(post.shard, |core, now| core.handle_sample(now, post.shard, sample));
                     complaint.clear(&format!("The primary {} answers", server.address.bracketed()));
                 }

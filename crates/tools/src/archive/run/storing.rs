@@ -12,7 +12,7 @@ use archive::catalog::Catalog;
 use archive::note::{self, Note, Notes};
 use archive::object::BLOCK_BYTES;
 use archive::store::{Fault, StoreError};
-use archive::upkeep::{Claims, Policy, Upkeep};
+use archive::upkeep::{Policy, RetentionNeeds, Upkeep};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
@@ -75,12 +75,12 @@ fn round(hub: &Hub, policy: Policy, own_runs: &[u64], damaged: &mut Vec<Name>) -
     let catalog = Catalog::new(hub.store.list()?);
     // An archiver's note comes before its objects, so the notes are read after the listing.
     let (notes, horizon_ms) = (Notes::load(&*hub.store)?, clock::horizon_ms(policy.keep_ms));
-    let mut claims = Claims { horizon_ms, anchors, has_no_keys: Some(has_no_keys), ..Claims::default() };
-    notes.add_claims(&mut claims, policy.keep_ms, &lock(&hub.note), own_runs);
-    if claims.horizon_ms < horizon_ms {
+    let mut needs = RetentionNeeds { horizon_ms, anchors, has_no_keys: Some(has_no_keys), ..RetentionNeeds::default() };
+    notes.add_needs(&mut needs, policy.keep_ms, &lock(&hub.note), own_runs);
+    if needs.horizon_ms < horizon_ms {
         say(format_args!("Retention keeps more than --keep, because of another archiver's note in {}/", note::FOLDER));
     }
-    let mut upkeep = Upkeep::new(&catalog, clock::now().ms, policy.merge_ms, claims, damaged);
+    let mut upkeep = Upkeep::new(&catalog, clock::now().ms, policy.merge_ms, needs, damaged);
     drop(catalog);
     let mut outcome = Ok(true);
     while outcome == Ok(true) && !hub.is_stopping() {
