@@ -179,7 +179,7 @@ struct Peer {
     /// See [`Answer::forgets`].
     forgets: bool,
     /// The peer has no change that this node missed while it was away, or will never send one.
-    is_level: bool,
+    is_caught_up: bool,
     /// What to send to the peer when no change waits for it, and the earliest time to send it.
     repair: Option<(Content, i64)>,
     exchange: Option<Exchange>,
@@ -201,7 +201,7 @@ impl Peer {
             differs: false,
             digest: None,
             forgets: false,
-            is_level: false,
+            is_caught_up: false,
             repair: Some((Content::Nothing, now_ms)),
             exchange: None,
             failures: 0,
@@ -376,16 +376,16 @@ impl<Id: Copy + Ord, Waiter> Spreader<Id, Waiter> {
         if 2 * owners().filter(|peer| peer.is_failing).count() > owners().count() {
             self.is_current = false;
             for peer in self.peers.values_mut().filter(|peer| !peer.is_failing) {
-                (peer.digest, peer.is_level) = (None, false);
+                (peer.digest, peer.is_caught_up) = (None, false);
             }
         } else if !self.is_current && self.turn.is_some() {
             for peer in self.peers.values_mut().filter(|peer| !peer.is_failing) {
-                peer.is_level |= peer.digest == Some(table.cluster_digest()) || peer.has_final_trouble();
-                if !peer.is_level && peer.digest.is_none() && peer.exchange.is_none() {
+                peer.is_caught_up |= peer.digest == Some(table.cluster_digest()) || peer.has_final_trouble();
+                if !peer.is_caught_up && peer.digest.is_none() && peer.exchange.is_none() {
                     peer.repair.get_or_insert((Content::Nothing, now_ms));
                 }
             }
-            self.is_current = self.peers.values().all(|peer| peer.is_failing || peer.is_level);
+            self.is_current = self.peers.values().all(|peer| peer.is_failing || peer.is_caught_up);
         }
     }
 

@@ -175,15 +175,15 @@ fn a_primary_that_steps_down_promises_nothing() {
 #[test]
 fn a_deletion_is_forgotten_by_confirmation_and_never_by_age() {
     let forget = [Action::Forget { has_other_shards: true }];
-    for (is_level, forgets) in [(true, true), (true, false), (false, true)] {
+    for (is_caught_up, forgets) in [(true, true), (true, false), (false, true)] {
         let mut pair = Pair::with(primary(1));
         let keys = vec![change(&mut pair.table, 1, 1, None).key];
         pair.handle(Event::Changed { keys, waiter: (), patience_ms: i64::MAX });
         assert_eq!(pair.wait(1 << 40), []);
         let (exchange, _) = pair.sent.take().unwrap();
-        let answer = Ok(Answer { digest: pair.table.cluster_digest() + u64::from(!is_level), forgets });
+        let answer = Ok(Answer { digest: pair.table.cluster_digest() + u64::from(!is_caught_up), forgets });
         let actions = pair.handle(Event::Answered { from: 1, exchange, answer });
-        assert_eq!(actions.ends_with(&forget), is_level && forgets);
+        assert_eq!(actions.ends_with(&forget), is_caught_up && forgets);
     }
 }
 
