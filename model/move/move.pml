@@ -25,7 +25,7 @@
 #endif
 #define breaks(rule) (FAULT == rule)
 
-/* Pledges in a deed. */
+/* Pledges in an ownership. */
 #define Offered 1
 #define Granted 2
 #define Prepared 3

@@ -44,13 +44,13 @@ impl Announcer {
 
     pub fn set_offset(&mut self, cx: &mut Context, id: NodeId, offset: u64) {
         if cx.view.set_offset(id, offset) {
-            cx.is_due(*self.offsets_expire_at.get_or_insert(cx.now() + OFFSETS_MS));
+            cx.wake_at(*self.offsets_expire_at.get_or_insert(cx.now() + OFFSETS_MS));
         }
     }
 
     /// The routes change first, so that a client whom a change of role wakes up is redirected.
     pub fn tell_driver(&mut self, cx: &mut Context, serves_replicas: bool) {
-        if self.offsets_expire_at.take_if(|at| cx.is_due(*at)).is_some() {
+        if self.offsets_expire_at.take_if(|at| cx.poll_timer(*at)).is_some() {
             self.offsets_version += 1;
         }
         let routes = Some((cx.view.topology(), cx.is_down, serves_replicas));

@@ -290,7 +290,7 @@ fn see_release(cx: &mut Context, source: NodeId, claimed: &SlotSet) {
 /// Takes the released slots that no primary has claimed in its answer.
 pub fn finish_imports(cx: &mut Context) {
     let Some((slots, mut round)) = cx.released.take() else { return };
-    if !round.has_reached(cx, |node| node.is_primary() && node.is_reachable()) {
+    if !round.poll_reached(cx, |node| node.is_primary() && node.is_reachable()) {
         return cx.released = Some((slots, round));
     }
     let unclaimed = cx.view.voters().map(|node| given_up(cx, node.id, &node.owned.claimed()));

@@ -461,7 +461,7 @@ impl Cluster {
 
     fn save_if_due(&mut self) {
         let revision = self.cx.view.revision();
-        if self.cx.saving.due_at(revision).is_some_and(|at| self.cx.is_due(at)) {
+        if self.cx.saving.due_at(revision).is_some_and(|at| self.cx.poll_timer(at)) {
             let view = self.view_to_save();
             let (saved_state, text) = (SavedState::of(&view), self.text_of(&view));
             let id = self.cx.saving.begin(revision, saved_state);

@@ -120,13 +120,18 @@ impl Context {
         self.settings.manual_failover_timeout_ms.min(PERIOD_MAX_MS)
     }
 
-    /// Whether the moment has come. If not, the core is woken at that moment.
-    pub fn is_due(&mut self, moment: u64) -> bool {
-        let is_due = moment <= self.now();
-        if !is_due {
+    /// Arms the timer that wakes the core at this moment, unless the moment has come.
+    pub fn wake_at(&mut self, moment: u64) {
+        if moment > self.now() {
             self.deadline = Some(self.deadline.map_or(moment, |deadline| deadline.min(moment)));
         }
-        is_due
+    }
+
+    /// Returns whether the moment has come. If it has not, arms the timer like [`Context::wake_at`].
+    #[must_use]
+    pub fn poll_timer(&mut self, moment: u64) -> bool {
+        self.wake_at(moment);
+        moment <= self.now()
     }
 
     pub fn log(&mut self, level: LogLevel, text: String) {

@@ -223,7 +223,7 @@ impl Election {
             }
         }
         // The primary is about to take writes again, so even a victory comes too late.
-        if cx.is_due(manual.ends_at) {
+        if cx.poll_timer(manual.ends_at) {
             cx.warn("Manual failover timed out.");
             self.start_over(cx);
         }
@@ -231,7 +231,7 @@ impl Election {
 
     /// Returns whether the phase has changed.
     fn step(&mut self, cx: &mut Context, primary: NodeId) -> bool {
-        if self.won_epoch().is_none() && !self.may_campaign(cx, primary) {
+        if self.won_epoch().is_none() && !self.check_may_campaign(cx, primary) {
             return false;
         }
         let next = match &self.phase {
@@ -244,7 +244,7 @@ impl Election {
                     let since = rival_asked_at.map_or(since, |at| at + time_limit(cx));
                     starts_at = starts_at.max(start_time(cx, primary, since));
                 }
-                cx.is_due(starts_at).then(|| take_epoch(cx))
+                cx.poll_timer(starts_at).then(|| take_epoch(cx))
             }
             &Phase::Saving { epoch, revision } if cx.saving.has(revision) && self.is_taken(cx, epoch) => {
                 Some(take_epoch(cx))
@@ -292,7 +292,7 @@ impl Election {
         self.asked_at.is_some_and(|at| cx.now() > at + cx.node_timeout() / 2)
     }
 
-    fn may_campaign(&mut self, cx: &mut Context, primary: NodeId) -> bool {
+    fn check_may_campaign(&mut self, cx: &mut Context, primary: NodeId) -> bool {
         if self.is_manual() {
             return true;
         }
@@ -343,7 +343,7 @@ impl Election {
         if self.rival_asked_at > Some(candidacy.asked_at) && !self.is_manual() && rank(cx, primary) > 0 {
             return Some(self.begin(cx, primary, 2 * limit));
         }
-        if cx.is_due(candidacy.asked_at + limit) {
+        if cx.poll_timer(candidacy.asked_at + limit) {
             cx.notice(format!(
                 "Currently unable to failover: Failover attempt expired with {votes} of {needed} votes."
             ));
@@ -354,7 +354,7 @@ impl Election {
         // Votes are denied in silence. These signs show that waiting for the limit is useless; the growing wait ends a duel.
         let is_overtaken = self.is_taken(cx, candidacy.epoch) || claim_epoch > candidacy.claim_epoch;
         let patience = (short_delay(cx) + candidacy.jitter) << self.attempts.min(10);
-        (is_overtaken && cx.is_due(candidacy.asked_at + patience)).then(|| self.begin(cx, primary, 0))
+        (is_overtaken && cx.poll_timer(candidacy.asked_at + patience)).then(|| self.begin(cx, primary, 0))
     }
 
     /// Whether the primary has paused for a manual failover at an offset that this replica has not reached.

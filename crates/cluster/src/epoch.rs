@@ -37,14 +37,17 @@ impl EpochBarrier {
 
     /// Returns whether the replicas have answered, and with `needs_majority` most primaries too.
     pub fn poll(&mut self, cx: &mut Context, needs_majority: bool) -> bool {
-        if self.is_done || !cx.saving.has(self.revision) || !cx.is_due(cx.epochs.challenged_until) {
+        if self.is_done || !cx.saving.has(self.revision) || !cx.poll_timer(cx.epochs.challenged_until) {
             return self.is_done;
         }
         if self.round.began().is_some_and(|began| began < cx.epochs.challenged_until) {
             self.round = Round::default();
         }
-        self.is_done =
-            if needs_majority { self.round.has_majority(cx, |_| false) } else { self.round.has_reached(cx, |_| false) };
+        self.is_done = if needs_majority {
+            self.round.poll_majority(cx, |_| false)
+        } else {
+            self.round.poll_reached(cx, |_| false)
+        };
         self.is_done
     }
 }
@@ -63,8 +66,8 @@ pub fn see_election(cx: &mut Context) {
 }
 
 /// Whether an election may replace this node in a moment.
-pub fn is_challenged(cx: &mut Context) -> bool {
-    !cx.is_due(cx.epochs.challenged_until)
+pub fn poll_challenge(cx: &mut Context) -> bool {
+    !cx.poll_timer(cx.epochs.challenged_until)
 }
 
 pub fn reset_if_replica(cx: &mut Context) {

@@ -72,9 +72,9 @@ impl Detector {
         for id in suspects {
             fail_if_agreed(cx, id);
         }
-        if cx.view.all().len() > 1 && cx.is_due(self.random_ping_at) {
+        if cx.view.all().len() > 1 && cx.poll_timer(self.random_ping_at) {
             self.random_ping_at = cx.now() + RANDOM_PING_MS;
-            cx.is_due(self.random_ping_at);
+            cx.wake_at(self.random_ping_at);
             if let Some(id) = choose_for_random_ping(cx) {
                 gossip::ping(cx, id);
             }
@@ -82,7 +82,7 @@ impl Detector {
         let silence = 2 * cx.node_timeout().max(1000);
         let strangers: Vec<_> = cx.links.of_strangers().map(|(id, link)| (id, link.heard_at + silence)).collect();
         for (link, ends_at) in strangers {
-            if cx.is_due(ends_at) {
+            if cx.poll_timer(ends_at) {
                 cx.close(link);
             }
         }
@@ -92,7 +92,7 @@ impl Detector {
     pub fn watch(&mut self, cx: &mut Context) {
         self.due_duties(cx);
         if let Some(moment) = self.next_at {
-            cx.is_due(moment.max(cx.now() + 1));
+            cx.wake_at(moment.max(cx.now() + 1));
         }
     }
 

@@ -73,7 +73,7 @@ pub use api::{Contents, Successor, Summary};
 pub use api::{GroupOrder, GroupRole, LinkId, LogLevel, Millis, PrimaryLink, Reply, SaveError, SaveId, Settings};
 pub use cluster::Cluster;
 #[cfg(any(test, feature = "fuzz"))]
-pub use group::fuzz as fuzz_deed;
+pub use group::fuzz as fuzz_ownership;
 pub use group::{CommitStatus, ProposalId};
 pub use node::Node;
 pub use replicated_setslot::{PendingSetSlots, ReplicatedSetSlot, SetSlotOutcome};

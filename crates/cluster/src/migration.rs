@@ -46,7 +46,7 @@ impl Migration {
         self.orphan = Some((orphan, since));
         self.idle_in = None;
         let mover = shards.values().min_by_key(|(count, id)| (core::cmp::Reverse(*count), *id));
-        if mover.is_some_and(|(_, id)| *id == cx.view.me()) && cx.is_due(since + ORPHANED_MS) {
+        if mover.is_some_and(|(_, id)| *id == cx.view.me()) && cx.poll_timer(since + ORPHANED_MS) {
             cx.notice(format!("Migrating to orphaned primary {}", cx.name(orphan)));
             claims::follow(cx, orphan, false);
         }

@@ -80,12 +80,12 @@ impl Pause {
             let has_left = |id| cx.view.get(id).is_none_or(|node| node.is_failed() || node.primary() != Some(me));
             let is_gone = !attempt.has_asked_for_votes && (attempt.is_replica_gone || has_left(attempt.replica));
             let ends_at = attempt.ends_at + if attempt.has_asked_for_votes { CLAIM_WAIT_MS } else { 0 };
-            let is_overdue = !is_gone && cx.is_due(ends_at);
+            let is_overdue = !is_gone && cx.poll_timer(ends_at);
             if !has_failed(is_gone, is_overdue) {
-                if cx.paused.is_some() && cx.is_due(attempt.tell_at) {
+                if cx.paused.is_some() && cx.poll_timer(attempt.tell_at) {
                     gossip::announce(cx, |node| node.primary() == Some(me));
                     attempt.tell_at = cx.now() + REPEAT_MS;
-                    cx.is_due(attempt.tell_at);
+                    cx.wake_at(attempt.tell_at);
                 }
                 return false;
             }

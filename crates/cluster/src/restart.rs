@@ -170,28 +170,28 @@ impl Restart {
             });
             self.phase = Phase::Resigned { warn_at: Some(cx.now() + WARN_MS), tell_at: 0 };
         }
-        if self.has_waited_enough(cx) {
+        if self.poll_wait(cx) {
             cx.warn(format!("The replica {successor} has not taken over, so this primary serves its older data."));
             self.phase = Phase::Done;
             return;
         }
         let Phase::Resigned { warn_at, tell_at } = &mut self.phase else { unreachable!("the node has resigned") };
-        if warn_at.take_if(|at| cx.is_due(*at)).is_some() {
+        if warn_at.take_if(|at| cx.poll_timer(*at)).is_some() {
             cx.warn(format!(
                 "No replica has taken over, so this primary's slots are not served. To keep the data, send CLUSTER FAILOVER FORCE \
                  to replica {successor}; if its commit quorum has lost its majority, REPLICAOF NO ONE FORCE. \
                  To go on without the data, reset that replica and send CLUSTER FORGET for it to this node."
             ));
         }
-        if cx.is_due(*tell_at) {
+        if cx.poll_timer(*tell_at) {
             cx.broadcast(&Body::Fail(cx.view.me()));
             *tell_at = cx.now() + REPEAT_MS;
-            cx.is_due(*tell_at);
+            cx.wake_at(*tell_at);
         }
     }
 
     /// A Redis replica that has restarted never campaigns, so a primary that has data waits only for the time of two elections.
-    fn has_waited_enough(&mut self, cx: &mut Context) -> bool {
+    fn poll_wait(&mut self, cx: &mut Context) -> bool {
         let census = cx.view.census();
         let has_majority = census.reachable.min(census.heard + 1) > census.voters / 2;
         if self.loaded_offset.is_none() || !has_majority {
@@ -199,7 +199,7 @@ impl Restart {
             return false;
         }
         let resumes_at = *self.resumes_at.get_or_insert(cx.now() + WARN_MS + 2 * cx.node_timeout());
-        cx.is_due(resumes_at)
+        cx.poll_timer(resumes_at)
     }
 }
 

@@ -22,16 +22,16 @@ impl Round {
     }
 
     /// Whether this node's replicas and the nodes that `is_needed` chooses have answered. Failed nodes are not waited for.
-    pub fn has_reached(&mut self, cx: &mut Context, is_needed: impl Fn(&Node) -> bool) -> bool {
-        self.has_reached_all(cx, is_needed, false)
+    pub fn poll_reached(&mut self, cx: &mut Context, is_needed: impl Fn(&Node) -> bool) -> bool {
+        self.poll_answers(cx, is_needed, false)
     }
 
     /// The same, and a majority of the primaries has answered too.
-    pub fn has_majority(&mut self, cx: &mut Context, is_needed: impl Fn(&Node) -> bool) -> bool {
-        self.has_reached_all(cx, is_needed, true)
+    pub fn poll_majority(&mut self, cx: &mut Context, is_needed: impl Fn(&Node) -> bool) -> bool {
+        self.poll_answers(cx, is_needed, true)
     }
 
-    fn has_reached_all(&mut self, cx: &mut Context, is_needed: impl Fn(&Node) -> bool, needs_majority: bool) -> bool {
+    fn poll_answers(&mut self, cx: &mut Context, is_needed: impl Fn(&Node) -> bool, needs_majority: bool) -> bool {
         let (me, now) = (cx.view.me(), cx.now());
         // Old answers confirm nothing.
         if now > *self.began.get_or_insert(now) + cx.node_timeout() / 2 {

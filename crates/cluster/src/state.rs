@@ -62,7 +62,7 @@ impl State {
                 cx.is_down = true;
                 cx.warn(format!("Cluster state changed: fail ({outage})"));
             }
-            None if cx.is_down && cx.is_due(self.writable_at) => {
+            None if cx.is_down && cx.poll_timer(self.writable_at) => {
                 cx.is_down = false;
                 cx.notice("Cluster state changed: ok");
             }

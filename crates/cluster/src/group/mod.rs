@@ -307,11 +307,11 @@ pub fn update_role(cx: &mut Context) {
     // shards miss.
     let Health::Failed(failed_at) = health else { return cx.group.state = RoleState::Follower(None) };
     let mut campaigns_at = campaigns_at.unwrap_or_else(|| cx.now() + election::turn_after_others(cx, holder));
-    if cx.is_due(campaigns_at) {
+    if cx.poll_timer(campaigns_at) {
         let age_ms = cx.now().saturating_sub(failed_at);
         cx.actions.push_back(Action::Group(GroupOrder::Verdict { epoch, age_ms }));
         campaigns_at = cx.now() + VERDICT_MS;
-        cx.is_due(campaigns_at);
+        cx.wake_at(campaigns_at);
     }
     cx.group.state = RoleState::Follower(Some(campaigns_at));
 }

@@ -248,7 +248,7 @@ impl Term {
             self.write_changes(cx);
         }
         match self.challenge {
-            Some(Challenge::Heard) if cx.is_due(self.defends_at) => {
+            Some(Challenge::Heard) if cx.poll_timer(self.defends_at) => {
                 self.challenge = Some(Challenge::Proving(self.write(cx)));
             }
             Some(Challenge::Proving(number)) if self.has_committed(number) => {
@@ -277,7 +277,7 @@ impl Term {
             }
             Stage::Elected | Stage::Forced | Stage::Saving { .. } | Stage::Serving => return,
         };
-        if cx.is_due(self.hands_over_at) {
+        if cx.poll_timer(self.hands_over_at) {
             cx.warn(format!("Handing the shard over, because {why}."));
             let timeout_ms = cx.manual_failover_timeout();
             // The priorities alone could keep the role between two voters that both cannot serve.
@@ -288,7 +288,7 @@ impl Term {
             };
             cx.actions.push_back(Action::Group(order));
             self.hands_over_at = cx.now() + timeout_ms + cx.node_timeout();
-            cx.is_due(self.hands_over_at);
+            cx.wake_at(self.hands_over_at);
         }
     }
 }

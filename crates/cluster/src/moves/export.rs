@@ -195,14 +195,14 @@ impl Export {
                 job.send(cx, Message::Paused);
                 let until = cx.now().saturating_add(cx.settings.moves.pause_timeout_ms);
                 self.stage = Stage::Paused { until, is_asked: false };
-                cx.is_due(until);
+                cx.wake_at(until);
             }
             Stage::Connecting | Stage::Establishing | Stage::Streaming { .. } | Stage::WaitingToPause => {
-                if job.is_silent(cx) {
+                if job.poll_silence(cx) {
                     self.abort(cx, job, Outcome::failed(TIMED_OUT));
                 }
             }
-            &Stage::Paused { until, .. } if cx.is_due(until) => {
+            &Stage::Paused { until, .. } if cx.poll_timer(until) => {
                 self.abort(cx, job, Outcome::failed("Timed out before streaming completed"));
             }
             Stage::Paused { is_asked: true, .. } if self.offer.is_some() => self.stage = Stage::Ended(Outcome::Success),
@@ -210,9 +210,9 @@ impl Export {
                 job.send(cx, Message::FailoverGranted);
                 let until = cx.now().saturating_add(cx.settings.moves.pause_timeout_ms);
                 self.stage = Stage::Granted { until };
-                cx.is_due(until);
+                cx.wake_at(until);
             }
-            &Stage::Granted { until } if cx.is_due(until) => {
+            &Stage::Granted { until } if cx.poll_timer(until) => {
                 self.abort(cx, job, Outcome::failed("Unpaused before migration completed: the target made no claim"));
             }
             Stage::Paused { .. } | Stage::Granted { .. } => {}
@@ -225,7 +225,7 @@ impl Export {
                 None
             }
             Stage::Fencing { fence, until, outcome } => {
-                let waits = !cx.is_due(*until);
+                let waits = !cx.poll_timer(*until);
                 let is_target = |node: &Node| waits && node.id == self.target && node.is_reachable();
                 fence.poll(cx, permissions.may_fence, is_target).then(|| outcome.clone())
             }

@@ -79,11 +79,11 @@ impl Preparation {
                 self.round = Round::default();
                 self.epoch = Some(epoch);
             }
-            self.round.has_majority(cx, |node| node.id == source)
+            self.round.poll_majority(cx, |node| node.id == source)
         };
         let beats_source = epoch > cx.view.node(source).epoch;
         let goes_first = permissions.may_break_tie && me < source && epoch == cx.view.node(source).epoch;
-        let may_bump = permissions.may_bump || (goes_first && cx.is_due(self.breaks_tie_at));
+        let may_bump = permissions.may_bump || (goes_first && cx.poll_timer(self.breaks_tie_at));
         let wants_epoch = may_bump && (self.epoch.is_none() || !beats_source);
         self.floor.take_if(|_| !wants_epoch);
         if is_spread && wants_epoch && !epoch::is_greatest(cx) {
@@ -101,10 +101,10 @@ impl Preparation {
             return false;
         }
         if cx.view.peers().any(|node| self.lags(me, node)) {
-            if cx.is_due(self.poll_at) {
+            if cx.poll_timer(self.poll_at) {
                 gossip::ping_all(cx, |node| self.lags(me, node) && node.contact.ping_sent.is_none());
                 self.poll_at = cx.now() + POLL_MS;
-                cx.is_due(self.poll_at);
+                cx.wake_at(self.poll_at);
             }
             return false;
         }
@@ -289,7 +289,7 @@ impl Import {
         if !matches!(self.stage, Stage::Queued | Stage::Clearing | Stage::AwaitingAck) {
             job.keep_alive(cx);
         }
-        if !matches!(self.stage, Stage::Clearing) && !self.has_claimed() && !self.has_failed() && job.is_silent(cx) {
+        if !matches!(self.stage, Stage::Clearing) && !self.has_claimed() && !self.has_failed() && job.poll_silence(cx) {
             self.abort(cx, job, TIMED_OUT);
         }
         if let Stage::Ended(outcome) = &self.stage { Some(outcome.clone()) } else { None }
@@ -321,7 +321,7 @@ impl Import {
                     job.send(cx, if is_last { Message::RequestFailover } else { Message::RequestPause });
                     return Some(if is_last { Stage::Requested { epoch } } else { Stage::AwaitingPause });
                 }
-                if cx.is_due(preparation.ends_at) {
+                if cx.poll_timer(preparation.ends_at) {
                     let why = match cx.view.peers().find(|node| preparation.lags(me, node)) {
                         Some(replica) => format!("Timed out waiting for replica {} to get the keys", replica.id),
                         None => "Timed out waiting for the source and a majority on the cluster bus".into(),
@@ -363,7 +363,8 @@ impl Import {
                 let is_in_source_shard = |node: &Node| node.primary() == Some(source) || Some(node.shard) == shard;
                 let is_peer = |node: &Node| node.is_reachable() && is_in_source_shard(node);
                 let has_yielded = |node: &Node| yielded.contains(&node.id);
-                if !round.has_majority(cx, is_peer) || cx.view.peers().any(|node| is_peer(node) && !has_yielded(node)) {
+                if !round.poll_majority(cx, is_peer) || cx.view.peers().any(|node| is_peer(node) && !has_yielded(node))
+                {
                     return None;
                 }
                 // A source that is not heard may have saved a fence.

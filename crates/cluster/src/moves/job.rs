@@ -117,15 +117,15 @@ impl Job {
         self.heard_at = cx.now();
     }
 
-    pub fn is_silent(&self, cx: &mut Context) -> bool {
-        cx.is_due(self.heard_at.saturating_add(cx.settings.moves.silence_timeout_ms))
+    pub fn poll_silence(&self, cx: &mut Context) -> bool {
+        cx.poll_timer(self.heard_at.saturating_add(cx.settings.moves.silence_timeout_ms))
     }
 
     pub fn keep_alive(&mut self, cx: &mut Context) {
-        if self.is_open && cx.is_due(self.ack_at) {
+        if self.is_open && cx.poll_timer(self.ack_at) {
             self.send(cx, Message::Ack);
             self.ack_at = cx.now() + ACK_MS;
-            cx.is_due(self.ack_at);
+            cx.wake_at(self.ack_at);
         }
     }
 }

@@ -480,7 +480,7 @@ impl Moves {
         }
         self.settle_replies.retain(|reply| !reply.send_if_committed(cx));
         if !self.running.is_empty() || self.doubted.is_some() || !cx.view.moving().is_empty() {
-            let may_be_replaced = may_be_replaced || epoch::is_challenged(cx);
+            let may_be_replaced = may_be_replaced || epoch::poll_challenge(cx);
             if let Some(lost) = &mut cx.slots_to_drop {
                 for running in self.running.iter_mut().filter(|running| running.holds_writers()) {
                     *running.lost = union(&running.lost, &intersection(lost, running.job.slots()));

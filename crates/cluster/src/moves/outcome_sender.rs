@@ -125,10 +125,10 @@ impl OutcomeSender {
                 Stage::Committing(proposal) if !Self::may_tell(cx, proposal) => {
                     return None;
                 }
-                Stage::Resting { until } if !cx.is_due(until) => return None,
+                Stage::Resting { until } if !cx.poll_timer(until) => return None,
                 Stage::Committing(_) | Stage::Resting { .. } => self.call(cx, job, spare),
                 Stage::Calling { to, until } => {
-                    if !cx.is_due(until) && primary_of(cx, self.shard).is_some_and(|node| node.id == to) {
+                    if !cx.poll_timer(until) && primary_of(cx, self.shard).is_some_and(|node| node.id == to) {
                         return None;
                     }
                     self.disconnect(cx, job, "its primary does not answer");

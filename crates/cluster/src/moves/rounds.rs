@@ -39,10 +39,10 @@ impl Default for Stage {
 impl Fence {
     /// Returns whether the fence stands. The first round also waits for the nodes that `is_needed` chooses.
     pub fn poll(&mut self, cx: &mut Context, may_bump: bool, is_needed: impl Fn(&Node) -> bool) -> bool {
-        while cx.is_due(self.not_before) {
+        while cx.poll_timer(self.not_before) {
             self.stage = match &mut self.stage {
                 Stage::Asking(round) => {
-                    if !round.has_majority(cx, &is_needed) || !may_bump {
+                    if !round.poll_majority(cx, &is_needed) || !may_bump {
                         break;
                     }
                     Stage::Rising { floor: cx.view.current_epoch() }
@@ -57,7 +57,7 @@ impl Fence {
                     Stage::Spreading { revision: cx.view.revision(), round: Round::default() }
                 }
                 Stage::Spreading { revision, round } => {
-                    if !cx.saving.has(*revision) || !round.has_majority(cx, |_| false) {
+                    if !cx.saving.has(*revision) || !round.poll_majority(cx, |_| false) {
                         break;
                     }
                     if cx.view.current_epoch() == cx.view.myself().epoch {
@@ -101,6 +101,6 @@ impl Release {
                 }
             }
         }
-        self.round.has_reached(cx, |_| false)
+        self.round.poll_reached(cx, |_| false)
     }
 }

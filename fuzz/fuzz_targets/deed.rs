@@ -1,4 +1,0 @@
-//! Reads any bytes as the slot ownership of a shard: `.ci/fuzz 60 deed`.
-#![no_main]
-
-libfuzzer_sys::fuzz_target!(|data: &[u8]| cluster::fuzz_deed(data));
