@@ -112,7 +112,7 @@ impl Sentinel {
     }
 
     /// The sentinel sends a password file's content to servers, so whoever may name one can read any file.
-    fn allow_password_file(&self) -> Result<(), Reply> {
+    fn check_password_file_allowed(&self) -> Result<(), Reply> {
         if self.options.deny_scripts_reconfig {
             return Err(error(
                 "Reconfiguration of password files is denied for security reasons. Check the \
@@ -141,7 +141,7 @@ impl Sentinel {
             ("quorum", [n]) => Change::Quorum(u32::try_from(number(n, 1)?).map_err(|_| invalid(n))?),
             ("auth-pass", [value]) => Change::AuthPass(not_empty(text(value)?)),
             ("auth-pass-file", [path]) => {
-                self.allow_password_file()?;
+                self.check_password_file_allowed()?;
                 Change::AuthPassFile(not_empty(text(path)?))
             }
             ("auth-user", [value]) => Change::AuthUser(not_empty(text(value)?)),
@@ -286,7 +286,7 @@ impl Sentinel {
                 "sentinel-user" => options.auth_user = not_empty(value),
                 "sentinel-pass" => options.auth_pass = not_empty(value),
                 PASS_FILE => {
-                    self.allow_password_file()?;
+                    self.check_password_file_allowed()?;
                     options.auth_pass_file = not_empty(value);
                 }
                 _ => options.log_level = level(value).ok_or_else(invalid)?,
