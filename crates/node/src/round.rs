@@ -68,7 +68,7 @@ pub trait RoundHost: Host {
     }
 
     /// Whether a job of the append-only file has ended since the last append. With `waits` the host waits for the running one.
-    fn has_job_ended(&mut self, waits: bool) -> bool;
+    fn collect_job(&mut self, waits: bool) -> bool;
 
     /// Sends each replica what [`Member::feeder`](member::Member::feeder) has for it.
     fn feed_replicas(&mut self, may_flush: bool);
@@ -182,7 +182,7 @@ fn commit(host: &mut impl RoundHost, waits: bool) {
         host.begin_appends();
         loop {
             input(host, RoundHost::append);
-            if !host.has_job_ended(waits) {
+            if !host.collect_job(waits) {
                 break;
             }
         }

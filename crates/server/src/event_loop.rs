@@ -759,7 +759,7 @@ impl RoundHost for EventLoop {
         self.services.persistence.appending.append(&mut self.engine, &mut self.services.membership);
     }
 
-    fn has_job_ended(&mut self, waits: bool) -> bool {
+    fn collect_job(&mut self, waits: bool) -> bool {
         self.services.persistence.appending.has_outcome(&self.services.membership, waits)
     }
 

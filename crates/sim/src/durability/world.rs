@@ -268,7 +268,7 @@ impl RoundHost for World<'_> {
         self.handle(Event::Append);
     }
 
-    fn has_job_ended(&mut self, waits: bool) -> bool {
+    fn collect_job(&mut self, waits: bool) -> bool {
         if waits {
             self.process.run_job();
         }

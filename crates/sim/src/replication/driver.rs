@@ -82,7 +82,7 @@ impl RoundHost for Driver<'_> {
     }
 
     /// A job that the member waits for takes no time.
-    fn has_job_ended(&mut self, waits: bool) -> bool {
+    fn collect_job(&mut self, waits: bool) -> bool {
         waits && self.world.run_job(self.server)
     }
 
