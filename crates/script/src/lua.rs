@@ -481,7 +481,7 @@ impl Lua {
 
     /// Lets the collector run, whatever the script has told it. Short scripts leave little behind, so it begins seldom; where much memory is
     /// in use, it begins at once.
-    pub fn tend_collector(self) {
+    pub fn restart_collector(self) {
         /// How fast it works, per cent: the interpreter's own setting.
         const SPEED: c_int = 200;
         /// Memory that is much, bytes.

@@ -355,7 +355,7 @@ impl Entry {
             }
         }
         lua.set_top(0);
-        lua.tend_collector();
+        lua.restart_collector();
         shared.yielder = std::ptr::null();
         // What is compiled next is for others.
         shared.killed = None;
@@ -465,7 +465,7 @@ pub(crate) fn pause_at_once(running: *mut lua_State) {
 
 /// Lets whoever runs the script look at the clock; raises an error if the script is to end.
 pub(crate) fn breathe(lua: Lua) {
-    lua.tend_collector();
+    lua.restart_collector();
     pause_within(lua);
 }
 

@@ -243,7 +243,7 @@ impl EventLoop {
 
     /// Starts and finishes the background work of `MIGRATE` and `RESTORE`. A manual failover waits for the deletions of `MIGRATE`, so the
     /// failover's write pause does not hold those deletions back.
-    fn tend_held_keys(&mut self) {
+    fn advance_migrations(&mut self) {
         let is_awaited = self.node().cluster_state().is_some_and(clustered::ClusterState::owes_offset);
         let may_write = !self.engine.script_suspended() && (self.engine.may_remove_keys() || is_awaited);
         for ended in self.services.migration.end_round(&mut self.engine, may_write) {
@@ -271,7 +271,7 @@ impl EventLoop {
         clock::adjust();
         let began_ns = clock::monotonic_ns();
         if !self.engine.script_suspended() {
-            self.tend_data();
+            self.run_data_timers();
         }
         housekeeping::sample(&mut self.engine);
         if self.engine.conditions().any(Conditions::PAUSED) {
@@ -288,13 +288,13 @@ impl EventLoop {
     }
 
     /// The timers that read or change the data, and so wait while a script is suspended.
-    fn tend_data(&mut self) {
+    fn run_data_timers(&mut self) {
         let Services { membership, persistence, defragmenter, .. } = &mut self.services;
         self.timers.expire_and_evict(&mut self.engine, membership.is_starting());
         persistence.saving.tick(&mut self.engine, membership);
         self.timers.defragment(&mut self.engine, defragmenter);
         housekeeping::expire_stream_state(&mut self.engine);
-        crate::config::tend_sharing(&mut self.engine);
+        crate::config::update_sharing(&mut self.engine);
         // A stream that has expired or was evicted wakes its blocked consumers.
         if self.engine.store().has_ready() {
             self.engine.serve_blocked(&mut self.services);
@@ -304,8 +304,11 @@ impl EventLoop {
     fn each_second(&mut self, seconds: u64) {
         self.services.replication.each_second(context!(self));
         housekeeping::each_second(context!(self), &mut self.services.defragmenter);
-        if self.services.encryption.tend_certificates(self.engine.config(), seconds, self.engine.store().now_ms / 1000)
-        {
+        if self.services.encryption.refresh_certificates(
+            self.engine.config(),
+            seconds,
+            self.engine.store().now_ms / 1000,
+        ) {
             self.apply_encryption();
         }
         if let Some(admin) = &mut self.admin {
@@ -716,7 +719,7 @@ impl RoundHost for EventLoop {
     #[inline]
     fn finish_commands(&mut self) {
         if self.engine.is_cluster() {
-            self.tend_held_keys();
+            self.advance_migrations();
         }
         housekeeping::before_replies(&mut self.engine, &self.services.freer);
     }
@@ -760,7 +763,7 @@ impl RoundHost for EventLoop {
     }
 
     fn collect_job(&mut self, waits: bool) -> bool {
-        self.services.persistence.appending.has_outcome(&self.services.membership, waits)
+        self.services.persistence.appending.collect_outcome(&self.services.membership, waits)
     }
 
     #[inline]

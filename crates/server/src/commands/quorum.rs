@@ -14,7 +14,7 @@ use resp::Args;
 const WORDS_MAX: usize = 8;
 
 /// Whether the current client may act as a quorum member. Also sets the client's `VOTER` flag to match.
-fn has_right(e: &mut Engine) -> bool {
+fn check_and_mark_voter(e: &mut Engine) -> bool {
     let has_right = e.may_replace_primary();
     e.client().flags.set(ClientFlags::VOTER, has_right);
     has_right
@@ -55,7 +55,7 @@ pub fn quorum(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         return Ok(());
     }
     let (words, seen_ip) = (a.iter_from(1).take(WORDS_MAX).collect::<Vec<_>>(), seen_ip(e));
-    let request = PeerRequest { words: &words, seen_ip: &seen_ip, has_right: has_right(e) };
+    let request = PeerRequest { words: &words, seen_ip: &seen_ip, has_right: check_and_mark_voter(e) };
     loop {
         match services.membership.change(e, |member, now| member.answer_peer(now, request)) {
             PeerAnswer::Line(line) => {
@@ -74,7 +74,7 @@ pub fn quorum(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
 /// REPLCONF quorum state.
 pub fn introduce(services: &mut Services, e: &mut Engine, state: &[u8]) -> Result {
     let (client, seen_ip, own_ip) = (current(e), seen_ip(e), ip_of(&e.client().laddr));
-    let from = Introduction { state, seen_ip: &seen_ip, own_ip: &own_ip, has_right: has_right(e) };
+    let from = Introduction { state, seen_ip: &seen_ip, own_ip: &own_ip, has_right: check_and_mark_voter(e) };
     let answer = services.membership.change(e, |member, now| member.introduce(now, client, from));
     e.out().simple(&answer.map_err(|error| Error::new(error.to_string()))?);
     Ok(())

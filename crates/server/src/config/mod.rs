@@ -33,7 +33,7 @@ pub fn rewrite_file(engine: &mut Engine, purpose: Rewrite) -> Result {
 
 /// Lets a primary start or stop sharing users and options, and keeps the file of the saved users consistent with that. The event loop calls
 /// this at each tick.
-pub fn tend_sharing(engine: &mut Engine) {
-    engine.tend_sharing();
-    saved_users::tend(engine);
+pub fn update_sharing(engine: &mut Engine) {
+    engine.update_sharing();
+    saved_users::rewrite_if_stale(engine);
 }

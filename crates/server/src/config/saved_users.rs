@@ -59,7 +59,7 @@ pub fn save(engine: &mut Engine) -> Result<(), String> {
 }
 
 /// Writes the file again if it would mislead the next start.
-pub(super) fn tend(engine: &mut Engine) {
+pub(super) fn rewrite_if_stale(engine: &mut Engine) {
     if let Some(record) = engine.users_to_save_again().filter(|_| has_older_state(engine.config())) {
         // `write` logs a failure, and no client waits for the outcome.
         _ = write(engine.config(), &record);

@@ -111,7 +111,7 @@ impl Context<'_> {
                 return;
             }
             // During a full sync a thread writes to the replica's socket.
-            if conn.peer == Peer::Replica && self.is_transferring(key) || limits::exceeds_hard_limit(self, id) {
+            if conn.peer == Peer::Replica && self.is_transferring(key) || limits::close_if_over_limit(self, id) {
                 return;
             }
             if !self.send_output(id, key) {

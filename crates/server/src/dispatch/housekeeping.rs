@@ -249,7 +249,7 @@ fn close_idle_clients(cx: &mut Context) {
         .iter()
         .filter(|(_, client)| !client.flags.any(exempt) && now_ms - client.active_ms > limit_ms);
     for key in idle.map(|(key, _)| key).collect::<Vec<ClientKey>>() {
-        if cx.conn_of(key).is_some_and(|id| cx.connections.is_reading(id)) {
+        if cx.conn_of(key).is_some_and(|id| cx.connections.poll_peer_progress(id)) {
             cx.engine.clients_mut()[key].active_ms = now_ms;
         } else {
             log!(Verbose, "Closing idle client");

@@ -87,7 +87,7 @@ fn hears_of_others(client: &Client) -> bool {
 
 /// Checks the output limits before a send begins, if a hard limit is set. Returns whether the client was closed.
 #[inline]
-pub fn exceeds_hard_limit(cx: &mut Context, id: ConnId) -> bool {
+pub fn close_if_over_limit(cx: &mut Context, id: ConnId) -> bool {
     let limits = &cx.engine.config().client_output_buffer_limit.0;
     if limits[0].hard_bytes == 0 && limits[2].hard_bytes == 0 {
         return false;

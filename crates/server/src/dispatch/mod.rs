@@ -464,7 +464,7 @@ fn end_part(cx: &mut Context, part: &Part) {
     let now_ms = cx.engine.steady_ms();
     let id = part.conn;
     let is_output_full = part.is_cut() && cx.wait(id).is_none() && has_full_output(cx, id);
-    let Some(conn) = cx.connections.retain_unparsed(part, is_output_full) else { return };
+    let Some(conn) = cx.connections.retain_unexecuted(part, is_output_full) else { return };
     let (Some(key), is_over_limit) = (key_of(conn), limits::exceeds_input_limit(cx.engine, conn)) else { return };
     let has_script = part.is_cut() && cx.engine.client_of_script() == Some(key);
     let Some(client) = cx.engine.clients_mut().get_mut(key) else { return };

@@ -28,7 +28,7 @@ fn close_unauthenticated(cx: &mut Context) {
         }
     }
     for (key, id) in holders {
-        if is_stuck(cx, key, id) {
+        if check_stuck(cx, key, id) {
             log!(Verbose, "Closing a client that is stuck before its login: {}", cx.client_text(id));
             cx.engine.close(key);
         }
@@ -53,7 +53,7 @@ fn close_largest(cx: &mut Context) {
         // Subtract even if this client may not be closed, or not yet, so that smaller clients are not closed in its place.
         excess_bytes = excess_bytes.saturating_sub(bytes);
         let is_protected = cx.engine.clients()[key].flags.any(ClientFlags::NO_EVICT);
-        if !is_protected && cx.conn_of(key).is_some_and(|id| is_stuck(cx, key, id)) {
+        if !is_protected && cx.conn_of(key).is_some_and(|id| check_stuck(cx, key, id)) {
             log!(
                 Warning,
                 "Closing a stuck client, because stalled clients hold more than half of maxmemory: {}",
@@ -66,12 +66,12 @@ fn close_largest(cx: &mut Context) {
 }
 
 /// Notes a client's progress, and returns whether its deadline has passed. The time does not run while the client waits for the server.
-fn is_stuck(cx: &mut Context, key: ClientKey, id: ConnId) -> bool {
+fn check_stuck(cx: &mut Context, key: ClientKey, id: ConnId) -> bool {
     let now_ms = cx.engine.steady_ms();
     if cx.wait(id).is_some_and(Wait::is_unanswered) || cx.membership.sendable(key.0).is_some() {
         return false;
     }
-    if cx.connections.is_reading(id) || cx.connections.net().handshake_turn(id) == Some(HandshakeTurn::Ours) {
+    if cx.connections.poll_peer_progress(id) || cx.connections.net().handshake_turn(id) == Some(HandshakeTurn::Ours) {
         cx.engine.clients_mut()[key].active_ms = now_ms;
     }
     now_ms - cx.engine.clients()[key].active_ms >= STUCK_MS

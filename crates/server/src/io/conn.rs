@@ -64,7 +64,7 @@ impl Wait {
 
 /// Whether unsent output holds a connection's requests back.
 #[derive(Debug, PartialEq, Eq, Clone, Copy)]
-pub(super) enum Backlog {
+pub(super) enum OutputState {
     /// Requests run, until there is too much unsent output.
     Small,
     /// Requests wait for the output to drain: [`Wait::Output`].
@@ -98,7 +98,7 @@ pub struct Conn {
     pub(super) spare: Vec<u8>,
     /// The socket is not being read.
     pub(super) is_paused: bool,
-    pub(super) backlog: Backlog,
+    pub(super) output_state: OutputState,
     /// Close it when everything has been sent.
     pub(super) closes_when_sent: bool,
     /// It is on the list of connections to flush.
@@ -139,13 +139,13 @@ impl Conn {
     /// Whether its requests wait for its output to drain.
     #[inline]
     pub fn is_output_full(&self) -> bool {
-        self.backlog == Backlog::Full
+        self.output_state == OutputState::Full
     }
 
     /// Whether its requests run however much output there is.
     #[inline]
     pub fn ignores_output(&self) -> bool {
-        self.backlog == Backlog::Ignored
+        self.output_state == OutputState::Ignored
     }
 
     /// Whether something has to happen when its output has been sent.
@@ -249,7 +249,7 @@ impl Table {
             sent_much: false,
             spare: Vec::new(),
             is_paused: false,
-            backlog: Backlog::Small,
+            output_state: OutputState::Small,
             closes_when_sent: false,
             is_touched: false,
             in_batch: false,

@@ -1,7 +1,7 @@
 //! [`Connections`] owns the sockets, their input, its parsing, and sending.
 //!
 //! ```text
-//!   socket ─► input ─► parse ─► Batch ─► (the caller runs it) ─► retain_unparsed
+//!   socket ─► input ─► parse ─► Batch ─► (the caller runs it) ─► retain_unexecuted
 //!   socket ◄─ send ◄─ a buffer of replies
 //! ```
 //! This module knows a client only by a slot number, and imports neither the engine nor the member. With [`threads`], I/O threads receive,
@@ -20,7 +20,7 @@ pub use gather::Rules;
 pub use values::Value;
 
 use base::text::as_word;
-use conn::{Backlog, Table};
+use conn::{OutputState, Table};
 use input::KEPT_BYTES_MAX;
 use net::{ConnId, DataSlot, Detached, Event, Lent, Net, Outgoing, SendFlags};
 use resp::{Args, Limits};
@@ -199,7 +199,7 @@ impl Connections {
         self.table.unbind(id);
         let Some(conn) = self.table.get_mut(id) else { return Vec::new() };
         conn.reset_parser();
-        (conn.peer, conn.backlog) = (peer, Backlog::Small);
+        (conn.peer, conn.output_state) = (peer, OutputState::Small);
         (conn.old_output, conn.new_replies) = (0, 0);
         std::mem::take(&mut conn.input).to_vec()
     }
@@ -341,7 +341,7 @@ impl Connections {
         };
         if conn.input_len() <= input_max {
         } else if wait == Wait::Output && is_authenticated {
-            conn.backlog = Backlog::Ignored;
+            conn.output_state = OutputState::Ignored;
             self.resume(id);
         } else if !std::mem::replace(&mut conn.is_paused, true) {
             self.net.pause(id);
@@ -381,7 +381,7 @@ impl Connections {
 
     /// After a batch: keeps the bytes of a part that did not run. With `is_output_full` its requests wait until the output has drained.
     #[inline]
-    pub fn retain_unparsed(&mut self, part: &Part, is_output_full: bool) -> Option<&mut Conn> {
+    pub fn retain_unexecuted(&mut self, part: &Part, is_output_full: bool) -> Option<&mut Conn> {
         let id = part.conn;
         let conn = self.table.get_mut(id)?;
         conn.in_batch = false;
@@ -396,9 +396,9 @@ impl Connections {
             conn.input.extend_towards(conn.parser.bytes_wanted(), &bytes[part.consumed..]);
         }
         if is_output_full {
-            conn.backlog = Backlog::Full;
+            conn.output_state = OutputState::Full;
         } else if conn.ignores_output() && conn.input.is_empty() {
-            conn.backlog = Backlog::Small;
+            conn.output_state = OutputState::Small;
         }
         // Pause reading when requests arrive faster than the rounds run them. Keep reading an unfinished request, and also a client whose
         // output is full: that client may write its whole pipeline before it reads.
@@ -435,7 +435,7 @@ impl Connections {
     pub fn resume(&mut self, id: ConnId) {
         let Some(conn) = self.table.get_mut(id) else { return };
         if conn.is_output_full() {
-            conn.backlog = Backlog::Small;
+            conn.output_state = OutputState::Small;
         }
         // With more input than `INPUT_PAUSE_BYTES`, the round that runs the input resumes reading.
         if conn.is_paused && !conn.is_sending() && conn.input.len() <= INPUT_PAUSE_BYTES {
@@ -493,7 +493,7 @@ impl Connections {
     }
 
     /// Whether the peer has taken some of a long reply since the last call.
-    pub fn is_reading(&mut self, id: ConnId) -> bool {
+    pub fn poll_peer_progress(&mut self, id: ConnId) -> bool {
         let mut left = self.net.unsent(id);
         if left > 0 {
             // The kernel takes more only when a third of its buffer is free, so the kernel's queue shows a slow reader's progress sooner.

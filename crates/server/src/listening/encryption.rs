@@ -29,7 +29,7 @@ const WARN_BEFORE_S: i64 = 14 * 86_400;
 const WARN_EVERY_S: u64 = 86_400;
 
 /// The advice to log when a peer closes a plain-text link without a reply, as a TLS port does.
-pub const FORGOTTEN: &str = "If that port speaks TLS, set `tls-replication yes`";
+pub const TLS_HINT: &str = "If that port speaks TLS, set `tls-replication yes`";
 
 /// What the thread that runs handshakes reports.
 pub enum WorkerEvent {
@@ -231,7 +231,7 @@ impl Encryption {
 
     /// Called once a second with the count of `seconds`. Reloads changed files if configured to, and warns of
     /// certificates that are about to expire. Returns whether the certificates have changed.
-    pub fn tend_certificates(&mut self, config: &Config, seconds: u64, now_s: i64) -> bool {
+    pub fn refresh_certificates(&mut self, config: &Config, seconds: u64, now_s: i64) -> bool {
         let Some(settings) = &self.settings else { return false };
         let interval = config.tls_auto_reload_interval.get() as u64;
         let is_due = interval > 0 && seconds.is_multiple_of(interval) && changed_at(settings) != self.changed_at;

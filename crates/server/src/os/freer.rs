@@ -58,12 +58,12 @@ pub struct Size {
 }
 
 /// A queued value and its size.
-type InputBatch = (Box<dyn Any + Send>, Size);
+type QueuedValue = (Box<dyn Any + Send>, Size);
 
 /// A handle to the thread that frees values.
 #[derive(Clone, Debug)]
 pub struct Freer {
-    sender: Sender<InputBatch>,
+    sender: Sender<QueuedValue>,
     /// The thread's progress.
     pub counts: Counts,
 }
@@ -72,7 +72,7 @@ impl Freer {
     /// Starts the thread, on these processors.
     pub fn start(processors: &str) -> std::io::Result<Self> {
         let processors = processors.to_owned();
-        let (sender, receiver) = channel::<InputBatch>();
+        let (sender, receiver) = channel::<QueuedValue>();
         let counts = Counts::default();
         let there = counts.clone();
         let free = move || {

@@ -111,7 +111,7 @@ impl Server {
     }
 
     pub fn tick(&mut self) {
-        self.engine.tend_sharing();
+        self.engine.update_sharing();
         let has_older_state = self.files.snapshot.is_some() || self.files.saved_users.is_some();
         if let Some(record) = self.engine.users_to_save_again().filter(|_| has_older_state) {
             self.files.saved_users = Some(record.encode());

@@ -341,7 +341,7 @@ impl Engine {
     }
 
     /// Lets a primary begin or cease to share, as soon as it takes writes. The server calls this at each tick.
-    pub fn tend_sharing(&mut self) {
+    pub fn update_sharing(&mut self) {
         self.withdraw_entries();
         if self.store.is_replica {
             self.sharing.adopted.clear();

@@ -133,7 +133,7 @@ impl Appending {
 
     /// Whether a job's outcome is ready to report. Without `waits` that is only a job that ran on the event loop since the last append.
     /// With `waits` this also waits for the job on the thread `rk-aof`.
-    pub fn has_outcome(&mut self, membership: &Membership, waits: bool) -> bool {
+    pub fn collect_outcome(&mut self, membership: &Membership, waits: bool) -> bool {
         if waits {
             self.collect(membership, true);
         }

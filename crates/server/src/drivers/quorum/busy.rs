@@ -84,7 +84,7 @@ struct Detector {
 
 impl Detector {
     /// Takes a sample. A notice needs two busy intervals in one round, because a round that hangs on a disk has also run before it hung.
-    fn is_notice_due(&mut self, round: u64, cpu_time: Duration) -> bool {
+    fn sample(&mut self, round: u64, cpu_time: Duration) -> bool {
         let (last_round, last_cpu_time) = std::mem::replace(&mut self.last, (round, cpu_time));
         if round != last_round {
             self.busy_intervals = 0;
@@ -107,7 +107,7 @@ fn watch(clock: CpuClock, deliveries: &Receiver<Delivery>) {
                 delivery = Arc::new(next);
             }
             Err(RecvTimeoutError::Timeout) => {
-                if clock.read().is_ok_and(|cpu_time| detector.is_notice_due(process::rounds(), cpu_time)) {
+                if clock.read().is_ok_and(|cpu_time| detector.sample(process::rounds(), cpu_time)) {
                     notify_all(&delivery, &mut senders);
                 }
             }
@@ -214,7 +214,7 @@ mod tests {
     fn only_a_round_that_keeps_using_the_processor_is_reported() {
         let notices = |samples: &[(u64, u64)]| {
             let mut detector = Detector::default();
-            samples.iter().filter(|(round, ms)| detector.is_notice_due(*round, Duration::from_millis(*ms))).count()
+            samples.iter().filter(|(round, ms)| detector.sample(*round, Duration::from_millis(*ms))).count()
         };
         assert_eq!(notices(&[(1, 0), (1, 50), (1, 100), (1, 150), (1, 200)]), 2, "a slow command");
         assert_eq!(notices(&[(1, 0), (1, 5), (1, 5), (1, 10)]), 1, "a slow command on a loaded machine");

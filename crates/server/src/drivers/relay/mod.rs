@@ -79,7 +79,7 @@ impl Sockets {
 /// primary, whether that link is up, its replication ID, and its commit quorum. `reads` is included so that a change of
 /// `primary-port-reads` applies at once.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Sight {
+struct ViewInputs {
     serves: bool,
     attempt: u64,
     is_linked: bool,
@@ -97,7 +97,7 @@ pub struct Relay {
     questions: Link,
     /// The session of each link, by the link's index.
     owners: Vec<SessionId>,
-    sight: Option<Sight>,
+    sight: Option<ViewInputs>,
     /// The links of other relays that have been sent their session's report, each with the time at which it is closed.
     reported: VecDeque<(ConnId, i64)>,
     /// The memory of all sessions in bytes, and when it is measured again.
@@ -167,7 +167,7 @@ impl Relay {
         let serves = cx.membership.serving_history().is_some();
         let (is_linked, history, group) = (member.is_linked(), member.history().id, cx.membership.group());
         let reads = cx.engine.config().primary_port_reads;
-        let sight = Sight { serves, attempt: member.attempt(), is_linked, history, group, reads };
+        let sight = ViewInputs { serves, attempt: member.attempt(), is_linked, history, group, reads };
         if self.sight.replace(sight) != Some(sight) {
             let place = if serves { Place::Here } else { member.primary().cloned().map_or(Place::Unknown, Place::Via) };
             let view = View {
@@ -260,7 +260,7 @@ impl Relay {
             (cx.engine.steady_ms(), self.core.usage(id), self.memory_of(cx.connections, id));
         let sockets = self.sessions[id].as_mut().expect("a session has its sockets");
         let is_sending = sockets.is_sending(cx.connections);
-        let has_stalled = is_sending && !sockets.outflow.has_advanced(cx.connections, sockets.client);
+        let has_stalled = is_sending && !sockets.outflow.poll_progress(cx.connections, sockets.client);
         if !has_stalled && !usage.is_fresh {
             sockets.progress_ms = now_ms;
             return None;
@@ -582,8 +582,8 @@ impl Relay {
             &ReplicaData { engine: cx.engine, membership: cx.membership },
         );
         let client = sockets.client;
-        if sockets.outflow.has_backlog() && !sockets.is_sending(connections) {
-            sockets.outflow.send_backlog(connections, client);
+        if sockets.outflow.has_inherited_replies() && !sockets.is_sending(connections) {
+            sockets.outflow.send_inherited_replies(connections, client);
         }
         if core.has_replies(id)
             && let Some(conn) = connections.get_mut(client).filter(|conn| !conn.is_sending())
@@ -591,7 +591,7 @@ impl Relay {
             let replies = core.take_replies(id, conn.take_spare());
             sockets.outflow.send(connections, client, replies);
         }
-        let mut awaits_send = core.has_replies(id) || sockets.outflow.has_backlog();
+        let mut awaits_send = core.has_replies(id) || sockets.outflow.has_inherited_replies();
         if core.is_closing(id) {
             if !awaits_send && !connections.get(client).is_some_and(Conn::is_sending) {
                 return self.close(cx, id);

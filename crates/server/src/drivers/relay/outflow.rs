@@ -21,10 +21,10 @@ struct Sending {
 pub struct Outflow {
     /// The replies that the session brought from the engine, if they have long values. They are not copied into the core, because the copy
     /// could take any amount of memory.
-    backlog: Option<Box<Out>>,
+    inherited_replies: Option<Box<Out>>,
     /// The last send. It is over unless the connection is still sending.
     sending: Sending,
-    /// A send has begun since [`Outflow::has_advanced`] was last called.
+    /// A send has begun since [`Outflow::poll_progress`] was last called.
     has_sent: bool,
 }
 
@@ -37,14 +37,14 @@ impl Outflow {
             shared_bytes: traffic.sending_shared_bytes,
             capacity: traffic.sending_capacity,
         };
-        let backlog = (client.out.shared_len() > 0).then(|| Box::new(std::mem::take(&mut client.out)));
-        (Self { backlog, sending, has_sent: true }, client.out.take_flat())
+        let inherited_replies = (client.out.shared_len() > 0).then(|| Box::new(std::mem::take(&mut client.out)));
+        (Self { inherited_replies, sending, has_sent: true }, client.out.take_flat())
     }
 
     /// Gives all output back to the engine. `replies` are those that the core still had.
     pub fn hand_back(self, client: &mut Client, replies: Vec<u8>, is_sending: bool) {
-        if let Some(backlog) = self.backlog {
-            client.out.append(*backlog);
+        if let Some(inherited_replies) = self.inherited_replies {
+            client.out.append(*inherited_replies);
             client.out.raw(&replies);
         } else {
             client.out.buf = replies;
@@ -59,15 +59,15 @@ impl Outflow {
 
     /// Whether replies from the engine are waiting, which must be sent before the core's replies.
     #[inline]
-    pub fn has_backlog(&self) -> bool {
-        self.backlog.is_some()
+    pub fn has_inherited_replies(&self) -> bool {
+        self.inherited_replies.is_some()
     }
 
     /// Sends the replies that the session brought from the engine. No send may be under way.
     #[cold]
-    pub fn send_backlog(&mut self, connections: &mut Connections, client: ConnId) {
-        let Some(mut backlog) = self.backlog.take() else { return };
-        let (buf, inserts) = backlog.take_front(None, Vec::new());
+    pub fn send_inherited_replies(&mut self, connections: &mut Connections, client: ConnId) {
+        let Some(mut inherited_replies) = self.inherited_replies.take() else { return };
+        let (buf, inserts) = inherited_replies.take_front(None, Vec::new());
         let shared_bytes = inserts.len();
         self.sending = Sending { bytes: buf.len() + shared_bytes, shared_bytes, capacity: buf.capacity() };
         self.has_sent = true;
@@ -77,32 +77,33 @@ impl Outflow {
     /// Sends replies of the core. No send may be under way.
     #[inline]
     pub fn send(&mut self, connections: &mut Connections, client: ConnId, replies: Vec<u8>) {
-        debug_assert!(self.backlog.is_none(), "replies keep their order");
+        debug_assert!(self.inherited_replies.is_none(), "replies keep their order");
         self.sending = Sending { bytes: replies.len(), shared_bytes: 0, capacity: replies.capacity() };
         self.has_sent = true;
         connections.send(client, replies, QUIETLY);
     }
 
     /// Whether the client has taken some output since the last call.
-    pub fn has_advanced(&mut self, connections: &mut Connections, client: ConnId) -> bool {
-        let is_reading = connections.is_reading(client);
+    pub fn poll_progress(&mut self, connections: &mut Connections, client: ConnId) -> bool {
+        let is_reading = connections.poll_peer_progress(client);
         std::mem::take(&mut self.has_sent) || is_reading
     }
 
     /// The length of the unsent replies.
     pub fn bytes(&self, is_sending: bool) -> usize {
-        self.backlog.as_ref().map_or(0, |backlog| backlog.len()) + if is_sending { self.sending.bytes } else { 0 }
+        self.inherited_replies.as_ref().map_or(0, |inherited_replies| inherited_replies.len())
+            + if is_sending { self.sending.bytes } else { 0 }
     }
 
     /// The length of the shared strings in the unsent replies.
     pub fn shared_bytes(&self, is_sending: bool) -> usize {
-        let waiting = self.backlog.as_ref().map_or(0, |backlog| backlog.shared_len());
+        let waiting = self.inherited_replies.as_ref().map_or(0, |inherited_replies| inherited_replies.shared_len());
         waiting + if is_sending { self.sending.shared_bytes } else { 0 }
     }
 
     /// The memory of the unsent replies' buffers in bytes, without the shared strings.
     pub fn memory_bytes(&self, is_sending: bool) -> usize {
-        let waiting = self.backlog.as_ref().map_or(0, |backlog| backlog.buf.capacity());
+        let waiting = self.inherited_replies.as_ref().map_or(0, |inherited_replies| inherited_replies.buf.capacity());
         waiting + if is_sending { self.sending.capacity } else { 0 }
     }
 }

@@ -9,12 +9,12 @@ use super::candidates::Candidates;
 use super::keeping::Keeping;
 use super::product::{Finding, Product};
 use super::receive::{self, Arrival, Failure, Reception};
-use super::renewal::{Renewal, Trial, Way};
+use super::renewal::{ReloginMethod, Renewal, Trial};
 use super::{Received, WorkerEvent, start_file};
 use crate::config::Login;
 use crate::dispatch::{Context, dataset};
 use crate::io::Peer;
-use crate::listening::encryption::FORGOTTEN;
+use crate::listening::encryption::TLS_HINT;
 use crate::os::dialer::{self, Age};
 use crate::os::freer::{Freer, Size};
 use crate::os::log::log;
@@ -357,7 +357,7 @@ impl PrimaryLink {
 
     pub(super) fn login_tried(&mut self, cx: &mut Context, trial: Trial) {
         match self.renewal.end(cx, trial) {
-            Some((Way::OnLink, request)) => {
+            Some((ReloginMethod::OnLink, request)) => {
                 let (Some(id), Some(key)) = (self.conn, cx.membership.stream_client()) else { return };
                 if let Some(client) = cx.engine.clients_mut().get_mut(key) {
                     client.out.buf.extend_from_slice(&request);
@@ -365,7 +365,7 @@ impl PrimaryLink {
                 cx.connections.touch(id);
                 log!(Notice, "The link to the MASTER has changed to the new login");
             }
-            Some((Way::Reconnect, _)) => {
+            Some((ReloginMethod::Reconnect, _)) => {
                 let error = Some("it is made anew, with the new login".to_owned());
                 report(cx, Event::LinkClosed { attempt: self.attempt, error });
             }
@@ -384,7 +384,7 @@ impl PrimaryLink {
             |link| matches!(link.state(), LinkState::Handshake { exchange, .. } if exchange.awaits_first_reply()),
         );
         if is_unanswered && !self.is_encrypted {
-            log!(Warning, "The MASTER closed the connection without a reply. {FORGOTTEN}");
+            log!(Warning, "The MASTER closed the connection without a reply. {TLS_HINT}");
         }
         report(cx, Event::LinkClosed { attempt: self.attempt, error: error.map(|error| error.to_string()) });
         self.close(cx);

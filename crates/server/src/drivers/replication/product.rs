@@ -4,7 +4,7 @@
 //! keep refusing changes of users, and refer clients to a primary that does not replicate such changes.
 
 use super::WorkerEvent;
-use super::renewal::{Renewal, Way, try_login};
+use super::renewal::{ReloginMethod, Renewal, try_login};
 use crate::dispatch::Context;
 use crate::os::log::log;
 use crate::os::worker::{self, LoopHandle};
@@ -48,7 +48,8 @@ impl Product {
         }
         let connector = cx.encryption.connector(config).map(|all| all.for_host(host));
         let work = move |handle: &LoopHandle<_>| {
-            let is_other = try_login(address, connector, &request).ok().map(|way| matches!(way, Way::Reconnect));
+            let is_other =
+                try_login(address, connector, &request).ok().map(|method| matches!(method, ReloginMethod::Reconnect));
             handle.send(WorkerEvent::ProductFound(Finding { link, is_other }))
         };
         worker::start("rk-product", threads.clone(), work, move |_| {

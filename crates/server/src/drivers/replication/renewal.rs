@@ -20,7 +20,7 @@ const REPLY_BYTES_MAX: usize = 4096;
 
 /// How a link can switch to a login that has passed its trial.
 #[derive(Clone, Copy, Debug)]
-pub enum Way {
+pub enum ReloginMethod {
     /// The primary takes `AUTH` from a replica, and does not reply.
     OnLink,
     /// The link must reconnect, because the primary is another product or an earlier release.
@@ -31,7 +31,7 @@ pub enum Way {
 pub struct Trial {
     attempt: u64,
     login: Login,
-    outcome: io::Result<Way>,
+    outcome: io::Result<ReloginMethod>,
 }
 
 /// The login of the link, and the trials of the next one.
@@ -65,7 +65,7 @@ impl Renewal {
     }
 
     /// Takes the result of a trial. If the link must change its login now, returns the way to do so and the login request.
-    pub fn end(&mut self, cx: &Context, Trial { attempt, login, outcome }: Trial) -> Option<(Way, Vec<u8>)> {
+    pub fn end(&mut self, cx: &Context, Trial { attempt, login, outcome }: Trial) -> Option<(ReloginMethod, Vec<u8>)> {
         self.is_trying = false;
         if attempt != cx.membership.attempt() || !cx.membership.is_linked() {
             return None;
@@ -93,7 +93,11 @@ impl Renewal {
 
 /// Logs in on a new connection with the request `login`, which may be empty, and asks whether the primary accepts `AUTH` on a replication
 /// link.
-pub(super) fn try_login(address: SocketAddr, connector: Option<tls::Connector>, login: &[u8]) -> io::Result<Way> {
+pub(super) fn try_login(
+    address: SocketAddr,
+    connector: Option<tls::Connector>,
+    login: &[u8],
+) -> io::Result<ReloginMethod> {
     let mut primary = Connection::to_address(address, Some(STEP))?;
     primary.set_timeout(STEP)?;
     if let Some(connector) = &connector {
@@ -110,6 +114,8 @@ pub(super) fn try_login(address: SocketAddr, connector: Option<tls::Connector>, 
     {
         return Err(refusal(&text));
     }
-    let Value::Error(text) = primary.reply_by(Instant::now() + STEP, REPLY_BYTES_MAX)? else { return Ok(Way::OnLink) };
-    if text.starts_with(b"ERR") { Ok(Way::Reconnect) } else { Err(refusal(&text)) }
+    let Value::Error(text) = primary.reply_by(Instant::now() + STEP, REPLY_BYTES_MAX)? else {
+        return Ok(ReloginMethod::OnLink);
+    };
+    if text.starts_with(b"ERR") { Ok(ReloginMethod::Reconnect) } else { Err(refusal(&text)) }
 }

@@ -2,7 +2,7 @@
 
 use crate::dispatch::Context;
 use crate::io::Peer;
-use crate::listening::encryption::FORGOTTEN;
+use crate::listening::encryption::TLS_HINT;
 use crate::os::log::log;
 use ::sentinel::{Event, LinkId, Reply};
 use net::{ConnId, DataSlot, SendFlags};
@@ -97,7 +97,7 @@ impl Links {
         let mut reason = error.map_or_else(|| "Connection closed".into(), |error| error.to_string());
         // The sentinel logs the reason only if no reply has come.
         if !cx.engine.config().tls_replication {
-            reason = format!("{reason}. {FORGOTTEN}");
+            reason = format!("{reason}. {TLS_HINT}");
         }
         self.fail(cx, *self.by_conn.get(&id)?, reason)
     }

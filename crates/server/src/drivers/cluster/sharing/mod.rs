@@ -32,7 +32,7 @@ pub struct Sharing {
     view: Option<u64>,
     next_tick_ms: i64,
     /// The end of the lease: if no round has ended by this time, this node has stalled.
-    lease_ms: i64,
+    lease_end_ms: i64,
     /// The answers since the last round.
     answers: Vec<Answered>,
 }
@@ -106,7 +106,7 @@ impl Sharing {
             threads,
             view: None,
             next_tick_ms: 0,
-            lease_ms: i64::MAX,
+            lease_end_ms: i64::MAX,
             answers: Vec::new(),
         }
     }
@@ -137,8 +137,8 @@ impl Sharing {
             events.push(if view.is_some() { primaries(core) } else { Event::Stopped });
         }
         // The lease is half of `cluster-node-timeout`, because other nodes flag this node as failing after the whole timeout.
-        let lease_ms = now_ms + (engine.config().cluster_node_timeout.get() / 2).max(LEASE_MS_MIN);
-        if now_ms >= std::mem::replace(&mut self.lease_ms, lease_ms) {
+        let lease_end_ms = now_ms + (engine.config().cluster_node_timeout.get() / 2).max(LEASE_MS_MIN);
+        if now_ms >= std::mem::replace(&mut self.lease_end_ms, lease_end_ms) {
             events.push(Event::Stalled);
         }
         for Answered { from, exchange, answer } in self.answers.drain(..) {
@@ -156,7 +156,7 @@ impl Sharing {
                 self.carry_out(engine, core, encryption, action);
             }
         }
-        engine.set_entries_current_until(if self.spreader.is_current() { lease_ms } else { i64::MIN });
+        engine.set_entries_current_until(if self.spreader.is_current() { lease_end_ms } else { i64::MIN });
     }
 
     fn carry_out(
