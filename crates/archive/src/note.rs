@@ -229,7 +229,7 @@ impl Notes {
         running().filter(|note| running().any(|other| note.is_rival_of(other))).collect()
     }
 
-    /// Adds what all archivers need kept to the `RetentionNeeds` of an upkeep round whose own retention is `keep_ms`. The note `present` replaces
+    /// Adds what all archivers need kept to the `needs` of an upkeep round whose own retention is `keep_ms`. The note `present` replaces
     /// the stored notes of the runs in `own`.
     pub fn add_needs(&self, needs: &mut RetentionNeeds, keep_ms: i64, present: &Note, own: &[u64]) {
         needs.keyless.extend(present.keyless.iter());

@@ -1,6 +1,6 @@
 //! Where a member of a commit quorum keeps its voter file, and how tools remove it.
 //!
-//! The file claims that the data beside it holds all that the voter has acknowledged. Whoever cuts or replaces that data must remove
+//! The file states that the data beside it holds all that the voter has acknowledged. Whoever cuts or replaces that data must remove
 //! the file first, so that the server starts as a new voter.
 
 use std::io;

@@ -1,7 +1,7 @@
 //! Decides when the kernel flushes the stream to the replicas.
 //!
 //! Writes go to the kernel with the batch that made them, before that batch is answered, so killing the process cannot take them back. But
-//! a flush costs the primary as is_high_rate as ten small writes, for the pass through the network stack and for waking the replica.
+//! a flush costs the primary as much as ten small writes, for the pass through the network stack and for waking the replica.
 //!
 //! At a low write rate each batch is flushed at once, so replicas lag by one hop. At a high rate the kernel holds back bytes that do not
 //! fill a segment (`MSG_MORE`), until the first batch after a fraction of a millisecond. The queues at such a load hide the extra lag, and

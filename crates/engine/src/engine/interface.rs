@@ -257,7 +257,7 @@ impl Engine {
         self.store.propagation.append_raw(bytes);
     }
 
-    /// Takes the last configuration entry of a commit quorum that the primary's stream has brought.
+    /// Takes the last record of a commit quorum that the primary's stream has brought.
     #[inline]
     pub fn take_quorum_record(&mut self) -> Option<String> {
         self.quorum_record.take()

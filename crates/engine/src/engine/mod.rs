@@ -108,7 +108,7 @@ pub struct Engine {
     renamed: BTreeMap<Box<[u8]>, Option<Box<[u8]>>>,
     conditions: Conditions,
     status: Status,
-    /// The last configuration entry of a commit quorum that the primary's stream has brought, until the server takes it.
+    /// The last record of a commit quorum that the primary's stream has brought, until the server takes it.
     quorum_record: Option<String>,
     acl: Acl,
     sharing: Sharing,

@@ -97,7 +97,7 @@ pub struct Relay {
     questions: Link,
     /// The session of each link, by the link's index.
     owners: Vec<SessionId>,
-    sight: Option<ViewInputs>,
+    view_inputs: Option<ViewInputs>,
     /// The links of other relays that have been sent their session's report, each with the time at which it is closed.
     reported: VecDeque<(ConnId, i64)>,
     /// The memory of all sessions in bytes, and when it is measured again.
@@ -115,7 +115,7 @@ impl Relay {
             sessions: Vec::new(),
             questions: Link::None,
             owners: Vec::new(),
-            sight: None,
+            view_inputs: None,
             reported: VecDeque::new(),
             memory_bytes: 0,
             next_measure_ms: 0,
@@ -167,8 +167,8 @@ impl Relay {
         let serves = cx.membership.serving_history().is_some();
         let (is_linked, history, group) = (member.is_linked(), member.history().id, cx.membership.group());
         let reads = cx.engine.config().primary_port_reads;
-        let sight = ViewInputs { serves, attempt: member.attempt(), is_linked, history, group, reads };
-        if self.sight.replace(sight) != Some(sight) {
+        let view_inputs = ViewInputs { serves, attempt: member.attempt(), is_linked, history, group, reads };
+        if self.view_inputs.replace(view_inputs) != Some(view_inputs) {
             let place = if serves { Place::Here } else { member.primary().cloned().map_or(Place::Unknown, Place::Via) };
             let view = View {
                 place,
