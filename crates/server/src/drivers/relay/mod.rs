@@ -79,7 +79,7 @@ impl Sockets {
 /// primary, whether that link is up, its replication ID, and its commit quorum. `reads` is included so that a change of
 /// `primary-port-reads` applies at once.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Sight {
+struct ViewInputs {
     serves: bool,
     attempt: u64,
     is_linked: bool,
@@ -97,7 +97,7 @@ pub struct Relay {
     questions: Link,
     /// The session of each link, by the link's index.
     owners: Vec<SessionId>,
-    sight: Option<Sight>,
+    view_inputs: Option<ViewInputs>,
     /// The links of other relays that have been sent their session's report, each with the time at which it is closed.
     reported: VecDeque<(ConnId, i64)>,
     /// The memory of all sessions in bytes, and when it is measured again.
@@ -115,7 +115,7 @@ impl Relay {
             sessions: Vec::new(),
             questions: Link::None,
             owners: Vec::new(),
-            sight: None,
+            view_inputs: None,
             reported: VecDeque::new(),
             memory_bytes: 0,
             next_measure_ms: 0,
@@ -167,8 +167,8 @@ impl Relay {
         let serves = cx.membership.serving_history().is_some();
         let (is_linked, history, group) = (member.is_linked(), member.history().id, cx.membership.group());
         let reads = cx.engine.config().primary_port_reads;
-        let sight = Sight { serves, attempt: member.attempt(), is_linked, history, group, reads };
-        if self.sight.replace(sight) != Some(sight) {
+        let view_inputs = ViewInputs { serves, attempt: member.attempt(), is_linked, history, group, reads };
+        if self.view_inputs.replace(view_inputs) != Some(view_inputs) {
             let place = if serves { Place::Here } else { member.primary().cloned().map_or(Place::Unknown, Place::Via) };
             let view = View {
                 place,
@@ -177,7 +177,7 @@ impl Relay {
                 group: group.map(|name| format!("{name:016x}")),
             };
             self.configure(cx);
-            self.core.see(now_ms, view);
+            self.core.set_view(now_ms, view);
             self.next_measure_ms = now_ms;
         } else if self.core.wake_ms().is_some_and(|at_ms| now_ms >= at_ms) {
             self.core.tick(now_ms);
@@ -260,7 +260,7 @@ impl Relay {
             (cx.engine.steady_ms(), self.core.usage(id), self.memory_of(cx.connections, id));
         let sockets = self.sessions[id].as_mut().expect("a session has its sockets");
         let is_sending = sockets.is_sending(cx.connections);
-        let has_stalled = is_sending && !sockets.outflow.has_advanced(cx.connections, sockets.client);
+        let has_stalled = is_sending && !sockets.outflow.poll_progress(cx.connections, sockets.client);
         if !has_stalled && !usage.is_fresh {
             sockets.progress_ms = now_ms;
             return None;
@@ -350,7 +350,7 @@ impl Relay {
         let arrival = Arrival { is_local: is_local(&address), address, origin, token, requests: replay, replies };
         self.core.add(now_ms, id, arrival);
         self.run(cx);
-        self.tend(cx, id);
+        self.poll_session(cx, id);
     }
 
     fn run_here(&mut self, cx: &mut Context, id: SessionId, address: String, token: &SessionToken, io: [Vec<u8>; 2]) {
@@ -424,13 +424,13 @@ impl Relay {
         let event = if is_client { Event::FromClient(bytes) } else { Event::FromPrimary(bytes) };
         self.core.handle(cx.engine.steady_ms(), id, event);
         self.run(cx);
-        self.tend(cx, id);
+        self.poll_session(cx, id);
     }
 
     /// The kernel has taken a buffer for either side.
     pub fn sent(&mut self, cx: &mut Context, conn: ConnId) {
         if let Some((id, _)) = self.session_of(cx, conn) {
-            self.tend(cx, id);
+            self.poll_session(cx, id);
         }
     }
 
@@ -481,7 +481,7 @@ impl Relay {
     fn report(&mut self, cx: &mut Context, id: SessionId, event: Event) {
         self.core.handle(cx.engine.steady_ms(), id, event);
         self.run(cx);
-        self.tend(cx, id);
+        self.poll_session(cx, id);
     }
 
     // The actions of the relay's core.
@@ -497,7 +497,7 @@ impl Relay {
                     }
                 }
                 Action::Disconnect(id) => self.disconnect(cx, id),
-                Action::Tend(id) => self.tend(cx, id),
+                Action::Poll(id) => self.poll_session(cx, id),
                 Action::RunHere { id, address, token, requests, replies } => {
                     self.run_here(cx, id, address, &token, [requests, replies]);
                 }
@@ -570,16 +570,20 @@ impl Relay {
     }
 
     /// Sends what waits on either side, and reads a side only while the other one keeps up.
-    fn tend(&mut self, cx: &mut Context, id: SessionId) {
+    fn poll_session(&mut self, cx: &mut Context, id: SessionId) {
         if id == QUESTIONS {
             return self.send_questions(cx);
         }
         let (core, connections) = (&mut self.core, &mut *cx.connections);
         let Some(sockets) = self.sessions[id].as_mut().filter(|_| core.has(id)) else { return };
-        core.sort_requests(cx.engine.steady_ms(), id, &ReplicaData { engine: cx.engine, membership: cx.membership });
+        core.classify_requests(
+            cx.engine.steady_ms(),
+            id,
+            &ReplicaData { engine: cx.engine, membership: cx.membership },
+        );
         let client = sockets.client;
-        if sockets.outflow.has_backlog() && !sockets.is_sending(connections) {
-            sockets.outflow.send_backlog(connections, client);
+        if sockets.outflow.has_inherited_replies() && !sockets.is_sending(connections) {
+            sockets.outflow.send_inherited_replies(connections, client);
         }
         if core.has_replies(id)
             && let Some(conn) = connections.get_mut(client).filter(|conn| !conn.is_sending())
@@ -587,7 +591,7 @@ impl Relay {
             let replies = core.take_replies(id, conn.take_spare());
             sockets.outflow.send(connections, client, replies);
         }
-        let mut awaits_send = core.has_replies(id) || sockets.outflow.has_backlog();
+        let mut awaits_send = core.has_replies(id) || sockets.outflow.has_inherited_replies();
         if core.is_closing(id) {
             if !awaits_send && !connections.get(client).is_some_and(Conn::is_sending) {
                 return self.close(cx, id);
@@ -607,9 +611,9 @@ impl Relay {
                 awaits_send |= !*is_shut;
             }
             awaits_send |= core.has_requests(id);
-            connections.set_reading(*link, core.reads(id).1);
+            connections.set_reading(*link, core.wants_input(id).1);
         }
-        connections.set_reading(client, core.reads(id).0);
+        connections.set_reading(client, core.wants_input(id).0);
         if awaits_send {
             connections.net_mut().want_completions();
         }
