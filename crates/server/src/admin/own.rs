@@ -1,8 +1,8 @@
 //! What this process knows of its group, as the start of a survey. The event loop copies it, and the survey's thread parses it.
 
-use crate::drivers::discovery::is_local;
 use crate::metrics::row::{Reader, Snapshot};
 use crate::metrics::{Census, Process, Source, info, sections};
+use crate::os::dialer::is_local;
 use crate::services::{Mode, Services};
 use acl::DEFAULT_NAME;
 use client::listing::Address;

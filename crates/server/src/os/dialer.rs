@@ -6,7 +6,7 @@
 use super::worker::{self, LoopHandle};
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::sync::{Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::Duration;
 
@@ -144,6 +144,18 @@ pub fn avoid(target: &HostPort, address: SocketAddr) {
         name.avoided.retain(|avoided| *avoided != address);
         name.avoided.push(address);
     }
+}
+
+/// Whether an address currently belongs to this machine. Binding to it proves nothing under `ip_nonlocal_bind`, and a
+/// service may be forbidden to list the interfaces, so this checks the routing table. Connecting a UDP socket sends
+/// nothing.
+pub fn is_local(ip: IpAddr) -> bool {
+    // IPv4 refuses to route from a non-local source. IPv6 allows that, but picks the destination as the source only if
+    // it is local.
+    let source = if ip.is_ipv4() { ip } else { Ipv6Addr::UNSPECIFIED.into() };
+    let routed =
+        UdpSocket::bind((source, 0)).and_then(|socket| socket.connect((ip, 9)).and_then(|()| socket.local_addr()));
+    routed.is_ok_and(|source| source.ip() == ip)
 }
 
 #[cfg(test)]

@@ -1,14 +1,14 @@
 //! Asks one sentinel for the primary, over a blocking connection, and recognizes this server's own addresses in the answer.
 
 use crate::config::Login;
-use crate::os::dialer::{self, Age};
+use crate::os::dialer::{self, Age, is_local};
 use base::group_name::{self, GroupName};
 use client::Connection;
 use member::{Answer, HostPort};
 use options::Config;
 use resp::Value;
 use std::io::ErrorKind;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -83,18 +83,6 @@ impl Own {
         };
         is_local(ip) && self.bound.iter().any(covers) || addresses(&self.announced).contains(&ip)
     }
-}
-
-/// Whether an address currently belongs to this machine. Binding to it proves nothing under `ip_nonlocal_bind`, and a
-/// service may be forbidden to list the interfaces, so this checks the routing table. Connecting a UDP socket sends
-/// nothing.
-pub fn is_local(ip: IpAddr) -> bool {
-    // IPv4 refuses to route from a non-local source. IPv6 allows that, but picks the destination as the source only if
-    // it is local.
-    let source = if ip.is_ipv4() { ip } else { Ipv6Addr::UNSPECIFIED.into() };
-    let routed =
-        UdpSocket::bind((source, 0)).and_then(|socket| socket.connect((ip, 9)).and_then(|()| socket.local_addr()));
-    routed.is_ok_and(|source| source.ip() == ip)
 }
 
 fn addresses(host: &str) -> Vec<IpAddr> {

@@ -4,8 +4,6 @@
 mod ask;
 mod file;
 
-pub use ask::is_local;
-
 use crate::dispatch::Context;
 use crate::os::log::log;
 use crate::os::worker::{self, LoopHandle};
