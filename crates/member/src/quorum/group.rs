@@ -12,9 +12,8 @@ use super::follower::Follower;
 use super::force::{self, Force, Sighting};
 use super::identity::Found;
 use super::known_commit::KnownCommit;
-use super::leader::Origin;
 use super::peers::Exchange;
-use super::record::{Id, Position, Record, Voter, is_address};
+use super::record::{Id, Position, Record, is_address};
 use super::role::{Intent, Role, RoleState};
 use super::shortfall::Shortfall;
 use super::storage::Holding;
@@ -23,7 +22,7 @@ use super::upstream::{self, Upstream};
 use super::voter_file::Durability;
 use super::voters::Voters;
 use super::wire::{PeerState, Reply, Request, STATE_FORM};
-use super::{report, requests, shard};
+use super::{founding, report, requests, shard};
 use crate::api::{self, Now};
 use crate::clocks::{BootTime, FreshTime};
 use crate::commit::{CommitPoint, Held};
@@ -698,50 +697,11 @@ impl Quorum {
                 cx.node.abort_failover(now.ms, "the target has not won in time");
             }
         } else if !cx.node.is_replica() && self.role_state.size > 0 {
-            self.call_offers(now_ms, cx);
+            founding::call_offers(now_ms, &mut self.role_state.local, &self.voters, cx);
             if stage == Stage::None && !self.role_state.gives_up && self.role_state.may_found(cx) {
-                self.found(now, cx);
+                founding::found(now, &mut self.role_state, &self.voters, cx);
             }
         }
-    }
-
-    /// Rule 13: asks the replicas that offer to vote for their states. This runs even before `QUORUM FOUND`, whose reply names the replicas
-    /// that refuse the request.
-    fn call_offers(&mut self, now_ms: FreshTime, cx: &mut Context) {
-        let local = &mut self.role_state.local;
-        for Voter { id, address } in self.voters.streaming_offers(local, &cx.node) {
-            if !local.peers.is_at(id, &address) && !local.peers.awaits(&address, |request| *request == Request::Status)
-            {
-                local.peers.ask(now_ms, cx, &address, Request::Status);
-            }
-        }
-    }
-
-    /// Rule 13: founds a group if enough replicas have caught up and answer.
-    fn found(&mut self, now: Now, cx: &mut Context) {
-        let now_ms = now.fresh();
-        let Ok(voters) = self.voters.first_list(now, self.role_state.size, &self.role_state.local, &cx.node) else {
-            return;
-        };
-        // Without answers to its probes, a primary that has founded a group would stop serving.
-        if !voters[1..].iter().all(|voter| self.role_state.local.peers.is_at(voter.id, &voter.address)) {
-            return;
-        }
-        let record = Record {
-            group: self.role_state.local.random_id(),
-            epoch: 1,
-            size: self.role_state.size,
-            voters,
-            ownership: None,
-        };
-        cx.notice(format!("Commit quorum: founding a group, since enough replicas have caught up: {record}"));
-        self.role_state.local.identity.forget_epochs();
-        self.role_state.lead(
-            now_ms,
-            Origin::Founded { was_serving: self.role_state.intent != Intent::AwaitGroup },
-            record,
-            cx,
-        );
     }
 
     /// A primary changes the list of voters (rule 12), or steps down if it cannot commit (rule 18).

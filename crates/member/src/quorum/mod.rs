@@ -17,7 +17,7 @@
 //! | `force.rs`, `abandoned.rs` | what `FORCE` knows of the other members; the members that it has left behind |
 //! | `storage.rs` | the voters whose disks fail |
 //! | `known_commit.rs` | how much of its data a member knows to be committed |
-//! | `shortfall.rs` | what a founding still lacks |
+//! | `founding.rs`, `shortfall.rs` | the first record of a group; what a founding still lacks |
 //! | `departure.rs` | a voter that lets a spare replace it before it stops |
 //! | `shard.rs` | what a cluster asks of the group of one of its shards |
 //! | `peers.rs`, `requests.rs` | the links to other members; what they ask of this one |
@@ -34,6 +34,7 @@ mod directory;
 mod election;
 mod follower;
 mod force;
+mod founding;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod group;
