@@ -192,7 +192,7 @@ impl Session {
 
     /// Whether the session has new requests that are not yet classified as local reads or as relayed.
     #[inline]
-    pub fn has_unsorted_requests(&self) -> bool {
+    pub fn has_unclassified_requests(&self) -> bool {
         matches!(self.phase, Phase::Framed(_) | Phase::Plain)
             && self.reader.is_relaying()
             && self.requests.end() > self.reader.relayed.max(self.requests.forwarded())

@@ -102,7 +102,7 @@ impl LocalReads {
 
     /// Decides whether a session's new requests wait at the gate, or are left to the primary.
     pub fn classify(&mut self, now_ms: i64, id: SessionId, session: &mut Session, data: &impl Data) {
-        if !session.has_unsorted_requests() {
+        if !session.has_unclassified_requests() {
             return;
         }
         if let Err(reason) = self.enter_gate(now_ms, id, session, data) {
@@ -193,7 +193,7 @@ impl LocalReads {
                 }
             };
             match outcome {
-                Ok(()) if settings.reads_locally => self.sort(now_ms, id, session, data),
+                Ok(()) if settings.reads_locally => self.classify(now_ms, id, session, data),
                 Ok(()) => {}
                 Err(reason) => self.relay(now_ms, session, reason, data),
             }

@@ -96,7 +96,7 @@ pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut
             );
         });
     }
-    let backlog = report.has_inherited_replies;
+    let backlog = report.has_backlog;
     let first = if backlog { services.membership.log().first() + 1 } else { 0 };
     rows!(out,
         "master_failover_state" => services.membership.failover_stage().name();

@@ -149,7 +149,7 @@ impl Driver<'_> {
         let shows = group.and(self.p.store.record).map(|record| (record, self.p.store.changed[key]));
         let reply = Reply { value: self.p.store.values[key], shows };
         let gate = &mut self.p.local_reads.gate;
-        if gate.may_reply(self.p.now_ms, (socket, number), permit, gate.last_change(key as u64)) {
+        if gate.release_or_hold(self.p.now_ms, (socket, number), permit, gate.last_change(key as u64)) {
             self.send_local_reply(socket, number, reply);
         } else {
             self.p.local_reads.held.insert(number, reply);
