@@ -34,7 +34,7 @@ pub(super) fn persistence(Source { services, e, .. }: Source, out: &mut Snapshot
         "rdb_current_bgsave_time_sec" => saving.running_since_ms().map_or(-1, |since| (now_ms - since) / 1000),
             Gauge "redis_rdb_current_bgsave_duration_sec": "Duration of the running background save; -1 if there is none.";
         "rdb_saves" => saving.saves,
-            Gauge "redis_rdb_saves_total": "Saves that began.";
+            Gauge "redis_rdb_saves_total": "Saves that succeeded.";
         "rdb_last_cow_size" => 0,
             Gauge "redis_rdb_last_cow_size_bytes": "Always 0: saves do not fork.";
         "rdb_last_load_keys_expired" => e.stats().load_expired_keys,
