@@ -5,7 +5,7 @@ use crate::api::{
 };
 use crate::handshake::Outcome;
 use crate::introduction::Answer;
-use crate::mutants::{Mutant, breaks};
+use crate::mutants::{Mutant, breaks, is_any_broken};
 use crate::reads::{Data, LocalReads, Position, ReadCounts};
 use crate::requests::Requests;
 use crate::route::Route;
@@ -23,6 +23,8 @@ const REPORT_MS: i64 = 1000;
 const ENDED_MS: i64 = 1000;
 /// The least time between two warnings.
 const WARN_MS: i64 = 10_000;
+/// A debug build checks about this many sessions per event on average, so that many sessions do not make it slow.
+const CHECKED_SESSIONS_PER_EVENT: usize = 16;
 
 const NO_PRIMARY: &str = "MASTERDOWN No primary was found within primary-port-timeout. The request did not run";
 /// Why a server with the primary's address gets no session.
@@ -52,6 +54,8 @@ pub struct Relay {
     reads: LocalReads,
     counts: Counts,
     actions: VecDeque<Action>,
+    /// The events since a debug build last checked the invariants.
+    unchecked_events: usize,
 }
 
 impl Relay {
@@ -89,6 +93,48 @@ impl Relay {
         Counts { waiting: self.pending.iter().filter(waits).count(), ..self.counts }
     }
 
+    /// Checks the rules that hold between any two events. Debug builds call this after their events.
+    ///
+    /// # Panics
+    /// With the rule that is broken.
+    pub fn check_invariants(&self) {
+        assert_eq!(self.sessions.iter().flatten().count(), self.counts.sessions, "each session is counted");
+        assert!(self.pending.iter().all(|id| self.has(*id)), "each pending session exists");
+        for (id, session) in self.sessions.iter().enumerate() {
+            let Some(session) = session else { continue };
+            session.check_invariants();
+            let deadline_ms = session.deadline_ms();
+            assert_eq!(self.pending.contains(&id), deadline_ms.is_some(), "the sessions with a deadline are pending");
+            if let Some(deadline_ms) = deadline_ms {
+                assert!(self.wake_ms.is_some_and(|at_ms| at_ms <= deadline_ms), "the relay wakes by each deadline");
+            }
+        }
+        let followed = self.route.as_ref().map(Route::followed);
+        match &self.view.place {
+            Place::Via(via) => assert_eq!(followed, Some(via), "the route begins at the server that this one follows"),
+            Place::Here => assert_eq!(followed, None, "a primary has no route"),
+            Place::Unknown => {}
+        }
+        if let Some(id) = self.route.as_ref().and_then(Route::trying_session) {
+            // Otherwise all other sessions would wait for an attempt that never ends.
+            let is_opening = self.has(id) && matches!(self.get(id).phase, Phase::Opening { .. });
+            assert!(is_opening, "the session that tries the route is opening a link");
+        }
+        self.reads.check_invariants();
+    }
+
+    #[inline]
+    fn check_after_event(&mut self) {
+        // Skip the check while a fault is planted: the simulator's checkers must find that fault.
+        if cfg!(debug_assertions) && !is_any_broken() {
+            self.unchecked_events += 1;
+            if self.unchecked_events * CHECKED_SESSIONS_PER_EVENT >= self.sessions.len() {
+                self.unchecked_events = 0;
+                self.check_invariants();
+            }
+        }
+    }
+
     // Local reads.
 
     /// See [`ReadCounts`].
@@ -115,6 +161,7 @@ impl Relay {
     pub fn advance_reads(&mut self, now_ms: i64, data: &mut impl Data) {
         if !self.reads.is_idle() {
             self.reads.advance(now_ms, &mut self.sessions, &self.settings, data, &mut self.actions);
+            self.check_after_event();
         }
     }
 
@@ -220,13 +267,21 @@ impl Relay {
         assert!(self.sessions[id].replace(Box::new(Session::new(arrival))).is_none(), "the id is free");
         self.counts.sessions += 1;
         self.begin(now_ms, id);
+        self.check_after_event();
     }
 
     /// Handles an event of a session, or of the link [`QUESTIONS`].
     pub fn handle(&mut self, now_ms: i64, id: SessionId, event: Event) {
         if id == QUESTIONS {
-            return self.reads.handle(now_ms, event, &mut self.actions);
+            self.reads.handle(now_ms, event, &mut self.actions);
+        } else {
+            self.handle_session(now_ms, id, event);
         }
+        self.check_after_event();
+    }
+
+    #[inline]
+    fn handle_session(&mut self, now_ms: i64, id: SessionId, event: Event) {
         let session = self.get_mut(id);
         match (event, &mut session.phase) {
             (Event::ClientGone, _) => _ = self.remove(now_ms, id),
@@ -330,6 +385,7 @@ impl Relay {
                 self.time_out(now_ms, id);
             }
         }
+        self.check_after_event();
     }
 
     // The steps.
@@ -576,4 +632,38 @@ impl Relay {
 
 fn named((host, port): &HostPort) -> String {
     format!("{}:{port}", base::text::as_word(host))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::SessionToken;
+
+    /// A relay whose only session is opening a link.
+    fn opening() -> Relay {
+        let mut relay = Relay::default();
+        relay.configure(Settings { timeout_ms: 1000, ..Settings::default() });
+        relay.set_view(0, View { place: Place::Via(("primary".into(), 1)), ..View::default() });
+        let (address, token, requests) =
+            ("client".into(), SessionToken { state: Vec::new(), written: 0 }, b"PING\r\n".to_vec());
+        relay.add(0, 0, Arrival { address, is_local: true, origin: Origin::New, token, requests, replies: Vec::new() });
+        relay.check_invariants();
+        relay
+    }
+
+    #[test]
+    #[should_panic(expected = "the relay wakes by each deadline")]
+    fn a_lost_timer_is_noticed() {
+        let mut relay = opening();
+        relay.wake_ms = None;
+        relay.check_invariants();
+    }
+
+    #[test]
+    #[should_panic(expected = "the session that tries the route is opening a link")]
+    fn an_attempt_without_a_link_is_noticed() {
+        let mut relay = opening();
+        relay.get_mut(0).phase = Phase::Waiting(1000);
+        relay.check_invariants();
+    }
 }

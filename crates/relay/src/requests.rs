@@ -26,6 +26,10 @@ impl Requests {
         Self { bytes: bytes.into(), first: 0, forwarded: 0 }
     }
 
+    pub fn check_invariants(&self) {
+        assert!((self.first..=self.end()).contains(&self.forwarded), "all bytes that were not forwarded are kept");
+    }
+
     pub fn push(&mut self, bytes: &[u8]) {
         self.bytes.extend(bytes);
     }

@@ -54,6 +54,14 @@ impl Route {
         }
     }
 
+    /// The session whose attempt the others wait for.
+    pub fn trying_session(&self) -> Option<SessionId> {
+        match self.standing {
+            Standing::Tried(id) => Some(id),
+            Standing::Confirmed | Standing::Doubted(_) => None,
+        }
+    }
+
     /// Where this session connects now, unless it has to wait.
     pub fn admit(&mut self, now_ms: i64, id: SessionId) -> Option<HostPort> {
         match self.standing {

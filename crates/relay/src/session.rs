@@ -144,6 +144,16 @@ impl Session {
         self.standing.is_logged_in = true;
     }
 
+    pub fn check_invariants(&self) {
+        self.requests.check_invariants();
+        match self.phase {
+            Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } => {
+                assert_eq!(self.requests.forwarded(), 0, "a session that awaits a link has no request in flight");
+            }
+            Phase::Framed(_) | Phase::Plain | Phase::Closing => {}
+        }
+    }
+
     pub fn has_link(&self) -> bool {
         match self.phase {
             Phase::Opening { .. } | Phase::Framed(_) | Phase::Plain => true,

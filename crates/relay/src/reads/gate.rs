@@ -173,6 +173,20 @@ impl<T: Copy> ReadGate<T> {
         Ok(())
     }
 
+    pub(crate) fn check_invariants(&self) {
+        assert!(self.asked.len() <= QUESTIONS_MAX, "the unanswered questions are limited");
+        assert!(
+            self.asked.iter().is_sorted_by_key(|question| question.asked_ms),
+            "questions wait in the order of asking"
+        );
+        assert!(self.spare.iter().all(Vec::is_empty), "no reader is lost in a spare list");
+        let has_readers = !self.unasked.is_empty()
+            || !self.held.is_empty()
+            || !self.answered.is_empty()
+            || self.asked.iter().any(|question| !question.readers.is_empty());
+        assert!(!has_readers || self.deadline_ms().is_some(), "no reader waits without a deadline");
+    }
+
     /// Schedules a question even if no read arrives.
     pub fn want_check(&mut self) {
         self.wants_check = true;

@@ -60,6 +60,10 @@ pub(crate) struct LocalReads {
 }
 
 impl LocalReads {
+    pub fn check_invariants(&self) {
+        self.gate.check_invariants();
+    }
+
     pub fn counts(&self) -> ReadCounts {
         self.counts
     }
