@@ -7,7 +7,7 @@
 use crate::catalog::{Catalog, Route};
 use crate::clock::Now;
 use crate::cutter::{Cutter, Sample};
-use crate::mutants::{Mutant, breaks};
+use crate::mutants::{Mutant, breaks, is_any_broken};
 use crate::name::{Base, Name, Position, Scope};
 use crate::note::Unknown;
 use crate::object::BLOCK_BYTES;
@@ -167,6 +167,21 @@ struct Shard {
     sync_at_ms: i64,
 }
 
+impl Shard {
+    fn check_invariants(&self) {
+        assert!(self.samples.len() <= SAMPLES_MAX, "the waiting samples are limited");
+        let Some(recorder) = &self.recorder else {
+            assert!(self.stored.is_none() && self.spooled_base.is_none(), "a shard without a chain has no position");
+            return;
+        };
+        recorder.check_invariants();
+        assert!(self.stored.is_some() != self.spooled_base.is_some(), "a chain's base is either stored or spooled");
+        if let Some(stored) = self.stored.filter(|stored| stored.id == recorder.sealed().id) {
+            assert!(stored.offset <= recorder.sealed().offset, "the store has only what was sealed");
+        }
+    }
+}
+
 /// The archiver of one source.
 #[derive(Debug)]
 pub struct Archiver {
@@ -212,8 +227,26 @@ impl Archiver {
         }
     }
 
+    /// Checks the rules that hold between any two events. Debug builds call this in [`Self::take_actions`], which follows each event.
+    ///
+    /// # Panics
+    /// With the rule that is broken.
+    pub fn check_invariants(&self) {
+        assert!(self.doubted_ms <= self.now_ms, "only past times are in doubt");
+        let mut draft_bytes = self.cutter.draft_bytes();
+        for shard in self.shards.values() {
+            shard.check_invariants();
+            draft_bytes += shard.recorder.as_ref().map_or(0, Recorder::draft_bytes);
+        }
+        self.spool.check_invariants(draft_bytes);
+    }
+
     /// What is to be done to the spool's files.
     pub fn take_actions(&mut self) -> Vec<Action> {
+        // Skip the check while a fault is planted: the simulator's checkers must find that fault.
+        if cfg!(debug_assertions) && !is_any_broken() {
+            self.check_invariants();
+        }
         self.spool.take_actions()
     }
 

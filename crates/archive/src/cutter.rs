@@ -71,6 +71,11 @@ impl Cutter {
         Self { samples: BTreeMap::new(), has_new_sample: false, current: None, draft: None, opening: None, timeline }
     }
 
+    /// The size of the open object's file.
+    pub(crate) fn draft_bytes(&self) -> u64 {
+        self.draft.as_ref().map_or(0, |draft| draft.checkpoint().written())
+    }
+
     pub(crate) fn add(&mut self, shard: ShardId, sample: Sample) {
         let samples = self.samples.entry(shard).or_default();
         samples.push_front(sample);

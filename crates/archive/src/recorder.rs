@@ -84,6 +84,26 @@ impl Recorder {
         }
     }
 
+    pub(crate) fn check_invariants(&self) {
+        assert!([self.origin, self.start, self.boundary, self.received].is_sorted(), "the offsets are in order");
+        let open = self.start..self.boundary;
+        assert!(self.first_write.is_none_or(|first| open.contains(&first)), "the first write is in the open segment");
+        assert!(self.marks.is_sorted_by_key(|mark| mark.end), "the marks are in order");
+        assert!(self.marked_len() <= self.buffer.len(), "the marks are in the buffer");
+        if self.before_half.is_some() {
+            assert!(self.draft.is_some() && self.marks.is_empty(), "no whole command follows half a command");
+        } else {
+            let half_bytes = (self.buffer.len() - self.marked_len()) as u64;
+            assert_eq!(half_bytes, self.received - self.boundary, "the buffer has all of the incomplete command");
+            assert!(!self.is_overdue, "only half a command in the draft delays a seal");
+        }
+    }
+
+    /// The size of the open segment's file.
+    pub(crate) fn draft_bytes(&self) -> u64 {
+        self.draft.as_ref().map_or(0, |draft| draft.checkpoint().written())
+    }
+
     /// The end of the last whole command or transaction.
     pub(crate) fn position(&self) -> Position {
         Position { id: self.id, offset: self.boundary }

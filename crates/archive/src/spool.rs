@@ -104,6 +104,23 @@ impl Spool {
         }
     }
 
+    /// `draft_bytes` is the size of all open drafts, as their owners count it.
+    pub(crate) fn check_invariants(&self, draft_bytes: u64) {
+        assert_eq!(self.draft_bytes, draft_bytes, "each draft is counted");
+        let waiting_bytes: u64 = self.waiting.iter().map(|waiting| waiting.bytes).sum();
+        assert_eq!(self.waiting_bytes, waiting_bytes, "each waiting file is counted");
+        // No upload begins beyond the lookahead, and files only move towards the front.
+        let (mut earlier_shards, mut follows_recovered) = (BTreeSet::new(), false);
+        for (index, waiting) in self.waiting.iter().take(LOOKAHEAD).enumerate() {
+            let may_upload = match waiting.lane {
+                Lane::Shard(shard) => earlier_shards.insert(shard) && !follows_recovered,
+                Lane::Cuts | Lane::Recovered => index == 0,
+            };
+            assert!(may_upload || !waiting.is_uploading, "no upload overtakes an object that it depends on");
+            follows_recovered |= waiting.lane == Lane::Recovered;
+        }
+    }
+
     pub(crate) fn take_actions(&mut self) -> Vec<Action> {
         std::mem::take(&mut self.actions)
     }
@@ -223,5 +240,22 @@ impl Spool {
         self.waiting_bytes -= done.bytes;
         self.actions.push(Action::Remove { file, name: done.name });
         Some((done.lane, done.name))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::name::Period;
+
+    #[test]
+    #[should_panic(expected = "no upload overtakes an object that it depends on")]
+    fn an_upload_out_of_order_is_noticed() {
+        let mut spool = Spool::new(1 << 20);
+        let name = Name::Cuts(Period { first_ms: 1, last_ms: 2, is_timely: true });
+        spool.push(FileId(1), name, 1, Lane::Cuts);
+        spool.push(FileId(2), name, 1, Lane::Cuts);
+        spool.waiting[1].is_uploading = true;
+        spool.check_invariants(0);
     }
 }
