@@ -12,7 +12,7 @@
 //!
 //! A primary forgets the deleted users when all other shards have answered with a digest that matches its own.
 
-use crate::mutants::{Mutant, breaks};
+use crate::mutants::{Mutant, breaks, is_any_broken};
 use crate::record::{Key, Record};
 use crate::table::Table;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -342,7 +342,38 @@ impl<Id: Copy + Ord, Waiter> Spreader<Id, Waiter> {
         self.release(now_ms, &mut actions);
         self.send(now_ms, table, &mut actions);
         actions.extend(self.forget(now_ms, table));
+        // Skip the check while a fault is planted: the simulator's checkers must find that fault.
+        if cfg!(debug_assertions) && !is_any_broken() {
+            self.check_invariants();
+        }
         actions
+    }
+
+    /// Checks the rules that hold between any two events. Debug builds call this after their events.
+    ///
+    /// # Panics
+    /// With the rule that is broken.
+    pub fn check_invariants(&self) {
+        if self.turn.is_none() {
+            let is_idle = self.peers.is_empty() && self.changes.is_empty() && self.forget_ms.is_none();
+            assert!(is_idle && !self.is_current, "a node that spreads nothing holds no reply and knows no peer");
+        }
+        let numbers = self.changes.iter().rev().map(|change| change.number);
+        assert!(numbers.eq((1..=self.last_change).rev().take(self.changes.len())), "replies are released in order");
+        if let Some(oldest) = self.changes.front() {
+            let has_cause = self.peers.values().any(|peer| peer.holds_back(oldest.number));
+            assert!(has_cause, "a reply is held only for a peer that lacks the change");
+        }
+        let mut running = BTreeSet::new();
+        for peer in self.peers.values() {
+            assert!(peer.confirmed.max(peer.answered) <= self.last_change, "a peer answers only for existing changes");
+            assert_eq!(peer.trouble.is_some(), peer.failures > 0, "a peer has trouble until an exchange succeeds");
+            if let Some(Exchange { number, through, .. }) = peer.exchange {
+                assert!(number <= self.last_exchange && running.insert(number), "each exchange has its own number");
+                assert!(through <= self.last_change, "an exchange covers only existing changes");
+            }
+        }
+        assert!(running.len() <= EXCHANGES_MAX, "the running exchanges are limited");
     }
 
     fn forget(&mut self, now_ms: i64, table: &Table) -> Option<Action<Id, Waiter>> {

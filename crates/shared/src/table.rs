@@ -1,5 +1,6 @@
 //! The entries in force, and the rules by which they change.
 
+use crate::mutants::is_any_broken;
 use crate::record::{Entry, Key, Kind, MAGIC, RECORD_BYTES_MAX, Record, Value};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -7,6 +8,8 @@ use std::fmt;
 
 /// A change may not make a table larger than this, measured as an encoded record.
 pub const TABLE_BYTES_MAX: usize = 16 << 20;
+/// A debug build checks a larger table only after a whole record, because a check after each change would take quadratic time.
+const CHECKED_ROWS_MAX: usize = 256;
 
 /// How far a change has to get.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,6 +81,26 @@ fn is_forgotten(entry: &Entry) -> bool {
 }
 
 impl Table {
+    /// Checks that the totals agree with the entries. Debug builds call this in [`Table::apply`].
+    ///
+    /// # Panics
+    /// With the rule that is broken.
+    pub fn check_invariants(&self) {
+        let (mut versions, mut digests) = (BTreeMap::new(), (0, 0));
+        for (key, row) in &self.rows {
+            assert!(*key == row.entry.key, "each entry is stored under its key");
+            assert!(!is_forgotten(&row.entry), "a deletion with version 0 leaves no entry");
+            *versions.entry(row.entry.version).or_default() += 1;
+            digests = (digests.0 ^ row.hash, digests.1 ^ row.cluster_hash());
+        }
+        let rows = || self.rows.values();
+        assert_eq!(self.versions, versions, "each version is counted");
+        assert_eq!((self.digest, self.cluster_digest), digests, "the digests cover all entries");
+        assert_eq!(self.values, rows().filter(|row| row.is_value()).count(), "each value is counted");
+        assert_eq!(self.bytes, rows().map(|row| row.bytes).sum(), "the size covers all entries");
+        assert_eq!(self.forgettable_bytes, rows().map(Row::forgettable_bytes).sum(), "each deletion is counted");
+    }
+
     /// Whether the table has no entry, not even a deleted one.
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
@@ -223,6 +246,9 @@ impl Table {
                 self.rows.insert(row.entry.key.clone(), row);
             }
         }
+        if cfg!(debug_assertions) && !is_any_broken() && (old.is_some() || self.rows.len() <= CHECKED_ROWS_MAX) {
+            self.check_invariants();
+        }
         if let Some(old) = old {
             keys.extend(old.rows.into_keys().filter(|key| !self.rows.contains_key(key)));
         }
@@ -299,6 +325,15 @@ mod tests {
         assert_eq!((table.cluster_digest(), other.is_empty()), (0, true));
         set(&mut table, 2, Reach::Group, 1, None).unwrap();
         assert_eq!(table, Table::default());
+    }
+
+    #[test]
+    #[should_panic(expected = "each version is counted")]
+    fn an_entry_that_was_removed_behind_the_totals_is_noticed() {
+        let mut table = Table::default();
+        set(&mut table, 1, Reach::Cluster, 1, Some(b"on")).unwrap();
+        table.rows.clear();
+        table.check_invariants();
     }
 
     #[test]
