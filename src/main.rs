@@ -4,9 +4,10 @@
 
 mod manuals;
 
+use backup::{archive, check_aof, check_rdb, restore};
 use std::ffi::OsString;
 use std::process::ExitCode;
-use tools::{archive, benchmark, cli, data, diff, doctor, migrate, top, up};
+use tools::{benchmark, cli, diff, doctor, links, migrate, top, up};
 
 #[global_allocator]
 static ALLOCATOR: sys::allocator::Reporting<tikv_jemallocator::Jemalloc> =
@@ -91,7 +92,7 @@ fn main() -> ExitCode {
 fn run(command: &str, args: &[OsString]) -> ExitCode {
     if command == "cli" {
         // Keys and values are bytes.
-        return cli::main(args);
+        return cli::main(args, backup::backup::save);
     }
     let texts = args.iter().cloned().map(OsString::into_string).collect::<Result<Vec<String>, OsString>>();
     let args = match &texts {
@@ -110,17 +111,17 @@ fn run(command: &str, args: &[OsString]) -> ExitCode {
         "server" => server::main(args),
         "sentinel" => server::sentinel_main(args),
         "benchmark" => benchmark::main(args),
-        "check-rdb" => data::check_rdb::main(args),
-        "check-aof" => data::check_aof::main(args),
-        "backup" => data::backup::main(args),
+        "check-rdb" => check_rdb::main(args),
+        "check-aof" => check_aof::main(args),
+        "backup" => backup::backup::main(args),
         "archive" => archive::main(args),
-        "restore" => data::restore::main(args),
+        "restore" => restore::main(args),
         "doctor" => doctor::main(args),
         "diff" => diff::main(args),
         "migrate" => migrate::main(args),
         "top" => top::main(args),
         "up" => up::main(args),
-        "links" => data::links::main(args),
+        "links" => links::main(args),
         "manuals" => manuals::main(args),
         "-h" | "--help" | "help" => {
             print!("{USAGE}");

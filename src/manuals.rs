@@ -10,6 +10,7 @@ mod reference;
 pub use entry::Role;
 pub use help::explain;
 
+use backup::{archive, check_aof, check_rdb, restore};
 use clap::{Arg, ArgAction, Command, CommandFactory, Parser, ValueHint};
 use clap_complete::Shell;
 use clap_mangen::Man;
@@ -19,7 +20,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::{fs, io};
-use tools::{archive, benchmark, cli, data, diff, doctor, migrate, top, up};
+use tools::{benchmark, cli, diff, doctor, links, migrate, top, up};
 
 /// Writes man pages, and completions for bash, zsh and fish.
 #[derive(Parser, Debug)]
@@ -58,24 +59,24 @@ fn write_all(folder: &Path) -> io::Result<()> {
         (with_settings(Role::Sentinel).about("Watches servers and fails over"), Some(server::SENTINEL_USAGE)),
         (with_flags_in("cli", cli::HELP).about("Sends commands to a server"), Some(cli::HELP)),
         (benchmark::Options::command().name("benchmark"), None),
-        (data::check_rdb::Options::command().name("check-rdb"), None),
-        (data::check_aof::Options::command().name("check-aof"), None),
-        (data::backup::Options::command().name("backup"), None),
+        (check_rdb::Options::command().name("check-rdb"), None),
+        (check_aof::Options::command().name("check-aof"), None),
+        (backup::backup::Options::command().name("backup"), None),
         (archive::Options::command().name("archive"), None),
-        (data::restore::Options::command().name("restore"), None),
+        (restore::Options::command().name("restore"), None),
         (doctor::Options::command().name("doctor"), None),
         (diff::Options::command().name("diff"), None),
         (migrate::Options::command().name("migrate"), None),
         (top::Options::command().name("top"), None),
         (up::Options::command().name("up"), None),
-        (data::links::Options::command().name("links"), None),
+        (links::Options::command().name("links"), None),
         (Options::command().name("manuals"), None),
     ];
     for (command, usage) in &commands {
         let name = command.get_name();
         let role = [Role::Server, Role::Sentinel].into_iter().find(|role| role.command() == name);
         let directives = role.map(Role::directives).unwrap_or_default();
-        if data::links::LINKED.contains(&name) {
+        if links::LINKED.contains(&name) {
             for family in ["redis", "rekindle"] {
                 let linked = command.clone().name(format!("{family}-{name}"));
                 write_page(folder, &linked, *usage, &directives)?;

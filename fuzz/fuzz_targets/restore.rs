@@ -1,4 +1,4 @@
 //! Feeds any bytes to `restore`, as the list of a cluster's backup, a time, and replies of its target: `.ci/fuzz 60 restore`.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| tools::data::restore::fuzz::fuzz_restore(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| backup::restore::fuzz::fuzz_restore(data));

@@ -3,12 +3,15 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
+pub mod access;
 mod connection;
+pub mod feed;
 pub mod group;
 mod info;
 pub mod listing;
 pub mod mutants;
 mod session;
+pub mod tool;
 pub mod topology;
 pub mod uri;
 

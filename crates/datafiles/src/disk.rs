@@ -3,7 +3,7 @@
 //! [`RealDisk`] implements [`persist::Disk`]. The free functions cover what has no bearing on durability and so needs no simulation:
 //! permissions, the log file, the pid file and the kernel's files under `/proc`.
 
-use persist::disk::{Disk, File, Handle, Mode, Stat, found};
+use persist::disk::{Contents, Disk, File, Handle, Mode, Stat, found};
 use rustix::fs::{Access, FallocateFlags, StatVfsMountFlags};
 use std::ffi::OsString;
 use std::fs::{self, OpenOptions, Permissions};
@@ -17,26 +17,6 @@ pub use std::fs::{canonicalize, read_to_string as read_text, write as write_unsy
 /// The operating system's file system.
 #[derive(Clone, Copy, Debug)]
 pub struct RealDisk;
-
-/// What a file holds, which decides who may read it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Contents {
-    /// A snapshot or a part of the append-only file. It may hold the password hashes of shared users, so others get no permission.
-    /// The group keeps its permissions, because backup jobs read through it.
-    Data,
-    /// Anything else. The permissions are the operator's choice.
-    Text,
-}
-
-impl Contents {
-    /// The part of these permissions that such a file may have.
-    pub fn restrict(self, mode: u32) -> u32 {
-        match self {
-            Self::Data => mode & !0o007,
-            Self::Text => mode,
-        }
-    }
-}
 
 #[derive(Debug)]
 struct RealFile(fs::File);

@@ -9,8 +9,8 @@
 //! place, and a complete copy stays next to it until the write is on disk. A text file is written with one call, padded
 //! to its old length, so that neither a reader nor a process crash sees half of it.
 
-use crate::disk::{self, Contents, RealDisk};
-use persist::disk::{Cursor, Disk, Handle, Mode, parent};
+use crate::disk::{self, RealDisk};
+use persist::disk::{Contents, Cursor, Disk, Handle, Mode, parent};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;

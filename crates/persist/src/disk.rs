@@ -19,6 +19,26 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::time::SystemTime;
 
+/// What a file holds, which decides who may read it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Contents {
+    /// A snapshot or a part of the append-only file. It may hold the password hashes of shared users, so others get no permission.
+    /// The group keeps its permissions, because backup jobs read through it.
+    Data,
+    /// Anything else. The permissions are the operator's choice.
+    Text,
+}
+
+impl Contents {
+    /// The part of these permissions that such a file may have.
+    pub fn restrict(self, mode: u32) -> u32 {
+        match self {
+            Self::Data => mode & !0o007,
+            Self::Text => mode,
+        }
+    }
+}
+
 /// An [`Appender`] that syncs incrementally does so after this many bytes, which keeps the final sync short.
 const SYNC_BYTES: u64 = 4 << 20;
 

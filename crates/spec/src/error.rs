@@ -208,3 +208,6 @@ texts! {
     /// The count of keys exceeds the arguments.
     NUMKEYS_TOO_LARGE = "ERR Number of keys can't be greater than number of args";
 }
+
+/// The start of the message of a slot import that has failed for lack of memory. The text is Valkey's.
+pub const IMPORT_OUT_OF_MEMORY: &str = "Ran out of memory (OOM) during slot import";

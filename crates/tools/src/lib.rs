@@ -1,18 +1,14 @@
-//! The programs that come with the server. They reach a server only as its clients, or through its files.
+//! The programs that reach a server only as its clients. The crate `backup` has those that read or write a server's data.
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
-mod access;
-pub mod archive;
 pub mod benchmark;
 pub mod cli;
-pub mod data;
 pub mod diff;
 pub mod doctor;
 mod jobs;
+pub mod links;
 pub mod migrate;
-mod renames;
 mod table;
-mod time;
 pub mod top;
 pub mod up;

@@ -25,8 +25,6 @@ pub use fuzz::fuzz_cli;
 
 pub use repl::unlock;
 
-pub use modes::{begin_sync, copy_snapshot};
-
 use format::Style;
 use options::{Mode, Options, Stop};
 use session::{Ended, Session};
@@ -96,8 +94,11 @@ Instead of a command
   --verbose, --help, --version
 ";
 
+/// Saves a server's data in a verified RDB file. `--cluster backup` needs it, and the crate `backup` has it.
+pub type SaveData = fn(client::Connection, &std::path::Path) -> Result<(), String>;
+
 /// Runs the command with these arguments.
-pub fn main(args: &[OsString]) -> ExitCode {
+pub fn main(args: &[OsString], save: SaveData) -> ExitCode {
     let terminal = std::io::stdout().is_terminal() || std::env::var_os("FAKETTY").is_some();
     let mut options = match options::parse(args, terminal) {
         Ok(options) => options,
@@ -131,7 +132,7 @@ pub fn main(args: &[OsString]) -> ExitCode {
         eprintln!("Error: {error}");
         return ExitCode::FAILURE;
     }
-    match run(options) {
+    match run(options, save) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
@@ -143,9 +144,9 @@ pub fn main(args: &[OsString]) -> ExitCode {
     }
 }
 
-fn run(options: Options) -> Result<bool, String> {
+fn run(options: Options, save: SaveData) -> Result<bool, String> {
     if options.manager.subcommand.is_some() {
-        return cluster::run(&options).map(|()| true);
+        return cluster::run(&options, save).map(|()| true);
     }
     let mode = options.mode.clone();
     if let Mode::Intrinsic(seconds) = mode {

@@ -12,8 +12,8 @@ pub use reading::fuzz_diff;
 pub(crate) use reading::{Depth, Fingerprint};
 pub use side::Side;
 
-use crate::access::{self, Access};
 use base::text::{as_word, quoted};
+use client::access::Access;
 pub(crate) use side::UNLISTED_DATABASES_MAX;
 use std::io::{self, Write};
 use std::ops::ControlFlow;
@@ -44,7 +44,7 @@ pub struct Options {
 
 /// Runs the command with these arguments.
 pub fn main(args: &[String]) -> ExitCode {
-    access::run(args, TROUBLE, run)
+    client::tool::run(args, TROUBLE, run)
 }
 
 fn run(options: &Options) -> Result<u8, String> {

@@ -13,7 +13,7 @@ pub(crate) mod users;
 #[cfg(any(test, feature = "fuzz"))]
 pub use fuzz::fuzz_doctor;
 
-use crate::access::{self, GroupAccess};
+use client::access::GroupAccess;
 use client::topology::{Discovery, Node, Topology};
 use facts::{Details, Facts};
 use rules::Severity;
@@ -43,7 +43,7 @@ pub struct Options {
 
 /// Runs the command with these arguments.
 pub fn main(args: &[String]) -> ExitCode {
-    access::run(args, UNKNOWN, run)
+    client::tool::run(args, UNKNOWN, run)
 }
 
 fn run(options: &Options) -> Result<u8, String> {

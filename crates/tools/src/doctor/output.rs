@@ -2,9 +2,9 @@
 
 use super::facts::Facts;
 use super::rules::{Finding, Severity};
-use crate::access::size;
 use crate::cli::format::{self, Delimiters, Style};
 use base::text::as_line;
+use client::tool::size;
 use client::topology::{ArchiveLag, Role};
 use resp::Value;
 use std::fmt::Write;

@@ -4,10 +4,10 @@ use super::behaviour::{self, Behaviour};
 use super::roles::QUORUM_ADVICE;
 use super::sentinels::HANDICAP;
 use super::survey::Scope;
-use crate::access::size;
 use crate::doctor::users::User;
 use client::Admission;
 use client::listing::Address;
+use client::tool::size;
 use client::topology::{Product, Report};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -30,8 +30,8 @@ mod verify;
 #[cfg(any(test, feature = "fuzz"))]
 pub use copy::fuzz_copy;
 
-use crate::access::{self, Access, SentinelAccess};
 use base::text::as_line;
+use client::access::{Access, SentinelAccess};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use node::Node;
 use plan::Goal;
@@ -101,7 +101,7 @@ impl From<String> for Halt {
 
 /// Runs the command with these arguments.
 pub fn main(args: &[String]) -> ExitCode {
-    access::run(args, TROUBLE, migrate)
+    client::tool::run(args, TROUBLE, migrate)
 }
 
 fn migrate(options: &Options) -> Result<u8, String> {

@@ -3,7 +3,7 @@
 mod state;
 mod view;
 
-use crate::access::{self, GroupAccess};
+use client::access::GroupAccess;
 use client::topology::{Discovery, Topology};
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyModifiers};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
@@ -31,7 +31,7 @@ pub struct Options {
 
 /// Runs the command with these arguments.
 pub fn main(args: &[String]) -> ExitCode {
-    access::run(args, 1, run)
+    client::tool::run(args, 1, run)
 }
 
 fn run(options: &Options) -> Result<u8, String> {

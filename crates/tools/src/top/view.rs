@@ -3,9 +3,9 @@
 //! The whole picture is drawn off the screen, and the screen shows a part of it.
 
 use super::state::State;
-use crate::access::size;
 use crate::table::{Row, Table};
 use base::text::as_line;
+use client::tool::size;
 use client::topology::{LinkState, Node, Role};
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;

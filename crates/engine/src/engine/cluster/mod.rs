@@ -8,7 +8,7 @@ mod usage;
 
 pub use holds::{Decoding, HoldId};
 pub use import_room::announce_size;
-pub use moves::{MoveNews, OUT_OF_MEMORY};
+pub use moves::MoveNews;
 
 use crate::clients::{ClientFlags, ClientKey};
 use crate::engine::{Conditions, Engine};

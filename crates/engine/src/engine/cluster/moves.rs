@@ -4,6 +4,7 @@ use super::import_room::ImportRoom;
 use crate::clients::{ClientFlags, ClientKey};
 use crate::engine::host::{Host, HostCommand};
 use crate::engine::{Action, Conditions, Engine, Flow};
+use crate::error::IMPORT_OUT_OF_MEMORY;
 use crate::error::{Error, Result};
 use crate::table::Command;
 use crate::table::names::each_name;
@@ -16,9 +17,6 @@ use std::collections::BTreeMap;
 
 /// How the argument of a `PING` begins by which a primary lists its imports. Other products ignore it.
 const IMPORTS_PREFIX: &str = "slot-imports:";
-
-/// How the message of an import begins that has failed for lack of memory. The text is Valkey's.
-pub const OUT_OF_MEMORY: &str = "Ran out of memory (OOM) during slot import";
 
 /// What the server has to hear of, since it last asked.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -231,10 +229,13 @@ impl Engine {
     /// A command of an import stream has failed, so nothing more of it runs. The source gets the error.
     pub(crate) fn fail_import(&mut self, error: &Error, command: &str) {
         let why = match error.code() {
-            b"OOM" if *error == crate::error::OOM => OUT_OF_MEMORY.into(),
+            b"OOM" if *error == crate::error::OOM => IMPORT_OUT_OF_MEMORY.into(),
             // The text has only sizes, and no user data.
             b"OOM" => {
-                format!("{OUT_OF_MEMORY}: {}", String::from_utf8_lossy(error.reason()).trim_start_matches("OOM "))
+                format!(
+                    "{IMPORT_OUT_OF_MEMORY}: {}",
+                    String::from_utf8_lossy(error.reason()).trim_start_matches("OOM ")
+                )
             }
             _ => format!("Failed to process command '{command}' during slot migration: {}", error.logged()),
         };

@@ -43,7 +43,7 @@ pub fn fuzz_import(data: &[u8]) {
         let failures = target.engine.take_move_news().unwrap_or_default().failed;
         if announced(line).is_some_and(|size| size > MAXMEMORY) {
             assert!(
-                failures.iter().any(|(_, why)| why.starts_with(crate::engine::cluster::OUT_OF_MEMORY)),
+                failures.iter().any(|(_, why)| why.starts_with(crate::error::IMPORT_OUT_OF_MEMORY)),
                 "{failures:?}"
             );
         }

@@ -121,7 +121,7 @@ impl Keeping {
             None => copy(&data_file, appender)?,
         }
         // If this fails, the copy is still readable by its owner.
-        _ = disk::inherit_rights(temporary, &data_file, 0o600, disk::Contents::Data);
+        _ = disk::inherit_rights(temporary, &data_file, 0o600, persist::disk::Contents::Data);
         file.sync()?;
         if RealDisk.stat(temporary)?.identity != file.stat()?.identity {
             return Err(io::Error::other("another server uses the same dir and dbfilename"));

@@ -87,7 +87,7 @@ pub fn move_slots(
         return group.wait_for_agreement().map(|()| Outcome::Moved);
     }
     // The source may only have seen its connection close.
-    if let Some(import) = import.filter(|import| import.message.starts_with(engine::engine::cluster::OUT_OF_MEMORY)) {
+    if let Some(import) = import.filter(|import| import.message.starts_with(spec::error::IMPORT_OUT_OF_MEMORY)) {
         return Ok(Outcome::NoRoom(import.message));
     }
     match job {

@@ -3,12 +3,12 @@
 use super::group::Group;
 use super::node::{Link, Node};
 use super::{Failure, Result, check, joined};
-use crate::data::backup::download;
+use crate::cli::SaveData;
 use base::slots::{Slot, SlotSet};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-pub fn backup(group: &mut Group, folder: &Path) -> Result {
+pub fn backup(group: &mut Group, folder: &Path, save: SaveData) -> Result {
     let failed = |why: String| Failure::Finding(format!("{why}\n[ERR] Failed to back cluster!"));
     let found = check::examine(group, true)?;
     let problems = found.count() + group.unreachable_primaries;
@@ -20,7 +20,7 @@ pub fn backup(group: &mut Group, folder: &Path) -> Result {
         let name = format!("redis-node-{}-{}-{}.rdb", address.host, address.port, node.own.id).replace('/', "_");
         let link = Link::open(group.options, &group.options.target, address)?;
         link.wait_without_limit()?;
-        download(&folder.join(name), || Ok(link.into_connection()), None).map_err(|error| failed(error.to_string()))?;
+        save(link.into_connection(), &folder.join(name)).map_err(failed)?;
     }
     let path = folder.join("nodes.json");
     println!("Saving cluster configuration to: {}", path.display());

@@ -20,6 +20,7 @@ mod reshard;
 
 pub use options::ClusterOptions;
 
+use super::SaveData;
 use super::options::Options;
 use client::listing::Address;
 use group::Group;
@@ -105,8 +106,8 @@ fn complaint(text: impl Into<String>) -> Failure {
 ///
 /// # Errors
 /// The text for the standard error, which may be empty.
-pub fn run(options: &Options) -> std::result::Result<(), String> {
-    let finding = match dispatch(options) {
+pub fn run(options: &Options, save: SaveData) -> std::result::Result<(), String> {
+    let finding = match dispatch(options, save) {
         Ok(()) => return Ok(()),
         Err(Failure::Complaint(text)) => return Err(text),
         Err(Failure::Quiet) => return Err(String::new()),
@@ -117,7 +118,7 @@ pub fn run(options: &Options) -> std::result::Result<(), String> {
     Err(String::new())
 }
 
-fn dispatch(options: &Options) -> Result {
+fn dispatch(options: &Options, save: SaveData) -> Result {
     let words: Vec<String> = options.command.iter().map(|word| String::from_utf8_lossy(word).into_owned()).collect();
     let load = |words: &[String]| Group::load(options, &address(words)?);
     match (options.manager.subcommand.as_deref().unwrap_or_default(), &words[..]) {
@@ -133,7 +134,7 @@ fn dispatch(options: &Options) -> Result {
         ("set-timeout", [_, ms]) => members::set_timeout(options, &address(&words[..1])?, ms),
         ("import", [_] | [_, _]) => import::import(options, &address(&words)?),
         ("backup", [_, _]) => {
-            backup::backup(&mut load(&words[..1])?, std::ffi::OsStr::from_bytes(&options.command[1]).as_ref())
+            backup::backup(&mut load(&words[..1])?, std::ffi::OsStr::from_bytes(&options.command[1]).as_ref(), save)
         }
         ("help", _) => {
             print!("{HELP}");

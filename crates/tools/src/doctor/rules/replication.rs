@@ -2,9 +2,9 @@
 
 use super::Severity::{Critical, Warning};
 use super::{Findings, on_fullest_host};
-use crate::access::size;
 use crate::doctor::facts::{Facts, Server};
 use client::Admission;
+use client::tool::size;
 use client::topology::{Link, LinkState, Role};
 
 /// The outage that a backlog should bridge. It is the default of `repl-timeout`, after which a silent link is dropped.

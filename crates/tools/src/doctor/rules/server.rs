@@ -2,10 +2,10 @@
 
 use super::Findings;
 use super::Severity::{Critical, Note, Warning};
-use crate::access::size;
 use crate::doctor::facts::{Facts, Server};
 use crate::doctor::output::behind;
 use client::Admission;
+use client::tool::size;
 use client::topology::Role;
 use std::net::IpAddr;
 

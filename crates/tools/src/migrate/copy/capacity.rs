@@ -2,11 +2,11 @@
 
 use super::keys::Pair;
 use super::store::{Shard, Store};
-use crate::access::size;
 use crate::migrate::Halt;
 use crate::migrate::node::text;
 use base::text::quoted;
 use client::Refusal;
+use client::tool::size;
 use resp::{Value, encode_command};
 
 /// No server has this key.

@@ -1,0 +1,257 @@
+//! `rekindle backup`: copies a running server's data into an RDB file over the replication protocol.
+//!
+//! The file gets its name only after it has been read back and its checksum verified, so a failed backup never replaces a good one.
+//! Data for the standard output is verified as it passes, and only the exit status says whether it is whole.
+
+use crate::tool::{ToolError, file_error, progress_bar, progress_of, write_whole};
+use client::feed::{begin_sync, copy_snapshot};
+use client::listing::Address;
+use client::uri::Target;
+use client::{Connection, Info, reason};
+use datafiles::disk::RealDisk;
+use datafiles::replay::Counted;
+use persist::check::check_rdb;
+use persist::disk::{Appender, Cursor, Disk};
+use persist::reader::Summary;
+use persist::{Source, SourceError};
+use resp::Value;
+use std::io::{self, IsTerminal, PipeReader, Read, Write};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+/// Copies the data of a running Rekindle, Redis or Valkey server into an RDB file.
+#[derive(clap::Parser, Debug)]
+#[command(name = "rekindle backup", version)]
+pub struct Options {
+    /// HOST:PORT, or a redis:// or rediss:// URI.
+    server: String,
+    /// The file to write, a directory to write dump.rdb into, or - for the standard output.
+    destination: PathBuf,
+    /// Replace the file if it exists.
+    #[arg(long)]
+    force: bool,
+    /// Receive at most this many bytes a second, for example 20mb.
+    #[arg(long, value_parser = parse_rate)]
+    rate: Option<u64>,
+    /// The ACL user. It needs SYNC and REPLCONF.
+    #[arg(long)]
+    user: Option<String>,
+    /// The password. The default is the environment variable REDISCLI_AUTH.
+    #[arg(short = 'a', long)]
+    pass: Option<String>,
+    /// Connect with TLS.
+    #[arg(long)]
+    tls: bool,
+    /// The CA certificate that signed the server's.
+    #[arg(long)]
+    cacert: Option<String>,
+    /// The client certificate.
+    #[arg(long)]
+    cert: Option<String>,
+    /// The client certificate's private key.
+    #[arg(long)]
+    key: Option<String>,
+    /// Give up when the server is silent for this many seconds.
+    #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..))]
+    timeout: u64,
+}
+
+fn parse_rate(text: &str) -> Result<u64, &'static str> {
+    let bytes = options::values::parse_bytes(text.as_bytes()).and_then(|bytes| u64::try_from(bytes).ok());
+    bytes.filter(|bytes| *bytes > 0).ok_or("expected a positive size, such as 20mb")
+}
+
+/// A file that takes bytes no faster than a rate.
+struct Paced<W> {
+    file: W,
+    bar: indicatif::ProgressBar,
+    began: Instant,
+    bytes_per_s: Option<u64>,
+}
+
+impl<W: Write> Write for Paced<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.bar.inc(bytes.len() as u64);
+        if let Some(rate) = self.bytes_per_s {
+            let due = Duration::from_secs_f64(self.bar.position() as f64 / rate as f64);
+            std::thread::sleep(due.saturating_sub(self.began.elapsed()));
+        }
+        self.file.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Runs the command with these arguments.
+pub fn main(args: &[String]) -> ExitCode {
+    crate::tool::run(args, |options: Options| {
+        if options.destination.as_os_str() == "-" {
+            let (keys, summary) = pass_on(&options)?;
+            eprintln!("{}", outcome(keys, "the standard output", summary));
+            return Ok(true);
+        }
+        let mut path = options.destination.clone();
+        if path.is_dir() || path.to_string_lossy().ends_with('/') {
+            RealDisk.create_dir(&path).map_err(file_error(&options.destination))?;
+            path.push("dump.rdb");
+        }
+        if path.exists() && !options.force {
+            return Err(ToolError::Exists(path));
+        }
+        let (keys, summary) = download(&path, || connect(&options), options.rate)?;
+        println!("{}", outcome(keys, &path.to_string_lossy(), summary));
+        Ok(true)
+    })
+}
+
+fn outcome(keys: u64, place: &str, summary: Summary) -> String {
+    let checksum = if summary.checksum.is_some() { "checksum verified" } else { "the server sent no checksum" };
+    format!("Saved {keys} keys to {place} ({} bytes, {checksum})", summary.bytes)
+}
+
+/// Writes the server's data to `file`.
+fn receive(mut connection: Connection, file: impl Write, bytes_per_s: Option<u64>) -> Result<(), ToolError> {
+    // An older server refuses some of these and sends its data anyway. Valkey sends newer types only to a version that reads them.
+    for (option, value) in [("capa", "eof"), ("rdb-only", "1"), ("version", repl::FieldFormat::ANNOUNCED)] {
+        call(&mut connection, &["REPLCONF", option, value])?;
+    }
+    let (mark, len) = begin_sync(&mut connection).map_err(ToolError::Server)?;
+    let bar = progress_bar(mark.is_none().then_some(len));
+    let mut paced = Paced { file, bar, began: Instant::now(), bytes_per_s };
+    copy_snapshot(&mut connection, mark.as_deref(), len, &mut paced).map_err(ToolError::Server)
+}
+
+/// A source that copies what is read from it to the standard output.
+struct Passing<'a> {
+    input: PipeReader,
+    output_error: &'a mut Option<io::Error>,
+}
+
+impl Source for Passing<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> Result<usize, SourceError> {
+        let len = self.input.read(buffer).map_err(|error| SourceError::new(reason(&error)))?;
+        let mut output = io::stdout().lock();
+        *self.output_error = output.write_all(&buffer[..len]).and_then(|()| output.flush()).err();
+        if self.output_error.is_some() { Err(SourceError::new("the output has failed")) } else { Ok(len) }
+    }
+}
+
+/// Writes the data to the standard output. It needs no disk, which a container may lack.
+fn pass_on(options: &Options) -> Result<(u64, Summary), ToolError> {
+    let failed = file_error(Path::new("standard output"));
+    if io::stdout().is_terminal() {
+        return Err(failed(io::Error::other("it is a terminal: redirect it to a file or a pipe")));
+    }
+    let (connection, rate) = (connect(options)?, options.rate);
+    let ((input, pipe), mut output_error) = (io::pipe().map_err(&failed)?, None);
+    let receiver = std::thread::spawn(move || receive(connection, pipe, rate));
+    let report =
+        check_rdb(Passing { input, output_error: &mut output_error }, Default::default(), crate::tool::now_ms());
+    let received = receiver.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+    // The failure of either end makes the other fail too.
+    match (output_error, report.outcome.expect("the check sets its outcome")) {
+        (Some(error), _) => Err(failed(error)),
+        (None, Err(error)) if error.is_lasting() => Err(ToolError::Received(error)),
+        (None, outcome) => received.and(outcome.map(|summary| (report.keys, summary)).map_err(ToolError::Received)),
+    }
+}
+
+/// Saves the data of the server at the other end of `connection`, for `cli --cluster backup`.
+pub fn save(connection: Connection, path: &Path) -> Result<(), String> {
+    download(path, || Ok(connection), None).map(drop).map_err(|error| error.to_string())
+}
+
+/// Saves the data of a server that `connect` has logged in to. Returns the number of keys, and what the check has found.
+fn download(
+    path: &Path,
+    connect: impl FnOnce() -> Result<Connection, ToolError>,
+    bytes_per_s: Option<u64>,
+) -> Result<(u64, Summary), ToolError> {
+    write_whole(path, |file| {
+        receive(connect()?, Appender::new(file.clone(), true), bytes_per_s)?;
+        let bar = progress_of([&file]);
+        let report =
+            check_rdb(Counted(Cursor::new(file), &|bytes| bar.inc(bytes)), Default::default(), crate::tool::now_ms());
+        let summary = report.outcome.expect("the check sets its outcome").map_err(ToolError::Received)?;
+        // A server in that folder loads this name by default. A backup under another name must not cost it its identity.
+        if path.ends_with("dump.rdb") {
+            crate::tool::remove_voter_files(persist::disk::parent(path))?;
+        }
+        Ok((report.keys, summary))
+    })
+}
+
+fn call(connection: &mut Connection, words: &[&str]) -> Result<Value, ToolError> {
+    let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
+    connection.call(&words).map_err(|error| ToolError::Server(reason(&error)))
+}
+
+/// The text of a reply, which may be an error.
+fn text(connection: &mut Connection, words: &[&str]) -> Result<String, ToolError> {
+    Ok(String::from_utf8_lossy(call(connection, words)?.as_bytes().unwrap_or_default()).into_owned())
+}
+
+/// A `primary-port` relays no replication, so this asks the primary behind it for its own addresses, and connects to one of them.
+fn connect_to_primary(options: &Options, target: &Target, session: &mut Connection) -> Result<Connection, ToolError> {
+    let info = Info::parse(&text(session, &["INFO", "server"])?);
+    let mut addresses = Vec::new();
+    for field in text(session, &["CLIENT", "LIST", "TYPE", "replica"])?.split_whitespace() {
+        if let Some(own) = field.strip_prefix("laddr=").and_then(Address::parse) {
+            // The primary's loopback need not be ours.
+            addresses.push(if own.is_loopback() { Address { host: target.host.clone(), ..own } } else { own });
+        }
+    }
+    addresses.extend(info.get("tcp_port").parse().ok().map(|port| Address { host: target.host.clone(), port }));
+    addresses.dedup();
+    let mut causes = String::new();
+    for Address { host, port } in addresses {
+        let answer = log_in(options, &Target { host: host.clone(), port, ..target.clone() })
+            .and_then(|mut connection| Ok((Info::parse(&text(&mut connection, &["INFO", "server"])?), connection)));
+        let cause = match answer {
+            Ok(_) if info.get("run_id").is_empty() => "INFO does not tell whether this is the primary".to_owned(),
+            Ok((other, connection)) if other.get("run_id") == info.get("run_id") => return Ok(connection),
+            Ok(_) => "another server answers".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        causes += &format!(" {host}:{port}: {cause}.");
+    }
+    Err(ToolError::Server(base::text::as_line(&format!(
+        "this is a primary-port, and the primary's ordinary port was not reached. Name that port, or permit the user INFO and CLIENT LIST.{causes}"
+    )).into_owned()))
+}
+
+fn connect(options: &Options) -> Result<Connection, ToolError> {
+    let mut target = Target::default();
+    let scheme = if options.server.contains("://") { "" } else { "redis://" };
+    target.apply_uri(&format!("{scheme}{}", options.server)).map_err(ToolError::Server)?;
+    target.is_secure |= options.tls;
+    target.tls.authority.file = options.cacert.clone().unwrap_or_default();
+    target.tls.identity.certificate = options.cert.clone().unwrap_or_default();
+    target.tls.identity.key = options.key.clone().unwrap_or_default();
+    let mut connection = log_in(options, &target)?;
+    // Without arguments the command changes nothing.
+    if text(&mut connection, &["REPLCONF"])?.contains("primary-port") {
+        return connect_to_primary(options, &target, &mut connection);
+    }
+    Ok(connection)
+}
+
+fn log_in(options: &Options, target: &Target) -> Result<Connection, ToolError> {
+    let (timeout, failed) = (Duration::from_secs(options.timeout), |error| ToolError::Server(reason(&error)));
+    let mut connection = Connection::target(target, timeout).map_err(ToolError::Server)?;
+    connection.set_timeout(timeout).map_err(failed)?;
+    if let Some(password) =
+        options.pass.clone().or(target.password.clone()).or_else(|| std::env::var("REDISCLI_AUTH").ok())
+    {
+        let words = [Some("AUTH"), options.user.as_deref().or(target.user.as_deref()), Some(&password)];
+        if let Value::Error(text) =
+            connection.call(&words.into_iter().flatten().map(str::as_bytes).collect::<Vec<_>>()).map_err(failed)?
+        {
+            return Err(ToolError::Server(format!("AUTH failed: {}", String::from_utf8_lossy(&text))));
+        }
+    }
+    Ok(connection)
+}

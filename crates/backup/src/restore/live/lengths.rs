@@ -1,0 +1,88 @@
+//! The target's limits on the length of a request: `proto-max-bulk-len` and `client-query-buffer-limit`.
+
+use super::batch::STREAM_BYTES_MAX;
+use super::error::LiveError;
+use super::target::Target;
+use client::Failure;
+use client::listing::Address;
+use client::tool::size;
+
+/// No server lets either limit be lower.
+const LIMIT_MIN: usize = 1 << 20;
+
+/// Lengths in bytes: the longest that a restore sends, or the longest that a server takes.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Lengths {
+    pub argument: usize,
+    pub request: usize,
+}
+
+/// The limits of a primary, unless it does not tell them.
+fn limits_of(target: &mut Target, primary: &Address) -> Result<Option<Lengths>, LiveError> {
+    let mut read = |option: &str| {
+        target.ask(primary, |link| match link.call("config|get", &[option.as_bytes()]) {
+            Ok(reply) => {
+                Ok(reply.pairs().first().and_then(|(_, value)| str::from_utf8(value.as_bytes()?).ok()?.parse().ok()))
+            }
+            Err(Failure::Refused(_)) => Ok(None),
+            Err(failure) => Err(failure),
+        })
+    };
+    let limits = read("proto-max-bulk-len")?.zip(read("client-query-buffer-limit")?);
+    Ok(limits.map(|(argument, request)| Lengths { argument, request }))
+}
+
+/// The memory of the largest stream whose payload all primaries take. It is half of their limits, because that memory is an estimate.
+pub fn stream_bytes_max(target: &mut Target) -> Result<usize, LiveError> {
+    let mut bytes_max = STREAM_BYTES_MAX;
+    for primary in target.layout().primaries().to_vec() {
+        if let Some(limits) = limits_of(target, &primary.address)? {
+            bytes_max = bytes_max.min(limits.argument.min(limits.request) / 2);
+        }
+    }
+    Ok(bytes_max)
+}
+
+impl Lengths {
+    /// Checks that every primary takes such requests, since the slot of the longest may move.
+    pub fn check(self, target: &mut Target) -> Result<(), LiveError> {
+        if self.argument.max(self.request) <= LIMIT_MIN {
+            return Ok(());
+        }
+        for primary in target.layout().primaries().to_vec() {
+            let too_low = match limits_of(target, &primary.address)? {
+                Some(limits) if self.argument > limits.argument => Some(("proto-max-bulk-len", self.argument)),
+                Some(limits) if self.request > limits.request => Some(("client-query-buffer-limit", self.request)),
+                Some(_) => None,
+                None if self.is_taken_by(target, &primary.address)? => None,
+                None => Some(("proto-max-bulk-len or client-query-buffer-limit", self.argument.max(self.request))),
+            };
+            if let Some((option, bytes)) = too_low {
+                let what =
+                    format!("a {option} of at least {bytes} bytes ({}), which the data needs", size(bytes as u64));
+                return Err(LiveError::Lacks(primary.address, what));
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends a server that hides its limits a `PING` of these lengths. It has too many arguments, so a short error shows that it was read.
+    fn is_taken_by(self, target: &mut Target, primary: &Address) -> Result<bool, LiveError> {
+        let filler = vec![b'x'; self.argument];
+        let rest = self.request.saturating_sub(self.argument);
+        let mut args = vec![&filler[..], &filler[..rest % self.argument]];
+        args.resize(2 + rest / self.argument, &filler);
+        let is_taken = target.ask(primary, |link| match link.call("ping", &args) {
+            Err(Failure::Refused(refusal)) => Ok(!refusal.text.contains("Protocol error")),
+            Ok(_) => Ok(true),
+            // A server closes the connection for a request that is too long.
+            Err(_) => Ok(false),
+        })?;
+        if !is_taken {
+            // If the server is gone instead, this fails, and the whole check is repeated.
+            target.drop_link(primary);
+            target.ask(primary, |link| link.info(&[b"server"]))?;
+        }
+        Ok(is_taken)
+    }
+}

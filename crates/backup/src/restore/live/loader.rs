@@ -1,0 +1,94 @@
+//! Writes the keys of the source to the target, in batches.
+
+use super::batch::Write;
+use super::error::LiveError;
+use super::marker::Renewal;
+use super::needs::Needs;
+use super::target::Target;
+use crate::restore::part::{Part, end_of};
+use crate::tool::now_ms;
+use base::slots::{SlotSet, slot_of};
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use keyspace::Entry;
+
+/// A batch ends with this many keys or bytes. After a failover it is sent again.
+const BATCH_KEYS: usize = 4096;
+const BATCH_BYTES: usize = 4 << 20;
+
+/// Writes the keys of one shard after the other.
+pub struct Loader<'a> {
+    target: &'a mut Target,
+    bar: ProgressBar,
+    resumes_ttl: bool,
+    stream_bytes_max: usize,
+    /// It is there if the target has the marker.
+    renewal: Option<Renewal<'a>>,
+    /// The slots of the shards so far.
+    slots: SlotSet,
+    written: u64,
+    expired: u64,
+}
+
+impl<'a> Loader<'a> {
+    pub fn new(target: &'a mut Target, needs: &Needs, resumes_ttl: bool, renewal: Option<Renewal<'a>>) -> Self {
+        let style = ProgressStyle::with_template("{wide_bar} {human_pos}/{human_len} keys {eta}")
+            .expect("the template is valid");
+        let bar = ProgressBar::new(needs.keys).with_style(style).with_finish(ProgressFinish::AndClear);
+        let stream_bytes_max = needs.stream_bytes_max;
+        Self { target, bar, resumes_ttl, stream_bytes_max, renewal, slots: SlotSet::EMPTY, written: 0, expired: 0 }
+    }
+
+    /// How many keys it has written, and how many it has left out because they have expired since their moment.
+    pub fn finish(self) -> (u64, u64) {
+        (self.written, self.expired)
+    }
+
+    pub fn load(&mut self, part: &mut Part) -> Result<(), LiveError> {
+        if self.resumes_ttl {
+            part.resume_expiries(now_ms());
+        }
+        for (number, db) in part.keyspace.iter().enumerate().filter(|(_, db)| !db.is_empty()) {
+            let (mut cursor, mut page) = (0, Vec::new());
+            loop {
+                cursor = db.scan(cursor, BATCH_KEYS, |entry| page.push(entry.to_entry()));
+                self.write_page(part, number, &page)?;
+                page.clear();
+                if cursor == 0 {
+                    break;
+                }
+            }
+        }
+        self.slots.extend(part.slots.iter());
+        Ok(())
+    }
+
+    fn write_page(&mut self, part: &Part, db: usize, page: &[Entry]) -> Result<(), LiveError> {
+        let (mut batch, mut bytes, now_ms) = (Vec::new(), 0, now_ms());
+        for entry in page.iter().map(Entry::view) {
+            let slot = slot_of(entry.key());
+            if end_of(entry).is_none_or(|at_ms| at_ms > now_ms) {
+                let layout = self.target.layout();
+                let write = Write::of(entry, layout.primaries()[layout.owner(slot)].dialect, self.stream_bytes_max);
+                bytes += write.bytes();
+                batch.push(write);
+                self.written += 1;
+            } else {
+                self.expired += u64::from(part.has_expired_since(entry, now_ms));
+                // The key may have been moving, and then an earlier shard has written an older value.
+                batch.extend(self.slots.contains(slot).then(|| Write::deletion(entry.key())));
+            }
+            if bytes >= BATCH_BYTES {
+                self.write(db, std::mem::take(&mut batch))?;
+                bytes = 0;
+            }
+        }
+        self.write(db, batch)?;
+        self.bar.inc(page.len() as u64);
+        Ok(())
+    }
+
+    fn write(&mut self, db: usize, batch: Vec<Write>) -> Result<(), LiveError> {
+        self.target.write(db, batch)?;
+        self.renewal.as_mut().map_or(Ok(()), |renewal| renewal.renew_if_due(self.target))
+    }
+}

@@ -1,0 +1,100 @@
+//! `--with-shared` for a running target: the users and options of the source as `ACL SETUSER` and `CONFIG SET`.
+//!
+//! Users that the source lacks stay, since the operator and the replicas may log in as one of them.
+
+use super::error::LiveError;
+use super::rights;
+use super::target::Target;
+use crate::restore::part::Extras;
+use client::listing::Address;
+use shared::Kind;
+
+type Words = Vec<Vec<u8>>;
+
+#[derive(Debug, Default)]
+pub struct Shared {
+    /// The arguments of one `CONFIG SET`.
+    options: Words,
+    /// The arguments of each `ACL SETUSER`.
+    users: Vec<Words>,
+    /// Those for the user that the restore logs in as, who may lose its password or its rights by them.
+    own_user: Option<Words>,
+}
+
+/// The value of an option, which is empty if the server has no such option.
+fn option(target: &mut Target, address: &Address, name: &str) -> Result<Vec<u8>, LiveError> {
+    let reply = target.ask(address, |link| link.call("config|get", &[name.as_bytes()]))?;
+    Ok(reply.pairs().first().and_then(|(_, value)| value.as_bytes()).unwrap_or_default().to_vec())
+}
+
+impl Shared {
+    /// # Errors
+    /// If a change on one primary would not reach the other servers, which would then differ after a failover.
+    pub fn plan(extras: &Extras, target: &mut Target) -> Result<Self, LiveError> {
+        let primaries: Vec<Address> =
+            target.layout().primaries().iter().map(|primary| primary.address.clone()).collect();
+        for (kind, switch) in [(Kind::User, "replicate-acl"), (Kind::Option, "replicate-config")] {
+            if target.servers() > 1 && extras.shared_values(&kind).next().is_some() {
+                for address in &primaries {
+                    if option(target, address, switch)? != b"yes" {
+                        return Err(LiveError::Lacks(
+                            address.clone(),
+                            format!("`{switch} yes`, which --with-shared needs"),
+                        ));
+                    }
+                }
+            }
+        }
+        let mut shared = Self::default();
+        for (name, value) in extras.shared_values(&Kind::Option) {
+            shared.options.extend([name.to_vec(), value.to_vec()]);
+        }
+        let local = option(target, &primaries[0], "replicate-acl-local")?;
+        for (name, rules) in extras.shared_values(&Kind::User) {
+            let rules = resp::split_args(rules).map_err(|_| LiveError::BadUser(name.into()))?;
+            let words = [name.to_vec(), b"reset".to_vec()].into_iter().chain(rules).collect();
+            if local.split(|byte| *byte == b' ').any(|local| local == name) {
+                println!("Leaving the user {} alone: it is local to the target", base::text::quoted(name));
+            } else if name == target.user().as_bytes() {
+                shared.own_user = Some(words);
+            } else {
+                shared.users.push(words);
+            }
+        }
+        // Neither probe is valid, so they change nothing.
+        if !shared.options.is_empty() {
+            rights::require(target, "config|set", &[b"no-such-option", b""])?;
+        }
+        if !shared.users.is_empty() || shared.own_user.is_some() {
+            rights::require(target, "acl|setuser", &[b"default", b"no-such-rule"])?;
+        }
+        Ok(shared)
+    }
+
+    /// Sets all but the restore's own user.
+    pub fn apply(&self, target: &mut Target) -> Result<(), LiveError> {
+        if !self.options.is_empty() {
+            send(target, "config|set", &self.options)?;
+        }
+        self.users.iter().try_for_each(|words| send(target, "acl|setuser", words))
+    }
+
+    /// This is the last thing that a restore does.
+    pub fn apply_own_user(&self, target: &mut Target) -> Result<(), LiveError> {
+        let Some(words) = &self.own_user else { return Ok(()) };
+        let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+        target.retry(|target| {
+            let address = target.layout().primaries()[0].address.clone();
+            target.ask(&address, |link| link.call("acl|setuser", &args).map(drop))
+        })
+    }
+}
+
+/// Any primary passes a change on to all servers.
+fn send(target: &mut Target, command: &'static str, words: &Words) -> Result<(), LiveError> {
+    let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+    target.retry(|target| {
+        let address = target.layout().primaries()[0].address.clone();
+        target.change(&address, command, &args)
+    })
+}

@@ -1,0 +1,100 @@
+//! `rekindle restore`: brings the data of a backup, an append-only file or an archive into a folder or into running servers.
+//!
+//! ```text
+//!   files.rs, cluster_backup.rs, an archive ─► source.rs ── one Part for each shard ─► folder.rs   one dump.rdb
+//!                                                           (part.rs)               └► live/       ordinary writes
+//! ```
+//! The source is only read, and all of it is read before anything is written.
+
+mod cluster_backup;
+mod error;
+mod files;
+mod folder;
+#[cfg(any(test, feature = "fuzz"))]
+pub mod fuzz;
+mod live;
+mod part;
+mod source;
+
+use crate::archive::recover::{Choice, StoreOptions};
+use crate::time::Time;
+use crate::tool::ServerOptions;
+use client::access::{Access, SentinelAccess};
+use std::path::Path;
+use std::process::ExitCode;
+
+/// Brings back the data of an archive, a backup or an append-only file, into a folder or into running servers.
+#[derive(clap::Parser, Debug)]
+#[command(name = "rekindle restore", version)]
+pub struct Options {
+    /// An archive (a folder or s3://BUCKET/PREFIX), an RDB or AOF file, a data directory, an appendonlydir, a manifest, or the folder of a
+    /// cluster's backup.
+    source: String,
+    /// The moment to return to: '2026-03-01 12:00:03' in local time or with ' UTC', 2026-03-01T12:00:03.250Z, '10 minutes ago', or Unix
+    /// seconds. An archive stops at exactly that time, and an append-only file at the end of that second. The default is the latest moment.
+    #[arg(long, value_name = "TIME", value_parser = Time::parse)]
+    to: Option<Time>,
+    /// The directory to write dump.rdb into, or the redis:// or rediss:// URI of a server, a sentinel or a node of a cluster.
+    #[arg(long, value_name = "DIR|URI", default_value = "restored")]
+    into: String,
+    /// Delete what the running target has first: all keys and functions, or with --keys only the keys that match.
+    #[arg(long)]
+    replace: bool,
+    /// Bring back only the keys that match this glob-style pattern, and no functions.
+    #[arg(long, value_name = "PATTERN")]
+    keys: Option<String>,
+    /// Give keys and hash fields the time to live that they had at the restored moment, counted from now.
+    #[arg(long)]
+    resume_ttl: bool,
+    /// Print the plan and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Bring back the users and options that the group shared at that time, with their old passwords.
+    #[arg(long)]
+    with_shared: bool,
+    /// Leave those users and options out. For a running target this is the default.
+    #[arg(long, conflicts_with = "with_shared")]
+    without_shared: bool,
+    /// Restore a cluster's backup although it lacks some slots.
+    #[arg(long)]
+    allow_missing_slots: bool,
+    #[command(flatten)]
+    server: ServerOptions,
+    #[command(flatten, next_help_heading = "For an archive")]
+    choice: Choice,
+    #[command(flatten)]
+    store: StoreOptions,
+    #[command(flatten, next_help_heading = "For a running target")]
+    access: Access,
+    #[command(flatten)]
+    sentinels: SentinelAccess,
+    /// Give up when the target takes no writes for this many seconds.
+    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86400))]
+    timeout: u64,
+}
+
+/// Runs the command with these arguments.
+pub fn main(args: &[String]) -> ExitCode {
+    crate::tool::run_with(args, |options: Options| {
+        // A mistyped scheme must not become the name of a folder, with a password in it.
+        if options.into.contains("://") {
+            // A password among the arguments leaves the list of processes.
+            if sys::title::prepare() {
+                sys::title::set("rekindle restore");
+            }
+            live::restore(&options)
+        } else {
+            folder::restore(Path::new(&options.into), &options)
+        }
+        .map(|()| true)
+    })
+}
+
+fn warn_of_no_keys(options: &Options) {
+    eprintln!("Warning: the source has no keys{}", if options.keys.is_some() { " that match" } else { "" });
+}
+
+/// A count with its noun.
+fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}

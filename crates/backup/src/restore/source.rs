@@ -1,0 +1,148 @@
+//! What the data comes from. Each kind of source hands it over in the same way: one shard after the other.
+
+use super::cluster_backup::{self, Shard};
+use super::error::RestoreError;
+use super::part::Part;
+use super::{Options, counted, files};
+use crate::archive::recover::{self, Pin, Plan};
+use crate::time::{Time, USE_SECONDS, shown};
+use crate::tool::{file_error, progress_bar};
+use base::slots::{SLOTS, Slot, SlotSet};
+use client::tool::size;
+use engine::engine::replay::Replayer;
+use std::io::Read;
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+use std::sync::Once;
+
+pub enum Source {
+    /// A manifest, or a single RDB or AOF file.
+    Files(PathBuf),
+    /// The folder of a cluster's backup, and its files.
+    ClusterBackup(PathBuf, Vec<Shard>),
+    Archive(Box<Plan>),
+}
+
+/// What tells one state of a source from another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Version {
+    /// The size of the files.
+    Bytes(u64),
+    /// The planned moment of an archive.
+    Moment(Pin),
+}
+
+impl Source {
+    /// Finds out what there is to read, without reading the data.
+    pub fn open(options: &Options) -> Result<Self, RestoreError> {
+        let is_in_ms = options.to.is_some_and(Time::looks_like_milliseconds);
+        if recover::is_archive(&options.source) {
+            if is_in_ms {
+                return Err(RestoreError::Usage(format!("--to: {USE_SECONDS}")));
+            }
+            let to_ms = options.to.map(|to| to.unix_ms);
+            return Ok(Self::Archive(Box::new(recover::plan(
+                &options.source,
+                &options.store,
+                to_ms,
+                &options.choice,
+            )?)));
+        }
+        // It may hold a password, so it is not shown.
+        if options.source.contains("://") {
+            return Err(RestoreError::Usage(
+                "the source is a URL, but not s3://BUCKET/PREFIX. A server is named with --into".into(),
+            ));
+        }
+        if is_in_ms {
+            eprintln!("Warning: --to: {USE_SECONDS}");
+        }
+        if options.choice.is_given() {
+            return Err(RestoreError::Usage("the source is no archive, so only --to can choose the moment".into()));
+        }
+        let source = Path::new(&options.source);
+        let Some(list) = cluster_backup::list_of(source) else { return Ok(Self::Files(files::locate(source)?)) };
+        let mut json = Vec::new();
+        let read = |file: std::fs::File| file.take(cluster_backup::LIST_BYTES_MAX).read_to_end(&mut json);
+        std::fs::File::open(&list).and_then(read).map_err(file_error(&list))?;
+        match cluster_backup::parse(&json, options.allow_missing_slots) {
+            Ok(shards) => Ok(Self::ClusterBackup(persist::disk::parent(&list).to_owned(), shards)),
+            Err(error) => Err(RestoreError::Backup(list, error)),
+        }
+    }
+
+    /// The archive that the options name, at the moment of an earlier run.
+    pub fn archive_at(pin: Pin, options: &Options) -> Result<Self, RestoreError> {
+        Ok(Self::Archive(Box::new(recover::plan_again(&options.source, &options.store, pin, &options.choice)?)))
+    }
+
+    pub fn version(&self) -> Result<Version, RestoreError> {
+        Ok(match self {
+            Self::Files(path) => Version::Bytes(files::bytes(path)?),
+            Self::ClusterBackup(folder, shards) => {
+                let sizes = shards.iter().map(|shard| files::bytes(&folder.join(&shard.file)));
+                Version::Bytes(sizes.sum::<Result<u64, _>>()?)
+            }
+            Self::Archive(plan) => Version::Moment(plan.pin()),
+        })
+    }
+
+    /// Prints what would be read, and what would be taken of it.
+    pub fn print_plan(&self, options: &Options) -> Result<(), RestoreError> {
+        match self {
+            Self::Files(path) => println!("Would read {} ({})", path.display(), size(files::bytes(path)?)),
+            Self::ClusterBackup(folder, shards) => {
+                for Shard { file, slots } in shards {
+                    let path = folder.join(file);
+                    let (bytes, slots) = (size(files::bytes(&path)?), counted(slots.len() as u64, "slot"));
+                    println!("Would read {} ({bytes}, {slots})", path.display());
+                }
+            }
+            Self::Archive(plan) => println!("{}", plan.to_string().trim_end()),
+        }
+        if let (Some(to), Self::Files(_)) = (options.to, self) {
+            println!("Would stop at the end of the second {}", shown(to.second().saturating_mul(1000)));
+        }
+        if let Some(pattern) = &options.keys {
+            println!("Would take only the keys that match {}", base::text::quoted(pattern.as_bytes()));
+        }
+        Ok(())
+    }
+
+    /// Reads each shard, and hands over what the options want of it. Where two have a key, the later one is right.
+    pub fn read(
+        &self,
+        options: &Options,
+        take: &mut dyn FnMut(Part) -> Result<(), RestoreError>,
+    ) -> Result<(), RestoreError> {
+        let mut give = |replayer: Replayer, slots: Option<&SlotSet>, moment_ms| {
+            let all = (0..SLOTS as Slot).collect();
+            let mut part = Part::select(replayer.finish(), slots.unwrap_or(&all), options.keys.as_deref(), moment_ms);
+            if part.remove_markers() {
+                static WARNING: Once = Once::new();
+                WARNING.call_once(|| eprintln!("Warning: another restore was under way at that moment, and may have left only a part of the data"));
+            }
+            take(part)
+        };
+        match self {
+            Self::Files(path) => {
+                let (replayer, moment_ms) = files::load(path, options)?;
+                give(replayer, None, moment_ms)
+            }
+            Self::ClusterBackup(folder, shards) => shards.iter().try_for_each(|shard| {
+                let (replayer, moment_ms) = files::load(&folder.join(&shard.file), options)?;
+                give(replayer, Some(&shard.slots), moment_ms)
+            }),
+            Self::Archive(plan) => {
+                println!("Reading the archive up to {} ({})", shown(plan.moment_ms()), size(plan.bytes()));
+                let bar = progress_bar(Some(plan.bytes()));
+                let mut outcome = Ok(());
+                plan.replay(&options.server.config(), &|bytes| bar.inc(bytes), &mut |part| {
+                    outcome = bar.suspend(|| give(part.replayer, part.slots.as_ref(), plan.expiry_ms()));
+                    if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+                })?;
+                outcome
+            }
+        }
+    }
+}
