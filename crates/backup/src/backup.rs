@@ -191,7 +191,7 @@ fn call(connection: &mut Connection, words: &[&str]) -> Result<Value, ToolError>
 
 /// The text of a reply, which may be an error.
 fn text(connection: &mut Connection, words: &[&str]) -> Result<String, ToolError> {
-    Ok(String::from_utf8_lossy(call(connection, words)?.as_bytes().unwrap_or_default()).into_owned())
+    Ok(client::reply::text(&call(connection, words)?))
 }
 
 /// A `primary-port` relays no replication, so this asks the primary behind it for its own addresses, and connects to one of them.
@@ -207,8 +207,8 @@ fn connect_to_primary(options: &Options, target: &Target, session: &mut Connecti
     addresses.extend(info.get("tcp_port").parse().ok().map(|port| Address { host: target.host.clone(), port }));
     addresses.dedup();
     let mut causes = String::new();
-    for Address { host, port } in addresses {
-        let answer = log_in(options, &Target { host: host.clone(), port, ..target.clone() })
+    for address in addresses {
+        let answer = log_in(options, &target.at(&address))
             .and_then(|mut connection| Ok((Info::parse(&text(&mut connection, &["INFO", "server"])?), connection)));
         let cause = match answer {
             Ok(_) if info.get("run_id").is_empty() => "INFO does not tell whether this is the primary".to_owned(),
@@ -216,7 +216,7 @@ fn connect_to_primary(options: &Options, target: &Target, session: &mut Connecti
             Ok(_) => "another server answers".to_owned(),
             Err(error) => error.to_string(),
         };
-        causes += &format!(" {host}:{port}: {cause}.");
+        causes += &format!(" {address}: {cause}.");
     }
     Err(ToolError::Server(base::text::as_line(&format!(
         "this is a primary-port, and the primary's ordinary port was not reached. Name that port, or permit the user INFO and CLIENT LIST.{causes}"

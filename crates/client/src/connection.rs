@@ -66,6 +66,38 @@ impl Prefer {
     }
 }
 
+/// Commands that are sent together, before any reply is read.
+#[derive(Debug, Default)]
+pub struct Pipeline {
+    /// The encoded commands.
+    pub bytes: Vec<u8>,
+    /// How many commands there are.
+    pub count: usize,
+}
+
+impl Pipeline {
+    /// Adds a command.
+    pub fn push<W: AsRef<[u8]>>(&mut self, words: &[W]) {
+        resp::encode_command(&mut self.bytes, words.iter().map(W::as_ref));
+        self.count += 1;
+    }
+
+    /// Adds one command that is encoded already.
+    pub fn push_encoded(&mut self, command: &[u8]) {
+        self.bytes.extend_from_slice(command);
+        self.count += 1;
+    }
+
+    /// A pipeline of these commands.
+    pub fn of<W: AsRef<[u8]>>(commands: impl IntoIterator<Item = impl AsRef<[W]>>) -> Self {
+        let mut pipeline = Self::default();
+        for words in commands {
+            pipeline.push(words.as_ref());
+        }
+        pipeline
+    }
+}
+
 /// A connection to a server.
 #[derive(Debug)]
 pub struct Connection {
@@ -324,10 +356,25 @@ impl Connection {
 
     /// Sends a command and reads its reply.
     pub fn call(&mut self, words: &[&[u8]]) -> io::Result<Value> {
-        let mut out = Vec::new();
-        resp::encode_command(&mut out, words.iter().copied());
-        self.write_all(&out)?;
+        self.send(words)?;
         self.reply()
+    }
+
+    /// Sends a command.
+    pub fn send<W: AsRef<[u8]>>(&mut self, words: &[W]) -> io::Result<()> {
+        self.write_all(&Pipeline::of([words]).bytes)
+    }
+
+    /// Sends commands together, and reads their replies.
+    pub fn pipeline(&mut self, pipeline: &Pipeline) -> io::Result<Vec<Value>> {
+        self.write_all(&pipeline.bytes)?;
+        (0..pipeline.count).map(|_| self.reply()).collect()
+    }
+}
+
+impl Read for Connection {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        Connection::read(self, buf)
     }
 }
 

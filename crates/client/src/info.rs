@@ -12,6 +12,11 @@ impl Info {
         Self(text.lines().filter_map(|l| l.split_once(':')).map(|(k, v)| (k.to_owned(), v.to_owned())).collect())
     }
 
+    /// Reads the lines of a reply.
+    pub fn of(reply: &resp::Value) -> Self {
+        Self::parse(&crate::reply::text(reply))
+    }
+
     /// A field's value, or an empty string if it is missing.
     pub fn get(&self, field: &str) -> &str {
         self.0.get(field).map_or("", String::as_str)

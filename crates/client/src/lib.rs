@@ -1,5 +1,7 @@
-//! A blocking client for the tools, and for the few places where the server is a client itself: connections, URIs, `INFO`,
-//! and the discovery of a whole group.
+//! A blocking client for the tools, and for the few places where the server is a client itself.
+//!
+//! The tools talk to a server through a [`Session`], which a [`Link`] opens again after a failure. Below it is [`Connection`], the bare
+//! socket, for code that must control every byte. [`topology`] discovers a group, [`group`] judges it, and [`feed`] reads a replica's stream.
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
@@ -8,13 +10,16 @@ mod connection;
 pub mod feed;
 pub mod group;
 mod info;
+mod link;
 pub mod listing;
 pub mod mutants;
+pub mod reply;
 mod session;
 pub mod tool;
 pub mod topology;
 pub mod uri;
 
-pub use connection::{Connection, Prefer, reason};
+pub use connection::{Connection, Pipeline, Prefer, reason};
 pub use info::Info;
-pub use session::{Admission, Failure, Login, Refusal, Session};
+pub use link::{Endpoint, Link};
+pub use session::{Admission, Failure, Login, Patience, Refusal, Session};

@@ -1,13 +1,20 @@
-//! A logged-in connection whose replies are bounded in time and size. The tools that examine servers use it.
+//! The tools' connection to a server: it logs in, bounds the replies in time and size, and turns error replies into a [`Failure`].
 
+use crate::reply::{self, Page, Redirection};
+use crate::topology::{Answer, Report};
 use crate::uri::Target;
-use crate::{Connection, reason};
+use crate::{Connection, Info, Pipeline, reason};
 use resp::Value;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use std::{fmt, io};
 
-/// The maximum size of a reply. `CLUSTER NODES` of a thousand nodes is a tenth of this size.
+/// The maximum size of a reply under a deadline. `CLUSTER NODES` of a thousand nodes is a tenth of this size.
 const REPLY_BYTES_MAX: usize = 2 << 20;
+/// The maximum size of a reply with keys: a page of `SCAN` with one of the longest keys that a server accepts.
+const KEYS_REPLY_BYTES_MAX: usize = 640 << 20;
+/// The codes of the errors that a failover, a restart or a move of slots explains.
+const TRANSIENT_CODES: &str =
+    "BUSY CLUSTERDOWN LOADING MASTERDOWN NOQUORUM NOREPLICAS PARTIAL READONLY REDIRECT TRYAGAIN UNBLOCKED";
 /// How much of an error's text is kept.
 const ERROR_BYTES_MAX: usize = 200;
 
@@ -38,13 +45,26 @@ pub struct Refusal {
 impl Refusal {
     /// Creates a refusal from a command's error reply.
     pub fn new(command: &'static str, error: &[u8]) -> Self {
-        let text = String::from_utf8_lossy(&error[..error.len().min(ERROR_BYTES_MAX)]);
+        // The error for an unknown command quotes its arguments, which may be values or hashes of passwords.
+        let end = memchr::memmem::find(error, b", with args").unwrap_or(error.len());
+        let text = String::from_utf8_lossy(&error[..end.min(ERROR_BYTES_MAX)]);
         Self { command, text: base::text::as_line(text.trim_end()).into_owned() }
     }
 
     /// Passes a reply on, unless it is an error.
     pub fn check(command: &'static str, reply: Value) -> Result<Value, Self> {
         if let Value::Error(error) = &reply { Err(Self::new(command, error)) } else { Ok(reply) }
+    }
+
+    /// The redirection that this error is, if it is one. `sender_host` is the host of the node that has refused.
+    pub fn redirection(&self, sender_host: &str) -> Option<Redirection> {
+        Redirection::parse(self.text.as_bytes(), sender_host)
+    }
+
+    /// Whether the same command may succeed later, or on another primary.
+    pub fn is_transient(&self) -> bool {
+        let code = self.text.split(' ').next();
+        TRANSIENT_CODES.split(' ').any(|transient| Some(transient) == code) || self.redirection("").is_some()
     }
 
     /// Whether the user may not run the command at all, or the server has no such command.
@@ -133,12 +153,27 @@ pub enum Admission {
     OpenAfterRefusal,
 }
 
+/// How long a session waits for the server.
+#[derive(Clone, Copy, Debug)]
+pub enum Patience {
+    /// All replies must have come by this time, and must be small.
+    Until(Instant),
+    /// Each reply may take this long, and may hold the longest key.
+    EachReply(Duration),
+    /// The server may be silent for this long. Replies may have any size.
+    Silence(Duration),
+}
+
 /// A connection that has logged in.
 #[derive(Debug)]
 pub struct Session {
     connection: Connection,
-    deadline: Instant,
+    patience: Patience,
     admission: Admission,
+    /// The database that [`Session::select`] has selected.
+    db: usize,
+    /// How many commands were sent whose replies have not been read.
+    unanswered: usize,
 }
 
 impl Session {
@@ -166,7 +201,8 @@ impl Session {
         if let Some(connector) = connector {
             connection = connection.secure(&connector.for_host(&target.host))?;
         }
-        let mut session = Self { connection, deadline, admission: Admission::Open };
+        let mut session =
+            Self { connection, patience: Patience::Until(deadline), admission: Admission::Open, db: 0, unanswered: 0 };
         let error = Refusal::check("ping", session.call(&["PING"])?).err();
         let is_open = match error.as_ref().map(|refusal| (refusal.text.split(' ').next(), refusal)) {
             // A server checks for a login before it returns any of these errors, so they show that no password is needed.
@@ -207,19 +243,92 @@ impl Session {
 
     /// Sends a command.
     pub fn send(&mut self, words: &[&str]) -> Result<(), Failure> {
-        let mut request = Vec::new();
-        resp::encode_command(&mut request, words.iter().map(|word| word.as_bytes()));
-        Ok(self.connection.write_all(&request)?)
+        self.send_all(&Pipeline::of([words]))
+    }
+
+    fn send_all(&mut self, pipeline: &Pipeline) -> Result<(), Failure> {
+        self.unanswered += pipeline.count;
+        Ok(match self.patience {
+            Patience::EachReply(limit) => self.connection.write_while_it_moves(&pipeline.bytes, limit),
+            Patience::Until(_) | Patience::Silence(_) => self.connection.write_all(&pipeline.bytes),
+        }?)
     }
 
     /// Reads a reply or a message.
     pub fn reply(&mut self) -> Result<Value, Failure> {
-        Ok(self.connection.reply_by(self.deadline, REPLY_BYTES_MAX)?)
+        let reply = match self.patience {
+            Patience::Until(deadline) => self.connection.reply_by(deadline, REPLY_BYTES_MAX),
+            Patience::EachReply(limit) => self.connection.reply_by(Instant::now() + limit, KEYS_REPLY_BYTES_MAX),
+            Patience::Silence(_) => self.connection.reply(),
+        }?;
+        self.unanswered = self.unanswered.saturating_sub(1);
+        Ok(reply)
+    }
+
+    /// Whether every command has had its reply. If not, the server may still run a command, and the session is of no further use.
+    pub fn is_idle(&self) -> bool {
+        self.unanswered == 0
+    }
+
+    /// Sends commands together, and reads their replies, which may be errors.
+    pub fn pipeline(&mut self, pipeline: &Pipeline) -> Result<Vec<Value>, Failure> {
+        assert!(self.is_idle(), "a reply must not be taken for that of another command");
+        self.send_all(pipeline)?;
+        (0..pipeline.count).map(|_| self.reply()).collect()
+    }
+
+    /// Runs a command, and returns its reply or its refusal. `command` is its name in ACL rules, such as `config|get`.
+    pub fn try_run(&mut self, command: &'static str, args: &[&[u8]]) -> Result<Result<Value, Refusal>, Failure> {
+        let words: Vec<&[u8]> = command.split('|').map(str::as_bytes).chain(args.iter().copied()).collect();
+        Ok(Refusal::check(command, self.pipeline(&Pipeline::of([words]))?.remove(0)))
+    }
+
+    /// Runs a command as [`Session::try_run`] does. An error reply is a failure.
+    pub fn run(&mut self, command: &'static str, args: &[&[u8]]) -> Result<Value, Failure> {
+        Ok(self.try_run(command, args)??)
+    }
+
+    /// These sections of `INFO`, or the default ones.
+    pub fn info(&mut self, sections: &[&str]) -> Result<Info, Failure> {
+        Ok(Info::of(&Refusal::check("info", self.call(&[&["INFO"], sections].concat())?)?))
+    }
+
+    /// What the server reports in the default sections of `INFO`.
+    pub fn report(&mut self) -> Result<Report, Failure> {
+        Ok(Answer::new(&Refusal::check("info", self.call(&["INFO"])?)?, self.admission).report)
+    }
+
+    /// Selects a database. It waits for the reply: after a `SELECT` that fails in a pipeline, keys would go to another database.
+    pub fn select(&mut self, db: usize) -> Result<(), Failure> {
+        if self.db != db {
+            self.run("select", &[db.to_string().as_bytes()])?;
+            self.db = db;
+        }
+        Ok(())
+    }
+
+    /// Reads the page of keys at a cursor. `options` are those of `SCAN`, such as `COUNT 100`.
+    pub fn scan(&mut self, cursor: &[u8], options: &[&[u8]]) -> Result<Page, Failure> {
+        Ok(reply::page(&self.run("scan", &[&[cursor], options].concat())?)?)
     }
 
     /// Changes the time by which all replies must have come.
     pub fn set_deadline(&mut self, deadline: Instant) {
-        self.deadline = deadline;
+        self.patience = Patience::Until(deadline);
+    }
+
+    /// Changes how long the session waits for the server.
+    pub fn set_patience(&mut self, patience: Patience) -> Result<(), Failure> {
+        if let Patience::EachReply(limit) | Patience::Silence(limit) = patience {
+            self.connection.set_timeout(limit)?;
+        }
+        self.patience = patience;
+        Ok(())
+    }
+
+    /// Lends the plain connection, for replies that are read piece by piece.
+    pub fn connection(&mut self) -> &mut Connection {
+        &mut self.connection
     }
 
     /// Returns the plain connection, for requests that do not fit the session's limits on time and size.
@@ -243,6 +352,26 @@ mod tests {
         ] {
             assert_eq!(Refusal::new("config|get", text.as_bytes()).missing_rule().as_deref(), rule, "{text}");
         }
+    }
+
+    #[test]
+    fn only_errors_that_a_failover_or_a_move_explains_are_transient() {
+        for (text, is_transient) in [
+            ("MOVED 3999 10.0.0.2:6381", true),
+            ("READONLY You can't write against a read only replica.", true),
+            ("BUSY Redis is busy running a script.", true),
+            ("BUSYKEY Target key name already exists.", false),
+            ("OOM command not allowed when used memory > 'maxmemory'.", false),
+            ("MOVED 3999", false),
+        ] {
+            assert_eq!(Refusal::new("restore", text.as_bytes()).is_transient(), is_transient, "{text}");
+        }
+    }
+
+    #[test]
+    fn an_unknown_command_is_named_without_its_arguments() {
+        let error = b"ERR unknown command 'ACL', with args beginning with: 'SETUSER' 'app' '#5e88'";
+        assert_eq!(Refusal::new("acl|setuser", error).text, "ERR unknown command 'ACL'");
     }
 
     #[test]

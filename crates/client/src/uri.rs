@@ -1,5 +1,7 @@
 //! Server addresses: `redis://user:password@host:port/db`, and the equivalent separate options.
 
+use crate::listing::Address;
+
 /// A server's address, and the credentials for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
@@ -72,6 +74,16 @@ impl Target {
             self.db = db.parse().map_err(|_| format!("'{db}' is not a database number"))?;
         }
         Ok(())
+    }
+
+    /// The host and the port.
+    pub fn address(&self) -> Address {
+        Address { host: self.host.clone(), port: self.port }
+    }
+
+    /// Another server with the same credentials and TLS settings.
+    pub fn at(&self, address: &Address) -> Self {
+        Self { host: address.host.clone(), port: address.port, socket: None, ..self.clone() }
     }
 
     /// The address as error messages and prompts show it.

@@ -23,11 +23,7 @@ impl Job {
     }
 
     fn parse(entry: &Value) -> Self {
-        let pairs = entry.pairs();
-        let field = |name: &str| {
-            let value = pairs.iter().find(|(own, _)| own.as_bytes() == Some(name.as_bytes()));
-            String::from_utf8_lossy(value.and_then(|(_, value)| value.as_bytes()).unwrap_or_default()).into_owned()
-        };
+        let field = |name| client::reply::field(entry, name);
         Self {
             name: field("name"),
             is_export: field("operation") == "EXPORT",

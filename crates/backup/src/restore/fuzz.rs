@@ -1,12 +1,10 @@
 //! Fuzzes what a restore parses itself: `nodes.json`, `--to`, and the target's replies. The target `doctor` has the discovery.
 
 use super::cluster_backup;
-use super::live::error::{Verdict, refusal};
+use super::live::marker;
 use super::live::position::Position;
-use super::live::{contents, marker};
 use crate::time;
-use client::Info;
-use client::listing::Address;
+use client::{Info, Refusal};
 
 /// The entry of the fuzz target `restore`. The input serves as each of these texts.
 ///
@@ -20,12 +18,12 @@ pub fn fuzz_restore(data: &[u8]) {
     if let Ok(time) = time::Time::parse(&text) {
         _ = (time.second(), time::shown(time.unix_ms));
     }
-    let refusal = refusal("restore", data);
+    let refusal = Refusal::new("restore", data);
     assert!(!refusal.text.contains(|c: char| c.is_control() && c != '\t'));
-    _ = Verdict::of(&refusal, &Address { host: "teller".into(), port: 1 });
+    _ = (refusal.redirection("sender"), refusal.is_transient());
     _ = marker::decode(data);
     if let Ok(Some((reply, _))) = resp::parse_value(data) {
-        _ = contents::page(&reply);
+        _ = client::reply::page(&reply);
     }
     let info = Info::parse(&text);
     let position = Position::of("run", &info);

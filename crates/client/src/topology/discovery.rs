@@ -3,7 +3,7 @@
 use super::{Answer, Crawl, HELLO_CHANNEL, Hello, Node, Peer, Question, Standing, Topology, Watch};
 use crate::listing::Address;
 use crate::uri::Target;
-use crate::{Failure, Login, Refusal, Session};
+use crate::{Endpoint, Failure, Login, Pipeline, Refusal, Session};
 use base::text::as_line;
 use resp::Value;
 use std::collections::{BTreeMap, VecDeque};
@@ -194,23 +194,23 @@ impl Discovery {
     }
 
     /// Sends these nodes the same commands, each with the password that it got in the discovery. Returns each node's replies.
-    pub fn call_all<W: AsRef<str> + Send + Sync + 'static>(
-        &self,
-        nodes: &[&Node],
-        commands: Vec<Vec<W>>,
-    ) -> Vec<Result<Vec<Value>, Failure>> {
+    pub fn call_all<W: AsRef<str>>(&self, nodes: &[&Node], commands: Vec<Vec<W>>) -> Vec<Result<Vec<Value>, Failure>> {
         let question = |node: &&Node| Question { address: node.asked_at.clone(), standing: node.standing };
         let questions: Vec<Question> = nodes.iter().map(question).collect();
-        let visit: Visit<Vec<Value>> = Arc::new(move |session| {
-            for words in &commands {
-                session.send(&words.iter().map(W::as_ref).collect::<Vec<_>>())?;
-            }
-            commands.iter().map(|_| session.reply()).collect()
-        });
+        let pipeline = Pipeline::of(commands.iter().map(|words| words.iter().map(W::as_ref).collect::<Vec<&str>>()));
+        let visit: Visit<Vec<Value>> = Arc::new(move |session| session.pipeline(&pipeline));
         let mut all = vec![Err(Failure::NotAsked); nodes.len()];
         let deadline = Instant::now() + self.timeout * TIMEOUTS_MAX;
         self.in_parallel(&questions, visit, deadline, &mut |at, replies| all[at] = replies);
         all
+    }
+
+    /// How to reach a server of this standing. Only a member gets the servers' login.
+    pub fn endpoint(&self, address: &Address, standing: Standing) -> Endpoint {
+        let target =
+            Target { is_secure: self.tls.is_some(), tls: self.tls.clone().unwrap_or_default(), ..Target::default() };
+        let login = self.login.clone().filter(|_| standing >= Standing::Member);
+        Endpoint { target: target.at(address), login, timeout: self.timeout }
     }
 
     fn ask_all(&self, crawl: &mut Crawl, deadline: Instant) {
@@ -283,11 +283,9 @@ impl Discovery {
             Standing::Sentinel => [&self.sentinel_login, &None],
             Standing::Hearsay => [&None, &None],
         };
-        let Address { host, port } = question.address.clone();
-        let (is_secure, tls) = (self.tls.is_some(), self.tls.clone().unwrap_or_default());
         Turn {
             question: question.clone(),
-            target: Target { host, port, is_secure, tls, ..Target::default() },
+            target: self.endpoint(&question.address, question.standing).target,
             logins: logins.into_iter().flatten().cloned().collect(),
             deadline,
             sessions: self.sessions.clone(),

@@ -1,6 +1,7 @@
 //! What one node reports about itself and other nodes, parsed from its replies. This module has no I/O, and no input makes it panic.
 
 use crate::listing::{Address, Line};
+use crate::reply::{field, text};
 use crate::{Admission, Info, Refusal};
 use resp::Value;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -155,19 +156,10 @@ pub(super) fn member_address(line: &Line) -> Option<Address> {
     address(&line.address.host, &line.address.port.to_string()).filter(|_| is_member)
 }
 
-fn text(value: &Value) -> String {
-    String::from_utf8_lossy(value.as_bytes().unwrap_or_default()).into_owned()
-}
-
-fn field(entry: &Value, name: &str) -> String {
-    let found = entry.pairs().into_iter().find(|(own, _)| own.as_bytes() == Some(name.as_bytes()));
-    found.map(|(_, value)| text(value)).unwrap_or_default()
-}
-
 impl Answer {
     /// The answer of a node whose `INFO` is this.
     pub fn new(info: &Value, admission: Admission) -> Self {
-        let info = Info::parse(&text(info));
+        let info = Info::of(info);
         let report = Report { info, admission, watch: None, cluster: None, refusals: Vec::new() };
         Self { report, listing: Vec::new() }
     }
@@ -186,7 +178,7 @@ impl Answer {
             hasher.finish()
         };
         let owners_hash = lines.iter().filter(|line| !line.slots.is_empty()).map(hash).fold(0, u64::wrapping_add);
-        let is_down = Info::parse(&text(info)).get("cluster_state") == "fail";
+        let is_down = Info::of(info).get("cluster_state") == "fail";
         self.report.cluster = Some(Box::new(ClusterView { myself, owners_hash, is_down }));
         self.listing = lines;
     }

@@ -35,20 +35,16 @@ pub struct Primary {
 pub fn primaries(node: &Target, prefix: &[Vec<Vec<u8>>]) -> Result<Vec<Primary>, String> {
     let failed = |why: &str| format!("Failed to fetch cluster configuration from {}: {why}", node.shown());
     let reply = load::open(node, prefix)?.call(&[b"CLUSTER", b"NODES"]).map_err(|e| failed(&client::reason(&e)))?;
-    let text = String::from_utf8_lossy(reply.as_bytes().unwrap_or_default());
-    if let resp::Value::Error(error) = &reply {
-        return Err(failed(&String::from_utf8_lossy(error)));
+    let text = client::reply::text(&reply);
+    if matches!(reply, resp::Value::Error(_)) {
+        return Err(failed(&text));
     }
     let mut lines = Line::parse_all(&text).ok_or_else(|| failed("the reply to CLUSTER NODES cannot be read"))?;
     lines.retain(|line| line.is_primary() && !line.slots.is_empty());
     lines.sort_by_key(|line| line.slots.iter().next());
     let primary = |line: Line| {
         // A node that has met no other does not know its own address.
-        let target = if line.address.host.is_empty() {
-            node.clone()
-        } else {
-            Target { host: line.address.host, port: line.address.port, socket: None, ..node.clone() }
-        };
+        let target = if line.address.host.is_empty() { node.clone() } else { node.at(&line.address) };
         Primary { id: line.id, target, tags: line.slots.iter().map(|slot: Slot| TAGS[usize::from(slot)]).collect() }
     };
     if lines.is_empty() { Err(failed("no node has slots")) } else { Ok(lines.into_iter().map(primary).collect()) }

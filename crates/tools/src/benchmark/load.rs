@@ -6,6 +6,7 @@
 
 use super::cluster::{self, Primary, Tags};
 use base::rng::Rng;
+use client::reply::Redirection;
 use client::uri::Target;
 use client::{Connection, reason};
 use hdrhistogram::Histogram;
@@ -117,8 +118,8 @@ impl Scanner {
         match line[0] {
             b'-' => {
                 let error = String::from_utf8_lossy(&line[1..]).trim_end().to_owned();
-                if !self.follows_slots || !["MOVED ", "ASK ", "CLUSTERDOWN "].iter().any(|code| error.starts_with(code))
-                {
+                let is_detour = Redirection::parse(error.as_bytes(), "").is_some() || error.starts_with("CLUSTERDOWN ");
+                if !self.follows_slots || !is_detour {
                     return Err(ErrorReply(error));
                 }
                 self.detour = Some(error);

@@ -171,9 +171,7 @@ pub fn main(args: &[String]) -> ExitCode {
 }
 
 fn encoded(words: &[&[u8]]) -> Vec<u8> {
-    let mut out = Vec::new();
-    resp::encode_command(&mut out, words.iter().copied());
-    out
+    client::Pipeline::of([words]).bytes
 }
 
 /// The tests: the names that select them (the last also selects a group), the title, the request.

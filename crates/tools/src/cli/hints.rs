@@ -10,6 +10,7 @@
 //!
 //! Adjacent optional arguments may come in any order. A word that matches nothing ends the hints.
 
+use client::reply::text;
 use resp::Value;
 use spec::{Arg, SPECS, Spec};
 use std::collections::BTreeMap;
@@ -60,10 +61,6 @@ fn own_command(spec: &Spec) -> Command {
         group: spec.group.to_owned(),
         arguments: spec.args.iter().map(own).collect(),
     }
-}
-
-fn text(value: &Value) -> String {
-    value.as_bytes().map_or_else(String::new, |bytes| String::from_utf8_lossy(bytes).into_owned())
 }
 
 /// The maximum nesting of groups. A repeatable argument is shown twice, so each level can double the length of a hint.

@@ -165,9 +165,7 @@ pub fn replica(session: &mut Session) -> Result<(), String> {
         // After a diskless transfer the primary starts the stream when the replica acknowledges the snapshot. Redis
         // accepts that only after it has seen the exit of the child process that sent it.
         std::thread::sleep(Duration::from_secs(1));
-        let mut ack = Vec::new();
-        resp::encode_command(&mut ack, [&b"REPLCONF"[..], b"ACK", b"0"].into_iter());
-        connection.write_all(&ack).map_err(|e| format!("Error: {}", reason(&e)))?;
+        connection.send(&["REPLCONF", "ACK", "0"]).map_err(|e| format!("Error: {}", reason(&e)))?;
     }
     session.options.style = Style::Csv;
     loop {
@@ -200,15 +198,14 @@ pub fn stat(session: &mut Session) -> Result<(), String> {
     let interval = if session.options.interval.is_zero() { Duration::from_secs(1) } else { session.options.interval };
     let mut requests_before = 0;
     for row in 0u64.. {
-        let text = loop {
+        let info = loop {
             match session.call(&[b"INFO"]) {
                 Ok(Value::Error(text)) => return Err(format!("ERROR: {}", String::from_utf8_lossy(&text))),
-                Ok(value) => break String::from_utf8_lossy(value.as_bytes().unwrap_or(b"")).into_owned(),
+                Ok(value) => break client::Info::of(&value),
                 Err(error) if row == 0 => return Err(error),
                 Err(_) => std::thread::sleep(interval),
             }
         };
-        let info = client::Info::parse(&text);
         let number = |name: &str| info.number(name);
         let is_db = |name: &&str| name.strip_prefix("db").is_some_and(|n| n.bytes().all(|b| b.is_ascii_digit()));
         let keys: i64 = info.names().filter(is_db).filter_map(|db| info.part(db, "keys").parse::<i64>().ok()).sum();

@@ -62,13 +62,8 @@ pub fn scan(session: &mut Session) -> Result<(), String> {
 
 /// Sends one command per key in a pipeline, and returns the replies in order.
 fn ask_all(session: &mut Session, commands: &[Vec<Vec<u8>>]) -> Result<Vec<Value>, String> {
-    let mut out = Vec::new();
-    for words in commands {
-        resp::encode_command(&mut out, words.iter().map(Vec::as_slice));
-    }
     let connection = session.connection.as_mut().ok_or("Error: not connected")?;
-    connection.write_all(&out).map_err(|e| format!("Error: {e}"))?;
-    commands.iter().map(|_| connection.reply().map_err(|e| format!("Error: {e}"))).collect()
+    connection.pipeline(&client::Pipeline::of(commands)).map_err(|e| format!("Error: {e}"))
 }
 
 /// The command that returns the size of a value of this type, and its unit.

@@ -4,6 +4,7 @@
 use super::debugger::Debugger;
 use super::format::{self, Style};
 use super::options::Options;
+use client::reply::Redirection;
 use client::{Connection, reason};
 use resp::Value;
 use std::io::{self, Write};
@@ -154,10 +155,8 @@ impl Session {
         }
         let lower: Vec<String> = words.iter().take(2).map(|w| String::from_utf8_lossy(w).to_lowercase()).collect();
         let name = lower[0].as_str();
-        let mut out = Vec::new();
-        resp::encode_command(&mut out, words.iter().map(Vec::as_slice));
         let connection = self.connection.as_mut().expect("connected above");
-        if let Err(error) = connection.write_all(&out) {
+        if let Err(error) = connection.send(words) {
             self.connection = None;
             return Err(format!("Error: {}", reason(&error)));
         }
@@ -228,17 +227,13 @@ impl Session {
     }
 
     /// Goes to another node of the cluster.
-    fn redirect(&mut self, to: &Redirection) -> Result<(), String> {
+    fn redirect(&mut self, Redirection { is_asking, slot, to }: &Redirection) -> Result<(), String> {
         if self.options.style == Style::People {
-            println!("-> Redirected to slot [{}] located at {}:{}", to.slot, to.host, to.port);
+            println!("-> Redirected to slot [{slot}] located at {to}");
         }
-        self.options.target.socket = None;
-        self.options.target.host.clone_from(&to.host);
-        self.options.target.port = to.port;
+        self.options.target = self.options.target.at(to);
         self.connect()?;
-        if to.asking
-            && let Value::Error(text) = self.call(&[b"ASKING"])?
-        {
+        if *is_asking && let Value::Error(text) = self.call(&[b"ASKING"])? {
             return Err(format!("ASKING failed: {}", String::from_utf8_lossy(&text)));
         }
         Ok(())
@@ -293,31 +288,6 @@ impl Session {
     }
 }
 
-/// `MOVED slot host:port` or `ASK slot host:port`.
-#[derive(Debug, PartialEq, Eq)]
-struct Redirection {
-    asking: bool,
-    slot: u16,
-    host: String,
-    port: u16,
-}
-
-impl Redirection {
-    /// An empty host means the node that replied, `here`.
-    fn parse(text: &[u8], here: &str) -> Option<Self> {
-        let mut words = std::str::from_utf8(text).ok()?.split(' ');
-        let asking = match words.next()? {
-            "MOVED" => false,
-            "ASK" => true,
-            _ => return None,
-        };
-        let slot = words.next()?.parse().ok()?;
-        let (host, port) = words.next()?.rsplit_once(':')?;
-        let host = if host.is_empty() { here } else { host };
-        Some(Self { asking, slot, host: host.to_owned(), port: port.parse().ok()? })
-    }
-}
-
 /// Whether the reply is text for people already.
 fn is_verbatim(lower: &[String]) -> bool {
     let second = lower.get(1).map_or("", String::as_str);
@@ -329,22 +299,5 @@ fn is_verbatim(lower: &[String]) -> bool {
         "client" => second == "list" || second == "info",
         "latency" => second == "graph" || second == "doctor",
         _ => false,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn redirections() {
-        let parse = |text: &str| Redirection::parse(text.as_bytes(), "here");
-        let to = |asking, slot, host: &str, port| Some(Redirection { asking, slot, host: host.into(), port });
-        assert_eq!(parse("MOVED 3999 10.0.0.1:6381"), to(false, 3999, "10.0.0.1", 6381));
-        assert_eq!(parse("ASK 12 ::1:7000"), to(true, 12, "::1", 7000));
-        assert_eq!(parse("MOVED 1 :7000"), to(false, 1, "here", 7000));
-        for other in ["ERR MOVED 1 a:1", "MOVED x a:1", "MOVED 1 a", "ASK 1 a:99999"] {
-            assert_eq!(parse(other), None, "{other}");
-        }
     }
 }

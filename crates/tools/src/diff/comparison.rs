@@ -141,11 +141,11 @@ impl Comparison {
     /// Compares as [`Self::run`] does, but leaves the second look to `judge`. Returns the count of keys, which `progress` gets meanwhile.
     pub fn run_with(&mut self, judge: Judge, progress: &dyn Fn(u64)) -> Result<u64, ComparisonError> {
         let mut databases = BTreeSet::from([0]);
-        databases.extend(self.a.used_databases(&self.key).map_err(failed(Which::A))?);
-        databases.extend(self.b.used_databases(&self.key).map_err(failed(Which::B))?);
+        databases.extend(self.a.used_databases().map_err(failed(Which::A))?);
+        databases.extend(self.b.used_databases().map_err(failed(Which::B))?);
         for db in databases {
-            self.a.select(db, &self.key).map_err(failed(Which::A))?;
-            self.b.select(db, &self.key).map_err(failed(Which::B))?;
+            self.a.select(db).map_err(failed(Which::A))?;
+            self.b.select(db).map_err(failed(Which::B))?;
             for which in [Which::A, Which::B] {
                 if self.walk(db, which, judge, progress)?.is_break() {
                     return Ok(self.keys);
@@ -167,7 +167,7 @@ impl Comparison {
         while let Some(current) = cursor {
             let keys;
             let side = if which == Which::A { &mut self.a } else { &mut self.b };
-            (keys, cursor) = side.scan(&current, &self.key).map_err(failed(which))?;
+            (keys, cursor) = side.scan(&current).map_err(failed(which))?;
             let are_suspect: Vec<bool> = match which {
                 Which::A => self.compare(&keys)?.iter().map(Option::is_some).collect(),
                 Which::B => {

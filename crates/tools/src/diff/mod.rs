@@ -53,7 +53,7 @@ fn run(options: &Options) -> Result<u8, String> {
         if target.db >= 0 {
             return Err("all databases are compared: take the database number out of the URI".to_owned());
         }
-        let side = Side::open(&target, login, Duration::from_secs(options.timeout));
+        let side = Side::open(&client::Endpoint { target, login, timeout: Duration::from_secs(options.timeout) });
         side.map_err(|failure| ComparisonError::Failed(which, failure).to_string())
     };
     let comparison =

@@ -2,14 +2,12 @@
 
 use super::reading::{Depth, Fingerprint, Reading};
 use super::wire::{ReadError, Wire};
-use client::topology::{Answer, Report};
-use client::uri::Target;
-use client::{Connection, Failure, Login, Refusal, Session};
-use resp::Value;
+use client::reply::Page;
+use client::topology::Report;
+use client::{Endpoint, Failure, Patience, Refusal, Session};
 use std::collections::BTreeMap;
 use std::hash::RandomState;
-use std::io::{self, BufReader, Read};
-use std::time::{Duration, Instant};
+use std::io::BufReader;
 
 /// How many databases are tried on a server whose `INFO` lists none.
 pub(crate) const UNLISTED_DATABASES_MAX: u32 = 256;
@@ -19,23 +17,12 @@ const BATCH: u64 = 512;
 /// The server holds the replies of a round until they are read, so the number of pages in a round is steered towards this size.
 const ROUND_BYTES: u64 = 2 << 20;
 
-/// Some keys, and the cursor of the next ones unless these are the last.
-type Page = (Vec<Vec<u8>>, Option<Vec<u8>>);
-
-struct Input(Connection);
-
-impl Read for Input {
-    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        self.0.read(buf)
-    }
-}
-
 /// A server that is to be compared.
 pub struct Side {
-    input: BufReader<Input>,
+    pub(crate) session: Session,
     pub(crate) report: Report,
-    /// The selected database, or `None` if the server has not that many.
-    db: Option<u32>,
+    /// Whether the server has the database that was selected last.
+    has_database: bool,
     has_field_expiry: bool,
     pages_in_round: u64,
 }
@@ -48,16 +35,14 @@ fn failure(command: &'static str) -> impl Fn(ReadError) -> Failure {
 }
 
 impl Side {
-    /// Connects and logs in. `timeout` bounds each silence of the server.
-    pub fn open(target: &Target, login: Option<Login>, timeout: Duration) -> Result<Self, Failure> {
-        let mut session = Session::open(target, login.as_slice(), Instant::now() + timeout)?;
-        let report = Answer::new(&Refusal::check("info", session.call(&["INFO"])?)?, session.admission()).report;
+    /// Connects and logs in. The endpoint's timeout bounds each silence of the server.
+    pub fn open(endpoint: &Endpoint) -> Result<Self, Failure> {
+        let mut session = endpoint.open()?;
+        let report = session.report()?;
         // The reads should not count for eviction. Redis 7.0 cannot do that, and answers with an error.
         session.call(&["CLIENT", "NO-TOUCH", "ON"])?;
-        let connection = session.into_connection();
-        connection.set_timeout(timeout)?;
-        let input = BufReader::with_capacity(64 << 10, Input(connection));
-        Ok(Self { input, report, db: Some(0), has_field_expiry: true, pages_in_round: 8 })
+        session.set_patience(Patience::Silence(endpoint.timeout))?;
+        Ok(Self { session, report, has_database: true, has_field_expiry: true, pages_in_round: 8 })
     }
 
     /// How many keys of each type the server has, in all databases. `progress` gets the count of keys so far.
@@ -65,11 +50,11 @@ impl Side {
         let (key, mut counts) = (RandomState::new(), BTreeMap::new());
         let databases: Vec<u32> = self.report.info.numbered("db").map(|(db, _)| db).collect();
         for db in databases {
-            self.select(db, &key)?;
+            self.select(db)?;
             let mut cursor = Some(b"0".to_vec());
             while let Some(current) = cursor {
                 let keys;
-                (keys, cursor) = self.scan(&current, &key)?;
+                (keys, cursor) = self.scan(&current)?;
                 for kind in self.read(&keys, Depth::Type, &key)?.into_iter().filter_map(|print| print.kind) {
                     *counts.entry(kind).or_default() += 1;
                 }
@@ -79,51 +64,31 @@ impl Side {
         Ok(counts)
     }
 
-    fn send(&mut self, words: &[&[u8]]) -> Result<(), Failure> {
-        let mut request = Vec::new();
-        resp::encode_command(&mut request, words.iter().copied());
-        Ok(self.input.get_mut().0.write_all(&request)?)
-    }
-
-    /// Sends `count` encoded requests together, and returns their replies, which may be errors.
-    pub(crate) fn exchange(&mut self, requests: &[u8], count: usize) -> Result<Vec<Value>, Failure> {
-        debug_assert!(self.input.buffer().is_empty(), "all earlier replies have been read");
-        let (connection, mut replies) = (&mut self.input.get_mut().0, Vec::new());
-        connection.write_all(requests)?;
-        for _ in 0..count {
-            replies.push(connection.reply()?);
-        }
-        Ok(replies)
-    }
-
     /// Whether the server has the database that was selected last.
     pub(crate) fn has_database(&self) -> bool {
-        self.db.is_some()
+        self.has_database
     }
 
     /// A database that the server lacks counts as empty.
-    pub(crate) fn select(&mut self, db: u32, key: &RandomState) -> Result<(), Failure> {
-        if self.db != Some(db) {
-            self.send(&[b"SELECT", db.to_string().as_bytes()])?;
-            self.db = match Wire::new(&mut self.input, key).string() {
-                Err(ReadError::Refused(error)) if error.ends_with(b"out of range") => None,
-                reply => reply.map(|_| Some(db)).map_err(failure("select"))?,
-            };
-        }
+    pub(crate) fn select(&mut self, db: u32) -> Result<(), Failure> {
+        self.has_database = match self.session.select(db as usize) {
+            Err(Failure::Refused(refusal)) if refusal.text.ends_with("out of range") => false,
+            outcome => outcome.map(|()| true)?,
+        };
         Ok(())
     }
 
     /// The databases that may have keys. A service whose `INFO` lists none must not pass for empty, so there each one is scanned.
-    pub(crate) fn used_databases(&mut self, key: &RandomState) -> Result<Vec<u32>, Failure> {
+    pub(crate) fn used_databases(&mut self) -> Result<Vec<u32>, Failure> {
         let mut used: Vec<u32> = self.report.info.numbered("db").map(|(db, _)| db).collect();
         if !used.is_empty() {
             return Ok(used);
         }
         for db in 1..UNLISTED_DATABASES_MAX {
-            if !self.try_select(db, key)? {
+            if !self.try_select(db)? {
                 break;
             }
-            let (keys, cursor) = self.scan(b"0", key)?;
+            let (keys, cursor) = self.scan(b"0")?;
             if !keys.is_empty() || cursor.is_some() {
                 used.push(db);
             }
@@ -132,34 +97,19 @@ impl Side {
     }
 
     /// Returns whether the server has this database. A node of a cluster may refuse `SELECT` as such.
-    pub(crate) fn try_select(&mut self, db: u32, key: &RandomState) -> Result<bool, Failure> {
-        match self.select(db, key) {
+    pub(crate) fn try_select(&mut self, db: u32) -> Result<bool, Failure> {
+        match self.select(db) {
             Ok(()) => Ok(self.has_database()),
             Err(Failure::Refused(_)) => Ok(false),
             Err(failure) => Err(failure),
         }
     }
 
-    pub(crate) fn scan(&mut self, cursor: &[u8], key: &RandomState) -> Result<Page, Failure> {
-        if self.db.is_none() {
+    pub(crate) fn scan(&mut self, cursor: &[u8]) -> Result<Page, Failure> {
+        if !self.has_database {
             return Ok((Vec::new(), None));
         }
-        self.send(&[b"SCAN", cursor, b"COUNT", BATCH.to_string().as_bytes()])?;
-        Self::read_page(&mut self.input, key)
-    }
-
-    /// Reads a reply to `SCAN`.
-    pub(crate) fn read_page(input: &mut dyn io::BufRead, key: &RandomState) -> Result<Page, Failure> {
-        let mut wire = Wire::new(input, key);
-        let mut read = || {
-            wire.array_of(2)?;
-            let (cursor, mut keys) = (wire.string()?, Vec::new());
-            for _ in 0..wire.array()? {
-                keys.push(wire.string()?);
-            }
-            Ok((keys, Some(cursor).filter(|cursor| cursor != b"0")))
-        };
-        read().map_err(failure("scan"))
+        self.session.scan(cursor, &[b"COUNT", BATCH.to_string().as_bytes()])
     }
 
     /// Reads the keys in rounds. Each round is one pipeline, with the next request of many keys.
@@ -169,10 +119,11 @@ impl Side {
         depth: Depth,
         key: &RandomState,
     ) -> Result<Vec<Fingerprint>, Failure> {
-        if self.db.is_none() {
+        if !self.has_database {
             return Ok(vec![Fingerprint::default(); keys.len()]);
         }
         let mut readings: Vec<Reading> = keys.iter().map(|key| Reading::new(key, depth)).collect();
+        let mut input = BufReader::with_capacity(64 << 10, self.session.connection());
         while !readings.iter().all(Reading::is_done) {
             let (mut requests, mut asked, mut pages) = (Vec::new(), Vec::new(), 0);
             for reading in readings.iter_mut().filter(|reading| !reading.is_done()) {
@@ -181,8 +132,8 @@ impl Side {
                     asked.push((reading.request(&mut requests), reading));
                 }
             }
-            self.input.get_mut().0.write_all(&requests)?;
-            let mut wire = Wire::new(&mut self.input, key);
+            input.get_mut().write_all(&requests)?;
+            let mut wire = Wire::new(&mut input, key);
             for (command, reading) in asked {
                 reading.take_reply(&mut wire, &mut self.has_field_expiry).map_err(failure(command))?;
             }

@@ -2,6 +2,7 @@
 
 use super::rehearsal::Rehearsal;
 use super::users::{Credentials, User};
+use client::reply::text;
 use client::topology::{Node, Report, Topology, Watch};
 use client::{Failure, Info, Refusal};
 use resp::Value;
@@ -101,10 +102,6 @@ fn setting_names() -> impl Iterator<Item = &'static str> {
     .copied()
 }
 
-pub fn text(value: &Value) -> String {
-    String::from_utf8_lossy(value.as_bytes().unwrap_or_default()).into_owned()
-}
-
 impl Details {
     /// The commands whose replies [`Details::parse`] reads. `CONFIG GET *` would send every secret of the server over the network.
     pub fn commands() -> Vec<Vec<&'static str>> {
@@ -116,7 +113,7 @@ impl Details {
     pub fn parse(before: &Report, replies: &[Value], elapsed: Duration) -> Self {
         let mut details = Self::default();
         let [info, users, settings @ ..] = replies else { return details };
-        details.later = Info::parse(&text(info));
+        details.later = Info::of(info);
         details.written_bytes_per_s = write_rate(&before.info, &details.later, elapsed);
         if details.accepts("acl|list", users) {
             details.users = Some(users.elements().iter().filter_map(|line| User::parse(&text(line))).collect());

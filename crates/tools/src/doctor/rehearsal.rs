@@ -1,8 +1,9 @@
 //! Asks each node whether it would accept the commands of a failover. Only `ACL DRYRUN` is sent, so nothing changes, and no
 //! password of one node travels to another.
 
-use super::facts::{Facts, Server, text};
+use super::facts::{Facts, Server};
 use super::users::User;
+use client::reply::text;
 use client::topology::{HELLO_CHANNEL, Node};
 use client::{Failure, Refusal};
 use resp::Value;

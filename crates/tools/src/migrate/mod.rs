@@ -110,7 +110,7 @@ fn migrate(options: &Options) -> Result<u8, String> {
         if target.db >= 0 {
             return Err("all databases are moved: take the database number out of the URI".to_owned());
         }
-        Ok(Node::new(target, login, Duration::from_secs(options.timeout)))
+        Ok(Node::new(client::Endpoint { target, login, timeout: Duration::from_secs(options.timeout) }))
     };
     let (from, to) = (node(&options.from)?, node(&options.to)?);
     if options.by_copy {

@@ -8,8 +8,9 @@ use super::roles::{self, Roles, Seen};
 use super::sentinels::{Group, HANDICAP};
 use super::survey::{Scope, survey};
 use super::{Halt, Options, say, sync, verify};
-use client::Failure;
+use client::listing::Address;
 use client::topology::Discovery;
+use client::{Endpoint, Failure};
 use std::io::{self, Write};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -55,7 +56,8 @@ pub struct Run<'a> {
 
 impl<'a> Run<'a> {
     pub fn new(options: &'a Options, from: Node, to: Node, goal: Goal) -> Result<Self, String> {
-        let discovery = options.sentinels.discovery(from.target.clone(), from.login.clone(), from.timeout())?;
+        let Endpoint { target, login, timeout } = from.endpoint().clone();
+        let discovery = options.sentinels.discovery(target, login, timeout)?;
         let (group, guard, requested_at, silence, dropped_writes, notes, chores) = Default::default();
         let (phase, roles) = (Phase::Begun, (Roles::Unknown, Instant::now()));
         Ok(Self {
@@ -363,7 +365,7 @@ impl<'a> Run<'a> {
             self.chores.push(format!("Start {} without replicaof from now on: {why}.", self.to));
         }
         if let Some(why) = from {
-            let (host, port) = (&self.to.target.host, self.to.target.port);
+            let Address { host, port } = self.to.address();
             let words = format!(
                 "Start {} with replicaof {host} {port} from now on, or it is a second primary: {why}.",
                 self.from
@@ -398,7 +400,8 @@ impl<'a> Run<'a> {
             Roles::Split { .. } => format!(
                 "both servers are primaries, because {from} has not learnt that {to} took over. Its clients still write to {from}. \
                  Unless others have written to {to}, send it REPLICAOF {} {}, and run this again",
-                from.target.host, from.target.port
+                from.address().host,
+                from.address().port
             ),
             Roles::Apart => format!("{to} has stopped following {from}"),
             Roles::Syncing | Roles::Following | Roles::Switched { .. } => format!(

@@ -4,8 +4,9 @@
 //! makes the sentinels promote the server that is the primary already. They choose by `replica-priority`, so each rival of the target
 //! gets [`HANDICAP`] added to its own. That keeps the replicas' order for a real failover meanwhile, and any later run can subtract it.
 
-use super::node::{Node, text};
+use super::node::Node;
 use super::plan::{Naming, Watched};
+use client::reply::text;
 use client::topology::{Discovery, HELLO_CHANNEL, Product, Role, Standing, Topology, Watch};
 use client::{Failure, Login};
 use resp::Value;
@@ -67,11 +68,7 @@ pub struct Group {
 
 impl Entry {
     fn parse(entry: &Value) -> Self {
-        let pairs = entry.pairs();
-        let field = |name: &str| {
-            let found = pairs.iter().find(|(own, _)| own.as_bytes() == Some(name.as_bytes()));
-            found.map(|(_, value)| text(value)).unwrap_or_default()
-        };
+        let field = |name| client::reply::field(entry, name);
         let priority = field("slave-priority").parse().unwrap_or(0);
         Self {
             address: format!("{}:{}", field("ip"), field("port")),
@@ -224,8 +221,10 @@ impl Group {
             if found.report.is_err() || self.pair.contains(&run_id) {
                 continue;
             }
-            let node =
-                from.neighbour(&found.asked_at, from.login.clone().filter(|_| found.standing >= Standing::Member));
+            let node = from.neighbour(
+                &found.asked_at,
+                from.endpoint().login.clone().filter(|_| found.standing >= Standing::Member),
+            );
             if is_hidden && self.is_rival(found.field("slave_priority").parse().unwrap_or(0)) {
                 self.obstacles.push(format!(
                     "The sentinels might promote {node}, and do not show it (replica-announced no). Give it replica-priority 0."

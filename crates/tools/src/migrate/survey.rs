@@ -3,13 +3,14 @@
 
 use super::behaviour::{Behaviour, NOTICED, replicated_commands};
 use super::checks::{self, Profile, SETTINGS, Verdict};
-use super::node::{Node, text};
+use super::node::Node;
 use super::progress_bar;
 use crate::doctor::users::User;
+use client::reply::text;
 use client::topology::Product;
-use client::{Admission, Failure, Login};
+use client::{Admission, Endpoint, Failure, Login};
 use resp::Value;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The commands that the tool sends to either server, with sample arguments.
 const ON_BOTH: [&str; 4] = ["config|get n", "config|rewrite", "acl|list", "client|pause 1 write"];
@@ -85,7 +86,7 @@ fn with_other_way(why: String) -> String {
 }
 
 fn profile(node: &mut Node) -> Result<Profile, String> {
-    let mut profile = Profile::new(node.address(), node.target.is_secure, node.report()?);
+    let mut profile = Profile::new(node.address(), node.endpoint().target.is_secure, node.report()?);
     for name in SETTINGS {
         profile.settings.insert(name, node.setting(name)?);
     }
@@ -141,10 +142,8 @@ fn login(replica: &mut Node, own: &Profile, primary: &mut Node, other: &Profile)
     }
     let login = (!password.is_empty()).then(|| Login { user: (!user.is_empty()).then(|| user.to_owned()), password });
     let has_only_password = login.as_ref().is_some_and(|login| login.user.is_none());
-    let why = match primary
-        .connect(login.as_ref(), Instant::now() + primary.timeout())
-        .map(|session| session.admission())
-    {
+    let as_replica = Endpoint { login: login.clone(), ..primary.endpoint().clone() };
+    let why = match as_replica.open().map(|session| session.admission()) {
         Err(Failure::NeedsLogin) => "it has no masterauth",
         Err(Failure::LoginRefused) | Ok(Admission::OpenAfterRefusal) => "its masteruser or masterauth is refused there",
         Ok(Admission::Open) if has_only_password => "it has a masterauth, which a server without a password refuses",

@@ -1,9 +1,10 @@
 //! Waits for the target: for its full sync, and for the writes since.
 
-use super::node::{Node, text};
+use super::node::Node;
 use super::progress_bar;
 use super::roles::is_linked;
 use client::Info;
+use client::reply::text;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 

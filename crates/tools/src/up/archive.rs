@@ -180,8 +180,7 @@ fn flush(shared: &Shared, say: &dyn Fn(String)) -> Result<(), Error> {
 fn await_archive(shared: &Shared) -> Result<(), Error> {
     let (deadline, mut wanted) = (Instant::now() + PATIENCE, None);
     while Instant::now() < deadline {
-        let reply = call(shared, &[b"INFO", b"replication"])?;
-        let info = Info::parse(&String::from_utf8_lossy(reply.as_bytes().unwrap_or_default()));
+        let info = Info::of(&call(shared, &[b"INFO", b"replication"])?);
         let end = info.number("master_repl_offset");
         let wanted = *wanted.get_or_insert(end);
         if info.get("archive_lag_bytes").parse::<u32>().is_ok_and(|lag| end - i64::from(lag) >= wanted) {

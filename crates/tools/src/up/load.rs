@@ -147,12 +147,8 @@ impl Load {
     fn write_batch(&mut self, connection: &mut Connection, count: u64) -> io::Result<()> {
         let numbers = self.number + 1..self.number + 1 + count;
         self.number += count;
-        let mut batch = Vec::new();
-        for number in numbers.clone() {
-            let (key, digits) = (key(number as usize % KEYS), number.to_string());
-            resp::encode_command(&mut batch, [&b"SET"[..], &key, digits.as_bytes()].into_iter());
-        }
-        connection.write_all(&batch)?;
+        let set = |number: u64| [b"SET".to_vec(), key(number as usize % KEYS), number.to_string().into_bytes()];
+        connection.write_all(&client::Pipeline::of(numbers.clone().map(set)).bytes)?;
         for number in numbers {
             let reply = connection.reply()?;
             if reply.as_bytes() != Some(b"OK") {

@@ -14,8 +14,8 @@
 use super::certificates::Certificates;
 use super::error::Error;
 use super::{NAME, Options, cluster, relay};
-use client::Connection;
 use client::uri::Target;
+use client::{Connection, Link};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
 use std::io;
@@ -64,18 +64,28 @@ pub enum Endpoint {
 }
 
 impl Endpoint {
+    fn target(&self) -> Target {
+        match self {
+            Self::Socket(path) => Target { socket: Some(path.to_string_lossy().into()), ..Target::default() },
+            Self::Port(port, tls) => Target {
+                port: *port,
+                is_secure: tls.is_some(),
+                tls: tls.clone().unwrap_or_default(),
+                ..Target::default()
+            },
+        }
+    }
+
     /// Connects; replies may take `timeout`.
     pub fn connect(&self, timeout: Option<Duration>) -> std::io::Result<Connection> {
-        let connection = match self {
-            Self::Socket(path) => Connection::unix(&path.to_string_lossy())?,
-            Self::Port(port, None) => Connection::tcp("127.0.0.1", *port, CONNECT_TIMEOUT)?,
-            Self::Port(port, Some(tls)) => {
-                let target = Target { port: *port, is_secure: true, tls: tls.clone(), ..Target::default() };
-                Connection::target(&target, CONNECT_TIMEOUT).map_err(std::io::Error::other)?
-            }
-        };
+        let connection = Connection::target(&self.target(), CONNECT_TIMEOUT).map_err(io::Error::other)?;
         connection.set_read_timeout(timeout)?;
         Ok(connection)
+    }
+
+    /// A link for a thread that asks again and again.
+    pub fn link(&self) -> Link {
+        Link::new(client::Endpoint { target: self.target(), login: None, timeout: CONNECT_TIMEOUT })
     }
 
     /// Runs one command on a connection of its own.

@@ -16,10 +16,7 @@ use super::error::Error;
 use super::load::{self, Shared};
 use super::nodes::{Endpoint, Node, Service};
 use super::state::{BEAT_PERIOD, Event};
-use client::Connection;
-use client::Info;
 use ratatui::crossterm::event::{self, Event as TerminalEvent, KeyEvent};
-use resp::Value;
 use std::io;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -154,22 +151,9 @@ pub fn start(
 }
 
 fn ask(node: usize, endpoint: &Endpoint, period: Duration, events: &Sender) {
-    let mut connection: Option<Connection> = None;
+    let mut link = endpoint.link();
     loop {
-        // A failover closes client connections, so a lost connection alone does not mean that the process is down.
-        let mut info = None;
-        for _ in 0..2 {
-            if connection.is_none() {
-                connection = endpoint.connect(Some(ANSWER_TIMEOUT)).ok();
-            }
-            let Some(open) = &mut connection else { break };
-            let reply = open.call(&[b"INFO", b"all"]).ok();
-            info = reply.as_ref().and_then(Value::as_bytes).map(|text| Info::parse(&String::from_utf8_lossy(text)));
-            if info.is_some() {
-                break;
-            }
-            connection = None;
-        }
+        let info = link.retry(ANSWER_TIMEOUT, |session| session.info(&["all"])).ok();
         events.send(Event::Info { node, info });
         std::thread::sleep(period);
     }
@@ -193,9 +177,7 @@ fn listen_once(
     let mut connection = endpoint.connect(None)?;
     connection.call(&[command, channel])?;
     loop {
-        let message = connection.reply()?;
-        let text = |part: &Value| part.as_bytes().map_or_else(String::new, |text| String::from_utf8_lossy(text).into());
-        let parts: Vec<String> = message.elements().iter().map(text).collect();
+        let parts: Vec<String> = connection.reply()?.elements().iter().map(client::reply::text).collect();
         if parts.first().is_some_and(|first| first.ends_with("message")) {
             take(parts);
         }
@@ -204,20 +186,18 @@ fn listen_once(
 
 /// Publishes the time on the current primary.
 fn publish(servers: &[(u16, Endpoint)], start: Instant, shared: &Shared, events: &Sender) {
-    let mut connection: Option<(u16, Connection)> = None;
+    let mut links: Vec<_> = servers.iter().map(|(port, endpoint)| (*port, endpoint.link())).collect();
     loop {
         std::thread::sleep(BEAT_PERIOD);
         let port = shared.primary.load(Ordering::Relaxed);
-        let Some((_, endpoint)) = servers.iter().find(|(server, _)| *server == port) else { continue };
-        if connection.as_ref().is_none_or(|(connected, _)| *connected != port) {
-            connection = endpoint.connect(Some(ANSWER_TIMEOUT)).ok().map(|connection| (port, connection));
-        }
-        let Some((_, open)) = &mut connection else { continue };
-        let sent = Duration::from_micros(start.elapsed().as_micros() as u64);
-        match open.call(&[b"PUBLISH", CHANNEL, sent.as_micros().to_string().as_bytes()]) {
-            Ok(Value::Int(_)) => events.send(Event::Published { sent }),
-            // A primary that refuses or does not answer writes nothing that a replica could lag behind.
-            Ok(_) | Err(_) => connection = None,
+        let Some((_, link)) = links.iter_mut().find(|(server, _)| *server == port) else { continue };
+        let published = link.once(ANSWER_TIMEOUT, |session| {
+            let sent = Duration::from_micros(start.elapsed().as_micros() as u64);
+            session.run("publish", &[CHANNEL, sent.as_micros().to_string().as_bytes()]).map(|_| sent)
+        });
+        // A primary that refuses or does not answer writes nothing that a replica could lag behind.
+        if let Ok(sent) = published {
+            events.send(Event::Published { sent });
         }
     }
 }

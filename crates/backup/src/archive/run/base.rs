@@ -3,7 +3,7 @@
 use super::clock;
 use super::hub::{Hub, say};
 use super::link::{Answer, End, Link};
-use super::source::{Post, Server, has_history, replication_info};
+use super::source::{Post, Server, has_history};
 use super::staging::Staging;
 use archive::name::Base;
 use archive::object::{BLOCK_BYTES, Writer};
@@ -98,9 +98,9 @@ fn await_commit(link: &Link, position: Position) -> Result<(), End> {
     if link.info.get("quorum_commit_offset").is_empty() {
         return Ok(());
     }
-    let (mut session, deadline) = (link.server.open()?, Instant::now() + COMMIT_TIMEOUT);
-    session.set_deadline(deadline + link.server.timeout);
-    while !is_committed(&replication_info(&mut session)?, position) {
+    let (mut session, deadline) = (link.server.endpoint.open()?, Instant::now() + COMMIT_TIMEOUT);
+    session.set_deadline(deadline + link.server.endpoint.timeout);
+    while !is_committed(&session.info(&["replication"])?, position) {
         if Instant::now() > deadline || !link.hub.has_shard(link.post.shard) {
             return Err(End::Unusable("its snapshot has writes that the commit quorum has not committed".into()));
         }

@@ -2,7 +2,7 @@
 
 use super::base;
 use super::hub::{Complaint, Hub, lock, say};
-use super::source::{Post, Server, Servers, has_history, position_in, replication_info};
+use super::source::{Post, Server, Servers, has_history, position_in};
 use crate::archive::error::ArchiveError;
 use archive::name::Base;
 use archive::store::StoreError;
@@ -88,8 +88,8 @@ pub enum Answer {
 impl<'a> Link<'a> {
     /// Asks the shard's feeder for the stream after a position, or for everything.
     pub fn open(hub: &'a Hub, post: &'a Post, server: Server, after: Option<Position>) -> Result<(Self, Answer), End> {
-        let mut session = server.open()?;
-        let info = replication_info(&mut session)?;
+        let mut session = server.endpoint.open()?;
+        let info = session.info(&["replication"])?;
         if !server.has_info(&info) {
             return Err(End::Unusable(
                 "its history has changed, so the next survey must show that it is a member".into(),
@@ -145,7 +145,7 @@ impl<'a> Link<'a> {
             // Redis takes a new ID for its first replica, and then makes a new snapshot.
             position_in(&self.info).map(|before| if before.id == position.id { before } else { position })
         } else {
-            let info = self.post.servers().primary.open().and_then(|mut session| replication_info(&mut session));
+            let info = self.post.servers().primary.replication_info();
             info.ok().as_ref().and_then(position_in)
         };
         self.hub.with(|core, _| core.name_base(at_ms, position, primary)).ok_or(End::Dismissed)
@@ -202,9 +202,7 @@ impl<'a> Link<'a> {
                 words.extend(["BASE-AGE".into(), age_ms.to_string(), "BASE-DUE".into(), due_ms.to_string()]);
             }
         }
-        let mut request = Vec::new();
-        resp::encode_command(&mut request, words.iter().map(String::as_bytes));
-        Ok(self.connection.write_all(&request)?)
+        Ok(self.connection.send(&words)?)
     }
 }
 
@@ -287,7 +285,7 @@ fn connect<'a>(hub: &'a Hub, post: &'a Post, server: Server, after: Option<Posit
 
 /// Whether a server says that its backlog has the stream after this position.
 fn has_backlog(server: &Server, after: Position) -> bool {
-    let Ok(info) = server.open().and_then(|mut session| replication_info(&mut session)) else { return false };
+    let Ok(info) = server.replication_info() else { return false };
     has_history(&info, after) && (1..=after.offset as i64 + 1).contains(&info.number("repl_backlog_first_byte_offset"))
 }
 

@@ -2,18 +2,18 @@
 
 use super::clock;
 use super::hub::{Complaint, Hub, lock};
-use super::source::{Post, Server, Servers, position_in, read_info};
+use super::source::{Post, Server, Servers, position_in};
 use archive::{Sample, Scope, Slots, Tenure};
 use client::listing::Line;
-use client::{Failure, Refusal, Session};
+use client::{Failure, Info, Link, Pipeline, Refusal, Session};
+use resp::Value;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const PERIOD: Duration = Duration::from_millis(250);
 
-fn read_listing(session: &mut Session) -> Result<Vec<Line>, Failure> {
-    let reply = Refusal::check("cluster|nodes", session.reply()?)?;
-    let lines = Line::parse_all(&String::from_utf8_lossy(reply.as_bytes().unwrap_or_default()));
+fn listing(reply: Value) -> Result<Vec<Line>, Failure> {
+    let lines = Line::parse_all(&client::reply::text(&Refusal::check("cluster|nodes", reply)?));
     lines.ok_or_else(|| Failure::Unreachable("its CLUSTER NODES cannot be read".into()))
 }
 
@@ -41,14 +41,14 @@ fn slots_between(before: &[Line], after: &[Line], server: &Server, post: &Post) 
 /// `None` if the server is no primary, or not the expected node.
 fn ask(session: &mut Session, server: &Server, scope: Scope, post: &Post) -> Result<Option<Sample>, Failure> {
     let (asked_ms, is_cluster) = (clock::now().ms, scope == Scope::Shard);
-    session.set_deadline(Instant::now() + server.timeout);
     let (nodes, info): (&[&str], &[&str]) = (&["CLUSTER", "NODES"], &["INFO", "replication"]);
     let questions: &[&[&str]] = if is_cluster { &[nodes, info, nodes] } else { &[info] };
-    questions.iter().try_for_each(|words| session.send(words))?;
-    let before = if is_cluster { read_listing(session)? } else { Vec::new() };
-    let info = read_info(session)?;
+    let mut replies = session.pipeline(&Pipeline::of(questions))?.into_iter();
+    let mut next = || replies.next().expect("each question has a reply");
+    let before = if is_cluster { listing(next())? } else { Vec::new() };
+    let info = Info::of(&Refusal::check("info", next())?);
     let slots =
-        if is_cluster { slots_between(&before, &read_listing(session)?, server, post) } else { Some(Slots::default()) };
+        if is_cluster { slots_between(&before, &listing(next())?, server, post) } else { Some(Slots::default()) };
     let (Some(position), Some(slots), "master") = (position_in(&info), slots, info.get("role")) else {
         return Ok(None);
     };
@@ -56,23 +56,21 @@ fn ask(session: &mut Session, server: &Server, scope: Scope, post: &Post) -> Res
 }
 
 pub fn sample(hub: &Arc<Hub>, post: &Post) {
-    let (mut kept, mut complaint): (Option<(Server, Session)>, _) = (None, Complaint::default());
     let (mut server, mut tenure) = (post.servers().primary, Tenure::default());
+    let (mut link, mut complaint) = (Link::new(server.endpoint.clone()), Complaint::default());
     while hub.has_shard(post.shard) {
         let Servers { primary, chosen_ms, .. } = post.servers();
         if !primary.is(&server) {
-            tenure = Tenure::default();
+            (link, tenure) = (Link::new(primary.endpoint.clone()), Tenure::default());
         }
-        server = primary;
-        let session =
-            kept.take().filter(|(own, _)| own.is(&server)).map_or_else(|| server.open(), |(_, session)| Ok(session));
-        match session.and_then(|mut session| Ok((ask(&mut session, &server, hub.scope, post)?, session))) {
-            Ok((sample, session)) => {
+        // The server's standing, and with it its login, may have changed.
+        (link.endpoint, server) = (primary.endpoint.clone(), primary);
+        match link.once(server.endpoint.timeout, |session| ask(session, &server, hub.scope, post)) {
+            Ok(sample) => {
                 if let Some(sample) = sample.filter(|sample| tenure.admits(sample.answered_ms, chosen_ms)) {
                     hub.with_shard(post.shard, |core, now| core.handle_sample(now, post.shard, sample));
                     complaint.clear(&format!("The primary {} answers", server.address.bracketed()));
                 }
-                kept = Some((server.clone(), session));
             }
             Err(failure) => complaint
                 .raise(format!("The primary {} does not tell its offset: {failure}", server.address.bracketed())),

@@ -10,8 +10,7 @@ use base::slots::{SLOTS, Slot, SlotSet};
 use client::group::{Identity, Objection, Verdict};
 use client::listing::{Address, Line};
 use client::topology::{Discovery, Node, Standing, Topology};
-use client::uri::Target;
-use client::{Failure, Info, Login, Refusal, Session};
+use client::{Endpoint, Failure, Info};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -30,22 +29,13 @@ pub struct Server {
     pub node_id: Option<String>,
     /// The replication ID that it had when it was found to be a member.
     history: String,
-    tls: Option<tls::ClientSettings>,
-    login: Option<Login>,
-    pub timeout: Duration,
+    pub endpoint: Endpoint,
 }
 
 impl Server {
-    pub fn open(&self) -> Result<Session, Failure> {
-        let Address { host, port } = self.address.clone();
-        let target = Target {
-            host,
-            port,
-            is_secure: self.tls.is_some(),
-            tls: self.tls.clone().unwrap_or_default(),
-            ..Target::default()
-        };
-        Session::open(&target, self.login.as_slice(), Instant::now() + self.timeout)
+    /// The server's `INFO replication`, from a session of its own.
+    pub fn replication_info(&self) -> Result<Info, Failure> {
+        self.endpoint.open()?.info(&["replication"])
     }
 
     /// Whether `info` is that of the server which the survey has found, or continues its history. The address may have a new owner.
@@ -56,16 +46,6 @@ impl Server {
     pub fn is(&self, other: &Self) -> bool {
         (&self.address, &self.node_id) == (&other.address, &other.node_id)
     }
-}
-
-/// Reads the reply to `INFO`.
-pub fn read_info(session: &mut Session) -> Result<Info, Failure> {
-    Ok(Info::parse(&String::from_utf8_lossy(Refusal::check("info", session.reply()?)?.as_bytes().unwrap_or_default())))
-}
-
-pub fn replication_info(session: &mut Session) -> Result<Info, Failure> {
-    session.send(&["INFO", "replication"])?;
-    read_info(session)
 }
 
 /// The end of a server's stream.
@@ -268,14 +248,11 @@ impl Source {
     }
 
     fn server(&self, node: &Node) -> Server {
-        let is_trusted = matches!(node.standing, Standing::First | Standing::Member);
         Server {
             address: node.asked_at.clone(),
             node_id: own_line(node).map(|line| line.id.clone()),
             history: node.field("master_replid").to_owned(),
-            tls: self.discovery.tls.clone(),
-            login: self.discovery.login.clone().filter(|_| is_trusted),
-            timeout: self.discovery.timeout,
+            endpoint: self.discovery.endpoint(&node.asked_at, node.standing),
         }
     }
 

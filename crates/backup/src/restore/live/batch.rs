@@ -1,7 +1,7 @@
 //! Keys as the commands that write them. Each write replaces its key as a whole, so it can be sent again after any error.
 
 use base::slots::{Slot, slot_of};
-use client::listing::Address;
+use client::reply::Redirection;
 use keyspace::{EntryRef, StrRef, ValueRef};
 use options::values::RdbDialect;
 use resp::encode_command;
@@ -11,14 +11,6 @@ const PAYLOAD_BYTES_MAX: usize = 512 << 10;
 /// The same for a stream, if the target takes such a payload. Commands cannot set when a consumer was last seen.
 pub const STREAM_BYTES_MAX: usize = 128 << 20;
 
-/// Where a cluster has sent a write.
-#[derive(Clone, Debug)]
-pub struct Redirection {
-    pub to: Address,
-    /// The slot is on its way there, so each command needs `ASKING`.
-    pub is_asking: bool,
-}
-
 /// The commands for one key.
 #[derive(Debug)]
 pub struct Write {
@@ -26,6 +18,7 @@ pub struct Write {
     bytes: Vec<u8>,
     /// Where each command but the last ends.
     ends: Vec<usize>,
+    /// Where a cluster has sent the write.
     pub redirection: Option<Redirection>,
 }
 

@@ -1,24 +1,14 @@
 //! What the target has already: finding it, and deleting it.
 
 use super::batch::Write;
-use super::error::{LiveError, refusal};
+use super::error::LiveError;
 use super::layout::Primary;
 use super::marker::{Marker, Unfinished};
 use super::target::Target;
 use base::text::quoted;
-use client::Failure;
 use client::listing::Address;
-use resp::Value;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
-
-/// The next cursor and the keys, from a reply to `SCAN`.
-pub fn page(reply: &Value) -> Result<(Vec<u8>, BTreeSet<Vec<u8>>), Failure> {
-    let malformed = || refusal("scan", b"the reply is no cursor with a list of keys");
-    let [cursor, Value::Array(keys)] = reply.elements() else { return Err(malformed().into()) };
-    let keys = keys.iter().map(|key| key.as_bytes().map(<[u8]>::to_vec)).collect::<Option<_>>();
-    Ok(cursor.as_bytes().map(<[u8]>::to_vec).zip(keys).ok_or_else(malformed)?)
-}
 
 /// The databases in which a primary may have keys.
 pub fn databases(primary: &Primary) -> BTreeSet<usize> {
@@ -32,17 +22,14 @@ pub type Visit<'a> = &'a mut dyn FnMut(&mut Target, &Address, usize, BTreeSet<Ve
 pub fn scan(target: &mut Target, pattern: &str, visit: Visit) -> Result<(), LiveError> {
     for primary in target.layout().primaries().to_vec() {
         for db in databases(&primary) {
-            let mut cursor = b"0".to_vec();
-            loop {
+            let mut cursor = Some(b"0".to_vec());
+            while let Some(current) = cursor {
                 let keys;
-                (cursor, keys) = target.ask(&primary.address, |link| {
-                    link.select(db)?;
-                    page(&link.call("scan", &[&cursor, b"MATCH", pattern.as_bytes(), b"COUNT", b"1000"])?)
+                (keys, cursor) = target.ask(&primary.address, |link| {
+                    link.session.select(db)?;
+                    link.session.scan(&current, &[b"MATCH", pattern.as_bytes(), b"COUNT", b"1000"])
                 })?;
-                visit(target, &primary.address, db, keys)?;
-                if cursor == b"0" {
-                    break;
-                }
+                visit(target, &primary.address, db, keys.into_iter().collect())?;
             }
         }
     }
@@ -99,7 +86,7 @@ fn await_freeing(target: &mut Target) -> Result<(), LiveError> {
     for primary in target.layout().primaries().to_vec() {
         target.ask(&primary.address, |link| {
             loop {
-                let memory = link.info(&[b"memory"])?;
+                let memory = link.session.info(&["memory"])?;
                 if memory.number("maxmemory") == 0
                     || memory.number("lazyfree_pending_objects") == 0
                     || Instant::now() >= deadline

@@ -1,4 +1,4 @@
-//! Why a running target does not take the data, and what each of its error replies means for a restore.
+//! Why a running target does not take the data.
 
 use super::marker::ABANDONED_AFTER_MINUTES;
 use crate::archive::recover::Pin;
@@ -123,76 +123,9 @@ impl LiveError {
     pub fn of(server: &Address, failure: Failure) -> Self {
         let is_passing = match &failure {
             Failure::Unreachable(_) | Failure::NotAsked => true,
-            Failure::Refused(refusal) => Verdict::of(refusal, server) != Verdict::Refused,
+            Failure::Refused(refusal) => refusal.is_transient(),
             Failure::NeedsLogin | Failure::LoginRefused | Failure::Stranger => false,
         };
         if is_passing { Self::Passing(format!("{server}: {failure}")) } else { Self::Refused(server.clone(), failure) }
-    }
-}
-
-/// What an error reply means.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
-    /// That node has the slot.
-    Moved(Address),
-    /// That node takes the key after `ASKING`.
-    Ask(Address),
-    /// The same command may succeed later, or on the next primary.
-    Passing,
-    Refused,
-}
-
-impl Verdict {
-    /// `teller` has sent the reply. A redirection without a host means its host.
-    pub fn of(refusal: &Refusal, teller: &Address) -> Self {
-        let mut words = refusal.text.split(' ');
-        let code = words.next().unwrap_or_default();
-        let mut to = words.nth(1).and_then(Address::parse);
-        if let Some(to) = to.as_mut().filter(|to| to.host.is_empty()) {
-            to.host.clone_from(&teller.host);
-        }
-        match (code, to) {
-            ("MOVED", Some(to)) => Self::Moved(to),
-            ("ASK", Some(to)) => Self::Ask(to),
-            (
-                "BUSY" | "CLUSTERDOWN" | "LOADING" | "MASTERDOWN" | "NOQUORUM" | "NOREPLICAS" | "PARTIAL" | "READONLY"
-                | "REDIRECT" | "TRYAGAIN" | "UNBLOCKED",
-                _,
-            ) => Self::Passing,
-            _ => Self::Refused,
-        }
-    }
-}
-
-/// The refusal that an error reply is. The error for an unknown command quotes its arguments, which may be values or hashes of passwords.
-pub fn refusal(command: &'static str, error: &[u8]) -> Refusal {
-    let end = memchr::memmem::find(error, b", with args").unwrap_or(error.len());
-    Refusal::new(command, &error[..end])
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_errors_that_a_failover_or_a_move_explains_are_waited_out() {
-        let address = |text| Address::parse(text).unwrap();
-        for (text, expected) in [
-            ("MOVED 3999 10.0.0.2:6381", Verdict::Moved(address("10.0.0.2:6381"))),
-            ("ASK 3999 :6381", Verdict::Ask(address("teller:6381"))),
-            ("READONLY You can't write against a read only replica.", Verdict::Passing),
-            ("BUSY Redis is busy running a script.", Verdict::Passing),
-            ("BUSYKEY Target key name already exists.", Verdict::Refused),
-            ("OOM command not allowed when used memory > 'maxmemory'.", Verdict::Refused),
-            ("MOVED 3999", Verdict::Refused),
-        ] {
-            assert_eq!(Verdict::of(&refusal("restore", text.as_bytes()), &address("teller:1")), expected, "{text}");
-        }
-    }
-
-    #[test]
-    fn an_unknown_command_is_named_without_its_arguments() {
-        let error = b"ERR unknown command 'ACL', with args beginning with: 'SETUSER' 'app' '#5e88'";
-        assert_eq!(refusal("acl|setuser", error).text, "ERR unknown command 'ACL'");
     }
 }

@@ -20,7 +20,7 @@ pub struct Lengths {
 /// The limits of a primary, unless it does not tell them.
 fn limits_of(target: &mut Target, primary: &Address) -> Result<Option<Lengths>, LiveError> {
     let mut read = |option: &str| {
-        target.ask(primary, |link| match link.call("config|get", &[option.as_bytes()]) {
+        target.ask(primary, |link| match link.session.run("config|get", &[option.as_bytes()]) {
             Ok(reply) => {
                 Ok(reply.pairs().first().and_then(|(_, value)| str::from_utf8(value.as_bytes()?).ok()?.parse().ok()))
             }
@@ -72,7 +72,7 @@ impl Lengths {
         let rest = self.request.saturating_sub(self.argument);
         let mut args = vec![&filler[..], &filler[..rest % self.argument]];
         args.resize(2 + rest / self.argument, &filler);
-        let is_taken = target.ask(primary, |link| match link.call("ping", &args) {
+        let is_taken = target.ask(primary, |link| match link.session.run("ping", &args) {
             Err(Failure::Refused(refusal)) => Ok(!refusal.text.contains("Protocol error")),
             Ok(_) => Ok(true),
             // A server closes the connection for a request that is too long.
@@ -81,7 +81,7 @@ impl Lengths {
         if !is_taken {
             // If the server is gone instead, this fails, and the whole check is repeated.
             target.drop_link(primary);
-            target.ask(primary, |link| link.info(&[b"server"]))?;
+            target.ask(primary, |link| link.session.info(&["server"]))?;
         }
         Ok(is_taken)
     }

@@ -121,8 +121,8 @@ impl Marker {
         let reply = target.retry_unmoved(|target| {
             let owner = self.owner(target);
             target.ask(&owner, |link| {
-                link.select(0)?;
-                link.call("get", &[&self.key])
+                link.session.select(0)?;
+                link.session.run("get", &[&self.key])
             })
         });
         match reply {
@@ -160,7 +160,7 @@ impl Marker {
         let (owner, value) = (self.owner(target), encode(restore));
         let (flush, set): (&[&[u8]], &[&[u8]]) = (&[b"ASYNC"], &[&self.key, value.as_bytes()]);
         let outcome = target.change_with(&owner, |link| {
-            link.select(0)?;
+            link.session.select(0)?;
             link.transaction(&[("flushall", flush), ("set", set)])
         });
         let Err(LiveError::Refused(_, failure)) = outcome else { return outcome };

@@ -114,7 +114,7 @@ impl Needs {
                 }
             }
             for db in &self.databases {
-                match target.ask(&primary.address, |link| link.select(*db)) {
+                match target.ask(&primary.address, |link| link.session.select(*db)) {
                     Err(LiveError::Refused(_, Failure::Refused(refusal))) if refusal.missing_rule().is_none() => {
                         return Err(lacks(format!("database {db}, in which the source has keys")));
                     }

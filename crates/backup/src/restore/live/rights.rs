@@ -6,8 +6,8 @@ use super::error::LiveError;
 use super::marker;
 use super::target::Target;
 use crate::restore::part::Part;
+use client::Refusal;
 use client::listing::Address;
-use client::{Failure, Refusal};
 use std::collections::BTreeMap;
 
 /// So many keys are tried in one pipeline.
@@ -40,11 +40,8 @@ fn probe(
 ) -> Result<Option<LiveError>, LiveError> {
     for primary in target.layout().primaries().to_vec() {
         let denial = target.ask(&primary.address, |link| {
-            link.select(0)?;
-            match link.call(command, args) {
-                Err(Failure::Refused(refusal)) => Ok(Some(refusal).filter(is_denial)),
-                outcome => outcome.map(|_| None),
-            }
+            link.session.select(0)?;
+            Ok(link.session.try_run(command, args)?.err().filter(is_denial))
         })?;
         if let Some(refusal) = denial {
             return Ok(Some(LiveError::Refused(primary.address, refusal.into())));
@@ -85,7 +82,7 @@ pub fn check_commands(target: &mut Target, commands: &Commands, deletion: Option
         require(target, "scan", &[FILLER])?;
         for primary in target.layout().primaries().to_vec() {
             for db in contents::databases(&primary) {
-                target.ask(&primary.address, |link| link.select(db))?;
+                target.ask(&primary.address, |link| link.session.select(db))?;
             }
         }
     }
@@ -139,7 +136,7 @@ fn probe_of(key: &[u8]) -> Write {
 
 fn check_keys(target: &mut Target, primary: &Address, db: usize, probes: &[Write]) -> Result<(), LiveError> {
     let errors = target.ask(primary, |link| {
-        link.select(db)?;
+        link.session.select(db)?;
         link.write(probes)
     })?;
     for (probe, error) in probes.iter().zip(errors) {

@@ -23,7 +23,7 @@ pub struct Shared {
 
 /// The value of an option, which is empty if the server has no such option.
 fn option(target: &mut Target, address: &Address, name: &str) -> Result<Vec<u8>, LiveError> {
-    let reply = target.ask(address, |link| link.call("config|get", &[name.as_bytes()]))?;
+    let reply = target.ask(address, |link| link.session.run("config|get", &[name.as_bytes()]))?;
     Ok(reply.pairs().first().and_then(|(_, value)| value.as_bytes()).unwrap_or_default().to_vec())
 }
 
@@ -85,7 +85,7 @@ impl Shared {
         let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
         target.retry(|target| {
             let address = target.layout().primaries()[0].address.clone();
-            target.ask(&address, |link| link.call("acl|setuser", &args).map(drop))
+            target.ask(&address, |link| link.session.run("acl|setuser", &args).map(drop))
         })
     }
 }

@@ -1,12 +1,13 @@
 //! The running target: its primaries, the links to them, and writing through redirections and failovers.
 
-use super::batch::{Redirection, Write};
-use super::error::{LiveError, Verdict};
+use super::batch::Write;
+use super::error::LiveError;
 use super::evictions::Evictions;
 use super::layout::{Layout, Primary};
 use super::link::{Identity, Link};
 use super::position::Position;
 use client::listing::Address;
+use client::reply::Redirection;
 use client::topology::{Discovery, Role, Standing, Topology};
 use client::{Admission, Failure, Info, Refusal};
 use std::collections::BTreeMap;
@@ -19,7 +20,7 @@ const REDIRECTIONS_MAX: usize = 5;
 /// A server that is silent for so long may have been replaced. One that was only slow gets the batch again.
 const REPLY_WAIT: Duration = Duration::from_secs(20);
 /// The sections of `INFO` that follow each batch.
-const AFTER_WRITES: &[&[u8]] = &[b"replication", b"stats"];
+const AFTER_WRITES: &[&str] = &["replication", "stats"];
 
 type Result<T> = std::result::Result<T, LiveError>;
 
@@ -200,7 +201,7 @@ impl Target {
         // A server that has stalled would run the rest of the old batch among the commands of the new one.
         while let Some(at) = self.abandoned.iter().position(|old| old.run_id == link.run_id()) {
             let id = self.abandoned[at].client_id.clone()?.to_string();
-            link.call("client|kill", &[b"ID", id.as_bytes()])?;
+            link.session.run("client|kill", &[b"ID", id.as_bytes()])?;
             self.abandoned.remove(at);
         }
         Ok(link)
@@ -210,7 +211,7 @@ impl Target {
     fn open_link(&self, address: &Address) -> std::result::Result<Link, Failure> {
         for primary in self.layout.primaries().iter().filter(|primary| primary.address == *address) {
             for way in primary.ways() {
-                let link = Link::open(way, &self.discovery, REPLY_WAIT.min(self.patience))?;
+                let link = Link::open(&self.discovery.endpoint(way, Standing::Member), REPLY_WAIT.min(self.patience))?;
                 if link.run_id() == primary.run_id() {
                     return Ok(link);
                 }
@@ -222,10 +223,10 @@ impl Target {
     }
 
     fn put_back(&mut self, address: &Address, link: Link) {
-        if link.is_usable() {
+        if link.session.is_idle() {
             self.links.insert(address.clone(), link);
         } else {
-            self.abandoned.extend(link.abandon());
+            self.abandoned.push(link.identity);
         }
     }
 
@@ -249,7 +250,7 @@ impl Target {
 
     /// Runs a command without keys that changes the data of a primary.
     pub fn change(&mut self, address: &Address, command: &'static str, args: &[&[u8]]) -> Result<()> {
-        self.change_with(address, |link| link.call(command, args).map(drop))
+        self.change_with(address, |link| link.session.run(command, args).map(drop))
     }
 
     /// Uses the link to a primary for requests that change its data.
@@ -260,7 +261,7 @@ impl Target {
     ) -> Result<()> {
         let (run_id, info) = self.ask(address, |link| {
             work(link)?;
-            Ok((link.run_id().to_owned(), link.info(AFTER_WRITES)?))
+            Ok((link.run_id().to_owned(), link.session.info(AFTER_WRITES)?))
         })?;
         self.confirm(address, &run_id, &info)
     }
@@ -342,14 +343,15 @@ impl Target {
         };
         let mut outcome = Ok(());
         for (mut write, refusal) in share.into_iter().zip(errors).filter_map(|(write, error)| Some((write, error?))) {
-            match Verdict::of(&refusal, &address) {
-                Verdict::Moved(to) => {
-                    self.is_stale = true;
-                    write.redirection = Some(Redirection { to, is_asking: false });
+            match refusal.redirection(&address.host) {
+                Some(redirection) => {
+                    self.is_stale |= !redirection.is_asking;
+                    write.redirection = Some(redirection);
                 }
-                Verdict::Ask(to) => write.redirection = Some(Redirection { to, is_asking: true }),
-                Verdict::Passing => outcome = Err(LiveError::Passing(format!("{address}: {}", refusal.text))),
-                Verdict::Refused => return Err(LiveError::KeyRefused(address, db, write.key().into(), refusal)),
+                None if refusal.is_transient() => {
+                    outcome = Err(LiveError::Passing(format!("{address}: {}", refusal.text)))
+                }
+                None => return Err(LiveError::KeyRefused(address, db, write.key().into(), refusal)),
             }
             left.push(write);
         }
@@ -371,15 +373,13 @@ impl Target {
 
 fn lagging_replicas(link: &mut Link, position: &Position, deadline: Instant) -> std::result::Result<usize, Failure> {
     loop {
-        let (done, all) = position.replicated(&link.info(&[b"replication"])?);
+        let (done, all) = position.replicated(&link.session.info(&["replication"])?);
         if done == all || Instant::now() >= deadline {
             return Ok(all - done);
         }
         // This only makes the replicas acknowledge at once, so the user need not have the right.
-        match link.call("wait", &[all.to_string().as_bytes(), b"100"]) {
-            Ok(_) | Err(Failure::Refused(_)) => std::thread::sleep(PAUSES.0),
-            Err(failure) => return Err(failure),
-        }
+        _ = link.session.try_run("wait", &[all.to_string().as_bytes(), b"100"])?;
+        std::thread::sleep(PAUSES.0);
     }
 }
 
@@ -396,8 +396,8 @@ struct Turn {
 impl Turn {
     fn run(&mut self, db: usize) -> Outcome {
         let link = self.link.as_mut().map_err(|failure| failure.clone())?;
-        link.select(db)?;
-        Ok((link.write(&self.share)?, link.info(AFTER_WRITES)?))
+        link.session.select(db)?;
+        Ok((link.write(&self.share)?, link.session.info(AFTER_WRITES)?))
     }
 
     fn run_all(turns: &mut [Self], db: usize) -> Vec<Outcome> {

@@ -5,7 +5,7 @@ use crate::cli::options::Options;
 use base::slots::{SLOTS, Slot, SlotSet};
 use client::listing::{Address, Line};
 use client::uri::Target;
-use client::{Connection, Prefer, reason};
+use client::{Connection, Pipeline, Prefer, reason};
 use resp::Value;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, ToSocketAddrs};
@@ -30,7 +30,7 @@ impl Link {
     /// Connects, with the password and the encryption of `login`. Replies may take as long as connecting may, because a frozen node
     /// still accepts connections.
     pub fn open(options: &Options, login: &Target, address: &Address) -> Result<Self> {
-        let target = Target { host: address.host.clone(), port: address.port, socket: None, ..login.clone() };
+        let target = login.at(address);
         let connection = Connection::target_with(&target, options.connect_timeout, options.prefer.unwrap_or_default());
         let mut link = Link { address: address.clone(), connection: connection.map_err(complaint)? };
         link.connection.set_read_timeout(options.connect_timeout).map_err(|error| link.broken(&error))?;
@@ -86,14 +86,8 @@ impl Link {
     pub fn run_all(&mut self, lines: &[String]) -> Result<Vec<Value>> {
         let mut replies = Vec::new();
         for lines in lines.chunks(PIPELINED) {
-            let mut bytes = Vec::new();
-            for line in lines {
-                resp::encode_command(&mut bytes, line.split(' ').map(str::as_bytes).collect::<Vec<_>>().into_iter());
-            }
-            self.connection.write_all(&bytes).map_err(|error| self.broken(&error))?;
-            for _ in lines {
-                replies.push(self.connection.reply().map_err(|error| self.broken(&error))?);
-            }
+            let pipeline = Pipeline::of(lines.iter().map(|line| line.split(' ').collect::<Vec<_>>()));
+            replies.extend(self.connection.pipeline(&pipeline).map_err(|error| self.broken(&error))?);
         }
         let answer =
             |(line, reply): (&String, Value)| if is_loading(&reply) { self.run(line) } else { self.checked(reply) };
@@ -101,7 +95,7 @@ impl Link {
     }
 
     pub fn text(&mut self, line: &str) -> Result<String> {
-        Ok(String::from_utf8_lossy(self.run(line)?.as_bytes().unwrap_or_default()).into_owned())
+        Ok(client::reply::text(&self.run(line)?))
     }
 
     pub fn list(&mut self, line: &str) -> Result<Vec<Value>> {

@@ -3,11 +3,12 @@
 use super::keys::Pair;
 use super::store::{Shard, Store};
 use crate::migrate::Halt;
-use crate::migrate::node::text;
 use base::text::quoted;
+use client::Pipeline;
 use client::Refusal;
+use client::reply::text;
 use client::tool::size;
-use resp::{Value, encode_command};
+use resp::Value;
 
 /// No server has this key.
 const UNUSED_KEY: &[u8] = b"rekindle-migrate:probe";
@@ -85,11 +86,8 @@ pub fn check_payloads(pair: &mut Pair) -> Result<(), Halt> {
             let keys;
             (keys, cursor) = pair.from.scan(shard, db, &current)?;
             let source = &mut pair.from.shards[shard];
-            let mut requests = Vec::new();
-            for key in &keys {
-                encode_command(&mut requests, [&b"MEMORY"[..], b"USAGE", key].into_iter());
-            }
-            for (key, usage) in keys.iter().zip(source.with(|side| side.exchange(&requests, keys.len()))?) {
+            let usages = Pipeline::of(keys.iter().map(|key| [&b"MEMORY"[..], b"USAGE", key]));
+            for (key, usage) in keys.iter().zip(source.with(|side| side.session.pipeline(&usages))?) {
                 let Ok(usage) = Refusal::check("memory|usage", usage) else {
                     crate::migrate::say("Note: FROM refuses MEMORY USAGE, so the sizes of the values are not checked.");
                     return Ok(());

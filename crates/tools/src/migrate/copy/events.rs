@@ -8,7 +8,6 @@ use client::{Connection, Failure, Refusal};
 use resp::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
 
 /// Names beyond this size are left to the last pass.
 const BYTES_MAX: usize = 64 << 20;
@@ -39,7 +38,7 @@ fn named_key(message: &Value) -> Option<(u32, &[u8])> {
 }
 
 fn listen(node: &Node) -> Result<Connection, Failure> {
-    let mut session = node.connect(node.login.as_ref(), Instant::now() + node.timeout())?;
+    let mut session = node.endpoint().open()?;
     // Without CONFIG nobody can ask which of the two kinds is on.
     Refusal::check("psubscribe", session.call(&["PSUBSCRIBE", "__key*@*__:*"])?)?;
     let connection = session.into_connection();

@@ -3,13 +3,11 @@
 use super::events::Events;
 use super::marker::{Marker, is_marker};
 use super::{keys, store};
-use crate::diff::Side;
 use crate::migrate::checks::{release, version};
 use base::slots::slot_of;
 use client::Admission;
 use client::topology::Answer;
 use resp::Value;
-use std::hash::RandomState;
 
 /// The entry of the fuzz target `migrate_copy`. The input is read as RESP, and also as lines of words, which a mutation breaks less often.
 /// Each value serves as a notification, and as the reply to each command of a copy.
@@ -17,7 +15,6 @@ use std::hash::RandomState;
 /// # Panics
 /// If the marker would be copied, data without a marker would be overwritten, or a key would not have one owner.
 pub fn fuzz_copy(data: &[u8]) {
-    _ = Side::read_page(&mut &*data, &RandomState::new());
     let mut replies = vec![Value::Bulk(data.to_vec())];
     let mut rest = data;
     while let Ok(Some((reply, len))) = resp::parse_value(rest) {
@@ -31,6 +28,7 @@ pub fn fuzz_copy(data: &[u8]) {
     let events = Events::default();
     for reply in &replies {
         events.handle(reply);
+        _ = client::reply::page(reply);
         if let Ok(marker) = Marker::parse(reply, "a:1".into(), true) {
             assert!(marker.is_resumed);
             _ = (marker.cursor("id:0"), marker.shard(0));

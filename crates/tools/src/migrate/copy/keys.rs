@@ -3,10 +3,11 @@
 use super::store::{Keys, Shard, Store};
 use crate::diff::{Depth, Difference, Which, difference};
 use crate::migrate::Halt;
-use crate::migrate::node::text;
 use base::text::quoted;
+use client::Pipeline;
 use client::Refusal;
-use resp::{Value, encode_command};
+use client::reply::text;
+use resp::Value;
 use std::collections::BTreeMap;
 use std::hash::RandomState;
 
@@ -109,29 +110,20 @@ impl Pair {
     /// Returns the size of the payloads.
     fn copy_round(&mut self, db: u32, keys: &[Vec<u8>]) -> Result<usize, Halt> {
         let values = self.from.by_owner(db, keys, |side, own| {
-            let (mut requests, mut values) = (Vec::new(), Vec::new());
-            for at in own {
-                encode_command(&mut requests, [&b"DUMP"[..], &keys[*at]].into_iter());
-                encode_command(&mut requests, [&b"PEXPIRETIME"[..], &keys[*at]].into_iter());
-            }
-            let mut replies = side.exchange(&requests, 2 * own.len())?.into_iter();
+            let commands = own.iter().flat_map(|at| [[&b"DUMP"[..], &keys[*at]], [b"PEXPIRETIME", &keys[*at]]]);
+            let (mut replies, mut values) = (side.session.pipeline(&Pipeline::of(commands))?.into_iter(), Vec::new());
             while let (Some(payload), Some(expiry)) = (replies.next(), replies.next()) {
                 values.push(dumped(payload, expiry)?);
             }
             Ok(values)
         })?;
         let replies = self.to.by_owner(db, keys, |side, own| {
-            let mut requests = Vec::new();
-            for at in own {
-                let words: Vec<&[u8]> = match &values[*at] {
-                    Some((payload, at_ms)) => {
-                        vec![b"RESTORE", &keys[*at], at_ms.as_bytes(), payload, b"REPLACE", b"ABSTTL"]
-                    }
-                    None => vec![b"UNLINK", &keys[*at]],
-                };
-                encode_command(&mut requests, words.into_iter());
-            }
-            side.exchange(&requests, own.len())
+            side.session.pipeline(&Pipeline::of(own.iter().map(|at| match &values[*at] {
+                Some((payload, at_ms)) => {
+                    vec![&b"RESTORE"[..], &keys[*at], at_ms.as_bytes(), payload, b"REPLACE", b"ABSTTL"]
+                }
+                None => vec![&b"UNLINK"[..], &keys[*at]],
+            })))
         })?;
         if let Some((key, error)) = keys.iter().zip(&replies).find(|(_, reply)| matches!(reply, Value::Error(_))) {
             return Err(Halt::Failed(format!(

@@ -4,8 +4,9 @@
 
 use super::store::Store;
 use crate::migrate::Halt;
-use crate::migrate::node::{Node, text};
+use crate::migrate::node::Node;
 use base::slots::Slot;
+use client::reply::text;
 use std::collections::BTreeMap;
 
 /// Its name in database 0.

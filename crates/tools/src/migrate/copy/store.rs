@@ -4,9 +4,10 @@ use super::marker;
 use crate::diff::UNLISTED_DATABASES_MAX;
 use crate::diff::{Depth, Fingerprint, Side};
 use crate::migrate::Halt;
-use crate::migrate::node::{Node, text};
+use crate::migrate::node::Node;
 use base::slots::{SLOTS, Slot, SlotSet, slot_of};
 use client::listing::Line;
+use client::reply::text;
 use client::topology::Report;
 use client::{Failure, Refusal};
 use resp::Value;
@@ -28,19 +29,19 @@ impl Shard {
     }
 
     /// A service whose `INFO` lists no database must not pass for empty, so this adds the counts of `DBSIZE` to the report.
-    fn count_unlisted_keys(&mut self, key: &RandomState) -> Result<(), Halt> {
+    fn count_unlisted_keys(&mut self) -> Result<(), Halt> {
         if self.report().info.numbered("db").next().is_some() {
             return Ok(());
         }
         for db in 0..UNLISTED_DATABASES_MAX {
-            if !self.with(|side| side.try_select(db, key))? {
+            if !self.with(|side| side.try_select(db))? {
                 break;
             }
             if let Some(keys @ 1..) = self.call("dbsize", &[])?.as_int() {
                 self.side.report.info.insert(format!("db{db}"), format!("keys={keys}"));
             }
         }
-        self.with(|side| side.select(0, key))
+        self.with(|side| side.select(0))
     }
 
     pub fn report(&self) -> &Report {
@@ -64,10 +65,7 @@ impl Shard {
 
     /// Runs one command, and returns the error with which the server answers, if it does.
     pub fn try_call(&mut self, command: &'static str, args: &[&[u8]]) -> Result<Result<Value, Refusal>, Halt> {
-        let words: Vec<&[u8]> = command.split('|').map(str::as_bytes).chain(args.iter().copied()).collect();
-        let mut request = Vec::new();
-        resp::encode_command(&mut request, words.into_iter());
-        self.with(|side| Ok(Refusal::check(command, side.exchange(&request, 1)?.remove(0))))
+        self.with(|side| side.session.try_run(command, args))
     }
 
     /// Uses its connection, and names the server in an error.
@@ -96,13 +94,11 @@ pub fn owners(reply: &Value, entry: &str) -> Result<Vec<Line>, Halt> {
 pub struct Store {
     /// There is at least one, and each slot is in exactly one.
     pub shards: Vec<Shard>,
-    /// For replies that are not hashed.
-    unused_key: RandomState,
 }
 
 impl Store {
     pub fn open(entry: &Node, timeout: Duration) -> Result<Self, Halt> {
-        let neighbour = |address| entry.neighbour(&address, entry.login.clone());
+        let neighbour = |address| Node::new(entry.endpoint().at(&address));
         let mut first = Shard::open(neighbour(entry.address()), (0..SLOTS as Slot).collect(), timeout)?;
         let mut shards = Vec::new();
         if first.report().info.get("cluster_enabled") == "1" {
@@ -120,15 +116,14 @@ impl Store {
         } else {
             shards.push(first);
         }
-        let unused_key = RandomState::new();
         for shard in &mut shards {
             let report = shard.report();
             if report.is_sentinel() || report.info.get("role") != "master" || report.info.get("loading") == "1" {
                 return Err(Halt::Refused(format!("{} is no primary, or is loading its data", shard.node)));
             }
-            shard.count_unlisted_keys(&unused_key)?;
+            shard.count_unlisted_keys()?;
         }
-        Ok(Self { shards, unused_key })
+        Ok(Self { shards })
     }
 
     pub fn report(&self) -> &Report {
@@ -183,7 +178,7 @@ impl Store {
     /// Selects a database for writing to it.
     pub fn require_database(&mut self, db: u32) -> Result<(), Halt> {
         for shard in &mut self.shards {
-            match shard.side.select(db, &self.unused_key) {
+            match shard.side.select(db) {
                 Ok(()) if shard.side.has_database() => {}
                 Err(Failure::Refused(refusal)) if refusal.missing_rule().is_some() => {
                     return Err(Halt::Failed(shard.node.blame(&refusal.into())));
@@ -201,15 +196,15 @@ impl Store {
     pub fn owner(&mut self, db: u32, key: &[u8]) -> Result<&mut Shard, Halt> {
         let slot = slot_of(key);
         let shard = self.shards.iter_mut().find(|shard| shard.slots.contains(slot)).expect("each slot has an owner");
-        shard.with(|side| side.select(db, &self.unused_key))?;
+        shard.with(|side| side.select(db))?;
         Ok(shard)
     }
 
     /// Some keys of a shard, and the cursor of the next ones unless these are the last. The marker is no data, and is left out.
     pub fn scan(&mut self, shard: usize, db: u32, cursor: &[u8]) -> Result<(Keys, Option<Vec<u8>>), Halt> {
         let (mut keys, next) = self.shards[shard].with(|side| {
-            side.select(db, &self.unused_key)?;
-            side.scan(cursor, &self.unused_key)
+            side.select(db)?;
+            side.scan(cursor)
         })?;
         keys.retain(|key| !marker::is_marker(db, key));
         Ok((keys, next))
@@ -226,7 +221,7 @@ impl Store {
         for shard in &mut self.shards {
             let own: Vec<usize> = (0..keys.len()).filter(|at| shard.slots.contains(slots[*at])).collect();
             if !own.is_empty() {
-                shard.with(|side| side.select(db, &self.unused_key))?;
+                shard.with(|side| side.select(db))?;
                 let found = shard.with(|side| work(side, &own))?;
                 results.extend(own.into_iter().zip(found));
             }

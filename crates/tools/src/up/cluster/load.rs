@@ -4,8 +4,8 @@ use super::state::Event;
 use crate::up::error::Error;
 use crate::up::nodes::Endpoint;
 use crate::up::threads::Sender;
-use client::Connection;
-use client::listing::Address;
+use client::reply::Redirection;
+use client::{Connection, Pipeline};
 use resp::Value;
 use std::collections::BTreeMap;
 use std::io;
@@ -50,12 +50,12 @@ impl Ledger {
             key.value = value;
             return;
         }
-        let error = if let Some(Value::Error(text)) = reply { String::from_utf8_lossy(text) } else { "".into() };
-        key.node = match error.split(' ').collect::<Vec<_>>()[..] {
-            ["MOVED", _, to] => Address::parse(to).and_then(|to| self.ports.iter().position(|port| *port == to.port)),
+        let redirection = if let Some(Value::Error(error)) = reply { Redirection::parse(error, "") } else { None };
+        key.node = match redirection {
             // The key is tried again when its slot has moved.
-            ["ASK", ..] => Some(node),
-            _ => None,
+            Some(Redirection { is_asking: true, .. }) => Some(node),
+            Some(Redirection { to, .. }) => self.ports.iter().position(|port| *port == to.port),
+            None => None,
         }
         .unwrap_or((node + 1) % self.ports.len());
     }
@@ -101,11 +101,7 @@ pub fn start(
 }
 
 fn write(connection: &mut Connection, keys: &[usize], replies: &mut Vec<Value>) -> io::Result<()> {
-    let mut batch = Vec::new();
-    for key in keys {
-        resp::encode_command(&mut batch, [&b"INCR"[..], format!("up:load:{key}").as_bytes()].into_iter());
-    }
-    connection.write_all(&batch)?;
+    connection.write_all(&Pipeline::of(keys.iter().map(|key| ["INCR".to_owned(), format!("up:load:{key}")])).bytes)?;
     keys.iter().try_for_each(|_| connection.reply().map(|reply| replies.push(reply)))
 }
 

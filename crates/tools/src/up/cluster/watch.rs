@@ -6,8 +6,8 @@ use crate::up::error::Error;
 use crate::up::nodes::{Endpoint, Node};
 use crate::up::threads::Sender;
 use client::listing::Line;
-use client::{Connection, Info};
-use resp::Value;
+use client::reply::text;
+use client::{Failure, Info, Pipeline, Session};
 use std::time::Duration;
 
 const ASK_PERIOD: Duration = Duration::from_millis(200);
@@ -30,21 +30,16 @@ impl Report {
         Some(Self { own, others, info: Info::parse(info), jobs })
     }
 
-    fn ask(connection: &mut Connection) -> Option<Self> {
-        let nodes = text(&connection.call(&[b"CLUSTER", b"NODES"]).ok()?);
-        let cluster = text(&connection.call(&[b"CLUSTER", b"INFO"]).ok()?);
-        let keyspace = text(&connection.call(&[b"INFO", b"keyspace"]).ok()?);
-        let jobs = Job::parse_all(&connection.call(&[b"CLUSTER", b"GETSLOTMIGRATIONS"]).ok()?);
-        Self::new(&nodes, &(cluster + &keyspace), jobs)
+    fn ask(session: &mut Session) -> Result<Option<Self>, Failure> {
+        let questions =
+            [["CLUSTER", "NODES"], ["CLUSTER", "INFO"], ["INFO", "keyspace"], ["CLUSTER", "GETSLOTMIGRATIONS"]];
+        let replies = session.pipeline(&Pipeline::of(questions))?;
+        Ok(Self::new(&text(&replies[0]), &(text(&replies[1]) + &text(&replies[2])), Job::parse_all(&replies[3])))
     }
 
     pub fn is_up(&self) -> bool {
         self.info.get("cluster_state") == "ok"
     }
-}
-
-fn text(reply: &Value) -> String {
-    String::from_utf8_lossy(reply.as_bytes().unwrap_or_default()).into_owned()
 }
 
 /// Whether a node has never been in a cluster.
@@ -56,16 +51,10 @@ pub fn is_new(node: &Node) -> Result<bool, Error> {
 /// Starts the threads. They connect as clients do, because a node lists the ports with or without TLS by the way that it is asked.
 pub fn start(ports: &[u16], tls: Option<&tls::ClientSettings>, events: &Sender<Event>) -> Result<(), Error> {
     for (node, port) in ports.iter().enumerate() {
-        let endpoint = Endpoint::Port(*port, tls.cloned());
+        let mut link = Endpoint::Port(*port, tls.cloned()).link();
         events.spawn(format!("asks {port}"), move |events| {
-            let mut connection = None;
             loop {
-                // A change of roles may close the connection, so a new one gets a second try.
-                let mut report = connection.as_mut().and_then(Report::ask);
-                if report.is_none() {
-                    connection = endpoint.connect(Some(ANSWER_TIMEOUT)).ok();
-                    report = connection.as_mut().and_then(Report::ask);
-                }
+                let report = link.retry(ANSWER_TIMEOUT, Report::ask).ok().flatten();
                 events.send(Event::Report { node, report: report.map(Box::new) });
                 std::thread::sleep(ASK_PERIOD);
             }
