@@ -1,0 +1,101 @@
+//! What the target has already: finding it, and deleting it.
+
+use super::batch::Write;
+use super::error::LiveError;
+use super::layout::Primary;
+use super::marker::{Marker, Unfinished};
+use super::target::Target;
+use base::text::quoted;
+use client::listing::Address;
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+/// The databases in which a primary may have keys.
+pub fn databases(primary: &Primary) -> BTreeSet<usize> {
+    primary.report.info.numbered("db").map(|(db, _)| db as usize).chain([0]).collect()
+}
+
+/// What is done with a page of keys of a database.
+pub type Visit<'a> = &'a mut dyn FnMut(&mut Target, &Address, usize, BTreeSet<Vec<u8>>) -> Result<(), LiveError>;
+
+/// Visits the keys of all primaries that match.
+pub fn scan(target: &mut Target, pattern: &str, visit: Visit) -> Result<(), LiveError> {
+    for primary in target.layout().primaries().to_vec() {
+        for db in databases(&primary) {
+            let mut cursor = Some(b"0".to_vec());
+            while let Some(current) = cursor {
+                let keys;
+                (keys, cursor) = target.ask(&primary.address, |link| {
+                    link.session.select(db)?;
+                    link.session.scan(&current, &[b"MATCH", pattern.as_bytes(), b"COUNT", b"1000"])
+                })?;
+                visit(target, &primary.address, db, keys.into_iter().collect())?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Fails if the target has a key that matches, or without a pattern any key or function.
+pub fn require_none(target: &mut Target, pattern: Option<&str>) -> Result<(), LiveError> {
+    target.retry_unmoved(|target| {
+        let has_functions = |primary: &&Primary| primary.report.count("number_of_libraries") > 0;
+        if let Some(primary) = target.layout().primaries().iter().find(has_functions).filter(|_| pattern.is_none()) {
+            return Err(LiveError::HasData(primary.address.clone(), "libraries of functions".into()));
+        }
+        scan(target, pattern.unwrap_or("*"), &mut |_, address, db, keys| {
+            let Some(key) = keys.first() else { return Ok(()) };
+            let kind = if pattern.is_some() { "keys that match" } else { "data" };
+            Err(LiveError::HasData(address.clone(), format!("{kind}, such as {:.200} in database {db}", quoted(key))))
+        })
+    })
+}
+
+/// Which of the target's keys a restore deletes, and how.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Deletion<'a> {
+    /// All, with `FLUSHALL`.
+    Flush,
+    /// Those that match this pattern, one by one.
+    Matching(&'a str),
+}
+
+/// Deletes keys, except a marker that has been placed.
+pub fn delete(target: &mut Target, deletion: Deletion, kept: Option<(&Marker, Unfinished)>) -> Result<(), LiveError> {
+    target.retry_unmoved(|target| {
+        let Deletion::Matching(pattern) = deletion else {
+            let mut primaries = target.layout().primaries().to_vec();
+            if let Some((marker, restore)) = kept {
+                marker.outlast_flush(target, restore)?;
+                primaries.retain(|primary| primary.address != marker.owner(target));
+            }
+            // A server that frees its data at once stalls for long enough to be failed over.
+            return primaries.iter().try_for_each(|primary| target.change(&primary.address, "flushall", &[b"ASYNC"]));
+        };
+        scan(target, pattern, &mut |target, _, db, keys| {
+            let doomed = keys.iter().filter(|key| kept.is_none_or(|(marker, _)| !marker.is_key(db, key)));
+            target.try_write(db, &mut doomed.map(|key| Write::deletion(key)).collect())
+        })
+    })?;
+    target.retry(await_freeing)
+}
+
+/// Memory that is not freed yet counts against `maxmemory`.
+fn await_freeing(target: &mut Target) -> Result<(), LiveError> {
+    let deadline = Instant::now() + target.patience();
+    for primary in target.layout().primaries().to_vec() {
+        target.ask(&primary.address, |link| {
+            loop {
+                let memory = link.session.info(&["memory"])?;
+                if memory.number("maxmemory") == 0
+                    || memory.number("lazyfree_pending_objects") == 0
+                    || Instant::now() >= deadline
+                {
+                    return Ok(());
+                }
+                std::thread::sleep(Duration::from_millis(20));
+            }
+        })?;
+    }
+    Ok(())
+}
