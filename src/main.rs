@@ -6,7 +6,7 @@ mod manuals;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
-use tools::{archive, benchmark, cli, data, diff, doctor, migrate, top, up};
+use tools::{archive, benchmark, cli, data, diff, doctor, group, migrate, top, up};
 
 #[global_allocator]
 static ALLOCATOR: sys::allocator::Reporting<tikv_jemallocator::Jemalloc> =
@@ -17,6 +17,7 @@ const USAGE: &str = "Usage: rekindle COMMAND [options]
 Commands:
   server        run a server (redis-server's options and files)
   sentinel      watch primaries and their replicas, and fail over (redis-sentinel's files)
+  group         show the health of a commit quorum; found, grow, shrink, restart and recover it
   cli           send commands to a server, interactively or one by one (redis-cli's options)
   benchmark     measure a server's throughput and latency (redis-benchmark's options)
   check-rdb     read an RDB file and say whether it is good
@@ -37,9 +38,10 @@ so do links for the other commands.
 Try: rekindle help COMMAND; rekindle --version
 ";
 
-const COMMANDS: [&str; 18] = [
+const COMMANDS: [&str; 19] = [
     "server",
     "sentinel",
+    "group",
     "cli",
     "benchmark",
     "check-rdb",
@@ -109,6 +111,7 @@ fn run(command: &str, args: &[OsString]) -> ExitCode {
         }
         "server" => server::main(args),
         "sentinel" => server::sentinel_main(args),
+        "group" => group::main(args),
         "benchmark" => benchmark::main(args),
         "check-rdb" => data::check_rdb::main(args),
         "check-aof" => data::check_aof::main(args),

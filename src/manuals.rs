@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::{fs, io};
-use tools::{archive, benchmark, cli, data, diff, doctor, migrate, top, up};
+use tools::{archive, benchmark, cli, data, diff, doctor, group, migrate, top, up};
 
 /// Writes man pages, and completions for bash, zsh and fish.
 #[derive(Parser, Debug)]
@@ -56,6 +56,7 @@ fn write_all(folder: &Path) -> io::Result<()> {
     let commands = [
         (with_settings(Role::Server).about("Runs a server"), Some(server::USAGE)),
         (with_settings(Role::Sentinel).about("Watches servers and fails over"), Some(server::SENTINEL_USAGE)),
+        (group::Options::command().name("group"), None),
         (with_flags_in("cli", cli::HELP).about("Sends commands to a server"), Some(cli::HELP)),
         (benchmark::Options::command().name("benchmark"), None),
         (data::check_rdb::Options::command().name("check-rdb"), None),

@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
+pub mod admin_folder;
 mod connection;
 pub mod group;
 mod info;
@@ -12,6 +13,7 @@ mod session;
 pub mod topology;
 pub mod uri;
 
+pub use admin_folder::AdminFolder;
 pub use connection::{Connection, Prefer, reason};
 pub use info::Info;
 pub use session::{Admission, Failure, Login, Refusal, Session};

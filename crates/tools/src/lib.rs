@@ -9,6 +9,7 @@ pub mod cli;
 pub mod data;
 pub mod diff;
 pub mod doctor;
+pub mod group;
 mod jobs;
 pub mod migrate;
 mod renames;

@@ -1,0 +1,382 @@
+//! The admin folder that `rekindle init` writes and `REKINDLE_GROUP` names: a group's machines, its authority and its passwords.
+//!
+//! ```text
+//!   group.conf      group NAME HOST…   the present machines
+//!                   tls yes|no         yes if the line is missing
+//!                   address NAME       the load balancer, if there is one
+//!                   archive DEST       the archive, if there is one
+//!                   data-dir DIR       the servers' data folder, if it is not the default
+//!                   founded ID         the group ID, once `rekindle group found` has finished
+//!   ca.crt          the authority's certificate, with TLS
+//!   USER.password   one line
+//! ```
+//!
+//! `group.conf` has the syntax of a configuration file. The archiver's folder has the same format, with only the archiver's password.
+
+use crate::listing::Address;
+use crate::{Login, reason};
+use base::config_file::{Comment, Line, Text};
+use base::group_name::GroupName;
+use base::machine::{MACHINES_MAX, Machine, files};
+use base::rights::Role;
+use base::text::{as_line, quoted};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::{fmt, fs};
+
+/// The environment variable that names an admin folder.
+pub const VARIABLE: &str = "REKINDLE_GROUP";
+/// The file that describes the group.
+pub const GROUP_FILE: &str = "group.conf";
+/// The largest file that is read.
+const FILE_BYTES_MAX: u64 = 64 << 10;
+
+/// The file that has the password of a role's user.
+pub fn password_file(role: Role) -> String {
+    format!("{}.password", role.user())
+}
+
+/// The address at which a machine accepts operators and other servers.
+pub fn address_of(machine: &Machine) -> Address {
+    Address { host: machine.host().to_owned(), port: machine.port() }
+}
+
+/// The contents of `group.conf`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupFile {
+    /// The group's name.
+    pub name: String,
+    /// The present machines. There is at least one.
+    pub machines: Vec<Machine>,
+    /// Whether the servers speak TLS.
+    pub has_tls: bool,
+    /// `HOST` or `HOST:PORT` of the load balancer through which applications connect.
+    pub address: Option<String>,
+    /// The folder or `s3://` URL of the archive.
+    pub archive: Option<String>,
+    /// The servers' data folder, if the operator has chosen one.
+    pub data_dir: Option<String>,
+    /// The ID of the group that `rekindle group found` has finished founding.
+    pub founded: Option<String>,
+}
+
+/// Why a file of the folder cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Problem {
+    /// The folder has no `group.conf`.
+    NoAdminFolder,
+    /// The file cannot be read, for this reason.
+    Unreadable(String),
+    /// The line with this number is wrong, for this reason.
+    Line(usize, String),
+    /// `group.conf` has no line `group`.
+    NoGroup,
+    /// A secret's file does not consist of one line of text.
+    NotOneLine,
+}
+
+/// A problem, and the file or folder that has it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FolderError {
+    /// The file or folder.
+    pub path: PathBuf,
+    /// What is wrong.
+    pub problem: Problem,
+}
+
+impl fmt::Display for FolderError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let path = self.path.display();
+        match &self.problem {
+            Problem::NoAdminFolder => write!(
+                f,
+                "{path} is no admin folder: it has no {GROUP_FILE}. Set {VARIABLE} to the folder NAME/admin that rekindle init has written"
+            ),
+            Problem::Unreadable(why) => write!(f, "cannot read {path}: {why}"),
+            Problem::Line(number, why) => write!(f, "{path}, line {number}: {why}"),
+            Problem::NoGroup => write!(f, "{path} lacks the line 'group NAME HOST…'"),
+            Problem::NotOneLine => write!(f, "{path} must have the secret on one line, and nothing else"),
+        }
+    }
+}
+
+impl std::error::Error for FolderError {}
+
+/// A word as a configuration file needs it: in quotes, unless it is plain.
+pub fn as_word(text: &str) -> String {
+    let is_plain = |c: char| c.is_alphanumeric() || "-_./:[]@+,=%~".contains(c);
+    if !text.is_empty() && text.chars().all(is_plain) { text.to_owned() } else { quoted(text.as_bytes()) }
+}
+
+/// The words of a line, which must be text.
+fn words(line: Line) -> Result<Vec<String>, String> {
+    let words = line.words(Comment::After(1)).map_err(|error| error.to_string())?.words;
+    words.into_iter().map(|word| String::from_utf8(word).map_err(|_| "the line is not in UTF-8".to_owned())).collect()
+}
+
+/// Reads the values of the line `group`.
+fn name_and_machines(values: &[String]) -> Result<(String, Vec<Machine>), String> {
+    let [name, hosts @ ..] = values else { return Err("write 'group NAME HOST…'".into()) };
+    GroupName::parse(name.as_bytes()).map_err(|error| error.to_string())?;
+    if name.is_empty() || !(1..=MACHINES_MAX).contains(&hosts.len()) {
+        return Err(format!("write 'group NAME HOST…', with at most {MACHINES_MAX} hosts"));
+    }
+    let mut machines = Vec::new();
+    for host in hosts {
+        let machine: Machine = host.parse().map_err(|error| format!("'{}' is no machine: {error}", as_line(host)))?;
+        if machines.contains(&machine) {
+            return Err(format!("{machine} is named twice"));
+        }
+        machines.push(machine);
+    }
+    Ok((name.clone(), machines))
+}
+
+impl GroupFile {
+    /// A group with TLS, and without any of the optional lines.
+    pub fn new(name: String, machines: Vec<Machine>) -> Self {
+        Self { name, machines, has_tls: true, address: None, archive: None, data_dir: None, founded: None }
+    }
+
+    /// Reads the file's contents.
+    pub fn parse(bytes: &[u8]) -> Result<Self, Problem> {
+        let mut file = Self::new(String::new(), Vec::new());
+        let mut seen = Vec::new();
+        for line in Text::new(bytes).lines() {
+            let wrong = |why| Problem::Line(line.number, why);
+            let words = words(line).map_err(wrong)?;
+            let Some((keyword, values)) = words.split_first() else { continue };
+            let keyword = keyword.to_ascii_lowercase();
+            if seen.contains(&keyword) {
+                return Err(wrong(format!("there is a line '{keyword}' already")));
+            }
+            file.take(&keyword, values).map_err(wrong)?;
+            seen.push(keyword);
+        }
+        if file.machines.is_empty() { Err(Problem::NoGroup) } else { Ok(file) }
+    }
+
+    fn take(&mut self, keyword: &str, values: &[String]) -> Result<(), String> {
+        let only = || match values {
+            [value] if !value.is_empty() => Ok(value.clone()),
+            _ => Err(format!("'{keyword}' takes one value. Put a value with spaces in quotes")),
+        };
+        match keyword {
+            "group" => (self.name, self.machines) = name_and_machines(values)?,
+            "tls" => {
+                self.has_tls = match only()?.to_ascii_lowercase().as_str() {
+                    "yes" => true,
+                    "no" => false,
+                    _ => return Err("'tls' takes yes or no".into()),
+                }
+            }
+            "address" => {
+                let address = only()?;
+                address.parse::<Machine>().map_err(|error| format!("the address is wrong: {error}"))?;
+                self.address = Some(address);
+            }
+            "archive" => self.archive = Some(only()?),
+            "data-dir" => self.data_dir = Some(only()?),
+            "founded" => self.founded = Some(only()?),
+            _ => {
+                let known = "group, tls, address, archive, data-dir and founded";
+                return Err(format!("'{}' is unknown. The file may have {known}", as_line(keyword)));
+            }
+        }
+        Ok(())
+    }
+
+    /// The line `group NAME HOST…`, which the servers' files have too.
+    pub fn group_line(&self) -> String {
+        let machines: Vec<String> = self.machines.iter().map(Machine::to_string).collect();
+        format!("group {} {}", self.name, machines.join(" "))
+    }
+}
+
+/// The file's contents.
+impl fmt::Display for GroupFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{}\ntls {}", self.group_line(), if self.has_tls { "yes" } else { "no" })?;
+        let Self { address, archive, data_dir, founded, .. } = self;
+        for (keyword, value) in
+            [("address", address), ("archive", archive), ("data-dir", data_dir), ("founded", founded)]
+        {
+            if let Some(value) = value {
+                writeln!(f, "{keyword} {}", as_word(value))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Reads a secret's file. Blank lines and the spaces around the secret are dropped, since editors add them.
+pub fn parse_secret(bytes: &[u8]) -> Result<String, Problem> {
+    let text = Text::new(bytes);
+    let lines: Vec<&[u8]> = text.lines().map(Line::content).filter(|line| !line.is_empty()).collect();
+    let [line] = lines[..] else { return Err(Problem::NotOneLine) };
+    let secret = str::from_utf8(line).map_err(|_| Problem::NotOneLine)?.trim();
+    let is_text = !secret.is_empty() && !secret.contains(char::is_control);
+    if is_text { Ok(secret.to_owned()) } else { Err(Problem::NotOneLine) }
+}
+
+/// Reads a small regular file. A pipe or a device could make the tool wait forever.
+fn read(path: &Path) -> io::Result<Vec<u8>> {
+    if !fs::metadata(path)?.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    let mut bytes = Vec::new();
+    fs::File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > FILE_BYTES_MAX { Err(io::Error::other("it is larger than 64 kB")) } else { Ok(bytes) }
+}
+
+/// An admin folder whose `group.conf` has been read. Passwords are read when they are needed.
+#[derive(Clone, Debug)]
+pub struct AdminFolder {
+    path: PathBuf,
+    file: GroupFile,
+    addresses: Vec<Address>,
+}
+
+impl AdminFolder {
+    /// Opens the folder that `REKINDLE_GROUP` names. `None` if the variable is unset or empty.
+    pub fn from_env() -> Result<Option<Self>, FolderError> {
+        std::env::var_os(VARIABLE).filter(|path| !path.is_empty()).map(Self::open).transpose()
+    }
+
+    /// Opens a folder.
+    pub fn open(path: impl Into<PathBuf>) -> Result<Self, FolderError> {
+        let path: PathBuf = path.into();
+        let group_file = path.join(GROUP_FILE);
+        let bytes = match read(&group_file) {
+            Ok(bytes) => bytes,
+            Err(error) if [io::ErrorKind::NotFound, io::ErrorKind::NotADirectory].contains(&error.kind()) => {
+                return Err(FolderError { path, problem: Problem::NoAdminFolder });
+            }
+            Err(error) => return Err(FolderError { path: group_file, problem: Problem::Unreadable(reason(&error)) }),
+        };
+        let file = GroupFile::parse(&bytes).map_err(|problem| FolderError { path: group_file, problem })?;
+        let folder = Self { addresses: file.machines.iter().map(address_of).collect(), path, file };
+        if folder.file.has_tls {
+            folder.read(files::AUTHORITY)?;
+        }
+        Ok(folder)
+    }
+
+    /// The folder's path, as it was given.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// All that `group.conf` says.
+    pub fn file(&self) -> &GroupFile {
+        &self.file
+    }
+
+    /// The group's name.
+    pub fn name(&self) -> &str {
+        &self.file.name
+    }
+
+    /// The addresses of the machines' ordinary ports, in the order of the file. There is at least one.
+    pub fn machines(&self) -> &[Address] {
+        &self.addresses
+    }
+
+    /// The settings that trust the group's authority alone, unless the group has no TLS.
+    pub fn tls(&self) -> Option<tls::ClientSettings> {
+        let file = self.path.join(files::AUTHORITY).display().to_string();
+        let authority = tls::Authority { file, folder: String::new() };
+        self.file.has_tls.then(|| tls::ClientSettings { authority, ..tls::ClientSettings::default() })
+    }
+
+    /// Whether the folder has a password for this role. The archiver's folder has only one.
+    pub fn has_login(&self, role: Role) -> bool {
+        self.path.join(password_file(role)).exists()
+    }
+
+    /// The user and the password of a role.
+    pub fn login(&self, role: Role) -> Result<Login, FolderError> {
+        Ok(Login { user: Some(role.user().to_owned()), password: self.secret(&password_file(role))? })
+    }
+
+    /// The destination of the group's archive, if it has one.
+    pub fn archive(&self) -> Option<&str> {
+        self.file.archive.as_deref()
+    }
+
+    /// The secret in a file of the folder.
+    pub fn secret(&self, name: &str) -> Result<String, FolderError> {
+        parse_secret(&self.read(name)?).map_err(|problem| FolderError { path: self.path.join(name), problem })
+    }
+
+    /// The contents of a file of the folder.
+    pub fn read(&self, name: &str) -> Result<Vec<u8>, FolderError> {
+        let path = self.path.join(name);
+        read(&path).map_err(|error| FolderError { path, problem: Problem::Unreadable(reason(&error)) })
+    }
+}
+
+/// Reads any bytes as `group.conf` and as a secret.
+///
+/// # Panics
+/// If a file that was accepted does not read the same after it was written again.
+#[cfg(any(test, feature = "fuzz"))]
+pub fn fuzz_admin_folder(data: &[u8]) {
+    if let Ok(file) = GroupFile::parse(data) {
+        assert_eq!(GroupFile::parse(file.to_string().as_bytes()), Ok(file));
+    }
+    if let Ok(secret) = parse_secret(data) {
+        assert!(!secret.is_empty() && !secret.contains(['\r', '\n']));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_file_may_have_comments_quotes_and_the_line_ends_of_windows() {
+        let text =
+            "\u{feff}# ours\r\nGROUP shop db1 DB2:7000 [::1]:7003 # three\r\n\r\ntls No\r\narchive \"/my backups\"\r\n";
+        let file = GroupFile::parse(text.as_bytes()).unwrap();
+        assert_eq!(file.to_string(), "group shop db1 db2:7000 [::1]:7003\ntls no\narchive \"/my backups\"\n");
+        assert!(GroupFile::parse(b"group shop db1").unwrap().has_tls, "TLS is the default");
+    }
+
+    #[test]
+    fn a_wrong_line_is_named_with_its_cause() {
+        for (text, number, cause) in [
+            ("group shop", 1, "group NAME HOST"),
+            ("group 'a b' db1", 1, "a group name has"),
+            ("group shop db1,db2", 1, "'db1,db2' is no machine"),
+            ("group shop db1 DB1:6379", 1, "db1 is named twice"),
+            ("group shop db1\ntsl no", 2, "'tsl' is unknown"),
+            ("group shop db1\ntls off", 2, "yes or no"),
+            ("group shop db1\ntls yes\ntls no", 3, "a line 'tls' already"),
+            ("group shop db1\narchive /my backups", 2, "one value"),
+            ("group shop db1\naddress https://lb", 2, "the address is wrong"),
+        ] {
+            let Err(Problem::Line(at, why)) = GroupFile::parse(text.as_bytes()) else { panic!("{text}") };
+            assert!(at == number && why.contains(cause), "{text}: {at}: {why}");
+        }
+        assert_eq!(GroupFile::parse(b"tls no\n"), Err(Problem::NoGroup));
+    }
+
+    #[test]
+    fn a_secret_is_one_line_however_an_editor_saved_it() {
+        for bytes in [&b"s3#t"[..], b"s3#t\r\n", b"\xef\xbb\xbf s3#t \n\n", b"\xff\xfes\x003\x00#\x00t\x00\n\x00"] {
+            assert_eq!(parse_secret(bytes).as_deref(), Ok("s3#t"), "{bytes:?}");
+        }
+        for bytes in [&b""[..], b"\n", b"a\nb\n", b"a\0b", b"\xff"] {
+            assert_eq!(parse_secret(bytes), Err(Problem::NotOneLine), "{bytes:?}");
+        }
+    }
+
+    #[test]
+    fn the_corpus_of_the_fuzzer_passes() {
+        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../fuzz/corpus/admin_folder");
+        let files: Vec<_> = fs::read_dir(folder).unwrap().map(|file| file.unwrap().path()).collect();
+        assert!(!files.is_empty());
+        files.iter().for_each(|file| fuzz_admin_folder(&fs::read(file).unwrap()));
+    }
+}
