@@ -2,7 +2,7 @@
 
 mod status;
 
-use crate::access;
+use client::tool;
 use std::process::ExitCode;
 
 /// The exit status if the group could not be examined, as in `doctor`.
@@ -18,5 +18,5 @@ pub struct Options {
 
 /// Runs the command with these arguments.
 pub fn main(args: &[String]) -> ExitCode {
-    access::run(args, UNKNOWN, |options: &Options| status::run(&options.status))
+    tool::run(args, UNKNOWN, |options: &Options| status::run(&options.status))
 }

@@ -1,6 +1,6 @@
 //! `rekindle group` without a subcommand: the machines of a group and their roles.
 
-use crate::access::GroupAccess;
+use client::access::GroupAccess;
 
 /// The options of `rekindle group` without a subcommand.
 #[derive(clap::Args, Debug)]
