@@ -6,6 +6,7 @@ pub mod benchmark;
 pub mod cli;
 pub mod diff;
 pub mod doctor;
+pub mod group;
 mod jobs;
 pub mod links;
 pub mod migrate;
