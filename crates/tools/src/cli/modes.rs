@@ -2,8 +2,9 @@
 
 use super::format::Style;
 use super::session::Session;
-use client::{Connection, reason};
-use datafiles::disk::Contents;
+use client::feed::{begin_sync, copy_snapshot};
+use client::reason;
+use persist::disk::Contents;
 use resp::Value;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::fs::{File, Permissions};
@@ -164,9 +165,7 @@ pub fn replica(session: &mut Session) -> Result<(), String> {
         // After a diskless transfer the primary starts the stream when the replica acknowledges the snapshot. Redis
         // accepts that only after it has seen the exit of the child process that sent it.
         std::thread::sleep(Duration::from_secs(1));
-        let mut ack = Vec::new();
-        resp::encode_command(&mut ack, [&b"REPLCONF"[..], b"ACK", b"0"].into_iter());
-        connection.write_all(&ack).map_err(|e| format!("Error: {}", reason(&e)))?;
+        connection.send(&["REPLCONF", "ACK", "0"]).map_err(|e| format!("Error: {}", reason(&e)))?;
     }
     session.options.style = Style::Csv;
     loop {
@@ -180,75 +179,6 @@ pub fn replica(session: &mut Session) -> Result<(), String> {
             *record = Value::Bulk("rekindle-shared (redacted)".into());
         }
         session.print(&command, false);
-    }
-}
-
-/// Sends SYNC. Returns the snapshot's end mark if it has one, and otherwise its length in bytes.
-pub fn begin_sync(connection: &mut Connection) -> Result<(Option<Vec<u8>>, u64), String> {
-    let fail = |e: io::Error| format!("Error: {}", reason(&e));
-    connection.write_all(b"SYNC\r\n").map_err(fail)?;
-    let header = loop {
-        let line = connection.line().map_err(fail)?;
-        // While the snapshot is being made the server sends empty lines.
-        if !line.is_empty() {
-            break line;
-        }
-    };
-    if header.first() == Some(&b'-') {
-        return Err(format!("SYNC with master failed: {}", String::from_utf8_lossy(&header)));
-    }
-    let announced = header
-        .strip_prefix(b"$")
-        .ok_or_else(|| format!("SYNC: unexpected reply {}", String::from_utf8_lossy(&header)))?;
-    let mark = announced.strip_prefix(b"EOF:").map(<[u8]>::to_vec);
-    let length = if mark.is_none() {
-        base::num::parse_i64(announced).and_then(|n| u64::try_from(n).ok()).ok_or("SYNC: bad length")?
-    } else {
-        0
-    };
-    Ok((mark, length))
-}
-
-/// Copies the snapshot: `length` bytes, or up to the mark.
-pub fn copy_snapshot(
-    connection: &mut Connection,
-    mark: Option<&[u8]>,
-    length: u64,
-    file: &mut dyn Write,
-) -> Result<(), String> {
-    let written = |e: io::Error| format!("Error writing data to disk: {e}");
-    let mut buf = vec![0; 64 << 10];
-    let mut held: Vec<u8> = Vec::new();
-    let mut left = length;
-    loop {
-        if mark.is_none() && left == 0 {
-            return Ok(());
-        }
-        let want = if mark.is_none() { usize::try_from(left).unwrap_or(usize::MAX).min(buf.len()) } else { buf.len() };
-        let n = connection
-            .read(&mut buf[..want])
-            .map_err(|e| format!("Error reading RDB payload while SYNCing: {}", reason(&e)))?;
-        if n == 0 {
-            return Err("Error reading RDB payload while SYNCing: the connection ended".into());
-        }
-        match mark {
-            None => {
-                file.write_all(&buf[..n]).map_err(written)?;
-                left -= n as u64;
-            }
-            // The last bytes may be the start of the mark, so they are held back. Commands may follow the mark
-            // immediately.
-            Some(mark) => {
-                held.extend_from_slice(&buf[..n]);
-                if let Some(at) = memchr::memmem::find(&held, mark) {
-                    connection.put_back(&held[at + mark.len()..]);
-                    return file.write_all(&held[..at]).map_err(written);
-                }
-                let sure = held.len().saturating_sub(mark.len());
-                file.write_all(&held[..sure]).map_err(written)?;
-                held.drain(..sure);
-            }
-        }
     }
 }
 
@@ -268,15 +198,14 @@ pub fn stat(session: &mut Session) -> Result<(), String> {
     let interval = if session.options.interval.is_zero() { Duration::from_secs(1) } else { session.options.interval };
     let mut requests_before = 0;
     for row in 0u64.. {
-        let text = loop {
+        let info = loop {
             match session.call(&[b"INFO"]) {
                 Ok(Value::Error(text)) => return Err(format!("ERROR: {}", String::from_utf8_lossy(&text))),
-                Ok(value) => break String::from_utf8_lossy(value.as_bytes().unwrap_or(b"")).into_owned(),
+                Ok(value) => break client::Info::of(&value),
                 Err(error) if row == 0 => return Err(error),
                 Err(_) => std::thread::sleep(interval),
             }
         };
-        let info = client::Info::parse(&text);
         let number = |name: &str| info.number(name);
         let is_db = |name: &&str| name.strip_prefix("db").is_some_and(|n| n.bytes().all(|b| b.is_ascii_digit()));
         let keys: i64 = info.names().filter(is_db).filter_map(|db| info.part(db, "keys").parse::<i64>().ok()).sum();
