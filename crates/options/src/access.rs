@@ -129,6 +129,7 @@ impl Config {
             Source::StandardInput => Some("the standard input"),
             Source::Environment(name) => Some(*name),
             Source::CommandLine => Some("the command line"),
+            Source::GroupSecrets => Some("the folder of group-secrets"),
         }
     }
 }

@@ -62,6 +62,8 @@ pub enum Source {
     CommandLine,
     /// The environment variable with this name.
     Environment(&'static str),
+    /// The folder of `group-secrets`, which defines users.
+    GroupSecrets,
 }
 
 /// The location of a line.
@@ -87,6 +89,7 @@ impl fmt::Display for Place {
             }
             Source::CommandLine => write!(f, "Reading the options of the command line")?,
             Source::Environment(name) => write!(f, "Reading the environment variable {name}")?,
+            Source::GroupSecrets => write!(f, "Reading the folder of group-secrets")?,
         }
         write!(f, "\n>>> '{text}'")
     }
@@ -371,7 +374,8 @@ fn rewrite_with(old: &[u8], config: &Config, mut user_lines: Rewriting, all: boo
     let defaults = Config::default();
     for option in OPTIONS.iter().filter(|option| !replaced.contains_key(option.name) && !settled.contains(&option.name))
     {
-        if all || option.show(config) != option.show(&defaults) || config.is_set_elsewhere(option) {
+        let is_changed = option.show(config) != option.show(&defaults) || config.implied.contains_key(option.name);
+        if (all || is_changed || config.is_set_elsewhere(option)) && !config.is_left_to_group(option) {
             added.extend(lines_of(option, config, option.name));
         }
     }
@@ -390,7 +394,7 @@ impl Config {
         let is_outside = |place: &Place| match &place.source {
             Source::File(name) => Some(name) != self.file.as_ref(),
             Source::StandardInput | Source::Environment(_) => true,
-            Source::Unnamed | Source::CommandLine => false,
+            Source::Unnamed | Source::CommandLine | Source::GroupSecrets => false,
         };
         self.included.contains_key(option.name) || self.given.get(option.name).is_some_and(is_outside)
     }

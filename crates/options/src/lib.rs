@@ -13,6 +13,7 @@ mod facts;
 mod file;
 pub mod file_stem;
 mod flags;
+mod group;
 pub mod missing;
 mod names;
 pub mod nearest;
@@ -28,6 +29,7 @@ pub mod values;
 pub use cluster::{ClusterConflict, databases_option};
 pub use facts::{Form, Hook, Mark, NoEffect, Support, Topic};
 pub use file::{FileError, Include, Place, RelativeDir, SentinelLine, Source, rewrite, rewrite_role, rewrite_users};
+pub use group::Secrets;
 pub use quorum::QuorumConflict;
 pub use renames::Renames;
 pub use table::{OPTIONS, Options};
@@ -169,6 +171,8 @@ pub struct Config {
     pub relative_dir: Option<RelativeDir>,
     /// Options that included files set, with the value that they gave.
     included: BTreeMap<&'static str, String>,
+    /// Options that `group` has set, with the value that it gave.
+    implied: BTreeMap<&'static str, String>,
     /// The file the settings came from, as an absolute path.
     pub file: Option<String>,
     /// Options that a file or the command line has set, by name, with the last line that did.

@@ -10,6 +10,7 @@
 use super::addresses::{AnnouncedHost, SourceAddress};
 use super::facts::{Hook, Mark, NoEffect, Support, Topic};
 use super::file_stem::FileStem;
+use super::group::{Group, OwnMachine};
 use super::missing::Missing;
 use super::names::{Names, OptionNames};
 use super::row::options;
@@ -632,6 +633,15 @@ options! {
     sentinel_hint_pass: Text = "".into(), "sentinel-hint-pass", Secret, Works(Failover), marks [Own];
     /// A file that holds the password in place of `sentinel-hint-pass`. It is read at each login.
     sentinel_hint_pass_file: Text = "".into(), "sentinel-hint-pass-file", Live, Works(Failover), marks [Own, Protected];
+    /// Makes the server a member of the group NAME, with the settings that production needs; any option overrides them. The server asks
+    /// the hosts for its group, and never founds one by itself.
+    group: Group = Group::default(), "group", Fixed, Works(Quorum), marks [Own];
+    /// Which machine of `group` this is. The server announces that host, and listens on that port and on the next two.
+    group_machine: OwnMachine = OwnMachine(None), "group-machine", Fixed, Works(Quorum), marks [Own];
+    /// The folder with the certificates and secrets that `rekindle init` has written. A relative path begins at the configuration file.
+    group_secrets: Text = "".into(), "group-secrets", Fixed, Works(Quorum), marks [Own];
+    /// Whether `group-secrets` switches TLS on. Use `no` only on a trusted network.
+    group_tls: bool = true, "group-tls", Fixed, Works(Quorum), marks [Own];
     /// How many servers vote in a commit quorum, where the primary replies only once a majority of them has the data; 0 replicates
     /// asynchronously. Once a group exists, only `CONFIG SET` on its primary changes the number.
     quorum_voters: Voters = Voters(0), "quorum-voters", Live, Works(Quorum), hook Voters, marks [Own];

@@ -18,12 +18,15 @@ use crate::os::process::{self, Syslog};
 use crate::os::worker::LoopHandle;
 use crate::os::{clock, descriptors, fill_random, signals};
 use crate::services::{Facts, Mode, Services};
-use datafiles::{disk, files};
+use datafiles::disk::{self, RealDisk};
+use datafiles::files;
 use engine::REDIS_VERSION;
 use engine::engine::Engine;
 use net::{Choice, Net};
 use options::Config;
 use options::values::{IoBackend, Supervised};
+use persist::Disk;
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::mpsc::channel;
 
@@ -36,6 +39,7 @@ pub const USAGE: &str = "Usage: rekindle server [/path/to/rekindle.conf] [option
 
 Examples:
        rekindle server (run the server with default conf)
+       rekindle server /etc/rekindle/rekindle.conf (from `rekindle init`: a group with a commit quorum)
        rekindle server /etc/redis/6379.conf
        rekindle server --port 7777
        rekindle server --port 7777 --replicaof 127.0.0.1 8888
@@ -129,6 +133,9 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
         Some(Err(error)) => log!(Warning, "Can't make a socket for syslog: {error}"),
         None => {}
     }
+    if config.group.is_set() {
+        create_data_folder(config.dir.get().as_ref())?;
+    }
     std::env::set_current_dir(config.dir.get()).map_err(|e| {
         let dir = config.dir.get();
         match files::cure(dir.as_ref(), &e).as_str() {
@@ -143,7 +150,7 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
     let logfile = config.logfile.get();
     if !logfile.is_empty() {
         disk::append_unsynced(logfile, "").map_err(|e| {
-            let path = std::path::Path::new(logfile);
+            let path = Path::new(logfile);
             let cure = files::cure(if path.exists() { path } else { persist::disk::parent(path) }, &e);
             format!("Can't open the log file: {logfile}: {e}. With `logfile \"\"` the log goes to the standard output.{cure}")
         })?;
@@ -269,6 +276,7 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
     services.encryption.change(config).map_err(|error| format!("Failed to configure TLS: {error}"))?;
     services.encryption.warn_of_expiry(engine.store().now_ms / 1000);
     if !config.sentinel {
+        crate::config::group::check_machine(config).map_err(|error| error.to_string())?;
         let node =
             if config.is_cluster() { cluster::stored_node(config, &threads.map(WorkerEvent::Cluster)) } else { None };
         let (connector, voter) = (services.encryption.connector(config), services.quorum.file.stored_voter());
@@ -295,6 +303,20 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
     log!(Warning, "Server initialized");
     let discovery = Discovery::new(threads.map(WorkerEvent::Member));
     Ok(EventLoop::new(connections, engine, services, discovery, admin, workers))
+}
+
+/// A server of a group that starts without its folder is safe: it gets the data from the others before it votes.
+fn create_data_folder(dir: &Path) -> Result<(), String> {
+    if dir.is_dir() {
+        return Ok(());
+    }
+    let created = RealDisk.create_dir(dir).and_then(|()| RealDisk.sync_dir(persist::disk::parent(dir)));
+    created.map_err(|error| {
+        format!(
+            "Can't create the data folder {}: {error}. Create it for the user that runs the server, or choose another with the option `dir`.",
+            dir.display()
+        )
+    })
 }
 
 fn banner(config: &Config, mode: &str) {

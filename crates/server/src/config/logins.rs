@@ -9,6 +9,7 @@ use std::{fmt, io};
 
 /// The longest password in a file. A client may send little before its login, so a much longer password could not work.
 const PASSWORD_BYTES_MAX: usize = 4096;
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// What the earlier reads of each password file have found, by its path.
 static FILES: Mutex<BTreeMap<String, Findings>> = Mutex::new(BTreeMap::new());
@@ -108,10 +109,13 @@ pub fn password_in(path: &str) -> Option<String> {
 }
 
 fn read(path: &str) -> io::Result<String> {
-    // Read two extra bytes for CR LF, and one more to detect a password that is too long.
-    let mut bytes = datafiles::disk::read_regular(path.as_ref(), PASSWORD_BYTES_MAX as u64 + 3)?;
-    // Editors add line breaks. Spaces may belong to the password.
+    // Read five extra bytes for a byte order mark and CR LF, and one more to detect a password that is too long.
+    let mut bytes = datafiles::disk::read_regular(path.as_ref(), PASSWORD_BYTES_MAX as u64 + 6)?;
+    // Editors add line breaks and a byte order mark. Spaces may belong to the password.
     while bytes.pop_if(|last| matches!(last, b'\r' | b'\n')).is_some() {}
+    if bytes.starts_with(BYTE_ORDER_MARK) {
+        bytes.drain(..BYTE_ORDER_MARK.len());
+    }
     if bytes.is_empty() {
         return Err(io::Error::other("it is empty"));
     }

@@ -1,6 +1,7 @@
 //! The options: reading them at the start, writing them back, and translating them for the member and the cluster.
 
 pub mod cluster;
+pub mod group;
 mod logins;
 pub mod member;
 pub mod read;

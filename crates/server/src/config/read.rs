@@ -43,6 +43,11 @@ pub fn read(args: &[String], mut config: Config) -> Result<Config, String> {
     {
         return Err("replicaof needs a host and a port, such as: replicaof 192.0.2.1 6379".into());
     }
+    if let Some((option, conflict)) = config.group_conflict() {
+        return Err(format!("{}\n{conflict}", config.given[option]));
+    }
+    let secrets = super::group::read_secrets(&config).map_err(|error| error.to_string())?;
+    config.imply_group_settings(secrets.as_ref());
     resolve_dir(&mut config)?;
     config.reject_unsupported().map_err(|refusal| refusal.to_string())?;
     let of_cluster = config.cluster_conflicts().map(|conflict| (conflict.option, conflict.to_string()));

@@ -169,7 +169,9 @@ impl Engine {
     /// An operator's rewrite could not save a user, because another file defines it.
     pub fn rewritten_config(&self, old: &[u8], purpose: Rewrite) -> Result<Vec<u8>> {
         let users = &self.acl.users;
-        if let Some((user, other)) = self.config.user_overruled(users).filter(|_| purpose != Rewrite::Role) {
+        let is_left_out = |name: &[u8]| self.leaves_out_shared_users(purpose) && self.sharing.is_group_user(name);
+        let overruled = self.config.user_overruled(users).filter(|(user, _)| !is_left_out(user.as_bytes()));
+        if let Some((user, other)) = overruled.filter(|_| purpose != Rewrite::Role) {
             return Err(Error::new(format!(
                 "ERR Rewriting config file: the line `user {user}` in {other} no longer says what is so, and would count at the next start. Take it out first"
             )));
@@ -179,16 +181,21 @@ impl Engine {
             // A node's primary is in nodes.conf, and the line would stop its next start.
             config.replicaof.0 = None;
         }
-        Ok(match purpose {
-            Rewrite::Role => options::rewrite_role(old, &config, users, &|name| self.sharing.is_group_user(name)),
-            Rewrite::Options | Rewrite::AllOptions => {
-                options::rewrite(old, &config, users, purpose == Rewrite::AllOptions)
-            }
+        Ok(if self.leaves_out_shared_users(purpose) {
+            options::rewrite_role(old, &config, users, &is_left_out)
+        } else {
+            options::rewrite(old, &config, users, purpose == Rewrite::AllOptions)
         })
+    }
+
+    /// Under the option `group` no file holds a shared user, so a start without data cannot bring a deleted one back.
+    fn leaves_out_shared_users(&self, purpose: Rewrite) -> bool {
+        purpose == Rewrite::Role || self.config.group.is_set()
     }
 
     /// The configuration file has been replaced by [`Engine::rewritten_config`].
     pub fn note_config_rewritten(&mut self, purpose: Rewrite) {
+        let leaves_out = self.leaves_out_shared_users(purpose);
         let (in_force, plain, sharing) = (&self.acl.users, self.config.plain_default_user(), &mut self.sharing);
         let is_role = purpose == Rewrite::Role;
         if !is_role {
@@ -198,7 +205,7 @@ impl Engine {
             let mut written = Users::new(plain.clone());
             for (name, user) in in_force.iter() {
                 let old = &sharing.files.users;
-                if !is_role || !sharing.is_group_user(name) {
+                if !leaves_out || !sharing.is_group_user(name) {
                     written.set(name, user.clone());
                 } else if let Some(id) =
                     old.find(name).filter(|_| name != DEFAULT_NAME || sharing.files.has_default_line)
@@ -242,7 +249,7 @@ impl Engine {
             let has_list = !self.config.aclfile.get().is_empty()
                 || sharing.files.has_default_line
                 || sharing.files.users.iter().len() > 1;
-            let lists_users = has_list && written.peek().is_some();
+            let lists_users = has_list && written.peek().is_some() && !self.config.group.is_set();
             for (name, user) in written {
                 let is_covered = |live: &User| live == user || live.covers(user);
                 if user.is_enabled() && !in_force.find(name).is_some_and(|id| is_covered(in_force.get(id))) {

@@ -146,6 +146,7 @@ impl Replication {
             Action::SaveRole => {
                 if cx.engine.config().file.is_some()
                     && !cx.engine.is_cluster()
+                    && !cx.engine.config().group.is_set()
                     && let Err(error) = crate::config::rewrite_file(cx.engine, crate::config::Rewrite::Role)
                 {
                     log!(Warning, "The configuration file still has the role from before the fail-over: {error}");

@@ -57,7 +57,7 @@ fn included_line(SentinelLine { place, bytes, included_by }: &SentinelLine) -> O
     let included_at = match include.source {
         Source::Environment(_) => Some(0),
         Source::File(_) | Source::Unnamed => Some(include.line),
-        Source::StandardInput | Source::CommandLine => None,
+        Source::StandardInput | Source::CommandLine | Source::GroupSecrets => None,
     };
     Some(IncludedLine { file: file.clone(), line: place.line, bytes: bytes.clone(), included_at })
 }

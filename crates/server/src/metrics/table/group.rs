@@ -12,6 +12,9 @@ pub(super) fn group(Source { services, e, reader, .. }: Source, out: &mut Snapsh
     let is_busy = services.obstacles(e).any(|obstacle| obstacle == NotReady::Busy);
     let obstacle = if is_busy { Some("BUSY".into()) } else { e.write_obstacle() };
     rows!(out, "group_writes" => obstacle.unwrap_or_else(|| "ok".into()););
+    if let Some(machine) = &e.config().group_machine.0 {
+        rows!(out, "group_machine" => machine.to_string(););
+    }
     // List only the replicas that have logged in as the reader's user. Any user who may replicate can announce any address, but the reader
     // risks nothing by sending its password to a replica that already knows that login.
     if let Some(reader) = reader {

@@ -1,0 +1,373 @@
+//! The option `group` and its companions, and the settings that they imply. An option that the operator has given is never changed.
+
+use super::facts::Form;
+use super::file::{Place, Source};
+use super::values::{OptionValue, Words, one, text};
+use super::{Config, find};
+use base::group_name::GroupName;
+use base::machine::{MACHINES_MAX, Machine, files};
+use base::rights::Role;
+
+/// `group`: a group's name, and the machines that a server asks for that group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Group {
+    name: GroupName,
+    seeds: Vec<Machine>,
+}
+
+impl Group {
+    /// Whether the option is given.
+    pub fn is_set(&self) -> bool {
+        self.name.is_set()
+    }
+
+    /// The machines, which may include this one.
+    pub fn seeds(&self) -> &[Machine] {
+        &self.seeds
+    }
+}
+
+fn parse_machine(word: &str) -> Result<Machine, String> {
+    word.parse().map_err(|error| format!("'{}' is no machine: {error}", word.escape_debug()))
+}
+
+impl OptionValue for Group {
+    const FORM: Form = Form::Other("`NAME HOST[:PORT] ...`");
+
+    fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
+        let mut given = Words(Vec::new());
+        given.parse(words)?;
+        let Some((name, hosts)) = given.0.split_first() else {
+            *self = Self::default();
+            return Ok(());
+        };
+        let name = GroupName::parse(name.as_bytes()).map_err(|error| error.to_string())?;
+        if !(1..=MACHINES_MAX).contains(&hosts.len()) {
+            return Err(format!("a name and 1 to {MACHINES_MAX} machines are needed, such as: group shop db1 db2 db3"));
+        }
+        let mut seeds = Vec::new();
+        for host in hosts {
+            let machine = parse_machine(host)?;
+            if seeds.contains(&machine) {
+                return Err(format!("the machine {machine} is named twice"));
+            }
+            seeds.push(machine);
+        }
+        *self = Self { name, seeds };
+        Ok(())
+    }
+
+    fn show(&self) -> String {
+        let mut words = vec![self.name.to_string()];
+        words.extend(self.seeds.iter().map(Machine::to_string));
+        words.join(" ")
+    }
+
+    fn lines(&self, name: &str) -> Vec<String> {
+        vec![format!("{name} {}", if self.is_set() { self.show() } else { "\"\"".into() })]
+    }
+
+    fn takes_many(&self) -> bool {
+        true
+    }
+}
+
+/// `group-machine`: the machine that this server runs on.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OwnMachine(pub Option<Machine>);
+
+impl OptionValue for OwnMachine {
+    const FORM: Form = Form::Other("`HOST[:PORT]`");
+
+    fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
+        let word = text(one(words)?)?;
+        self.0 = if word.is_empty() { None } else { Some(parse_machine(&word)?) };
+        Ok(())
+    }
+
+    fn show(&self) -> String {
+        self.0.as_ref().map_or(String::new(), Machine::to_string)
+    }
+}
+
+/// What the server has read in the folder of `group-secrets`.
+#[derive(Clone)]
+pub struct Secrets {
+    /// The folder's absolute path.
+    pub folder: String,
+    /// The password of [`Role::Server`].
+    pub server_password: String,
+    /// The hash of the password of [`Role::Admin`], in lower-case hexadecimal digits.
+    pub admin_hash: String,
+    /// The token of the admin port.
+    pub admin_token: String,
+}
+
+/// The options in which a server of a group keeps its state. The data folder has that state, so a rewrite leaves them out.
+const STATE: [&str; 3] = ["replicaof", "quorum-group", "quorum-voters"];
+
+impl Config {
+    /// The first conflict of `group` or its companions, as the option to change and the reason.
+    pub fn group_conflict(&self) -> Option<(&'static str, String)> {
+        let has_secrets = !self.group_secrets.get().is_empty();
+        let (option, why) = if !self.group.is_set() {
+            let option = if has_secrets { "group-secrets" } else { "group-machine" };
+            let is_given = has_secrets || self.group_machine.0.is_some();
+            return is_given.then(|| (option, format!("{option} needs the option `group NAME HOST...`")));
+        } else if self.sentinel {
+            ("group", "group is for data servers: such a group needs no sentinels")
+        } else if self.is_cluster() {
+            ("group", "group cannot be combined with cluster mode: give a cluster's shards quorum-voters instead")
+        } else if self.replicaof.0.is_some() {
+            ("replicaof", "group replaces replicaof, since the server finds its primary by itself: remove this line")
+        } else if self.group_name.is_set() && self.group_name != self.group.name {
+            ("group-name", "group-name differs from the name in the option `group`: remove this line")
+        } else if has_secrets && !self.aclfile.get().is_empty() {
+            (
+                "aclfile",
+                "aclfile cannot be combined with group-secrets: create users with ACL SETUSER, and the group keeps them",
+            )
+        } else {
+            return None;
+        };
+        Some((option, why.into()))
+    }
+
+    /// Sets the options and users that `group` implies, once all sources are read. Without `group` it does nothing.
+    pub fn imply_group_settings(&mut self, secrets: Option<&Secrets>) {
+        if !self.group.is_set() {
+            return;
+        }
+        let (name, voters) = (self.group.name, if self.group.seeds.len() >= 5 { "5" } else { "3" });
+        for (option, value) in [
+            ("group-name", name.get()),
+            ("quorum-voters", voters),
+            ("quorum-bootstrap", "no"),
+            ("quorum-failover-after", "1000"),
+            ("appendonly", "yes"),
+            ("appendfsync", "always"),
+            ("shutdown-on-sigterm", "failover"),
+            ("repl-backlog-size", "64mb"),
+            ("replicate-acl", "yes"),
+            ("replicate-config", "yes"),
+            ("primary-port-reads", "local"),
+        ] {
+            self.imply(option, value);
+        }
+        let is_secure = secrets.is_some() && self.group_tls;
+        if let Some(secrets) = secrets {
+            self.imply_logins(secrets);
+            if is_secure {
+                self.imply_tls(&secrets.folder);
+            }
+        }
+        self.imply_addresses(is_secure);
+    }
+
+    fn imply_logins(&mut self, secrets: &Secrets) {
+        let (server, admin) = (Role::Server, Role::Admin);
+        self.imply("replicate-acl-local", &format!("{} {}", server.user(), admin.user()));
+        self.imply("masteruser", server.user());
+        if !self.given.contains_key("masterauth") {
+            self.imply("masterauth-file", &format!("{}/{}", secrets.folder, files::SERVER_PASSWORD));
+        }
+        self.imply("admin-token", &secrets.admin_token);
+        let passwords =
+            [(server, format!(">{}", secrets.server_password)), (admin, format!("#{}", secrets.admin_hash))];
+        for (role, password) in passwords {
+            let rules: Vec<&str> = ["on", &password].into_iter().chain(role.rules().split(' ')).collect();
+            self.imply_user(role.user(), &rules);
+        }
+        if self.requirepass.get().is_empty() {
+            self.imply_user("default", &["off"]);
+        }
+    }
+
+    fn imply_tls(&mut self, folder: &str) {
+        self.imply("tls-ca-cert-file", &format!("{folder}/{}", files::AUTHORITY));
+        self.imply("tls-cert-file", &format!("{folder}/{}", files::CERTIFICATE));
+        self.imply("tls-key-file", &format!("{folder}/{}", files::KEY));
+        self.imply("tls-replication", "yes");
+        self.imply("tls-auth-clients", "no");
+        self.imply("tls-auto-reload-interval", "60");
+    }
+
+    fn imply_addresses(&mut self, is_secure: bool) {
+        let machine = self.group_machine.0.clone();
+        let port = machine.as_ref().map_or(base::machine::DEFAULT_PORT, Machine::port).to_string();
+        if is_secure {
+            self.imply("tls-port", &port);
+            self.imply("port", "0");
+        } else {
+            self.imply("port", &port);
+        }
+        if let Some(machine) = &machine {
+            self.imply("replica-announce-ip", machine.host());
+            if machine.port() != self.servers_port() {
+                self.imply("replica-announce-port", &port);
+            }
+        }
+        // A server without a port, or without room after it, gets no further ports.
+        if let Ok(ports) = Machine::new("localhost", self.servers_port()) {
+            let is_encrypted = self.tls_replication && self.tls_port.get() > 0;
+            self.imply(if is_encrypted { "tls-primary-port" } else { "primary-port" }, &ports.app_port().to_string());
+            self.imply("admin-port", &ports.admin_port().to_string());
+        }
+        // The admin port faces the network only behind a token. It still follows a `bind` to one loopback address, so that several
+        // servers can share a machine and a port.
+        let is_loopback =
+            |word: &String| word.trim_start_matches('-').parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback());
+        if !self.admin_token.get().is_empty() || !self.bind.0.is_empty() && self.bind.0.iter().all(is_loopback) {
+            self.imply("admin-bind", &self.bind.show());
+        }
+    }
+
+    fn imply(&mut self, name: &str, value: &str) {
+        let option = find(name.as_bytes()).expect("the table has each implied option");
+        if !self.given.contains_key(option.name) {
+            option.parse(self, &[value.as_bytes()]).expect("an implied value is valid");
+            self.implied.insert(option.name, option.show(self));
+        }
+    }
+
+    fn imply_user(&mut self, name: &str, rules: &[&str]) {
+        if !self.user_lines.contains_key(name.as_bytes()) {
+            let rules: Vec<&[u8]> = rules.iter().map(|rule| rule.as_bytes()).collect();
+            let place = Place { source: Source::GroupSecrets, ..Place::default() };
+            self.user_line(name.as_bytes(), &rules, &place).expect("an implied user is valid");
+        }
+    }
+
+    /// Whether a rewrite adds no line for this option, because `group` gives it this value or the data folder keeps it.
+    pub(super) fn is_left_to_group(&self, option: &super::OptionSpec) -> bool {
+        self.group.is_set()
+            && (STATE.contains(&option.name) || self.implied.get(option.name) == Some(&option.show(self)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::OPTIONS;
+    use crate::file::rewritten;
+
+    // `printf old | sha256sum`
+    const HASH_OF_OLD: &str = "cba06b5736faf67e54b07b561eae94395e774c517a7d910a54369e1263ccfbd4";
+    const FROM_INIT: &str = "group shop db1 db2 db3\ngroup-machine db2\ngroup-secrets .\n";
+
+    fn load(text: &str) -> Result<Config, String> {
+        let mut config = Config::default();
+        config.load(text.as_bytes(), &mut |_| Err(String::new())).map_err(|error| error.reason)?;
+        if let Some((_, why)) = config.group_conflict() {
+            return Err(why);
+        }
+        let secrets = Secrets {
+            folder: "/etc/x y".into(),
+            server_password: "between us".into(),
+            admin_hash: HASH_OF_OLD.into(),
+            admin_token: "token".into(),
+        };
+        let has_secrets = !config.group_secrets.get().is_empty();
+        config.imply_group_settings(has_secrets.then_some(&secrets));
+        Ok(config)
+    }
+
+    fn value(config: &Config, option: &str) -> String {
+        find(option.as_bytes()).unwrap().show(config)
+    }
+
+    #[test]
+    fn the_ports_follow_the_machine_and_the_encryption() {
+        for (text, ports) in [
+            ("group shop a b c\n".to_owned(), ["6379", "0", "6380", "0", "6381", "0"]),
+            ("group shop a b c\nport 7000\n".into(), ["7000", "0", "7001", "0", "7002", "0"]),
+            (
+                "group shop a b c\ntls-port 7000\ntls-replication yes\n".into(),
+                ["6379", "7000", "0", "7001", "7002", "0"],
+            ),
+            (FROM_INIT.into(), ["0", "6379", "0", "6380", "6381", "0"]),
+            (format!("{FROM_INIT}group-machine db2:7000\n"), ["0", "7000", "0", "7001", "7002", "0"]),
+            (format!("{FROM_INIT}group-tls no\n"), ["6379", "0", "6380", "0", "6381", "0"]),
+            (format!("{FROM_INIT}tls-port 7000\n"), ["0", "7000", "0", "7001", "7002", "6379"]),
+        ] {
+            let config = load(&text).unwrap();
+            let options =
+                ["port", "tls-port", "primary-port", "tls-primary-port", "admin-port", "replica-announce-port"];
+            assert_eq!(options.map(|option| value(&config, option)), ports, "{text}");
+            assert_eq!((config.quorum_conflicts().count(), config.primary_port_conflict()), (0, None), "{text}");
+        }
+    }
+
+    #[test]
+    fn the_admin_port_faces_the_network_only_behind_a_token() {
+        for (text, addresses) in [
+            ("group shop a\n", "127.0.0.1 -::1"),
+            ("group shop a\nbind 192.0.2.1\n", "127.0.0.1 -::1"),
+            ("group shop a\nbind 127.0.0.2\n", "127.0.0.2"),
+            (FROM_INIT, "* -::*"),
+        ] {
+            assert_eq!(value(&load(text).unwrap(), "admin-bind"), addresses, "{text}");
+        }
+    }
+
+    #[test]
+    fn each_implied_option_yields_to_a_line_before_or_after_group() {
+        let (implied, defaults) = (load(FROM_INIT).unwrap().implied, Config::default());
+        assert!(implied.len() > 20, "{implied:?}");
+        for option in OPTIONS.iter().filter(|option| implied.contains_key(option.name)) {
+            let line = option.lines(&defaults, option.name).join("\n");
+            for text in [format!("{line}\n{FROM_INIT}"), format!("{FROM_INIT}{line}\n")] {
+                assert_eq!(option.show(&load(&text).unwrap()), option.show(&defaults), "{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_secrets_make_two_local_users_and_turn_default_off() {
+        let config = load(FROM_INIT).unwrap();
+        let users = config.users().unwrap();
+        let may_log_in = |name: &str, password: &str| {
+            users.get(users.find(name.as_bytes()).unwrap()).may_log_in(password.as_bytes())
+        };
+        assert!(may_log_in("server", "between us") && may_log_in("admin", "old"));
+        assert!(!may_log_in("admin", "between us") && !may_log_in("admin", HASH_OF_OLD) && !may_log_in("default", ""));
+        assert_eq!(value(&config, "replicate-acl-local"), "server admin");
+        assert!(load(&format!("{FROM_INIT}requirepass x\n")).unwrap().users().unwrap().default_user().may_log_in(b"x"));
+    }
+
+    #[test]
+    fn a_rewrite_writes_only_what_the_operator_has_changed() {
+        let mut config = load(FROM_INIT).unwrap();
+        for (option, words) in [
+            ("replicaof", &[&b"db1"[..], b"6379"][..]),
+            ("quorum-group", &[b"0123456789abcdef"]),
+            ("quorum-voters", &[b"5"]),
+        ] {
+            find(option.as_bytes()).unwrap().parse(&mut config, words).unwrap();
+        }
+        assert_eq!(rewritten(FROM_INIT, &config, &config.users().unwrap()), FROM_INIT);
+        // `everysec` is the default without `group`, and needs a line here.
+        find(b"appendfsync").unwrap().parse(&mut config, &[b"everysec"]).unwrap();
+        let text = rewritten(FROM_INIT, &config, &config.users().unwrap());
+        assert_eq!(text, format!("{FROM_INIT}# Generated by CONFIG REWRITE\nappendfsync everysec\n"));
+    }
+
+    #[test]
+    fn mistakes_are_refused_with_the_cause() {
+        for (text, cause) in [
+            ("group shop\n", "a name and 1 to 32 machines are needed"),
+            ("group shop db1,db2,db3\n", "'db1,db2,db3' is no machine"),
+            ("group shop db1 db2 DB1:6379\n", "the machine db1 is named twice"),
+            ("group db1:6379 db2 db3\n", "a group name has at most"),
+            ("group-machine db1\n", "group-machine needs the option `group"),
+            ("group-secrets .\n", "group-secrets needs the option `group"),
+            ("group shop a b c\nreplicaof a 6379\n", "group replaces replicaof"),
+            ("group shop a b c\ncluster-enabled yes\n", "cannot be combined with cluster mode"),
+            ("group shop a b c\ngroup-name mail\n", "group-name differs"),
+            ("group shop a b c\ngroup-secrets .\naclfile x\n", "aclfile cannot be combined"),
+        ] {
+            let error = load(text).unwrap_err();
+            assert!(error.contains(cause), "{text}: {error}");
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! What a start with the option `group` reads and checks: the secrets, and whether the folder is on the right machine.
+
+use crate::os::{dialer, worker};
+use base::machine::{Machine, files};
+use datafiles::disk;
+use options::{Config, Secrets};
+use std::path::{Path, PathBuf};
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
+use std::{fmt, io};
+
+const SECRET_BYTES_MAX: usize = 4096;
+/// How long the start waits for the resolver of host names.
+const RESOLVER_WAIT: Duration = Duration::from_secs(2);
+
+/// Why a server with the option `group` does not start.
+#[derive(Debug)]
+pub enum GroupError {
+    /// A file of `group-secrets` cannot be used.
+    Secret(PathBuf, io::Error),
+    /// The folder belongs to the first machine, and this is the second.
+    WrongMachine(Machine, Machine),
+}
+
+impl fmt::Display for GroupError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Secret(path, error) if error.kind() == io::ErrorKind::PermissionDenied => write!(
+                f,
+                "Can't read {}: {error}. Give the folder and its files to the user that runs the server.",
+                path.display()
+            ),
+            Self::Secret(path, error) => write!(
+                f,
+                "Can't use {}: {error}. Copy the whole folder that `rekindle init` has written for this machine.",
+                path.display()
+            ),
+            Self::WrongMachine(owner, here) => write!(
+                f,
+                "This folder is for the machine {owner}, but this machine is {here}: that name leads here, and {} does not. \
+                 Copy the folder of {here} to this machine.",
+                owner.host()
+            ),
+        }
+    }
+}
+
+/// Reads the folder of `group-secrets`, if the option is given.
+///
+/// # Errors
+/// A file is missing or malformed. The server must not start with less protection than its folder asks for.
+pub fn read_secrets(config: &Config) -> Result<Option<Secrets>, GroupError> {
+    if config.group_secrets.get().is_empty() {
+        return Ok(None);
+    }
+    // The folder is copied as a whole, so a relative path begins at the configuration file.
+    let beside = config.file.as_deref().and_then(|file| Path::new(file).parent()).unwrap_or(Path::new("."));
+    let given = beside.join(config.group_secrets.get());
+    let folder = std::path::absolute(&given).map_err(|error| GroupError::Secret(given, error))?;
+    let read = |name: &str, parse: fn(&str) -> Result<String, &'static str>| {
+        let path = folder.join(name);
+        let secret = read_line(&path).and_then(|line| parse(&line).map_err(io::Error::other));
+        secret.map_err(|error| GroupError::Secret(path, error))
+    };
+    let secrets = Secrets {
+        folder: folder.display().to_string(),
+        // `masterauth-file` reads the same file, and counts spaces as part of the password.
+        server_password: read(files::SERVER_PASSWORD, |line| Ok(line.into()))?,
+        admin_hash: read(files::ADMIN_HASH, parse_hash)?,
+        admin_token: read(files::ADMIN_TOKEN, |line| Ok(line.trim().into()))?,
+    };
+    let tls_files =
+        [("tls-ca-cert-file", files::AUTHORITY), ("tls-cert-file", files::CERTIFICATE), ("tls-key-file", files::KEY)];
+    for (option, name) in tls_files {
+        if config.group_tls && !config.given.contains_key(option) {
+            disk::read_regular(&folder.join(name), 1).map_err(|error| GroupError::Secret(folder.join(name), error))?;
+        }
+    }
+    Ok(Some(secrets))
+}
+
+fn read_line(path: &Path) -> io::Result<String> {
+    let bytes = disk::read_regular(path, SECRET_BYTES_MAX as u64 + 1)?;
+    parse_line(&bytes).map(str::to_owned).map_err(io::Error::other)
+}
+
+/// The only line of a file, without what editors add around it.
+fn parse_line(bytes: &[u8]) -> Result<&str, &'static str> {
+    if bytes.len() > SECRET_BYTES_MAX {
+        return Err("it has more than 4096 bytes");
+    }
+    let text = str::from_utf8(bytes).map_err(|_| "it is not UTF-8")?;
+    let line = text.strip_prefix('\u{feff}').unwrap_or(text).trim_end_matches(['\r', '\n']);
+    if line.trim().is_empty() {
+        Err("it is empty")
+    } else if line.contains(char::is_control) {
+        Err("it must have one line of text")
+    } else {
+        Ok(line)
+    }
+}
+
+/// Accepts the output of `sha256sum` too, which has a file name after the hash.
+fn parse_hash(line: &str) -> Result<String, &'static str> {
+    let word = line.split_whitespace().next().unwrap_or_default();
+    if word.len() == 64 && word.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        Ok(word.to_ascii_lowercase())
+    } else {
+        Err("it must hold a SHA-256 hash, which has 64 hexadecimal digits")
+    }
+}
+
+/// Checks that this is the machine of `group-machine`. A name that leads elsewhere proves nothing by itself, because the machine may be
+/// behind NAT. So the check fails only if the name of another machine of the group leads here instead.
+///
+/// # Errors
+/// The folder has been copied to another machine.
+pub fn check_machine(config: &Config) -> Result<(), GroupError> {
+    let Some(owner) = &config.group_machine.0 else { return Ok(()) };
+    // Without an answer for its own name, the server cannot tell.
+    if first_here(std::slice::from_ref(owner)) != Lookup::Elsewhere {
+        return Ok(());
+    }
+    match first_here(config.group.seeds()) {
+        Lookup::Here(here) => Err(GroupError::WrongMachine(owner.clone(), here)),
+        Lookup::Elsewhere | Lookup::Unknown => Ok(()),
+    }
+}
+
+#[derive(PartialEq, Eq)]
+enum Lookup {
+    Here(Machine),
+    Elsewhere,
+    Unknown,
+}
+
+/// Finds a machine whose host has an address of this machine. The names are resolved at the same time.
+fn first_here(machines: &[Machine]) -> Lookup {
+    let (sender, answers) = mpsc::channel();
+    for machine in machines {
+        let (sender, machine) = (sender.clone(), machine.clone());
+        let work = move || {
+            if let Ok(addresses) = dialer::look_up_host(machine.host()) {
+                _ = sender.send(addresses.into_iter().any(dialer::is_local).then_some(machine));
+            }
+        };
+        // A name that gets no thread stays unknown.
+        _ = worker::run("rk-resolve", work, || {});
+    }
+    drop(sender);
+    let (deadline, mut answered) = (Instant::now() + RESOLVER_WAIT, 0);
+    while let Ok(answer) = answers.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
+        if let Some(machine) = answer {
+            return Lookup::Here(machine);
+        }
+        answered += 1;
+    }
+    if answered == machines.len() { Lookup::Elsewhere } else { Lookup::Unknown }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_secret_is_one_line_as_any_editor_saves_it() {
+        for saved in ["s3cret", "s3cret\n", "s3cret\r\n", "s3cret\n\n", "\u{feff}s3cret\r\n"] {
+            assert_eq!(parse_line(saved.as_bytes()), Ok("s3cret"), "{saved:?}");
+        }
+        for bad in [&b""[..], b" \n", b"a\nb\n", b"s\x003\x00", b"\xff\xfes\x00", &[b'x'; 4097]] {
+            assert!(parse_line(bad).is_err(), "{bad:?}");
+        }
+    }
+
+    #[test]
+    fn a_hash_has_64_hexadecimal_digits() {
+        let hash = "0123456789abcdef".repeat(4);
+        for line in [hash.clone(), hash.to_uppercase(), format!("{hash}  -")] {
+            assert_eq!(parse_hash(&line), Ok(hash.clone()));
+        }
+        assert!(parse_hash(&hash[1..]).is_err() && parse_hash(&hash.replace('a', "g")).is_err());
+    }
+}
