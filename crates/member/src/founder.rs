@@ -1,8 +1,8 @@
-//! An operator's commands that found a commit quorum, or found it again.
+//! An operator's commands that found a commit quorum, found it again, or change its machines.
 
-use crate::api::Now;
+use crate::api::{HostPort, Now};
 use crate::context::Context;
-use crate::quorum::{CommandError, Force, Quorum, Shortfall, Sighting};
+use crate::quorum::{CommandError, Force, Quorum, RemovalError, Shortfall, Sighting};
 
 /// The parts of a [`Member`](crate::Member) that these commands change. A [`Shortfall`] says what the accepted command still waits for.
 #[derive(Debug)]
@@ -34,6 +34,22 @@ impl Founder<'_> {
     /// If it knows of no group.
     pub fn preview_force(self) -> Result<Vec<Sighting>, CommandError> {
         self.quorum.sightings()
+    }
+
+    /// `QUORUM REMOVE`: the group keeps the machine at this address out from now on.
+    ///
+    /// # Errors
+    /// If the server is not the primary, the group needs that machine, or another change is under way.
+    pub fn remove(self, now: Now, address: HostPort) -> Result<(), RemovalError> {
+        self.quorum.remove(now, address, self.cx)
+    }
+
+    /// `QUORUM ADMIT`: a removed machine may join again.
+    ///
+    /// # Errors
+    /// If the server is not the primary, or another change is under way.
+    pub fn admit(self, now: Now, address: HostPort) -> Result<(), RemovalError> {
+        self.quorum.admit(now, address, self.cx)
     }
 
     /// `QUORUM FORGET`: the server stops contacting the members that `FORCE` has left behind. Returns their number.

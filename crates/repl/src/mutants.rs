@@ -254,6 +254,14 @@ pub enum Mutant {
     QuorumLosesIdInFullSync,
     /// A member trusts every winner of an election to have the writes that it knows to be committed.
     QuorumDiscardsCommittedWrites,
+    /// A server does not ask the machines of the option `group`.
+    QuorumIgnoresSeeds,
+    /// A replica that restarts without `replicaof` campaigns like a former primary.
+    QuorumRestartDeposesPrimary,
+    /// A member serves a machine that the operator has removed.
+    QuorumServesRemoved,
+    /// A removed machine campaigns, and may win.
+    QuorumElectsRemoved,
 }
 
 base::mutant_switch!(Mutant);

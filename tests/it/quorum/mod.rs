@@ -8,6 +8,7 @@ mod last_resorts;
 mod messages;
 mod replies;
 mod roles;
+mod seeds;
 mod slow_work;
 mod upgrades;
 

@@ -51,7 +51,12 @@ impl Abandoned {
         }
         self.reachable.clear();
         self.addresses.retain(|address| {
-            let Contact::Answers(state) = peers.contact(address) else { return true };
+            // By removing a machine, the operator has said that it is gone. One that still answers is told of the `FORCE` all the same.
+            let is_removed = record.removed.has_address(address);
+            let Contact::Answers(state) = peers.contact(address) else { return !is_removed };
+            if is_removed && (!is_ours(&state) || state.promised >= record.epoch) {
+                return false;
+            }
             let is_wanted = if is_short {
                 is_ours(&state) || state.open_group().is_none()
             } else {

@@ -59,6 +59,8 @@ pub struct Start {
     pub voters: u8,
     /// `quorum-group`, or nothing.
     pub group: String,
+    /// The machines of the option `group`.
+    pub seeds: Vec<HostPort>,
     /// The content of the voter file, if there is one. An unreadable file counts as empty.
     pub voter_file: Option<Vec<u8>>,
     /// The commit note, or nothing.
@@ -246,6 +248,8 @@ pub enum PeerError {
     DuplicateId,
     /// The sender's release cannot read the record of a lone voter, and would ask for one full sync after another.
     EarlierRelease,
+    /// The operator has removed the sender from the group.
+    Removed,
 }
 
 impl fmt::Display for PeerError {
@@ -256,6 +260,9 @@ impl fmt::Display for PeerError {
             Self::OtherGroup => f.write_str("ERR this server is not a member of that group"),
             Self::Epoch => f.write_str("ERR this server does not accept that epoch"),
             Self::EarlierRelease => f.write_str("NOQUORUM this group has one voter after FORCE ALONE. Upgrade this server to join it"),
+            Self::Removed => f.write_str(
+                "NOMEMBER this machine has been removed from the group, and may be switched off. `rekindle group add` lets it in again",
+            ),
             // Members of all releases try again soon after an error that begins with BUSY.
             Self::DuplicateId => f.write_str(
                 "BUSYID another running server has this voter ID. If this server's folder is a copy, stop it and delete its voter file",
@@ -282,6 +289,8 @@ pub enum CommandError {
     HasPrimary,
     /// The server has heard of a `FORCE`, and its data is from before that.
     Abandoned,
+    /// The operator has removed this server from its group.
+    Removed,
     /// `QUORUM FOUND` is given to a server that belongs to a group.
     HasGroup,
     /// `QUORUM FOUND` is given to a replica, or without `quorum-voters`.
@@ -303,6 +312,7 @@ impl fmt::Display for CommandError {
             Self::Abandoned => {
                 "FORCE has founded this commit quorum again without this server's data, and an election would undo that. Point this server at the new primary"
             }
+            Self::Removed => "this server has been removed from its commit quorum: `rekindle group add` lets it in again",
             Self::HasGroup => "this server belongs to a commit quorum already: see quorum_group in INFO replication",
             Self::CannotFound => "only a primary with quorum-voters 3 or 5 can found a commit quorum",
         })
@@ -400,6 +410,10 @@ pub struct Report {
     pub is_voter: bool,
     /// The addresses of members that `FORCE` has left behind, which this server keeps contacting.
     pub abandoned: Vec<HostPort>,
+    /// The addresses of the machines that the operator has removed.
+    pub removed: Vec<HostPort>,
+    /// On the primary, whether its last record is committed.
+    pub is_record_committed: bool,
     /// `REPLICAOF NO ONE` would make this server a candidate.
     pub can_stand: bool,
     /// It is safe to restart another server: this server is in the committed list of voters, or that list does not need it.

@@ -34,6 +34,8 @@ pub struct Survey<'a> {
     pub record: Option<&'a Record>,
     /// The addresses of the record, or of the voter file.
     pub listed: Vec<HostPort>,
+    /// The machines of the option `group`.
+    pub seeds: Vec<HostPort>,
     /// The members that `FORCE` has left behind.
     pub abandoned: &'a [HostPort],
     /// This server's own address, as far as it knows.
@@ -134,7 +136,7 @@ impl Directory {
             addresses.retain(|address| Some(address) != survey.own_address.as_ref());
         } else {
             addresses.extend(others().map(|voter| peers.locate(voter).clone()));
-            addresses.extend(self.hinted_addresses().chain(cx.node.primary()).cloned());
+            addresses.extend(self.hinted_addresses().chain(cx.node.primary()).chain(&survey.seeds).cloned());
         }
         addresses.extend_from_slice(survey.abandoned);
         addresses.retain(|(host, _)| host != SEEN_HOST);

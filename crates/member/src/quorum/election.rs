@@ -12,6 +12,7 @@ use super::local::LocalVoter;
 use super::peers::Exchange;
 use super::poll::Poll;
 use super::record::{Position, Record};
+use super::seeds;
 use super::timers::Timer;
 use super::wire::{PeerRole, PeerState, Reply, Request};
 use crate::api::HostPort;
@@ -281,7 +282,10 @@ impl Election {
         let addresses = if self.is_forced() {
             force::sightings(local).into_iter().map(|sighting| sighting.address).collect()
         } else {
-            local.voter_addresses()
+            let mut addresses = [local.voter_addresses(), seeds::primaries(local)].concat();
+            addresses.sort();
+            addresses.dedup();
+            addresses
         };
         self.phase = Phase::Polling(Poll::begin(now_ms, addresses, local, cx));
     }
@@ -295,6 +299,10 @@ impl Election {
         cx: &mut Context,
     ) -> Option<Decision> {
         match outcome {
+            // Rule 38: the candidate has fetched the record that removes it.
+            Outcome::Won { .. } if local.is_removed() => {
+                self.end_candidacy(at, epoch, Outcome::Lost("this server has been removed from the group"), local, cx)
+            }
             Outcome::Won { not_before_ms } => {
                 // Rule 11: a primary that hands over has given up its lease, but only for the next epoch.
                 let is_waived = self.order.is_some_and(|ordered| ordered.order == Order::Handover(epoch - 1));
@@ -344,7 +352,8 @@ impl Election {
         // Rule 7: a candidacy needs a majority that answers, and does not disturb another one.
         let promised = local.identity.highest_epoch();
         let has_rival = poll.states().any(|state| state.role == PeerRole::Candidate && state.promised == promised);
-        if !local.has_data(cx) || local.is_abandoned() || !poll.has_majority(local, |_| true) || has_rival {
+        let is_barred = local.is_abandoned() || local.is_removed();
+        if !local.has_data(cx) || is_barred || !poll.has_majority(local, |_| true) || has_rival {
             return None;
         }
         let record = local.affiliation.record().expect("a server with data has a record").clone();
@@ -536,7 +545,7 @@ impl Election {
         if local.aof_failed_ms.is_some() && poll.states().any(|state| may_campaign(state) && record.lists(state.id)) {
             return None;
         }
-        if cx.node.primary().is_some() {
+        if cx.node.primary().is_some() || was_replica(local, cx) {
             return self.reason_from_silence(at.now_ms, poll, record, local, cx);
         }
         let has_later_primary = poll.states().any(|state| state.promised > record.epoch && has_live_primary(state));
@@ -596,6 +605,17 @@ fn obstacle(poll: &Poll, is_ordered: bool, local: &LocalVoter, cx: &Context) -> 
         );
     }
     None
+}
+
+/// Rule 37: whether a server that follows nobody is no former primary, and only lacks a `replicaof` in its file. It must not depose a
+/// primary that one of its polls has missed.
+fn was_replica(local: &LocalVoter, cx: &Context) -> bool {
+    if breaks(Mutant::QuorumRestartDeposesPrimary) {
+        return false;
+    }
+    local.seeds.are_given()
+        && cx.settings.quorum.failover_after_ms > 0
+        && local.identity.candidate() != Some(local.id())
 }
 
 /// Whether a server with this state would campaign without an order.

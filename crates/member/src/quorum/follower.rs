@@ -91,7 +91,9 @@ impl Follower {
         let data_epoch = local.affiliation.record().map_or(0, |record| record.epoch);
         // In a cluster, operators do not chain replicas. A chain there is left over from a winner that was replaced before the bus heard of
         // it.
-        let may_be_chained = !(local.is_listed() || is_needed && cx.settings.quorum.votes || cx.node.is_clustered());
+        // The same holds with seeds, which replace `replicaof`.
+        let finds_own_source = cx.node.is_clustered() || local.seeds.are_given();
+        let may_be_chained = !(local.is_listed() || is_needed && cx.settings.quorum.votes || finds_own_source);
         let by_link = match (cx.node.link().map(|link| (link.state(), link.heard_ms())), source) {
             // The old data is gone, and the new data needs no link to be built.
             (Some((LinkState::Receiving { .. }, _)), _) if cx.node.lineage().is_missing() => u64::MAX,

@@ -18,9 +18,7 @@ const GROUP: &str = "00000000000000aa";
 pub fn fuzz_record(data: &[u8]) {
     let Some(record) = str::from_utf8(data).ok().and_then(Record::parse) else { return };
     assert_eq!(record.to_string().as_bytes(), data);
-    assert!(
-        record.without_ownership().to_string().len() <= 4096 && record.encode().ends_with(&[data, b"\r\n"].concat())
-    );
+    assert!(record.abridged().to_string().len() <= 4096 && record.encode().ends_with(&[data, b"\r\n"].concat()));
     record.check_invariants();
 }
 

@@ -14,7 +14,9 @@ use super::identity::Found;
 use super::known_commit::KnownCommit;
 use super::peers::Exchange;
 use super::record::{Id, Position, Record, is_address};
+use super::removal::{self, RemovalError};
 use super::role::{Intent, Role, RoleState};
+use super::seeds::{self, Seeds};
 use super::shortfall::Shortfall;
 use super::storage::Holding;
 use super::timers::Timer;
@@ -139,6 +141,16 @@ impl Quorum {
         Ok(self.voters.shortfall(self.role_state.size, &self.role_state.local, &cx.node))
     }
 
+    /// `QUORUM REMOVE`.
+    pub fn remove(&mut self, now: Now, address: api::HostPort, cx: &mut Context) -> Result<(), RemovalError> {
+        removal::remove(now, address, &mut self.role_state, &self.voters, cx)
+    }
+
+    /// `QUORUM ADMIT`.
+    pub fn admit(&mut self, now: Now, address: api::HostPort, cx: &mut Context) -> Result<(), RemovalError> {
+        removal::admit(now, address, &mut self.role_state, cx)
+    }
+
     pub fn replicas_without_right(&self) -> impl Iterator<Item = ReplicaId> {
         self.voters.without_right()
     }
@@ -177,6 +189,7 @@ impl Quorum {
     /// Takes the options and the voter file at startup. Returns whether the last run was in a group.
     pub fn start(&mut self, now: Now, mut start: Start) -> bool {
         self.commit_note = std::mem::take(&mut start.commit_note);
+        self.role_state.local.seeds = Seeds::new(std::mem::take(&mut start.seeds));
         self.role_state.size = start.voters;
         self.role_state.local.silence.note_probe(now.fresh());
         self.role_state.intent = if start.voters > 0 { Intent::AwaitGroup } else { Intent::Serve };
@@ -258,7 +271,9 @@ impl Quorum {
         if self.role_state.intent != Intent::AwaitGroup || cx.node.is_replica() {
             return;
         }
-        cx.notice(if self.role_state.size > 0 && !cx.settings.quorum.bootstraps {
+        cx.notice(if self.role_state.size > 0 && self.role_state.local.seeds.are_given() {
+            "Commit quorum: this server serves no data until it has found its group on the other machines. For a new group, run `rekindle group found`"
+        } else if self.role_state.size > 0 && !cx.settings.quorum.bootstraps {
             "Commit quorum: this server serves no data until it has joined a group, or QUORUM FOUND has made it found one"
         } else if self.role_state.size > 0 {
             "Commit quorum: this server serves no data until it has founded a group or has joined one"
@@ -458,10 +473,18 @@ impl Quorum {
         (state.open_group()? != ours).then_some(PeerError::OtherGroup)
     }
 
-    /// Why this primary refuses a member even as a replica, if it does.
+    /// Why this server refuses a member even as a replica, if it does.
     fn why_refused(&mut self, now: Now, client: ReplicaId, state: &PeerState, cx: &Context) -> Option<PeerError> {
         let local = &self.role_state.local;
-        let record = local.affiliation.record().filter(|_| self.role_state.leads())?;
+        let record = local.affiliation.record()?;
+        // A candidate may fetch the record that removes it, since it gives up on seeing that record.
+        let is_candidate = !self.role_state.leads() && local.identity.candidate() == Some(state.id);
+        if Voters::is_removed(client, state.id, record, &cx.node) && !is_candidate {
+            return Some(PeerError::Removed);
+        }
+        if !self.role_state.leads() {
+            return None;
+        }
         if record.voters.len() == 1 && !cx.node.replicas().contact(client)?.capabilities.lone_voter {
             return Some(PeerError::EarlierRelease);
         }
@@ -606,7 +629,7 @@ impl Quorum {
             let closing = record.clone();
             self.role_state.close(closing, cx);
         } else if is_handing_over {
-            let leaving = self.voters.leaving_addresses(&cx.node);
+            let leaving = self.voters.leaving_addresses(record, &cx.node);
             self.role_state.hand_over(now, has_committed_all && has_answered, leaving, cx);
         }
     }
@@ -670,6 +693,9 @@ impl Quorum {
         } else {
             self.tick_follower(now, &state, is_awake, cx);
         }
+        if !self.role_state.is_bound() {
+            seeds::seek_group(now, &mut self.role_state, cx);
+        }
         self.notifier.update(now_ms, self.role_state.leads(), &self.role_state.local, cx);
     }
 
@@ -716,6 +742,10 @@ impl Quorum {
         if let Some(twin) = self.voters.later_twin(&cx.node) {
             cx.push(api::Action::Replication(repl::Action::CloseReplica(twin)));
         }
+        // The link stays until the removal is committed, so the removed machine usually gets the record too.
+        if let Some(removed) = self.voters.removed_replica(record, &cx.node).filter(|_| leader.is_settled()) {
+            cx.push(api::Action::Replication(repl::Action::CloseReplica(removed)));
+        }
         if self.voters.is_copying(record, &cx.node) {
             leader.note_full_sync(now_ms);
         }
@@ -732,7 +762,7 @@ impl Quorum {
             && let Some((record, why)) =
                 self.voters.next_record(now, self.role_state.size, leader, &self.role_state.local, cx)
         {
-            cx.notice(format!("Commit quorum: {why}: {}", record.without_ownership()));
+            cx.notice(format!("Commit quorum: {why}: {}", record.abridged()));
             leader.append(now_ms, record, &mut self.role_state.local, cx);
         }
     }

@@ -9,6 +9,7 @@ use super::identity::{Identity, is_forced_since};
 use super::known_commit::KnownCommit;
 use super::peers::Peers;
 use super::record::{Id, Position, Voter, is_address};
+use super::seeds::Seeds;
 use super::timers::Timer;
 use super::voter_file::{Durability, VoterFile};
 use super::wire::{PeerRole, PeerState, Request, SEEN_HOST};
@@ -26,6 +27,7 @@ pub struct LocalVoter {
     pub affiliation: Affiliation,
     pub peers: Peers,
     pub directory: Directory,
+    pub seeds: Seeds,
     pub abandoned: Abandoned,
     pub known_commit: KnownCommit,
     pub counts: Counts,
@@ -46,6 +48,7 @@ impl LocalVoter {
             affiliation: Affiliation::default(),
             peers: Peers::default(),
             directory: Directory::default(),
+            seeds: Seeds::default(),
             abandoned: Abandoned::default(),
             known_commit: KnownCommit::default(),
             counts: Counts::default(),
@@ -88,6 +91,14 @@ impl LocalVoter {
             return false;
         }
         self.affiliation.record().is_some_and(|record| is_forced_since(record.epoch, self.identity.highest_epoch()))
+    }
+
+    /// Rule 38: whether the record in this server's data says that the operator has removed it.
+    pub fn is_removed(&self) -> bool {
+        if breaks(Mutant::QuorumElectsRemoved) {
+            return false;
+        }
+        self.affiliation.record().is_some_and(|record| record.has_removed(self.id(), &self.announced))
     }
 
     /// Where others reach this server, if it knows.
@@ -160,6 +171,7 @@ impl LocalVoter {
             own_id: self.id(),
             record: self.affiliation.record(),
             listed: self.affiliation.addresses(),
+            seeds: self.seeds.others(&self.announced),
             abandoned: self.abandoned.addresses(),
             own_address: self.address(),
             request: if is_address(&sender.address) { Request::Peers { group, sender } } else { Request::Status },

@@ -14,11 +14,13 @@
 //! | `busy.rs` | the notices of a server that runs a slow command, and what they postpone |
 //! | `role.rs` | the changes between these roles |
 //! | `directory.rs` | where the other members are now, and which of them reach each other |
+//! | `seeds.rs` | how a server finds its group through the machines of the option `group` |
 //! | `force.rs`, `abandoned.rs` | what `FORCE` knows of the other members; the members that it has left behind |
 //! | `storage.rs` | the voters whose disks fail |
 //! | `known_commit.rs` | how much of its data a member knows to be committed |
 //! | `founding.rs`, `shortfall.rs` | the first record of a group; what a founding still lacks |
 //! | `departure.rs` | a voter that lets a spare replace it before it stops |
+//! | `removal.rs`, `removed.rs` | the commands that take a machine out of the group; the record's list of such machines |
 //! | `shard.rs` | what a cluster asks of the group of one of its shards |
 //! | `peers.rs`, `requests.rs` | the links to other members; what they ask of this one |
 //! | `group.rs`, `report.rs` | the start, events and the steps of a round; what `INFO` shows |
@@ -46,9 +48,12 @@ mod peers;
 mod poll;
 mod probes;
 mod record;
+mod removal;
+mod removed;
 mod report;
 mod requests;
 mod role;
+mod seeds;
 pub(crate) mod shard;
 mod shortfall;
 mod storage;
@@ -64,6 +69,7 @@ pub use api::{
 };
 pub use force::{Finding, Force, Sighting};
 pub(crate) use group::{Process, Quorum};
+pub use removal::RemovalError;
 pub use shard::{ShardOrder, ShardRole};
 pub use shortfall::Shortfall;
 pub use storage::Holding;

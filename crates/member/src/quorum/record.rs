@@ -1,12 +1,13 @@
 //! The record, which says in the stream who the voters are (rule 1), and positions in a group's data (rule 2).
 //!
 //! ```text
-//!   quorum <group> <epoch> <size> <id>@<host>:<port> … [deed=<word>]
+//!   quorum <group> <epoch> <size> <id>@<host>:<port> … [deed=<ownership> | deed=removed:<id>@<host>:<port>,…]
 //! ```
 //! The size is `quorum-voters`. A size of 0 ends the group. An empty list of voters, which `FORCE` writes, can neither commit nor elect. A
-//! list with one voter comes from `FORCE ALONE`. Only a shard of a cluster has `deed=`, which holds the shard's slot ownership. Each record
-//! inherits the ownership until the cluster changes it.
+//! list with one voter comes from `FORCE ALONE`. In a shard of a cluster, `deed=` holds the slot ownership. Elsewhere it holds the removed
+//! machines, because earlier releases pass that word on without reading it. Each record inherits the word.
 
+use super::removed::Removed;
 use crate::api::HostPort;
 use std::fmt;
 use std::sync::Arc;
@@ -99,6 +100,8 @@ pub struct Record {
     pub size: u8,
     pub voters: Vec<Voter>,
     pub ownership: Option<Arc<str>>,
+    /// Empty in a record with an ownership.
+    pub removed: Removed,
 }
 
 impl Record {
@@ -112,7 +115,11 @@ impl Record {
         let group = Id::parse(words.next()?)?;
         let epoch = parse_number(words.next()?).filter(|epoch| *epoch > 0)?;
         let size = parse_number(words.next()?).filter(|size| [0, 3, 5].contains(size))? as u8;
-        let mut record = Self { group, epoch, size, voters: Vec::new(), ownership: ownership.map(Arc::from) };
+        let (ownership, removed) = match ownership.and_then(|word| word.strip_prefix(Removed::PREFIX)) {
+            Some(list) => (None, Removed::parse(list)?),
+            None => (ownership.map(Arc::from), Removed::default()),
+        };
+        let mut record = Self { group, epoch, size, voters: Vec::new(), ownership, removed };
         for word in words {
             let voter =
                 Voter::parse(word).filter(|voter| !record.lists(voter.id) && record.voters.len() < VOTERS_MAX)?;
@@ -124,6 +131,7 @@ impl Record {
     /// Checks the same limits as [`Record::parse`], so that every other member accepts the record.
     pub fn check_invariants(&self) {
         assert!(self.epoch > 0, "epochs count from 1");
+        assert!(self.ownership.is_none() || self.removed.is_empty(), "a shard has no removed machines");
         assert!(self.voters.len() <= VOTERS_MAX, "a list has at most {VOTERS_MAX} voters");
         for (at, voter) in self.voters.iter().enumerate() {
             assert!(self.voters[..at].iter().all(|earlier| earlier.id != voter.id), "a list names each voter once");
@@ -136,9 +144,9 @@ impl Record {
         format!("*2\r\n$4\r\nPING\r\n${}\r\n{text}\r\n", text.len()).into_bytes()
     }
 
-    /// A copy for log messages, in which the ownership would be too long.
-    pub fn without_ownership(&self) -> Self {
-        Self { ownership: None, ..self.clone() }
+    /// A copy for log messages, in which the ownership or the removed machines would be too long.
+    pub fn abridged(&self) -> Self {
+        Self { ownership: None, removed: Removed::default(), ..self.clone() }
     }
 
     pub fn is_closing(&self) -> bool {
@@ -147,6 +155,11 @@ impl Record {
 
     pub fn lists(&self, id: Id) -> bool {
         self.voters.iter().any(|voter| voter.id == id)
+    }
+
+    /// Rule 38: whether the operator has removed the server with this ID and address. A listed voter may have got a removed machine's address.
+    pub fn has_removed(&self, id: Id, address: &HostPort) -> bool {
+        !self.lists(id) && (self.removed.has_id(id) || self.removed.has_address(address))
     }
 
     /// How many voters are a majority of the list.
@@ -178,6 +191,8 @@ impl fmt::Display for Record {
         }
         if let Some(ownership) = &self.ownership {
             write!(f, " deed={ownership}")?;
+        } else if !self.removed.is_empty() {
+            write!(f, " deed={}", self.removed)?;
         }
         Ok(())
     }

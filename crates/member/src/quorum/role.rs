@@ -490,6 +490,8 @@ impl RoleState {
             self.step_down(now, "it was told REPLICAOF NO ONE FORCE", None, cx);
         } else if self.local.is_abandoned() {
             return Err(CommandError::Abandoned);
+        } else if self.local.is_removed() {
+            return Err(CommandError::Removed);
         }
         let Role::Follower(_, election) = &mut self.role else { return Ok(()) };
         if cx.node.lineage().is_missing() || !is_forced && !self.local.has_data(cx) || !cx.settings.quorum.is_exact {
@@ -661,7 +663,11 @@ impl RoleState {
         }
         self.size = self.size.max(3);
         let ownership = local.affiliation.record().and_then(|record| record.ownership.clone());
-        Record { group, epoch, size: self.size, voters, ownership }
+        let removed = local
+            .affiliation
+            .record()
+            .map(|record| record.removed.without_server(local.id(), local.address().as_ref()));
+        Record { group, epoch, size: self.size, voters, ownership, removed: removed.unwrap_or_default() }
     }
 
     pub fn lead(&mut self, now_ms: FreshTime, origin: Origin, record: Record, cx: &mut Context) {
@@ -698,7 +704,14 @@ mod tests {
         let mut cx = Context::new([7; 20], api::Settings::default());
         cx.node.restore(repl::ReplicationId::from_random([1; 20]), 100);
         let mut role_state = RoleState::new([7; 20]);
-        let record = Record { group: Id(1), epoch: 1, size: 3, voters: Vec::new(), ownership: None };
+        let record = Record {
+            group: Id(1),
+            epoch: 1,
+            size: 3,
+            voters: Vec::new(),
+            ownership: None,
+            removed: Default::default(),
+        };
         role_state.lead(FreshTime::default(), Origin::Forced, record, &mut cx);
         role_state.check_invariants(&cx);
         role_state.local.identity.observe_epoch(2);

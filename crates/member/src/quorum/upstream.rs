@@ -117,6 +117,9 @@ fn judge_error(line: &[u8], is_bound: bool) -> Option<SourceVerdict> {
     if line.starts_with(b"-LOADING") || is_bound && line.starts_with(b"-BUSY") {
         return Some(SourceVerdict::NotYet(error()));
     }
+    if line.starts_with(b"-NOMEMBER") {
+        return Some(SourceVerdict::Refuse(error()));
+    }
     if is_bound && line.starts_with(b"-NO") {
         let why = format!("The primary refuses REPLCONF: {} (check masterauth and masteruser)", error());
         return Some(SourceVerdict::Refuse(why));

@@ -3,6 +3,7 @@
 use super::leader::Leader;
 use super::local::LocalVoter;
 use super::record::{Id, Record, Voter, is_address};
+use super::removal::RemovalError;
 use super::shortfall::Shortfall;
 use super::timers::Timer;
 use super::wire::PeerState;
@@ -112,9 +113,48 @@ impl Voters {
         (servers > 0).then_some(Shortfall { servers, without_right, refusing })
     }
 
-    pub fn leaving_addresses(&self, node: &Node) -> Vec<HostPort> {
-        let leaving = self.replicas(node).filter(|(state, ..)| self.leaving.contains_key(&state.id));
-        leaving.map(|(.., voter)| voter.address).collect()
+    /// The replicas that are about to stop or have been removed, and so are no successors.
+    pub fn leaving_addresses(&self, record: &Record, node: &Node) -> Vec<HostPort> {
+        let is_leaving =
+            |voter: &Voter| self.leaving.contains_key(&voter.id) || record.has_removed(voter.id, &voter.address);
+        self.replicas(node).map(|(.., voter)| voter).filter(is_leaving).map(|voter| voter.address).collect()
+    }
+
+    /// The ID of the replica at this address.
+    pub fn id_at(&self, address: &HostPort, node: &Node) -> Option<Id> {
+        self.replicas(node).find(|(.., voter)| voter.address == *address).map(|(state, ..)| state.id)
+    }
+
+    /// Rule 38: whether a client with this ID is a machine that the operator has removed.
+    pub fn is_removed(client: ReplicaId, id: Id, record: &Record, node: &Node) -> bool {
+        if record.removed.is_empty() || breaks(Mutant::QuorumServesRemoved) {
+            return false;
+        }
+        node.replicas()
+            .contact(client)
+            .is_some_and(|contact| record.has_removed(id, &(contact.ip().to_owned(), contact.port)))
+    }
+
+    /// Rule 38: a removed machine that still replicates from this server.
+    pub fn removed_replica(&self, record: &Record, node: &Node) -> Option<ReplicaId> {
+        let mut replicas = self.introduced.iter().filter(|(client, _)| node.replicas().get(**client).is_some());
+        replicas
+            .find(|(client, replica)| Self::is_removed(**client, replica.state.id, record, node))
+            .map(|(client, _)| *client)
+    }
+
+    /// Rule 38: the primary's record without a voter that the operator removes.
+    pub fn record_without(
+        &self,
+        now_ms: FreshTime,
+        voter: &Voter,
+        leader: &Leader,
+        local: &LocalVoter,
+        cx: &Context,
+    ) -> Result<Record, RemovalError> {
+        let review = self.review(now_ms, self.mark, leader, local, cx);
+        let rest = review.without(voter).ok_or(RemovalError::NoMajority)?;
+        if review.knows_who_runs() { Ok(rest) } else { Err(RemovalError::Busy) }
     }
 
     /// Rule 33: notes that a server is about to stop. Returns whether that server should wait, because the list of voters is changing or
@@ -228,7 +268,7 @@ impl Voters {
     }
 
     /// This server's ID and address, for the list of voters.
-    fn own_voter(&self, local: &LocalVoter) -> Option<Voter> {
+    pub fn own_voter(&self, local: &LocalVoter) -> Option<Voter> {
         let is_loopback = |ip: &&String| ip.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
         let seen = self.introduced.values().map(|replica| &replica.own_ip).min_by_key(is_loopback);
         let address = local.address().or(seen.map(|ip| (ip.clone(), local.announced.1)));
@@ -242,7 +282,10 @@ impl Voters {
         for (state, progress, voter) in self.replicas(node) {
             let is_new =
                 voter.id != local.id() && !seen.iter().any(|old| old.id == voter.id || old.address == voter.address);
-            if is_new && state.votes && progress.state() == ReplicaState::Streaming && ready(voter.id, progress) {
+            let is_removed =
+                local.affiliation.record().is_some_and(|record| record.has_removed(voter.id, &voter.address));
+            let offers_to_vote = state.votes && (!is_removed || breaks(Mutant::QuorumServesRemoved));
+            if is_new && offers_to_vote && progress.state() == ReplicaState::Streaming && ready(voter.id, progress) {
                 offers.push((state.priority.wrapping_sub(1), voter.clone()));
             }
             seen.push(voter);

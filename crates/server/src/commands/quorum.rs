@@ -6,8 +6,10 @@ use crate::services::Services;
 use engine::clients::ClientFlags;
 use engine::engine::Engine;
 use engine::error::{self, Error, Result};
-use member::Event;
-use member::quorum::{self, Finding, Force, Introduction, PeerAnswer, PeerError, PeerRequest, Shortfall, Sighting};
+use member::quorum::{
+    self, Finding, Force, Introduction, PeerAnswer, PeerError, PeerRequest, RemovalError, Shortfall, Sighting,
+};
+use member::{Event, HostPort};
 use resp::Args;
 
 /// The most words in a member's request. Further words are ignored.
@@ -41,19 +43,60 @@ fn accept(e: &mut Engine, shortfall: Option<Shortfall>, advice: &str) -> Result 
     Ok(())
 }
 
-/// QUORUM FOUND | FORGET | STATUS | ELECT … | PROBE … | STAND … | PEERS … | BUSY … | LEAVE …
+const HELP: &[(&str, &str)] = &[
+    ("FOUND", "Found a commit quorum on this primary, as soon as enough replicas have caught up."),
+    ("REMOVE <host> <port>", "On the primary: take that machine out of the group, and keep it out."),
+    ("ADMIT <host> <port>", "On the primary: let a removed machine join again."),
+    ("FORGET", "Stop calling the members that REPLICAOF NO ONE FORCE has left behind."),
+    ("STATUS", "Show this server's state as the other voters see it. INFO replication is easier to read."),
+    (
+        "ELECT|PROBE|STAND|PEERS|BUSY|LEAVE ...",
+        "For the voters among themselves. `rekindle group` has the commands for operators.",
+    ),
+];
+
+/// QUORUM FOUND | FORGET | REMOVE host port | ADMIT host port | HELP, and the requests of other members.
 pub fn quorum(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
-    if a.len() == 2 && a[1].eq_ignore_ascii_case(b"found") {
+    let is = |name: &str| a[1].eq_ignore_ascii_case(name.as_bytes());
+    if a.len() == 2 && is("help") {
+        return engine::commands::help(e.out(), "QUORUM", HELP);
+    }
+    if a.len() == 2 && is("found") {
         admit_operator(services, e)?;
         let shortfall = services.membership.change(e, |member, _| member.founder().found()).map_err(refused)?;
         return accept(e, shortfall, "");
     }
-    if a.len() == 2 && a[1].eq_ignore_ascii_case(b"forget") {
+    if a.len() == 2 && is("forget") {
         admit_operator(services, e)?;
         let count = services.membership.change(e, |member, _| member.founder().forget_abandoned());
         e.out().int(count as i64);
         return Ok(());
     }
+    if is("remove") || is("admit") {
+        return change_machines(services, e, a, is("remove"));
+    }
+    answer_member(services, e, a)
+}
+
+/// QUORUM REMOVE host port, or QUORUM ADMIT host port.
+fn change_machines(services: &mut Services, e: &mut Engine, a: &Args, removes: bool) -> Result {
+    admit_operator(services, e)?;
+    let failed = |error: RemovalError| Error::new(error.to_string());
+    let address = (a.len() == 4).then(|| parse_address(&a[2], &a[3])).flatten().ok_or(failed(RemovalError::Address))?;
+    let outcome = services.membership.change(e, |member, now| {
+        if removes { member.founder().remove(now, address) } else { member.founder().admit(now, address) }
+    });
+    outcome.map_err(failed)?;
+    e.out().ok();
+    Ok(())
+}
+
+fn parse_address(host: &[u8], port: &[u8]) -> Option<HostPort> {
+    Some((str::from_utf8(host).ok()?.to_owned(), u16::try_from(base::num::parse_i64(port)?).ok()?))
+}
+
+/// QUORUM STATUS | ELECT … | PROBE … | STAND … | PEERS … | BUSY … | LEAVE …
+fn answer_member(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let (words, seen_ip) = (a.iter_from(1).take(WORDS_MAX).collect::<Vec<_>>(), seen_ip(e));
     let request = PeerRequest { words: &words, seen_ip: &seen_ip, has_right: check_and_mark_voter(e) };
     loop {

@@ -9,6 +9,7 @@
 //! | no server wins an epoch after a `FORCE` with data from before it | the first record of the epoch |
 //! | no write is acknowledged while the disks of a majority have been full since before it ran | every reply |
 //! | a list changes by one id, when a majority has had the record before | every record |
+//! | a removed machine wins no epoch and becomes no voter | every record |
 //! | no group is founded by a server that has met one | `REPLCONF quorum`, and the record |
 //! | an id gives an epoch to one candidate, and is silent for earlier epochs afterwards | `PROMISE`, `ACK`, `ALIVE` |
 //! | an id never reports less than it has acknowledged, nor more than it has | `ACK`, `PROMISE`, and each start |
@@ -47,6 +48,8 @@ pub struct Counts {
     pub elections: u64,
     /// Voters that were added or removed.
     pub list_changes: u64,
+    /// Records that list a removed machine.
+    pub removals: u64,
     /// Records that close a group.
     pub closings: u64,
     /// Full syncs into a server that already had its group's data.
@@ -102,6 +105,7 @@ impl std::ops::AddAssign for Counts {
         self.full_disk_trials += other.full_disk_trials;
         self.elections += other.elections;
         self.list_changes += other.list_changes;
+        self.removals += other.removals;
         self.closings += other.closings;
         self.full_syncs += other.full_syncs;
         self.resumed_ids += other.resumed_ids;
@@ -297,6 +301,7 @@ impl Checker {
             (id.to_owned(), self.homes[&u64::from_str_radix(id, 16).expect("an id is hexadecimal")])
         };
         let voters: Vec<_> = words[4..].iter().take_while(|word| !word.starts_with("deed=")).map(voter).collect();
+        self.judge_removed(server, text, &voters, store);
         let before = store.record.filter(|before| self.groups[self.records[*before].group].name == name);
         let is_step = epoch > before.map_or(0, |before| self.records[before].epoch) + FORCE_STEP;
         let is_forced = is_step && voters.len() <= 1 || voters.is_empty() && size > 0 && is_winner;
@@ -334,6 +339,23 @@ impl Checker {
             Some((before, version)) => self.judge_change(server, before, version, number),
         }
         begins_epoch
+    }
+
+    /// No record comes from a server that it lists as removed, or adds such a server to the voters. `store` has the record before.
+    fn judge_removed(&mut self, author: usize, text: &str, voters: &[(String, usize)], store: &Store) {
+        let Some((_, list)) = text.split_once(" deed=removed:") else { return };
+        self.counts.removals += 1;
+        let before = store.record.map_or(&[][..], |before| &self.records[before].voters).to_vec();
+        for entry in list.split(',') {
+            let host = entry.split_once('@').and_then(|(_, address)| address.rsplit_once(':')).expect("an address").0;
+            let removed = super::wire::locate(host).0;
+            if author == removed && voters.iter().all(|(_, server)| *server != author) {
+                self.fail(format!("server {author} leads although it is removed"));
+            }
+            if voters.iter().any(|voter| voter.1 == removed && !before.contains(voter)) {
+                self.fail(format!("server {removed} becomes a voter although it is removed"));
+            }
+        }
     }
 
     fn judge_win(&mut self, server: usize, before: usize, number: usize) {

@@ -32,6 +32,7 @@ pub(crate) mod driver;
 pub(crate) mod faults;
 pub(crate) mod history;
 pub(crate) mod machine;
+mod machines;
 mod phases;
 pub(crate) mod plan;
 mod procedures;

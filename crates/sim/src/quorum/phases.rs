@@ -85,17 +85,24 @@ impl World {
         Some(self.check.last_winner).filter(|s| self.is(*s, State::Leading))
     }
 
-    /// Points the servers at the primary that cannot find it: those that an operator has led astray, those that never had a list, and all if
+    /// Admits the removed machines again, and points the servers at the primary that cannot find it: those that an operator has led astray, those that never had a list, and all if
     /// it is in no list.
     fn point_at_leader(&mut self) {
         let Some(leader) = self.leader() else { return };
+        self.admit_removed(leader);
         let was_meddled_with = self.plan.sentinels != Sentinels::None
             || self.plan.failover_after_ms == 0
             || self.plan.has_follow()
             || self.check.counts.forces > 0
             || self.report(leader).is_some_and(|report| !report.is_voter);
         for s in (0..self.servers.len()).filter(|s| *s != leader) {
-            let is_new = self.servers[s].process.as_ref().is_some_and(|process| process.store.record.is_none());
+            // With seeds, a new server needs no help, unless it has followed the founder and missed the founding.
+            let seeks =
+                |process: &Process| self.plan.has_seeds && (process.is_primary() || process.member().group().is_some());
+            let is_new = self.servers[s]
+                .process
+                .as_ref()
+                .is_some_and(|process| process.store.record.is_none() && !seeks(process));
             if self.follows(s) != Some(leader) && (is_new || was_meddled_with) {
                 self.order(s, Order::Follow(leader));
             }
@@ -108,7 +115,7 @@ impl World {
         let size = process.store.record.map_or(0, |record| self.check.records[record].size);
         let willing = self.processes().filter(|(s, _)| self.servers[*s].machine.options.votes).count();
         let report = process.report();
-        report.voters_up >= willing.min(size.into()) && report.voters.len() <= size.into()
+        report.voters_up >= willing.min(size.into()) && report.voters.len() <= size.into() && report.removed.is_empty()
     }
 
     /// Ends the faults, and waits for the group. Returns how long it took to acknowledge a write, if it had to.

@@ -3,6 +3,7 @@
 use super::clients::Habits;
 use super::driver::Order;
 use super::faults::{Fault, FaultKind, draw_faults};
+use super::machines;
 use super::procedures::{self, Retirement};
 use super::slow_work::{self, Trial};
 use crate::Time;
@@ -64,6 +65,8 @@ pub struct Plan {
     pub founds_at: Option<Time>,
     /// `quorum-bootstrap`.
     pub bootstraps: bool,
+    /// The servers have the option `group`. They follow the first one only in their first run, and the operator founds the group.
+    pub has_seeds: bool,
     /// Each server announces a host name.
     pub announces_names: bool,
     /// `quorum-reads`.
@@ -127,6 +130,7 @@ impl Plan {
             servers: vec![ServerPlan { persistence, priority: 100, votes: true, clock_rate: 1000 }; servers],
             founds_at: None,
             bootstraps: true,
+            has_seeds: false,
             announces_names: false,
             reads: Reads::Lease,
             timeout_ms: 5000,
@@ -160,6 +164,7 @@ impl Plan {
     pub fn from_seed(seed: u64) -> Self {
         let mut plan = Self::without_procedures(seed);
         procedures::mix_in(&mut Rng::new(seed ^ 0xF0_4CE), &mut plan);
+        machines::mix_in(&mut Rng::new(seed ^ 0x5EED5), &mut plan);
         plan
     }
 
@@ -209,6 +214,12 @@ impl Plan {
         plan.faults = draw_faults(rng, &plan);
         slow_work::mix_in(rng, &mut plan);
         plan
+    }
+
+    /// The same plan with what the option `group` implies for the protocol.
+    pub fn with_seeds(self) -> Self {
+        let failover_after_ms = if self.failover_after_ms > 0 { self.failover_after_ms } else { 600 };
+        Self { has_seeds: true, bootstraps: false, saves_role: false, failover_after_ms, ..self }
     }
 
     /// The same plan with two more clients, which read from replicas.

@@ -72,7 +72,7 @@ impl World {
         let sentinels = (0..watchers).map(|index| Watcher::start(index, &plan, &mut wire)).collect();
         (0..plan.clients.len()).for_each(|client| wire.after(1, Happening::ClientDue(client)));
         plan.faults.iter().enumerate().for_each(|(index, fault)| wire.after(fault.at, Happening::Fault(index, None)));
-        if let Some(at) = plan.founds_at {
+        if let Some(at) = plan.founds_at.or(plan.has_seeds.then_some(20)) {
             wire.after(at, Happening::Found);
         }
         let mut world = Self {
@@ -161,6 +161,7 @@ impl World {
                 let (habits, unread) = (self.plan.clients[index], self.unread_key());
                 self.clients[index].act(habits, &mut self.wire, &mut self.check, servers, unread);
             }
+            Happening::Found if self.plan.has_seeds => self.order(0, Order::Found),
             Happening::Found => {
                 self.servers.iter_mut().for_each(|server| server.machine.voters = self.plan.voters);
                 self.order(0, Order::SetVoters(self.plan.voters));

@@ -4,6 +4,7 @@ mod addresses;
 mod disks;
 mod last_resorts;
 mod local_reads;
+mod machines;
 mod mutants;
 mod operations;
 mod procedures;
@@ -46,6 +47,6 @@ fn the_worlds_elect_write_change_voters_and_recover() {
     assert!(all.writes >= 4000 && all.reads >= 4000 && all.unknown_writes >= 100, "{all:?}");
     assert!(all.trials >= 30 && all.retirements >= 10 && all.full_disk_trials >= 2, "{all:?}");
     assert!(all.forces >= 10 && all.forced_writes >= 200 && all.abandoned_returns >= 10, "{all:?}");
-    assert!(all.deletions >= 160 && all.equal_tables >= 80, "{all:?}");
+    assert!(all.removals >= 20 && all.deletions >= 160 && all.equal_tables >= 80, "{all:?}");
     assert!(all.list_changes >= 50 && all.full_syncs >= 20 && all.resumed_ids >= 20 && all.closings >= 1, "{all:?}");
 }

@@ -1,7 +1,7 @@
 //! The worlds can fail: whichever rule is broken, a scenario or a seed shows it.
 
 use super::stage::Verdict;
-use super::{addresses, disks, last_resorts, operations, scenarios, slow_work};
+use super::{addresses, disks, last_resorts, machines, operations, scenarios, slow_work};
 use repl::mutants::{self, Mutant};
 use sim::quorum::{NO_RECOVERY, Plan, run};
 
@@ -143,6 +143,26 @@ const BY_SCENARIO: &[Directed] = &[
         Mutant::QuorumFetchIgnoresKeepalives,
         slow_work::a_candidate_waits_for_a_full_sync_that_is_being_prepared,
         "nobody is elected",
+    ),
+    (
+        Mutant::QuorumIgnoresSeeds,
+        machines::a_spare_that_has_lost_its_disk_finds_the_primary_through_its_seeds,
+        "stays outside",
+    ),
+    (
+        Mutant::QuorumRestartDeposesPrimary,
+        machines::a_replica_with_seeds_that_restarts_cut_off_from_the_primary_does_not_campaign,
+        "is deposed",
+    ),
+    (
+        Mutant::QuorumServesRemoved,
+        machines::a_removed_machine_stays_out_through_failovers_and_a_lost_disk_until_it_is_admitted,
+        "although it is removed",
+    ),
+    (
+        Mutant::QuorumElectsRemoved,
+        machines::a_machine_that_has_missed_its_removal_wins_no_election,
+        "leads although it is removed",
     ),
     (Mutant::QuorumObeysVerdictOnBusyPrimary, crate::shards::scenarios::a_busy_primary_keeps_its_shard, "is deposed"),
 ];

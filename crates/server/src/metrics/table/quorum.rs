@@ -60,6 +60,7 @@ pub(super) fn quorum(Source { e, .. }: Source, report: Report, out: &mut Snapsho
                 Gauge "rekindle_quorum_voters_up": "On the primary, the voters that store, acknowledge and answer its probes, itself included.";
             "quorum_can_store" => !report.lacks_storage,
                 Gauge "rekindle_quorum_can_store": "On the primary, 0 while writes are refused because no majority of the voters can store them.";
+            "quorum_settled" => report.is_record_committed;
             "quorum_duplicate_voter" => report.duplicate.as_ref().map_or("-".into(), |(host, port)| format!("{host}:{port}"));
             "quorum_survives_primary_loss" => report.survives_primary_loss,
                 Gauge "rekindle_quorum_survives_primary_loss": "On the primary, 1 if the other voters could elect one of themselves now.";
@@ -68,6 +69,11 @@ pub(super) fn quorum(Source { e, .. }: Source, report: Report, out: &mut Snapsho
     for (i, (id, (host, port))) in report.voters.into_iter().enumerate() {
         out.record("quorum_voter", i, |out| {
             rows!(out, "id" => id; "host" => host; "port" => port;);
+        });
+    }
+    for (i, (host, port)) in report.removed.into_iter().enumerate() {
+        out.record("quorum_removed", i, |out| {
+            rows!(out, "host" => host; "port" => port;);
         });
     }
 }

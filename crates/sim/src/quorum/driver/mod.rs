@@ -281,7 +281,10 @@ impl Process {
     ) -> Self {
         let now_ms = machine.steady_ms(wire.now);
         let read = |text: &String| member::KnownSentinels::read(text, &address(s), now_ms);
-        let follows = machine.follows.map(|primary| (address(primary), PORT));
+        // With seeds, only `rekindle group found` points the first servers at the founder, and no file keeps that.
+        let keeps_primary = !plan.has_seeds || machine.runs == 1 && s < usize::from(plan.voters);
+        let follows = machine.follows.filter(|_| keeps_primary).map(|primary| (address(primary), PORT));
+        let seeds = if plan.has_seeds { 0..usize::from(plan.voters) } else { 0..0 };
         let was_replica = cluster.as_ref().map_or(follows.is_some(), |(state, _)| state.primary().is_some());
         let start = member::Start {
             follows,
@@ -296,6 +299,7 @@ impl Process {
                 commit_note: machine.commit_note.clone().into_bytes(),
                 voter_file: machine.voter_file.clone().map(String::into_bytes),
                 group: machine.group.clone(),
+                seeds: seeds.map(|seed| (address(seed), PORT)).collect(),
                 owner: format!("files-{s}"),
                 former_owners: Vec::new(),
                 boot_id: Some(format!("boot-{}", machine.boots)),

@@ -3,10 +3,10 @@
 use super::{Driver, Exit, settings};
 use crate::quorum::faults::Loss;
 use crate::quorum::plan::Persistence;
-use crate::quorum::wire::locate;
+use crate::quorum::wire::{NAME_PREFIX, locate};
 use crate::replication::{PORT, server_at};
 use member::quorum::Force;
-use member::{Event, StopAction, StopEvent, StopMode};
+use member::{Event, HostPort, StopAction, StopEvent, StopMode};
 use node::Host;
 use repl::{FailoverRequest, Stage};
 
@@ -23,6 +23,10 @@ pub enum Order {
     ForceAlone,
     /// `QUORUM FOUND`.
     Found,
+    /// `QUORUM REMOVE` of this server.
+    Remove(usize),
+    /// `QUORUM ADMIT` of this server.
+    Admit(usize),
     /// `REPLICAOF` this server.
     Follow(usize),
     /// The same with `FORCE`.
@@ -74,6 +78,14 @@ impl Driver<'_> {
             Order::ForceAnyway => return self.force(Force::Anyway),
             Order::ForceAlone => return self.force(Force::Alone),
             Order::Found => return self.change(|member, _| member.founder().found()).is_ok(),
+            Order::Remove(server) => {
+                let address = self.announced_by(server);
+                return self.change(|member, now| member.founder().remove(now, address)).is_ok();
+            }
+            Order::Admit(server) => {
+                let address = self.announced_by(server);
+                return self.change(|member, now| member.founder().admit(now, address)).is_ok();
+            }
             Order::Follow(primary) if primary == self.s => return false,
             Order::Follow(primary)
                 if member.primary() == Some(&(self.wire.host_of(primary), PORT)) && !self.p.member().is_candidate() => {
@@ -112,6 +124,10 @@ impl Driver<'_> {
             Order::Rewrite => return false,
         }
         true
+    }
+
+    fn announced_by(&self, server: usize) -> HostPort {
+        (if self.plan.announces_names { format!("{NAME_PREFIX}{server}") } else { self.wire.host_of(server) }, PORT)
     }
 
     fn force(&mut self, force: Force) -> bool {

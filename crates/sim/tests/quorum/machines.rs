@@ -1,0 +1,141 @@
+//! Servers that find their group through seeds, and machines that the operator removes.
+
+use super::stage::{ALWAYS, Stage, Verdict};
+use member::quorum::State;
+use sim::quorum::{Loss, Order, Plan, World};
+
+fn votes(world: &World, s: usize) -> bool {
+    world.report(s).is_some_and(|report| report.is_voter)
+}
+
+/// Removes a server, and waits until that is committed.
+fn remove(stage: &mut Stage, leader: usize, s: usize) -> Verdict {
+    let count = stage.report(leader).unwrap().removed.len();
+    stage.wait(|world| {
+        world.order(leader, Order::Remove(s));
+        world.report(leader).is_some_and(|report| report.removed.len() > count && report.is_record_committed)
+    })
+}
+
+/// No primary probes a spare, so only its seeds lead it back. They lead to the primary even if that is no seed.
+#[test]
+pub fn a_spare_that_has_lost_its_disk_finds_the_primary_through_its_seeds() -> Verdict {
+    let mut stage = Stage::new(Plan::quiet(3, 5, ALWAYS).with_seeds())?;
+    stage
+        .expect_soon(|world| world.is(3, State::Following) && world.is(4, State::Following), "a spare stays outside")?;
+    stage.kill(4, Loss::Disk);
+    stage.kill(2, Loss::Power);
+    stage.wait(|world| votes(world, 3))?;
+    stage.elect(3)?;
+    let value = stage.write(3, 1)?;
+    stage.start(4);
+    stage.expect_soon(|world| world.follows(4) == Some(3) && world.value(4, 1) == value, "a spare stays outside")?;
+    stage.end()
+}
+
+#[test]
+fn servers_with_seeds_that_have_all_lost_their_disks_found_no_group() -> Verdict {
+    let mut stage = Stage::new(Plan::quiet(3, 3, ALWAYS).with_seeds())?;
+    (0..3).for_each(|s| stage.kill(s, Loss::Disk));
+    (0..3).for_each(|s| stage.start(s));
+    stage.run_for(10_000);
+    assert!((0..3).all(|s| stage.report(s).unwrap().group == "-"));
+    stage.end()
+}
+
+#[test]
+pub fn a_replica_with_seeds_that_restarts_cut_off_from_the_primary_does_not_campaign() -> Verdict {
+    let mut stage = Stage::new(Plan::quiet(3, 3, ALWAYS).with_seeds())?;
+    stage.split(&[0], &[2]);
+    stage.restart(2, Loss::Process);
+    stage.run_for(5000);
+    stage.expect(stage.is(0, State::Leading) && stage.report(0).unwrap().epoch == 1, "the primary is deposed")?;
+    stage.heal_network();
+    stage.wait(|world| world.follows(2) == Some(0))?;
+    stage.end()
+}
+
+#[test]
+fn a_group_with_seeds_returns_after_a_power_loss_of_all() -> Verdict {
+    let mut stage = Stage::new(Plan::quiet(3, 3, ALWAYS).with_seeds())?;
+    let value = stage.write(0, 1)?;
+    (0..3).for_each(|s| stage.kill(s, Loss::Power));
+    // The former primary stays away.
+    (1..3).for_each(|s| stage.start(s));
+    stage.wait(|world| (1..3).any(|s| world.is(s, State::Leading) && world.value(s, 1) == value))?;
+    stage.end()
+}
+
+#[test]
+pub fn a_removed_machine_stays_out_through_failovers_and_a_lost_disk_until_it_is_admitted() -> Verdict {
+    let mut stage = Stage::new(Plan::quiet(3, 4, ALWAYS).with_seeds())?;
+    stage.wait(|world| world.is(3, State::Following))?;
+    remove(&mut stage, 0, 2)?;
+    stage.wait(|world| votes(world, 3))?;
+    stage.elect(1)?;
+    let value = stage.write(1, 1)?;
+    stage.kill(0, Loss::Power);
+    for loss in [Loss::Process, Loss::Disk] {
+        stage.restart(2, loss);
+        stage.run_for(8000);
+        stage.finish()?;
+        stage.expect(stage.value(2, 1) != value && !votes(&stage, 2), "it gets data although it is removed")?;
+    }
+    stage.order(1, Order::Admit(2));
+    stage.wait(|world| votes(world, 2) && world.value(2, 1) == value)?;
+    stage.end()
+}
+
+/// The machine is down while it is removed, so its own record still lists it as a voter.
+#[test]
+pub fn a_machine_that_has_missed_its_removal_wins_no_election() -> Verdict {
+    let mut stage = Stage::new(Plan::quiet(5, 5, ALWAYS))?;
+    stage.kill(4, Loss::Process);
+    remove(&mut stage, 0, 4)?;
+    stage.kill(0, Loss::Process);
+    stage.start(4);
+    stage.wait(|world| world.report(4).is_some())?;
+    stage.order(4, Order::Promote);
+    stage.run_for(5000);
+    stage.finish()?;
+    assert!(stage.report(4).is_some_and(|report| report.counts.elections > 0 && !report.can_stand));
+    stage.elect(1)?;
+    stage.end()
+}
+
+#[test]
+fn a_removal_is_refused_if_it_would_end_the_majority_or_names_the_primary() -> Verdict {
+    let mut stage = Stage::new(Plan::quiet(3, 3, ALWAYS))?;
+    stage.kill(2, Loss::Power);
+    // The dead voter still looks up at first.
+    for _ in 0..50 {
+        stage.order(0, Order::Remove(0));
+        stage.order(0, Order::Remove(1));
+        stage.run_for(100);
+    }
+    assert_eq!(stage.report(0).unwrap().removed, []);
+    remove(&mut stage, 0, 2)?;
+    stage.order(0, Order::Remove(1));
+    stage.write(0, 1)?;
+    assert_eq!(stage.report(0).unwrap().voters.len(), 2);
+    stage.end()
+}
+
+#[test]
+fn force_keeps_the_removed_machines_out_and_stops_calling_those_removed_later() -> Verdict {
+    let mut stage = Stage::new(Plan::quiet(3, 4, ALWAYS).with_seeds())?;
+    stage.wait(|world| world.is(3, State::Following))?;
+    remove(&mut stage, 0, 3)?;
+    stage.kill(0, Loss::Power);
+    stage.kill(2, Loss::Power);
+    stage.run_for(3000);
+    stage.order(1, Order::ForceAlone);
+    stage.await_leader(1)?;
+    let value = stage.write(1, 1)?;
+    remove(&mut stage, 1, 0)?;
+    remove(&mut stage, 1, 2)?;
+    stage.run_for(6000);
+    assert_ne!(stage.value(3, 1), value);
+    assert_eq!(stage.report(1).unwrap().abandoned, []);
+    stage.end()
+}
