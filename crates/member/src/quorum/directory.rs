@@ -132,7 +132,9 @@ impl Directory {
         let voters = survey.record.map_or(&[][..], |record| &record.voters);
         let others = || voters.iter().filter(|voter| voter.id != survey.own_id);
         let mut addresses = survey.listed.clone();
-        if !voters.is_empty() && others().all(|voter| peers.is_at(voter.id, &voter.address)) {
+        // Rule 37: the primary may have become a voter after this server's last record.
+        let seeks_primary = !survey.seeds.is_empty() && cx.node.is_replica() && !cx.node.is_linked();
+        if !voters.is_empty() && !seeks_primary && others().all(|voter| peers.is_at(voter.id, &voter.address)) {
             addresses.retain(|address| Some(address) != survey.own_address.as_ref());
         } else {
             addresses.extend(others().map(|voter| peers.locate(voter).clone()));

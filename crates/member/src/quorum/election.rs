@@ -246,7 +246,9 @@ impl Election {
                     ordered.progress_ms = fetch.moved_ms();
                 }
                 let lost_source = ballot.has_lost_source(local).then_some(Outcome::Lost("the furthest voter is gone"));
-                let outcome = ballot.advance(at.now_ms, at.round, local, cx).or(lost_source)?;
+                let removed =
+                    local.is_removed().then_some(Outcome::Lost("this server has been removed from the group"));
+                let outcome = removed.or_else(|| ballot.advance(at.now_ms, at.round, local, cx)).or(lost_source)?;
                 let epoch = ballot.epoch;
                 self.end_candidacy(at, epoch, outcome, local, cx)
             }
@@ -299,10 +301,6 @@ impl Election {
         cx: &mut Context,
     ) -> Option<Decision> {
         match outcome {
-            // Rule 38: the candidate has fetched the record that removes it.
-            Outcome::Won { .. } if local.is_removed() => {
-                self.end_candidacy(at, epoch, Outcome::Lost("this server has been removed from the group"), local, cx)
-            }
             Outcome::Won { not_before_ms } => {
                 // Rule 11: a primary that hands over has given up its lease, but only for the next epoch.
                 let is_waived = self.order.is_some_and(|ordered| ordered.order == Order::Handover(epoch - 1));
@@ -517,7 +515,9 @@ impl Election {
     fn search(&mut self, poll: &Poll, is_lost: bool, local: &LocalVoter, cx: &Context) -> Option<HostPort> {
         let promised = local.identity.highest_epoch();
         let has_source = cx.node.link().is_some_and(|link| link.is_up() || link.receiving().is_some());
-        let is_behind = local.affiliation.record().is_none_or(|record| record.epoch < promised);
+        // A server without `replicaof` may also have forgotten the primary of its own epoch.
+        let is_behind =
+            local.seeds.are_given() || local.affiliation.record().is_none_or(|record| record.epoch < promised);
         let follows_primary =
             |state: &PeerState| state.position.is_some_and(|at| at.epoch == promised) && has_live_primary(state);
         let source = if is_lost && is_behind && !has_source { poll.find(follows_primary) } else { None };

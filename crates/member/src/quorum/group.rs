@@ -477,9 +477,7 @@ impl Quorum {
     fn why_refused(&mut self, now: Now, client: ReplicaId, state: &PeerState, cx: &Context) -> Option<PeerError> {
         let local = &self.role_state.local;
         let record = local.affiliation.record()?;
-        // A candidate may fetch the record that removes it, since it gives up on seeing that record.
-        let is_candidate = !self.role_state.leads() && local.identity.candidate() == Some(state.id);
-        if Voters::is_removed(client, state.id, record, &cx.node) && !is_candidate {
+        if Voters::is_removed(client, state.id, record, &cx.node) {
             return Some(PeerError::Removed);
         }
         if !self.role_state.leads() {
@@ -687,6 +685,7 @@ impl Quorum {
             local.peers.tick(now_ms, cx);
         }
         local.observe_aof(now_ms, aof);
+        local.refused_ms.take_if(|at_ms| now_ms - *at_ms >= Timer::Refused.ms());
         local.survey(now_ms, cx);
         if self.role_state.leads() {
             self.tick_leader(now, is_awake, cx);

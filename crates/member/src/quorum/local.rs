@@ -36,6 +36,8 @@ pub struct LocalVoter {
     pub silence: Silence,
     /// Since when the server's append-only file has been failing.
     pub aof_failed_ms: Option<FreshTime>,
+    /// When a member last refused this server as removed, unless a handshake has succeeded since or [`Timer::Refused`] has passed.
+    pub refused_ms: Option<FreshTime>,
     rng: Rng,
 }
 
@@ -55,6 +57,7 @@ impl LocalVoter {
             announced: (String::new(), 0),
             silence: Silence::default(),
             aof_failed_ms: None,
+            refused_ms: None,
             rng,
         }
     }
@@ -93,12 +96,13 @@ impl LocalVoter {
         self.affiliation.record().is_some_and(|record| is_forced_since(record.epoch, self.identity.highest_epoch()))
     }
 
-    /// Rule 38: whether the record in this server's data says that the operator has removed it.
+    /// Rule 38: whether the operator has removed this server, by the record in its data or by a member's recent refusal.
     pub fn is_removed(&self) -> bool {
         if breaks(Mutant::QuorumElectsRemoved) {
             return false;
         }
-        self.affiliation.record().is_some_and(|record| record.has_removed(self.id(), &self.announced))
+        self.refused_ms.is_some()
+            || self.affiliation.record().is_some_and(|record| record.has_removed(self.id(), &self.announced))
     }
 
     /// Where others reach this server, if it knows.

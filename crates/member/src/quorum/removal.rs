@@ -20,7 +20,7 @@ pub enum RemovalError {
     Cluster,
     /// The server does not lead a group.
     NotPrimary,
-    /// Another change is under way.
+    /// Another change is under way, or it is unclear which voters run.
     Busy,
     /// The address is the primary's own.
     Primary,
@@ -37,7 +37,7 @@ impl fmt::Display for RemovalError {
             Self::Address => f.write_str("ERR expected a machine's host and port, as in quorum_voterN of INFO replication"),
             Self::Cluster => f.write_str("ERR in a cluster, stop the node and use CLUSTER FORGET"),
             Self::NotPrimary => f.write_str("ERR only the primary of a commit quorum removes and admits machines"),
-            Self::Busy => f.write_str("TRYAGAIN the last change of the voters, or a failover, is not finished"),
+            Self::Busy => f.write_str("TRYAGAIN a change of the voters or a failover is under way, or a voter is slow to answer"),
             Self::Primary => f.write_str("ERR that machine is the primary: hand its role over with FAILOVER first"),
             Self::NoMajority => f.write_str(
                 "ERR without that machine the group would have no running majority of two or more voters: add a machine first",

@@ -78,6 +78,8 @@ pub enum Timer {
     Leaving,
     /// A server with a duplicate voter ID is reported for this long after its last attempt.
     Duplicate,
+    /// A server that was refused as removed does not campaign for this long. The refusal may rest on a record that never commits.
+    Refused,
 }
 
 impl Timer {
@@ -118,6 +120,7 @@ impl Timer {
             Self::Farewell => 10_000,
             Self::Leaving => 2500,
             Self::Duplicate => 10_000,
+            Self::Refused => 6000,
         }
     }
 

@@ -12,6 +12,9 @@ use crate::context::Context;
 use repl::SourceVerdict;
 use repl::mutants::{Mutant, breaks};
 
+/// How the reply of `PeerError::Removed` begins.
+const REMOVED: &[u8] = b"-NOMEMBER";
+
 /// Whether the data still equals the primary's stream.
 #[derive(Debug, Default)]
 pub struct Upstream {
@@ -94,6 +97,7 @@ pub fn accept_record(
 /// Rule 2: judges the primary's answer to the introduction, if it has come.
 pub fn judge_source(now: Now, role_state: &mut RoleState, cx: &mut Context) {
     let Some(line) = cx.node.source() else { return };
+    role_state.local.refused_ms = line.starts_with(REMOVED).then_some(now.fresh());
     if let Some(verdict) = judge_error(line, role_state.is_bound()) {
         return cx.node.judge_source(now.ms, verdict);
     }
@@ -117,7 +121,7 @@ fn judge_error(line: &[u8], is_bound: bool) -> Option<SourceVerdict> {
     if line.starts_with(b"-LOADING") || is_bound && line.starts_with(b"-BUSY") {
         return Some(SourceVerdict::NotYet(error()));
     }
-    if line.starts_with(b"-NOMEMBER") {
+    if line.starts_with(REMOVED) {
         return Some(SourceVerdict::Refuse(error()));
     }
     if is_bound && line.starts_with(b"-NO") {

@@ -154,7 +154,11 @@ impl Voters {
     ) -> Result<Record, RemovalError> {
         let review = self.review(now_ms, self.mark, leader, local, cx);
         let rest = review.without(voter).ok_or(RemovalError::NoMajority)?;
-        if review.knows_who_runs() { Ok(rest) } else { Err(RemovalError::Busy) }
+        // A voter whose machine has just failed still counts as up, so demand a recent answer.
+        let answers = |id| {
+            id == local.id() || leader.probes.answered_ms(id).is_some_and(|at_ms| now_ms - at_ms < Timer::Late.ms())
+        };
+        if rest.has_majority(answers) { Ok(rest) } else { Err(RemovalError::Busy) }
     }
 
     /// Rule 33: notes that a server is about to stop. Returns whether that server should wait, because the list of voters is changing or

@@ -97,8 +97,10 @@ impl World {
             || self.report(leader).is_some_and(|report| !report.is_voter);
         for s in (0..self.servers.len()).filter(|s| *s != leader) {
             // With seeds, a new server needs no help, unless it has followed the founder and missed the founding.
-            let seeks =
-                |process: &Process| self.plan.has_seeds && (process.is_primary() || process.member().group().is_some());
+            let has_followed_founder = s < usize::from(self.plan.voters) && self.servers[s].machine.runs == 1;
+            let seeks = |process: &Process| {
+                self.plan.has_seeds && (!has_followed_founder || process.member().group().is_some())
+            };
             let is_new = self.servers[s]
                 .process
                 .as_ref()

@@ -86,9 +86,22 @@ pub fn a_removed_machine_stays_out_through_failovers_and_a_lost_disk_until_it_is
     stage.end()
 }
 
+#[test]
+pub fn a_removed_machine_with_all_the_data_wins_no_election() -> Verdict {
+    let mut stage = Stage::new(Plan::quiet(5, 5, ALWAYS))?;
+    remove(&mut stage, 0, 4)?;
+    stage.run_for(5);
+    stage.kill(0, Loss::Process);
+    stage.order(4, Order::Promote);
+    stage.run_for(3000);
+    stage.finish()?;
+    stage.elect(1)?;
+    stage.end()
+}
+
 /// The machine is down while it is removed, so its own record still lists it as a voter.
 #[test]
-pub fn a_machine_that_has_missed_its_removal_wins_no_election() -> Verdict {
+fn a_machine_that_has_missed_its_removal_wins_no_election() -> Verdict {
     let mut stage = Stage::new(Plan::quiet(5, 5, ALWAYS))?;
     stage.kill(4, Loss::Process);
     remove(&mut stage, 0, 4)?;
@@ -98,7 +111,7 @@ pub fn a_machine_that_has_missed_its_removal_wins_no_election() -> Verdict {
     stage.order(4, Order::Promote);
     stage.run_for(5000);
     stage.finish()?;
-    assert!(stage.report(4).is_some_and(|report| report.counts.elections > 0 && !report.can_stand));
+    assert!(stage.report(4).is_some_and(|report| report.counts.elections == 1 && !report.can_stand));
     stage.elect(1)?;
     stage.end()
 }
@@ -107,7 +120,8 @@ pub fn a_machine_that_has_missed_its_removal_wins_no_election() -> Verdict {
 fn a_removal_is_refused_if_it_would_end_the_majority_or_names_the_primary() -> Verdict {
     let mut stage = Stage::new(Plan::quiet(3, 3, ALWAYS))?;
     stage.kill(2, Loss::Power);
-    // The dead voter still looks up at first.
+    // The dead voter counts as up for two more seconds.
+    stage.run_for(300);
     for _ in 0..50 {
         stage.order(0, Order::Remove(0));
         stage.order(0, Order::Remove(1));

@@ -161,7 +161,7 @@ const BY_SCENARIO: &[Directed] = &[
     ),
     (
         Mutant::QuorumElectsRemoved,
-        machines::a_machine_that_has_missed_its_removal_wins_no_election,
+        machines::a_removed_machine_with_all_the_data_wins_no_election,
         "leads although it is removed",
     ),
     (Mutant::QuorumObeysVerdictOnBusyPrimary, crate::shards::scenarios::a_busy_primary_keeps_its_shard, "is deposed"),
