@@ -8,5 +8,6 @@ mod addresses;
 mod net;
 mod quorum;
 mod tests;
+mod whole_product;
 mod world;
 mod writer;

@@ -107,9 +107,14 @@ impl Client {
     /// Connects to a port of this machine, encrypted.
     pub fn secure(port: u16, settings: &tls::ClientSettings) -> Result<Self, String> {
         let socket = TcpStream::connect(("127.0.0.1", port)).map_err(|e| e.to_string())?;
+        Self::secure_over(socket, settings, REPLY_LIMIT)
+    }
+
+    /// The same over a connection that was made elsewhere. `limit` bounds the handshake too.
+    pub fn secure_over(socket: TcpStream, settings: &tls::ClientSettings, limit: Duration) -> Result<Self, String> {
         socket.set_nodelay(true).unwrap();
-        socket.set_read_timeout(Some(REPLY_LIMIT)).unwrap();
-        socket.set_write_timeout(Some(REPLY_LIMIT)).unwrap();
+        socket.set_read_timeout(Some(limit)).unwrap();
+        socket.set_write_timeout(Some(limit)).unwrap();
         Ok(Self { socket: Socket::Tls(Box::new(settings.connect(socket)?)), input: Vec::new(), at: 0 })
     }
 

@@ -1,6 +1,7 @@
 //! Clients on two hosts that together write 5,000 times a second, also read, and record every call.
 
 use super::history::{Call, DIGITS, History, KEYS, Step};
+use crate::faults::net::Net;
 use crate::faults::world::{SERVER, World};
 use crate::faults::writer::{find_primary, reach};
 use crate::support::Client;
@@ -15,6 +16,8 @@ use std::time::{Duration, Instant};
 
 /// The hosts of the clients.
 pub const HOSTS: [usize; 2] = [3, 4];
+/// The servers are on the first hosts.
+const SERVERS_MAX: usize = 4;
 /// Each client sends one pipeline in this time.
 const PERIOD: Duration = Duration::from_millis(8);
 /// How many pipelines a client that is late sends at once.
@@ -42,16 +45,16 @@ const CLIENTS: [Habit; 5] = [
     READER,
 ];
 
+/// Connects a client, and returns the server's host too. The argument grows with each attempt of that client.
+pub type Reach = Box<dyn Fn(usize) -> Option<(usize, Client)> + Send + Sync>;
+
 #[derive(Debug, Default)]
 struct Shared {
-    uses_sentinels: bool,
-    /// The `primary-port` that the clients use on any server, in place of looking for the primary.
-    one_address: Option<u16>,
     stop: AtomicBool,
     next_number: AtomicU32,
     /// Acknowledged writes and answered reads, by the server's host.
-    writes: [AtomicUsize; 3],
-    reads: [AtomicUsize; 3],
+    writes: [AtomicUsize; SERVERS_MAX],
+    reads: [AtomicUsize; SERVERS_MAX],
 }
 
 /// The running clients.
@@ -62,30 +65,56 @@ pub struct Load {
 }
 
 impl Load {
+    /// `one_address` is the `primary-port` that the clients use on any server, in place of looking for the primary.
     pub fn start(world: &World, one_address: Option<u16>) -> Self {
         let uses_sentinels = !world.sentinels.is_empty() && one_address.is_none();
-        let shared = Arc::new(Shared { uses_sentinels, one_address, ..Shared::default() });
+        let reach: Reach = Box::new(move |attempt| {
+            let host = if uses_sentinels { find_primary(attempt)? } else { attempt % 3 };
+            let mut client = reach(host, one_address.unwrap_or(SERVER)).ok()?;
+            is_primary(&mut client).then_some((host, client))
+        });
         // Reads beside writes are relayed, so each server gets a client that only reads.
         let readers = one_address.iter().flat_map(|_| [READER; 2]);
-        let spawn = |(number, habit): (usize, Habit)| {
-            let (shared, first_host) = (shared.clone(), if one_address.is_some() { number } else { 0 });
-            std::thread::spawn(move || run(habit, first_host, &shared))
+        let habits: Vec<Habit> = CLIENTS.into_iter().chain(readers).collect();
+        // With one address any server will do, and each must keep its readers.
+        let attempts = |number| if one_address.is_some() { (number, 0) } else { (0, 1) };
+        Self::spawn(&world.net, HOSTS, &habits, attempts, reach)
+    }
+
+    /// A lighter load, whose clients go to the next machine when a connection fails.
+    pub fn of_applications(net: &Net, hosts: [usize; 2], reach: Reach) -> Self {
+        let patient = Habit { writes: 1, timeout: Duration::from_secs(3) };
+        Self::spawn(net, hosts, &[Habit { writes: 2, ..WRITER }, patient, READER], |number| (number, 1), reach)
+    }
+
+    /// `attempts` gives the number of a client's first attempt to connect, and the step to its next one.
+    fn spawn(
+        net: &Net,
+        hosts: [usize; 2],
+        habits: &[Habit],
+        attempts: impl Fn(usize) -> (usize, usize) + Sync,
+        reach: Reach,
+    ) -> Self {
+        let (shared, reach) = (Arc::new(Shared::default()), Arc::new(reach));
+        let spawn = |(number, &habit): (usize, &Habit)| {
+            let (shared, reach, attempts) = (shared.clone(), reach.clone(), attempts(number));
+            std::thread::spawn(move || run(habit, attempts, &reach, &shared))
         };
         // A thread inherits its namespace, and the test's own thread must not move.
         let on_host = |host: usize| {
             let enter = || {
-                world.net.enter(host);
-                CLIENTS.into_iter().chain(readers.clone()).enumerate().map(spawn).collect::<Vec<_>>()
+                net.enter(host);
+                habits.iter().enumerate().map(spawn).collect::<Vec<_>>()
             };
             std::thread::scope(|scope| scope.spawn(enter).join().unwrap())
         };
-        let threads = HOSTS.into_iter().flat_map(on_host).collect();
+        let threads = hosts.into_iter().flat_map(on_host).collect();
         Self { shared, threads }
     }
 
     /// How many writes and how many reads the servers on these hosts have answered.
     pub fn answered(&self, hosts: &[usize]) -> (usize, usize) {
-        let sum = |counts: &[AtomicUsize; 3]| hosts.iter().map(|host| counts[*host].load(Relaxed)).sum();
+        let sum = |counts: &[AtomicUsize; SERVERS_MAX]| hosts.iter().map(|host| counts[*host].load(Relaxed)).sum();
         (sum(&self.shared.writes), sum(&self.shared.reads))
     }
 
@@ -110,7 +139,7 @@ fn is_primary(client: &mut Client) -> bool {
 }
 
 /// All keys are in slot 3300.
-fn key_name(key: usize) -> String {
+pub fn key_name(key: usize) -> String {
     format!("{{b}}{key}")
 }
 
@@ -134,19 +163,13 @@ pub fn read_all(world: &World, host: usize) -> Option<Vec<Call>> {
     )
 }
 
-fn run(habit: Habit, first_host: usize, shared: &Shared) -> Vec<Call> {
+fn run(habit: Habit, (mut attempt, step): (usize, usize), reach: &Reach, shared: &Shared) -> Vec<Call> {
     let mut calls = Vec::new();
-    let mut attempt = first_host;
     while !shared.stop.load(Relaxed) {
-        let host = if shared.uses_sentinels { find_primary(attempt) } else { Some(attempt % 3) };
-        // With one address any server will do, and each must keep its readers.
-        attempt += usize::from(shared.one_address.is_none());
-        if let Some(host) = host
-            && let Ok(mut client) = reach(host, shared.one_address.unwrap_or(SERVER))
-            && is_primary(&mut client)
-        {
+        if let Some((host, client)) = reach(attempt) {
             Connection { client, host, habit, shared }.work(&mut calls);
         }
+        attempt += step;
         std::thread::sleep(2 * PERIOD);
     }
     calls
