@@ -4,7 +4,7 @@
 //! Data for the standard output is verified as it passes, and only the exit status says whether it is whole.
 
 use crate::tool::{ToolError, file_error, progress_bar, progress_of, write_whole};
-use client::feed::{begin_sync, copy_snapshot};
+use client::feed::Snapshot;
 use client::listing::Address;
 use client::uri::Target;
 use client::{Connection, Info, reason};
@@ -118,10 +118,10 @@ fn receive(mut connection: Connection, file: impl Write, bytes_per_s: Option<u64
     for (option, value) in [("capa", "eof"), ("rdb-only", "1"), ("version", repl::FieldFormat::ANNOUNCED)] {
         call(&mut connection, &["REPLCONF", option, value])?;
     }
-    let (mark, len) = begin_sync(&mut connection).map_err(ToolError::Server)?;
-    let bar = progress_bar(mark.is_none().then_some(len));
+    let snapshot = Snapshot::request(&mut connection).map_err(ToolError::Server)?;
+    let bar = progress_bar(if let Snapshot::Length(len) = snapshot { Some(len) } else { None });
     let mut paced = Paced { file, bar, began: Instant::now(), bytes_per_s };
-    copy_snapshot(&mut connection, mark.as_deref(), len, &mut paced).map_err(ToolError::Server)
+    snapshot.copy(&mut connection, &mut paced).map_err(ToolError::Server)
 }
 
 /// A source that copies what is read from it to the standard output.

@@ -342,18 +342,6 @@ impl Connection {
         }
     }
 
-    /// Reads a line without its line break.
-    pub fn line(&mut self) -> io::Result<Vec<u8>> {
-        loop {
-            if let Some(end) = self.input[self.at..].iter().position(|b| *b == b'\n') {
-                let line = self.input[self.at..self.at + end].trim_ascii_end().to_vec();
-                self.at += end + 1;
-                return Ok(line);
-            }
-            self.fill()?;
-        }
-    }
-
     /// Sends a command and reads its reply.
     pub fn call(&mut self, words: &[&[u8]]) -> io::Result<Value> {
         self.send(words)?;
@@ -378,7 +366,7 @@ impl Read for Connection {
     }
 }
 
-fn closed() -> io::Error {
+pub(crate) fn closed() -> io::Error {
     io::Error::new(io::ErrorKind::UnexpectedEof, "Server closed the connection")
 }
 

@@ -1,72 +1,154 @@
-//! What a server sends to a replica: a snapshot, and then the stream of writes.
+//! Reads what a server sends to a replica: the answer to `PSYNC`, and the snapshot of a full sync.
+//!
+//! ```text
+//!   +FULLRESYNC id offset    $length      snapshot         the stream of writes …
+//!   +FULLRESYNC id offset    $EOF:mark    snapshot mark    the stream of writes …
+//!   +CONTINUE [id]                                         the stream of writes …
+//! ```
+//! The old `SYNC` gets no first line. While a server prepares the snapshot, it sends empty lines.
 
+use crate::connection::closed;
 use crate::{Connection, reason};
+use repl::ReplicationId;
 use std::io::{self, Write};
 
-/// Sends SYNC. Returns the snapshot's end mark if it has one, and otherwise its length in bytes.
-pub fn begin_sync(connection: &mut Connection) -> Result<(Option<Vec<u8>>, u64), String> {
-    let fail = |e: io::Error| format!("Error: {}", reason(&e));
-    connection.write_all(b"SYNC\r\n").map_err(fail)?;
-    let header = loop {
-        let line = connection.line().map_err(fail)?;
-        // While the snapshot is being made the server sends empty lines.
-        if !line.is_empty() {
-            break line;
-        }
-    };
-    if header.first() == Some(&b'-') {
-        return Err(format!("SYNC with master failed: {}", String::from_utf8_lossy(&header)));
-    }
-    let announced = header
-        .strip_prefix(b"$")
-        .ok_or_else(|| format!("SYNC: unexpected reply {}", String::from_utf8_lossy(&header)))?;
-    let mark = announced.strip_prefix(b"EOF:").map(<[u8]>::to_vec);
-    let length = if mark.is_none() {
-        base::num::parse_i64(announced).and_then(|n| u64::try_from(n).ok()).ok_or("SYNC: bad length")?
-    } else {
-        0
-    };
-    Ok((mark, length))
+/// The length of the mark that ends a snapshot of unknown length.
+const MARK_BYTES: usize = 40;
+/// The longest line before a snapshot.
+const LINE_BYTES_MAX: usize = 1024;
+
+/// The answer to `PSYNC`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Answer {
+    /// The stream continues, perhaps under a new replication ID.
+    Continue(Option<ReplicationId>),
+    /// A snapshot at this offset of this history follows.
+    FullSync(ReplicationId, u64),
 }
 
-/// Copies the snapshot: `length` bytes, or up to the mark.
-pub fn copy_snapshot(
-    connection: &mut Connection,
-    mark: Option<&[u8]>,
-    length: u64,
-    file: &mut dyn Write,
-) -> Result<(), String> {
-    let written = |e: io::Error| format!("Error writing data to disk: {e}");
-    let mut buf = vec![0; 64 << 10];
-    let mut held: Vec<u8> = Vec::new();
-    let mut left = length;
-    loop {
-        if mark.is_none() && left == 0 {
-            return Ok(());
-        }
-        let want = if mark.is_none() { usize::try_from(left).unwrap_or(usize::MAX).min(buf.len()) } else { buf.len() };
-        let n = connection
-            .read(&mut buf[..want])
-            .map_err(|e| format!("Error reading RDB payload while SYNCing: {}", reason(&e)))?;
-        if n == 0 {
-            return Err("Error reading RDB payload while SYNCing: the connection ended".into());
-        }
-        match mark {
-            None => {
-                file.write_all(&buf[..n]).map_err(written)?;
-                left -= n as u64;
+impl Answer {
+    /// Parses the line that answers `PSYNC`.
+    pub fn parse(line: &str) -> Option<Self> {
+        let id = |text: &str| ReplicationId::parse(text.as_bytes());
+        match line.split(' ').collect::<Vec<_>>()[..] {
+            ["+CONTINUE"] => Some(Self::Continue(None)),
+            ["+CONTINUE", new] => Some(Self::Continue(Some(id(new)?))),
+            ["+FULLRESYNC", new, offset, ..] => {
+                Some(Self::FullSync(id(new)?, offset.parse().ok().filter(|offset| *offset <= repl::OFFSET_MAX)?))
             }
-            // The last bytes may be the start of the mark, so they are held back. Commands may follow the mark
-            // immediately.
-            Some(mark) => {
-                held.extend_from_slice(&buf[..n]);
-                if let Some(at) = memchr::memmem::find(&held, mark) {
-                    connection.put_back(&held[at + mark.len()..]);
-                    return file.write_all(&held[..at]).map_err(written);
+            _ => None,
+        }
+    }
+}
+
+/// Reads the next line that is not empty, or `None` if it is too long. `read` may return 0 while the server is silent.
+pub fn line<E>(mut read: impl FnMut(&mut [u8]) -> Result<usize, E>) -> Result<Option<String>, E> {
+    let (mut line, mut byte) = (Vec::new(), [0]);
+    while line.len() < LINE_BYTES_MAX {
+        match (read(&mut byte)?, byte) {
+            (0, _) | (_, [b'\r']) => {}
+            (_, [b'\n']) if line.is_empty() => {}
+            (_, [b'\n']) => return Ok(Some(String::from_utf8_lossy(&line).into_owned())),
+            (_, [byte]) => line.push(byte),
+        }
+    }
+    Ok(None)
+}
+
+/// A snapshot that is being received.
+#[derive(Debug)]
+pub enum Snapshot {
+    /// The snapshot ends after so many more bytes. With 0 it is complete.
+    Length(u64),
+    /// The snapshot ends with this mark. The second field holds the last bytes received, which may be the start of the mark.
+    Mark(String, Vec<u8>),
+}
+
+impl Snapshot {
+    /// Parses the line that announces a snapshot.
+    pub fn parse(line: &str) -> Option<Self> {
+        match line.strip_prefix("$EOF:") {
+            Some(mark) => (mark.len() == MARK_BYTES).then(|| Self::Mark(mark.into(), Vec::new())),
+            None => line.strip_prefix('$')?.parse().ok().map(Self::Length),
+        }
+    }
+
+    /// Whether all of the snapshot has been received.
+    pub fn is_complete(&self) -> bool {
+        matches!(self, Self::Length(0))
+    }
+
+    /// Appends the snapshot's part of `received` to `out`, and returns the rest, which belongs to the stream of writes.
+    pub fn take<'a>(&mut self, received: &'a [u8], out: &mut Vec<u8>) -> &'a [u8] {
+        match self {
+            Self::Length(left) => {
+                let (own, rest) = received.split_at((*left).min(received.len() as u64) as usize);
+                out.extend_from_slice(own);
+                *left -= own.len() as u64;
+                rest
+            }
+            Self::Mark(mark, held) => {
+                let start = out.len();
+                out.append(held);
+                out.extend_from_slice(received);
+                let Some(at) = memchr::memmem::find(&out[start..], mark.as_bytes()) else {
+                    *held = out.split_off(out.len().saturating_sub(MARK_BYTES).max(start));
+                    return &[];
+                };
+                let rest_len = out.len() - (start + at + MARK_BYTES);
+                out.truncate(start + at);
+                *self = Self::Length(0);
+                &received[received.len() - rest_len..]
+            }
+        }
+    }
+
+    /// Sends `SYNC`, and reads the snapshot's announcement. An error is in the words of `redis-cli`.
+    pub fn request(connection: &mut Connection) -> Result<Self, String> {
+        let fail = |error: io::Error| format!("Error: {}", reason(&error));
+        connection.write_all(b"SYNC\r\n").map_err(fail)?;
+        let read = |byte: &mut [u8]| if connection.read(byte)? == 0 { Err(closed()) } else { Ok(1) };
+        let line = line(read).map_err(fail)?.ok_or("SYNC: the reply is too long")?;
+        match line.as_bytes()[0] {
+            b'$' => Self::parse(&line).ok_or_else(|| "SYNC: bad length".into()),
+            b'-' => Err(format!("SYNC with master failed: {line}")),
+            _ => Err(format!("SYNC: unexpected reply {line}")),
+        }
+    }
+
+    /// Copies the snapshot to a file, and leaves the stream of writes unread. An error is in the words of `redis-cli`.
+    pub fn copy(mut self, connection: &mut Connection, file: &mut dyn Write) -> Result<(), String> {
+        let fail = |why: &str| format!("Error reading RDB payload while SYNCing: {why}");
+        let (mut buffer, mut piece) = (vec![0; 64 << 10], Vec::new());
+        while !self.is_complete() {
+            let len = connection.read(&mut buffer).map_err(|error| fail(&reason(&error)))?;
+            if len == 0 {
+                return Err(fail("the connection ended"));
+            }
+            piece.clear();
+            connection.put_back(self.take(&buffer[..len], &mut piece));
+            file.write_all(&piece).map_err(|error| format!("Error writing data to disk: {error}"))?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_is_parted_from_the_stream_however_its_bytes_arrive() {
+        let mark = "0123456789".repeat(4);
+        let data = format!("REDIS{}x", &mark[..39]);
+        for (line, end) in [(format!("$EOF:{mark}"), mark.as_str()), (format!("${}", data.len()), "")] {
+            let sent = format!("{data}{end}stream");
+            for piece_len in 1..=sent.len() {
+                let (mut snapshot, mut out, mut stream) = (Snapshot::parse(&line).unwrap(), Vec::new(), Vec::new());
+                for piece in sent.as_bytes().chunks(piece_len) {
+                    stream.extend_from_slice(snapshot.take(piece, &mut out));
                 }
-                let sure = held.len().saturating_sub(mark.len());
-                file.write_all(&held[..sure]).map_err(written)?;
-                held.drain(..sure);
+                assert!(snapshot.is_complete() && out == data.as_bytes() && stream == b"stream", "{line} {piece_len}");
             }
         }
     }

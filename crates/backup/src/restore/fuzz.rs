@@ -1,4 +1,5 @@
-//! Fuzzes what a restore parses itself: `nodes.json`, `--to`, and the target's replies. The target `doctor` has the discovery.
+//! Fuzzes what a restore parses itself: `nodes.json`, `--to`, the target's replies, and the framing of a snapshot.
+//! The target `doctor` has the discovery.
 
 use super::cluster_backup;
 use super::live::marker;
@@ -24,6 +25,11 @@ pub fn fuzz_restore(data: &[u8]) {
     _ = marker::decode(data);
     if let Ok(Some((reply, _))) = resp::parse_value(data) {
         _ = client::reply::page(&reply);
+    }
+    let (line, received) = text.split_once('\n').unwrap_or((&text, ""));
+    _ = client::feed::Answer::parse(line);
+    if let Some(mut snapshot) = client::feed::Snapshot::parse(line) {
+        assert!(snapshot.take(received.as_bytes(), &mut Vec::new()).is_empty() || snapshot.is_complete());
     }
     let info = Info::parse(&text);
     let position = Position::of("run", &info);

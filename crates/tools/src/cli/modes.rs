@@ -2,7 +2,7 @@
 
 use super::format::Style;
 use super::session::Session;
-use client::feed::{begin_sync, copy_snapshot};
+use client::feed::Snapshot;
 use client::reason;
 use persist::disk::Contents;
 use resp::Value;
@@ -121,19 +121,18 @@ pub fn rdb(session: &mut Session, path: &str, functions_only: bool) -> Result<()
         return Err(format!("REPLCONF rdb-filter-only error: {}", String::from_utf8_lossy(&text)));
     }
     let connection = session.connection.as_mut().ok_or("Error: not connected")?;
-    let (mark, length) = begin_sync(connection)?;
-    match &mark {
-        Some(mark) => eprintln!(
-            "SYNC sent to master, writing bytes of bulk transfer until EOF marker '{}' to '{path}'",
-            String::from_utf8_lossy(mark)
-        ),
-        None => eprintln!("SYNC sent to master, writing {length} bytes to '{path}'"),
+    let snapshot = Snapshot::request(connection)?;
+    match &snapshot {
+        Snapshot::Mark(mark, _) => {
+            eprintln!("SYNC sent to master, writing bytes of bulk transfer until EOF marker '{mark}' to '{path}'");
+        }
+        Snapshot::Length(length) => eprintln!("SYNC sent to master, writing {length} bytes to '{path}'"),
     }
     let mut file: Box<dyn Write> = match path {
         "-" => Box::new(io::stdout()),
         path => Box::new(create_data_file(path).map_err(|e| format!("Error opening '{path}': {e}"))?),
     };
-    copy_snapshot(connection, mark.as_deref(), length, &mut file)?;
+    snapshot.copy(connection, &mut file)?;
     file.flush().map_err(|e| format!("Error writing data to disk: {e}"))?;
     eprintln!("Transfer finished with success.");
     Ok(())
@@ -157,11 +156,12 @@ pub fn replica(session: &mut Session) -> Result<(), String> {
     // The data is not needed, and a server that supports this option sends none.
     session.call(&[b"REPLCONF", b"rdb-filter-only", b""])?;
     let connection = session.connection.as_mut().ok_or("Error: not connected")?;
-    let (mark, length) = begin_sync(connection)?;
+    let snapshot = Snapshot::request(connection)?;
+    let is_diskless = matches!(snapshot, Snapshot::Mark(..));
     eprintln!("SYNC with master, discarding the snapshot...");
-    copy_snapshot(connection, mark.as_deref(), length, &mut io::sink())?;
+    snapshot.copy(connection, &mut io::sink())?;
     eprintln!("SYNC done. Logging commands from master.");
-    if mark.is_some() {
+    if is_diskless {
         // After a diskless transfer the primary starts the stream when the replica acknowledges the snapshot. Redis
         // accepts that only after it has seen the exit of the child process that sent it.
         std::thread::sleep(Duration::from_secs(1));

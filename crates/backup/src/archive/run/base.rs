@@ -2,71 +2,37 @@
 
 use super::clock;
 use super::hub::{Hub, say};
-use super::link::{Answer, End, Link};
+use super::link::{End, Link};
 use super::source::{Post, Server, has_history};
 use super::staging::Staging;
 use archive::name::Base;
 use archive::object::{BLOCK_BYTES, Writer};
 use archive::{Name, Origin, Position};
+use client::feed::{Answer, Snapshot};
 use client::listing::Address;
 use client::tool::size;
 use client::{Failure, Info};
 use crc_fast::{CrcAlgorithm, Digest};
 use std::time::{Duration, Instant};
 
-/// The length of the mark that ends a snapshot of unknown length.
-const MARK_BYTES: usize = 40;
 const CHECKSUM_BYTES: usize = 8;
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// How a snapshot ends.
-enum Ending {
-    /// After so many more bytes.
-    Length(u64),
-    Mark(Vec<u8>),
-}
-
-impl Ending {
-    fn parse(line: &str) -> Option<Self> {
-        match line.strip_prefix("$EOF:") {
-            Some(mark) => (mark.len() == MARK_BYTES).then(|| Self::Mark(mark.into())),
-            None => line.strip_prefix('$')?.parse().ok().map(Self::Length),
-        }
-    }
-
-    /// The length of the snapshot's rest and of its mark, if they end in `held`, whose last `new` bytes have just come.
-    fn find(&mut self, held: &[u8], new: usize) -> Option<(usize, usize)> {
-        match self {
-            Self::Length(left) if *left > new as u64 => {
-                *left -= new as u64;
-                None
-            }
-            Self::Length(left) => Some((held.len() - new + *left as usize, 0)),
-            Self::Mark(mark) => {
-                let from = (held.len() - new).saturating_sub(MARK_BYTES);
-                memchr::memmem::find(&held[from..], mark).map(|at| (from + at, MARK_BYTES))
-            }
-        }
-    }
-}
 
 /// Writes the whole object.
 fn transfer(link: &mut Link, base: &Base, staging: &mut Staging) -> Result<(), End> {
     let unusable = |why: &str| End::Unusable(why.to_owned());
-    let mut ending = Ending::parse(&link.line()?).ok_or_else(|| unusable("it sends no snapshot after FULLRESYNC"))?;
+    let mut snapshot =
+        Snapshot::parse(&link.line()?).ok_or_else(|| unusable("it sends no snapshot after FULLRESYNC"))?;
     let mut writer = Writer::default();
     let (mut held, mut buffer, mut checksum) = (Vec::new(), vec![0; 64 << 10], Digest::new(CrcAlgorithm::Crc64Redis));
     let is_rdb = |writer: &Writer, held: &[u8]| {
         writer.written() > 0 || held.starts_with(b"REDIS") || held.starts_with(b"VALKEY")
     };
-    let (len, mark_len) = loop {
-        let new = link.read(&mut buffer)?;
-        held.extend_from_slice(&buffer[..new]);
-        if let Some(end) = ending.find(&held, new) {
-            break end;
-        }
-        // The last bytes stay, because they may turn out to be the checksum and the mark.
-        if held.len() >= BLOCK_BYTES + CHECKSUM_BYTES + MARK_BYTES {
+    while !snapshot.is_complete() {
+        let len = link.read(&mut buffer)?;
+        link.put_back(snapshot.take(&buffer[..len], &mut held));
+        // The last bytes stay, because they may turn out to be the checksum.
+        if held.len() >= BLOCK_BYTES + CHECKSUM_BYTES {
             if !is_rdb(&writer, &held) {
                 return Err(unusable("its snapshot is no RDB file"));
             }
@@ -74,16 +40,15 @@ fn transfer(link: &mut Link, base: &Base, staging: &mut Staging) -> Result<(), E
             staging.write(&writer.snapshot(&held[..BLOCK_BYTES]))?;
             held.drain(..BLOCK_BYTES);
         }
-    };
-    link.put_back(&held[len + mark_len..]);
-    let last = held[..len].split_last_chunk::<CHECKSUM_BYTES>().filter(|_| is_rdb(&writer, &held));
+    }
+    let last = held.split_last_chunk::<CHECKSUM_BYTES>().filter(|_| is_rdb(&writer, &held));
     let (data, sent) = last.ok_or_else(|| unusable("its snapshot is no RDB file"))?;
     checksum.update(data);
     // A server with `rdbchecksum no` sends zeros.
     if ![0, checksum.finalize()].contains(&u64::from_le_bytes(*sent)) {
         return Err(unusable("its snapshot does not match its own checksum"));
     }
-    held[..len].chunks(BLOCK_BYTES).try_for_each(|chunk| staging.write(&writer.snapshot(chunk)))?;
+    held.chunks(BLOCK_BYTES).try_for_each(|chunk| staging.write(&writer.snapshot(chunk)))?;
     staging.write(&writer.finish(&Name::Base(*base)))?;
     await_commit(link, base.position)
 }
@@ -147,11 +112,11 @@ pub fn begin_chain(link: &mut Link, base: &Base) -> Result<(), End> {
 
 fn fetch(hub: &Hub, post: &Post, server: Server) -> Result<(), End> {
     hub.store.probe().map_err(End::Store)?;
-    let (mut link, Answer::FullSync(position)) = Link::open(hub, post, server.clone(), None)? else {
+    let (mut link, Answer::FullSync(id, offset)) = Link::open(hub, post, server.clone(), None)? else {
         unreachable!("only a known position is continued")
     };
     let _running = hub.begin_base();
-    let base = link.name_base(clock::now().ms, position)?;
+    let base = link.name_base(clock::now().ms, Position { id, offset })?;
     let mut staging = receive(&mut link, &base)?;
     drop(link);
     staging.finish()?;

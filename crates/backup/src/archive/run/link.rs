@@ -6,7 +6,8 @@ use super::source::{Post, Server, Servers, has_history, position_in};
 use crate::archive::error::ArchiveError;
 use archive::name::Base;
 use archive::store::StoreError;
-use archive::{Ask, Break, Position, ReplicationId};
+use archive::{Ask, Break, Position};
+use client::feed::{self, Answer};
 use client::{Connection, Failure, Info, Refusal};
 use std::fmt;
 use std::io::{self, ErrorKind};
@@ -19,8 +20,6 @@ const POLL: Duration = Duration::from_millis(100);
 const ACK_PERIOD: Duration = Duration::from_millis(900);
 /// The default `repl-timeout` of servers.
 const SILENCE: Duration = Duration::from_secs(60);
-/// The longest line of a handshake.
-const LINE_BYTES_MAX: usize = 1024;
 const RETRY: Duration = Duration::from_millis(100);
 /// The pause after a refusal, which is likely to last.
 const RETRY_AFTER_REFUSAL: Duration = Duration::from_secs(1);
@@ -78,13 +77,6 @@ pub struct Link<'a> {
     unannounced: Option<Position>,
 }
 
-/// The answer to `PSYNC`.
-pub enum Answer {
-    Continue(Option<ReplicationId>),
-    /// A snapshot at this position follows.
-    FullSync(Position),
-}
-
 impl<'a> Link<'a> {
     /// Asks the shard's feeder for the stream after a position, or for everything.
     pub fn open(hub: &'a Hub, post: &'a Post, server: Server, after: Option<Position>) -> Result<(Self, Answer), End> {
@@ -125,17 +117,7 @@ impl<'a> Link<'a> {
             unannounced: None,
         };
         let line = link.line()?;
-        let words: Vec<&str> = line.split(' ').collect();
-        let parse_id = |text: &str| ReplicationId::parse(text.as_bytes());
-        let answer = match words[..] {
-            ["+CONTINUE"] if after.is_some() => Some(Answer::Continue(None)),
-            ["+CONTINUE", id] if after.is_some() => parse_id(id).map(|id| Answer::Continue(Some(id))),
-            ["+FULLRESYNC", id, offset, ..] => {
-                let position = parse_id(id).zip(offset.parse().ok().filter(|offset| *offset <= repl::OFFSET_MAX));
-                position.map(|(id, offset)| Answer::FullSync(Position { id, offset }))
-            }
-            _ => None,
-        };
+        let answer = Answer::parse(&line).filter(|answer| after.is_some() || matches!(answer, Answer::FullSync(..)));
         Ok((link, answer.ok_or_else(|| Refusal::new("psync", line.trim_start_matches('-').as_bytes()))?))
     }
 
@@ -182,16 +164,7 @@ impl<'a> Link<'a> {
 
     /// The next line that is not empty. A server sends empty ones while it prepares a snapshot.
     pub fn line(&mut self) -> Result<String, End> {
-        let (mut line, mut byte) = (Vec::new(), [0]);
-        while line.len() < LINE_BYTES_MAX {
-            match (self.read(&mut byte)?, byte) {
-                (0, _) | (_, [b'\r']) => {}
-                (_, [b'\n']) if line.is_empty() => {}
-                (_, [b'\n']) => return Ok(String::from_utf8_lossy(&line).into_owned()),
-                (_, [byte]) => line.push(byte),
-            }
-        }
-        Err(End::Unusable("its answer to PSYNC is too long".into()))
+        feed::line(|byte| self.read(byte))?.ok_or_else(|| End::Unusable("its answer to PSYNC is too long".into()))
     }
 
     fn acknowledge(&mut self, received: u64, stored: Option<u64>, base_age: Option<(i64, i64)>) -> Result<(), End> {
@@ -259,7 +232,7 @@ fn connect<'a>(hub: &'a Hub, post: &'a Post, server: Server, after: Option<Posit
                 position.expect("only a known position is continued")
             ));
         }
-        Answer::FullSync(position) => {
+        Answer::FullSync(id, offset) => {
             if let Some(after) = after {
                 say(format_args!(
                     "{address} cannot continue from offset {after}. That chain ends, and a new one begins"
@@ -272,7 +245,7 @@ fn connect<'a>(hub: &'a Hub, post: &'a Post, server: Server, after: Option<Posit
                 }
             }
             let at_ms = hub.with_shard(shard, |core, now| core.handle_full_sync(now, shard)).ok_or(End::Dismissed)?;
-            let base = link.name_base(at_ms, position)?;
+            let base = link.name_base(at_ms, Position { id, offset })?;
             base::begin_chain(&mut link, &base)?;
             link.unannounced = Some(base.position);
         }
