@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 pub struct Info(BTreeMap<String, String>);
 
 impl Info {
+    pub(crate) const EMPTY: Self = Self(BTreeMap::new());
+
     /// Reads `name:value` lines.
     pub fn parse(text: &str) -> Self {
         Self(text.lines().filter_map(|l| l.split_once(':')).map(|(k, v)| (k.to_owned(), v.to_owned())).collect())

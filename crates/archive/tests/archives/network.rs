@@ -105,7 +105,9 @@ impl Network {
     /// Asks the given address, these further ones, and all that they name.
     pub fn survey(&self, now_ms: i64, source: &Source, seeds: &[Question]) -> Topology {
         let mut crawl = Crawl::new(Self::given(), None);
-        seeds.iter().for_each(|seed| crawl.add_seed(seed.clone()));
+        for seed in seeds {
+            crawl.add_seed(seed.clone());
+        }
         while let questions @ [_, ..] = &crawl.poll_questions()[..] {
             for question in questions {
                 let info = self.info(now_ms, source, question.address.port);

@@ -185,7 +185,9 @@ impl Source {
     }
 
     pub fn set_time(&mut self, now_ms: i64) {
-        self.primaries.iter_mut().for_each(|primary| primary.now_ms = now_ms);
+        for primary in &mut self.primaries {
+            primary.now_ms = now_ms;
+        }
     }
 
     pub fn history(&self, id: ReplicationId) -> Option<&Primary> {
@@ -227,7 +229,9 @@ impl Source {
     }
 
     pub fn ping(&mut self) {
-        self.primaries.iter_mut().for_each(|primary| primary.append(b"*1\r\n$4\r\nPING\r\n", false));
+        for primary in &mut self.primaries {
+            primary.append(b"*1\r\n$4\r\nPING\r\n", false);
+        }
     }
 
     /// A replica takes over. Outside a cluster it may lack the last writes.

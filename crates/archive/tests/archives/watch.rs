@@ -34,7 +34,9 @@ impl Watch {
         // Without a note the operator accepts the history that there is.
         if let Some(note) = notes.of_owner().find(|note| note.group.contains("history")) {
             identity = Identity::parse(&note.group);
-            catalog.ids().for_each(|id| identity.add_history(id.as_str()));
+            for id in catalog.ids() {
+                identity.add_history(id.as_str());
+            }
         }
         let run = (now_ms as u64) << 8 | place;
         let predecessors = notes.intact.iter().filter(|note| note.place == place).map(|note| note.run);
@@ -57,7 +59,7 @@ impl Watch {
         source.tell_keyless(now_ms, &mut self.note.keyless);
         let Some(network) = &source.network else { return };
         let mut topology = network.survey(now_ms, source, &self.seeds);
-        let verdict = self.identity.follow(&mut topology, given);
+        let verdict = self.identity.judge_and_learn(&mut topology, given);
         if let Some(at) = verdict.primaries.first() {
             let node = &topology.nodes[*at];
             self.chosen = Some((node.asked_at.clone(), ReplicationId::parse(node.field("master_replid").as_bytes())));

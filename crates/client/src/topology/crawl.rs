@@ -136,7 +136,7 @@ impl Crawl {
         let mut places = Vec::new();
         for (address, entry) in &self.entries {
             let report = entry.report.as_ref().ok();
-            let rules_out = |report: &Report| report.is_sentinel() || report.info.get("cluster_enabled") == "1";
+            let rules_out = |report: &Report| report.is_sentinel() || report.info.is_clustered();
             if entry.standing == Standing::Sentinel || report.is_some_and(rules_out) {
                 return Vec::new();
             }
@@ -160,7 +160,9 @@ impl Crawl {
             let standing =
                 if vouches && self.vouching != Vouching::Closed { Standing::Member } else { Standing::Hearsay };
             let listed: Vec<Address> = report.replicas().into_iter().map(|listed| listed.address).collect();
-            listed.iter().for_each(|address| self.add(as_meant(teller, address), Standing::Hearsay));
+            for address in &listed {
+                self.add(as_meant(teller, address), Standing::Hearsay);
+            }
             let replicas = match self.vouching {
                 Vouching::All | Vouching::Closed => listed,
                 Vouching::Peers { has_password } => report.peers(has_password),

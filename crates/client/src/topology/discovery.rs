@@ -328,7 +328,7 @@ pub(super) fn asking(name: Option<&str>, is_survey: bool) -> Visit<(Answer, Vec<
                 (watch.replicas, watch.sentinels) = (Peer::parse_all(&replicas), Peer::parse_all(&sentinels));
                 answer.report.watch = Some(watch);
             }
-        } else if !is_survey && answer.report.info.get("cluster_enabled") == "1" {
+        } else if !is_survey && answer.report.info.is_clustered() {
             let nodes = call("cluster|nodes", &["CLUSTER", "NODES"])?;
             let info = call("cluster|info", &["CLUSTER", "INFO"])?;
             if let Some(nodes) = nodes {

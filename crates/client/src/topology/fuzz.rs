@@ -54,7 +54,7 @@ pub fn discover(data: &[u8]) -> Topology {
     }
     let mut identity = Identity::parse(&text);
     for _ in 0..2 {
-        let verdict = identity.follow(&mut topology.clone(), Some(&first));
+        let verdict = identity.judge_and_learn(&mut topology.clone(), Some(&first));
         assert!(verdict.primaries.iter().all(|at| topology.nodes[*at].report.is_ok()));
         identity = Identity::parse(&identity.to_string());
     }

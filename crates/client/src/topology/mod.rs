@@ -26,8 +26,8 @@ pub use report::{Answer, ArchiveLag, ClusterView, Event, Hello, Peer, Product, R
 pub use sharing::{Drift, SHARING_OPTIONS};
 pub use survey::{Own, SURVEY_CONNECTIONS_MAX, Survey};
 
-use crate::Failure;
 use crate::listing::Address;
+use crate::{Failure, Info};
 use base::slots::SlotSet;
 
 /// The channel on which sentinels announce themselves.
@@ -130,9 +130,15 @@ impl Role {
 }
 
 impl Node {
+    /// The node's `INFO`, which is empty if the node has not answered.
+    pub fn info(&self) -> &Info {
+        static EMPTY: Info = Info::EMPTY;
+        self.report.as_ref().map_or(&EMPTY, |report| &report.info)
+    }
+
     /// A field of the node's `INFO`. Empty if the field is missing or the node has not answered.
     pub fn field(&self, name: &str) -> &str {
-        self.report.as_ref().map_or("", |report| report.info.get(name))
+        self.info().get(name)
     }
 
     /// Whether the node is a server of any role, and not a sentinel.
@@ -159,7 +165,7 @@ impl Topology {
 
     /// Whether the servers run in cluster mode.
     pub fn is_cluster(&self) -> bool {
-        self.nodes.iter().any(|node| node.field("cluster_enabled") == "1")
+        self.nodes.iter().any(|node| node.info().is_clustered())
     }
 
     /// The replication trees. Each tree lists its nodes with their depth, every node before its replicas. Every server is in exactly one

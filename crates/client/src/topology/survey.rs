@@ -101,11 +101,15 @@ impl Survey {
         for question in crawl.poll_questions() {
             crawl.handle_answer(&question, Ok(own.answer.clone()));
         }
-        own.sentinels.iter().for_each(|sentinel| crawl.add(sentinel.clone(), Standing::Sentinel));
+        for sentinel in &own.sentinels {
+            crawl.add(sentinel.clone(), Standing::Sentinel);
+        }
         self.members.retain(|_, named| now < *named + FORMER_FOR);
         self.members.extend(own.ask_all(&mut crawl, ask).into_iter().map(|member| (member, now)));
         crawl.close();
-        self.members.keys().for_each(|member| crawl.add(member.clone(), Standing::Member));
+        for member in self.members.keys() {
+            crawl.add(member.clone(), Standing::Member);
+        }
         own.ask_all(&mut crawl, ask);
         let mut topology = crawl.finish();
         for node in topology.nodes.iter_mut().filter(|node| node.address == here()) {

@@ -2,6 +2,7 @@
 
 use super::load;
 use base::slots::{SLOTS, Slot, slot_of};
+use client::group::slot_owners;
 use client::listing::Line;
 use client::uri::Target;
 use std::sync::LazyLock;
@@ -39,9 +40,7 @@ pub fn primaries(node: &Target, prefix: &[Vec<Vec<u8>>]) -> Result<Vec<Primary>,
     if matches!(reply, resp::Value::Error(_)) {
         return Err(failed(&text));
     }
-    let mut lines = Line::parse_all(&text).ok_or_else(|| failed("the reply to CLUSTER NODES cannot be read"))?;
-    lines.retain(|line| line.is_primary() && !line.slots.is_empty());
-    lines.sort_by_key(|line| line.slots.iter().next());
+    let lines = slot_owners(Line::parse_all(&text).ok_or_else(|| failed("the reply to CLUSTER NODES cannot be read"))?);
     let primary = |line: Line| {
         // A node that has met no other does not know its own address.
         let target = if line.address.host.is_empty() { node.clone() } else { node.at(&line.address) };

@@ -107,7 +107,7 @@ impl Comparison {
         for (which, report) in [(Which::A, &a.report), (Which::B, &b.report)] {
             let obstacles = [
                 (report.is_sentinel(), "a sentinel: give the address of its primary"),
-                (report.info.get("cluster_enabled") == "1", "a node of a cluster, which cannot be compared"),
+                (report.info.is_clustered(), "a node of a cluster, which cannot be compared"),
                 (report.info.get("loading") == "1", "loading its data: try again later"),
             ];
             if let Some((_, what)) = obstacles.into_iter().find(|(holds, _)| *holds) {

@@ -33,20 +33,11 @@ pub enum Roles {
     Unfit(&'static str),
 }
 
-fn is_primary(info: &Info) -> bool {
-    info.get("role") == "master"
-}
-
 /// Servers may know each other by other addresses than the tool does, so a common history counts too.
 fn follows(replica: Seen, primary: Seen) -> bool {
     let (own, Address { host, port }) = (&replica.report.info, primary.address);
     let names_it = own.get("master_host") == host && own.number("master_port") == i64::from(*port);
-    !is_primary(own) && (names_it || own.get("master_replid") == primary.report.info.get("master_replid"))
-}
-
-/// Whether writes flow from this primary to this replica.
-pub fn is_linked(replica: &Info, primary: &Info) -> bool {
-    replica.get("master_link_status") == "up" && replica.get("master_replid") == primary.get("master_replid")
+    !own.is_primary() && (names_it || own.history().id == primary.report.info.history().id)
 }
 
 /// Whether a server is carrying out a `FAILOVER`.
@@ -54,20 +45,16 @@ pub fn is_switching(info: &Info) -> bool {
     !["", "no-failover"].contains(&info.get("master_failover_state"))
 }
 
-/// Whether a primary's history has grown since its promotion.
-pub fn has_written(info: &Info) -> bool {
-    info.number("master_repl_offset") >= info.number("second_repl_offset")
-}
-
 /// Whether two looks at a server show the same role.
 pub fn is_unchanged(before: &Info, after: &Info) -> bool {
-    ["role", "master_replid", "master_failover_state"].iter().all(|field| before.get(field) == after.get(field))
+    let role =
+        |info: &Info| (info.is_primary(), info.history().id.to_owned(), info.get("master_failover_state").to_owned());
+    role(before) == role(after)
 }
 
 fn unfit(from: &Report, to: &Report) -> Option<&'static str> {
-    let is_clustered = |report: &Report| report.info.get("cluster_enabled") == "1";
     let is_in_quorum = |report: &Report| !["", "off"].contains(&report.info.get("quorum_state"));
-    let is_starting = |report: &Report| is_primary(&report.info) && report.info.get("loading") == "1";
+    let is_starting = |report: &Report| report.info.is_primary() && report.info.get("loading") == "1";
     let obstacles = [
         (from.info.get("run_id") == to.info.get("run_id"), "FROM and TO are the same server"),
         (
@@ -76,10 +63,13 @@ fn unfit(from: &Report, to: &Report) -> Option<&'static str> {
         ),
         (to.is_sentinel(), "TO is a sentinel: give the address of a server"),
         (
-            is_clustered(from),
+            from.info.is_clustered(),
             "FROM runs in cluster mode: a cluster moves node by node, with CLUSTER REPLICATE and CLUSTER FAILOVER",
         ),
-        (is_clustered(to), "TO runs in cluster mode: copy the keys into a cluster with rekindle cli --cluster import"),
+        (
+            to.info.is_clustered(),
+            "TO runs in cluster mode: copy the keys into a cluster with rekindle cli --cluster import",
+        ),
         (is_in_quorum(from), "FROM is in a commit quorum: switch that off first, with CONFIG SET quorum-voters 0"),
         (is_in_quorum(to), QUORUM_ADVICE),
         (is_starting(from), "FROM is loading its data: try again later"),
@@ -100,30 +90,29 @@ impl Roles {
         }
         if is_switching(source) {
             let target = to.map(|to| &to.report.info);
-            let promoted =
-                target.filter(|to| is_primary(to) && to.get("master_replid2") == source.get("master_replid"));
+            let promoted = target.filter(|to| to.is_primary() && to.history().previous_id == source.history().id);
             let is_named = source.number("master_port") == i64::from(to_address.port);
             return if is_own || promoted.is_some() || to.map_or(is_named, |to| follows(to, from)) {
-                Self::Switching { has_target_written: promoted.is_some_and(has_written) }
+                Self::Switching { has_target_written: promoted.is_some_and(|to| to.history().has_grown()) }
             } else {
                 Self::Unfit("FROM is failing over to another server")
             };
         }
-        let Some(to) = to else { return if is_primary(source) { Self::TargetSilent } else { Self::Unknown } };
+        let Some(to) = to else { return if source.is_primary() { Self::TargetSilent } else { Self::Unknown } };
         let target = &to.report.info;
-        let have_parted = source.number("second_repl_offset") > 0
-            && ["master_replid2", "second_repl_offset"].iter().all(|field| source.get(field) == target.get(field));
+        let (old, new) = (source.history(), target.history());
+        let have_parted = old.fork > 0 && (old.previous_id, old.fork) == (new.previous_id, new.fork);
         // A source that has given up a `FAILOVER` has a new history, which the target learns only when it connects again.
-        let is_follower = follows(to, from) || target.get("master_replid") == source.get("master_replid2");
-        match (is_primary(source), is_primary(target)) {
-            (false, true) if follows(from, to) => Self::Switched { is_link_up: is_linked(source, target) },
+        let is_follower = follows(to, from) || new.id == old.previous_id;
+        match (source.is_primary(), target.is_primary()) {
+            (false, true) if follows(from, to) => Self::Switched { is_link_up: old.is_fed_by(new) },
             (false, _) => Self::Unfit("FROM is a replica: give the address of its primary"),
             (true, false) if !is_follower => Self::Unfit("TO is a replica of another server"),
-            (true, false) if is_linked(target, source) => Self::Following,
+            (true, false) if new.is_fed_by(old) => Self::Following,
             (true, false) => Self::Syncing,
-            (true, true) if have_parted => Self::Split { has_target_written: has_written(target) },
+            (true, true) if have_parted => Self::Split { has_target_written: new.has_grown() },
             (true, true) if to.report.keys() == 0 && to.report.count("number_of_libraries") == 0 => Self::Apart,
-            (true, true) if target.get("master_replid2") == source.get("master_replid") => Self::Unfit(
+            (true, true) if new.previous_id == old.id => Self::Unfit(
                 "TO holds data: it was a replica of FROM, and now both are primaries. Find out which one the clients write to, \
                  and make the other its replica with REPLICAOF",
             ),

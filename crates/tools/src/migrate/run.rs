@@ -344,7 +344,7 @@ impl<'a> Run<'a> {
     fn demote(&mut self) -> Result<(), String> {
         let began = Instant::now();
         self.to.ask("client|pause", &[&DEMOTION_PAUSE.as_millis().to_string(), "write"])?;
-        if !roles::has_written(&self.to.report()?.info) && began.elapsed() < DEMOTION_PAUSE / 2 {
+        if !self.to.report()?.info.history().has_grown() && began.elapsed() < DEMOTION_PAUSE / 2 {
             self.to.follow(&self.from)?;
             self.to.record()?;
             say(&format!(

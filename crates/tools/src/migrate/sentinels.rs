@@ -145,7 +145,7 @@ impl Group {
         let (topology, target) = (search(from, discovery)?, to.report()?);
         let pair = [from.report()?.info.get("run_id").to_owned(), target.info.get("run_id").to_owned()];
         let is_known = topology.iter().flat_map(|topology| &topology.nodes).any(|node| node.field("run_id") == pair[1]);
-        let is_apart = target.info.get("role") == "master" && target.count("connected_slaves") == 0;
+        let is_apart = target.info.is_primary() && target.count("connected_slaves") == 0;
         if !is_known && (is_apart || topology.is_none()) && subscribers(to)? > 0 {
             return Err(format!(
                 "{to} is watched by other sentinels than {from}: remove it from them with SENTINEL REMOVE"

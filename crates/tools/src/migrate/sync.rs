@@ -2,7 +2,6 @@
 
 use super::node::Node;
 use super::progress_bar;
-use super::roles::is_linked;
 use client::Info;
 use client::reply::text;
 use std::thread::sleep;
@@ -17,7 +16,7 @@ pub fn await_link(from: &mut Node, to: &mut Node, patience: Duration) -> Result<
     let (syncs_before, mut active_at) = (from.report()?.count("sync_full"), Instant::now());
     loop {
         let (source, target) = (from.report()?, to.report()?);
-        if is_linked(&target.info, &source.info) || target.info.get("role") == "master" {
+        if target.info.history().is_fed_by(source.info.history()) || target.info.is_primary() {
             return Ok(());
         }
         let (read, loaded) = (target.count("master_sync_read_bytes"), target.count("loading_loaded_bytes"));
@@ -59,7 +58,7 @@ pub fn catch_up(from: &mut Node, to: &mut Node, limit: Duration) -> Result<bool,
     let (deadline, source) = (Instant::now() + limit, from.report()?);
     loop {
         let target = to.report()?;
-        if is_linked(&target.info, &source.info)
+        if target.info.history().is_fed_by(source.info.history())
             && target.count("slave_repl_offset") >= source.count("master_repl_offset")
         {
             return Ok(true);

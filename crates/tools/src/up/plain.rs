@@ -41,7 +41,7 @@ fn server(state: &State, node: usize, seen: &Seen, end: i64, now: Duration) -> S
     let Some(info) = &seen.info else { return format!("port={} role=down", seen.port) };
     let offset = info.number("master_repl_offset");
     let keys = Some(info.part("db0", "keys")).filter(|k| !k.is_empty()).unwrap_or("0");
-    let (role, link, behind) = if info.get("role") == "master" {
+    let (role, link, behind) = if info.is_primary() {
         (format!("primary_of_{}", info.get("connected_slaves")), "-", "-".to_owned())
     } else {
         ("replica".to_owned(), info.get("master_link_status"), (end - offset).max(0).to_string())

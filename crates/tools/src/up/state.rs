@@ -125,8 +125,8 @@ impl Seen {
         format!("{summary}, {} of {} voters up", self.field("quorum_voters_up"), self.field("quorum_voters"))
     }
 
-    fn says_primary(&self) -> bool {
-        self.service == Service::Server && self.field("role") == "master"
+    pub fn says_primary(&self) -> bool {
+        self.service == Service::Server && self.info.as_ref().is_some_and(Info::is_primary)
     }
 }
 
@@ -301,7 +301,7 @@ impl State {
             if seen.quorum_summary() != summary {
                 self.feed.add(format!("{}: {}", seen.address(), seen.quorum_summary()));
             }
-            let led = (info.get("quorum_state") == "leading").then(|| info.number("quorum_epoch"));
+            let led = info.led_epoch();
             self.follow_voters(now, port, led);
         } else {
             self.follow_sentinels(now, port, says_primary);
@@ -345,8 +345,7 @@ impl State {
             let address = seen.info.as_ref()?.part("master0", "address");
             address.rsplit(':').next()?.parse::<u16>().ok()
         });
-        let named: Vec<u16> = named.collect();
-        named.iter().copied().max_by_key(|port| named.iter().filter(|other| *other == port).count())
+        client::group::most_common(&named.collect::<Vec<u16>>())
     }
 
     fn lose(&mut self, now: Duration, node: usize, condition: Condition) {

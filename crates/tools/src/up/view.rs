@@ -139,10 +139,10 @@ fn condition(state: &State, seen: &Seen) -> (&'static str, Color) {
     if seen.info.is_none() {
         return ("silent", Color::Red);
     }
-    match (seen.field("role"), Some(seen.port) == state.primary()) {
-        ("master", true) => ("primary", Color::Green),
+    match (seen.says_primary(), Some(seen.port) == state.primary()) {
+        (true, true) => ("primary", Color::Green),
         // The server still reports itself as the primary, and has not been reconfigured yet.
-        ("master", false) => ("stale", Color::Yellow),
+        (true, false) => ("stale", Color::Yellow),
         _ if seen.field("master_link_status") == "up" => ("replica", Color::Reset),
         _ => ("no link", Color::Yellow),
     }

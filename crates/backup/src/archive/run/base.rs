@@ -3,7 +3,7 @@
 use super::clock;
 use super::hub::{Hub, say};
 use super::link::{End, Link};
-use super::source::{Post, Server, has_history};
+use super::source::{Post, Server};
 use super::staging::Staging;
 use archive::name::Base;
 use archive::object::{BLOCK_BYTES, Writer};
@@ -55,7 +55,8 @@ fn transfer(link: &mut Link, base: &Base, staging: &mut Staging) -> Result<(), E
 
 fn is_committed(info: &Info, position: Position) -> bool {
     let has_quorum = !info.get("quorum_commit_offset").is_empty();
-    has_history(info, position) && (!has_quorum || info.number("quorum_commit_offset") >= position.offset as i64)
+    info.history().continues(position.id.as_str(), position.offset)
+        && (!has_quorum || info.number("quorum_commit_offset") >= position.offset as i64)
 }
 
 /// A commit quorum streams only committed writes, but its snapshot may have writes that it later takes back.

@@ -2,7 +2,7 @@
 
 use super::base;
 use super::hub::{Complaint, Hub, lock, say};
-use super::source::{Post, Server, Servers, has_history, position_in};
+use super::source::{Post, Server, Servers, position_in};
 use crate::archive::error::ArchiveError;
 use archive::name::Base;
 use archive::store::StoreError;
@@ -87,15 +87,14 @@ impl<'a> Link<'a> {
                 "its history has changed, so the next survey must show that it is a member".into(),
             ));
         }
-        let is_behind = |after: Position| {
-            info.get("master_replid") == after.id.as_str() && (info.number("master_repl_offset") as u64) < after.offset
-        };
+        let history = info.history();
+        let is_behind = |after: Position| history.id == after.id.as_str() && (history.offset as u64) < after.offset;
         // Asking now would cost a full sync, or would store data that is not the primary's.
-        if info.get("role") != "master" && (info.get("master_link_status") != "up" || after.is_some_and(is_behind)) {
+        if !info.is_primary() && (info.get("master_link_status") != "up" || after.is_some_and(is_behind)) {
             return Err(End::Unusable("it is a replica that is not in step with its primary".into()));
         }
         // A detached replica has a history of its own, and a former primary may lack the backlog. The next look at the source decides.
-        if (info.get("role") == "master") != server.is(&post.servers().primary) {
+        if info.is_primary() != server.is(&post.servers().primary) {
             return Err(End::Unusable("its role has changed".into()));
         }
         Refusal::check("replconf", session.call(&["REPLCONF", "capa", "eof", "capa", "psync2", "capa", "archiver"])?)?;
@@ -123,7 +122,7 @@ impl<'a> Link<'a> {
 
     /// Names the snapshot that the server has just announced.
     pub fn name_base(&self, at_ms: i64, position: Position) -> Result<Base, End> {
-        let primary = if self.info.get("role") == "master" {
+        let primary = if self.info.is_primary() {
             // Redis takes a new ID for its first replica, and then makes a new snapshot.
             position_in(&self.info).map(|before| if before.id == position.id { before } else { position })
         } else {
@@ -237,7 +236,7 @@ fn connect<'a>(hub: &'a Hub, post: &'a Post, server: Server, after: Option<Posit
                 say(format_args!(
                     "{address} cannot continue from offset {after}. That chain ends, and a new one begins"
                 ));
-                if ["master_replid", "master_replid2"].iter().all(|field| link.info.get(field) != after.id.as_str()) {
+                if !link.info.history().descends_from(after.id.as_str()) {
                     say(format_args!(
                         "Warning: {address} has a history that is unrelated to the chain {}, and may have lost its data. The end of that chain stays restorable for --keep from now, and while the server has no keys",
                         archive::name::short(&after.id)
@@ -250,7 +249,7 @@ fn connect<'a>(hub: &'a Hub, post: &'a Post, server: Server, after: Option<Posit
             link.unannounced = Some(base.position);
         }
     }
-    if link.info.get("role") == "master" && link.info.get("connected_archivers").is_empty() {
+    if link.info.is_primary() && link.info.get("connected_archivers").is_empty() {
         say(format_args!("{address} counts the archiver as a replica, also for WAIT and min-replicas-to-write"));
     }
     Ok(link)
@@ -259,7 +258,8 @@ fn connect<'a>(hub: &'a Hub, post: &'a Post, server: Server, after: Option<Posit
 /// Whether a server says that its backlog has the stream after this position.
 fn has_backlog(server: &Server, after: Position) -> bool {
     let Ok(info) = server.replication_info() else { return false };
-    has_history(&info, after) && (1..=after.offset as i64 + 1).contains(&info.number("repl_backlog_first_byte_offset"))
+    info.history().continues(after.id.as_str(), after.offset)
+        && (1..=after.offset as i64 + 1).contains(&info.number("repl_backlog_first_byte_offset"))
 }
 
 /// The feeder, unless only the primary can spare the archive a gap.

@@ -2,7 +2,7 @@
 
 use super::clock;
 use super::hub::{Complaint, say};
-use super::source::{Source, failures, is_primary};
+use super::source::{Source, failures};
 use crate::archive::error::ArchiveError;
 use archive::catalog::Catalog;
 use archive::note::{Note, Notes};
@@ -44,7 +44,7 @@ fn check_login(topology: &Topology) -> Result<(), ArchiveError> {
     }
     let refuses_user =
         |node: &&Node| node.report.as_ref().is_ok_and(|report| report.admission == Admission::OpenAfterRefusal);
-    match topology.nodes.iter().filter(|node| is_primary(node)).find(refuses_user) {
+    match topology.nodes.iter().filter(|node| node.info().is_primary()).find(refuses_user) {
         Some(node) => Err(ArchiveError::Source(format!("{}: {}", node.address.bracketed(), Failure::LoginRefused))),
         None => Ok(()),
     }
@@ -119,7 +119,7 @@ impl Start<'_> {
             };
             let has_answered = topology.find(&given).is_some_and(|at| topology.nodes[at].report.is_ok());
             check_login(&topology)?;
-            let verdict = identity.follow(&mut topology, Some(&given));
+            let verdict = identity.judge_and_learn(&mut topology, Some(&given));
             if !verdict.primaries.is_empty() {
                 if is_handed_over {
                     owner_since_ms = surveyed_ms.max(owner_since_ms + 1);
@@ -172,7 +172,7 @@ impl Start<'_> {
     fn knows(&self, note: &Note, topology: &Topology, verdict: &Verdict) -> bool {
         let identity = Identity::parse(&note.group);
         let is_known = |node: &Node| {
-            let id = archive::ReplicationId::parse(node.field("master_replid").as_bytes());
+            let id = archive::ReplicationId::parse(node.info().history().id.as_bytes());
             identity.remembers(node) || id.is_some_and(|id| note.follows(id))
         };
         note.source == self.source_text() || verdict.primaries.iter().any(|at| is_known(&topology.nodes[*at]))

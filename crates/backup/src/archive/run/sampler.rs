@@ -49,7 +49,7 @@ fn ask(session: &mut Session, server: &Server, scope: Scope, post: &Post) -> Res
     let info = Info::of(&Refusal::check("info", next())?);
     let slots =
         if is_cluster { slots_between(&before, &listing(next())?, server, post) } else { Some(Slots::default()) };
-    let (Some(position), Some(slots), "master") = (position_in(&info), slots, info.get("role")) else {
+    let (Some(position), Some(slots), true) = (position_in(&info), slots, info.is_primary()) else {
         return Ok(None);
     };
     Ok(Some(Sample { asked_ms, answered_ms: clock::now().ms, position, slots }))

@@ -40,7 +40,7 @@ impl Server {
 
     /// Whether `info` is that of the server which the survey has found, or continues its history. The address may have a new owner.
     pub fn has_info(&self, info: &Info) -> bool {
-        ["master_replid", "master_replid2"].iter().any(|field| info.get(field) == self.history)
+        info.history().descends_from(&self.history)
     }
 
     pub fn is(&self, other: &Self) -> bool {
@@ -50,14 +50,8 @@ impl Server {
 
 /// The end of a server's stream.
 pub fn position_in(info: &Info) -> Option<Position> {
-    let id = ReplicationId::parse(info.get("master_replid").as_bytes())?;
+    let id = ReplicationId::parse(info.history().id.as_bytes())?;
     Some(Position { id, offset: info.get("master_repl_offset").parse().ok()? })
-}
-
-/// Whether a server's history is, or continues, that of a position.
-pub fn has_history(info: &Info, Position { id, offset }: Position) -> bool {
-    let is_second = info.get("master_replid2") == id.as_str() && info.number("second_repl_offset") > offset as i64;
-    info.get("master_replid") == id.as_str() || is_second
 }
 
 /// The servers of a shard at present.
@@ -110,16 +104,6 @@ pub struct Source {
 
 fn own_line(node: &Node) -> Option<&Line> {
     Some(&node.report.as_ref().ok()?.cluster.as_ref()?.myself)
-}
-
-pub fn is_primary(node: &Node) -> bool {
-    node.field("role") == "master"
-}
-
-fn histories(node: &Node) -> impl Iterator<Item = ReplicationId> {
-    ["master_replid", "master_replid2"]
-        .into_iter()
-        .filter_map(|field| ReplicationId::parse(node.field(field).as_bytes()))
 }
 
 impl Source {
@@ -222,22 +206,22 @@ impl Source {
         let (began_ms, seeds) = (clock::now().ms, self.identity.seeds(&self.topology, &self.verdict));
         let name = self.topology.name.clone();
         self.topology = self.discovery.revisit(&seeds, name.as_deref());
-        (self.verdict, self.surveyed_ms) = (self.identity.follow(&mut self.topology, None), began_ms);
+        (self.verdict, self.surveyed_ms) = (self.identity.judge_and_learn(&mut self.topology, None), began_ms);
     }
 
     fn refresh_cluster(&mut self) {
         let (mut last, began_ms) = (self.topology.clone(), clock::now().ms);
         // A node without slots may have left for another cluster, so only the owners of slots say who belongs.
         last.nodes.retain(|node| own_line(node).is_some_and(|line| !line.is_primary() || !line.slots.is_empty()));
-        let owner = last.nodes.iter().find(|node| is_primary(node) && node.standing != Standing::Hearsay);
+        let owner = last.nodes.iter().find(|node| node.info().is_primary() && node.standing != Standing::Hearsay);
         self.discovery.first = owner.map_or(&self.given, |node| &node.asked_at).clone();
         let answers = |topology: &Topology| topology.nodes.iter().any(|node| node.report.is_ok());
         let mut topology = self.discovery.refresh(&last);
-        let mut verdict = self.identity.follow(&mut topology, None);
+        let mut verdict = self.identity.judge_and_learn(&mut topology, None);
         if !answers(&topology) {
             self.discovery.first = self.given.clone();
             topology = self.discovery.revisit(self.identity.places(), None);
-            verdict = self.identity.follow(&mut topology, None);
+            verdict = self.identity.judge_and_learn(&mut topology, None);
         }
         // When no member answers, the shards stay as they were.
         if answers(&topology) {
@@ -251,16 +235,14 @@ impl Source {
         Server {
             address: node.asked_at.clone(),
             node_id: own_line(node).map(|line| line.id.clone()),
-            history: node.field("master_replid").to_owned(),
+            history: node.info().history().id.to_owned(),
             endpoint: self.discovery.endpoint(&node.asked_at, node.standing),
         }
     }
 
     /// Redis, Valkey and earlier releases count an archiver as a replica, so there it follows a replica if one is in step.
     fn servers(&self, primary: &Node, present: Option<&Servers>) -> Servers {
-        let is_in_step = |node: &&Node| {
-            node.field("master_link_status") == "up" && node.field("master_replid") == primary.field("master_replid")
-        };
+        let is_in_step = |node: &&Node| node.info().history().is_fed_by(primary.info().history());
         let replicas =
             self.topology.nodes.iter().filter(is_in_step).filter(|_| primary.field("connected_archivers").is_empty());
         let feeder = replicas.max_by_key(|node| present.is_some_and(|present| present.feeder.address == node.asked_at));
@@ -285,7 +267,8 @@ impl Source {
         }
         let shard = ShardId(self.shards_so_far);
         self.shards_so_far += 1;
-        let route = catalog.and_then(|catalog| histories(node).find_map(|id| catalog.tip(id)));
+        let mut ids = node.info().history().ids().rev().filter_map(|id| ReplicationId::parse(id.as_bytes()));
+        let route = catalog.and_then(|catalog| ids.find_map(|id| catalog.tip(id)));
         hub.add_shard(shard, route.as_ref().filter(|route| route.base.scope == hub.scope));
         let members = servers.primary.node_id.iter().cloned().collect();
         let post = Arc::new(Post { shard, servers: Mutex::new(servers), shards_by_node: self.shards_by_node.clone() });

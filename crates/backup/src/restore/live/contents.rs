@@ -2,10 +2,10 @@
 
 use super::batch::Write;
 use super::error::LiveError;
-use super::layout::Primary;
 use super::marker::{Marker, Unfinished};
 use super::target::Target;
 use base::text::quoted;
+use client::group::Primary;
 use client::listing::Address;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

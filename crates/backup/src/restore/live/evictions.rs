@@ -15,7 +15,7 @@ pub struct Evictions {
 impl Evictions {
     /// Takes an `INFO` with the sections `stats` and `replication`.
     pub fn note(&mut self, address: &Address, run_id: &str, info: &Info) {
-        let (now, is_primary) = (info.get("evicted_keys").parse().unwrap_or(0), info.get("role") == "master");
+        let (now, is_primary) = (info.get("evicted_keys").parse().unwrap_or(0), info.is_primary());
         let Some((before, was_primary)) = self.last.insert(run_id.to_owned(), (now, is_primary)) else { return };
         // `CONFIG RESETSTAT` lowers the figure.
         let keys = now.checked_sub(before).unwrap_or(now);

@@ -67,8 +67,7 @@ impl<'a> Loader<'a> {
         for entry in page.iter().map(Entry::view) {
             let slot = slot_of(entry.key());
             if end_of(entry).is_none_or(|at_ms| at_ms > now_ms) {
-                let layout = self.target.layout();
-                let write = Write::of(entry, layout.primaries()[layout.owner(slot)].dialect, self.stream_bytes_max);
+                let write = Write::of(entry, self.target.dialect(slot), self.stream_bytes_max);
                 bytes += write.bytes();
                 batch.push(write);
                 self.written += 1;

@@ -21,7 +21,7 @@ fn offset(replication: &Info) -> Option<u64> {
 impl Position {
     /// From the `INFO replication` of the process `run_id`.
     pub fn of(run_id: &str, replication: &Info) -> Self {
-        Self { run_id: run_id.into(), history: replication.get("master_replid").into(), offset: offset(replication) }
+        Self { run_id: run_id.into(), history: replication.history().id.into(), offset: offset(replication) }
     }
 
     /// The same position as that server names it, if it has all that was written up to here.
@@ -29,14 +29,12 @@ impl Position {
         let now = Self::of(run_id, replication);
         let Some(ours) = self.offset else {
             // A first replica makes a server rename its history. A former replica has an ID from before its promotion.
-            let is_original = replication.number("second_repl_offset") <= 0;
+            let is_original = replication.history().fork <= 0;
             return (now.run_id == self.run_id && (now.history == self.history || is_original)).then_some(now);
         };
-        let is_continued = now.history == self.history && now.offset >= Some(ours);
-        // The second offset is that of the first byte which the earlier history does not share.
-        let is_inherited = replication.get("master_replid2") == self.history
-            && u64::try_from(replication.number("second_repl_offset")).is_ok_and(|fork| fork > ours);
-        (is_continued || is_inherited).then_some(Self { offset: Some(ours), ..now })
+        let is_short = now.history == self.history && now.offset < Some(ours);
+        (replication.history().continues(&self.history, ours) && !is_short)
+            .then_some(Self { offset: Some(ours), ..now })
     }
 
     /// How many of the online replicas in this `INFO replication` have acknowledged the position, and how many there are.

@@ -2,9 +2,9 @@
 
 use super::contents;
 use super::error::LiveError;
-use super::layout::Primary;
 use super::target::Target;
 use base::slots::{Slot, slot_of};
+use client::group::Primary;
 use client::listing::Address;
 use client::topology::Product;
 use keyspace::{EntryRef, StrRef, ValueRef};

@@ -3,13 +3,16 @@
 use super::batch::Write;
 use super::error::LiveError;
 use super::evictions::Evictions;
-use super::layout::{Layout, Primary};
 use super::link::{Identity, Link};
+use super::needs::dialect_of;
 use super::position::Position;
+use base::slots::Slot;
+use client::group::{Layout, Primary};
 use client::listing::Address;
 use client::reply::Redirection;
 use client::topology::{Discovery, Role, Standing, Topology};
 use client::{Admission, Failure, Info, Refusal};
+use options::values::RdbDialect;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -29,6 +32,8 @@ pub struct Target {
     /// The last one that had a layout. One from the middle of a failover may lack nodes.
     topology: Topology,
     layout: Layout,
+    /// The form of payloads that each primary of the layout reads.
+    dialects: Vec<RdbDialect>,
     /// Something suggests that the layout has changed.
     is_stale: bool,
     links: BTreeMap<Address, Link>,
@@ -61,6 +66,12 @@ fn persist<T>(patience: Duration, mut step: impl FnMut(bool) -> Result<T>) -> Re
     }
 }
 
+fn layout_of(topology: &Topology) -> Result<(Layout, Vec<RdbDialect>)> {
+    let layout = Layout::of(topology).map_err(|unsettled| LiveError::Passing(unsettled.to_string()))?;
+    let dialects = layout.primaries().iter().map(|primary| dialect_of(&primary.report)).collect();
+    Ok((layout, dialects))
+}
+
 /// Refuses a replica that no sentinel, quorum or cluster ties to its primary: the operator may take it for a server of its own.
 fn check_first(topology: &Topology) -> Result<()> {
     let is_managed =
@@ -76,11 +87,11 @@ impl Target {
     pub fn open(discovery: Discovery, patience: Duration) -> Result<Self> {
         let mut topology = discovery.discover().map_err(LiveError::Discovery)?;
         check_first(&topology)?;
-        let layout = persist(patience, |has_failed| {
+        let (layout, dialects) = persist(patience, |has_failed| {
             if has_failed {
                 topology = discovery.refresh(&topology);
             }
-            Layout::of(&topology)
+            layout_of(&topology)
         })?;
         // The default user may have rights that the operator has not meant the restore to have.
         if let Some(open) =
@@ -93,6 +104,7 @@ impl Target {
             discovery,
             topology,
             layout,
+            dialects,
             is_stale: false,
             links,
             abandoned: Vec::new(),
@@ -124,6 +136,11 @@ impl Target {
 
     pub fn layout(&self) -> &Layout {
         &self.layout
+    }
+
+    /// The form of payloads that the owner of a slot reads.
+    pub fn dialect(&self, slot: Slot) -> RdbDialect {
+        self.dialects[self.layout.owner(slot)]
     }
 
     /// How many servers it has, replicas included.
@@ -174,7 +191,7 @@ impl Target {
     /// Asks all servers who the primaries are, and makes sure that those have all that was written.
     pub fn refresh(&mut self) -> Result<()> {
         let topology = self.discovery.refresh(&self.topology);
-        self.layout = Layout::of(&topology)?;
+        (self.layout, self.dialects) = layout_of(&topology)?;
         (self.topology, self.is_stale) = (topology, false);
         self.note_evictions();
         let is_current = |address: &Address, link: &Link| {
@@ -269,7 +286,7 @@ impl Target {
     /// Takes the `INFO` that has followed acknowledged writes.
     fn confirm(&mut self, address: &Address, run_id: &str, info: &Info) -> Result<()> {
         self.evictions.note(address, run_id, info);
-        if info.get("role") != "master" {
+        if !info.is_primary() {
             return Err(LiveError::Passing(format!("{address} has become a replica")));
         }
         if self.written.get(address).is_some_and(|earlier| earlier.within(run_id, info).is_none()) {

@@ -6,6 +6,7 @@ use crate::diff::{Depth, Fingerprint, Side};
 use crate::migrate::Halt;
 use crate::migrate::node::Node;
 use base::slots::{SLOTS, Slot, SlotSet, slot_of};
+use client::group::{covers_slots_once, slot_owners};
 use client::listing::Line;
 use client::reply::text;
 use client::topology::Report;
@@ -82,10 +83,8 @@ impl Shard {
 /// The primaries that have slots, from the reply of `entry` to `CLUSTER NODES`. Each slot is in exactly one.
 pub fn owners(reply: &Value, entry: &str) -> Result<Vec<Line>, Halt> {
     let lines = Line::parse_all(&text(reply));
-    let mut lines = lines.ok_or_else(|| format!("{entry}: the reply to CLUSTER NODES cannot be read"))?;
-    lines.retain(|line| line.is_primary() && !line.slots.is_empty());
-    let covered: SlotSet = lines.iter().flat_map(|line| line.slots.iter()).collect();
-    if covered.len() != SLOTS || lines.iter().map(|line| line.slots.len()).sum::<usize>() != SLOTS {
+    let lines = slot_owners(lines.ok_or_else(|| format!("{entry}: the reply to CLUSTER NODES cannot be read"))?);
+    if !covers_slots_once(lines.iter().map(|line| &line.slots)) {
         return Err(Halt::Refused(format!("in the cluster of {entry}, not every slot has one owner")));
     }
     Ok(lines)
@@ -101,7 +100,7 @@ impl Store {
         let neighbour = |address| Node::new(entry.endpoint().at(&address));
         let mut first = Shard::open(neighbour(entry.address()), (0..SLOTS as Slot).collect(), timeout)?;
         let mut shards = Vec::new();
-        if first.report().info.get("cluster_enabled") == "1" {
+        if first.report().info.is_clustered() {
             for line in owners(&first.call("cluster|nodes", &[])?, &entry.to_string())? {
                 // A node may not know its own address.
                 let address = if line.has_flag("myself") { entry.address() } else { line.address };
@@ -118,7 +117,7 @@ impl Store {
         }
         for shard in &mut shards {
             let report = shard.report();
-            if report.is_sentinel() || report.info.get("role") != "master" || report.info.get("loading") == "1" {
+            if report.is_sentinel() || !report.info.is_primary() || report.info.get("loading") == "1" {
                 return Err(Halt::Refused(format!("{} is no primary, or is loading its data", shard.node)));
             }
             shard.count_unlisted_keys()?;

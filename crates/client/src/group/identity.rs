@@ -11,6 +11,7 @@
 //! | a remembered address, and the group has no ID and no name, and is no cluster | a member, unless another primary has the history |
 //! | none of these | a stranger |
 
+use super::most_common;
 use crate::Failure;
 use crate::listing::Address;
 use crate::mutants::{Mutant, breaks};
@@ -90,7 +91,7 @@ fn word(text: &str) -> Option<&str> {
 }
 
 fn is_primary(node: &Node) -> bool {
-    node.field("role") == "master"
+    node.info().is_primary()
 }
 
 fn is_stranger(node: &Node) -> bool {
@@ -107,10 +108,9 @@ fn group_id(node: &Node) -> Option<&str> {
     word(node.field("quorum_group")).filter(|id| *id != "-" && cluster_view(node).is_none())
 }
 
-/// A server's replication IDs, the older one first. An ID of all zeros means none.
+/// A server's replication IDs that can be stored, the older one first.
 fn histories(node: &Node) -> impl Iterator<Item = &str> {
-    let ids = ["master_replid2", "master_replid"].into_iter().filter_map(|field| word(node.field(field)));
-    ids.filter(|id| id.bytes().any(|byte| byte != b'0'))
+    node.info().history().ids().filter_map(word)
 }
 
 fn has_address(node: &Node, address: &Address) -> bool {
@@ -130,10 +130,6 @@ fn root(topology: &Topology, start: usize) -> Option<usize> {
 /// The server that a sentinel names as the primary.
 fn vote(topology: &Topology, sentinel: &Node) -> Option<usize> {
     topology.find(&sentinel.report.as_ref().ok()?.watch.as_ref()?.primary.address)
-}
-
-fn most_common<T: PartialEq + Copy>(items: &[T]) -> Option<T> {
-    items.iter().copied().max_by_key(|item| items.iter().filter(|other| *other == item).count())
 }
 
 /// Adds the `present` items to `known`, and keeps only the newest `former_max` of the other items.
@@ -200,7 +196,7 @@ impl Identity {
     ///
     /// `given` is the address that the operator gave. Pass it only until the group has been found, because the address may get a new owner
     /// later.
-    pub fn follow(&mut self, topology: &mut Topology, given: Option<&Address>) -> Verdict {
+    pub fn judge_and_learn(&mut self, topology: &mut Topology, given: Option<&Address>) -> Verdict {
         let mut verdict = Verdict::default();
         if !self.is_blank() && !breaks(Mutant::StrangersAreMembers) {
             self.remove_strangers(topology, &mut verdict);
@@ -208,7 +204,7 @@ impl Identity {
         let nodes = &topology.nodes;
         let is_cluster = topology.is_cluster();
         if is_cluster {
-            let is_shard = |node: &Node| is_primary(node) && node.field("cluster_enabled") == "1";
+            let is_shard = |node: &Node| is_primary(node) && node.info().is_clustered();
             verdict.primaries.extend((0..nodes.len()).filter(|at| is_shard(&nodes[*at])));
         } else {
             verdict.primaries.extend(self.choose_primary(topology, given));
@@ -295,8 +291,8 @@ impl Identity {
     /// successor.
     fn choose_primary(&self, topology: &Topology, given: Option<&Address>) -> Option<usize> {
         let nodes = &topology.nodes;
-        let leaders = (0..nodes.len()).filter(|at| nodes[*at].field("quorum_state") == "leading");
-        let epoch = |at: &usize| nodes[*at].field("quorum_epoch").parse::<u64>().ok();
+        let epoch = |at: &usize| nodes[*at].info().led_epoch();
+        let leaders = (0..nodes.len()).filter(|at| epoch(at).is_some());
         let leader = if self.is_blank() || breaks(Mutant::StrangersAreMembers) {
             leaders.max_by_key(epoch)
         } else {
@@ -318,7 +314,7 @@ impl Identity {
         if in_place.is_some_and(|at| self.judge(&nodes[at]) == Ok(Evidence::History)) {
             return in_place;
         }
-        let continues = |at: &usize| is_primary(&nodes[*at]) && histories(&nodes[*at]).any(|id| id == history);
+        let continues = |at: &usize| is_primary(&nodes[*at]) && nodes[*at].info().history().descends_from(history);
         let successor = (0..nodes.len()).filter(continues).max_by_key(|at| topology.replicas_of(*at).len());
         if successor.is_some() || in_place.is_some() {
             return successor.or(in_place);
@@ -347,7 +343,7 @@ impl Identity {
             remember(&mut self.node_ids, &ids.map(str::to_owned).collect::<Vec<_>>(), FORMER_IDS_MAX);
         } else {
             let primary = &nodes[primaries[0]];
-            self.primary = word(primary.field("master_replid")).map(|id| (primary.asked_at.clone(), id.to_owned()));
+            self.primary = word(primary.info().history().id).map(|id| (primary.asked_at.clone(), id.to_owned()));
         }
         let mut present = Vec::new();
         for (at, node) in nodes.iter().enumerate() {
@@ -412,5 +408,5 @@ impl fmt::Display for Identity {
 }
 
 #[cfg(test)]
-#[path = "group_tests.rs"]
+#[path = "identity_tests.rs"]
 mod tests;

@@ -47,10 +47,10 @@ fn survey(nodes: &[(u16, &str)]) -> Topology {
 /// Returns the ports of the primaries that an identity chooses in the survey `after`, once it has learned from the survey `before`.
 fn chosen(before: &[(u16, &str)], after: &[(u16, &str)]) -> Vec<u16> {
     let mut identity = Identity::default();
-    assert!(!identity.follow(&mut survey(before), Some(&address(before[0].0))).primaries.is_empty());
+    assert!(!identity.judge_and_learn(&mut survey(before), Some(&address(before[0].0))).primaries.is_empty());
     assert_eq!(Identity::parse(&identity.to_string()), identity);
     let mut topology = survey(after);
-    let verdict = identity.follow(&mut topology, Some(&address(after[0].0)));
+    let verdict = identity.judge_and_learn(&mut topology, Some(&address(after[0].0)));
     verdict.primaries.iter().map(|at| topology.nodes[*at].address.port).collect()
 }
 

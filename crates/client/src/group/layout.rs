@@ -1,26 +1,67 @@
-//! Which servers of a discovered group or cluster take the writes. Nothing here has I/O.
+//! Which servers of a discovered group or cluster take the writes.
 
-use super::error::LiveError;
-use super::needs::dialect_of;
+use crate::Failure;
+use crate::listing::{Address, Line};
+use crate::topology::{Node, Report, Standing, Topology};
 use base::slots::{SLOTS, Slot, SlotSet};
-use client::Failure;
-use client::listing::Address;
-use client::topology::{Node, Report, Standing, Topology};
-use options::values::RdbDialect;
+use std::fmt;
+
+/// Why the servers do not agree on who takes writes. A failover explains each of these.
+#[derive(Debug)]
+pub enum Unsettled {
+    /// No primary answers, in a cluster for so many slots. The second field names a server that has failed, and may be that primary.
+    NoPrimary(Option<usize>, Option<(Address, Failure)>),
+    /// Several servers claim the same keys.
+    SeveralPrimaries,
+    /// Most sentinels name another primary than this one, which is about to lose its data.
+    Replaced(Address),
+}
+
+impl fmt::Display for Unsettled {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoPrimary(slots, suspect) => {
+                f.write_str(&slots.map_or("there is no primary".into(), |n| format!("{n} slots have no primary")))?;
+                suspect.iter().try_for_each(|(address, failure)| write!(f, " that answers ({address}: {failure})"))
+            }
+            Self::SeveralPrimaries => f.write_str("several servers say that they are the primary of the same keys"),
+            Self::Replaced(primary) => write!(f, "the sentinels name another primary than {primary}"),
+        }
+    }
+}
+
+/// The primaries that have slots among the lines of a `CLUSTER NODES` reply, in the order of their slots.
+pub fn slot_owners(mut lines: Vec<Line>) -> Vec<Line> {
+    lines.retain(|line| line.is_primary() && !line.slots.is_empty());
+    lines.sort_by_key(|line| line.slots.iter().next());
+    lines
+}
+
+/// Whether each slot is in exactly one of these sets.
+pub fn covers_slots_once<'a>(mut sets: impl Iterator<Item = &'a SlotSet>) -> bool {
+    let mut covered = SlotSet::EMPTY;
+    sets.all(|set| set.iter().all(|slot| covered.insert(slot))) && covered.len() == SLOTS
+}
+
+/// The item that occurs most often, such as the primary that most sentinels name.
+pub fn most_common<T: PartialEq + Copy>(items: &[T]) -> Option<T> {
+    items.iter().copied().max_by_key(|item| items.iter().filter(|other| *other == item).count())
+}
 
 /// A server that takes writes, as it was when it was last asked.
 #[derive(Clone, Debug)]
 pub struct Primary {
+    /// The address at which it was asked.
     pub address: Address,
     /// The other addresses by which a redirection may name it.
     names: Vec<Address>,
+    /// What it has reported.
     pub report: Report,
-    /// The form of payloads that it reads.
-    pub dialect: RdbDialect,
     slots: SlotSet,
 }
 
 impl Primary {
+    /// The ID of its process.
     pub fn run_id(&self) -> &str {
         self.report.info.get("run_id")
     }
@@ -37,7 +78,7 @@ impl Primary {
     }
 }
 
-/// The primaries of a target. Each slot belongs to exactly one; outside a cluster there is only one.
+/// The primaries of a group. Each slot belongs to exactly one; outside a cluster there is only one.
 #[derive(Clone, Debug)]
 pub struct Layout {
     primaries: Vec<Primary>,
@@ -46,54 +87,41 @@ pub struct Layout {
 /// The report of a node that calls itself a primary. A server that only hearsay names gets neither the password nor the data.
 fn primary_report(node: &Node) -> Option<&Report> {
     let report = node.report.as_ref().ok().filter(|_| node.standing >= Standing::Member)?;
-    (!report.is_sentinel() && report.info.get("role") == "master").then_some(report)
+    (!report.is_sentinel() && report.info.is_primary()).then_some(report)
 }
 
 impl Layout {
-    /// # Errors
-    /// If the servers do not agree on who takes writes, as during a failover.
-    pub fn of(topology: &Topology) -> Result<Self, LiveError> {
+    /// Finds the primaries, if all servers and most sentinels agree on them.
+    pub fn of(topology: &Topology) -> Result<Self, Unsettled> {
         let mut primaries = Vec::new();
         for node in &topology.nodes {
             let Some(report) = primary_report(node) else { continue };
             let slots = match &report.cluster {
                 Some(view) if view.myself.slots.is_empty() && view.myself.importing.is_empty() => continue,
                 Some(view) => view.myself.slots.clone(),
-                None if report.info.get("cluster_enabled") == "1" => continue,
+                None if report.info.is_clustered() => continue,
                 None => (0..SLOTS as Slot).collect(),
             };
             let names = [&node.address].into_iter().chain(&node.aliases).cloned().collect();
-            primaries.push(Primary {
-                address: node.asked_at.clone(),
-                names,
-                report: report.clone(),
-                dialect: dialect_of(report),
-                slots,
-            });
+            primaries.push(Primary { address: node.asked_at.clone(), names, report: report.clone(), slots });
         }
         let covered: SlotSet = primaries.iter().flat_map(|primary| primary.slots.iter()).collect();
         if covered.len() < SLOTS {
             return Err(why_uncovered(topology, SLOTS - covered.len()));
         }
-        if primaries.iter().map(|primary| primary.slots.len()).sum::<usize>() > SLOTS {
-            return Err(LiveError::Passing("several servers say that they are the primary of the same keys".into()));
+        if !covers_slots_once(primaries.iter().map(|primary| &primary.slots)) {
+            return Err(Unsettled::SeveralPrimaries);
         }
         let layout = Self { primaries };
-        layout.check_sentinels(topology)?;
+        let watches = || topology.nodes.iter().filter_map(|node| node.report.as_ref().ok()?.watch.as_ref());
+        let dissenting = watches().filter(|watch| layout.find(&watch.primary.address).is_none()).count();
+        if dissenting * 2 > watches().count() {
+            return Err(Unsettled::Replaced(layout.primaries[0].address.clone()));
+        }
         Ok(layout)
     }
 
-    /// A primary that the sentinels have given up is about to lose its data.
-    fn check_sentinels(&self, topology: &Topology) -> Result<(), LiveError> {
-        let watches = || topology.nodes.iter().filter_map(|node| node.report.as_ref().ok()?.watch.as_ref());
-        let dissenting = watches().filter(|watch| self.find(&watch.primary.address).is_none()).count();
-        if dissenting * 2 > watches().count() {
-            let primary = &self.primaries[0].address;
-            return Err(LiveError::Passing(format!("the sentinels name another primary than {primary}")));
-        }
-        Ok(())
-    }
-
+    /// The primaries, in the order of their addresses.
     pub fn primaries(&self) -> &[Primary] {
         &self.primaries
     }
@@ -122,7 +150,7 @@ impl Layout {
 }
 
 /// Names a server that may be the missing primary.
-fn why_uncovered(topology: &Topology, slots: usize) -> LiveError {
+fn why_uncovered(topology: &Topology, slots: usize) -> Unsettled {
     let members = || topology.nodes.iter().filter(|node| node.is_server() && node.standing >= Standing::Member);
     let failure_of = |node: &Node| match &node.report {
         Ok(report) => {
@@ -130,10 +158,6 @@ fn why_uncovered(topology: &Topology, slots: usize) -> LiveError {
         }
         Err(failure) => Some(failure.clone()),
     };
-    let lack =
-        if topology.is_cluster() { format!("{slots} slots have no primary") } else { "there is no primary".into() };
-    LiveError::Passing(match members().find_map(|node| Some((&node.asked_at, failure_of(node)?))) {
-        Some((address, failure)) => format!("{lack} that answers ({address}: {failure})"),
-        None => lack,
-    })
+    let suspect = members().find_map(|node| Some((node.asked_at.clone(), failure_of(node)?)));
+    Unsettled::NoPrimary(topology.is_cluster().then_some(slots), suspect)
 }
