@@ -87,9 +87,9 @@ impl<W: Write> Write for Paced<W> {
 
 /// Runs the command with these arguments.
 pub fn main(args: &[String]) -> ExitCode {
-    crate::tool::run(args, |options: Options| {
+    crate::tool::run(args, |options: &Options| {
         if options.destination.as_os_str() == "-" {
-            let (keys, summary) = pass_on(&options)?;
+            let (keys, summary) = pass_on(options)?;
             eprintln!("{}", outcome(keys, "the standard output", summary));
             return Ok(true);
         }
@@ -101,7 +101,7 @@ pub fn main(args: &[String]) -> ExitCode {
         if path.exists() && !options.force {
             return Err(ToolError::Exists(path));
         }
-        let (keys, summary) = download(&path, || connect(&options), options.rate)?;
+        let (keys, summary) = download(&path, || connect(options), options.rate)?;
         println!("{}", outcome(keys, &path.to_string_lossy(), summary));
         Ok(true)
     })

@@ -46,7 +46,7 @@ struct Part<'a> {
 
 /// Runs the command with these arguments.
 pub fn main(args: &[String]) -> ExitCode {
-    crate::tool::run(args, |options: Options| {
+    crate::tool::run(args, |options: &Options| {
         let path = find_manifest(&options.file)?.unwrap_or_else(|| options.file.clone());
         let location = location_of(&path);
         println!("Start checking {} AOF", if location.is_some() { "Multi Part" } else { "Old-Style" });

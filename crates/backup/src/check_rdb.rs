@@ -33,7 +33,7 @@ pub fn main(args: &[String]) -> ExitCode {
     crate::tool::run(args, check)
 }
 
-fn check(options: Options) -> Result<bool, ToolError> {
+fn check(options: &Options) -> Result<bool, ToolError> {
     println!("[offset 0] Checking RDB file {}", options.file);
     let (file, now_ms) = (open(options.file.as_ref())?, crate::tool::now_ms());
     // The file is read twice.

@@ -2,7 +2,7 @@
 
 use aof::{AofError, Location};
 use datafiles::disk::{self, RealDisk};
-use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use indicatif::ProgressBar;
 use options::Config;
 use persist::RdbError;
 use persist::disk::{Disk, Handle, Mode, parent};
@@ -72,21 +72,8 @@ pub fn open(path: &Path) -> Result<Handle, ToolError> {
 }
 
 /// Parses the arguments and runs a tool, which returns whether it succeeded.
-pub fn run<O: clap::Parser>(args: &[String], tool: impl FnOnce(O) -> Result<bool, ToolError>) -> ExitCode {
-    run_with(args, tool)
-}
-
-/// The same for a tool that has errors of its own.
-pub fn run_with<O: clap::Parser, E: fmt::Display>(
-    args: &[String],
-    tool: impl FnOnce(O) -> Result<bool, E>,
-) -> ExitCode {
-    let name = O::command().get_name().to_owned();
-    let is_good = match O::try_parse_from([&name].into_iter().chain(args)) {
-        Ok(options) => tool(options).inspect_err(|error| eprintln!("{name}: {error}")).unwrap_or(false),
-        Err(error) => error.print().is_ok() && !error.use_stderr(),
-    };
-    if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+pub fn run<O: clap::Parser>(args: &[String], tool: impl FnOnce(&O) -> Result<bool, ToolError>) -> ExitCode {
+    client::tool::run(args, 1, |options| tool(options).map(|is_good| u8::from(!is_good)))
 }
 
 /// The options of the server that matter for loading its files.
@@ -120,12 +107,12 @@ pub fn now_ms() -> i64 {
 
 /// A progress bar on the standard error, if that is a terminal. It disappears when it is dropped.
 pub fn progress_bar(bytes: Option<u64>) -> ProgressBar {
-    let (bar, template) = match bytes {
-        Some(bytes) => (ProgressBar::new(bytes), "{wide_bar} {bytes}/{total_bytes} {bytes_per_sec} {eta}"),
-        None => (ProgressBar::no_length(), "{spinner} {bytes} {bytes_per_sec}"),
+    let Some(bytes) = bytes else {
+        let bar = client::tool::progress_bar("{spinner} {bytes} {bytes_per_sec}", 0);
+        bar.unset_length();
+        return bar;
     };
-    bar.with_style(ProgressStyle::with_template(template).expect("the templates are valid"))
-        .with_finish(ProgressFinish::AndClear)
+    client::tool::progress_bar("{wide_bar} {bytes}/{total_bytes} {bytes_per_sec} {eta}", bytes)
 }
 
 pub fn progress_of<'a>(files: impl IntoIterator<Item = &'a Handle>) -> ProgressBar {

@@ -1,15 +1,42 @@
 //! What the command lines of all tools share: parsing the arguments, the exit status, and figures for people.
 
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use std::fmt::Display;
+use std::io::Write;
 use std::process::ExitCode;
 
+/// Parses a tool's arguments. Otherwise prints the help or the error, and returns the exit status: `trouble` for an error.
+pub fn parse<O: clap::Parser>(args: &[String], trouble: u8) -> Result<O, ExitCode> {
+    let parsed = O::try_parse_from([&O::command().get_name().to_owned()].into_iter().chain(args));
+    parsed.map_err(|error| ExitCode::from(if error.print().is_ok() && !error.use_stderr() { 0 } else { trouble }))
+}
+
 /// Parses the arguments and runs a tool, which returns its exit status. Wrong arguments and errors give the status `trouble`.
-pub fn run<O: clap::Parser>(args: &[String], trouble: u8, tool: fn(&O) -> Result<u8, String>) -> ExitCode {
-    let name = O::command().get_name().to_owned();
-    ExitCode::from(match O::try_parse_from([&name].into_iter().chain(args)) {
-        Ok(options) => tool(&options).inspect_err(|error| eprintln!("{name}: {error}")).unwrap_or(trouble),
-        Err(error) if error.print().is_ok() && !error.use_stderr() => 0,
-        Err(_) => trouble,
-    })
+pub fn run<O: clap::Parser, E: Display>(
+    args: &[String],
+    trouble: u8,
+    tool: impl FnOnce(&O) -> Result<u8, E>,
+) -> ExitCode {
+    // If the terminal is gone, the message has no reader anyway.
+    let complain = |error: &E| _ = writeln!(std::io::stderr(), "{}: {error}", O::command().get_name());
+    match parse(args, trouble) {
+        Ok(options) => ExitCode::from(tool(&options).inspect_err(complain).unwrap_or(trouble)),
+        Err(status) => status,
+    }
+}
+
+/// A progress bar on the standard error, if that is a terminal. It disappears when it is dropped.
+pub fn progress_bar(template: &str, length: u64) -> ProgressBar {
+    let style = ProgressStyle::with_template(template).expect("the templates are valid");
+    ProgressBar::new(length).with_style(style).with_finish(ProgressFinish::AndClear)
+}
+
+/// Gives each file of a fuzz target's corpus to the target's entry.
+#[cfg(feature = "fuzz")]
+pub fn run_corpus(target: &str, entry: fn(&[u8])) {
+    let folder = format!("{}/../../fuzz/corpus/{target}", env!("CARGO_MANIFEST_DIR"));
+    let files = std::fs::read_dir(&folder).unwrap().map(|file| entry(&std::fs::read(file.unwrap().path()).unwrap()));
+    assert!(files.count() > 0, "{folder} is empty");
 }
 
 /// A number of bytes for people.

@@ -11,7 +11,7 @@ mod store;
 mod verify;
 mod words;
 
-use clap::Parser;
+use crate::tool::now_ms;
 use std::process::ExitCode;
 use store::StoreOptions;
 
@@ -46,27 +46,13 @@ struct Place {
 
 /// Runs the command with these arguments.
 pub fn main(args: &[String]) -> ExitCode {
-    let options = match Options::try_parse_from(["rekindle archive"].into_iter().chain(args.iter().map(String::as_str)))
-    {
-        Ok(options) => options,
-        Err(error) if error.print().is_ok() && !error.use_stderr() => return ExitCode::SUCCESS,
-        Err(_) => return ExitCode::FAILURE,
-    };
-    let outcome = match &options.command {
-        Command::Run(options) => run::run(options, args),
-        Command::List(place) => list::list(place),
-        Command::Verify(options) => verify::verify(options),
-        Command::Log(options) => log::log(options),
-    };
-    match outcome {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("rekindle archive: {error}");
-            ExitCode::FAILURE
+    client::tool::run(args, 1, |options: &Options| {
+        match &options.command {
+            Command::Run(options) => run::run(options, args),
+            Command::List(place) => list::list(place),
+            Command::Verify(options) => verify::verify(options),
+            Command::Log(options) => log::log(options),
         }
-    }
-}
-
-fn now_ms() -> i64 {
-    jiff::Timestamp::now().as_millisecond()
+        .map(|()| 0)
+    })
 }

@@ -14,7 +14,7 @@ use archive::restore::{Goal, Refusal, View};
 use archive::store::{self, Entry, Fault};
 use archive::{Name, Position, Store};
 use client::tool::size;
-use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use indicatif::ProgressBar;
 use options::Config;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -174,8 +174,7 @@ pub fn verify(options: &Options) -> Result<(), ArchiveError> {
     let mut config = Config::default();
     config.databases.0 = options.databases;
     options.renames.apply(&mut config);
-    let style = ProgressStyle::with_template("{wide_bar} {bytes}/{total_bytes} {eta}").expect("the template is valid");
-    let bar = ProgressBar::new(bytes).with_style(style).with_finish(ProgressFinish::AndClear);
+    let bar = client::tool::progress_bar("{wide_bar} {bytes}/{total_bytes} {eta}", bytes);
     let mut check = Check {
         store: &*store,
         config,

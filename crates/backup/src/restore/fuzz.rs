@@ -41,12 +41,6 @@ pub fn fuzz_restore(data: &[u8]) {
 mod tests {
     #[test]
     fn the_corpus_runs() {
-        let folder = format!("{}/../../fuzz/corpus/restore", env!("CARGO_MANIFEST_DIR"));
-        let mut files = 0;
-        for file in std::fs::read_dir(&folder).unwrap_or_else(|error| panic!("{folder}: {error}")) {
-            super::fuzz_restore(&std::fs::read(file.unwrap().path()).unwrap());
-            files += 1;
-        }
-        assert!(files > 0, "{folder} is empty");
+        client::tool::run_corpus("restore", super::fuzz_restore);
     }
 }

@@ -75,18 +75,18 @@ pub struct Options {
 
 /// Runs the command with these arguments.
 pub fn main(args: &[String]) -> ExitCode {
-    crate::tool::run_with(args, |options: Options| {
+    client::tool::run(args, 1, |options: &Options| {
         // A mistyped scheme must not become the name of a folder, with a password in it.
         if options.into.contains("://") {
             // A password among the arguments leaves the list of processes.
             if sys::title::prepare() {
                 sys::title::set("rekindle restore");
             }
-            live::restore(&options)
+            live::restore(options)
         } else {
-            folder::restore(Path::new(&options.into), &options)
+            folder::restore(Path::new(&options.into), options)
         }
-        .map(|()| true)
+        .map(|()| 0)
     })
 }
 

@@ -153,14 +153,10 @@ impl Options {
 
 /// Runs the command with these arguments.
 pub fn main(args: &[String]) -> ExitCode {
-    let options =
-        match Options::try_parse_from(std::iter::once("rekindle benchmark".to_owned()).chain(args.iter().cloned())) {
-            Ok(options) => options,
-            Err(error) => {
-                let _ = error.print();
-                return if error.use_stderr() { ExitCode::FAILURE } else { ExitCode::SUCCESS };
-            }
-        };
+    let options = match client::tool::parse(args, 1) {
+        Ok(options) => options,
+        Err(status) => return status,
+    };
     match Bench::new(options).and_then(|b| b.run()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -68,12 +68,6 @@ mod tests {
 
     #[test]
     fn the_corpus_runs() {
-        let folder = format!("{}/../../fuzz/corpus/cli", env!("CARGO_MANIFEST_DIR"));
-        let mut files = 0;
-        for file in std::fs::read_dir(&folder).unwrap_or_else(|error| panic!("{folder}: {error}")) {
-            fuzz_cli(&std::fs::read(file.unwrap().path()).unwrap());
-            files += 1;
-        }
-        assert!(files > 0, "{folder} is empty");
+        client::tool::run_corpus("cli", super::fuzz_cli);
     }
 }

@@ -391,9 +391,6 @@ mod tests {
 
     #[test]
     fn the_corpus_runs() {
-        let folder = format!("{}/../../fuzz/corpus/diff", env!("CARGO_MANIFEST_DIR"));
-        let files =
-            std::fs::read_dir(&folder).unwrap().map(|file| fuzz_diff(&std::fs::read(file.unwrap().path()).unwrap()));
-        assert!(files.count() > 0, "{folder} is empty");
+        client::tool::run_corpus("diff", fuzz_diff);
     }
 }

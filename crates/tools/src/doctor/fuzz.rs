@@ -82,12 +82,6 @@ mod tests {
 
     #[test]
     fn the_corpus_runs() {
-        let folder = format!("{}/../../fuzz/corpus/doctor", env!("CARGO_MANIFEST_DIR"));
-        let mut files = 0;
-        for file in std::fs::read_dir(&folder).unwrap_or_else(|error| panic!("{folder}: {error}")) {
-            fuzz_doctor(&std::fs::read(file.unwrap().path()).unwrap());
-            files += 1;
-        }
-        assert!(files > 0, "{folder} is empty");
+        client::tool::run_corpus("doctor", super::fuzz_doctor);
     }
 }

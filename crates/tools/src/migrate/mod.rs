@@ -32,7 +32,7 @@ pub use copy::fuzz_copy;
 
 use base::text::as_line;
 use client::access::{Access, SentinelAccess};
-use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use client::tool::progress_bar;
 use node::Node;
 use plan::Goal;
 use run::Run;
@@ -145,10 +145,4 @@ fn say(line: &str) {
     let line = format!("{}\n", as_line(line));
     let out: &mut dyn Write = if guard::is_this_process() { &mut io::stderr() } else { &mut io::stdout() };
     let _ = out.write_all(line.as_bytes());
-}
-
-/// A progress bar on the standard error, if that is a terminal. It disappears when it is dropped.
-fn progress_bar(template: &str, length: u64) -> ProgressBar {
-    let style = ProgressStyle::with_template(template).expect("the templates are valid");
-    ProgressBar::new(length).with_style(style).with_finish(ProgressFinish::AndClear)
 }

@@ -188,21 +188,7 @@ impl Options {
 
 /// Runs the command with these arguments.
 pub fn main(args: &[String]) -> ExitCode {
-    let options = match Options::try_parse_from(std::iter::once("rekindle up".to_owned()).chain(args.iter().cloned())) {
-        Ok(options) => options,
-        Err(error) => {
-            let _ = error.print();
-            return if error.use_stderr() { ExitCode::FAILURE } else { ExitCode::SUCCESS };
-        }
-    };
-    match run(&options) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            // If the terminal is gone, the message has no reader anyway.
-            let _ = writeln!(io::stderr(), "rekindle up: {error}");
-            ExitCode::FAILURE
-        }
-    }
+    client::tool::run(args, 1, |options| run(options).map(|()| 0))
 }
 
 fn run(options: &Options) -> Result<(), Error> {

@@ -8,7 +8,7 @@ use super::target::Target;
 use crate::restore::part::{Part, end_of};
 use crate::tool::now_ms;
 use base::slots::{SlotSet, slot_of};
-use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use indicatif::ProgressBar;
 use keyspace::Entry;
 
 /// A batch ends with this many keys or bytes. After a failover it is sent again.
@@ -31,9 +31,7 @@ pub struct Loader<'a> {
 
 impl<'a> Loader<'a> {
     pub fn new(target: &'a mut Target, needs: &Needs, resumes_ttl: bool, renewal: Option<Renewal<'a>>) -> Self {
-        let style = ProgressStyle::with_template("{wide_bar} {human_pos}/{human_len} keys {eta}")
-            .expect("the template is valid");
-        let bar = ProgressBar::new(needs.keys).with_style(style).with_finish(ProgressFinish::AndClear);
+        let bar = client::tool::progress_bar("{wide_bar} {human_pos}/{human_len} keys {eta}", needs.keys);
         let stream_bytes_max = needs.stream_bytes_max;
         Self { target, bar, resumes_ttl, stream_bytes_max, renewal, slots: SlotSet::EMPTY, written: 0, expired: 0 }
     }

@@ -24,7 +24,7 @@ use super::SaveData;
 use super::options::Options;
 use client::listing::Address;
 use group::Group;
-use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use indicatif::ProgressBar;
 use std::io::{IsTerminal, Write};
 use std::os::unix::ffi::OsStrExt;
 
@@ -167,8 +167,7 @@ fn progress_bar(count: u64, unit: &str) -> ProgressBar {
     if !std::io::stdout().is_terminal() {
         return ProgressBar::hidden();
     }
-    let style = ProgressStyle::with_template(&format!("{{wide_bar}} {{pos}}/{{len}} {unit} {{elapsed}} {{msg}}"));
-    ProgressBar::new(count).with_style(style.expect("the template is valid")).with_finish(ProgressFinish::AndClear)
+    client::tool::progress_bar(&format!("{{wide_bar}} {{pos}}/{{len}} {unit} {{elapsed}} {{msg}}"), count)
 }
 
 /// The words for `MIGRATE` that let it overwrite keys, if it may, and log in to a node.

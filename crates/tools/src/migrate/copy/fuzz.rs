@@ -53,12 +53,6 @@ pub fn fuzz_copy(data: &[u8]) {
 mod tests {
     #[test]
     fn the_corpus_runs() {
-        let folder = format!("{}/../../fuzz/corpus/migrate_copy", env!("CARGO_MANIFEST_DIR"));
-        let mut files = 0;
-        for file in std::fs::read_dir(&folder).unwrap_or_else(|error| panic!("{folder}: {error}")) {
-            super::fuzz_copy(&std::fs::read(file.unwrap().path()).unwrap());
-            files += 1;
-        }
-        assert!(files > 0, "{folder} is empty");
+        client::tool::run_corpus("migrate_copy", super::fuzz_copy);
     }
 }
