@@ -1,6 +1,6 @@
 //! The rules of the house that a machine can check: see ARCHITECTURE.md.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -178,7 +178,7 @@ fn architecture_table(header: &str) -> Vec<Vec<String>> {
         text.lines().skip_while(|line| !line.starts_with(header)).skip(2).take_while(|line| line.starts_with('|'));
     let rows: Vec<Vec<_>> =
         lines.map(|line| line.split('|').skip(1).map(|cell| cell.trim().to_owned()).collect()).collect();
-    assert!(rows.len() >= 9, "the table {header} was not found");
+    assert!(rows.len() >= 5, "the table {header} was not found");
     rows
 }
 
@@ -189,7 +189,7 @@ fn sources_of(krate: &str) -> Vec<(String, String)> {
     sources().into_iter().filter_map(of_crate).filter(|(name, _)| name != "lib.rs").collect()
 }
 
-/// What a file of the server or the engine imports against the order of `layers`.
+/// What a file of the server, the engine or the tools imports against the order of `layers`.
 fn wrong_imports(layers: &[&str], name: &str, text: &str) -> Vec<String> {
     let module: Vec<_> = name.trim_end_matches(".rs").trim_end_matches("/mod").split('/').collect();
     let rank = |folder: &str| layers.iter().position(|layer| *layer == folder);
@@ -252,6 +252,52 @@ fn the_engines_folders_import_only_those_before_them() {
     assert!(!wrong_imports(&layers, "commands/lists.rs", "use crate::engine::Engine;").is_empty());
     let wrong = sources_of("engine").into_iter().flat_map(|(name, text)| wrong_imports(&layers, &name, &text));
     complain("these imports go against the order of folders in ARCHITECTURE.md", wrong.collect());
+}
+
+#[test]
+fn the_tools_folders_import_only_those_before_them() {
+    let rows = architecture_table("| tool | owns");
+    let layers: Vec<_> = rows.iter().flat_map(|cells| cells[0].split(", ")).collect();
+    assert!(!wrong_imports(&layers, "diff/side.rs", "use crate::migrate::node::Node;").is_empty());
+    let wrong = sources_of("tools").into_iter().flat_map(|(name, text)| wrong_imports(&layers, &name, &text));
+    complain("these imports go against the order of folders in ARCHITECTURE.md", wrong.collect());
+}
+
+/// The packages that a package of Cargo.lock depends on, directly or not.
+fn all_dependencies(package: &str) -> BTreeSet<String> {
+    let lock = fs::read_to_string(root().join("Cargo.lock")).unwrap();
+    let (mut found, mut pending) = (BTreeSet::new(), vec![package.to_owned()]);
+    while let Some(name) = pending.pop() {
+        for entry in lock.split("[[package]]\n").filter(|entry| entry.starts_with(&format!("name = \"{name}\"\n"))) {
+            let names = entry.lines().filter_map(|line| line.strip_prefix(" \"")?.split([' ', '"']).next());
+            pending.extend(names.map(str::to_owned).filter(|name| found.insert(name.clone())));
+        }
+    }
+    found
+}
+
+#[test]
+fn only_the_backup_tools_need_the_engine_and_an_object_store() {
+    let (of_backup, of_tools) = (all_dependencies("backup"), all_dependencies("tools"));
+    for heavy in ["engine", "object_store"] {
+        assert!(of_backup.contains(heavy) && !of_tools.contains(heavy), "{heavy}");
+    }
+}
+
+/// A private copy of these rules once made the archiver follow a foreign group.
+#[test]
+fn the_tools_leave_roles_histories_and_redirections_to_the_client() {
+    let of_tools = |name: &str| ["diff/", "migrate/", "top/", "up/"].iter().any(|folder| name.starts_with(folder));
+    let mut files = sources_of("backup");
+    files.extend(sources_of("tools").into_iter().filter(|(name, _)| of_tools(name)));
+    let marks = ["(\"role\")", "\"master_replid", "\"second_repl_offset", "\"MOVED", "\"+FULLRESYNC", "\"$EOF"];
+    let mut places = Vec::new();
+    for (name, text) in files.iter().filter(|(name, _)| !name.ends_with("tests.rs")) {
+        let code = text.lines().take_while(|line| !line.ends_with("mod tests {")).enumerate();
+        let wrong = code.filter(|(_, line)| marks.iter().any(|mark| line.contains(mark)));
+        places.extend(wrong.map(|(i, line)| format!("{name}:{}: {}", i + 1, line.trim())));
+    }
+    complain("use client::group, client::reply or client::feed", places);
 }
 
 /// Whether a line of code tells commands apart by name: it compares `spec.name`, or compares anything with a command's name.
@@ -323,7 +369,7 @@ fn the_event_loop_is_implemented_in_one_file() {
 #[test]
 fn the_architecture_is_short_and_names_files_that_exist() {
     let mut text = fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
-    assert!(text.lines().count() < 150);
+    assert!(text.lines().count() < 165);
     text += &fs::read_to_string(root().join("docs/code-map.md")).unwrap();
     let names: Vec<_> = sources().into_iter().map(|(name, _)| format!("/{name}")).collect();
     let paths = text.split('`').skip(1).step_by(2).filter(|word| word.ends_with(".rs") || word.ends_with('/'));

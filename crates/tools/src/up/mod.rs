@@ -38,7 +38,7 @@ use nodes::{Node, Service};
 use relay::{Relays, VOTERS};
 use state::{Action, Condition, Event, State};
 use std::fs;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

@@ -1,7 +1,7 @@
 //! What is on screens of several sizes.
 
-use super::super::state::{Action, Event};
 use super::*;
+use crate::up::state::{Action, Event};
 use client::Info;
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
