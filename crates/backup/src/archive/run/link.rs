@@ -2,11 +2,12 @@
 
 use super::base;
 use super::hub::{Complaint, Hub, lock, say};
-use super::source::{Post, Server, Servers, has_history, position_in};
+use super::source::{Post, Server, Servers, position_in};
 use crate::archive::error::ArchiveError;
 use archive::name::Base;
 use archive::store::StoreError;
-use archive::{Ask, Break, Position, ReplicationId};
+use archive::{Ask, Break, Position};
+use client::feed::{self, Answer};
 use client::{Connection, Failure, Info, Refusal};
 use std::fmt;
 use std::io::{self, ErrorKind};
@@ -19,8 +20,6 @@ const POLL: Duration = Duration::from_millis(100);
 const ACK_PERIOD: Duration = Duration::from_millis(900);
 /// The default `repl-timeout` of servers.
 const SILENCE: Duration = Duration::from_secs(60);
-/// The longest line of a handshake.
-const LINE_BYTES_MAX: usize = 1024;
 const RETRY: Duration = Duration::from_millis(100);
 /// The pause after a refusal, which is likely to last.
 const RETRY_AFTER_REFUSAL: Duration = Duration::from_secs(1);
@@ -78,13 +77,6 @@ pub struct Link<'a> {
     unannounced: Option<Position>,
 }
 
-/// The answer to `PSYNC`.
-pub enum Answer {
-    Continue(Option<ReplicationId>),
-    /// A snapshot at this position follows.
-    FullSync(Position),
-}
-
 impl<'a> Link<'a> {
     /// Asks the shard's feeder for the stream after a position, or for everything.
     pub fn open(hub: &'a Hub, post: &'a Post, server: Server, after: Option<Position>) -> Result<(Self, Answer), End> {
@@ -95,15 +87,14 @@ impl<'a> Link<'a> {
                 "its history has changed, so the next survey must show that it is a member".into(),
             ));
         }
-        let is_behind = |after: Position| {
-            info.get("master_replid") == after.id.as_str() && (info.number("master_repl_offset") as u64) < after.offset
-        };
+        let history = info.history();
+        let is_behind = |after: Position| history.id == after.id.as_str() && (history.offset as u64) < after.offset;
         // Asking now would cost a full sync, or would store data that is not the primary's.
-        if info.get("role") != "master" && (info.get("master_link_status") != "up" || after.is_some_and(is_behind)) {
+        if !info.is_primary() && (info.get("master_link_status") != "up" || after.is_some_and(is_behind)) {
             return Err(End::Unusable("it is a replica that is not in step with its primary".into()));
         }
         // A detached replica has a history of its own, and a former primary may lack the backlog. The next look at the source decides.
-        if (info.get("role") == "master") != server.is(&post.servers().primary) {
+        if info.is_primary() != server.is(&post.servers().primary) {
             return Err(End::Unusable("its role has changed".into()));
         }
         Refusal::check("replconf", session.call(&["REPLCONF", "capa", "eof", "capa", "psync2", "capa", "archiver"])?)?;
@@ -125,23 +116,13 @@ impl<'a> Link<'a> {
             unannounced: None,
         };
         let line = link.line()?;
-        let words: Vec<&str> = line.split(' ').collect();
-        let parse_id = |text: &str| ReplicationId::parse(text.as_bytes());
-        let answer = match words[..] {
-            ["+CONTINUE"] if after.is_some() => Some(Answer::Continue(None)),
-            ["+CONTINUE", id] if after.is_some() => parse_id(id).map(|id| Answer::Continue(Some(id))),
-            ["+FULLRESYNC", id, offset, ..] => {
-                let position = parse_id(id).zip(offset.parse().ok().filter(|offset| *offset <= repl::OFFSET_MAX));
-                position.map(|(id, offset)| Answer::FullSync(Position { id, offset }))
-            }
-            _ => None,
-        };
+        let answer = Answer::parse(&line).filter(|answer| after.is_some() || matches!(answer, Answer::FullSync(..)));
         Ok((link, answer.ok_or_else(|| Refusal::new("psync", line.trim_start_matches('-').as_bytes()))?))
     }
 
     /// Names the snapshot that the server has just announced.
     pub fn name_base(&self, at_ms: i64, position: Position) -> Result<Base, End> {
-        let primary = if self.info.get("role") == "master" {
+        let primary = if self.info.is_primary() {
             // Redis takes a new ID for its first replica, and then makes a new snapshot.
             position_in(&self.info).map(|before| if before.id == position.id { before } else { position })
         } else {
@@ -182,16 +163,7 @@ impl<'a> Link<'a> {
 
     /// The next line that is not empty. A server sends empty ones while it prepares a snapshot.
     pub fn line(&mut self) -> Result<String, End> {
-        let (mut line, mut byte) = (Vec::new(), [0]);
-        while line.len() < LINE_BYTES_MAX {
-            match (self.read(&mut byte)?, byte) {
-                (0, _) | (_, [b'\r']) => {}
-                (_, [b'\n']) if line.is_empty() => {}
-                (_, [b'\n']) => return Ok(String::from_utf8_lossy(&line).into_owned()),
-                (_, [byte]) => line.push(byte),
-            }
-        }
-        Err(End::Unusable("its answer to PSYNC is too long".into()))
+        feed::line(|byte| self.read(byte))?.ok_or_else(|| End::Unusable("its answer to PSYNC is too long".into()))
     }
 
     fn acknowledge(&mut self, received: u64, stored: Option<u64>, base_age: Option<(i64, i64)>) -> Result<(), End> {
@@ -259,12 +231,12 @@ fn connect<'a>(hub: &'a Hub, post: &'a Post, server: Server, after: Option<Posit
                 position.expect("only a known position is continued")
             ));
         }
-        Answer::FullSync(position) => {
+        Answer::FullSync(id, offset) => {
             if let Some(after) = after {
                 say(format_args!(
                     "{address} cannot continue from offset {after}. That chain ends, and a new one begins"
                 ));
-                if ["master_replid", "master_replid2"].iter().all(|field| link.info.get(field) != after.id.as_str()) {
+                if !link.info.history().descends_from(after.id.as_str()) {
                     say(format_args!(
                         "Warning: {address} has a history that is unrelated to the chain {}, and may have lost its data. The end of that chain stays restorable for --keep from now, and while the server has no keys",
                         archive::name::short(&after.id)
@@ -272,12 +244,12 @@ fn connect<'a>(hub: &'a Hub, post: &'a Post, server: Server, after: Option<Posit
                 }
             }
             let at_ms = hub.with_shard(shard, |core, now| core.handle_full_sync(now, shard)).ok_or(End::Dismissed)?;
-            let base = link.name_base(at_ms, position)?;
+            let base = link.name_base(at_ms, Position { id, offset })?;
             base::begin_chain(&mut link, &base)?;
             link.unannounced = Some(base.position);
         }
     }
-    if link.info.get("role") == "master" && link.info.get("connected_archivers").is_empty() {
+    if link.info.is_primary() && link.info.get("connected_archivers").is_empty() {
         say(format_args!("{address} counts the archiver as a replica, also for WAIT and min-replicas-to-write"));
     }
     Ok(link)
@@ -286,7 +258,8 @@ fn connect<'a>(hub: &'a Hub, post: &'a Post, server: Server, after: Option<Posit
 /// Whether a server says that its backlog has the stream after this position.
 fn has_backlog(server: &Server, after: Position) -> bool {
     let Ok(info) = server.replication_info() else { return false };
-    has_history(&info, after) && (1..=after.offset as i64 + 1).contains(&info.number("repl_backlog_first_byte_offset"))
+    info.history().continues(after.id.as_str(), after.offset)
+        && (1..=after.offset as i64 + 1).contains(&info.number("repl_backlog_first_byte_offset"))
 }
 
 /// The feeder, unless only the primary can spare the archive a gap.
