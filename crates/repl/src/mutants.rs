@@ -175,7 +175,7 @@ pub enum Mutant {
     /// A primary tells a replica its commit offset without a probe.
     QuorumOffsetWithoutProbe,
     /// A voter acknowledges more than its voter file's durability covers.
-    QuorumClaimWeakenedLate,
+    QuorumDurabilityWeakenedLate,
     /// The durability `boot` is trusted after the kernel has restarted.
     QuorumBootBelieved,
     /// A voter acknowledges what its append-only file lacks.
@@ -254,6 +254,14 @@ pub enum Mutant {
     QuorumLosesIdInFullSync,
     /// A member trusts every winner of an election to have the writes that it knows to be committed.
     QuorumDiscardsCommittedWrites,
+    /// A server does not ask the machines of the option `group`.
+    QuorumIgnoresSeeds,
+    /// A replica that restarts without `replicaof` campaigns like a former primary.
+    QuorumRestartDeposesPrimary,
+    /// A member serves a machine that the operator has removed.
+    QuorumServesRemoved,
+    /// A removed machine campaigns, and may win.
+    QuorumElectsRemoved,
 }
 
 base::mutant_switch!(Mutant);

@@ -3,9 +3,9 @@
 //! These members may still run behind a broken link, and a majority of them keeps taking writes until it hears of the new epoch. So the
 //! members of the forced group remember their addresses, and the primary probes each address that answers.
 
-use super::config_entry::{ConfigEntry, VOTERS_MAX};
 use super::identity::is_forced_since;
 use super::peers::{Contact, Peers};
+use super::record::{Record, VOTERS_MAX};
 use super::wire::PeerState;
 use crate::api::HostPort;
 use repl::mutants::{Mutant, breaks};
@@ -42,16 +42,21 @@ impl Abandoned {
     /// Updates the addresses from the latest answers. While the list of voters is short, a server outside any group may be the replacement
     /// of a voter, so the group claims it (rule 27). Once the list is full, an address is forgotten when its server has the forced group's
     /// data, or does not belong to this group.
-    pub fn review(&mut self, config: &ConfigEntry, peers: &Peers) {
-        let is_short = config.voters.len() < config.size.into();
-        let is_ours = |state: &PeerState| state.open_group() == Some(config.group);
-        let has_joined = |state: &PeerState| state.position.is_some_and(|at| !is_forced_since(at.epoch, config.epoch));
+    pub fn review(&mut self, record: &Record, peers: &Peers) {
+        let is_short = record.voters.len() < record.size.into();
+        let is_ours = |state: &PeerState| state.open_group() == Some(record.group);
+        let has_joined = |state: &PeerState| state.position.is_some_and(|at| !is_forced_since(at.epoch, record.epoch));
         if !is_short && breaks(Mutant::QuorumForgetsAbandonedVoters) {
             self.addresses.clear();
         }
         self.reachable.clear();
         self.addresses.retain(|address| {
-            let Contact::Answers(state) = peers.contact(address) else { return true };
+            // By removing a machine, the operator has said that it is gone. One that still answers is told of the `FORCE` all the same.
+            let is_removed = record.removed.has_address(address);
+            let Contact::Answers(state) = peers.contact(address) else { return !is_removed };
+            if is_removed && (!is_ours(&state) || state.promised >= record.epoch) {
+                return false;
+            }
             let is_wanted = if is_short {
                 is_ours(&state) || state.open_group().is_none()
             } else {

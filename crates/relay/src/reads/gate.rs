@@ -66,7 +66,7 @@ impl Permit {
 /// What happens next with a reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step<T> {
-    /// Run the reader's reads now, and then call [`ReadGate::may_reply`].
+    /// Run the reader's reads now, and then call [`ReadGate::release_or_hold`].
     Run(T, Permit),
     /// Send the replies that were held.
     Release(T),
@@ -171,6 +171,20 @@ impl<T: Copy> ReadGate<T> {
         }
         self.unasked.push(reader);
         Ok(())
+    }
+
+    pub(crate) fn check_invariants(&self) {
+        assert!(self.asked.len() <= QUESTIONS_MAX, "the unanswered questions are limited");
+        assert!(
+            self.asked.iter().is_sorted_by_key(|question| question.asked_ms),
+            "questions wait in the order of asking"
+        );
+        assert!(self.spare.iter().all(Vec::is_empty), "no reader is lost in a spare list");
+        let has_readers = !self.unasked.is_empty()
+            || !self.held.is_empty()
+            || !self.answered.is_empty()
+            || self.asked.iter().any(|question| !question.readers.is_empty());
+        assert!(!has_readers || self.deadline_ms().is_some(), "no reader waits without a deadline");
     }
 
     /// Schedules a question even if no read arrives.
@@ -286,7 +300,7 @@ impl<T: Copy> ReadGate<T> {
 
     /// Returns whether the replies to a reader's reads may be sent, given that they show no change after the offset `last_change`. If not,
     /// the replies are held (rule 30).
-    pub fn may_reply(&mut self, now_ms: i64, reader: T, permit: Permit, last_change: u64) -> bool {
+    pub fn release_or_hold(&mut self, now_ms: i64, reader: T, permit: Permit, last_change: u64) -> bool {
         assert!(last_change <= permit.applied.offset, "only what is applied can be shown");
         let shown = Position { offset: last_change, ..permit.applied };
         if !permit.needs_commit || covers(self.committed, shown) || breaks(Mutant::ReadsShowUncommitted) {

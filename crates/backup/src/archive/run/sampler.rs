@@ -67,7 +67,7 @@ pub fn sample(hub: &Arc<Hub>, post: &Post) {
         (link.endpoint, server) = (primary.endpoint.clone(), primary);
         match link.once(server.endpoint.timeout, |session| ask(session, &server, hub.scope, post)) {
             Ok(sample) => {
-                if let Some(sample) = sample.filter(|sample| tenure.admits(sample.answered_ms, chosen_ms)) {
+                if let Some(sample) = sample.filter(|sample| tenure.record_answer(sample.answered_ms, chosen_ms)) {
                     hub.with_shard(post.shard, |core, now| core.handle_sample(now, post.shard, sample));
                     complaint.clear(&format!("The primary {} answers", server.address.bracketed()));
                 }
