@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 
 /// Copies the data of a running Rekindle, Redis or Valkey server into an RDB file.
 #[derive(clap::Parser, Debug)]
-#[command(name = "rekindle backup", version)]
+#[command(name = "rekindle backup", version, after_help = "The user needs SYNC and REPLCONF.")]
 pub struct Options {
     /// HOST:PORT, or a redis:// or rediss:// URI.
     server: String,
@@ -34,24 +34,8 @@ pub struct Options {
     /// Receive at most this many bytes a second, for example 20mb.
     #[arg(long, value_parser = parse_rate)]
     rate: Option<u64>,
-    /// The ACL user. It needs SYNC and REPLCONF.
-    #[arg(long)]
-    user: Option<String>,
-    /// The password. The default is the environment variable REDISCLI_AUTH.
-    #[arg(short = 'a', long)]
-    pass: Option<String>,
-    /// Connect with TLS.
-    #[arg(long)]
-    tls: bool,
-    /// The CA certificate that signed the server's.
-    #[arg(long)]
-    cacert: Option<String>,
-    /// The client certificate.
-    #[arg(long)]
-    cert: Option<String>,
-    /// The client certificate's private key.
-    #[arg(long)]
-    key: Option<String>,
+    #[command(flatten)]
+    access: client::access::Access,
     /// Give up when the server is silent for this many seconds.
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..))]
     timeout: u64,
@@ -116,7 +100,7 @@ fn outcome(keys: u64, place: &str, summary: Summary) -> String {
 fn receive(mut connection: Connection, file: impl Write, bytes_per_s: Option<u64>) -> Result<(), ToolError> {
     // An older server refuses some of these and sends its data anyway. Valkey sends newer types only to a version that reads them.
     for (option, value) in [("capa", "eof"), ("rdb-only", "1"), ("version", repl::FieldFormat::ANNOUNCED)] {
-        call(&mut connection, &["REPLCONF", option, value])?;
+        text(&mut connection, &["REPLCONF", option, value])?;
     }
     let snapshot = Snapshot::request(&mut connection).map_err(ToolError::Server)?;
     let bar = progress_bar(if let Snapshot::Length(len) = snapshot { Some(len) } else { None });
@@ -184,14 +168,10 @@ fn download(
     })
 }
 
-fn call(connection: &mut Connection, words: &[&str]) -> Result<Value, ToolError> {
-    let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
-    connection.call(&words).map_err(|error| ToolError::Server(reason(&error)))
-}
-
 /// The text of a reply, which may be an error.
 fn text(connection: &mut Connection, words: &[&str]) -> Result<String, ToolError> {
-    Ok(client::reply::text(&call(connection, words)?))
+    let reply = connection.send(words).and_then(|()| connection.reply());
+    Ok(client::reply::text(&reply.map_err(|error| ToolError::Server(reason(&error)))?))
 }
 
 /// A `primary-port` relays no replication, so this asks the primary behind it for its own addresses, and connects to one of them.
@@ -224,13 +204,7 @@ fn connect_to_primary(options: &Options, target: &Target, session: &mut Connecti
 }
 
 fn connect(options: &Options) -> Result<Connection, ToolError> {
-    let mut target = Target::default();
-    let scheme = if options.server.contains("://") { "" } else { "redis://" };
-    target.apply_uri(&format!("{scheme}{}", options.server)).map_err(ToolError::Server)?;
-    target.is_secure |= options.tls;
-    target.tls.authority.file = options.cacert.clone().unwrap_or_default();
-    target.tls.identity.certificate = options.cert.clone().unwrap_or_default();
-    target.tls.identity.key = options.key.clone().unwrap_or_default();
+    let target = options.access.target(&options.server).map_err(ToolError::Server)?;
     let mut connection = log_in(options, &target)?;
     // Without arguments the command changes nothing.
     if text(&mut connection, &["REPLCONF"])?.contains("primary-port") {
@@ -243,15 +217,10 @@ fn log_in(options: &Options, target: &Target) -> Result<Connection, ToolError> {
     let (timeout, failed) = (Duration::from_secs(options.timeout), |error| ToolError::Server(reason(&error)));
     let mut connection = Connection::target(target, timeout).map_err(ToolError::Server)?;
     connection.set_timeout(timeout).map_err(failed)?;
-    if let Some(password) =
-        options.pass.clone().or(target.password.clone()).or_else(|| std::env::var("REDISCLI_AUTH").ok())
+    if let Some(words) = target.auth()
+        && let Value::Error(text) = connection.call(&words).map_err(failed)?
     {
-        let words = [Some("AUTH"), options.user.as_deref().or(target.user.as_deref()), Some(&password)];
-        if let Value::Error(text) =
-            connection.call(&words.into_iter().flatten().map(str::as_bytes).collect::<Vec<_>>()).map_err(failed)?
-        {
-            return Err(ToolError::Server(format!("AUTH failed: {}", String::from_utf8_lossy(&text))));
-        }
+        return Err(ToolError::Server(format!("AUTH failed: {}", String::from_utf8_lossy(&text))));
     }
     Ok(connection)
 }

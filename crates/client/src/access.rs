@@ -65,27 +65,45 @@ fn login(user: Option<String>, password: Option<String>, variable: &str) -> Resu
     }
 }
 
+fn as_uri(server: &str) -> String {
+    if server.contains("://") { server.to_owned() } else { format!("redis://{server}") }
+}
+
 impl Access {
-    /// The server that an argument names, and the login for it. The target's database is -1 unless a URI names one.
-    pub fn resolve(&self, server: &str) -> Result<(Target, Option<Login>), String> {
-        let mut target = Target { db: -1, ..Target::default() };
-        let scheme = if server.contains("://") { "" } else { "redis://" };
-        // The cause is not shown, because it may quote a part of the password.
-        let uri = format!("{scheme}{server}");
-        // An empty argument, as from an unset variable, must not mean the default address.
-        if server.is_empty() || target.apply_uri(&uri).is_err() {
-            return Err("a server must be given as HOST:PORT, or as a redis:// or rediss:// URI".into());
-        }
-        let has_files = [&self.cacert, &self.cert, &self.key].iter().any(|file| file.is_some());
-        if has_files && !self.tls && !scheme.is_empty() {
-            return Err(
-                "--cacert, --cert and --key need --tls: without it the password would be sent in the clear".into()
-            );
-        }
+    fn apply_tls(&self, target: &mut Target) {
         target.is_secure |= self.tls;
         target.tls.authority.file = self.cacert.clone().unwrap_or_default();
         target.tls.identity.certificate = self.cert.clone().unwrap_or_default();
         target.tls.identity.key = self.key.clone().unwrap_or_default();
+    }
+
+    /// The server that an argument names, with its credentials. As in `redis-cli`, the options take precedence over a URI.
+    pub fn target(&self, server: &str) -> Result<Target, String> {
+        let mut target = Target { password: std::env::var("REDISCLI_AUTH").ok(), ..Target::default() };
+        target.apply_uri(&as_uri(server))?;
+        self.apply_tls(&mut target);
+        Ok(Target {
+            user: self.user.clone().or(target.user),
+            password: self.pass.clone().or(target.password),
+            ..target
+        })
+    }
+
+    /// The server that an argument names, and the login for it. The target's database is -1 unless a URI names one.
+    pub fn resolve(&self, server: &str) -> Result<(Target, Option<Login>), String> {
+        let mut target = Target { db: -1, ..Target::default() };
+        // An empty argument, as from an unset variable, must not mean the default address.
+        if server.is_empty() || target.apply_uri(&as_uri(server)).is_err() {
+            // The cause is not shown, because it may quote a part of the password.
+            return Err("a server must be given as HOST:PORT, or as a redis:// or rediss:// URI".into());
+        }
+        let has_files = [&self.cacert, &self.cert, &self.key].iter().any(|file| file.is_some());
+        if has_files && !self.tls && !server.contains("://") {
+            return Err(
+                "--cacert, --cert and --key need --tls: without it the password would be sent in the clear".into()
+            );
+        }
+        self.apply_tls(&mut target);
         let (user, password) = match target.password.take() {
             Some(password) => (target.user.take().or_else(|| self.user.clone()), Some(password)),
             None => (self.user.clone(), self.pass.clone()),

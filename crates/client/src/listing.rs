@@ -105,6 +105,12 @@ impl Line {
         text.lines().filter(|line| !line.is_empty()).map(Self::parse).collect()
     }
 
+    /// The answering node's own line, and the other lines of a whole reply.
+    pub fn parse_view(text: &str) -> Option<(Self, Vec<Self>)> {
+        let mut others = Self::parse_all(text)?;
+        Some((others.remove(others.iter().position(|line| line.has_flag("myself"))?), others))
+    }
+
     /// The node's flags, such as `myself` and `fail`.
     pub fn flags(&self) -> impl Iterator<Item = &str> {
         self.flags.iter().map(String::as_str)

@@ -39,6 +39,11 @@ pub fn run_corpus(target: &str, entry: fn(&[u8])) {
     assert!(files.count() > 0, "{folder} is empty");
 }
 
+/// A count with its noun.
+pub fn counted(count: impl Display, noun: &str) -> String {
+    format!("{count} {noun}{}", if count.to_string() == "1" { "" } else { "s" })
+}
+
 /// A number of bytes for people.
 pub fn size(bytes: u64) -> String {
     let units = [("TB", 40), ("GB", 30), ("MB", 20), ("kB", 10)];

@@ -86,6 +86,12 @@ impl Target {
         Self { host: address.host.clone(), port: address.port, socket: None, ..self.clone() }
     }
 
+    /// The command that logs in with the target's credentials, if it has a password.
+    pub fn auth(&self) -> Option<Vec<&[u8]>> {
+        let words = [Some("AUTH"), self.user.as_deref(), Some(self.password.as_deref()?)];
+        Some(words.into_iter().flatten().map(str::as_bytes).collect())
+    }
+
     /// The address as error messages and prompts show it.
     pub fn shown(&self) -> String {
         match &self.socket {

@@ -286,7 +286,7 @@ fn shortfalls(catalog: &Catalog, plan: &archive::restore::Plan, goal: Goal) -> V
     }
     let early = || plan.parts.iter().filter(|part| (1..=SLACK_MS).contains(&(plan.at_ms - part.at_ms)));
     if let Some(at_ms) = early().map(|part| part.at_ms).min().filter(|_| goal != Goal::Latest) {
-        let slots = early().filter_map(|part| part.slots.as_ref()).map(SlotSet::len).sum();
+        let slots: usize = early().filter_map(|part| part.slots.as_ref()).map(SlotSet::len).sum();
         warnings.push(format!(
             "the shards of {} stop at a cut, up to {} ms earlier, and lack any writes since",
             count(slots, "slot"),

@@ -7,6 +7,7 @@ use archive::name::short;
 use archive::note::Unknown;
 
 pub use crate::time::shown as time;
+pub use client::tool::counted as count;
 
 /// A duration in its two largest units.
 pub fn duration(ms: i64) -> String {
@@ -28,11 +29,6 @@ pub fn spelled(ms: i64) -> String {
         seconds %= unit;
     }
     parts.join(" ")
-}
-
-/// A count with its noun.
-pub fn count(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// Names a missing object by its neighbours, because nothing else records its name.

@@ -20,6 +20,7 @@ use crate::archive::recover::{Choice, StoreOptions};
 use crate::time::Time;
 use crate::tool::ServerOptions;
 use client::access::{Access, SentinelAccess};
+use client::tool::counted;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -92,9 +93,4 @@ pub fn main(args: &[String]) -> ExitCode {
 
 fn warn_of_no_keys(options: &Options) {
     eprintln!("Warning: the source has no keys{}", if options.keys.is_some() { " that match" } else { "" });
-}
-
-/// A count with its noun.
-fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

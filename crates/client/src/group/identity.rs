@@ -173,9 +173,7 @@ impl Identity {
     /// The nodes with which the survey after `last` begins: the members that have answered, and all remembered addresses if no primary was
     /// found.
     pub fn seeds(&self, last: &Topology, verdict: &Verdict) -> Vec<Question> {
-        let answered = last.nodes.iter().filter(|node| node.report.is_ok() && node.standing != Standing::First);
-        let mut seeds: Vec<Question> =
-            answered.map(|node| Question { address: node.asked_at.clone(), standing: node.standing }).collect();
+        let mut seeds = last.seeds();
         if verdict.primaries.is_empty() {
             seeds.extend_from_slice(&self.places);
         }

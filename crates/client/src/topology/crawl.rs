@@ -101,15 +101,6 @@ impl Crawl {
         self.vouching = Vouching::Closed;
     }
 
-    /// Begins at the user's address and at all nodes that answered last time, so that the group is found even if the first address is gone.
-    pub fn resume(first: Address, last: &Topology) -> Self {
-        let mut crawl = Self::new(first, last.name.clone());
-        for node in last.nodes.iter().filter(|node| node.report.is_ok() && node.standing != Standing::First) {
-            crawl.add(node.asked_at.clone(), node.standing);
-        }
-        crawl
-    }
-
     /// Also asks a node that is remembered from earlier.
     pub fn add_seed(&mut self, seed: Question) {
         self.add(seed.address, seed.standing);

@@ -174,11 +174,7 @@ impl Discovery {
 
     /// Asks a known group again, within six timeouts. It does not listen for hellos, so new sentinels are found only through known ones.
     pub fn refresh(&self, last: &Topology) -> Topology {
-        let mut crawl = Crawl::resume(self.first.clone(), last);
-        self.ask_all(&mut crawl, Instant::now() + self.timeout * TIMEOUTS_MAX);
-        let topology = crawl.finish();
-        self.sessions.keep_only(&topology);
-        topology
+        self.revisit(&last.seeds(), last.name.as_deref())
     }
 
     /// Asks the first address and the remembered nodes in `seeds`. `name` is the group's name among sentinels. Does not listen for hellos.
@@ -195,8 +191,7 @@ impl Discovery {
 
     /// Sends these nodes the same commands, each with the password that it got in the discovery. Returns each node's replies.
     pub fn call_all<W: AsRef<str>>(&self, nodes: &[&Node], commands: Vec<Vec<W>>) -> Vec<Result<Vec<Value>, Failure>> {
-        let question = |node: &&Node| Question { address: node.asked_at.clone(), standing: node.standing };
-        let questions: Vec<Question> = nodes.iter().map(question).collect();
+        let questions: Vec<Question> = nodes.iter().map(|node| node.question()).collect();
         let pipeline = Pipeline::of(commands.iter().map(|words| words.iter().map(W::as_ref).collect::<Vec<&str>>()));
         let visit: Visit<Vec<Value>> = Arc::new(move |session| session.pipeline(&pipeline));
         let mut all = vec![Err(Failure::NotAsked); nodes.len()];

@@ -141,6 +141,11 @@ impl Node {
         self.info().get(name)
     }
 
+    /// The question that asks this node again, with the same password.
+    pub fn question(&self) -> Question {
+        Question { address: self.asked_at.clone(), standing: self.standing }
+    }
+
     /// Whether the node is a server of any role, and not a sentinel.
     pub fn is_server(&self) -> bool {
         self.role != Role::Sentinel
@@ -151,6 +156,15 @@ impl Topology {
     /// The node that has this address.
     pub fn find(&self, address: &Address) -> Option<usize> {
         self.nodes.iter().position(|node| node.address == *address || node.aliases.contains(address))
+    }
+
+    /// The nodes that have answered, without the first. The next survey asks them too, in case the first address is gone.
+    pub fn seeds(&self) -> Vec<Question> {
+        self.nodes
+            .iter()
+            .filter(|node| node.report.is_ok() && node.standing != Standing::First)
+            .map(Node::question)
+            .collect()
     }
 
     /// The nodes that have this role.

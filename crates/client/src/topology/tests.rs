@@ -157,7 +157,10 @@ fn a_server_is_asked_again_once_a_member_names_it() {
 fn a_group_outlives_its_first_address_and_forgets_a_silent_node_that_nobody_names() {
     let follower = server("role:slave master_host:a master_port:1");
     let nodes = [("a:1", server("role:master slave0:ip=b,port=1 slave1:ip=c,port=1")), ("b:1", follower)];
-    let mut crawl = Crawl::resume(address("a:1"), &discover("a:1", &nodes));
+    let mut crawl = Crawl::new(address("a:1"), None);
+    for seed in discover("a:1", &nodes).seeds() {
+        crawl.add_seed(seed);
+    }
     let asked = run(&mut crawl, &[("b:1", server("role:master"))]);
     assert_eq!(asked, [("a:1".into(), Standing::First), ("b:1".into(), Standing::Member)]);
     assert_eq!(drawn(&crawl.finish()), ["a:1 unknown", "b:1 primary"]);

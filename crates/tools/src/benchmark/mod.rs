@@ -240,10 +240,7 @@ impl Bench {
             crate::cli::unlock(&mut target.tls).map_err(|error| error.to_string())?;
         }
         let mut prefix: Vec<Vec<Vec<u8>>> = Vec::new();
-        if let Some(password) = &target.password {
-            let words = [Some("AUTH"), target.user.as_deref(), Some(password)];
-            prefix.push(words.into_iter().flatten().map(|w| w.as_bytes().to_vec()).collect());
-        }
+        prefix.extend(target.auth().map(|words| words.into_iter().map(<[u8]>::to_vec).collect()));
         if options.enable_tracking {
             prefix.push([&b"CLIENT"[..], b"TRACKING", b"on"].map(<[u8]>::to_vec).to_vec());
         }

@@ -4,7 +4,6 @@
 //! hit rate. The better the server's eviction, the higher the rate.
 
 use super::session::Session;
-use client::reason;
 use resp::Value;
 use std::time::{Duration, Instant};
 
@@ -41,8 +40,7 @@ pub fn run(session: &mut Session, keys: u64) -> Result<(), String> {
                     let words: &[&[u8]] = if writes { &[b"SET", &name, b"val"] } else { &[b"GET", &name] };
                     resp::encode_command(&mut requests, words.iter().copied());
                 }
-                let connection = session.connection.as_mut().ok_or("Error: not connected")?;
-                connection.write_all(&requests).map_err(|error| format!("Error: {}", reason(&error)))?;
+                session.with(|connection| connection.write_all(&requests))?;
                 for _ in 0..PIPELINE {
                     let reply = session.read_next()?;
                     if let Value::Error(text) = &reply {

@@ -100,7 +100,7 @@ pub type SaveData = fn(client::Connection, &std::path::Path) -> Result<(), Strin
 /// Runs the command with these arguments.
 pub fn main(args: &[OsString], save: SaveData) -> ExitCode {
     let terminal = std::io::stdout().is_terminal() || std::env::var_os("FAKETTY").is_some();
-    let mut options = match options::parse(args, terminal) {
+    let options = match options::parse(args, terminal) {
         Ok(options) => options,
         Err(Stop::Help) => {
             print!("{HELP}");
@@ -115,23 +115,6 @@ pub fn main(args: &[OsString], save: SaveData) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    if options.ask_password {
-        match repl::ask_password("Please input password: ") {
-            Ok(password) => options.target.password = Some(password),
-            Err(error) => {
-                eprintln!("Error: {error}");
-                return ExitCode::FAILURE;
-            }
-        }
-    } else if options.password_seen && options.auth_warning {
-        eprintln!("Warning: Using a password with '-a' or '-u' option on the command line interface may not be safe.");
-    }
-    if options.target.is_secure
-        && let Err(error) = unlock(&mut options.target.tls)
-    {
-        eprintln!("Error: {error}");
-        return ExitCode::FAILURE;
-    }
     match run(options, save) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
@@ -144,7 +127,16 @@ pub fn main(args: &[OsString], save: SaveData) -> ExitCode {
     }
 }
 
-fn run(options: Options, save: SaveData) -> Result<bool, String> {
+fn run(mut options: Options, save: SaveData) -> Result<bool, String> {
+    if options.ask_password {
+        options.target.password =
+            Some(repl::ask_password("Please input password: ").map_err(|e| format!("Error: {e}"))?);
+    } else if options.password_seen && options.auth_warning {
+        eprintln!("Warning: Using a password with '-a' or '-u' option on the command line interface may not be safe.");
+    }
+    if options.target.is_secure {
+        unlock(&mut options.target.tls).map_err(|error| format!("Error: {error}"))?;
+    }
     if options.manager.subcommand.is_some() {
         return cluster::run(&options, save).map(|()| true);
     }

@@ -3,6 +3,7 @@
 use super::options::{Mode, Options};
 use super::session::Session;
 use base::text::quoted;
+use client::Pipeline;
 use resp::Value;
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -60,12 +61,6 @@ pub fn scan(session: &mut Session) -> Result<(), String> {
     })
 }
 
-/// Sends one command per key in a pipeline, and returns the replies in order.
-fn ask_all(session: &mut Session, commands: &[Vec<Vec<u8>>]) -> Result<Vec<Value>, String> {
-    let connection = session.connection.as_mut().ok_or("Error: not connected")?;
-    connection.pipeline(&client::Pipeline::of(commands)).map_err(|e| format!("Error: {e}"))
-}
-
 /// The command that returns the size of a value of this type, and its unit.
 fn sizer(kind: &str) -> Option<(&'static str, &'static str)> {
     Some(match kind {
@@ -100,7 +95,8 @@ pub fn big_keys(session: &mut Session, memory: bool, samples: Option<u64>) -> Re
     let (mut sampled, mut key_bytes) = (0u64, 0u64);
     pages(session, |session, keys| {
         let types: Vec<Vec<Vec<u8>>> = keys.iter().map(|k| vec![b"TYPE".to_vec(), k.clone()]).collect();
-        let types: Vec<String> = ask_all(session, &types)?
+        let types: Vec<String> = session
+            .with(|connection| connection.pipeline(&Pipeline::of(&types)))?
             .iter()
             .map(|t| String::from_utf8_lossy(t.as_bytes().unwrap_or(b"none")).into_owned())
             .collect();
@@ -118,7 +114,9 @@ pub fn big_keys(session: &mut Session, memory: bool, samples: Option<u64>) -> Re
                 }
             })
             .collect();
-        for ((key, kind), size) in known.iter().zip(ask_all(session, &commands)?) {
+        for ((key, kind), size) in
+            known.iter().zip(session.with(|connection| connection.pipeline(&Pipeline::of(&commands)))?)
+        {
             if let (Value::Error(text), true) = (&size, memory) {
                 return Err(format!("MEMORY USAGE error: {}", String::from_utf8_lossy(text)));
             }
@@ -175,7 +173,9 @@ pub fn hot_keys(session: &mut Session) -> Result<(), String> {
     pages(session, |session, keys| {
         let commands: Vec<Vec<Vec<u8>>> =
             keys.iter().map(|k| vec![b"OBJECT".to_vec(), b"FREQ".to_vec(), k.clone()]).collect();
-        for (key, uses) in keys.into_iter().zip(ask_all(session, &commands)?) {
+        for (key, uses) in
+            keys.into_iter().zip(session.with(|connection| connection.pipeline(&Pipeline::of(&commands)))?)
+        {
             sampled += 1;
             if let Value::Error(text) = uses {
                 return Err(format!("Error: {}", String::from_utf8_lossy(&text)));

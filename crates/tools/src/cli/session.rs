@@ -78,9 +78,8 @@ impl Session {
                 Err(error) => Err(format!("Error: {}", reason(&error))),
             }
         };
-        if let Some(password) = &target.password {
-            let words = [Some(&b"AUTH"[..]), target.user.as_deref().map(str::as_bytes), Some(password.as_bytes())];
-            warn("AUTH", &words.into_iter().flatten().collect::<Vec<_>>())?;
+        if let Some(words) = target.auth() {
+            warn("AUTH", &words)?;
         }
         if self.options.protocol == Some(3) {
             warn("HELLO 3", &[b"HELLO", b"3"])?;
@@ -103,8 +102,15 @@ impl Session {
         if self.connection.is_none() {
             self.connect()?;
         }
-        let connection = self.connection.as_mut().expect("it has just been made");
-        connection.call(words).map_err(|error| {
+        self.with(|connection| connection.call(words))
+    }
+
+    /// Uses the connection, and drops it if it fails.
+    ///
+    /// # Errors
+    /// A message if there is no connection, or if it fails.
+    pub fn with<T>(&mut self, work: impl FnOnce(&mut Connection) -> io::Result<T>) -> Result<T, String> {
+        work(self.connection.as_mut().ok_or("Error: not connected")?).map_err(|error| {
             self.connection = None;
             format!("Error: {}", reason(&error))
         })
@@ -115,10 +121,7 @@ impl Session {
     /// # Errors
     /// A message if the connection fails.
     pub fn read_next(&mut self) -> Result<Value, String> {
-        self.connection.as_mut().ok_or("Error: not connected")?.reply().map_err(|error| {
-            self.connection = None;
-            format!("Error: {}", reason(&error))
-        })
+        self.with(Connection::reply)
     }
 
     /// Reads one message or reply and prints it.
@@ -155,11 +158,7 @@ impl Session {
         }
         let lower: Vec<String> = words.iter().take(2).map(|w| String::from_utf8_lossy(w).to_lowercase()).collect();
         let name = lower[0].as_str();
-        let connection = self.connection.as_mut().expect("connected above");
-        if let Err(error) = connection.send(words) {
-            self.connection = None;
-            return Err(format!("Error: {}", reason(&error)));
-        }
+        self.with(|connection| connection.send(words))?;
         let subscribing = ["subscribe", "psubscribe", "ssubscribe"].contains(&name);
         let unsubscribing = ["unsubscribe", "punsubscribe", "sunsubscribe"].contains(&name);
         if subscribing || (unsubscribing && self.subscribed > 0) {
@@ -175,17 +174,10 @@ impl Session {
             return Ok(if self.subscribed > 0 { Ended::Streaming } else { Ended::Reply(false) });
         }
         loop {
-            let value = match self.connection.as_mut().expect("connected above").reply() {
-                Ok(value) => value,
-                Err(error) => {
-                    self.connection = None;
-                    // A server that stops closes the connection instead of answering.
-                    return if name == "shutdown" {
-                        Ok(Ended::Reply(false))
-                    } else {
-                        Err(format!("Error: {}", reason(&error)))
-                    };
-                }
+            let value = match self.read_next() {
+                // A server that stops closes the connection instead of answering.
+                Err(_) if name == "shutdown" => return Ok(Ended::Reply(false)),
+                reply => reply?,
             };
             if matches!(value, Value::Push(_)) {
                 self.note(&value);

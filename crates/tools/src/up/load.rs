@@ -56,7 +56,7 @@ pub struct Shared {
 impl Shared {
     /// The node on this port, as clients reach it.
     pub fn endpoint(&self, port: u16) -> Endpoint {
-        Endpoint::Port(port, self.tls.clone())
+        Endpoint::port(port, self.tls.clone())
     }
 }
 

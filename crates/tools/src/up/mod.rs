@@ -279,14 +279,17 @@ fn watch(
     operator: Option<Operator>,
     stop: &AtomicBool,
 ) -> Result<(), Error> {
-    let on_terminal = !options.plain && io::stdout().is_terminal();
-    let mut display =
-        if on_terminal { Display::Screen(Screen::open(base, options)?) } else { Display::plain(options)? };
+    let others = if options.quorum {
+        format!("a commit quorum of {VOTERS} voters")
+    } else {
+        format!("{} replicas, {} sentinels", options.replicas, options.sentinels)
+    };
+    let mut display = Display::open(options, base, &format!("primary 127.0.0.1:{}, {others}", options.port))?;
     let shared = Arc::new(shared);
     shared.is_on.store(options.begins_with_load(), Ordering::Relaxed);
     let start = Instant::now();
     let rate = options.load.unwrap_or(LOAD_RATE);
-    let events = threads::start(nodes, start, rate, &shared, operator, on_terminal)?;
+    let events = threads::start(nodes, start, rate, &shared, operator, matches!(display, Display::Screen(_)))?;
     let mut result = Ok(true);
     while matches!(result, Ok(true)) && !options.is_over(stop, start.elapsed()) {
         for (node, process) in nodes.iter_mut().enumerate() {
@@ -333,14 +336,15 @@ enum Display {
 }
 
 impl Display {
-    fn plain(options: &Options) -> Result<Self, Error> {
-        let others = if options.quorum {
-            format!("a commit quorum of {VOTERS} voters")
-        } else {
-            format!("{} replicas, {} sentinels", options.replicas, options.sentinels)
-        };
-        plain::print(&format!("primary 127.0.0.1:{}, {others}; Ctrl-C stops them", options.port))?;
-        print_page_address(options)?;
+    /// Opens the screen on a terminal. Elsewhere it prints `title`, and the addresses to visit.
+    fn open(options: &Options, base: &Path, title: &str) -> Result<Self, Error> {
+        if !options.plain && io::stdout().is_terminal() {
+            return Screen::open(base, options).map(Self::Screen);
+        }
+        plain::print(&format!("{title}; Ctrl-C stops them"))?;
+        if let Some(address) = options.page_address() {
+            plain::print(&format!("the live picture is at {address}"))?;
+        }
         if let Some(port) = options.local_reads {
             plain::print(&format!(
                 "each port from 127.0.0.1:{port} on leads to the primary, and its server answers the reads"
@@ -368,13 +372,6 @@ impl Display {
             Self::Screen(screen) => screen.close(has_failed),
             Self::Plain { .. } => {}
         }
-    }
-}
-
-fn print_page_address(options: &Options) -> Result<(), Error> {
-    match options.page_address() {
-        Some(address) => plain::print(&format!("the live picture is at {address}")),
-        None => Ok(()),
     }
 }
 

@@ -56,36 +56,24 @@ pub struct Node {
 
 /// Where a process listens.
 #[derive(Debug, Clone)]
-pub enum Endpoint {
-    /// A Unix socket.
-    Socket(PathBuf),
-    /// A port on this machine, and how connections to it are encrypted, if they are.
-    Port(u16, Option<tls::ClientSettings>),
-}
+pub struct Endpoint(Target);
 
 impl Endpoint {
-    fn target(&self) -> Target {
-        match self {
-            Self::Socket(path) => Target { socket: Some(path.to_string_lossy().into()), ..Target::default() },
-            Self::Port(port, tls) => Target {
-                port: *port,
-                is_secure: tls.is_some(),
-                tls: tls.clone().unwrap_or_default(),
-                ..Target::default()
-            },
-        }
+    /// A port on this machine. `tls` says how connections to it are encrypted, if they are.
+    pub fn port(port: u16, tls: Option<tls::ClientSettings>) -> Self {
+        Self(Target { port, is_secure: tls.is_some(), tls: tls.unwrap_or_default(), ..Target::default() })
     }
 
     /// Connects; replies may take `timeout`.
     pub fn connect(&self, timeout: Option<Duration>) -> std::io::Result<Connection> {
-        let connection = Connection::target(&self.target(), CONNECT_TIMEOUT).map_err(io::Error::other)?;
+        let connection = Connection::target(&self.0, CONNECT_TIMEOUT).map_err(io::Error::other)?;
         connection.set_read_timeout(timeout)?;
         Ok(connection)
     }
 
     /// A link for a thread that asks again and again.
     pub fn link(&self) -> Link {
-        Link::new(client::Endpoint { target: self.target(), login: None, timeout: CONNECT_TIMEOUT })
+        Link::new(client::Endpoint { target: self.0.clone(), login: None, timeout: CONNECT_TIMEOUT })
     }
 
     /// Runs one command on a connection of its own.
@@ -298,8 +286,10 @@ impl Node {
     /// Where the process takes commands.
     pub fn endpoint(&self) -> Endpoint {
         match self.service {
-            Service::Server => Endpoint::Socket(self.socket.clone()),
-            Service::Sentinel => Endpoint::Port(self.port, self.certificates.as_ref().map(Certificates::client)),
+            Service::Server => {
+                Endpoint(Target { socket: Some(self.socket.to_string_lossy().into()), ..Target::default() })
+            }
+            Service::Sentinel => Endpoint::port(self.port, self.certificates.as_ref().map(Certificates::client)),
         }
     }
 

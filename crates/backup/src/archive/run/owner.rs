@@ -87,8 +87,7 @@ impl Start<'_> {
                 if places.iter().all(|place| found.find(&place.address).is_some()) {
                     return Ok(found);
                 }
-                let known =
-                    found.nodes.iter().map(|node| Question { address: node.asked_at.clone(), standing: node.standing });
+                let known = found.nodes.iter().map(Node::question);
                 Ok(revisit(&known.chain(places.iter().cloned()).collect::<Vec<_>>(), found.name.as_deref()))
             }
             Err(DiscoveryError::First(first, Failure::Unreachable(_)))

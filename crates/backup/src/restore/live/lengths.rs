@@ -20,13 +20,8 @@ pub struct Lengths {
 /// The limits of a primary, unless it does not tell them.
 fn limits_of(target: &mut Target, primary: &Address) -> Result<Option<Lengths>, LiveError> {
     let mut read = |option: &str| {
-        target.ask(primary, |link| match link.session.run("config|get", &[option.as_bytes()]) {
-            Ok(reply) => {
-                Ok(reply.pairs().first().and_then(|(_, value)| str::from_utf8(value.as_bytes()?).ok()?.parse().ok()))
-            }
-            Err(Failure::Refused(_)) => Ok(None),
-            Err(failure) => Err(failure),
-        })
+        let reply = target.ask(primary, |link| link.session.try_run("config|get", &[option.as_bytes()]))?;
+        Ok::<_, LiveError>(reply.ok().and_then(|reply| client::reply::field(&reply, option).parse().ok()))
     };
     let limits = read("proto-max-bulk-len")?.zip(read("client-query-buffer-limit")?);
     Ok(limits.map(|(argument, request)| Lengths { argument, request }))

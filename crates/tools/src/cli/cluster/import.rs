@@ -31,17 +31,14 @@ pub fn import(options: &Options, entry: &Address) -> Result {
         println!("[WARNING] The keys of DB {db} are not imported.");
     }
     copy_functions(&mut group, &mut source)?;
-    let (bar, mut cursor) = (progress_bar(count, "keys"), "0".to_owned());
-    loop {
-        let request = format!("SCAN {cursor} COUNT 1000");
-        let [Value::Bulk(next), keys] = &source.list(&request)?[..] else { return Err(source.puzzled_by("SCAN")) };
-        for key in keys.elements().iter().filter_map(Value::as_bytes) {
+    let (bar, mut cursor) = (progress_bar(count, "keys"), Some(b"0".to_vec()));
+    while let Some(current) = cursor {
+        let reply = source.call(&[b"SCAN", &current, b"COUNT", b"1000"])?;
+        let keys;
+        (keys, cursor) = client::reply::page(&reply).map_err(|_| source.puzzled_by("SCAN"))?;
+        for key in &keys {
             send(&group, &mut source, key, bar.is_hidden())?;
             bar.inc(1);
-        }
-        cursor = String::from_utf8_lossy(next).into_owned();
-        if cursor == "0" {
-            break;
         }
     }
     if others.is_empty() {

@@ -34,9 +34,8 @@ impl Link {
         let connection = Connection::target_with(&target, options.connect_timeout, options.prefer.unwrap_or_default());
         let mut link = Link { address: address.clone(), connection: connection.map_err(complaint)? };
         link.connection.set_read_timeout(options.connect_timeout).map_err(|error| link.broken(&error))?;
-        if let Some(password) = &target.password {
-            let words = [Some("AUTH"), target.user.as_deref(), Some(password)];
-            link.call(&words.into_iter().flatten().map(str::as_bytes).collect::<Vec<_>>())?;
+        if let Some(words) = target.auth() {
+            link.call(&words)?;
         }
         Ok(link)
     }
@@ -109,12 +108,9 @@ impl Link {
     /// The node's own line, and those of the nodes that it knows.
     fn listing(&mut self) -> Result<(Line, Vec<Line>)> {
         let text = self.text("CLUSTER NODES")?;
-        let split = Line::parse_all(&text).and_then(|mut lines| {
-            let own = lines.remove(lines.iter().position(|line| line.has_flag("myself"))?);
-            lines.retain(|line| !line.has_flag("handshake"));
-            Some((own, lines))
-        });
-        split.ok_or_else(|| self.puzzled_by("CLUSTER NODES"))
+        let (own, mut others) = Line::parse_view(&text).ok_or_else(|| self.puzzled_by("CLUSTER NODES"))?;
+        others.retain(|line| !line.has_flag("handshake"));
+        Ok((own, others))
     }
 }
 

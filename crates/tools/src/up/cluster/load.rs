@@ -83,7 +83,7 @@ pub fn start(
             let mut batches: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
             keys.by_ref().take(count).for_each(|key| batches.entry(ledger.keys[key].node).or_default().push(key));
             for (node, batch) in batches {
-                let connect = || Endpoint::Port(ledger.ports[node], tls.clone()).connect(Some(SILENCE_MAX));
+                let connect = || Endpoint::port(ledger.ports[node], tls.clone()).connect(Some(SILENCE_MAX));
                 let mut replies = Vec::new();
                 if let Ok(mut connection) = connections.remove(&node).map_or_else(connect, Ok)
                     && write(&mut connection, &batch, &mut replies).is_ok()

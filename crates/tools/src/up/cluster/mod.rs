@@ -13,15 +13,15 @@ mod tasks;
 mod view;
 mod watch;
 
+use super::Display;
 use super::certificates::Certificates;
 use super::error::Error;
 use super::nodes::{self, Node, Service};
 use super::relay::{self, Relays};
 use super::state::Condition;
 use super::threads::{self, Sender};
-use super::{EVENTS_AT_ONCE, LOAD_RATE, Options, PERIOD, Screen, TICK, plain};
+use super::{EVENTS_AT_ONCE, LOAD_RATE, Options, PERIOD, TICK, plain};
 use state::{Action, Event, State};
-use std::io::{self, IsTerminal};
 use std::net::TcpListener;
 use std::path::Path;
 use std::sync::Arc;
@@ -87,14 +87,12 @@ pub fn run(
     if options.begins_with_load() {
         controls.perform(Action::Load(true), &mut state);
     }
-    let mut screen = (!options.plain && io::stdout().is_terminal()).then(|| Screen::open(base, options)).transpose()?;
-    if screen.is_some() {
+    let mut display =
+        Display::open(options, base, &format!("a cluster of {NODES} nodes from 127.0.0.1:{} on", options.port))?;
+    if let Display::Screen(_) = display {
         threads::start_keys(&sender)?;
-    } else {
-        plain::print(&format!("a cluster of {NODES} nodes from 127.0.0.1:{} on; Ctrl-C stops them", options.port))?;
-        super::print_page_address(options)?;
     }
-    let (start, mut due, mut result) = (Instant::now(), PERIOD, Ok(()));
+    let (start, mut result) = (Instant::now(), Ok(()));
     'running: while result.is_ok() && !options.is_over(stop, start.elapsed()) {
         let ended: Vec<Event> = controls.ended(&state).map(Event::Ended).collect();
         let news = events.recv_timeout(TICK).into_iter().chain(events.try_iter().take(EVENTS_AT_ONCE));
@@ -106,18 +104,16 @@ pub fn run(
             }
         }
         let now = start.elapsed();
-        result = match &mut screen {
-            Some(screen) => screen.draw(now, |frame, folder| view::draw(frame, &state, folder, now)),
-            None if now < due => plain::print_events(&mut state.feed),
-            None => {
-                due += PERIOD;
+        result = match &mut display {
+            Display::Screen(screen) => screen.draw(now, |frame, folder| view::draw(frame, &state, folder, now)),
+            Display::Plain { next } if now < *next => plain::print_events(&mut state.feed),
+            Display::Plain { next } => {
+                *next += PERIOD;
                 plain::print_events(&mut state.feed).and_then(|()| plain::print(&view::plain(&state)))
             }
         };
     }
-    if let Some(screen) = screen {
-        screen.close(result.is_err());
-    }
+    display.close(result.is_err());
     result
 }
 

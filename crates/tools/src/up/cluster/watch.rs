@@ -25,8 +25,7 @@ pub struct Report {
 
 impl Report {
     pub fn new(nodes: &str, info: &str, jobs: Vec<Job>) -> Option<Self> {
-        let mut others = Line::parse_all(nodes)?;
-        let own = others.remove(others.iter().position(|line| line.has_flag("myself"))?);
+        let (own, others) = Line::parse_view(nodes)?;
         Some(Self { own, others, info: Info::parse(info), jobs })
     }
 
@@ -51,7 +50,7 @@ pub fn is_new(node: &Node) -> Result<bool, Error> {
 /// Starts the threads. They connect as clients do, because a node lists the ports with or without TLS by the way that it is asked.
 pub fn start(ports: &[u16], tls: Option<&tls::ClientSettings>, events: &Sender<Event>) -> Result<(), Error> {
     for (node, port) in ports.iter().enumerate() {
-        let mut link = Endpoint::Port(*port, tls.cloned()).link();
+        let mut link = Endpoint::port(*port, tls.cloned()).link();
         events.spawn(format!("asks {port}"), move |events| {
             loop {
                 let report = link.retry(ANSWER_TIMEOUT, Report::ask).ok().flatten();
