@@ -6,6 +6,7 @@
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
 pub mod access;
+pub mod admin_folder;
 mod connection;
 pub mod feed;
 pub mod group;
@@ -19,6 +20,7 @@ pub mod tool;
 pub mod topology;
 pub mod uri;
 
+pub use admin_folder::AdminFolder;
 pub use connection::{Connection, Pipeline, Prefer, reason};
 pub use info::Info;
 pub use link::{Endpoint, Link};

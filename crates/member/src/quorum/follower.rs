@@ -1,7 +1,7 @@
 //! A member as a replica: whose stream it takes, and what it acknowledges (rules 4, 5 and 10).
 
-use super::config_entry::Id;
 use super::local::LocalVoter;
+use super::record::Id;
 use super::storage::Holding;
 use super::timers::Timer;
 use super::wire::{PeerRole, PeerState};
@@ -88,10 +88,12 @@ impl Follower {
     /// follow the primary directly.
     pub fn followed_epoch(&self, round: RoundTime, is_needed: bool, local: &LocalVoter, cx: &Context) -> u64 {
         let source = self.present(cx).and_then(|handshake| handshake.source.flatten());
-        let data_epoch = local.affiliation.config().map_or(0, |config| config.epoch);
+        let data_epoch = local.affiliation.record().map_or(0, |record| record.epoch);
         // In a cluster, operators do not chain replicas. A chain there is left over from a winner that was replaced before the bus heard of
         // it.
-        let may_be_chained = !(local.is_listed() || is_needed && cx.settings.quorum.votes || cx.node.is_clustered());
+        // The same holds with seeds, which replace `replicaof`.
+        let finds_own_source = cx.node.is_clustered() || local.seeds.are_given();
+        let may_be_chained = !(local.is_listed() || is_needed && cx.settings.quorum.votes || finds_own_source);
         let by_link = match (cx.node.link().map(|link| (link.state(), link.heard_ms())), source) {
             // The old data is gone, and the new data needs no link to be built.
             (Some((LinkState::Receiving { .. }, _)), _) if cx.node.lineage().is_missing() => u64::MAX,
@@ -125,7 +127,13 @@ impl Follower {
     /// Called for a probe from the primary of the epoch that the server already follows. Returns whether the replication link leads
     /// somewhere else. That happens if the primary has a new address, or if a host name or an operator has pointed this voter at a replica
     /// (rule 25).
-    pub fn is_misled(&mut self, now_ms: FreshTime, primary: &HostPort, local: &LocalVoter, cx: &Context) -> bool {
+    pub fn check_link_misleads(
+        &mut self,
+        now_ms: FreshTime,
+        primary: &HostPort,
+        local: &LocalVoter,
+        cx: &Context,
+    ) -> bool {
         let source = self.present(cx).and_then(|handshake| handshake.source.flatten());
         let is_chained =
             local.is_listed() && cx.node.is_linked() && source.is_some_and(|at| at.role != PeerRole::Primary);
@@ -169,10 +177,10 @@ impl Follower {
     /// What an acknowledgement says now, and its epoch.
     pub fn acknowledgement(&self, local: &LocalVoter, cx: &Context) -> Option<(Holding, u64)> {
         let (_, holding) = self.acknowledged.filter(|(attempt, _)| *attempt == cx.node.attempt())?;
-        let data_epoch = local.affiliation.last_config().map(|config| config.epoch)?;
+        let data_epoch = local.affiliation.last_record().map(|record| record.epoch)?;
         if breaks(Mutant::QuorumAcksOldEpoch) {
             return Some((holding, data_epoch));
         }
-        Some((holding, local.identity.promised()))
+        Some((holding, local.identity.highest_epoch()))
     }
 }

@@ -6,16 +6,17 @@ use super::affiliation::Affiliation;
 use super::api::{Action, CommandError, Event, Introduction, PeerAnswer, PeerError, PeerRequest, Report, Start};
 use super::busy::Notifier;
 use super::complaints::Complaints;
-use super::config_entry::{ConfigEntry, Id, Position, Voter, is_address};
 use super::departure::Departure;
 use super::election::{Election, ElectionInputs};
 use super::follower::Follower;
 use super::force::{self, Force, Sighting};
 use super::identity::Found;
 use super::known_commit::KnownCommit;
-use super::leader::Origin;
 use super::peers::Exchange;
+use super::record::{Id, Position, Record, is_address};
+use super::removal::{self, RemovalError};
 use super::role::{Intent, Role, RoleState};
+use super::seeds::{self, Seeds};
 use super::shortfall::Shortfall;
 use super::storage::Holding;
 use super::timers::Timer;
@@ -23,7 +24,7 @@ use super::upstream::{self, Upstream};
 use super::voter_file::Durability;
 use super::voters::Voters;
 use super::wire::{PeerState, Reply, Request, STATE_FORM};
-use super::{report, requests, shard};
+use super::{founding, report, requests, shard};
 use crate::api::{self, Now};
 use crate::clocks::{BootTime, FreshTime};
 use crate::commit::{CommitPoint, Held};
@@ -140,6 +141,16 @@ impl Quorum {
         Ok(self.voters.shortfall(self.role_state.size, &self.role_state.local, &cx.node))
     }
 
+    /// `QUORUM REMOVE`.
+    pub fn remove(&mut self, now: Now, address: api::HostPort, cx: &mut Context) -> Result<(), RemovalError> {
+        removal::remove(now, address, &mut self.role_state, &self.voters, cx)
+    }
+
+    /// `QUORUM ADMIT`.
+    pub fn admit(&mut self, now: Now, address: api::HostPort, cx: &mut Context) -> Result<(), RemovalError> {
+        removal::admit(now, address, &mut self.role_state, cx)
+    }
+
     pub fn replicas_without_right(&self) -> impl Iterator<Item = ReplicaId> {
         self.voters.without_right()
     }
@@ -178,6 +189,7 @@ impl Quorum {
     /// Takes the options and the voter file at startup. Returns whether the last run was in a group.
     pub fn start(&mut self, now: Now, mut start: Start) -> bool {
         self.commit_note = std::mem::take(&mut start.commit_note);
+        self.role_state.local.seeds = Seeds::new(std::mem::take(&mut start.seeds));
         self.role_state.size = start.voters;
         self.role_state.local.silence.note_probe(now.fresh());
         self.role_state.intent = if start.voters > 0 { Intent::AwaitGroup } else { Intent::Serve };
@@ -198,15 +210,15 @@ impl Quorum {
     /// Called when the files are read, before the node restores their position. The data ends at `offset`, and `text` is its last record.
     pub fn loaded(&mut self, now: Now, text: Option<&str>, offset: Option<u64>, is_replayed: bool, cx: &mut Context) {
         let local = &self.role_state.local;
-        let config =
-            text.and_then(|text| upstream::read_config(text, "the data file", local, &mut self.complaints, cx));
+        let record =
+            text.and_then(|text| upstream::read_record(text, "the data file", local, &mut self.complaints, cx));
         let mut data = None;
-        if let (Some(config), Some(offset)) = (config, offset) {
-            let (group, position) = (config.group, Position { epoch: config.epoch, offset });
+        if let (Some(record), Some(offset)) = (record, offset) {
+            let (group, position) = (record.group, Position { epoch: record.epoch, offset });
             data = Some((group, position));
             self.role_state.local.known_commit =
                 KnownCommit::recall(&std::mem::take(&mut self.commit_note), group, position);
-            self.restore_config(config, offset, cx);
+            self.restore_record(record, offset, cx);
         }
         if !cx.settings.quorum.is_exact && cx.node.is_replica() {
             self.role_state.local.affiliation = Affiliation::Outside;
@@ -218,20 +230,20 @@ impl Quorum {
     }
 
     /// Rule 1: adopts the record in the loaded data, which ends at `offset`.
-    fn restore_config(&mut self, config: ConfigEntry, offset: u64, cx: &Context) {
+    fn restore_record(&mut self, record: Record, offset: u64, cx: &Context) {
         let local = &mut self.role_state.local;
-        if local.affiliation.group() != Some(config.group) {
+        if local.affiliation.group() != Some(record.group) {
             local.identity.forget_epochs();
             local.abandoned = Default::default();
         }
-        local.affiliation = if config.is_closing() {
-            Affiliation::Closed(config)
+        local.affiliation = if record.is_closing() {
+            Affiliation::Closed(record)
         } else if cx.settings.quorum.is_exact {
-            local.identity.observe_primary(config.epoch);
-            self.role_state.size = config.size;
-            Affiliation::member(config, offset)
+            local.identity.observe_primary(record.epoch);
+            self.role_state.size = record.size;
+            Affiliation::member(record, offset)
         } else {
-            Affiliation::Joining { group: config.group, peers: Vec::new() }
+            Affiliation::Joining { group: record.group, peers: Vec::new() }
         };
     }
 
@@ -259,7 +271,9 @@ impl Quorum {
         if self.role_state.intent != Intent::AwaitGroup || cx.node.is_replica() {
             return;
         }
-        cx.notice(if self.role_state.size > 0 && !cx.settings.quorum.bootstraps {
+        cx.notice(if self.role_state.size > 0 && self.role_state.local.seeds.are_given() {
+            "Commit quorum: this server serves no data until it has found its group on the other machines. For a new group, run `rekindle group found`"
+        } else if self.role_state.size > 0 && !cx.settings.quorum.bootstraps {
             "Commit quorum: this server serves no data until it has joined a group, or QUORUM FOUND has made it found one"
         } else if self.role_state.size > 0 {
             "Commit quorum: this server serves no data until it has founded a group or has joined one"
@@ -296,9 +310,9 @@ impl Quorum {
         let now_ms = now.fresh();
         match event {
             Event::Address { host, port } => self.role_state.local.announced = (host, port),
-            Event::ConfigEntry(text) => {
-                if let Some(config) = upstream::accept_config(&text, &self.role_state, &mut self.complaints, cx) {
-                    self.upstream.config_arrived(now, config, &mut self.role_state, cx);
+            Event::Record(text) => {
+                if let Some(record) = upstream::accept_record(&text, &self.role_state, &mut self.complaints, cx) {
+                    self.upstream.record_arrived(now, record, &mut self.role_state, cx);
                 }
             }
             Event::Acknowledged { replica, holding, epoch } => {
@@ -308,8 +322,8 @@ impl Quorum {
             }
             Event::Arriving { replica, offset } => {
                 let RoleState { role: Role::Leader(leader), local, .. } = &mut self.role_state else { return };
-                let voter = self.voters.id_of(replica).zip(local.affiliation.config());
-                if voter.is_some_and(|(id, config)| config.lists(id)) {
+                let voter = self.voters.id_of(replica).zip(local.affiliation.record());
+                if voter.is_some_and(|(id, record)| record.lists(id)) {
                     leader.note_arrival(now_ms, offset);
                 }
             }
@@ -345,10 +359,10 @@ impl Quorum {
         let Some(id) = self.voters.note_acknowledgement(replica) else { return false };
         self.role_state.observe_epoch(now, epoch, "a replica", cx);
         let RoleState { role: Role::Leader(leader), local, .. } = &mut self.role_state else { return false };
-        let config = local.affiliation.config().expect("a primary has its entry");
-        if epoch == config.epoch && offset <= cx.node.offset() && cx.node.replicas().get(replica).is_some() {
+        let record = local.affiliation.record().expect("a primary has its record");
+        if epoch == record.epoch && offset <= cx.node.offset() && cx.node.replicas().get(replica).is_some() {
             cx.node.contact_mut(replica, "").is_member = true;
-            leader.acknowledge(now.fresh(), id, holding, config.lists(id));
+            leader.acknowledge(now.fresh(), id, holding, record.lists(id));
         }
         true
     }
@@ -362,15 +376,15 @@ impl Quorum {
         let RoleState { role, local, .. } = &mut self.role_state;
         match (role, &exchange.request, &exchange.reply) {
             (_, _, Reply::Peers(state, found)) => {
-                local.directory.hear(now_ms, state.id, found.clone(), local.affiliation.config());
+                local.directory.hear(now_ms, state.id, found.clone(), local.affiliation.record());
             }
             (_, Request::Leave { .. }, reply) if matches!(self.departure, Departure::Asked(_)) => {
                 self.departure.hear(reply, cx);
             }
             (Role::Leader(leader), &Request::Probe { group, epoch, .. }, &Reply::Alive(number, id)) => {
-                let config = local.affiliation.config().expect("a primary has its entry");
-                if group == config.group && epoch == config.epoch {
-                    leader.probes.answered(now_ms, config, local.id(), id, number);
+                let record = local.affiliation.record().expect("a primary has its record");
+                if group == record.group && epoch == record.epoch {
+                    leader.probes.answered(now_ms, record, local.id(), id, number);
                 }
                 leader.probes.retry();
             }
@@ -406,8 +420,8 @@ impl Quorum {
 
     /// A full sync has replaced the data.
     pub fn data_replaced(&mut self, now: Now, text: Option<&str>, cx: &mut Context) {
-        let config = text.and_then(|text| upstream::accept_config(text, &self.role_state, &mut self.complaints, cx));
-        self.upstream.data_replaced(now, config, &mut self.role_state, cx);
+        let record = text.and_then(|text| upstream::accept_record(text, &self.role_state, &mut self.complaints, cx));
+        self.upstream.data_replaced(now, record, &mut self.role_state, cx);
     }
 
     // Peers.
@@ -459,14 +473,22 @@ impl Quorum {
         (state.open_group()? != ours).then_some(PeerError::OtherGroup)
     }
 
-    /// Why this primary refuses a member even as a replica, if it does.
+    /// Why this server refuses a member even as a replica, if it does.
     fn why_refused(&mut self, now: Now, client: ReplicaId, state: &PeerState, cx: &Context) -> Option<PeerError> {
         let local = &self.role_state.local;
-        let config = local.affiliation.config().filter(|_| self.role_state.leads())?;
-        if config.voters.len() == 1 && !cx.node.replicas().contact(client)?.capabilities.lone_voter {
+        let record = local.affiliation.record()?;
+        // A candidate may fetch the record that removes it, since it gives up on seeing that record.
+        let is_candidate = !self.role_state.leads() && local.identity.candidate() == Some(state.id);
+        if Voters::is_removed(client, state.id, record, &cx.node) && !is_candidate {
+            return Some(PeerError::Removed);
+        }
+        if !self.role_state.leads() {
+            return None;
+        }
+        if record.voters.len() == 1 && !cx.node.replicas().contact(client)?.capabilities.lone_voter {
             return Some(PeerError::EarlierRelease);
         }
-        self.voters.is_duplicate(now, client, state.id, local, &cx.node).then_some(PeerError::DuplicateId)
+        self.voters.check_duplicate(now, client, state.id, local, &cx.node).then_some(PeerError::DuplicateId)
     }
 
     /// A server without the group's data finds the group through its replicas.
@@ -600,14 +622,14 @@ impl Quorum {
         *gives_up |= leader.review_storage(now_ms, local, cx);
 
         let is_handing_over = cx.node.failover_stage() == Stage::WaitForSync;
-        let has_answered = leader.has_answered_for_handover(now_ms, is_handing_over, held);
+        let has_answered = leader.poll_handover_replies(now_ms, is_handing_over, held);
         let has_committed_all = leader.commit() == Some(cx.node.offset());
-        let config = local.affiliation.config().expect("a primary has its entry");
-        if config.is_closing() && leader.is_settled() {
-            let closing = config.clone();
+        let record = local.affiliation.record().expect("a primary has its record");
+        if record.is_closing() && leader.is_settled() {
+            let closing = record.clone();
             self.role_state.close(closing, cx);
         } else if is_handing_over {
-            let leaving = self.voters.leaving_addresses(&cx.node);
+            let leaving = self.voters.leaving_addresses(record, &cx.node);
             self.role_state.hand_over(now, has_committed_all && has_answered, leaving, cx);
         }
     }
@@ -671,6 +693,9 @@ impl Quorum {
         } else {
             self.tick_follower(now, &state, is_awake, cx);
         }
+        if !self.role_state.is_bound() {
+            seeds::seek_group(now, &mut self.role_state, cx);
+        }
         self.notifier.update(now_ms, self.role_state.leads(), &self.role_state.local, cx);
     }
 
@@ -698,65 +723,30 @@ impl Quorum {
                 cx.node.abort_failover(now.ms, "the target has not won in time");
             }
         } else if !cx.node.is_replica() && self.role_state.size > 0 {
-            self.call_offers(now_ms, cx);
+            founding::call_offers(now_ms, &mut self.role_state.local, &self.voters, cx);
             if stage == Stage::None && !self.role_state.gives_up && self.role_state.may_found(cx) {
-                self.found(now, cx);
+                founding::found(now, &mut self.role_state, &self.voters, cx);
             }
         }
-    }
-
-    /// Rule 13: asks the replicas that offer to vote for their states. This runs even before `QUORUM FOUND`, whose reply names the replicas
-    /// that refuse the request.
-    fn call_offers(&mut self, now_ms: FreshTime, cx: &mut Context) {
-        let local = &mut self.role_state.local;
-        for Voter { id, address } in self.voters.streaming_offers(local, &cx.node) {
-            if !local.peers.is_at(id, &address) && !local.peers.awaits(&address, |request| *request == Request::Status)
-            {
-                local.peers.ask(now_ms, cx, &address, Request::Status);
-            }
-        }
-    }
-
-    /// Rule 13: founds a group if enough replicas have caught up and answer.
-    fn found(&mut self, now: Now, cx: &mut Context) {
-        let now_ms = now.fresh();
-        let Ok(voters) = self.voters.first_list(now, self.role_state.size, &self.role_state.local, &cx.node) else {
-            return;
-        };
-        // Without answers to its probes, a primary that has founded a group would stop serving.
-        if !voters[1..].iter().all(|voter| self.role_state.local.peers.is_at(voter.id, &voter.address)) {
-            return;
-        }
-        let config = ConfigEntry {
-            group: self.role_state.local.random_id(),
-            epoch: 1,
-            size: self.role_state.size,
-            voters,
-            ownership: None,
-        };
-        cx.notice(format!("Commit quorum: founding a group, since enough replicas have caught up: {config}"));
-        self.role_state.local.identity.forget_epochs();
-        self.role_state.lead(
-            now_ms,
-            Origin::Founded { was_serving: self.role_state.intent != Intent::AwaitGroup },
-            config,
-            cx,
-        );
     }
 
     /// A primary changes the list of voters (rule 12), or steps down if it cannot commit (rule 18).
     fn tick_leader(&mut self, now: Now, is_awake: bool, cx: &mut Context) {
-        let (Role::Leader(leader), Some(config)) =
-            (&mut self.role_state.role, self.role_state.local.affiliation.config())
+        let (Role::Leader(leader), Some(record)) =
+            (&mut self.role_state.role, self.role_state.local.affiliation.record())
         else {
             return;
         };
         let (now_ms, after_ms) = (now.fresh(), cx.settings.quorum.failover_after_ms);
-        leader.retain(|id| config.lists(id) || self.voters.is_connected(id));
+        leader.retain(|id| record.lists(id) || self.voters.is_connected(id));
         if let Some(twin) = self.voters.later_twin(&cx.node) {
             cx.push(api::Action::Replication(repl::Action::CloseReplica(twin)));
         }
-        if self.voters.is_copying(config, &cx.node) {
+        // The link stays until the removal is committed, so the removed machine usually gets the record too.
+        if let Some(removed) = self.voters.removed_replica(record, &cx.node).filter(|_| leader.is_settled()) {
+            cx.push(api::Action::Replication(repl::Action::CloseReplica(removed)));
+        }
+        if self.voters.is_copying(record, &cx.node) {
             leader.note_full_sync(now_ms);
         }
         // Step down for a failing disk only if another voter can do better. Otherwise stepping down would merely stop the reads too.
@@ -769,11 +759,11 @@ impl Quorum {
             return self.role_state.step_down(now, &format!("for quorum-failover-after {why}"), None, cx);
         }
         if cx.node.failover_stage() == Stage::None
-            && let Some((config, why)) =
-                self.voters.next_config(now, self.role_state.size, leader, &self.role_state.local, cx)
+            && let Some((record, why)) =
+                self.voters.next_record(now, self.role_state.size, leader, &self.role_state.local, cx)
         {
-            cx.notice(format!("Commit quorum: {why}: {}", config.without_ownership()));
-            leader.append(now_ms, config, &mut self.role_state.local, cx);
+            cx.notice(format!("Commit quorum: {why}: {}", record.abridged()));
+            leader.append(now_ms, record, &mut self.role_state.local, cx);
         }
     }
 }

@@ -60,6 +60,10 @@ pub(crate) struct LocalReads {
 }
 
 impl LocalReads {
+    pub fn check_invariants(&self) {
+        self.gate.check_invariants();
+    }
+
     pub fn counts(&self) -> ReadCounts {
         self.counts
     }
@@ -101,8 +105,8 @@ impl LocalReads {
     // A session's requests.
 
     /// Decides whether a session's new requests wait at the gate, or are left to the primary.
-    pub fn sort(&mut self, now_ms: i64, id: SessionId, session: &mut Session, data: &impl Data) {
-        if !session.has_unsorted_requests() {
+    pub fn classify(&mut self, now_ms: i64, id: SessionId, session: &mut Session, data: &impl Data) {
+        if !session.has_unclassified_requests() {
             return;
         }
         if let Err(reason) = self.enter_gate(now_ms, id, session, data) {
@@ -193,11 +197,11 @@ impl LocalReads {
                 }
             };
             match outcome {
-                Ok(()) if settings.reads_locally => self.sort(now_ms, id, session, data),
+                Ok(()) if settings.reads_locally => self.classify(now_ms, id, session, data),
                 Ok(()) => {}
                 Err(reason) => self.relay(now_ms, session, reason, data),
             }
-            actions.push_back(Action::Tend(id));
+            actions.push_back(Action::Poll(id));
         }
         self.ask(now_ms, settings, actions);
     }
@@ -256,7 +260,7 @@ impl LocalReads {
         if has_accesses {
             self.gate.want_check();
         }
-        if run.reads > 0 && !self.gate.may_reply(now_ms, ticket, permit, last_change) {
+        if run.reads > 0 && !self.gate.release_or_hold(now_ms, ticket, permit, last_change) {
             reader.stage = Stage::Held(ticket.1, run, replies.split_off(start));
             return Ok(());
         }
@@ -291,7 +295,7 @@ impl LocalReads {
             link.ask(&mut self.accesses);
             *asked_ms = now_ms;
             self.counts.questions += 1;
-            actions.push_back(Action::Tend(QUESTIONS));
+            actions.push_back(Action::Poll(QUESTIONS));
         } else if self.link.is_none() && self.gate.deadline_ms().is_none() {
             self.target = None;
         }
@@ -362,7 +366,7 @@ impl LocalReads {
             session.reader.removals.on_primary = None;
             if !session.reader.is_relaying() {
                 session.reader.stage = Stage::Relaying;
-                actions.push_back(Action::Tend(id));
+                actions.push_back(Action::Poll(id));
             }
         }
     }
