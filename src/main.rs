@@ -7,7 +7,7 @@ mod manuals;
 use backup::{archive, check_aof, check_rdb, restore};
 use std::ffi::OsString;
 use std::process::ExitCode;
-use tools::{benchmark, cli, diff, doctor, group, links, migrate, top, up};
+use tools::{benchmark, cli, diff, doctor, group, init, links, migrate, top, up};
 
 #[global_allocator]
 static ALLOCATOR: sys::allocator::Reporting<tikv_jemallocator::Jemalloc> =
@@ -16,9 +16,10 @@ static ALLOCATOR: sys::allocator::Reporting<tikv_jemallocator::Jemalloc> =
 const USAGE: &str = "Usage: rekindle COMMAND [options]
 
 Commands:
+  init          write the configuration, certificates and passwords of a production group, which is a commit quorum
+  group         show such a group's health; found, grow, shrink, restart and recover it
   server        run a server (redis-server's options and files)
   sentinel      watch primaries and their replicas, and fail over (redis-sentinel's files)
-  group         show the health of a commit quorum; found, grow, shrink, restart and recover it
   cli           send commands to a server, interactively or one by one (redis-cli's options)
   benchmark     measure a server's throughput and latency (redis-benchmark's options)
   check-rdb     read an RDB file and say whether it is good
@@ -39,9 +40,10 @@ so do links for the other commands.
 Try: rekindle help COMMAND; rekindle --version
 ";
 
-const COMMANDS: [&str; 19] = [
+const COMMANDS: [&str; 20] = [
     "server",
     "sentinel",
+    "init",
     "group",
     "cli",
     "benchmark",
@@ -112,6 +114,7 @@ fn run(command: &str, args: &[OsString]) -> ExitCode {
         }
         "server" => server::main(args),
         "sentinel" => server::sentinel_main(args),
+        "init" => init::main(args),
         "group" => group::main(args),
         "benchmark" => benchmark::main(args),
         "check-rdb" => check_rdb::main(args),

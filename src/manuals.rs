@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::{fs, io};
-use tools::{benchmark, cli, diff, doctor, group, links, migrate, top, up};
+use tools::{benchmark, cli, diff, doctor, group, init, links, migrate, top, up};
 
 /// Writes man pages, and completions for bash, zsh and fish.
 #[derive(Parser, Debug)]
@@ -57,6 +57,7 @@ fn write_all(folder: &Path) -> io::Result<()> {
     let commands = [
         (with_settings(Role::Server).about("Runs a server"), Some(server::USAGE)),
         (with_settings(Role::Sentinel).about("Watches servers and fails over"), Some(server::SENTINEL_USAGE)),
+        (init::Options::command().name("init"), None),
         (group::Options::command().name("group"), None),
         (with_flags_in("cli", cli::HELP).about("Sends commands to a server"), Some(cli::HELP)),
         (benchmark::Options::command().name("benchmark"), None),
@@ -86,6 +87,12 @@ fn write_all(folder: &Path) -> io::Result<()> {
         } else {
             let command = command.clone().name(format!("rekindle-{name}")).bin_name(format!("rekindle {name}"));
             write_page(folder, &command, *usage, &directives)?;
+            // The page refers to one page for each subcommand.
+            for subcommand in command.get_subcommands() {
+                let verb = subcommand.get_name();
+                let named = subcommand.clone().name(format!("rekindle-{name}-{verb}"));
+                write_page(folder, &named.bin_name(format!("rekindle {name} {verb}")), None, &[])?;
+            }
         }
     }
     let all = Command::new("rekindle").about(env!("CARGO_PKG_DESCRIPTION"));

@@ -4,6 +4,7 @@
 //! Node and Python are installed from their registries, once for each list of versions; where a registry cannot be reached, the tests say so and are
 //! skipped. Those of Ruby and PHP are Debian's `ruby-sidekiq` and `php-redis`.
 
+mod app_user;
 mod cluster;
 mod group;
 mod haproxy;

@@ -2,6 +2,7 @@
 //! See `tests/fixtures/released/README.md`.
 
 mod archives;
+mod init;
 mod names;
 mod record;
 

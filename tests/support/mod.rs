@@ -10,6 +10,7 @@ mod ports;
 pub mod sentinel;
 pub mod session;
 pub mod shell;
+pub mod shop;
 pub mod system;
 pub mod throttle;
 pub mod waiting;

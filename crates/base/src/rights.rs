@@ -38,10 +38,12 @@ impl Role {
         match self {
             Self::Server => "+ping +info +psync +replconf +replicaof +quorum",
             Self::Admin => "allkeys allchannels allcommands",
-            Self::App => "allkeys allchannels +@all -@admin -@dangerous +info +role -function -script|flush",
+            Self::App => {
+                "allkeys allchannels +@all -@admin -@dangerous +info +role +keys +sort +sort_ro -function -script|flush -script|debug"
+            }
             Self::Archiver => "+ping +info +psync +replconf +cluster|nodes",
             Self::Monitor => {
-                "&__sentinel__:hello +ping +info +config|get +acl|list +acl|dryrun +client|list +pubsub|numsub +subscribe \
+                "&__sentinel__:hello +info +config|get +acl|list +acl|dryrun +client|list +pubsub|numsub +subscribe \
                  +cluster|nodes +cluster|info"
             }
             Self::Sentinel => {

@@ -64,8 +64,9 @@ fn the_documented_permissions_are_enough_and_a_missing_one_is_named() {
     let rules: Vec<&str> = page.lines().filter(|line| line.starts_with("ACL SETUSER doctor")).collect();
     let servers = watched_pair(Product::Ours);
     let sentinels = sentinels(Product::Ours, &servers[0], &[3, 4, 5]);
-    servers.iter().for_each(|server| send(server, rules[0]));
-    sentinels.iter().for_each(|sentinel| send(sentinel, rules[1]));
+    let on_servers = format!("ACL SETUSER doctor on >doctor-password {}", base::rights::Role::Monitor.rules());
+    servers.iter().for_each(|server| send(server, &on_servers));
+    sentinels.iter().for_each(|sentinel| send(sentinel, rules[0]));
     let uri = format!("redis://doctor:doctor-password@{}", at(1, &servers[0]));
     let args = [&uri, "--sentinel-user", "doctor", "--sentinel-pass", "doctor-password"];
     assert_eq!(nodes(&expect(&args, &[])).len(), 5);

@@ -231,10 +231,10 @@ fn each_right_that_the_manual_gives_a_sentinel_or_a_voter_is_guarded() {
     let mut sentinel = alone.client();
     sentinel.ok(&["CLIENT", "SETNAME", "sentinel-12345678-cmd"]);
     group.wait(|| group.0[0].text(&["ACL", "SETUSER", "default", "+get"]) == "OK");
-    for (server, rules) in [
-        (&alone, rights("users.md", "ACL SETUSER sentinel")),
-        (&group.0[0], rights("commit-quorum.md", "The user in `masteruser` needs")),
-    ] {
+    let mut of_voters = rights("users.md", "ACL SETUSER server");
+    // Only the live picture needs INFO, so its loss locks nobody out.
+    of_voters.retain(|rule| rule != "-info");
+    for (server, rules) in [(&alone, rights("users.md", "ACL SETUSER sentinel")), (&group.0[0], of_voters)] {
         assert!(rules.len() >= 5);
         for rule in rules {
             assert!(server.text(&["ACL", "SETUSER", "default", &rule]).contains("would lock out"), "{rule}");

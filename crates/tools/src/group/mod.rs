@@ -1,22 +1,126 @@
 //! `rekindle group`: shows a commit quorum, and has a command for each task of its operator.
+//!
+//! A command keeps no state. It looks at the group, takes the next step that the group needs, and looks again. So it follows a failover,
+//! and a command that was killed continues when it is repeated.
+//!
+//! | file | has |
+//! |---|---|
+//! | `status.rs` | the table and the health, without a subcommand |
+//! | `view.rs`, `state.rs` | the group at one moment, and the state of one machine in it. No I/O |
+//! | `remote.rs` | looking at the group, sending it commands, and waiting for it |
+//! | `voters.rs` | the number of voters, and the wait for a complete list |
+//! | the others | one subcommand each |
 
+mod add;
+mod failover;
+mod found;
+mod recover;
+mod remote;
+mod remove;
+mod restart;
+mod state;
 mod status;
+mod view;
+mod voters;
 
+use clap::Subcommand;
 use client::tool;
+use remote::{Reach, Remote};
 use std::process::ExitCode;
+use std::time::Duration;
 
 /// The exit status if the group could not be examined, as in `doctor`.
 const UNKNOWN: u8 = 3;
+/// How long a command waits without progress by default.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// `add` also waits for the operator, who has to copy a folder and start a server.
+const PATIENCE_OF_ADD: Duration = Duration::from_secs(900);
 
 /// Shows the health of a group, and founds, grows, shrinks, restarts and recovers it.
 #[derive(clap::Parser, Debug)]
-#[command(name = "rekindle group", version)]
+#[command(name = "rekindle group", version, args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+#[command(
+    after_help = "REKINDLE_GROUP names the admin folder that rekindle init has written. For any other commit quorum, give a \
+member's address: as the argument, or to a command as --member.
+
+Without a command, the exit status is 0 if the group is healthy, 1 for a warning, 2 for something critical, and 3 if nothing could be \
+examined. A command exits with 0 when its job is done, and with 1 otherwise. It can then be repeated."
+)]
 pub struct Options {
+    // For the help and the completions. `main` parses a subcommand by itself, since its exit statuses differ.
+    #[command(subcommand)]
+    command: Option<Command>,
     #[command(flatten)]
     status: status::Options,
 }
 
+#[derive(clap::Parser, Debug)]
+#[command(name = "rekindle group")]
+enum Command {
+    /// Founds the group, once all its servers are running, and creates its users.
+    Found {
+        /// Give up after this many seconds without progress. The default is 60.
+        #[arg(long, value_name = "SECONDS", value_parser = remote::seconds())]
+        timeout: Option<u64>,
+    },
+    /// Writes the folders of new machines, and waits until their servers have caught up.
+    Add {
+        /// The new machines, each as HOST or HOST:PORT.
+        #[arg(value_name = "HOST", required = true)]
+        hosts: Vec<String>,
+        #[command(flatten)]
+        reach: Reach,
+    },
+    /// Takes machines out of the group, running or not. They stay out until they are added again.
+    Remove {
+        /// The machines, as rekindle group shows them.
+        #[arg(value_name = "HOST", required = true)]
+        hosts: Vec<String>,
+        #[command(flatten)]
+        reach: Reach,
+    },
+    /// Makes another machine the primary, without losing a write.
+    Failover {
+        /// The new primary. The default is a voter that has caught up.
+        host: Option<String>,
+        #[command(flatten)]
+        reach: Reach,
+    },
+    /// Stops one server at a time, the primary last, and waits until its supervisor has started it again.
+    Restart {
+        /// The machines to restart. The default is all.
+        #[arg(value_name = "HOST")]
+        hosts: Vec<String>,
+        #[command(flatten)]
+        reach: Reach,
+    },
+    /// Continues on a surviving machine after a majority of the voters is lost. That may lose acknowledged writes.
+    Recover {
+        /// The machine that becomes the primary. It first fetches the newest data from the other survivors.
+        host: String,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        reach: Reach,
+    },
+}
+
 /// Runs the command with these arguments.
 pub fn main(args: &[String]) -> ExitCode {
+    if args.first().is_some_and(|word| Command::has_subcommand(word)) {
+        return tool::run(args, 1, |command: &Command| run(command).map(|()| 0));
+    }
     tool::run(args, UNKNOWN, |options: &Options| status::run(&options.status))
+}
+
+fn run(command: &Command) -> Result<(), String> {
+    match command {
+        Command::Found { timeout } => found::run(timeout.map_or(PATIENCE, Duration::from_secs)),
+        Command::Add { hosts, reach } => add::run(&mut Remote::open(reach, PATIENCE_OF_ADD)?, hosts),
+        Command::Remove { hosts, reach } => remove::run(&mut Remote::open(reach, PATIENCE)?, hosts),
+        Command::Failover { host, reach } => failover::run(&mut Remote::open(reach, PATIENCE)?, host.as_deref()),
+        Command::Restart { hosts, reach } => restart::run(&mut Remote::open(reach, PATIENCE)?, hosts),
+        Command::Recover { host, yes, reach } => recover::run(&mut Remote::open(reach, PATIENCE)?, host, *yes),
+    }
 }

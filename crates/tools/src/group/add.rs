@@ -1,0 +1,154 @@
+//! `rekindle group add`: writes the folders of new machines, lets them join, and raises the number of voters.
+
+use super::found::{misplaced, warn_of_closed_ports};
+use super::remote::{Pace, Pending, Remote, Step};
+use super::state::{State, name};
+use super::view::{View, group_id};
+use super::voters;
+use crate::init::{self, folders, machines};
+use crate::wording::{count, list, progress, say, warn};
+use base::machine::Machine;
+use client::admin_folder::address_of;
+use client::listing::Address;
+use client::topology::{Node, Role};
+use client::{AdminFolder, Info};
+
+pub fn run(remote: &mut Remote, hosts: &[String]) -> Result<(), String> {
+    let new = machines::parse(hosts)?;
+    let addresses: Vec<Address> = new.iter().map(address_of).collect();
+    let view = remote.await_primary()?;
+    let admin = remote.admin.clone();
+    let others = view.machines().into_iter().filter_map(|address| Machine::new(&address.host, address.port).ok());
+    let others: Vec<Machine> = others.filter(|machine| !new.contains(machine)).collect();
+    if let Some(admin) = &admin {
+        machines::check_together(&[&others[..], &new].concat())?;
+        folders::check_writable(admin)?;
+    }
+    remote.include(&addresses);
+    let view = remote.await_primary()?;
+    addresses.iter().try_for_each(|address| check(remote, &view, address))?;
+    let silent: Vec<Machine> =
+        new.iter().filter(|machine| !view.state(&address_of(machine)).is_running()).cloned().collect();
+    if !silent.is_empty() {
+        machines::warnings(&[&others[..], &new].concat(), &silent).iter().for_each(warn);
+        match &admin {
+            Some(admin) => prepare(admin, &others, &new, &silent)?,
+            None => say(format_args!(
+                "Start a server without data on {}, with the options of the other servers.",
+                list(&silent)
+            )),
+        }
+    }
+    let advice =
+        format!("A server that starts later still joins. To finish then: rekindle group add {}", hosts.join(" "));
+    let mut pace = Pace::default();
+    remote.wait(&advice, |remote, view| join(remote, view, &addresses, &mut pace))?;
+    let view = voters::settle(remote, usize::max)?;
+    let notes = match &admin {
+        Some(admin) => {
+            warn_of_closed_ports(&new);
+            folders::record_machines(admin, |listed| {
+                let unlisted: Vec<Machine> = new.iter().filter(|machine| !listed.contains(machine)).cloned().collect();
+                listed.extend(unlisted);
+            })?
+        }
+        None => rewrite_files(remote, &view),
+    };
+    for address in &addresses {
+        say(format_args!(
+            "{} has caught up, and {}.",
+            name(address),
+            if view.votes(address) { "votes" } else { "is a spare" }
+        ));
+    }
+    voters::summarize(remote, &view);
+    notes.iter().for_each(say);
+    Ok(())
+}
+
+fn prepare(admin: &AdminFolder, others: &[Machine], new: &[Machine], silent: &[Machine]) -> Result<(), String> {
+    let running: Vec<Machine> = others.iter().chain(new).filter(|machine| !silent.contains(machine)).cloned().collect();
+    folders::prepare(admin, &running, silent)?;
+    let root = folders::root_of(admin);
+    let paths = silent.iter().map(|machine| root.join(folders::name_of(machine)).display().to_string());
+    say(format_args!("Prepared {}.\n   {}", list(paths), init::how_to_start(&root, silent)));
+    progress("This command waits for that. You may also stop it, and repeat it later.");
+    Ok(())
+}
+
+/// Refuses a server that runs at the address if it must not join. A full sync would replace its data.
+fn check(remote: &Remote, view: &View, address: &Address) -> Result<(), String> {
+    let Some((node, report)) = view.node(address).and_then(|node| Some((node, node.report.as_ref().ok()?))) else {
+        return Ok(());
+    };
+    let machine = name(address);
+    let follows_member =
+        node.link.is_some_and(|link| group_id(&view.topology.nodes[link.primary]) == view.id.as_deref());
+    let is_outside = group_id(node).is_none() && !follows_member;
+    if view.state(address) == State::Stranger {
+        Err(State::Stranger.describe(address))
+    } else if node.field("quorum_state").is_empty() {
+        Err(format!("the server on {machine} cannot vote: it is no Rekindle server with a commit quorum"))
+    } else if is_outside && report.keys() > 0 {
+        Err(format!(
+            "{machine} has {} of its own, which it would lose by joining. Stop its server, empty its data folder, and start it again",
+            count(report.keys() as usize, "key")
+        ))
+    } else if group_id(node).is_none() || remote.admin.is_some() {
+        // A server that has just stopped answering is asked again in the next step.
+        misplaced(remote, address, node)?.unwrap_or_default().map_or(Ok(()), Err)
+    } else {
+        Ok(())
+    }
+}
+
+/// Takes the next step towards a group in which all these machines have caught up.
+fn join(remote: &Remote, view: &View, new: &[Address], pace: &mut Pace) -> Result<Step<()>, String> {
+    let Some(primary) = view.primary() else { return Ok(Err(Pending::primary(view))) };
+    let removed = view.removed();
+    if let Some(address) = new.iter().map(|address| view.announced(address)).find(|address| removed.contains(address)) {
+        let sent = remote.send(primary, "quorum", &["ADMIT", &address.host, &address.port.to_string()])?;
+        return Ok(sent.and(Err(Pending::new(format!("{} is still listed as removed", name(&address))))));
+    }
+    let pending = Pending::machines(view, new);
+    if pending.is_none() || pace.take_turn() {
+        let target = view.announced(&primary.address);
+        for address in new {
+            check(remote, view, address)?;
+            if let (State::Unlinked(tried), Some(node)) = (view.state(address), view.node(address))
+                && tried.is_none_or(|tried| !view.is_primary(&tried))
+                && needs_replicaof(remote, node)?
+                && let Err(pending) = remote.send(node, "replicaof", &[&target.host, &target.port.to_string()])?
+            {
+                return Ok(Err(pending));
+            }
+        }
+    }
+    Ok(pending.map_or(Ok(()), Err))
+}
+
+/// Whether a server has to be told who the primary is. With the option `group` it asks by itself. A member that is a primary or a candidate
+/// may have won an election since the last look.
+fn needs_replicaof(remote: &Remote, node: &Node) -> Result<bool, String> {
+    let may_lead =
+        group_id(node).is_some() && (node.role == Role::Primary || node.field("quorum_state") == "candidate");
+    Ok(!may_lead
+        && remote.send(node, "info", &["group"])?.is_ok_and(|reply| Info::of(&reply).get("group_machine").is_empty()))
+}
+
+/// Has the servers of a group without an admin folder record their roles and the number of voters. Returns notes for the operator.
+pub fn rewrite_files(remote: &Remote, view: &View) -> Vec<String> {
+    let mut failed = Vec::new();
+    for node in view.machines().iter().filter_map(|address| view.node(address)) {
+        let has_file = !node.field("config_file").is_empty();
+        let uses_group = || remote.option(node, "group").is_ok_and(|group| group.is_ok_and(|group| !group.is_empty()));
+        if has_file && !uses_group() && !matches!(remote.send(node, "config|rewrite", &[]), Ok(Ok(_))) {
+            failed.push(name(&node.address));
+        }
+    }
+    let note = format!(
+        "CONFIG REWRITE has failed on {}. Check that the configuration there suits the group as it is now.",
+        list(&failed)
+    );
+    if failed.is_empty() { Vec::new() } else { vec![note] }
+}

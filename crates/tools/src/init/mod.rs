@@ -1,0 +1,202 @@
+//! `rekindle init`: writes a folder for each machine of a new group, and the operator's admin folder. It contacts no server.
+//!
+//! | file | has |
+//! |---|---|
+//! | `machines.rs` | the checks of the hosts that the operator has typed |
+//! | `certificates.rs` | the authority, and the certificates that it signs |
+//! | `folders.rs` | what each folder contains, and how `rekindle group` updates that |
+//! | `files.rs` | writing files so that an interruption leaves no partial one |
+//! | `renew.rs` | `--renew` |
+
+mod certificates;
+mod files;
+pub(crate) mod folders;
+pub(crate) mod machines;
+mod renew;
+
+use crate::wording::{list, say, warn};
+use base::group_name::GroupName;
+use base::machine::Machine;
+use base::text::as_line;
+use client::admin_folder::{GroupFile, VARIABLE};
+use client::tool;
+use folders::{ADMIN, ARCHIVER, SERVER_FILE};
+use std::path::Path;
+use std::process::ExitCode;
+
+/// How long a machine's certificate is valid by default.
+const DAYS: u32 = 365;
+const DAYS_MAX: u32 = 36_500;
+
+/// Writes all that a group of servers needs for production: configuration, certificates and passwords.
+#[derive(clap::Parser, Debug)]
+#[command(name = "rekindle init", version)]
+#[command(after_help = "Example:
+  rekindle init shop db1 db2 db3                  writes shop/db1, shop/db2, shop/db3 and shop/admin
+  rekindle server /etc/rekindle/rekindle.conf     on each machine, from its copied folder
+  export REKINDLE_GROUP=$PWD/shop/admin
+  rekindle group found
+
+A machine uses three ports: its own (6379) for servers and operators, the next for applications, and the third for monitoring.
+To try it on one machine: rekindle init shop 127.0.0.1 127.0.0.2 127.0.0.3")]
+pub struct Options {
+    /// The group's name. The files go into a new folder of this name. With --renew it may be left out if REKINDLE_GROUP is set.
+    #[arg(required_unless_present = "renew")]
+    name: Option<String>,
+    /// Three or five machines, each as HOST or HOST:PORT. They must reach each other by these names.
+    #[arg(value_name = "HOST", required_unless_present = "renew")]
+    hosts: Vec<String>,
+    /// The load balancer or DNS name through which applications connect. It goes into the certificates and the application's URL.
+    #[arg(long, value_name = "NAME[:PORT]")]
+    address: Option<String>,
+    /// Encrypt nothing. Passwords and data then cross the network in the clear.
+    #[arg(long, conflicts_with_all = ["renew", "days"])]
+    no_tls: bool,
+    /// Prepare an archiver that stores every write in this folder or s3:// bucket.
+    #[arg(long, value_name = "DEST", conflicts_with = "renew")]
+    archive: Option<String>,
+    /// The folder in which each server keeps its data. The default is /var/lib/rekindle.
+    #[arg(long, value_name = "DIR", conflicts_with = "renew")]
+    data_dir: Option<String>,
+    /// Write new certificates for all machines of an existing group. Keys and passwords stay.
+    #[arg(long, conflicts_with = "hosts")]
+    renew: bool,
+    /// How long the machines' certificates are valid.
+    #[arg(long, default_value_t = DAYS, value_parser = clap::value_parser!(u32).range(1..=i64::from(DAYS_MAX)))]
+    days: u32,
+}
+
+/// Runs the command with these arguments.
+pub fn main(args: &[String]) -> ExitCode {
+    tool::run(args, 1, |options: &Options| {
+        let address = options.address.as_deref().map(checked_address).transpose()?;
+        if options.renew {
+            renew::run(options.name.as_deref(), address, options.days)
+        } else {
+            create(options, address)
+        }?;
+        Ok::<_, String>(0)
+    })
+}
+
+fn create(options: &Options, address: Option<String>) -> Result<(), String> {
+    let name = checked_name(options.name.as_deref().unwrap_or_default())?;
+    let machines = machines::parse(&options.hosts)?;
+    machines::check_count(&name, &machines)?;
+    machines::check_together(&machines)?;
+    let is_local = machines.iter().all(machines::is_loopback);
+    let group = GroupFile {
+        has_tls: !options.no_tls,
+        address,
+        archive: options.archive.as_deref().map(|dest| checked_archive(dest, is_local)).transpose()?,
+        data_dir: options.data_dir.as_deref().map(|dir| checked_path("--data-dir", dir, is_local)).transpose()?,
+        ..GroupFile::new(name, machines)
+    };
+    let root = Path::new(&group.name);
+    if !files::is_vacant(root)? {
+        return Err(occupied(&group.name));
+    }
+    machines::warnings(&group.machines, &group.machines).iter().for_each(warn);
+    files::create_folders(root, &folders::of_new_group(&group, root, options.days)?)?;
+    say(next_steps(&group, root));
+    Ok(())
+}
+
+fn occupied(name: &str) -> String {
+    if Path::new(name).join(ADMIN).exists() {
+        format!(
+            "the folder {name} has a group already, and init never overwrites its secrets. Nothing was written.\n\
+             For new certificates: rekindle init {name} --renew\n\
+             For another machine:  {VARIABLE}={name}/{ADMIN} rekindle group add HOST\n\
+             To begin again, move the folder away."
+        )
+    } else {
+        format!("{name} exists and is not an empty folder. Run init somewhere else, or choose another name")
+    }
+}
+
+fn checked_name(name: &str) -> Result<String, String> {
+    let wrong = |why: &dyn std::fmt::Display| {
+        format!("'{}' cannot be the group's name: {why}. Write: rekindle init NAME HOST HOST HOST", as_line(name))
+    };
+    GroupName::parse(name.as_bytes()).map_err(|error| wrong(&error))?;
+    if !name.starts_with(|c: char| c.is_ascii_alphanumeric()) {
+        return Err(wrong(&"a name begins with a letter or a digit"));
+    }
+    if name.parse::<std::net::IpAddr>().is_ok() {
+        return Err(wrong(&"it is an address"));
+    }
+    Ok(name.to_owned())
+}
+
+fn checked_address(address: &str) -> Result<String, String> {
+    match address.parse::<Machine>() {
+        Ok(_) => Ok(address.to_ascii_lowercase()),
+        Err(_) => Err(format!(
+            "--address takes one NAME or NAME:PORT, such as db.example.com, and not '{}'",
+            as_line(address)
+        )),
+    }
+}
+
+fn checked_archive(dest: &str, is_local: bool) -> Result<String, String> {
+    match dest.split_once("://") {
+        Some(("s3", bucket)) if !bucket.is_empty() && !bucket.starts_with('/') => Ok(dest.to_owned()),
+        Some(_) => Err(format!("--archive takes a folder or s3://BUCKET/PREFIX, and not '{}'", as_line(dest))),
+        None => checked_path("--archive", dest, is_local),
+    }
+}
+
+/// An absolute path. A relative one has a meaning only if the group runs on this machine.
+fn checked_path(option: &str, path: &str, is_local: bool) -> Result<String, String> {
+    if Path::new(path).is_absolute() {
+        Ok(path.to_owned())
+    } else if is_local && !path.is_empty() {
+        files::absolute(Path::new(path))
+    } else {
+        Err(format!("{option} needs an absolute path, and not '{}': other machines will use it", as_line(path)))
+    }
+}
+
+fn next_steps(group: &GroupFile, root: &Path) -> String {
+    let mut names: Vec<String> = group.machines.iter().map(folders::name_of).collect();
+    names.extend(group.archive.as_ref().map(|_| ARCHIVER.to_owned()));
+    names.push(ADMIN.to_owned());
+    let admin = root.join(ADMIN);
+    let mut text = format!("Wrote {}.\n\n", list(names.iter().map(|name| root.join(name).display().to_string())));
+    text += &format!("1. {}\n", how_to_start(root, &group.machines));
+    text +=
+        &format!("2. Found the group:\n     export {VARIABLE}=$PWD/{}\n     rekindle group found\n", admin.display());
+    if group.archive.is_some() {
+        let folder = root.join(ARCHIVER);
+        text += &format!(
+            "3. Start the archiver, here or from a copy of its folder on another machine:\n     {VARIABLE}={} rekindle archive run\n",
+            folder.display()
+        );
+    }
+    let secrets = if group.has_tls { "all passwords and the authority's key" } else { "all passwords" };
+    text += &format!("\n{} has {secrets}. Back it up, and keep it off the servers.", admin.display());
+    if group.address.is_none() && !group.machines.iter().all(machines::is_loopback) {
+        text += &format!(
+            "\nWithout --address, the application's URL names only {}, and fails while that machine is down.",
+            group.machines[0]
+        );
+    }
+    text
+}
+
+/// Tells the operator how to start these machines from their folders below `root`.
+pub(crate) fn how_to_start(root: &Path, machines: &[Machine]) -> String {
+    let folder = |machine: &Machine| root.join(folders::name_of(machine));
+    if machines.iter().all(machines::is_loopback) {
+        let lines =
+            machines.iter().map(|m| format!("\n     rekindle server {} &", folder(m).join(SERVER_FILE).display()));
+        return format!("Start the servers:{}", lines.collect::<String>());
+    }
+    let lines = machines.iter().map(|m| format!("\n     {}  to /etc/rekindle on {}", folder(m).display(), m.host()));
+    format!(
+        "Copy each folder to its machine, for the user that runs the server:{}\n   \
+         Start each server under a supervisor that always restarts it:\n     rekindle server /etc/rekindle/{SERVER_FILE}",
+        lines.collect::<String>()
+    )
+}

@@ -1,0 +1,33 @@
+//! The sentences of `init` and `group`. Results go to the standard output; progress and warnings go to the standard error.
+
+use std::fmt::Display;
+use std::io::{self, Write};
+
+/// Prints a result. A closed output must not stop a command halfway, so a failure to print is ignored.
+pub fn say(text: impl Display) {
+    let _ = writeln!(io::stdout(), "{text}");
+}
+
+/// Prints what a command is doing or waiting for.
+pub fn progress(text: impl Display) {
+    let _ = writeln!(io::stderr(), "{text}");
+}
+
+/// Prints a warning, which is given without a full stop.
+pub fn warn(text: impl Display) {
+    progress(format_args!("Warning: {text}."));
+}
+
+/// `a`, `a and b`, or `a, b and c`.
+pub fn list(items: impl IntoIterator<Item: Display>) -> String {
+    let mut items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
+    match items.pop() {
+        Some(last) if !items.is_empty() => format!("{} and {last}", items.join(", ")),
+        last => last.unwrap_or_default(),
+    }
+}
+
+/// `1 day`, or `2 days`.
+pub fn count(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}

@@ -1,0 +1,74 @@
+//! Applications as the user `app` of a group from `rekindle init`.
+
+use super::{JOBS, LIMIT, Language, printed};
+use crate::support::session::document;
+use crate::support::shop::Shop;
+use crate::support::{Product, have, missing, ours};
+use base::rights::Role;
+use std::process::Command;
+
+/// Python 3.13 makes this check by default.
+const STRICT_PYTHON: &str = "import ssl
+create = ssl.create_default_context
+def strict(*args, **options):
+    context = create(*args, **options)
+    context.verify_flags |= ssl.VERIFY_X509_STRICT
+    return context
+ssl.create_default_context = strict
+";
+
+#[test]
+fn redis_py_and_ioredis_connect_as_the_page_on_production_shows() {
+    let (Some(python), Some(node)) = (Language::Python.packages(), Language::Js.packages()) else { return };
+    let page = document("docs/production.md");
+    let example = |language: &str| page.split(&format!("```{language}\n")).nth(1).unwrap().split("```").next().unwrap();
+    // The URL has an IP address in the first group, and a name in the second.
+    for flags in [&[][..], &["--address", "localhost"]] {
+        let shop = Shop::steady(3, flags);
+        let run = |words: &[&str]| {
+            let mut command = Command::new("timeout");
+            command.arg(LIMIT).args(words).env("PYTHONPATH", python).env("NODE_PATH", node.join("node_modules"));
+            printed(Product::Ours, command.current_dir(shop.folder.path()))
+        };
+        assert_eq!(run(&["python3", "-B", "-c", &format!("{STRICT_PYTHON}{}", example("python"))]), "Python\n");
+        assert_eq!(run(&["node", "-e", example("js")]), "JavaScript\n");
+    }
+}
+
+/// Runs a job on a server whose default user has the application's rights, and asserts that the server has refused it nothing.
+fn is_refused_nothing(job: impl Fn(u16) -> Command) {
+    let server = ours(&["--user", "admin", "on", ">password", "allcommands"]);
+    server.ok(&["ACL", "SETUSER", "default", "reset", "on", "nopass"]
+        .into_iter()
+        .chain(Role::App.rules().split(' '))
+        .collect::<Vec<_>>());
+    assert!(printed(Product::Ours, &mut job(server.port)).lines().count() > 1);
+    let mut admin = server.client();
+    admin.ok(&["AUTH", "admin", "password"]);
+    let log = admin.call(&["ACL", "LOG"]);
+    assert_eq!(log.elements().iter().map(|entry| client::reply::field(entry, "object")).collect::<Vec<_>>(), [""; 0]);
+}
+
+#[test]
+fn bullmq_and_celery_need_no_more_rights() {
+    for (language, job) in [(Language::Js, "bullmq"), (Language::Python, "celery_tasks")] {
+        if let Some(packages) = language.packages() {
+            is_refused_nothing(|port| language.job(packages, job, port, LIMIT));
+        }
+    }
+}
+
+#[test]
+fn sidekiq_needs_no_more_rights() {
+    if !have("ruby") {
+        return;
+    }
+    if !Command::new("ruby").args(["-rsidekiq", "-e", ""]).output().unwrap().status.success() {
+        return missing("ruby-sidekiq");
+    }
+    is_refused_nothing(|port| {
+        let mut command = Command::new("timeout");
+        command.args([LIMIT, "ruby", &format!("{JOBS}/ruby/sidekiq.rb"), &port.to_string()]);
+        command
+    });
+}

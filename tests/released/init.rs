@@ -1,0 +1,53 @@
+//! The folders that `rekindle init` of a release wrote still make a group.
+
+use super::{copy_folder, fixtures};
+use crate::support::shop::Running;
+use crate::support::{Folder, PATIENCE, free_range, program, wait_until};
+use std::fs;
+use std::process::Command;
+
+#[test]
+fn the_folders_of_init_found_a_group_and_renew_its_certificates() {
+    for fixture in fixtures("init") {
+        let (folder, port) = (Folder::new(), free_range(3));
+        let hosts = [1, 2, 3].map(|n| format!("127.0.0.{n}"));
+        // The machines move to a port of this test.
+        let with_port = |line: &str| match line.starts_with("group") {
+            true => hosts.iter().fold(line.to_owned(), |line, host| line.replace(host, &format!("{host}:{port}"))),
+            false => {
+                line.replace("/var/lib/rekindle", &folder.file("data")).replace("/backups", &folder.file("backups"))
+            }
+        };
+        let machines = hosts.iter().map(|host| (host.as_str(), format!("{host}-{port}"), "rekindle.conf"));
+        for (name, copy, file) in
+            machines.chain(["admin", "archiver"].map(|name| (name, name.to_owned(), "group.conf")))
+        {
+            copy_folder(&fixture.join(name), &folder.path().join(&copy));
+            let text = fs::read_to_string(fixture.join(name).join(file)).unwrap();
+            fs::write(
+                folder.path().join(copy).join(file),
+                text.lines().map(|line| with_port(line) + "\n").collect::<String>(),
+            )
+            .unwrap();
+        }
+        let start = |group: &str, args: &[&str]| {
+            let mut command = Command::new(program());
+            Running::start(
+                command.args(args).current_dir(folder.path()).env("REKINDLE_GROUP", folder.file(group)),
+                &folder,
+            )
+        };
+        let servers = hosts.each_ref().map(|host| start("admin", &["server", &format!("{host}-{port}/rekindle.conf")]));
+        servers.iter().for_each(|server| server.wait_for("Ready to accept"));
+        start("admin", &["group", "found"]).finish().expect(0, &["Founded shop"]);
+        let password = fs::read_to_string(fixture.join("admin/app.password")).unwrap();
+        let url = format!("rediss://app:{}@localhost:{}", password.trim(), port + 1);
+        assert_eq!(fs::read_to_string(folder.file("admin/app.url")).unwrap().trim(), url);
+        let _archiver = start("archiver", &["archive", "run", "--spool", "spool"]);
+        wait_until(PATIENCE, || {
+            fs::read_dir(folder.file("backups/shop")).is_ok_and(|mut entries| entries.next().is_some())
+        });
+        let renewal = start("admin", &["init", "--renew"]).finish().expect(0, &["valid for 365 days"]);
+        assert!(!renewal.printed.contains("The key of"), "{}", renewal.printed);
+    }
+}
