@@ -20,6 +20,7 @@ use crate::archive::recover::{Choice, StoreOptions};
 use crate::time::Time;
 use crate::tool::ServerOptions;
 use client::access::{Access, SentinelAccess};
+use client::tool::counted;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -75,26 +76,21 @@ pub struct Options {
 
 /// Runs the command with these arguments.
 pub fn main(args: &[String]) -> ExitCode {
-    crate::tool::run_with(args, |options: Options| {
+    client::tool::run(args, 1, |options: &Options| {
         // A mistyped scheme must not become the name of a folder, with a password in it.
         if options.into.contains("://") {
             // A password among the arguments leaves the list of processes.
             if sys::title::prepare() {
                 sys::title::set("rekindle restore");
             }
-            live::restore(&options)
+            live::restore(options)
         } else {
-            folder::restore(Path::new(&options.into), &options)
+            folder::restore(Path::new(&options.into), options)
         }
-        .map(|()| true)
+        .map(|()| 0)
     })
 }
 
 fn warn_of_no_keys(options: &Options) {
     eprintln!("Warning: the source has no keys{}", if options.keys.is_some() { " that match" } else { "" });
-}
-
-/// A count with its noun.
-fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

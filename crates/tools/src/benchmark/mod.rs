@@ -153,14 +153,10 @@ impl Options {
 
 /// Runs the command with these arguments.
 pub fn main(args: &[String]) -> ExitCode {
-    let options =
-        match Options::try_parse_from(std::iter::once("rekindle benchmark".to_owned()).chain(args.iter().cloned())) {
-            Ok(options) => options,
-            Err(error) => {
-                let _ = error.print();
-                return if error.use_stderr() { ExitCode::FAILURE } else { ExitCode::SUCCESS };
-            }
-        };
+    let options = match client::tool::parse(args, 1) {
+        Ok(options) => options,
+        Err(status) => return status,
+    };
     match Bench::new(options).and_then(|b| b.run()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -244,10 +240,7 @@ impl Bench {
             crate::cli::unlock(&mut target.tls).map_err(|error| error.to_string())?;
         }
         let mut prefix: Vec<Vec<Vec<u8>>> = Vec::new();
-        if let Some(password) = &target.password {
-            let words = [Some("AUTH"), target.user.as_deref(), Some(password)];
-            prefix.push(words.into_iter().flatten().map(|w| w.as_bytes().to_vec()).collect());
-        }
+        prefix.extend(target.auth().map(|words| words.into_iter().map(<[u8]>::to_vec).collect()));
         if options.enable_tracking {
             prefix.push([&b"CLIENT"[..], b"TRACKING", b"on"].map(<[u8]>::to_vec).to_vec());
         }

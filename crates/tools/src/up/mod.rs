@@ -38,7 +38,7 @@ use nodes::{Node, Service};
 use relay::{Relays, VOTERS};
 use state::{Action, Condition, Event, State};
 use std::fs;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -188,21 +188,7 @@ impl Options {
 
 /// Runs the command with these arguments.
 pub fn main(args: &[String]) -> ExitCode {
-    let options = match Options::try_parse_from(std::iter::once("rekindle up".to_owned()).chain(args.iter().cloned())) {
-        Ok(options) => options,
-        Err(error) => {
-            let _ = error.print();
-            return if error.use_stderr() { ExitCode::FAILURE } else { ExitCode::SUCCESS };
-        }
-    };
-    match run(&options) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            // If the terminal is gone, the message has no reader anyway.
-            let _ = writeln!(io::stderr(), "rekindle up: {error}");
-            ExitCode::FAILURE
-        }
-    }
+    client::tool::run(args, 1, |options| run(options).map(|()| 0))
 }
 
 fn run(options: &Options) -> Result<(), Error> {
@@ -293,14 +279,17 @@ fn watch(
     operator: Option<Operator>,
     stop: &AtomicBool,
 ) -> Result<(), Error> {
-    let on_terminal = !options.plain && io::stdout().is_terminal();
-    let mut display =
-        if on_terminal { Display::Screen(Screen::open(base, options)?) } else { Display::plain(options)? };
+    let others = if options.quorum {
+        format!("a commit quorum of {VOTERS} voters")
+    } else {
+        format!("{} replicas, {} sentinels", options.replicas, options.sentinels)
+    };
+    let mut display = Display::open(options, base, &format!("primary 127.0.0.1:{}, {others}", options.port))?;
     let shared = Arc::new(shared);
     shared.is_on.store(options.begins_with_load(), Ordering::Relaxed);
     let start = Instant::now();
     let rate = options.load.unwrap_or(LOAD_RATE);
-    let events = threads::start(nodes, start, rate, &shared, operator, on_terminal)?;
+    let events = threads::start(nodes, start, rate, &shared, operator, matches!(display, Display::Screen(_)))?;
     let mut result = Ok(true);
     while matches!(result, Ok(true)) && !options.is_over(stop, start.elapsed()) {
         for (node, process) in nodes.iter_mut().enumerate() {
@@ -347,14 +336,15 @@ enum Display {
 }
 
 impl Display {
-    fn plain(options: &Options) -> Result<Self, Error> {
-        let others = if options.quorum {
-            format!("a commit quorum of {VOTERS} voters")
-        } else {
-            format!("{} replicas, {} sentinels", options.replicas, options.sentinels)
-        };
-        plain::print(&format!("primary 127.0.0.1:{}, {others}; Ctrl-C stops them", options.port))?;
-        print_page_address(options)?;
+    /// Opens the screen on a terminal. Elsewhere it prints `title`, and the addresses to visit.
+    fn open(options: &Options, base: &Path, title: &str) -> Result<Self, Error> {
+        if !options.plain && io::stdout().is_terminal() {
+            return Screen::open(base, options).map(Self::Screen);
+        }
+        plain::print(&format!("{title}; Ctrl-C stops them"))?;
+        if let Some(address) = options.page_address() {
+            plain::print(&format!("the live picture is at {address}"))?;
+        }
         if let Some(port) = options.local_reads {
             plain::print(&format!(
                 "each port from 127.0.0.1:{port} on leads to the primary, and its server answers the reads"
@@ -382,13 +372,6 @@ impl Display {
             Self::Screen(screen) => screen.close(has_failed),
             Self::Plain { .. } => {}
         }
-    }
-}
-
-fn print_page_address(options: &Options) -> Result<(), Error> {
-    match options.page_address() {
-        Some(address) => plain::print(&format!("the live picture is at {address}")),
-        None => Ok(()),
     }
 }
 
