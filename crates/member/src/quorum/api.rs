@@ -396,6 +396,10 @@ pub struct Report {
     pub lacks_storage: bool,
     /// On the primary, the last server that was refused for having a duplicate voter ID, for as long as that server keeps trying.
     pub duplicate: Option<HostPort>,
+    /// The servers that refuse this server's login, or deny it the commands of the quorum.
+    pub denied_by: Vec<HostPort>,
+    /// The replicas that offer to vote, but whose user lacks the permission on this server.
+    pub denied: Vec<HostPort>,
     /// This server's ID is in the list of voters.
     pub is_voter: bool,
     /// The addresses of members that `FORCE` has left behind, which this server keeps contacting.

@@ -1,7 +1,7 @@
 //! A member's own connections to other members: which are open, and which requests wait for an answer.
 
 use super::api::Action;
-use super::record::{Id, Voter};
+use super::record::{Id, Voter, is_address};
 use super::timers::Timer;
 use super::wire::{PeerState, Reply, Request};
 use crate::api::{self, HostPort};
@@ -136,6 +136,12 @@ impl Peers {
     /// Whether the server at this address has refused this server's login or rights.
     pub fn denies_right(&self, address: &HostPort) -> bool {
         self.all.get(address).is_some_and(|peer| peer.denies_right)
+    }
+
+    /// The addresses of all servers that have refused this server's login or rights.
+    pub fn denying_addresses(&self) -> Vec<HostPort> {
+        let denying = self.all.iter().filter(|(_, peer)| peer.denies_right);
+        denying.map(|(address, _)| address.clone()).filter(is_address).collect()
     }
 
     /// Whether the server at this address may know the request `PEERS`.

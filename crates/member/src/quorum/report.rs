@@ -55,6 +55,8 @@ pub fn report(role_state: &RoleState, replicas: &Voters, now: Now, held_bytes: u
         survives_primary_loss: record.is_some_and(survives),
         lacks_storage: role_state.lacks_storage(),
         duplicate: replicas.duplicate(now.fresh()),
+        denied_by: local.peers.denying_addresses(),
+        denied: replicas.addresses_without_right(&cx.node),
         is_voter: local.is_listed(),
         abandoned: local.abandoned.addresses().to_vec(),
         can_stand: local.has_data(cx) && !local.is_abandoned(),

@@ -99,15 +99,19 @@ impl Voters {
         self.without_right.iter().copied()
     }
 
+    /// The addresses of the replicas that offer to vote, but whose user lacks the permission.
+    pub fn addresses_without_right(&self, node: &Node) -> Vec<HostPort> {
+        let contacts = self.without_right().filter_map(|client| node.replicas().contact(client));
+        contacts.map(|contact| (contact.ip().to_owned(), contact.port)).filter(is_address).collect()
+    }
+
     /// What a founding with `size` voters lacks, apart from time for the replicas to catch up.
     pub fn shortfall(&self, size: u8, local: &LocalVoter, node: &Node) -> Option<Shortfall> {
         let offers = self.replicas(node).filter(|(state, ..)| state.votes);
         let addresses: BTreeSet<HostPort> = offers.map(|(.., voter)| voter.address).collect();
         let (refusing, fit): (Vec<_>, Vec<_>) =
             addresses.into_iter().partition(|address| local.peers.denies_right(address));
-        let contacts = self.without_right().filter_map(|client| node.replicas().contact(client));
-        let without_right =
-            contacts.map(|contact| (contact.ip().to_owned(), contact.port)).filter(is_address).collect();
+        let without_right = self.addresses_without_right(node);
         let servers = usize::from(size).saturating_sub(1 + fit.len());
         (servers > 0).then_some(Shortfall { servers, without_right, refusing })
     }

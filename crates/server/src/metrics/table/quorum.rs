@@ -36,7 +36,7 @@ pub(super) fn quorum(Source { e, .. }: Source, report: Report, out: &mut Snapsho
         "quorum_voters" => report.voters.len(),
             Gauge "rekindle_quorum_voters": "Voters in the list.";
         "quorum_voters_up" => report.voters_up;
-        "_" => e.config().quorum_voters.get(),
+        "quorum_voters_wanted" => e.config().quorum_voters.get(),
             Gauge "rekindle_quorum_voters_wanted": "The option quorum-voters.";
         "quorum_is_voter" => report.is_voter,
             Gauge "rekindle_quorum_is_voter": "1 if the list has this server's id.";
@@ -64,6 +64,14 @@ pub(super) fn quorum(Source { e, .. }: Source, report: Report, out: &mut Snapsho
             "quorum_survives_primary_loss" => report.survives_primary_loss,
                 Gauge "rekindle_quorum_survives_primary_loss": "On the primary, 1 if the other voters could elect one of themselves now.";
         );
+    }
+    let denied = report.denied.into_iter().map(|address| (address, "self"));
+    for (i, ((host, port), by)) in
+        denied.chain(report.denied_by.into_iter().map(|address| (address, "peer"))).enumerate()
+    {
+        out.record("quorum_denial", i, |out| {
+            rows!(out, "host" => host; "port" => port; "by" => by;);
+        });
     }
     for (i, (id, (host, port))) in report.voters.into_iter().enumerate() {
         out.record("quorum_voter", i, |out| {
