@@ -15,7 +15,7 @@ fn without_a_terminal_one_picture_shows_the_tree_and_neither_keys_nor_passwords(
         let uri = format!("redis://:s3cret@127.0.0.1:{}", replica.port);
         let output = Command::new(program()).args(["top", &uri]).output().unwrap();
         let text = String::from_utf8(output.stdout).unwrap();
-        let rows: Vec<&str> = text.lines().skip(2).map(str::trim).collect();
+        let rows: Vec<&str> = text.lines().skip(3).map(str::trim).collect();
         assert!(output.status.success() && !text.contains("s3cret"), "{text}");
         assert!(
             rows[0].starts_with(&format!("127.0.0.1:{} ", primary.port)) && rows[0].contains(" primary "),

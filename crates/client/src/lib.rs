@@ -10,6 +10,7 @@ pub mod admin_folder;
 mod connection;
 pub mod feed;
 pub mod group;
+pub mod health;
 mod info;
 mod link;
 pub mod listing;

@@ -6,6 +6,7 @@ pub mod benchmark;
 pub mod cli;
 pub mod diff;
 pub mod doctor;
+mod findings;
 pub mod group;
 mod jobs;
 pub mod links;

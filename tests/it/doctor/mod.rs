@@ -5,6 +5,7 @@ mod groups;
 mod logins;
 mod servers;
 mod sharing;
+mod verdict;
 
 use crate::support::{PATIENCE, Product, Server, holds_within, program};
 use serde_json::Value as Json;

@@ -1,9 +1,9 @@
 //! The I/O of a discovery: it asks the nodes that the crawl names, many at once, each on a thread of its own.
 
-use super::{Answer, Crawl, HELLO_CHANNEL, Hello, Node, Peer, Question, Standing, Topology, Watch};
+use super::{Answer, Crawl, HELLO_CHANNEL, Hello, Node, Peer, Product, Question, Standing, Topology, Watch};
 use crate::listing::Address;
 use crate::uri::Target;
-use crate::{Endpoint, Failure, Login, Pipeline, Refusal, Session};
+use crate::{Endpoint, Failure, Info, Login, Pipeline, Refusal, Session};
 use base::text::as_line;
 use resp::Value;
 use std::collections::{BTreeMap, VecDeque};
@@ -25,8 +25,19 @@ const HELLOS_MAX: usize = 256;
 const PLACES_MAX: usize = 3;
 
 /// The sections of `INFO` that a survey reads. Only Rekindle has `group`, and other servers ignore that name.
-pub const SURVEYED_SECTIONS: [&str; 9] =
-    ["server", "clients", "memory", "stats", "replication", "cluster", "keyspace", "sentinel", "group"];
+pub const SURVEYED_SECTIONS: [&str; 11] = [
+    "server",
+    "clients",
+    "memory",
+    "persistence",
+    "stats",
+    "replication",
+    "cluster",
+    "keyspace",
+    "sentinel",
+    "tls",
+    "group",
+];
 
 /// How to reach the nodes of a group.
 #[derive(Clone, Debug)]
@@ -309,6 +320,11 @@ pub(super) fn asking(name: Option<&str>, is_survey: bool) -> Visit<(Answer, Vec<
             info = session.call(&["INFO"])?;
         }
         let mut answer = Answer::new(&Refusal::check("info", info)?, session.admission());
+        // A plain `INFO` leaves out the section `group`, which the verdict on the group's health needs.
+        if !is_survey && answer.report.product().0 == Product::Rekindle && !answer.report.is_sentinel() {
+            let group = Info::of(&session.call(&["INFO", "group"])?);
+            group.names().for_each(|name| answer.report.info.insert(name.into(), group.get(name).into()));
+        }
         let (mut names, mut refusals) = (Vec::new(), Vec::new());
         let mut call = |command, words: &[&str]| {
             let reply = Refusal::check(command, session.call(words)?);

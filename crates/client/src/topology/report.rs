@@ -227,7 +227,7 @@ impl Report {
         counts.fold(0, u64::saturating_add)
     }
 
-    /// The error code that writes currently get, or `PAUSED`. Only Rekindle reports this code, and only to a survey. For other servers,
+    /// The error code that writes currently get, or `PAUSED`. Only Rekindle reports this code, in `INFO group`. For other servers,
     /// `OOM` and `NOREPLICAS` are inferred from `INFO`.
     pub fn write_obstacle(&self) -> Option<&str> {
         let (limit, policy) = (self.count("maxmemory"), self.info.get("maxmemory_policy"));
@@ -250,7 +250,14 @@ impl Report {
         })
     }
 
-    /// The role changes and syncs that the node remembers. Only a survey asks for them.
+    /// The seconds until the node's `server`, `client` or `ca` certificate expires, if the node has that certificate and reports it.
+    pub fn certificate_left_s(&self, which: &str) -> Option<u64> {
+        // Valkey reports 0 seconds for a certificate that it does not have.
+        let is_there = !["", "none"].contains(&self.info.get(&format!("tls_{which}_cert_serial")));
+        self.info.get(&format!("tls_{which}_cert_expires_in_seconds")).parse().ok().filter(|_| is_there)
+    }
+
+    /// The role changes and syncs that the node remembers.
     pub fn events(&self) -> Vec<Event<'_>> {
         let event = |(_, field)| {
             let part = |name| self.info.part(field, name);
@@ -280,7 +287,7 @@ impl Report {
         self.address_in(self.info.numbered("quorum_voter").find(is_own)?.1)
     }
 
-    fn address_in(&self, field: &str) -> Option<Address> {
+    pub(crate) fn address_in(&self, field: &str) -> Option<Address> {
         address(self.info.part(field, "host"), self.info.part(field, "port"))
     }
 
@@ -305,7 +312,7 @@ impl Report {
         self.info.numbered("slave").filter_map(listed).collect()
     }
 
-    pub(super) fn voters(&self) -> Vec<Address> {
+    pub(crate) fn voters(&self) -> Vec<Address> {
         self.info.numbered("quorum_voter").filter_map(|(_, field)| self.address_in(field)).collect()
     }
 }
@@ -322,6 +329,11 @@ impl Product {
 }
 
 impl Watch {
+    /// How many sentinels this one knows, and how many of them it finds up. Both numbers include the sentinel itself.
+    pub fn count_sentinels(&self) -> (usize, usize) {
+        (self.sentinels.len() + 1, self.sentinels.iter().filter(|peer| !peer.is_down).count() + 1)
+    }
+
     /// The groups in a reply to `SENTINEL MASTERS`, without their replicas and sentinels.
     pub fn parse_all(masters: &Value) -> Vec<Self> {
         let watch = |entry| {

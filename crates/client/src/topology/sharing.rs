@@ -1,4 +1,4 @@
-//! Which servers do not have the users and options that their group shares. `doctor` and the live picture both report this.
+//! Which servers do not have the users and options that their group shares. The verdict on health reports this.
 
 use super::{LinkState, Node, Role, Topology};
 

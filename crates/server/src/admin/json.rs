@@ -3,26 +3,54 @@
 //! Only the fields that are named here leave the server. Others, such as `master_stream_error`, may quote keys.
 
 use client::Failure;
+use client::health::{Finding, Health};
 use client::topology::{Drift, Event, Link, LinkState, Node, Report, Shard, Standing, Topology};
 use std::fmt::Write;
 use std::time::Duration;
 
 /// Longer texts are cut. An address with the longest name that DNS allows fits.
 const CHARS_MAX: usize = 300;
+/// The same limit for the sentences of the verdict.
+const SENTENCE_CHARS_MAX: usize = 1000;
+/// `doctor` shows the further findings.
+const FINDINGS_MAX: usize = 20;
 
 /// The whole picture as JSON. It was taken at `at_ms`, and the next picture follows after `period`.
 pub fn picture(topology: &Topology, at_ms: i64, period: Duration) -> String {
+    let health = Health::of(topology);
     let tree = |tree: &Vec<(usize, usize)>| array(&mut tree.iter().map(|(at, depth)| format!("[{at},{depth}]")));
     object(&[
         ("at_ms", at_ms.to_string()),
         ("period_ms", period.as_millis().to_string()),
-        ("name", or_null(topology.name.as_deref().map(text))),
+        ("name", or_null(health.name.as_deref().map(text))),
+        ("health", verdict(&health)),
         ("is_cluster", topology.is_cluster().to_string()),
         ("is_truncated", topology.is_truncated.to_string()),
         ("nodes", array(&mut topology.nodes.iter().map(|own| node(topology, own)))),
         ("trees", array(&mut topology.trees().iter().map(tree))),
         ("shards", array(&mut topology.shards.iter().map(shard))),
         ("drifts", array(&mut topology.drifts().into_iter().map(drift))),
+    ])
+}
+
+fn verdict(health: &Health) -> String {
+    // The page has its own notes on nodes that were not examined, because the cures of those findings are options of the tools.
+    let faults = health.findings.iter().filter(|finding| finding.summary.is_some());
+    object(&[
+        ("level", text(health.level.name())),
+        ("summary", text(&health.summary)),
+        ("headline", text_of_at_most(&health.headline(), SENTENCE_CHARS_MAX)),
+        ("findings", array(&mut faults.take(FINDINGS_MAX).map(finding))),
+    ])
+}
+
+fn finding(finding: &Finding) -> String {
+    object(&[
+        ("check", text(finding.check)),
+        ("severity", text(finding.severity.name())),
+        ("nodes", array(&mut finding.nodes.iter().map(usize::to_string))),
+        ("reason", text_of_at_most(&finding.reason, SENTENCE_CHARS_MAX)),
+        ("cure", text_of_at_most(&finding.cure, SENTENCE_CHARS_MAX)),
     ])
 }
 
@@ -167,10 +195,14 @@ fn number(number: Option<u64>) -> String {
     or_null(number.map(|number| number.to_string()))
 }
 
-/// A JSON string. Characters that would be invisible, or would change the direction of the text around them, are spelled out as escapes.
 fn text(text: &str) -> String {
+    text_of_at_most(text, CHARS_MAX)
+}
+
+/// A JSON string. Characters that would be invisible, or would change the direction of the text around them, are spelled out as escapes.
+fn text_of_at_most(text: &str, chars_max: usize) -> String {
     let mut json = String::from('"');
-    for c in text.chars().take(CHARS_MAX) {
+    for c in text.chars().take(chars_max) {
         match c {
             '"' | '\\' => json.extend(['\\', c]),
             _ if c.is_control()

@@ -46,7 +46,7 @@ const OTHERS: [&str; 13] = [
 /// Of these two only a hash is kept. They are read after their users.
 const REPLICATION_PASSWORD: &str = "masterauth";
 const SENTINEL_PASSWORD: &str = "sentinel-hint-pass";
-/// A password in a file cannot be read from outside, so that login is unknown. These are read after the passwords.
+/// A password in a file cannot be read from outside, so only the user of that login is known. These are read after the passwords.
 const REPLICATION_FILE: &str = "masterauth-file";
 const SENTINEL_FILE: &str = "sentinel-hint-pass-file";
 
@@ -123,16 +123,15 @@ impl Details {
                 break;
             }
             let Some(value) = reply.elements().get(1) else { continue };
-            let login = |option| {
-                let user = details.settings.get(option).map_or("", String::as_str);
-                Some(Credentials::new(user, value.as_bytes().unwrap_or_default()))
-            };
+            let user = |option| details.settings.get(option).map_or("", String::as_str);
+            let login = |option| Some(Credentials::new(user(option), value.as_bytes().unwrap_or_default()));
+            let hidden = |option| Some(Credentials::with_hidden_password(user(option)));
             match name {
                 REPLICATION_PASSWORD => details.replication_login = login("masteruser"),
                 SENTINEL_PASSWORD => details.sentinel_login = login("sentinel-hint-user"),
                 REPLICATION_FILE | SENTINEL_FILE if text(value).is_empty() => {}
-                REPLICATION_FILE => details.replication_login = None,
-                SENTINEL_FILE => details.sentinel_login = None,
+                REPLICATION_FILE => details.replication_login = hidden("masteruser"),
+                SENTINEL_FILE => details.sentinel_login = hidden("sentinel-hint-user"),
                 _ => _ = details.settings.insert(name, text(value)),
             }
         }

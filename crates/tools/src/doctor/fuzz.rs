@@ -69,9 +69,10 @@ fn users(info: &Info) -> Value {
 /// If the output could command a terminal.
 pub fn fuzz_doctor(data: &[u8]) {
     let facts = facts(data);
-    let findings = rules::examine(&facts);
-    let json = String::from_utf8(output::json(&facts, &findings)).expect("JSON is UTF-8");
-    for text in [output::text(&facts, &findings), json] {
+    let health = rules::health(&facts);
+    let findings = rules::examine(&facts, &health);
+    let json = String::from_utf8(output::json(&facts, &health, &findings)).expect("JSON is UTF-8");
+    for text in [output::text(&facts, &health, &findings), json] {
         assert!(!text.contains(|c: char| c.is_control() && !"\n\t".contains(c)), "{text:?}");
     }
 }

@@ -1,6 +1,7 @@
 //! `rekindle doctor`: examines a whole group or cluster, and changes nothing.
 //!
-//! This file collects the facts (`facts.rs`, `rehearsal.rs`), `rules/` turns them into findings without any I/O, and `output.rs` prints those.
+//! This file collects the facts (`facts.rs`, `rehearsal.rs`), `rules/` turns them into findings without any I/O, and `output.rs`
+//! prints those. The findings about the group's present state come from `client::health`, and the rules here add those about its set-up.
 
 mod facts;
 #[cfg(any(test, feature = "fuzz"))]
@@ -14,10 +15,9 @@ pub(crate) mod users;
 pub use fuzz::fuzz_doctor;
 
 use client::access::GroupAccess;
+use client::health::Severity;
 use client::topology::{Discovery, Node, Topology};
 use facts::{Details, Facts};
-use rules::Severity;
-use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -52,13 +52,13 @@ fn run(options: &Options) -> Result<u8, String> {
     let topology = discovery.discover().map_err(|error| error.to_string())?;
     std::thread::sleep(Duration::from_secs(options.sample));
     let facts = collect(&discovery, topology, began);
-    let findings = rules::examine(&facts);
-    let text =
-        if options.json { output::json(&facts, &findings) } else { output::text(&facts, &findings).into_bytes() };
-    match io::stdout().write_all(&text) {
-        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => return Err(format!("cannot print: {error}")),
-        Ok(()) | Err(_) => {}
-    }
+    let health = rules::health(&facts);
+    let findings = rules::examine(&facts, &health);
+    crate::findings::print(&if options.json {
+        output::json(&facts, &health, &findings)
+    } else {
+        output::text(&facts, &health, &findings).into_bytes()
+    })?;
     Ok(match findings.iter().map(|finding| finding.severity).max() {
         None | Some(Severity::Note) => 0,
         Some(Severity::Warning) => 1,

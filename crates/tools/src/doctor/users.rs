@@ -37,11 +37,19 @@ fn digest(rules: &[&str]) -> Digest {
     Digest(hasher.finish())
 }
 
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Password {
+    Missing,
+    /// The password is in a file, which cannot be read from outside.
+    Hidden,
+    Known(Digest),
+}
+
 /// The user and the password with which one node logs in at others.
 #[derive(Clone, Debug)]
 pub struct Credentials {
     pub user: String,
-    password: Option<Digest>,
+    password: Password,
     /// Whether `AUTH` names the user.
     names_user: bool,
 }
@@ -52,11 +60,18 @@ impl Credentials {
         let names_user = !user.is_empty() && !password.is_empty();
         let user = if names_user { user } else { "default" };
         let rule = format!("#{:x}", Sha256::digest(password));
-        Self { user: user.to_owned(), names_user, password: (!password.is_empty()).then(|| digest(&[&rule])) }
+        let password = if password.is_empty() { Password::Missing } else { Password::Known(digest(&[&rule])) };
+        Self { user: user.to_owned(), names_user, password }
+    }
+
+    /// A login whose password is in a file. Everything but the password itself can be checked.
+    pub fn with_hidden_password(user: &str) -> Self {
+        let names_user = !user.is_empty();
+        Self { user: if names_user { user } else { "default" }.to_owned(), names_user, password: Password::Hidden }
     }
 
     pub fn has_password(&self) -> bool {
-        self.password.is_some()
+        self.password != Password::Missing
     }
 
     /// As [`Credentials::refusal`] for a replica. It also gives up at the error for a password that the default user does not need.
@@ -73,9 +88,11 @@ impl Credentials {
         let Some(user) = users.get(&self.user) else { return Some("does not exist") };
         match (&user.accepted, self.password) {
             _ if !user.is_on => Some("is off"),
-            (None, _) => None,
-            (Some(_), None) => Some("needs a password"),
-            (Some(accepted), Some(password)) => (!accepted.contains(&password)).then_some("has another password"),
+            (None, _) | (Some(_), Password::Hidden) => None,
+            (Some(_), Password::Missing) => Some("needs a password"),
+            (Some(accepted), Password::Known(password)) => {
+                (!accepted.contains(&password)).then_some("has another password")
+            }
         }
     }
 }

@@ -1,6 +1,22 @@
-//! `rekindle group` without a subcommand: the machines of a group and their roles.
+//! `rekindle group` without a subcommand: the verdict on a group's health, and a table of its machines.
 
+use crate::findings::{self, number, object, string};
+use base::text::as_line;
 use client::access::GroupAccess;
+use client::health::{Finding, Findings, Health, Severity, counted, machine_name};
+use client::listing::Address;
+use client::reply::text;
+use client::topology::{Discovery, LinkState, Node, Role, Topology};
+use client::{Connection, Failure, reason};
+use resp::Value;
+use std::time::Duration;
+
+/// The exit status if no machine could be examined.
+const UNKNOWN: u8 = 3;
+/// The options that name a machine's further ports, and who uses each port.
+const PORTS: [(&str, &str); 2] = [("primary-port", "Applications"), ("admin-port", "The page, probes and Prometheus")];
+/// The most machines whose further ports are tried. Each port takes a thread.
+const TRIED_MACHINES_MAX: usize = base::machine::MACHINES_MAX;
 
 /// The options of `rekindle group` without a subcommand.
 #[derive(clap::Args, Debug)]
@@ -8,13 +24,165 @@ use client::access::GroupAccess;
 pub struct Options {
     #[command(flatten)]
     group: GroupAccess,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+}
+
+/// A server, with the options that `INFO` does not show.
+struct Machine<'a> {
+    /// The server's index in the topology.
+    at: usize,
+    node: &'a Node,
+    /// False if the server has `replica-votes no`.
+    offers_to_vote: bool,
+    /// The ports of [`PORTS`] that are on.
+    ports: [Option<u16>; 2],
 }
 
 /// Prints the group, and returns the exit status.
 pub fn run(options: &Options) -> Result<u8, String> {
-    let topology = options.group.discovery()?.discover().map_err(|error| error.to_string())?;
-    for node in &topology.nodes {
-        println!("{}  {}", node.address.bracketed(), node.role.name());
+    let discovery = options.group.discovery()?;
+    let topology = discovery.discover().map_err(|error| error.to_string())?;
+    let (health, machines) = (Health::of(&topology), machines(&discovery, &topology));
+    let mut found = Findings::from(health.findings.clone());
+    try_ports(&machines, discovery.timeout, &mut found);
+    let found = found.into_sorted();
+    findings::print(&if options.json {
+        let machines = Value::Array(machines.iter().map(Machine::json).collect());
+        findings::json(&topology, &health, &found, ("machines", machines))
+    } else {
+        report(&topology, &health, &machines, &found).into_bytes()
+    })?;
+    Ok(if topology.nodes.iter().any(|node| node.report.is_ok()) { health.level.exit_status() } else { UNKNOWN })
+}
+
+fn machines<'a>(discovery: &Discovery, topology: &'a Topology) -> Vec<Machine<'a>> {
+    let servers = || topology.nodes.iter().enumerate().filter(|(_, node)| node.is_server());
+    let answering: Vec<&Node> = servers().map(|(_, node)| node).filter(|node| node.report.is_ok()).collect();
+    let commands = ["replica-votes", PORTS[0].0, PORTS[1].0].map(|option| vec!["CONFIG", "GET", option]);
+    let mut replies = discovery.call_all(&answering, commands.into()).into_iter();
+    let machine = |(at, node): (usize, &'a Node)| {
+        // A user without `+config|get` gets the table too. Every replica that does not vote then counts as a spare.
+        let own = if node.report.is_ok() { replies.next().and_then(Result::ok) } else { None };
+        let value = |index: usize| Some(text(own.as_ref()?.get(index)?.elements().get(1)?));
+        let port = |index| value(index)?.parse().ok().filter(|port| *port != 0);
+        Machine { at, node, offers_to_vote: value(0).as_deref() != Some("no"), ports: [port(1), port(2)] }
+    };
+    servers().map(machine).collect()
+}
+
+/// Connects to the further ports of the machines that have the option `group`. A closed port is only a note, and no part of the verdict,
+/// because a firewall may close it to this machine alone.
+fn try_ports(machines: &[Machine], timeout: Duration, found: &mut Findings) {
+    // Behind translated ports the further ports have other numbers too.
+    let is_tried = |machine: &&Machine| {
+        let node = machine.node;
+        !node.field("group_machine").is_empty() && node.field("tcp_port") == node.asked_at.port.to_string()
+    };
+    std::thread::scope(|scope| {
+        let mut trials = Vec::new();
+        for machine in machines.iter().filter(is_tried).take(TRIED_MACHINES_MAX) {
+            for (port, purpose) in machine.ports.into_iter().zip(PORTS) {
+                let Some(port) = port else { continue };
+                let Address { host, .. } = &machine.node.asked_at;
+                trials.push((machine, port, purpose, scope.spawn(move || Connection::tcp(host, port, timeout))));
+            }
+        }
+        for (machine, port, (option, users), trial) in trials {
+            if let Ok(Err(error)) = trial.join() {
+                let name = machine_name(machine.node);
+                let reason = format!("Port {port} of {name}, its {option}, is closed from here: {}.", reason(&error));
+                let cure = format!(
+                    "{users} need this port. Unless it is closed only to this machine, open it in the firewall."
+                );
+                found.add(Severity::Note, "port-closed", &[machine.at], &reason, &cure);
+            }
+        }
+    });
+}
+
+impl Machine<'_> {
+    /// The role, or what keeps the server from filling it.
+    fn role(&self) -> &'static str {
+        let node = self.node;
+        match (&node.report, node.role, node.link.map(|link| link.state)) {
+            (Err(Failure::Unreachable(_)), ..) => "down",
+            (Err(_), ..) | (Ok(_), Role::Unknown | Role::Sentinel, _) => "unknown",
+            (Ok(_), Role::Primary, _) if matches!(node.field("quorum_state"), "founding" | "no-quorum") => "waiting",
+            (Ok(_), Role::Primary, _) => "primary",
+            (Ok(_), Role::Replica, Some(LinkState::Up)) => "replica",
+            (Ok(_), Role::Replica, Some(LinkState::Syncing)) => "syncing",
+            (Ok(_), Role::Replica, Some(LinkState::Down) | None) => "no-link",
+        }
     }
-    Ok(u8::from(topology.nodes.iter().any(|node| node.report.is_err())))
+
+    /// Whether the server votes. A spare takes the place of a voter that fails.
+    fn votes(&self) -> &'static str {
+        if self.node.is_voter {
+            "yes"
+        } else if self.offers_to_vote && self.node.field("quorum_state") == "following" {
+            "spare"
+        } else {
+            "no"
+        }
+    }
+
+    fn lag_ms(&self) -> Option<u64> {
+        self.node.link.filter(|link| link.state == LinkState::Up && self.node.report.is_ok())?.lag_ms
+    }
+
+    fn version(&self) -> Option<&str> {
+        self.node.report.as_ref().ok().map(|report| report.product().1)
+    }
+
+    fn certificate_left_s(&self) -> Option<u64> {
+        self.node.report.as_ref().ok()?.certificate_left_s("server")
+    }
+
+    fn row(&self) -> [String; 6] {
+        let lag = match self.lag_ms() {
+            None => String::new(),
+            Some(ms @ ..1000) => format!("{ms} ms"),
+            Some(ms) => format!("{:.1} s", ms as f64 / 1000.0),
+        };
+        let certificate = match self.certificate_left_s() {
+            None => String::new(),
+            Some(0) => "expired".into(),
+            Some(left_s) => counted(left_s / 86_400, "day", "days"),
+        };
+        let version = format!("{:.40}", self.version().unwrap_or_default());
+        [machine_name(self.node), self.role().into(), self.votes().into(), lag, version, certificate]
+            .map(|cell| as_line(&cell).replace('\t', " "))
+    }
+
+    fn json(&self) -> Value {
+        object(vec![
+            ("machine", string(&machine_name(self.node))),
+            ("address", string(&findings::address(self.node))),
+            ("role", string(self.role())),
+            ("votes", string(self.votes())),
+            ("lag_ms", number(self.lag_ms())),
+            ("version", self.version().map_or(Value::Null, string)),
+            ("certificate_expires_in_seconds", number(self.certificate_left_s())),
+        ])
+    }
+}
+
+fn report(topology: &Topology, health: &Health, machines: &[Machine], found: &[Finding]) -> String {
+    let titles = ["MACHINE", "ROLE", "VOTES", "LAG", "VERSION", "CERTIFICATE"].map(String::from);
+    let rows: Vec<[String; 6]> = [titles].into_iter().chain(machines.iter().map(Machine::row)).collect();
+    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0) + 2;
+    let widths: [usize; 6] = std::array::from_fn(width);
+    let mut out = format!("{}\n", as_line(&health.headline()));
+    for row in &rows {
+        let cells: Vec<String> = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}")).collect();
+        out += cells.concat().trim_end();
+        out.push('\n');
+    }
+    for finding in found {
+        out.push('\n');
+        out += &findings::paragraph(topology, finding, machine_name);
+    }
+    out
 }

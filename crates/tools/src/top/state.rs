@@ -1,6 +1,7 @@
 //! What `top` remembers from one topology to the next: the samples of its charts, and the changes that it has seen.
 
 use crate::table::push;
+use client::health::Health;
 use client::listing::Address;
 use client::topology::{LinkState, Node, Role, Topology};
 use std::collections::{BTreeMap, VecDeque};
@@ -21,6 +22,7 @@ pub struct Samples {
 #[derive(Debug)]
 pub struct State {
     pub topology: Topology,
+    pub health: Health,
     pub samples: BTreeMap<Address, Samples>,
     /// The newest first.
     pub events: VecDeque<String>,
@@ -53,7 +55,8 @@ fn condition(topology: &Topology, node: &Node) -> String {
 
 impl State {
     pub fn new(topology: Topology) -> Self {
-        let mut state = Self { topology, samples: BTreeMap::new(), events: VecDeque::new() };
+        let mut state =
+            Self { health: Health::of(&topology), topology, samples: BTreeMap::new(), events: VecDeque::new() };
         state.sample();
         state
     }
@@ -71,6 +74,7 @@ impl State {
             self.events.push_front(format!("{time} {} is gone, and no node names it", node.address.bracketed()));
         }
         self.events.truncate(EVENTS_MAX);
+        self.health = Health::of(&self.topology);
         self.sample();
     }
 

@@ -1,10 +1,13 @@
-//! The picture of `top`, drawn from the state alone: the table of `up` with the replicas indented, notes on the nodes, and events.
+//! The picture of `top`, drawn from the state alone: the verdict, the table of `up` with the replicas indented, the findings, notes on the
+//! nodes, and events.
 //!
 //! The whole picture is drawn off the screen, and the screen shows a part of it.
 
 use super::state::State;
+use crate::findings;
 use crate::table::{Row, Table};
 use base::text::as_line;
+use client::health::{Level, Severity};
 use client::tool::size;
 use client::topology::{LinkState, Node, Role};
 use ratatui::buffer::Buffer;
@@ -15,6 +18,12 @@ use ratatui::style::{Color, Style, Stylize};
 const DEPTH_MAX: usize = 6;
 /// Longer addresses are cut.
 const ADDRESS_WIDTH_MAX: usize = 48;
+/// `doctor` shows the further findings.
+const FINDINGS_MAX: usize = 10;
+/// A finding may quote a long text of another machine, so it is cut after this many words.
+const WORDS_MAX: usize = 200;
+/// Findings are wrapped at the screen's width, but never at fewer columns than this.
+const WRAP_WIDTH_MIN: usize = 40;
 
 /// Draws the picture from its line `scrolled` on. Returns that number, lowered if the picture ends too early for it.
 pub fn draw(state: &State, scrolled: u16, screen: &mut Buffer) -> u16 {
@@ -43,27 +52,52 @@ pub fn plain(state: &State, width: u16) -> String {
 }
 
 fn picture(state: &State, width: u16) -> Buffer {
-    let (table, mut notes) = (table(state), notes(state));
+    let (table, mut notes) = (table(state), finding_lines(state, width));
+    notes.extend(self::notes(state));
     notes.extend(state.events.iter().map(|event| (event.clone(), Color::Reset)));
     let table_height = 1 + table.rows.len() as u16;
-    let mut buffer = Buffer::empty(Rect::new(0, 0, width, 2 + table_height + notes.len() as u16));
+    let mut buffer = Buffer::empty(Rect::new(0, 0, width, 3 + table_height + notes.len() as u16));
     if width == 0 {
         return buffer;
     }
     let count = |role| state.topology.with_role(role).len();
-    let name = state.topology.name.as_ref().map_or(String::new(), |name| format!("{} · ", as_line(name)));
     let (primaries, replicas, sentinels) = (count(Role::Primary), count(Role::Replica), count(Role::Sentinel));
+    let color = match state.health.level {
+        Level::Healthy => Color::Green,
+        Level::PartlyKnown => Color::Reset,
+        Level::Degraded => Color::Yellow,
+        Level::Critical => Color::Red,
+    };
+    buffer.set_string(0, 0, as_line(&state.health.headline()), Style::new().bold().fg(color));
     buffer.set_string(
         0,
-        0,
-        format!("{name}primaries {primaries} · replicas {replicas} · sentinels {sentinels}"),
-        Style::new().bold(),
+        1,
+        format!("primaries {primaries} · replicas {replicas} · sentinels {sentinels}"),
+        Style::new(),
     );
-    table.draw(Rect::new(0, 1, width, table_height), &mut buffer);
-    for (line, (text, color)) in (2 + table_height..).zip(notes) {
+    table.draw(Rect::new(0, 2, width, table_height), &mut buffer);
+    for (line, (text, color)) in (3 + table_height..).zip(notes) {
         buffer.set_string(0, line, as_line(&text), Style::new().fg(color));
     }
     buffer
+}
+
+/// The findings of the verdict, each with its reason and its cure.
+fn finding_lines(state: &State, width: u16) -> Vec<(String, Color)> {
+    let mut lines = Vec::new();
+    for finding in state.health.findings.iter().take(FINDINGS_MAX) {
+        let color = if finding.severity == Severity::Critical { Color::Red } else { Color::Yellow };
+        lines.push((findings::heading(&state.topology, finding, findings::address), color));
+        let mut line = String::new();
+        for word in as_line(&format!("{} {}", finding.reason, finding.cure)).split_whitespace().take(WORDS_MAX) {
+            if !line.is_empty() && line.len() + word.len() + 2 > usize::from(width).max(WRAP_WIDTH_MIN) {
+                lines.push((format!(" {}", std::mem::take(&mut line)), Color::Reset));
+            }
+            line += &format!(" {word}");
+        }
+        lines.push((format!(" {line}"), Color::Reset));
+    }
+    lines
 }
 
 /// A word for a server's condition, and its colour.
@@ -185,8 +219,13 @@ mod tests {
     #[test]
     fn a_chain_is_a_tree_with_its_lag_and_its_silent_node() {
         let lines = lines(&State::new(topology(&CHAIN)));
-        assert_eq!(lines[2..5], ["a:1 primary 7 3 1.0 kB", "└ b:1 replica 0 2.0 kB 0 0 B", "└ c:1 silent"]);
-        assert_eq!(lines[6..], ["server c:1: silent", r"last full sync of b:1: 0 B in 0 ms, reason \x1b[2J"]);
+        assert_eq!(lines[0], "The group is degraded: 1 node down.");
+        assert_eq!(lines[7], "warning: unreachable c:1");
+        assert_eq!(lines[3..6], ["a:1 primary 7 3 1.0 kB", "└ b:1 replica 0 2.0 kB 0 0 B", "└ c:1 silent"]);
+        assert_eq!(
+            lines[lines.len() - 2..],
+            ["server c:1: silent", r"last full sync of b:1: 0 B in 0 ms, reason \x1b[2J"]
+        );
     }
 
     #[test]
@@ -205,7 +244,11 @@ mod tests {
         let state = State::new(topology(&[&format!("{} used_memory:{}", CHAIN[0], u64::MAX), CHAIN[1]]));
         for (width, height) in [(0, 0), (1, 1), (0, 3), (3, 0), (30, 4), (79, 9), (80, 5), (300, 90)] {
             let scrolled = draw(&state, u16::MAX, &mut Buffer::empty(Rect::new(0, 0, width, height)));
-            assert_eq!(scrolled, 8u16.saturating_sub(height.saturating_sub(1)), "{width}x{height}");
+            assert_eq!(
+                scrolled,
+                picture(&state, width).area.height.saturating_sub(height.saturating_sub(1)),
+                "{width}x{height}"
+            );
         }
     }
 }

@@ -5,7 +5,9 @@
 /**
  * What `json.rs` writes. Nodes refer to each other by their position in `nodes`.
  * @typedef {{at_ms: number, period_ms: number, name: ?string, is_cluster: boolean, is_truncated: boolean, nodes: Member[],
- *   trees: [at: number, depth: number][][], shards: Shard[], drifts: Drift[]}} Picture
+ *   trees: [at: number, depth: number][][], shards: Shard[], drifts: Drift[], health: Health}} Picture
+ * @typedef {{level: "healthy" | "partly-known" | "degraded" | "critical", summary: string, headline: string, findings: Finding[]}} Health
+ * @typedef {{check: string, severity: "note" | "warning" | "critical", nodes: number[], reason: string, cure: string}} Finding
  * @typedef {{address: string, role: "primary" | "replica" | "sentinel" | "unknown", is_own: boolean, is_voter: boolean,
  *   down_for_sentinels: number, link: ?Link, failure: ?Failure, report: ?Told}} Member
  * @typedef {{primary: number, state: "up" | "syncing" | "down", lag_ms: ?number, lag_bytes: ?number}} Link
@@ -35,6 +37,8 @@ const CHART_HEIGHT = 38;
 /** Further servers get numbers without charts. */
 const CHARTED_MAX = 60;
 const ENTRIES_MAX = 100;
+/** How many nodes a finding names. */
+const NAMED_MAX = 6;
 /** Deeper replicas are not indented further. */
 const DEPTH_MAX = 6;
 const SLOTS = 16384;
@@ -243,32 +247,11 @@ function departure(nodes, drift) {
   }
 }
 
-/** The worst that can be said of the group. @param {Picture} picture @returns {[string, Tone]} */
-function verdict({ nodes, shards, drifts, is_cluster }) {
-  const primaries = nodes.filter((node) => node.role === "primary" && !isDown(node));
-  const down = nodes.filter(isDown).length;
-  const unlinked = nodes.filter((node) => node.role === "replica" && condition(node)[1] === "warn").length;
-  const lost = shards.filter((shard) => isLost(nodes, shard)).length;
-  const own = nodes.find((node) => node.is_own)?.report;
-  if (own?.finds_cluster_down) return ["The cluster is down", "bad"];
-  if (lost > 0) return [`${counted(lost, "shard")} without a primary`, "bad"];
-  // A server that refuses to tell its role may be the primary.
-  if (primaries.length === 0 && !nodes.some((node) => node.role === "unknown" && node.failure?.kind === "refused")) return ["No primary", "bad"];
-  if (primaries.some(({ report }) => report && ["founding", "no-quorum"].includes(report.quorum_state))) return ["No commit quorum", "bad"];
-  if (!is_cluster && primaries.filter((node) => node.report).length > 1) return ["Several primaries", "bad"];
-  const codes = primaries.flatMap((node) => obstacle(node) ?? []);
-  const refusal = codes.find((code) => code !== "PAUSED");
-  if (refusal) return [`Writes fail: ${refusal}`, "bad"];
-  if (codes.length > 0) return ["Writes wait", "warn"];
-  if (down > 0) return [`${counted(down, "node")} down`, "warn"];
-  if (unlinked > 0) return [`${counted(unlinked, "replica")} not in sync`, "warn"];
-  const archives = nodes.flatMap((node) => node.report?.archive ?? []);
-  if (archives.some((archive) => !archive.has_archiver)) return ["The archiver is gone", "warn"];
-  if (archives.some((archive) => archive.is_stalled)) return ["The archive stalls", "warn"];
-  if (drifts.length > 0) return [`Users or settings ${drifts.every(({ kind }) => kind === "lags") ? "lag" : "differ"}`, "warn"];
-  if (nodes.some((node) => !node.report)) return ["Partly known", "plain"];
-  return ["Healthy", "good"];
-}
+/** @type {Record<Health["level"], Tone>} */
+const LEVEL_TONES = { healthy: "good", "partly-known": "plain", degraded: "warn", critical: "bad" };
+
+/** The server's verdict, which the tools give too. @param {Picture} picture @returns {[string, Tone]} */
+const verdict = ({ health }) => [health.summary, LEVEL_TONES[health.level]];
 
 /** The line for what a server remembers, and whether it is a sync. @param {string} address @param {Remembered} event
  * @returns {[Entry, boolean]} */
@@ -437,6 +420,16 @@ function showServers(picture) {
   drawCharts();
 }
 
+/** The verdict in sentences, and each finding with its cure. @param {Picture} picture */
+function showHealth({ health, nodes }) {
+  write(part("headline"), health.headline);
+  fill(part("findings"), health.findings.map(({ severity, nodes: about, reason, cure }) => {
+    const addresses = about.slice(0, NAMED_MAX).map((at) => nodes[at].address).join(", ") + (about.length > NAMED_MAX ? ", …" : "");
+    return make("li", `panel ${severity === "critical" ? "bad" : "warn"}`,
+      make("p", "trouble", addresses ? `${addresses}: ${reason}` : reason), make("p", "quiet", cure));
+  }));
+}
+
 /** @param {Picture} picture */
 function showTotals({ nodes }) {
   const servers = nodes.filter((node) => node.role !== "sentinel");
@@ -511,7 +504,7 @@ function show(picture) {
   write(part("title"), name);
   write(part("subtitle"), `Seen from ${picture.nodes.find((node) => node.is_own)?.address} at ${clock(picture.at_ms)}`);
   part("picture").hidden = false;
-  for (const draw of [showTotals, showSlots, showServers, showSentinels, showNotes]) draw(picture);
+  for (const draw of [showHealth, showTotals, showSlots, showServers, showSentinels, showNotes]) draw(picture);
   journal.add(picture);
 }
 

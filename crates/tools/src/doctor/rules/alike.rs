@@ -1,8 +1,9 @@
 //! What should be the same on all servers, because a failover sends the clients to another one: settings, users and versions.
 
+use super::Findings;
 use super::Severity::{Note, Warning};
-use super::{Findings, disagreement};
 use crate::doctor::facts::{Facts, SHARED_BY_CLUSTER, SHARED_BY_REPLICAS, Server};
+use client::health::disagreement;
 use client::topology::Drift;
 use options::Mark;
 
@@ -35,7 +36,7 @@ fn settings(facts: &Facts, servers: &[Server], names: &[&str], drifting: &[usize
             let flags = || (' '..='~').filter(|flag| value.contains(*flag)).collect();
             Some((server.at, if name == "notify-keyspace-events" { flags() } else { value.to_owned() }))
         };
-        if let Some((nodes, words)) = disagreement(facts, servers.iter().filter_map(value).collect()) {
+        if let Some((nodes, words)) = disagreement(&facts.topology, servers.iter().filter_map(value).collect()) {
             let can_share = options::find(name.as_bytes()).is_some_and(|option| option.is(Mark::Shared))
                 && servers.iter().all(|server| !server.field("replicate_config").is_empty())
                 && !servers.iter().any(|server| is_listed(*server, "replicate-config-local", name));
@@ -137,7 +138,7 @@ fn versions(facts: &Facts, servers: &[Server], found: &mut Findings) {
         }
     }
     if let Some((nodes, words)) =
-        disagreement(facts, servers.iter().map(|server| (server.at, server.release())).collect())
+        disagreement(&facts.topology, servers.iter().map(|server| (server.at, server.release())).collect())
     {
         let cure = "Finish the upgrade or the move. Until then, use only what all of these versions have.";
         found.add(Note, "versions-differ", &nodes, &format!("The servers run {words}."), cure);

@@ -1,56 +1,25 @@
 //! Rules about a cluster: its slots, and whether it can replace a primary.
 
-use super::Severity::{Critical, Warning};
+use super::Severity::Warning;
 use super::{Findings, on_fullest_host};
 use crate::doctor::facts::Facts;
-use base::slots::{SLOTS, Slot, SlotSet};
+use base::slots::SlotSet;
+use client::health::slot_ranges;
 use client::topology::ClusterView;
-
-/// How many ranges of slots a reason names.
-const RANGES_MAX: usize = 8;
 
 pub(super) fn examine(facts: &Facts, found: &mut Findings) {
     let views: Vec<(usize, &ClusterView)> =
         facts.servers().iter().filter_map(|server| Some((server.at, server.report.cluster.as_deref()?))).collect();
     if !views.is_empty() {
-        slots(facts, &views, found);
+        slots(&views, found);
         shards(facts, found);
     }
 }
 
-fn ranges(slots: &SlotSet) -> String {
-    let shown = |range: std::ops::RangeInclusive<Slot>| match range.into_inner() {
-        (first, last) if first == last => first.to_string(),
-        (first, last) => format!("{first}-{last}"),
-    };
-    let more = slots.ranges().nth(RANGES_MAX).map(|_| "and more".to_owned());
-    slots.ranges().take(RANGES_MAX).map(shown).chain(more).collect::<Vec<_>>().join(", ")
-}
-
-fn slots(facts: &Facts, views: &[(usize, &ClusterView)], found: &mut Findings) {
-    let mut unowned: SlotSet = (0..SLOTS as Slot).collect();
-    for shard in &facts.topology.shards {
-        shard.slots.iter().for_each(|slot| _ = unowned.remove(slot));
-        if shard.is_failed || shard.primary.is_none() {
-            let reason = format!(
-                "The primary of these slots has failed, and no replica has taken over: {}.",
-                ranges(&shard.slots)
-            );
-            let cure = "Start that primary, or run CLUSTER FAILOVER FORCE on one of its replicas.";
-            found.add(Critical, "slots-uncovered", shard.primary.as_slice(), &reason, cure);
-        }
-    }
-    if !unowned.is_empty() {
-        let reason = format!("No node owns {} of the {SLOTS} slots: {}.", unowned.len(), ranges(&unowned));
-        found.add(Critical, "slots-uncovered", &[], &reason, "Run rekindle cli --cluster fix HOST:PORT");
-    }
+fn slots(views: &[(usize, &ClusterView)], found: &mut Findings) {
     let agreeing = |view: &ClusterView| views.iter().filter(|(_, other)| other.owners_hash == view.owners_hash).count();
     let usual = views.iter().max_by_key(|(_, view)| agreeing(view)).map(|(_, view)| view.owners_hash);
     for (at, view) in views {
-        if view.is_down {
-            let cure = "Give every slot a running primary, and check that this node reaches a majority of the primaries on the bus.";
-            found.add(Critical, "cluster-down", &[*at], "The node finds the cluster down, and serves no keys.", cure);
-        }
         if Some(view.owners_hash) != usual {
             let cure = "If that lasts, check that the nodes reach each other's bus ports, and run rekindle cli --cluster check HOST:PORT";
             found.add(
@@ -63,7 +32,7 @@ fn slots(facts: &Facts, views: &[(usize, &ClusterView)], found: &mut Findings) {
         }
         let open: SlotSet = view.myself.migrating.keys().chain(view.myself.importing.keys()).copied().collect();
         if !open.is_empty() {
-            let reason = format!("A move of these slots has begun and not ended: {}.", ranges(&open));
+            let reason = format!("A move of these slots has begun and not ended: {}.", slot_ranges(&open));
             found.add(
                 Warning,
                 "slots-open",

@@ -1,11 +1,8 @@
-//! Rules about the logins, rights and certificates that nothing uses until a failover or a restart needs them.
+//! Rules about the logins and rights that nothing uses until a failover or a restart needs them.
 
 use super::Findings;
 use super::Severity::{Critical, Warning};
 use crate::doctor::facts::{Facts, Server};
-
-/// From this time before a certificate's end the servers' logs warn too.
-const EXPIRY_WARNING_S: u64 = 14 * 86_400;
 
 pub(super) fn examine(facts: &Facts, found: &mut Findings) {
     for tree in facts.trees() {
@@ -34,7 +31,6 @@ pub(super) fn examine(facts: &Facts, found: &mut Findings) {
             let cure = "Check the sentinels' auth-user and auth-pass. That user needs +client|setname, +subscribe and &__sentinel__:hello.";
             found.add(Warning, "rights-missing", &[at], reason, cure);
         }
-        certificates(facts, at, found);
     }
 }
 
@@ -67,29 +63,5 @@ fn login_at_sentinels(facts: &Facts, server: Server, found: &mut Findings) {
         );
         let cure = "Set sentinel-hint-user and sentinel-hint-pass on every server. Then run CONFIG REWRITE.";
         found.add(Warning, "sentinel-login-wrong", &[server.at], &reason, cure);
-    }
-}
-
-fn certificates(facts: &Facts, at: usize, found: &mut Findings) {
-    let node = &facts.topology.nodes[at];
-    for what in ["server", "client", "ca"] {
-        // Valkey reports 0 seconds for a certificate that it does not have.
-        let is_there = !["", "none"].contains(&node.field(&format!("tls_{what}_cert_serial")));
-        let left_s = node.field(&format!("tls_{what}_cert_expires_in_seconds")).parse::<u64>();
-        let (severity, state) = match left_s {
-            Ok(0) if is_there => (Critical, "has expired"),
-            Ok(1..EXPIRY_WARNING_S) if is_there => (Warning, "expires within 14 days"),
-            Ok(_) | Err(_) => continue,
-        };
-        let reason = format!(
-            "The {what} certificate {state}. Open links outlast it, but a failover or a restart needs new ones."
-        );
-        found.add(
-            severity,
-            "certificate-expiring",
-            &[at],
-            &reason,
-            "Renew the certificate, and have the node read it again.",
-        );
     }
 }

@@ -1,27 +1,19 @@
 //! Rules about a primary and its replicas.
 
-use super::Severity::{Critical, Warning};
+use super::Severity::Warning;
 use super::{Findings, on_fullest_host};
 use crate::doctor::facts::{Facts, Server};
 use client::Admission;
+use client::health::LAG_S;
 use client::tool::size;
 use client::topology::{Link, LinkState, Role};
 
 /// The outage that a backlog should bridge. It is the default of `repl-timeout`, after which a silent link is dropped.
 const OUTAGE_S: u64 = 60;
-/// From this age of its data a replica is lagging.
-const LAG_S: u64 = 10;
 /// Fewer unacknowledged bytes than this may be one burst of writes.
 const LAG_BYTES_MIN: u64 = 64 << 20;
 
 pub(super) fn examine(facts: &Facts, found: &mut Findings) {
-    let primaries: Vec<usize> =
-        facts.servers().iter().filter(|server| server.node.role == Role::Primary).map(|server| server.at).collect();
-    if primaries.len() > 1 && !facts.topology.is_cluster() {
-        let reason = "Several servers of the group are primaries. All writes but those to one of them will be lost.";
-        let cure = "Unless a failover is running, choose the one with the right data, and send the others REPLICAOF.";
-        found.add(Critical, "several-primaries", &primaries, reason, cure);
-    }
     for tree in facts.trees() {
         let rate = tree.iter().map(|server| server.written_bytes_per_s()).max().unwrap_or(0);
         for server in &tree {
@@ -37,10 +29,6 @@ pub(super) fn examine(facts: &Facts, found: &mut Findings) {
     }
     for tree in facts.topology.trees() {
         let nodes: Vec<usize> = tree.iter().map(|(at, _)| *at).collect();
-        if facts.topology.nodes[nodes[0]].link.is_some() {
-            let reason = "These replicas follow each other in a circle, so none of them takes writes.";
-            found.add(Critical, "no-primary", &nodes, reason, "Send REPLICAOF NO ONE to the one with the right data.");
-        }
         if nodes.len() > 1 && on_fullest_host(facts, &nodes).len() == nodes.len() {
             let reason = "A primary and all of its replicas are on one host, and fail together.";
             found.add(Warning, "servers-on-one-host", &nodes, reason, "Run a replica on another machine.");
@@ -54,42 +42,12 @@ fn replica(facts: &Facts, server: Server, rate: u64, found: &mut Findings) {
         let reason = "The replica accepts writes. They reach no other server, and the next full sync discards them.";
         found.add(Warning, "replica-writable", at, reason, "CONFIG SET replica-read-only yes, then CONFIG REWRITE.");
     }
-    let primary = server.node.link.map_or("a primary".to_owned(), |link| facts.address(link.primary));
-    match server.node.link {
-        Some(link @ Link { state: LinkState::Up, .. }) => {
-            let age_s = link.lag_ms.map(|ms| ms / 1000).max(link.silent_s).unwrap_or(0);
-            let bytes = link.lag_bytes.unwrap_or(0);
-            if age_s >= LAG_S || bytes > rate.saturating_mul(LAG_S).max(LAG_BYTES_MIN) {
-                let time = if age_s > 0 { format!(" and {age_s} s") } else { String::new() };
-                let reason = format!(
-                    "The replica is {}{time} behind {primary}. A failover to it would lose those writes.",
-                    size(bytes)
-                );
-                found.add(
-                    Warning,
-                    "replica-lagging",
-                    at,
-                    &reason,
-                    "Check its CPU, its disk, its SLOWLOG and the network.",
-                );
-            }
-        }
-        Some(Link { state: LinkState::Syncing, .. }) => {
-            let reason = format!("The replica is in a full sync from {primary}, and cannot take over until that ends.");
-            found.add(
-                Warning,
-                "link-down",
-                at,
-                &reason,
-                "Wait. If full syncs repeat, read the cause in the logs of both servers.",
-            );
-        }
-        Some(Link { state: LinkState::Down, .. }) | None => {
-            let reason = format!("The replica has no link to {primary}, so its data grows stale.");
-            let cure =
-                "Read the cause in the replica's log. Check masterauth, masteruser, tls-replication and the network.";
-            found.add(Critical, "link-down", at, &reason, cure);
-        }
+    // Redis reports no age of a replica's data, so the write rate tells how long the missing bytes take.
+    let Some(Link { state: LinkState::Up, lag_bytes: Some(bytes), primary, .. }) = server.node.link else { return };
+    if bytes > rate.saturating_mul(LAG_S).max(LAG_BYTES_MIN) && !found.has(&["replica-lagging"], server.at) {
+        let (bytes, primary) = (size(bytes), facts.address(primary));
+        let reason = format!("The replica is {bytes} behind {primary}. A failover to it would lose those writes.");
+        found.add(Warning, "replica-lagging", at, &reason, "Check its CPU, its disk, its SLOWLOG and the network.");
     }
 }
 

@@ -1,9 +1,8 @@
-//! Rules about one node alone: persistence, the archive, memory and open access.
+//! Rules about one node alone: persistence, memory and open access.
 
 use super::Findings;
 use super::Severity::{Critical, Note, Warning};
 use crate::doctor::facts::{Facts, Server};
-use crate::doctor::output::behind;
 use client::Admission;
 use client::tool::size;
 use client::topology::Role;
@@ -16,7 +15,6 @@ pub(super) fn examine(facts: &Facts, found: &mut Findings) {
     for server in facts.servers() {
         persistence(facts, server, found);
         kept_copies(server, found);
-        archive(server, found);
         memory(server, found);
         access(facts, server, found);
     }
@@ -44,18 +42,6 @@ fn is_cache(server: Server) -> bool {
 
 fn persistence(facts: &Facts, server: Server, found: &mut Findings) {
     let at = &[server.at];
-    for (field, what) in [
-        ("rdb_last_bgsave_status", "save"),
-        ("aof_last_write_status", "write to the append-only file"),
-        ("aof_last_bgrewrite_status", "rewrite of the append-only file"),
-    ] {
-        if server.field(field) == "err" {
-            let reason =
-                format!("The last {what} has failed, so the files fall behind, and the server may refuse writes.");
-            let cure = "Read the cause in the server's log. Check the free space and the permissions of its folder.";
-            found.add(Critical, "persistence-failing", at, &reason, cure);
-        }
-    }
     // `aof_enabled` would not do: Redis reports 0 during a full sync.
     let (Some(save), Some("no")) = (server.setting("save"), server.setting("appendonly")) else { return };
     let cure = "CONFIG SET appendonly yes, then CONFIG REWRITE.";
@@ -85,46 +71,24 @@ fn kept_copies(server: Server, found: &mut Findings) {
     found.add(Warning, "replaced-data-kept", &[server.at], &reason, cure);
 }
 
-/// The alert `RekindleArchiveBaseOverdue` has the same limit.
-const BASE_OVERDUE_MS_MAX: u64 = 7_200_000;
-
-fn archive(server: Server, found: &mut Findings) {
-    let Some(lag) = server.report.archive_lag() else { return };
-    let reason = format!("The archive is {}, and later writes cannot be restored.", behind(lag));
-    if !lag.has_archiver {
-        let cure =
-            "Start the archiver, or read its log. If it is gone for good, CONFIG RESETSTAT makes the server forget it.";
-        found.add(Warning, "archiver-gone", &[server.at], &format!("No archiver is connected. {reason}"), cure);
-    } else if lag.is_stalled() {
-        let cure = "Read the archiver's log: its store may be slow, full or away, or refuse the login.";
-        found.add(Warning, "archive-stalled", &[server.at], &reason, cure);
-    } else if server.report.count("archive_base_overdue_ms") > BASE_OVERDUE_MS_MAX {
-        let hours = server.report.count("archive_base_age_ms") / 3_600_000;
-        let reason = format!("The archive's newest base is {hours} hours old, and the archiver fails to renew it.");
-        let cure =
-            "Read the archiver's log. A busy server with a slow store needs a --spool-size of three times the base.";
-        found.add(Warning, "archive-base-overdue", &[server.at], &reason, cure);
-    }
-}
-
 fn memory(server: Server, found: &mut Findings) {
     let (at, report) = (&[server.at], server.report);
     let (limit, machine) = (report.count("maxmemory"), report.count("total_system_memory"));
     let used = report.memory_bytes().saturating_sub(report.count("mem_not_counted_for_evict"));
     let policy = server.field("maxmemory_policy");
     let can_evict = policy.starts_with("allkeys") || (policy.starts_with("volatile") && report.expiring_keys() > 0);
-    if server.field("maxmemory") == "0" {
+    // `rekindle init` cannot know the machines' memory, so it sets no limit. The check `memory-headroom` warns as the data grows.
+    if server.field("maxmemory") == "0" && server.field("group_machine").is_empty() {
         let reason = "The server has no maxmemory, so it grows until the kernel kills it.";
         found.add(Note, "no-memory-limit", at, reason, "Set maxmemory, and a maxmemory-policy that suits the data.");
-    } else if limit > 0 && !can_evict && used >= limit / 100 * FULL_PERCENT {
+    } else if limit > 0 && !can_evict && used >= limit / 100 * FULL_PERCENT && !found.has(&["memory-full"], server.at) {
         let reason = format!(
             "The server uses {} of its maxmemory of {} and can evict nothing. At the limit a primary refuses writes.",
             size(used),
             size(limit)
         );
-        let severity = if used >= limit && server.node.role == Role::Primary { Critical } else { Warning };
         found.add(
-            severity,
+            Warning,
             "memory-full",
             at,
             &reason,

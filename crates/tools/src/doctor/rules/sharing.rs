@@ -7,35 +7,22 @@ use super::Severity::{Note, Warning};
 use crate::doctor::facts::{Facts, Server};
 use client::topology::{Drift, SHARING_OPTIONS};
 
-pub(super) fn examine(facts: &Facts, found: &mut Findings) {
-    for (at, drift) in facts.topology.drifts() {
-        match drift {
-            Drift::OptionOff(option) => {
-                let reason = format!(
-                    "{option} is off here and on elsewhere. This server ignores what the others share, and as a primary passes no change on."
-                );
-                let cure = format!("CONFIG SET {option} yes, then CONFIG REWRITE.");
-                found.add(Warning, "sharing-off", &[at], &reason, &cure);
-            }
-            Drift::Lags(primary) | Drift::Differs(primary) => {
-                if let (Some(replica), Some(primary)) = (facts.server(at), facts.server(primary)) {
-                    table(facts, replica, primary, found);
-                }
-            }
-            Drift::Unapplied(count) => {
-                let reason = format!(
-                    "The server cannot apply {count} of the shared entries. Such a user is off here, and such an option keeps its value."
-                );
-                let cure = "SHARED LIST on this server names them, with the reasons. Upgrade it, or change them on the primary.";
-                found.add(Warning, "shared-unapplied", &[at], &reason, cure);
-            }
-            Drift::ShardDiffers(model) => {
-                if let (Some(own), Some(model)) = (facts.server(at), facts.server(model)) {
-                    shard(facts, own, model, found);
-                }
-            }
+/// The drifts that are still there at the end of the sample.
+pub(super) fn lasting_drifts(facts: &Facts) -> Vec<(usize, Drift)> {
+    let lasting = |(at, drift)| match drift {
+        Drift::OptionOff(_) | Drift::Unapplied(_) => Some((at, drift)),
+        Drift::Lags(primary) | Drift::Differs(primary) => {
+            Some((at, lasting_drift_of_table(facts.server(at)?, facts.server(primary)?)?))
         }
-    }
+        Drift::ShardDiffers(model) => {
+            let both = [facts.server(at)?, facts.server(model)?];
+            both.iter().all(|server| is_steady(*server, "shared_cluster_digest")).then_some((at, drift))
+        }
+    };
+    facts.topology.drifts().into_iter().filter_map(lasting).collect()
+}
+
+pub(super) fn examine(facts: &Facts, found: &mut Findings) {
     let servers = facts.servers();
     for server in &servers {
         files(*server, found);
@@ -72,34 +59,16 @@ fn is_steady(server: Server, field: &str) -> bool {
     server.field(field) == server.later_field(field)
 }
 
-fn table(facts: &Facts, replica: Server, primary: Server, found: &mut Findings) {
+fn lasting_drift_of_table(replica: Server, primary: Server) -> Option<Drift> {
     if !is_steady(replica, "shared_digest")
         || replica.later_field("shared_digest") == primary.later_field("shared_digest")
     {
-        return;
+        return None;
     }
-    let (address, at) = (facts.address(primary.at), &[replica.at]);
     let reached = replica.later_field("master_repl_offset").parse().unwrap_or(0);
     if primary.report.count("master_repl_offset") > reached {
-        let reason = format!(
-            "The replica stays behind {address}, and lacks a change of the shared users or settings. A failover to it would undo that change."
-        );
-        found.add(Warning, "shared-lagging", at, &reason, "Check its CPU, its disk, its SLOWLOG and the network.");
-    } else if is_steady(primary, "shared_digest") {
-        let reason = format!("The replica has the writes of {address}, and yet other shared users or settings.");
-        let cure = "Compare SHARED LIST on both. A full sync brings the primary's: send the replica REPLICAOF NO ONE, then REPLICAOF again. \
-            In a commit quorum or a cluster, restart it without its data files.";
-        found.add(Warning, "shared-differs", at, &reason, cure);
-    }
-}
-
-fn shard(facts: &Facts, own: Server, model: Server, found: &mut Findings) {
-    if is_steady(own, "shared_cluster_digest") && is_steady(model, "shared_cluster_digest") {
-        let reason = format!(
-            "The shared users, settings or functions of this shard are not those of {}.",
-            facts.address(model.at)
-        );
-        let cure = "Changes spread once the primaries reach and can log in to each other. Check CLUSTER NODES, masterauth and the logs of both, and compare SHARED LIST.";
-        found.add(Warning, "shared-shards-differ", &[own.at], &reason, cure);
+        Some(Drift::Lags(primary.at))
+    } else {
+        is_steady(primary, "shared_digest").then_some(Drift::Differs(primary.at))
     }
 }

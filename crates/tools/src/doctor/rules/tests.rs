@@ -10,7 +10,8 @@ const REPLICA: &str = "role:slave master_host:a master_port:1 master_link_status
 /// stands for a space within one.
 fn found(nodes: &[&str]) -> Vec<String> {
     let text = nodes.join("\n==\n").replace(' ', "\n").replace('|', " ");
-    examine(&facts(text.as_bytes()))
+    let facts = facts(text.as_bytes());
+    examine(&facts, &health(&facts))
         .iter()
         .map(|finding| format!("{} {}", finding.severity.name(), finding.check))
         .collect()
@@ -209,10 +210,12 @@ fn a_cluster_with_a_failed_primary_and_two_views_has_these_findings() {
 fn the_manual_explains_exactly_the_checks_that_the_rules_have() {
     let read = |path: std::path::PathBuf| std::fs::read_to_string(path).unwrap();
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
-    let files = std::fs::read_dir(root.join("src/doctor/rules")).unwrap().map(|file| file.unwrap().path());
+    let folders = ["src/doctor/rules", "../client/src/health"].map(|folder| std::fs::read_dir(root.join(folder)));
+    let files = folders.into_iter().flat_map(Result::unwrap).map(|file| file.unwrap().path());
+    let files = files.chain([root.join("src/group/status.rs")]);
     let code: String = files.filter(|path| !path.ends_with("tests.rs")).map(read).collect();
     let checks: std::collections::BTreeSet<_> =
-        code.split("found.add(").skip(1).filter_map(|call| call.split('"').nth(1)).collect();
+        code.split(".add(").skip(1).filter_map(|call| call.split('"').nth(1)).collect();
     let page = read(root.join("../../docs/doctor.md"));
     let table = page.lines().skip_while(|line| !line.starts_with("| Check")).take_while(|line| line.starts_with('|'));
     let explained = table.flat_map(|row| row.split('|').nth(1).unwrap().split('`').skip(1).step_by(2)).collect();

@@ -1,0 +1,215 @@
+//! The one verdict on a group's health, which `rekindle group`, `doctor`, `top` and the page all show. This module has no I/O.
+//!
+//! The verdict rests on a [`Topology`] alone, so it needs no more than `INFO`, and describes the group's present state. `doctor` adds
+//! findings about the set-up, for which it reads options and users. Each check has a row in docs/doctor.md.
+//!
+//! Texts quote other machines: escape them for the place where they are shown.
+
+mod cluster;
+mod findings;
+mod nodes;
+mod quorum;
+mod replication;
+mod sentinels;
+mod server;
+mod sharing;
+
+pub use cluster::slot_ranges;
+pub use findings::{Finding, Findings, Severity};
+pub use nodes::{login_cure, report_unexamined};
+pub use replication::LAG_S;
+pub use sentinels::needed_sentinels;
+pub use server::archive_lag_in_words;
+
+use crate::topology::{ArchiveLag, Drift, Node, Report, Topology};
+use base::machine::Machine;
+use std::collections::BTreeMap;
+
+/// How well a group is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Level {
+    /// Nothing was found.
+    Healthy,
+    /// No fault was found, but some nodes could not be examined.
+    PartlyKnown,
+    /// The worst finding is a warning.
+    Degraded,
+    /// The worst finding is critical.
+    Critical,
+}
+
+impl Level {
+    /// The level as a word, for JSON.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Healthy => "healthy",
+            Self::PartlyKnown => "partly-known",
+            Self::Degraded => "degraded",
+            Self::Critical => "critical",
+        }
+    }
+
+    /// The exit status of a tool, as monitoring plugins define it.
+    pub fn exit_status(self) -> u8 {
+        match self {
+            Self::Healthy => 0,
+            Self::PartlyKnown | Self::Degraded => 1,
+            Self::Critical => 2,
+        }
+    }
+}
+
+/// The verdict on a group or a cluster.
+#[derive(Clone, Debug)]
+pub struct Health {
+    /// The group's `group-name`, or its name among sentinels.
+    pub name: Option<String>,
+    /// How well the group is.
+    pub level: Level,
+    /// The worst fault in a few words, such as `1 node down`, or else the level in words.
+    pub summary: String,
+    /// How many more voters a commit quorum can lose and still serve. In a cluster that is the lowest number among the shards. `None`
+    /// without a commit quorum that has a primary.
+    pub survivable_losses: Option<u64>,
+    /// The greatest lag of an archive, if there is an archive.
+    pub archive: Option<ArchiveLag>,
+    /// The findings, the most urgent first.
+    pub findings: Vec<Finding>,
+    is_cluster: bool,
+}
+
+impl Health {
+    /// Judges a group.
+    pub fn of(topology: &Topology) -> Self {
+        Self::with_drifts(topology, &topology.drifts())
+    }
+
+    /// Judges a group whose drifts the caller has confirmed by a second look.
+    pub fn with_drifts(topology: &Topology, drifts: &[(usize, Drift)]) -> Self {
+        // Causes come before their effects, because the first finding of the highest severity gives the summary.
+        let mut found = Findings::default();
+        nodes::misplaced_folders(topology, &mut found);
+        quorum::missing_rights(topology, &mut found);
+        quorum::missing_primaries(topology, &mut found);
+        cluster::examine(topology, &mut found);
+        nodes::failures(topology, &mut found);
+        let survivable_losses = quorum::primaries(topology, &mut found);
+        replication::examine(topology, &mut found);
+        server::examine(topology, &mut found);
+        sentinels::examine(topology, &mut found);
+        sharing::examine(topology, drifts, &mut found);
+
+        let findings = found.into_sorted();
+        let fault = findings.iter().find_map(|finding| Some((finding.severity, finding.summary.clone()?)));
+        let (level, summary) = match fault {
+            Some((Severity::Critical, summary)) => (Level::Critical, summary),
+            Some((Severity::Warning | Severity::Note, summary)) => (Level::Degraded, summary),
+            None if findings.is_empty() => (Level::Healthy, "Healthy".into()),
+            None => (Level::PartlyKnown, "Partly known".into()),
+        };
+        let group_name = servers(topology).map(|server| server.field("group_name")).find(|name| !name.is_empty());
+        Self {
+            name: topology.name.as_deref().or(group_name).map(|name| format!("{name:.100}")),
+            level,
+            summary,
+            survivable_losses,
+            archive: servers(topology).filter_map(|server| server.report.archive_lag()).max_by_key(|lag| lag.ms),
+            findings,
+            is_cluster: topology.is_cluster(),
+        }
+    }
+
+    /// The [`state`](Self::state), and how far the archive is behind.
+    pub fn headline(&self) -> String {
+        match self.archive {
+            Some(lag) => format!("{} The archive is {:.1} s behind.", self.state(), lag.ms as f64 / 1000.0),
+            None => self.state(),
+        }
+    }
+
+    /// The verdict in sentences, such as `shop is healthy, and survives the loss of 1 machine.`
+    pub fn state(&self) -> String {
+        let name = self.name.as_deref().unwrap_or(if self.is_cluster { "The cluster" } else { "The group" });
+        let mut rest = self.summary.chars();
+        let fault: String = rest.next().iter().flat_map(|first| first.to_lowercase()).chain(rest).collect();
+        let mut text = match self.level {
+            Level::Healthy => format!("{name} is healthy"),
+            Level::PartlyKnown => format!("{name} is only partly known"),
+            Level::Degraded => format!("{name} is degraded: {fault}"),
+            Level::Critical => format!("{name} is in a critical state: {fault}"),
+        };
+        let machines = |count| counted(count, "machine", "machines");
+        text += &match (self.survivable_losses, self.level) {
+            (None, _) | (Some(1..), Level::Critical) => ".".into(),
+            (Some(0), _) => ". The next failure could stop it.".into(),
+            (Some(count), Level::Healthy | Level::PartlyKnown) => {
+                format!(", and survives the loss of {}.", machines(count))
+            }
+            (Some(count), Level::Degraded) => format!(". It still survives the loss of {}.", machines(count)),
+        };
+        text
+    }
+}
+
+/// A server that has answered.
+#[derive(Clone, Copy)]
+struct Server<'a> {
+    /// The server's index in the topology.
+    at: usize,
+    node: &'a Node,
+    report: &'a Report,
+}
+
+impl<'a> Server<'a> {
+    fn field(self, name: &str) -> &'a str {
+        self.report.info.get(name)
+    }
+
+    /// Whether the server is in a commit quorum, or waits to found or join one.
+    fn wants_quorum(self) -> bool {
+        !matches!(self.field("quorum_state"), "" | "off")
+    }
+
+    /// Whether the server has the option `group`, and so is managed with `rekindle init` and `rekindle group`.
+    fn is_managed(self) -> bool {
+        !self.field("group_machine").is_empty()
+    }
+}
+
+fn server(topology: &Topology, at: usize) -> Option<Server<'_>> {
+    let node = Some(&topology.nodes[at]).filter(|node| node.is_server())?;
+    Some(Server { at, node, report: node.report.as_ref().ok()? })
+}
+
+fn servers(topology: &Topology) -> impl Iterator<Item = Server<'_>> {
+    (0..topology.nodes.len()).filter_map(|at| server(topology, at))
+}
+
+/// A node as the commands of `rekindle group` take it: without the default port.
+pub fn machine_name(node: &Node) -> String {
+    let machine = Machine::new(&node.address.host, node.address.port);
+    machine.map_or_else(|_| node.address.bracketed(), |machine| machine.to_string())
+}
+
+/// A count with its noun.
+pub fn counted(count: u64, one: &str, many: &str) -> String {
+    format!("{count} {}", if count == 1 { one } else { many })
+}
+
+/// If the nodes do not all have the same value, returns the nodes and words such as `1 on a:1 and 2 more; 2 on b:1`.
+pub fn disagreement(topology: &Topology, values: Vec<(usize, String)>) -> Option<(Vec<usize>, String)> {
+    let nodes = values.iter().map(|(at, _)| *at).collect();
+    let mut holders: BTreeMap<String, Vec<usize>> = BTreeMap::new();
+    for (at, value) in values {
+        holders.entry(value).or_default().push(at);
+    }
+    let words = |(value, nodes): (&String, &Vec<usize>)| {
+        let more = if nodes.len() > 1 { format!(" and {} more", nodes.len() - 1) } else { String::new() };
+        let first = topology.nodes[nodes[0]].address.bracketed();
+        format!("{:.300} on {first}{more}", if value.is_empty() { "\"\"" } else { value })
+    };
+    (holders.len() > 1).then(|| (nodes, holders.iter().map(words).collect::<Vec<_>>().join("; ")))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,202 @@
+//! Nodes that do not answer or could not be examined, and servers that run from another machine's folder.
+
+use super::Severity::{Critical, Warning};
+use super::{Findings, counted, machine_name, servers};
+use crate::Failure;
+use crate::admin_folder::address_of;
+use crate::topology::{NODES_MAX, Node, Role, Standing, Topology};
+use base::machine::Machine;
+
+/// Whether a node is known to be down. A node that nobody has asked is down if a sentinel says so.
+pub(super) fn is_down(topology: &Topology, at: usize) -> bool {
+    let node = &topology.nodes[at];
+    match &node.report {
+        // A replica acknowledges once a second, so one that has just done so runs.
+        Err(Failure::Unreachable(_)) => node.link.and_then(|link| link.silent_s).is_none_or(|silent_s| silent_s > 1),
+        Err(Failure::NotAsked | Failure::Stranger) => {
+            let mut watches = topology.nodes.iter().filter_map(|other| other.report.as_ref().ok()?.watch.as_ref());
+            watches.any(|watch| {
+                let mut peers = watch.replicas.iter().chain(&watch.sentinels).chain([&watch.primary]);
+                peers.any(|peer| peer.is_down && (peer.address == node.address || node.aliases.contains(&peer.address)))
+            })
+        }
+        Ok(_) | Err(Failure::NeedsLogin | Failure::LoginRefused | Failure::Refused(_)) => false,
+    }
+}
+
+pub(super) fn failures(topology: &Topology, found: &mut Findings) {
+    let down: Vec<usize> = (0..topology.nodes.len()).filter(|at| is_down(topology, *at)).collect();
+    for (at, node) in topology.nodes.iter().enumerate() {
+        match &node.report {
+            Ok(_) => {}
+            Err(failure) if down.contains(&at) => unreachable(topology, at, failure, &down, found),
+            Err(Failure::Unreachable(why)) => {
+                let reason = format!(
+                    "The replica follows its primary, but was not examined: the address that it announces fails from here ({why})."
+                );
+                let cure = "Behind NAT, run the tool inside the group's network. If clients or sentinels are outside too, set replica-announce-ip and replica-announce-port.";
+                found.add(Warning, "not-examined", &[at], &reason, cure);
+            }
+            Err(failure) => report_unexamined(at, node, failure, found),
+        }
+    }
+    if topology.is_truncated {
+        let reason = format!("The nodes name more than {NODES_MAX} addresses, and the rest was not asked.");
+        let cure = "Remove the nodes that are gone, by CLUSTER FORGET or SENTINEL RESET.";
+        found.add(Warning, "not-examined", &[], &reason, cure);
+    }
+}
+
+fn unreachable(topology: &Topology, at: usize, failure: &Failure, down: &[usize], found: &mut Findings) {
+    let node = &topology.nodes[at];
+    let kind = if node.role == Role::Unknown { "server" } else { node.role.name() };
+    let why = if let Failure::Unreachable(why) = failure { why } else { "a sentinel finds it down" };
+    let is_managed = servers(topology).any(|server| server.is_managed());
+    let if_gone = if (node.is_voter || is_managed) && node.is_server() && !topology.is_cluster() {
+        format!(
+            "If it is gone for good, run rekindle group add NEW-HOST, then rekindle group remove {}",
+            machine_name(node)
+        )
+    } else {
+        "If it is gone for good, make the others forget it.".to_owned()
+    };
+    let (reason, cure) = match Cause::of(why) {
+        Cause::Expired => (
+            format!("The {kind} cannot be examined, because its certificate has expired: {why}."),
+            format!("Renew the certificate. {RENEWAL}"),
+        ),
+        Cause::Untrusted => (
+            format!("The {kind} cannot be examined, because its certificate is not trusted: {why}."),
+            "Check that the machine has this group's files, that its clock is right, and that the tool has the group's ca.crt.".to_owned(),
+        ),
+        Cause::Unresolved => (
+            format!("The name {} does not resolve: {why}.", node.address.host),
+            format!("Correct the name, or add it to DNS or /etc/hosts. {if_gone}"),
+        ),
+        Cause::Closed => (
+            format!("The {kind} does not answer: {why}. It is not running, or its port is closed."),
+            format!("Start it, or open port {}. {if_gone}", node.address.port),
+        ),
+        Cause::Silent => (
+            format!("The {kind} does not answer: {why}."),
+            format!(
+                "Start it, or check the network, the firewall for port {} and the address that it announces. {if_gone}",
+                node.address.port
+            ),
+        ),
+    };
+    let is_needed = node.role == Role::Primary || (node.link.is_none() && !topology.replicas_of(at).is_empty());
+    let has_answer = topology.nodes.iter().any(|other| other.report.is_ok());
+    let is_lost = |owner: &Option<usize>| owner.is_none_or(|at| down.contains(&at));
+    let lost_shards = topology.shards.iter().filter(|shard| shard.is_failed || is_lost(&shard.primary)).count();
+    let summary = if !has_answer {
+        "No node answers".to_owned()
+    } else if is_needed && lost_shards > 0 {
+        super::cluster::lost_shards(lost_shards)
+    } else if is_needed && !servers(topology).any(|server| server.node.role == Role::Primary) {
+        "No primary".to_owned()
+    } else {
+        format!("{} down", counted(down.len() as u64, "node", "nodes"))
+    };
+    let severity = if is_needed || !has_answer { Critical } else { Warning };
+    found.add(severity, "unreachable", &[at], &reason, &cure).summarize(summary);
+}
+
+/// How to renew the certificates of a group that `rekindle init` has made.
+pub(super) const RENEWAL: &str =
+    "In a group from rekindle init, run rekindle init --renew, and copy server.crt and server.key to the machine.";
+
+/// Why a connection has failed, as far as the words of the system and of OpenSSL tell.
+enum Cause {
+    Expired,
+    Untrusted,
+    Unresolved,
+    Closed,
+    Silent,
+}
+
+impl Cause {
+    fn of(why: &str) -> Self {
+        if why.contains("certificate has expired") {
+            Self::Expired
+        } else if why.contains("certificate") && !why.contains("alert") {
+            Self::Untrusted
+        } else if why.contains("failed to lookup address") || why.contains("has no address") {
+            Self::Unresolved
+        } else if why.contains("Connection refused") {
+            Self::Closed
+        } else {
+            Self::Silent
+        }
+    }
+}
+
+/// A server reports the machine that its folder was written for. Another name for the same machine is no fault, so the server must answer
+/// at the address of a listed voter, or its own machine must answer as another server.
+pub(super) fn misplaced_folders(topology: &Topology, found: &mut Findings) {
+    for server in servers(topology) {
+        let Ok(machine) = server.field("group_machine").parse::<Machine>() else { continue };
+        let rightful = topology.find(&address_of(&machine));
+        if rightful == Some(server.at) {
+            continue;
+        }
+        let is_listed = servers(topology)
+            .any(|other| other.report.voters().iter().any(|voter| topology.find(voter) == Some(server.at)));
+        if is_listed || rightful.is_some_and(|at| topology.nodes[at].report.is_ok()) {
+            let name = machine_name(server.node);
+            let reason = format!("The server on {name} runs from the folder that was written for {machine}.");
+            let cure = format!("Stop the server on {name}, copy that machine's own folder to it, and start it again.");
+            found
+                .add(Critical, "wrong-machine", &[server.at], &reason, &cure)
+                .summarize("A folder on the wrong machine");
+        }
+    }
+}
+
+/// Reports a node that was not examined, or only in part, because of this failure.
+pub fn report_unexamined(at: usize, node: &Node, failure: &Failure, found: &mut Findings) {
+    let reason = format!("The node was not examined: {failure}.");
+    match failure {
+        Failure::Unreachable(_) => {
+            found.add(Warning, "not-examined", &[at], &reason, "The node has answered before. Try again.")
+        }
+        Failure::NeedsLogin | Failure::LoginRefused => {
+            found.add(Warning, "login-refused", &[at], &reason, login_cure(node))
+        }
+        Failure::NotAsked | Failure::Stranger => found.add(Warning, "not-examined", &[at], &reason, "Raise --timeout."),
+        Failure::Refused(refusal) => {
+            let subject = match refusal.command {
+                "config|get" => "The settings were",
+                "acl|list" => "The users were",
+                "acl|dryrun" | "client|list" => "The rights that a failover needs were",
+                "pubsub|numsub" | "subscribe" => "The sentinels were",
+                "cluster|nodes" | "cluster|info" => "The cluster was",
+                _ => "The node was",
+            };
+            let reason = format!("{subject} not examined: {refusal}.");
+            if let Some(rule) = refusal.missing_rule() {
+                found.add(
+                    Warning,
+                    "permission-missing",
+                    &[at],
+                    &reason,
+                    &format!("Grant it: ACL SETUSER <user> {rule}"),
+                )
+            } else {
+                let cure = "Remove the cause that the error names, or check this part by hand.";
+                found.add(Warning, "not-examined", &[at], &reason, cure)
+            }
+        }
+    };
+}
+
+/// How to give a tool the login that this node wants.
+pub fn login_cure(node: &Node) -> &'static str {
+    match node.standing {
+        Standing::Sentinel => "Give the sentinels' login with --sentinel-user and --sentinel-pass.",
+        Standing::Member | Standing::First => "Give every server the user and the password of --user and --pass.",
+        Standing::Hearsay => {
+            "Only a sentinel names this server, so it got no password. Run the tool with that sentinel's address."
+        }
+    }
+}

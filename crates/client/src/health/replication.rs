@@ -1,0 +1,82 @@
+//! Primaries and the links of their replicas.
+
+use super::Severity::{Critical, Warning};
+use super::nodes::is_down;
+use super::{Findings, Server, counted, servers};
+use crate::tool::size;
+use crate::topology::{Link, LinkState, Role, Topology};
+
+/// From this age of its data a replica is lagging, in seconds.
+pub const LAG_S: u64 = 10;
+
+pub(super) fn examine(topology: &Topology, found: &mut Findings) {
+    // A server that waits for its commit quorum has the role of a primary, but takes no writes.
+    let waits = |server: Server| {
+        matches!(server.field("quorum_state"), "founding" | "no-quorum") && server.field("group_writes") != "ok"
+    };
+    let is_primary = |server: &Server| server.node.role == Role::Primary && !waits(*server);
+    let primaries: Vec<usize> = servers(topology).filter(is_primary).map(|server| server.at).collect();
+    if primaries.len() > 1 && !topology.is_cluster() {
+        let reason = "Several servers of the group are primaries. All writes but those to one of them will be lost.";
+        let cure = "Unless a failover is running, choose the one with the right data, and send the others REPLICAOF.";
+        found.add(Critical, "several-primaries", &primaries, reason, cure).summarize("Several primaries");
+    }
+    for tree in topology.trees() {
+        let nodes: Vec<usize> = tree.iter().map(|(at, _)| *at).collect();
+        if topology.nodes[nodes[0]].link.is_some() {
+            let reason = "These replicas follow each other in a circle, so none of them takes writes.";
+            let cure = "Send REPLICAOF NO ONE to the one with the right data.";
+            found.add(Critical, "no-primary", &nodes, reason, cure).summarize("No primary");
+        }
+    }
+    // The primary reports a full sync too, so the replica need not have answered.
+    let is_unlinked = |at: &usize| {
+        let node = &topology.nodes[*at];
+        match node.link.map(|link| link.state) {
+            Some(LinkState::Up) => false,
+            Some(LinkState::Syncing) => !is_down(topology, *at),
+            Some(LinkState::Down) | None => node.report.is_ok(),
+        }
+    };
+    let unlinked: Vec<usize> = topology.with_role(Role::Replica).into_iter().filter(is_unlinked).collect();
+    for &at in &unlinked {
+        link_down(topology, at, unlinked.len(), found);
+    }
+    for server in servers(topology) {
+        lag(topology, server, found);
+    }
+}
+
+fn link_down(topology: &Topology, at: usize, count: usize, found: &mut Findings) {
+    let link = topology.nodes[at].link;
+    let primary = link.map_or("a primary".to_owned(), |link| topology.nodes[link.primary].address.bracketed());
+    let summary = format!("{} not in sync", counted(count as u64, "replica", "replicas"));
+    if link.is_some_and(|link| link.state == LinkState::Syncing) {
+        let reason = format!("The replica is in a full sync from {primary}, and cannot take over until that ends.");
+        let cure = "Wait. If full syncs repeat, read the cause in the logs of both servers.";
+        return found.add(Warning, "link-down", &[at], &reason, cure).summarize(summary);
+    }
+    let reason = format!("The replica has no link to {primary}, so its data grows stale.");
+    let cure = if link.is_none_or(|link| is_down(topology, link.primary)) {
+        "The replica connects again when the group has a primary."
+    } else {
+        "Read the cause in the replica's log. Check masterauth, masteruser, tls-replication and the network."
+    };
+    found.add(Critical, "link-down", &[at], &reason, cure).summarize(summary);
+}
+
+fn lag(topology: &Topology, server: Server, found: &mut Findings) {
+    let Some(link @ Link { state: LinkState::Up, .. }) = server.node.link else { return };
+    let age_s = link.lag_ms.map(|ms| ms / 1000).max(link.silent_s).unwrap_or(0);
+    if age_s >= LAG_S {
+        let (bytes, primary) = (size(link.lag_bytes.unwrap_or(0)), topology.nodes[link.primary].address.bracketed());
+        let effect = if server.wants_quorum() {
+            "A failover to it would have to fetch those writes first"
+        } else {
+            "A failover to it would lose those writes"
+        };
+        let reason = format!("The replica is {bytes} and {age_s} s behind {primary}. {effect}.");
+        let cure = "Check its CPU, its disk, its SLOWLOG and the network.";
+        found.add(Warning, "replica-lagging", &[server.at], &reason, cure).summarize("A replica lags");
+    }
+}

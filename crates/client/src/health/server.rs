@@ -1,0 +1,136 @@
+//! One node alone: whether it takes and stores writes, its archive, and its certificates.
+
+use super::Severity::{Critical, Warning};
+use super::nodes::RENEWAL;
+use super::{Findings, Server, servers};
+use crate::tool::size;
+use crate::topology::{ArchiveLag, Role, Topology};
+
+/// The alert `RekindleArchiveBaseOverdue` has the same limit.
+const BASE_OVERDUE_MS_MAX: u64 = 7_200_000;
+/// From this time before a certificate's end the servers' logs warn too.
+const EXPIRY_WARNING_S: u64 = 14 * 86_400;
+
+pub(super) fn examine(topology: &Topology, found: &mut Findings) {
+    for server in servers(topology) {
+        persistence(server, found);
+        writes(server, found);
+        archive(server, found);
+    }
+    for at in 0..topology.nodes.len() {
+        certificates(topology, at, found);
+    }
+}
+
+/// The error code that a primary's writes get, or `PAUSED`.
+fn obstacle(server: Server<'_>) -> Option<&str> {
+    server.report.write_obstacle().filter(|_| server.node.role == Role::Primary)
+}
+
+fn persistence(server: Server, found: &mut Findings) {
+    for (field, what) in [
+        ("rdb_last_bgsave_status", "save"),
+        ("aof_last_write_status", "write to the append-only file"),
+        ("aof_last_bgrewrite_status", "rewrite of the append-only file"),
+    ] {
+        if server.field(field) == "err" {
+            let reason =
+                format!("The last {what} has failed, so the files fall behind, and the server may refuse writes.");
+            let cure = "Read the cause in the server's log. Check the free space and the permissions of its folder.";
+            let summary = if obstacle(server) == Some("MISCONF") { "Writes fail: MISCONF" } else { "A disk fails" };
+            found.add(Critical, "persistence-failing", &[server.at], &reason, cure).summarize(summary);
+        }
+    }
+}
+
+fn writes(server: Server, found: &mut Findings) {
+    let Some(code) = obstacle(server) else { return };
+    let (at, summary) = (&[server.at], format!("Writes fail: {code:.30}"));
+    let explanations = [
+        "persistence-failing",
+        "quorum-lost",
+        "quorum-not-founded",
+        "quorum-not-joined",
+        "quorum-cannot-store",
+        "cluster-down",
+    ];
+    let cure = match code {
+        "PAUSED" => {
+            let reason = "Writes wait, because of CLIENT PAUSE or a handover.";
+            let cure = "Unless a handover is running, run CLIENT UNPAUSE.";
+            return found.add(Warning, "writes-paused", at, reason, cure).summarize("Writes wait");
+        }
+        "OOM" => {
+            let limit = size(server.report.count("maxmemory"));
+            let reason = format!(
+                "The primary has reached its maxmemory of {limit} and can evict nothing, so it refuses writes."
+            );
+            let cure =
+                "Raise the limit with CONFIG SET maxmemory, delete data, or choose a maxmemory-policy that evicts.";
+            return found.add(Critical, "memory-full", at, &reason, cure).summarize(summary);
+        }
+        _ if found.has(&explanations, server.at) => return,
+        // A deposed primary follows its successor in a moment. A group without a successor has the finding `quorum-lost`.
+        _ if server.field("quorum_state") == "no-quorum" => {
+            let reason = "The server is a former primary of the commit quorum, and does not follow its successor yet.";
+            let cure = "If that lasts, let it connect to the other voters: its log names those that it cannot reach.";
+            return found.add(Warning, "quorum-not-joined", at, reason, cure).summarize("A former primary is cut off");
+        }
+        "NOREPLICAS" => {
+            "Start the replicas that min-replicas-to-write demands. After a restart or a stall, wait for a moment."
+        }
+        "BUSY" => "A script has run for longer than busy-reply-threshold. End it with SCRIPT KILL or FUNCTION KILL.",
+        "LOADING" => "Wait: the server is loading its data, or asking its sentinels.",
+        _ => "Send the server a write, and read the cause in the error.",
+    };
+    let reason = format!("The primary refuses writes with {code:.30}.");
+    found.add(Critical, "writes-refused", at, &reason, cure).summarize(summary);
+}
+
+/// How far an archive is behind, such as `0.6 s and 1.2 kB behind`.
+pub fn archive_lag_in_words(lag: ArchiveLag) -> String {
+    let rest = match lag.bytes {
+        Some(bytes) => format!("and {} behind", size(bytes)),
+        None if lag.has_archiver => "behind, without a snapshot".into(),
+        None => "behind".into(),
+    };
+    format!("{:.1} s {rest}", lag.ms as f64 / 1000.0)
+}
+
+fn archive(server: Server, found: &mut Findings) {
+    let Some(lag) = server.report.archive_lag() else { return };
+    let at = &[server.at];
+    let reason = format!("The archive is {}, and later writes cannot be restored.", archive_lag_in_words(lag));
+    if !lag.has_archiver {
+        let reason = format!("No archiver is connected. {reason}");
+        let cure = "Start rekindle archive run, or read its log. If it is gone for good, CONFIG RESETSTAT makes the server forget it.";
+        found.add(Warning, "archiver-gone", at, &reason, cure).summarize("The archiver is gone");
+    } else if lag.is_stalled() {
+        let cure = "Read the archiver's log: its store may be slow, full or away, or refuse the login.";
+        found.add(Warning, "archive-stalled", at, &reason, cure).summarize("The archive stalls");
+    } else if server.report.count("archive_base_overdue_ms") > BASE_OVERDUE_MS_MAX {
+        let hours = server.report.count("archive_base_age_ms") / 3_600_000;
+        let reason = format!("The archive's newest base is {hours} hours old, and the archiver fails to renew it.");
+        let cure =
+            "Read the archiver's log. A busy server with a slow store needs a --spool-size of three times the base.";
+        found.add(Warning, "archive-base-overdue", at, &reason, cure).summarize("The archive's base is overdue");
+    }
+}
+
+fn certificates(topology: &Topology, at: usize, found: &mut Findings) {
+    let Ok(report) = &topology.nodes[at].report else { return };
+    for what in ["server", "client", "ca"] {
+        let (severity, state) = match report.certificate_left_s(what) {
+            Some(0) => (Critical, "has expired"),
+            Some(1..EXPIRY_WARNING_S) => (Warning, "expires within 14 days"),
+            Some(_) | None => continue,
+        };
+        let reason = format!(
+            "The {what} certificate {state}. Open links outlast it, but a failover or a restart needs new ones."
+        );
+        let renewal = if what == "ca" { "" } else { RENEWAL };
+        let cure = format!("Renew the certificate, and have the node read it again. {renewal}");
+        let summary = format!("A certificate {state}");
+        found.add(severity, "certificate-expiring", &[at], &reason, cure.trim_end()).summarize(summary);
+    }
+}

@@ -1,0 +1,146 @@
+//! The verdict on commit quorums in states that a table can describe. The tests of `doctor` run the other rules, and `tests/it/doctor/verdict.rs`
+//! has real servers.
+
+use super::*;
+use crate::Failure;
+use crate::topology::fuzz::discover;
+
+const LIST: &str = "group_name:shop quorum_group:g quorum_voters:3 quorum_voters_wanted:3 quorum_is_voter:1 \
+    quorum_voter0:host=a,port=1 quorum_voter1:host=b,port=1 quorum_voter2:host=c,port=1";
+const LEADING: &str = "role:master quorum_state:leading quorum_voters_up:3 quorum_survives_primary_loss:1";
+const FOLLOWING: &str = "role:slave quorum_state:following master_host:a master_port:1 master_link_status:up";
+const FOUNDING: &str = "role:master quorum_state:founding quorum_voters_wanted:3 group_writes:MASTERDOWN";
+const JOINING: &str = "role:slave quorum_state:joining master_host:a master_port:1 master_link_status:up";
+const REPLICAS: &str = "slave0:ip=b,port=1,state=online slave1:ip=c,port=1,state=online";
+
+/// Nodes that answer in the order `a:1`, `b:1`, `c:1`. Spaces separate the fields of `INFO`, and an empty text is a silent node.
+fn topology(nodes: &[&str]) -> Topology {
+    discover(nodes.join("\n==\n").replace(' ', "\n").as_bytes())
+}
+
+/// A group of three whose members have these further fields. `-` is a silent member.
+fn group(fields: [&str; 3]) -> Topology {
+    let node = |role, more| if more == "-" { String::new() } else { format!("{LIST} {role} {more}") };
+    topology(&[&node(LEADING, fields[0]), &node(FOLLOWING, fields[1]), &node(FOLLOWING, fields[2])])
+}
+
+fn checks(health: &Health) -> Vec<&str> {
+    health.findings.iter().map(|finding| finding.check).collect()
+}
+
+fn cure<'a>(health: &'a Health, check: &str) -> &'a str {
+    &health.findings.iter().find(|finding| finding.check == check).expect(check).cure
+}
+
+#[test]
+fn the_headline_has_the_name_the_worst_fault_and_the_losses_that_the_group_survives() {
+    let one_down = "quorum_voters_up:2 quorum_survives_primary_loss:0";
+    for (fields, headline) in [
+        (["", "", ""], "shop is healthy, and survives the loss of 1 machine."),
+        (
+            ["connected_archivers:1 archive_lag_ms:600", "", ""],
+            "shop is healthy, and survives the loss of 1 machine. The archive is 0.6 s behind.",
+        ),
+        (["quorum_voters:5 quorum_voters_up:5", "", ""], "shop is healthy, and survives the loss of 2 machines."),
+        (
+            ["quorum_voters:5 quorum_voters_up:4", "", "-"],
+            "shop is degraded: 1 node down. It still survives the loss of 1 machine.",
+        ),
+        ([one_down, "", "-"], "shop is degraded: 1 node down. The next failure could stop it."),
+        (
+            ["quorum_survives_primary_loss:0", "", ""],
+            "shop is in a critical state: no election is possible. The next failure could stop it.",
+        ),
+        (["quorum_state:no-quorum", "-", "-"], "shop is in a critical state: no commit quorum."),
+        (["group_writes:OOM", "", ""], "shop is in a critical state: writes fail: OOM."),
+    ] {
+        assert_eq!(Health::of(&group(fields)).headline(), headline);
+    }
+}
+
+#[test]
+fn only_the_loss_of_a_majority_leads_to_the_last_resort() {
+    let lost = Health::of(&group(["quorum_state:no-quorum", "-", "-"]));
+    assert_eq!(
+        cure(&lost, "quorum-lost"),
+        "Start b:1, c:1. Only if a majority is lost for good, run rekindle group recover a:1"
+    );
+    let emptied = "role:master quorum_state:founding quorum_is_voter:0";
+    let lost = Health::of(&group(["quorum_state:no-quorum", emptied, emptied]));
+    assert_eq!(cure(&lost, "quorum-lost"), "Only if a majority is lost for good, run rekindle group recover a:1");
+
+    let denied = "quorum_denial0:host=b,port=1,by=peer quorum_denial1:host=c,port=1,by=peer";
+    for nodes in [
+        group(["quorum_state:no-quorum", "", "-"]),
+        group([&format!("quorum_state:no-quorum {denied}"), "", ""]),
+        group(["quorum_voters_up:2", "", ""]),
+        topology(&[&format!("{FOUNDING} {REPLICAS}"), JOINING, JOINING]),
+        topology(&[&format!("{FOUNDING} {REPLICAS} {denied}"), JOINING, JOINING]),
+    ] {
+        let health = Health::of(&nodes);
+        assert_ne!(health.level, Level::Healthy);
+        for finding in health.findings.iter().filter(|finding| finding.check != "unreachable") {
+            assert!(!["FORCE", "recover", "Start"].iter().any(|word| finding.cure.contains(word)), "{finding:?}");
+        }
+    }
+}
+
+#[test]
+fn a_group_that_is_not_founded_gets_the_command_that_founds_it() {
+    let health = Health::of(&topology(&[&format!("{FOUNDING} {REPLICAS}"), JOINING, JOINING]));
+    assert_eq!((health.level, checks(&health)), (Level::Critical, vec!["quorum-not-founded"]));
+    assert!(cure(&health, "quorum-not-founded").contains("run QUORUM FOUND on a:1"));
+    assert!(cure(&Health::of(&topology(&[FOUNDING])), "quorum-not-founded").contains("2 more replicas"));
+
+    // The servers of `rekindle init` all begin as primaries.
+    let managed = |host: &str| format!("{FOUNDING} group_machine:{host}:1 {REPLICAS}");
+    let health = Health::of(&topology(&[&managed("a"), &managed("b"), &managed("c")]));
+    assert_eq!(checks(&health), ["quorum-not-founded"]);
+    assert!(cure(&health, "quorum-not-founded").contains("rekindle group found"));
+
+    let serving = Health::of(&topology(&[&format!("{FOUNDING} group_writes:ok")]));
+    assert_eq!(serving.level, Level::Degraded);
+}
+
+#[test]
+fn a_missing_right_is_reported_on_the_server_that_refuses() {
+    for (by, refusing) in [("peer", 1), ("self", 0)] {
+        let health = Health::of(&group([&format!("quorum_denial0:host=b,port=1,by={by}"), "", ""]));
+        assert_eq!((checks(&health), &health.findings[0].nodes[..]), (vec!["rights-missing"], &[refusing][..]));
+    }
+}
+
+#[test]
+fn a_folder_on_the_wrong_machine_is_told_from_another_name_of_the_right_one() {
+    let health = Health::of(&group(["group_machine:a:1", "group_machine:b:1", "group_machine:b:1"]));
+    assert_eq!(checks(&health), ["wrong-machine"]);
+    assert_eq!(health.findings[0].reason, "The server on c:1 runs from the folder that was written for b:1.");
+    assert_eq!(Health::of(&topology(&["role:master group_machine:db1"])).level, Level::Healthy);
+}
+
+#[test]
+fn a_machine_that_does_not_answer_is_named_with_the_cause() {
+    for (why, reason, command) in [
+        ("Connection refused", "its port is closed", "open port 1"),
+        ("Connection timed out", "does not answer", "rekindle group remove c:1"),
+        ("failed to lookup address information: Name or service not known", "The name c does not resolve", "DNS"),
+        ("certificate verify failed: certificate has expired", "its certificate has expired", "rekindle init --renew"),
+        ("unable to get local issuer certificate", "is not trusted", "ca.crt"),
+    ] {
+        let mut nodes = group(["", "", "-"]);
+        nodes.nodes[2].report = Err(Failure::Unreachable(why.into()));
+        let finding = &Health::of(&nodes).findings[0];
+        assert!(
+            finding.nodes == [2] && finding.reason.contains(reason) && finding.cure.contains(command),
+            "{finding:?}"
+        );
+    }
+}
+
+#[test]
+fn a_primary_that_refuses_the_login_is_not_taken_for_lost() {
+    let mut nodes = group(["", "", ""]);
+    nodes.nodes[0].report = Err(Failure::LoginRefused);
+    let health = Health::of(&nodes);
+    assert_eq!((health.level, checks(&health)), (Level::PartlyKnown, vec!["login-refused"]));
+}
