@@ -38,6 +38,12 @@ fn three_voters_fail_over_without_sentinels() {
 
 #[test]
 #[ignore = "runs in .ci/nightly"]
+fn a_group_from_init_outlives_a_machine_and_restarts() {
+    follow_readme("compose/group");
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_cluster_hands_over_and_outlives_its_containers() {
     follow_readme("compose/cluster");
 }
@@ -126,6 +132,12 @@ fn the_shell_lines_of_valkey_helm_and_the_operators_work() {
 #[ignore = "needs what .ci/packages builds"]
 fn the_package_replaces_debian_s_redis_under_systemd() {
     replay("tests/containers/sessions/package.md");
+}
+
+#[test]
+#[ignore = "needs what .ci/packages builds"]
+fn the_package_runs_a_group_from_init_under_systemd() {
+    replay("tests/containers/sessions/package-group.md");
 }
 
 #[test]

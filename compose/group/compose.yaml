@@ -1,0 +1,43 @@
+# A group of three from the output of `rekindle init`, which must run first: see README.md.
+x-machine: &machine
+  image: rekindle
+  # The server runs as the user redis, who cannot read the host's secrets. So each start makes a copy for that user.
+  command: sh -c 'cp -R /machine/. /etc/rekindle && chown -R redis /etc/rekindle && exec docker-entrypoint.sh /etc/rekindle/rekindle.conf'
+  # `rekindle group restart` only stops a server, and relies on this.
+  restart: always
+  # A primary hands over before it stops.
+  stop_grace_period: 1m
+
+services:
+  db1:
+    <<: *machine
+    container_name: db1
+    hostname: db1
+    volumes: ["./shop/db1:/machine:ro", "db1:/data"]
+
+  db2:
+    <<: *machine
+    container_name: db2
+    hostname: db2
+    volumes: ["./shop/db2:/machine:ro", "db2:/data"]
+
+  db3:
+    <<: *machine
+    container_name: db3
+    hostname: db3
+    volumes: ["./shop/db3:/machine:ro", "db3:/data"]
+
+  # The operator's machine. Only this container has the admin folder.
+  admin:
+    image: rekindle
+    container_name: admin
+    command: tail -f /dev/null
+    stop_signal: SIGKILL
+    healthcheck: {disable: true}
+    environment: {REKINDLE_GROUP: /shop/admin}
+    volumes: ["./shop:/shop"]
+
+volumes:
+  db1:
+  db2:
+  db3:
