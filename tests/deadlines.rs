@@ -47,7 +47,7 @@ impl Stubbed {
         for name in [".ci", "bin", "fuzz/fuzz_targets", "fuzz/target/release"] {
             fs::create_dir_all(folder.file(name)).unwrap();
         }
-        for name in ["nightly", "steps", "prepare", "tests", "fuzz"] {
+        for name in ["nightly", "steps", "prepare", "tests", "fuzz", "seeds"] {
             // A link, not a copy: a file that was just written can't be run while a process that is being started has it open.
             symlink(format!("{ROOT}/.ci/{name}"), folder.file(&format!(".ci/{name}"))).unwrap();
         }
@@ -103,9 +103,10 @@ fn nightly_lists_its_parts_without_building_or_installing() {
     assert!(has_passed && tree.calls().is_empty(), "{printed}{}", tree.calls());
     let names: Vec<_> =
         printed.lines().map(|line| line.split_once("  ").expect("a name and a description").0).collect();
+    assert!(names.len() <= 80, "nobody runs so many parts:\n{printed}");
     assert_eq!(BTreeSet::from_iter(&names).len(), names.len(), "a name is used twice:\n{printed}");
     assert!(
-        ["io-threads-io_uring-1", "io-threads-epoll-1", "fuzz-1"].iter().all(|name| names.contains(name)),
+        ["io-threads-io_uring-1", "io-threads-epoll-1", "fuzz"].iter().all(|name| names.contains(name)),
         "{printed}"
     );
 }
@@ -113,7 +114,7 @@ fn nightly_lists_its_parts_without_building_or_installing() {
 #[test]
 fn nightly_refuses_an_unknown_name_before_it_runs_anything() {
     let tree = Stubbed::new();
-    for wrong in ["no-such-part", "--no-such-option", "fuzz-0", "''"] {
+    for wrong in ["no-such-part", "--no-such-option", "fuzz-0", "--share 3/2", "''"] {
         let (has_passed, printed) = tree.run(&format!(".ci/nightly kills {wrong}"));
         assert!(!has_passed && printed.contains("--list") && tree.calls().is_empty(), "{wrong}: {printed}");
     }
@@ -130,10 +131,28 @@ fn nightly_goes_on_after_a_failed_part_and_names_it_at_the_end() {
 }
 
 #[test]
-fn nightly_cuts_the_seconds_of_fuzzing_into_short_parts() {
+fn nightly_deals_each_part_to_a_share() {
     let tree = Stubbed::new();
-    assert!(tree.run(".ci/nightly 1800 fuzz").0);
-    assert_eq!(tree.calls().matches(" -max_total_time=450 ").count(), 4, "{}", tree.calls());
+    let names = |arguments: &str| -> BTreeSet<String> {
+        let (has_passed, printed) = tree.run(&format!(".ci/nightly --list {arguments}"));
+        assert!(has_passed, "{printed}");
+        printed.lines().map(|line| line.split(' ').next().unwrap().to_owned()).collect()
+    };
+    let shares = ["--share 1/3", "--share 2/3", "--share 3/3"].map(names);
+    assert_eq!(shares.iter().flatten().cloned().collect::<BTreeSet<_>>(), names(""));
+    assert_eq!(shares.iter().filter(|share| share.contains("kills")).count(), 1);
+}
+
+#[test]
+fn the_quick_run_has_each_kind_of_check_or_names_it_as_left_out() {
+    let tree = Stubbed::new();
+    let (all, quick) = (tree.run(".ci/nightly --list").1, tree.run(".ci/nightly --list --quick").1);
+    let left_out = quick.lines().find_map(|line| line.strip_prefix("nightly: left out")).unwrap();
+    let first_word = |line: &str| line.split(' ').next().unwrap().to_owned();
+    let kinds: Vec<String> = quick.lines().map(first_word).chain(left_out.split(' ').map(String::from)).collect();
+    for name in all.lines().map(first_word) {
+        assert!(kinds.iter().any(|kind| name == *kind || name.starts_with(&format!("{kind}-"))), "{name}:\n{quick}");
+    }
 }
 
 #[test]
@@ -148,19 +167,31 @@ fn the_shares_of_a_part_run_each_test_once() {
 #[test]
 fn a_part_fails_unrun_if_its_build_fails() {
     let tree = Stubbed::new();
-    let (has_passed, printed) = tree.run("FAILING='fuzz build' .ci/nightly 60 fuzz-1");
+    let (has_passed, printed) = tree.run("FAILING='fuzz build' .ci/nightly 60 fuzz");
     assert!(
-        !has_passed && printed.contains("FAILED  fuzz-1") && !tree.calls().contains("-max_total_time"),
+        !has_passed && printed.contains("FAILED  fuzz (not run") && !tree.calls().contains("-max_total_time"),
         "{printed}"
     );
 }
 
 #[test]
-fn nightly_splits_a_range_of_seeds_without_a_gap() {
+fn a_kind_of_world_runs_its_seeds_without_a_gap_until_its_time_is_up() {
     let tree = Stubbed::new();
-    assert!(tree.run("SIM_SEEDS=90000 .ci/nightly sentinel-seeds").0);
+    let (has_passed, printed) = tree.run(".ci/seeds 2 7 sentinels");
     let calls = tree.calls();
     let runs = calls.lines().filter(|line| !line.contains("--list"));
     let ranges: Vec<_> = runs.filter_map(|line| Some(line.split_once(" from ")?.1)).collect();
-    assert_eq!(ranges, ["1 for 40000", "40001 for 40000", "80001 for 10000"]);
+    let wanted: Vec<_> = (0..ranges.len()).map(|batch| format!("{} for 1000", 7 + 1000 * batch)).collect();
+    assert!(has_passed && !ranges.is_empty() && ranges == wanted, "{printed}{calls}");
+    assert!(printed.contains(&format!("seeds 7 to {}", 6 + 1000 * ranges.len())), "{printed}");
+}
+
+#[test]
+fn the_other_kinds_of_world_still_run_after_one_has_failed() {
+    let tree = Stubbed::new();
+    let (has_passed, printed) = tree.run("FAILING=replication:: .ci/seeds 0 5 replication crashes");
+    assert!(
+        !has_passed && printed.contains(".ci/seeds 0 5 replication") && printed.contains("crashes passed"),
+        "{printed}"
+    );
 }

@@ -1,4 +1,4 @@
-//! A real relay in a commit quorum whose primary dies at random, while strangers take over free addresses. `SIM_SEEDS=n` runs n worlds.
+//! A real relay in a commit quorum whose primary dies at random, while strangers take over free addresses. `SIM_SEEDS=n` runs n worlds, from `SIM_FIRST` on.
 //!
 //! The servers are a model: each answers the relay's handshake as its product does, and none checks who calls.
 
@@ -173,8 +173,9 @@ fn run(seed: u64) -> Result<(), String> {
 
 #[test]
 fn no_write_leaves_its_group_when_a_stranger_has_the_primarys_address() {
-    let seeds = std::env::var("SIM_SEEDS").map_or(SEEDS, |count| count.parse().expect("SIM_SEEDS is a number"));
-    for seed in 1..=seeds {
+    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().expect("a number"));
+    let first: u64 = number("SIM_FIRST", 1);
+    for seed in first..first + number("SIM_SEEDS", SEEDS) {
         assert_eq!(run(seed), Ok(()), "seed {seed}");
     }
 }

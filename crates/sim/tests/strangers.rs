@@ -1,4 +1,4 @@
-//! Random worlds of sentinels with a `group-name`, whose addresses a second group reuses. `SIM_SEEDS=n` runs n of them.
+//! Random worlds of sentinels with a `group-name`, whose addresses a second group reuses. `SIM_SEEDS=n` runs n of them, from `SIM_FIRST` on.
 
 use sim::phases::run;
 use sim::plan::Plan;
@@ -8,8 +8,9 @@ const SEEDS: u64 = 200;
 
 #[test]
 fn named_groups_stay_apart_and_recover() {
-    let seeds = std::env::var("SIM_SEEDS").map_or(SEEDS, |count| count.parse().expect("SIM_SEEDS is a number"));
-    for seed in 1..=seeds {
+    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().expect("a number"));
+    let first: u64 = number("SIM_FIRST", 1);
+    for seed in first..first + number("SIM_SEEDS", SEEDS) {
         if let Err(violation) = run(&Plan::with_strangers(seed), false) {
             panic!("seed {seed}: {violation:?}");
         }
