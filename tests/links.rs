@@ -110,7 +110,7 @@ fn dead_links(files: &[&str], read: impl Fn(&str) -> String) -> Vec<String> {
 fn no_tracked_markdown_file_has_a_dead_link() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     if !root.join(".git").exists() {
-        return println!("skipped: this tree is no clone, so no file is tracked");
+        return crate::support::missing("a git checkout");
     }
     let listed = Command::new("git").args(["ls-files", "-z"]).current_dir(root).output().unwrap();
     let listed = String::from_utf8(listed.stdout).unwrap();

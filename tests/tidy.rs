@@ -351,32 +351,66 @@ fn crates_import_only_what_the_architecture_allows() {
     complain("these imports go against the table in ARCHITECTURE.md", wrong);
 }
 
+/// The crates of others that a manifest names, each with whether only the tests need it.
+fn dependencies(manifest: &Path) -> Vec<(String, bool)> {
+    let (text, mut section, mut found) = (fs::read_to_string(manifest).unwrap(), "", Vec::new());
+    for line in text.lines() {
+        let name = line.split(['.', ' ', '=']).next().unwrap_or("");
+        if line.starts_with('[') {
+            section = line;
+        } else if section.ends_with("dependencies]")
+            && section != "[workspace.dependencies]"
+            && name.starts_with(|c: char| c.is_ascii_alphabetic())
+            && !root().join("crates").join(name).exists()
+        {
+            found.push((name.to_owned(), section.ends_with("dev-dependencies]")));
+        }
+    }
+    found
+}
+
 #[test]
-fn every_dependency_has_its_reason() {
-    let reasons = fs::read_to_string(root().join("DEPENDENCIES.md")).unwrap();
-    let mut missing = Vec::new();
-    let mut manifests = vec![root().join("Cargo.toml")];
-    manifests.extend(fs::read_dir(root().join("crates")).unwrap().flatten().map(|e| e.path().join("Cargo.toml")));
-    for manifest in manifests {
-        let text = fs::read_to_string(&manifest).unwrap();
-        let mut in_dependencies = false;
-        for line in text.lines() {
-            if line.starts_with('[') {
-                in_dependencies = line.ends_with("dependencies]");
-                continue;
-            }
-            let Some(name) =
-                line.split(['.', ' ', '=']).next().filter(|n| in_dependencies && !n.is_empty() && !n.starts_with('#'))
-            else {
-                continue;
-            };
-            let ours = root().join("crates").join(name).exists();
-            if !ours && !reasons.contains(name) {
-                missing.push(format!("{name} (in {})", manifest.strip_prefix(root()).unwrap().display()));
+fn the_table_of_dependencies_agrees_with_the_manifests() {
+    let page = fs::read_to_string(root().join("DEPENDENCIES.md")).unwrap();
+    let mut manifests = vec![("rekindle".to_owned(), root().join("Cargo.toml"))];
+    for folder in fs::read_dir(root().join("crates")).unwrap().flatten() {
+        manifests.push((folder.file_name().into_string().unwrap(), folder.path().join("Cargo.toml")));
+    }
+    let (mut users, mut wrong) = (BTreeMap::<String, Vec<&str>>::new(), Vec::new());
+    for (user, manifest) in &manifests {
+        for (name, is_for_tests) in dependencies(manifest) {
+            if !is_for_tests {
+                users.entry(name).or_default().push(user);
+            } else if !page.contains(&name) {
+                wrong.push(format!("{name}, which the tests of {user} use, is not mentioned"));
             }
         }
     }
-    complain("say in DEPENDENCIES.md why these are needed", missing);
+    for row in page.lines().filter(|line| line.starts_with("| ")).skip(1) {
+        let cells: Vec<&str> = row.split('|').map(str::trim).collect();
+        let mut real: Vec<&str> =
+            cells[1].split(", ").flat_map(|name| users.remove(name).unwrap_or_default()).collect();
+        let mut listed: Vec<&str> = cells[2].split(", ").collect();
+        real.sort_unstable();
+        real.dedup();
+        listed.sort_unstable();
+        if real != listed {
+            wrong.push(format!("{} is used by: {}", cells[1], real.join(", ")));
+        }
+    }
+    wrong.extend(users.iter().map(|(name, users)| format!("{name} has no row, and is used by: {}", users.join(", "))));
+    complain("correct DEPENDENCIES.md", wrong);
+}
+
+#[test]
+fn tests_skip_only_in_the_way_that_ci_can_forbid() {
+    let skips = |(path, text): &(String, String)| {
+        !["tests/support/skipping.rs", "tests/tidy.rs"].contains(&path.as_str()) && text.contains("println!(\"skipped")
+    };
+    complain(
+        "use `missing` of tests/support/skipping.rs",
+        sources().into_iter().filter(skips).map(|(path, _)| path).collect(),
+    );
 }
 
 #[test]

@@ -58,8 +58,7 @@ impl Server {
     /// A stock server; nothing where there is none and none is demanded.
     fn stock() -> Option<Server> {
         if Command::new("redis-server").arg("--version").output().is_err() {
-            assert!(std::env::var_os("REQUIRE_PEERS").is_none(), "redis-server not found");
-            eprintln!("skipped: redis-server not found");
+            crate::support::missing("redis-server");
             return None;
         }
         Some(Server::start("redis-server", &[]))
@@ -420,7 +419,7 @@ fn a_preferred_kind_of_address_is_tried_first() {
     let port = v4.local_addr().unwrap().port();
     let Ok(v6) = TcpListener::bind(("::1", port)) else {
         // Nothing can be preferred where there is one kind only.
-        println!("skipped: IPv6 not found");
+        crate::support::missing("IPv6");
         return;
     };
     let answer = |listener: TcpListener, with: &'static [u8]| {

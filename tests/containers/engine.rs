@@ -42,12 +42,7 @@ fn is_available() -> bool {
     let probe = "hash dockerd docker docker-compose tini busybox ip && unshare --net --mount true";
     let output = Command::new("bash").args(["-c", probe]).output().unwrap();
     if !output.status.success() {
-        let why = String::from_utf8_lossy(&output.stderr);
-        assert!(
-            std::env::var("REQUIRE_PEERS").as_deref() != Ok("1"),
-            "no container engine, and REQUIRE_PEERS is 1: {why}"
-        );
-        println!("skipped: no container engine");
+        crate::support::missing(&format!("a container engine ({})", String::from_utf8_lossy(&output.stderr).trim()));
     }
     output.status.success()
 }
@@ -69,7 +64,7 @@ impl Engine {
         holds_within(LIMIT, || socket.exists() || engine.daemon.try_wait().unwrap().is_some());
         engine.run("docker version");
         join_network_of(&engine.daemon);
-        engine.run(r#"tar -C "$REPOSITORY" -c --exclude secrets compose | tar -x; ln -s "$REPOSITORY/deploy" ."#);
+        engine.run(r#"tar -C "$REPOSITORY" -c --exclude secrets --exclude shop compose | tar -x; ln -s "$REPOSITORY/deploy" ."#);
         engine.run(&format!("mkdir bin; ln -s '{}' bin/redis-cli", program()));
         engine.load_image();
         Some(engine)

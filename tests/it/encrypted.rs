@@ -353,7 +353,7 @@ fn sessions_are_resumed_and_dh_parameters_are_used() {
     server.ok(&["CONFIG", "SET", "tls-session-caching", "no"]);
     assert_eq!(connect("-reconnect").matches("New, TLS").count(), 6);
     if openssl("ciphers DHE".into()).is_empty() {
-        return println!("skipped: DHE ciphers not found");
+        return crate::support::missing("DHE ciphers");
     }
     // Key exchange by DH needs an RSA certificate.
     let (certificate, key) = (certificates.file("rsa.crt"), certificates.file("rsa.key"));

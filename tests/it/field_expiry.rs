@@ -100,7 +100,7 @@ fn expiries_survive_in_the_append_only_file() {
 fn a_replica_that_reads_neither_dialect_does_not_sync_in_a_loop() {
     let Some(replica) = redis(&[]) else { return };
     if !replica.info("redis_version").starts_with("7.0") {
-        return println!("skipped: Redis 7.0 not found");
+        return crate::support::missing("Redis 7.0");
     }
     let primary = ours(&[]);
     run(&primary, "HSETEX h EX 5000 FIELDS 1 a 1");

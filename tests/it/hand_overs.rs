@@ -124,7 +124,7 @@ fn a_frozen_primary_acknowledges_queued_writes_only_if_it_was_not_replaced() {
 #[test]
 fn a_group_fails_over_on_ipv6() {
     if std::net::TcpListener::bind("[::1]:0").is_err() {
-        return println!("skipped: this machine has no IPv6");
+        return crate::support::missing("IPv6");
     }
     let mut primary = ours(&["--bind", "127.0.0.1", "::1"]);
     let port = primary.port.to_string();

@@ -15,7 +15,7 @@ fn kernel_has_huge_pages() -> bool {
     let setting = fs::read_to_string("/sys/kernel/mm/transparent_hugepage/enabled");
     let has = setting.is_ok_and(|setting| !setting.contains("[never]")) && may_have_huge_pages(std::process::id());
     if !has {
-        println!("skipped: no transparent huge pages");
+        crate::support::missing("transparent huge pages");
     }
     has
 }

@@ -211,7 +211,7 @@ fn unix_sockets() {
 #[test]
 fn ipv6() {
     if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_err() {
-        println!("skipped: this machine has no IPv6");
+        crate::support::missing("IPv6");
         return;
     }
     let server = ours(&["--bind", "127.0.0.1", "-::1"]);
@@ -227,7 +227,7 @@ fn ipv6() {
 #[test]
 fn protected_mode() {
     let Some(outer) = crate::support::outer_address() else {
-        println!("skipped: there is only the loopback interface");
+        crate::support::missing("a network interface besides the loopback");
         return;
     };
     let server = ours(&[]);

@@ -26,7 +26,7 @@ impl SmallDisk {
         let mut mount = std::process::Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", &format!("size={size}m"), "none"]).arg(folder.path());
         if !mount.output().is_ok_and(|output| output.status.success()) {
-            eprintln!("skipped: no file system can be mounted here");
+            crate::support::missing("the right to mount a file system");
             return None;
         }
         Some(SmallDisk(folder))

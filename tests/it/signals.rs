@@ -165,7 +165,7 @@ fn a_daemon_outlives_its_terminal() {
 fn a_daemon_without_a_name_for_its_pid_file_shows_the_usual_one_and_removes_it() {
     let usual = std::path::Path::new("/var/run/redis.pid");
     if usual.exists() {
-        return println!("skipped: {} is of another daemon", usual.display());
+        return crate::support::missing("a free /var/run/redis.pid");
     }
     let server = Server::prepare(Product::Ours, &["--daemonize", "yes", "--save", ""]);
     assert!(server.command().status().unwrap().success());

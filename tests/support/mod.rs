@@ -10,6 +10,7 @@ mod ports;
 pub mod sentinel;
 pub mod session;
 pub mod shell;
+mod skipping;
 pub mod system;
 pub mod throttle;
 pub mod waiting;
@@ -18,6 +19,7 @@ pub mod watchdog;
 pub use client::Client;
 pub use ports::{BUS_OFFSET, free_node_port, free_node_range, free_port, free_range};
 use resp::Value;
+pub use skipping::missing;
 use std::collections::BTreeMap;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -93,12 +95,6 @@ pub fn have(name: &str) -> bool {
     }
     missing(name);
     false
-}
-
-/// Says that a test is skipped for want of `what`; panics where it is required.
-pub fn missing(what: &str) {
-    assert!(std::env::var("REQUIRE_PEERS").as_deref() != Ok("1"), "{what} not found, and REQUIRE_PEERS is 1");
-    println!("skipped: {what} not found");
 }
 
 /// The servers of others that are here: those in the path, and further ones in the folder that `NEWEST_PEERS` names.

@@ -19,6 +19,8 @@ mod random_programs;
 mod replicated_programs;
 mod restored_bytes;
 mod script_limits;
+#[path = "../../../tests/support/skipping.rs"]
+mod skipping;
 mod slow_scripts;
 mod sorted_sets;
 mod support;

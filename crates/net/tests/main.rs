@@ -3,6 +3,8 @@
 mod long;
 mod net;
 mod secure;
+#[path = "../../../tests/support/skipping.rs"]
+mod skipping;
 mod support;
 mod threads;
 #[path = "../../../tests/support/watchdog.rs"]

@@ -60,7 +60,7 @@ fn each(name: &str, body: impl Fn(Net, &Certificates)) {
     body(Net::new(Choice::Epoll, limits).unwrap().0, &certificates);
     match Net::new(Choice::IoUring, limits) {
         Ok((net, _)) => body(net, &certificates),
-        Err(error) => eprintln!("skipped: {error}"),
+        Err(error) => crate::skipping::missing(&format!("io_uring ({error})")),
     }
 }
 

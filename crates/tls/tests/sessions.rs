@@ -1,5 +1,8 @@
 //! Two sessions talk to each other over memory.
 
+#[path = "../../../tests/support/skipping.rs"]
+mod skipping;
+
 use std::fs;
 use std::path::PathBuf;
 use tls::trial::Trial;
@@ -317,7 +320,7 @@ fn a_client_that_offers_only_dhe_needs_no_parameter_file() {
     let client = Settings { ciphers: "DHE-RSA-AES256-GCM-SHA384".into(), protocols, ..settings.clone() };
     let connector = match client.connector() {
         Err(SettingsError::Rejected { option: "tls-ciphers", .. }) => {
-            return println!("skipped: the system's OpenSSL offers no DHE cipher");
+            return skipping::missing("DHE ciphers");
         }
         connector => connector.unwrap(),
     };

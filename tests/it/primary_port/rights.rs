@@ -68,7 +68,9 @@ fn only_a_user_who_may_replicate_can_name_another_address() {
 
 #[test]
 fn protected_mode_holds_on_the_relay_and_on_the_primary() {
-    let Some(outer) = outer_address() else { return println!("skipped: there is only the loopback interface") };
+    let Some(outer) = outer_address() else {
+        return crate::support::missing("a network interface besides the loopback");
+    };
     let nodes = group(1, &[]);
     for (on_primary, on_relay) in [("no", "yes"), ("yes", "no"), ("no", "no")] {
         nodes[0].ok(&["CONFIG", "SET", "protected-mode", on_primary]);

@@ -1,5 +1,6 @@
 //! A real `redis-server` on a socket of its own, to compare with.
 
+use crate::skipping::missing;
 use resp::{encode_command, parse_value};
 use std::io::{Read, Write};
 use std::ops::{Deref, DerefMut};
@@ -125,12 +126,6 @@ impl Connection {
             }
         }
     }
-}
-
-/// Says that a test is skipped for want of `what`; panics where peers are required.
-fn missing(what: &str) {
-    assert_ne!(std::env::var("REQUIRE_PEERS").as_deref(), Ok("1"), "{what} not found, and REQUIRE_PEERS is 1");
-    eprintln!("skipped: {what} not found");
 }
 
 /// Connects as soon as the server listens.

@@ -6,12 +6,14 @@ use crate::SendFlags;
 use std::io::Read;
 use std::os::unix::net::UnixStream;
 
+#[path = "../../../../tests/support/skipping.rs"]
+mod skipping;
+
 #[test]
 fn a_quiet_send_waits_for_its_count_before_linux_6_1() {
     let limits = Limits::default();
     let Ok((ring, _)) = setup::ring(limits) else {
-        assert!(std::env::var("REQUIRE_PEERS").as_deref() != Ok("1"), "io_uring is not available");
-        return println!("skipped: io_uring is not available");
+        return skipping::missing("io_uring");
     };
     let mut uring = Uring::with_ring(ring, false, limits).unwrap();
     let (ours, mut theirs) = UnixStream::pair().unwrap();

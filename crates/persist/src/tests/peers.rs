@@ -94,10 +94,9 @@ impl Drop for Peer {
     }
 }
 
-fn missing(what: &str) {
-    assert!(env::var_os("REQUIRE_PEERS").is_none_or(|value| value != "1"), "{what} not found");
-    println!("skipped: {what} not found");
-}
+#[path = "../../../../tests/support/skipping.rs"]
+mod skipping;
+use skipping::missing;
 
 /// The Redis that `.ci/peers` installs in the folder that `NEWEST_PEERS` names.
 fn newest_redis() -> Option<PathBuf> {
@@ -251,6 +250,6 @@ fn the_servers_own_check_finds_nothing() {
             assert!(output.status.success() && text.contains("RDB looks OK"), "{text}");
             assert!(text.contains("41 keys read"), "{text}");
         }
-        Err(_) => println!("skipped: redis-check-rdb not found"),
+        Err(_) => missing("redis-check-rdb"),
     }
 }
