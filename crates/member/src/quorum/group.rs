@@ -12,10 +12,11 @@ use super::follower::Follower;
 use super::force::{self, Force, Sighting};
 use super::identity::Found;
 use super::known_commit::KnownCommit;
-use super::leader::Origin;
 use super::peers::Exchange;
-use super::record::{Id, Position, Record, Voter, is_address};
+use super::record::{Id, Position, Record, is_address};
+use super::removal::{self, RemovalError};
 use super::role::{Intent, Role, RoleState};
+use super::seeds::{self, Seeds};
 use super::shortfall::Shortfall;
 use super::storage::Holding;
 use super::timers::Timer;
@@ -23,7 +24,7 @@ use super::upstream::{self, Upstream};
 use super::voter_file::Durability;
 use super::voters::Voters;
 use super::wire::{PeerState, Reply, Request, STATE_FORM};
-use super::{report, requests, shard};
+use super::{founding, report, requests, shard};
 use crate::api::{self, Now};
 use crate::clocks::{BootTime, FreshTime};
 use crate::commit::{CommitPoint, Held};
@@ -140,6 +141,16 @@ impl Quorum {
         Ok(self.voters.shortfall(self.role_state.size, &self.role_state.local, &cx.node))
     }
 
+    /// `QUORUM REMOVE`.
+    pub fn remove(&mut self, now: Now, address: api::HostPort, cx: &mut Context) -> Result<(), RemovalError> {
+        removal::remove(now, address, &mut self.role_state, &self.voters, cx)
+    }
+
+    /// `QUORUM ADMIT`.
+    pub fn admit(&mut self, now: Now, address: api::HostPort, cx: &mut Context) -> Result<(), RemovalError> {
+        removal::admit(now, address, &mut self.role_state, cx)
+    }
+
     pub fn replicas_without_right(&self) -> impl Iterator<Item = ReplicaId> {
         self.voters.without_right()
     }
@@ -178,6 +189,7 @@ impl Quorum {
     /// Takes the options and the voter file at startup. Returns whether the last run was in a group.
     pub fn start(&mut self, now: Now, mut start: Start) -> bool {
         self.commit_note = std::mem::take(&mut start.commit_note);
+        self.role_state.local.seeds = Seeds::new(std::mem::take(&mut start.seeds));
         self.role_state.size = start.voters;
         self.role_state.local.silence.note_probe(now.fresh());
         self.role_state.intent = if start.voters > 0 { Intent::AwaitGroup } else { Intent::Serve };
@@ -259,7 +271,9 @@ impl Quorum {
         if self.role_state.intent != Intent::AwaitGroup || cx.node.is_replica() {
             return;
         }
-        cx.notice(if self.role_state.size > 0 && !cx.settings.quorum.bootstraps {
+        cx.notice(if self.role_state.size > 0 && self.role_state.local.seeds.are_given() {
+            "Commit quorum: this server serves no data until it has found its group on the other machines. For a new group, run `rekindle group found`"
+        } else if self.role_state.size > 0 && !cx.settings.quorum.bootstraps {
             "Commit quorum: this server serves no data until it has joined a group, or QUORUM FOUND has made it found one"
         } else if self.role_state.size > 0 {
             "Commit quorum: this server serves no data until it has founded a group or has joined one"
@@ -459,10 +473,18 @@ impl Quorum {
         (state.open_group()? != ours).then_some(PeerError::OtherGroup)
     }
 
-    /// Why this primary refuses a member even as a replica, if it does.
+    /// Why this server refuses a member even as a replica, if it does.
     fn why_refused(&mut self, now: Now, client: ReplicaId, state: &PeerState, cx: &Context) -> Option<PeerError> {
         let local = &self.role_state.local;
-        let record = local.affiliation.record().filter(|_| self.role_state.leads())?;
+        let record = local.affiliation.record()?;
+        // A candidate may fetch the record that removes it, since it gives up on seeing that record.
+        let is_candidate = !self.role_state.leads() && local.identity.candidate() == Some(state.id);
+        if Voters::is_removed(client, state.id, record, &cx.node) && !is_candidate {
+            return Some(PeerError::Removed);
+        }
+        if !self.role_state.leads() {
+            return None;
+        }
         if record.voters.len() == 1 && !cx.node.replicas().contact(client)?.capabilities.lone_voter {
             return Some(PeerError::EarlierRelease);
         }
@@ -607,7 +629,7 @@ impl Quorum {
             let closing = record.clone();
             self.role_state.close(closing, cx);
         } else if is_handing_over {
-            let leaving = self.voters.leaving_addresses(&cx.node);
+            let leaving = self.voters.leaving_addresses(record, &cx.node);
             self.role_state.hand_over(now, has_committed_all && has_answered, leaving, cx);
         }
     }
@@ -671,6 +693,9 @@ impl Quorum {
         } else {
             self.tick_follower(now, &state, is_awake, cx);
         }
+        if !self.role_state.is_bound() {
+            seeds::seek_group(now, &mut self.role_state, cx);
+        }
         self.notifier.update(now_ms, self.role_state.leads(), &self.role_state.local, cx);
     }
 
@@ -698,50 +723,11 @@ impl Quorum {
                 cx.node.abort_failover(now.ms, "the target has not won in time");
             }
         } else if !cx.node.is_replica() && self.role_state.size > 0 {
-            self.call_offers(now_ms, cx);
+            founding::call_offers(now_ms, &mut self.role_state.local, &self.voters, cx);
             if stage == Stage::None && !self.role_state.gives_up && self.role_state.may_found(cx) {
-                self.found(now, cx);
+                founding::found(now, &mut self.role_state, &self.voters, cx);
             }
         }
-    }
-
-    /// Rule 13: asks the replicas that offer to vote for their states. This runs even before `QUORUM FOUND`, whose reply names the replicas
-    /// that refuse the request.
-    fn call_offers(&mut self, now_ms: FreshTime, cx: &mut Context) {
-        let local = &mut self.role_state.local;
-        for Voter { id, address } in self.voters.streaming_offers(local, &cx.node) {
-            if !local.peers.is_at(id, &address) && !local.peers.awaits(&address, |request| *request == Request::Status)
-            {
-                local.peers.ask(now_ms, cx, &address, Request::Status);
-            }
-        }
-    }
-
-    /// Rule 13: founds a group if enough replicas have caught up and answer.
-    fn found(&mut self, now: Now, cx: &mut Context) {
-        let now_ms = now.fresh();
-        let Ok(voters) = self.voters.first_list(now, self.role_state.size, &self.role_state.local, &cx.node) else {
-            return;
-        };
-        // Without answers to its probes, a primary that has founded a group would stop serving.
-        if !voters[1..].iter().all(|voter| self.role_state.local.peers.is_at(voter.id, &voter.address)) {
-            return;
-        }
-        let record = Record {
-            group: self.role_state.local.random_id(),
-            epoch: 1,
-            size: self.role_state.size,
-            voters,
-            ownership: None,
-        };
-        cx.notice(format!("Commit quorum: founding a group, since enough replicas have caught up: {record}"));
-        self.role_state.local.identity.forget_epochs();
-        self.role_state.lead(
-            now_ms,
-            Origin::Founded { was_serving: self.role_state.intent != Intent::AwaitGroup },
-            record,
-            cx,
-        );
     }
 
     /// A primary changes the list of voters (rule 12), or steps down if it cannot commit (rule 18).
@@ -755,6 +741,10 @@ impl Quorum {
         leader.retain(|id| record.lists(id) || self.voters.is_connected(id));
         if let Some(twin) = self.voters.later_twin(&cx.node) {
             cx.push(api::Action::Replication(repl::Action::CloseReplica(twin)));
+        }
+        // The link stays until the removal is committed, so the removed machine usually gets the record too.
+        if let Some(removed) = self.voters.removed_replica(record, &cx.node).filter(|_| leader.is_settled()) {
+            cx.push(api::Action::Replication(repl::Action::CloseReplica(removed)));
         }
         if self.voters.is_copying(record, &cx.node) {
             leader.note_full_sync(now_ms);
@@ -772,7 +762,7 @@ impl Quorum {
             && let Some((record, why)) =
                 self.voters.next_record(now, self.role_state.size, leader, &self.role_state.local, cx)
         {
-            cx.notice(format!("Commit quorum: {why}: {}", record.without_ownership()));
+            cx.notice(format!("Commit quorum: {why}: {}", record.abridged()));
             leader.append(now_ms, record, &mut self.role_state.local, cx);
         }
     }
