@@ -1,4 +1,5 @@
-//! Fuzzes what a restore parses itself: `nodes.json`, `--to`, and the target's replies. The target `doctor` has the discovery.
+//! Fuzzes what a restore parses itself: `nodes.json`, `--to`, the target's replies, and the framing of a snapshot.
+//! The target `doctor` has the discovery.
 
 use super::cluster_backup;
 use super::live::marker;
@@ -25,6 +26,11 @@ pub fn fuzz_restore(data: &[u8]) {
     if let Ok(Some((reply, _))) = resp::parse_value(data) {
         _ = client::reply::page(&reply);
     }
+    let (line, received) = text.split_once('\n').unwrap_or((&text, ""));
+    _ = client::feed::Answer::parse(line);
+    if let Some(mut snapshot) = client::feed::Snapshot::parse(line) {
+        assert!(snapshot.take(received.as_bytes(), &mut Vec::new()).is_empty() || snapshot.is_complete());
+    }
     let info = Info::parse(&text);
     let position = Position::of("run", &info);
     let (done, all) = position.replicated(&info);
@@ -35,12 +41,6 @@ pub fn fuzz_restore(data: &[u8]) {
 mod tests {
     #[test]
     fn the_corpus_runs() {
-        let folder = format!("{}/../../fuzz/corpus/restore", env!("CARGO_MANIFEST_DIR"));
-        let mut files = 0;
-        for file in std::fs::read_dir(&folder).unwrap_or_else(|error| panic!("{folder}: {error}")) {
-            super::fuzz_restore(&std::fs::read(file.unwrap().path()).unwrap());
-            files += 1;
-        }
-        assert!(files > 0, "{folder} is empty");
+        client::tool::run_corpus("restore", super::fuzz_restore);
     }
 }
