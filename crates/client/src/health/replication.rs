@@ -2,7 +2,7 @@
 
 use super::Severity::{Critical, Warning};
 use super::nodes::is_down;
-use super::{Findings, Server, counted, servers};
+use super::{Findings, Server, counted, machine_name, servers};
 use crate::tool::size;
 use crate::topology::{Link, LinkState, Role, Topology};
 
@@ -55,6 +55,12 @@ fn link_down(topology: &Topology, at: usize, count: usize, found: &mut Findings)
         let reason = format!("The replica is in a full sync from {primary}, and cannot take over until that ends.");
         let cure = "Wait. If full syncs repeat, read the cause in the logs of both servers.";
         return found.add(Warning, "link-down", &[at], &reason, cure).summarize(summary);
+    }
+    let is_removed = |server: Server| server.report.removed().iter().any(|address| topology.find(address) == Some(at));
+    if servers(topology).any(is_removed) {
+        let reason = "The machine was removed from the group, so the primary refuses it.";
+        let cure = format!("Switch it off, or run rekindle group add {}", machine_name(&topology.nodes[at]));
+        return found.add(Warning, "quorum-not-joined", &[at], reason, &cure).summarize("A removed machine still runs");
     }
     let reason = format!("The replica has no link to {primary}, so its data grows stale.");
     let cure = if link.is_none_or(|link| is_down(topology, link.primary)) {

@@ -144,3 +144,10 @@ fn a_primary_that_refuses_the_login_is_not_taken_for_lost() {
     let health = Health::of(&nodes);
     assert_eq!((health.level, checks(&health)), (Level::PartlyKnown, vec!["login-refused"]));
 }
+
+#[test]
+fn a_removed_machine_that_still_runs_is_no_emergency() {
+    let health = Health::of(&group(["quorum_removed0:host=c,port=1", "", "master_link_status:down"]));
+    assert_eq!((health.level, checks(&health)), (Level::Degraded, vec!["quorum-not-joined"]));
+    assert!(cure(&health, "quorum-not-joined").ends_with("rekindle group add c:1"));
+}

@@ -312,6 +312,11 @@ impl Report {
         self.info.numbered("slave").filter_map(listed).collect()
     }
 
+    /// The machines that `QUORUM REMOVE` keeps out of the node's commit quorum.
+    pub fn removed(&self) -> Vec<Address> {
+        self.info.numbered("quorum_removed").filter_map(|(_, field)| self.address_in(field)).collect()
+    }
+
     pub(crate) fn voters(&self) -> Vec<Address> {
         self.info.numbered("quorum_voter").filter_map(|(_, field)| self.address_in(field)).collect()
     }
