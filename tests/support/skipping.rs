@@ -20,5 +20,6 @@ const EXCUSED: [&str; 5] = [
 pub fn missing(what: &str) {
     let is_required = std::env::var("REQUIRE_PEERS").as_deref() == Ok("1") && !EXCUSED.contains(&what);
     assert!(!is_required, "this test needs {what}, and REQUIRE_PEERS is 1");
-    println!("skipped: this test needs {what}");
+    // With its path, because `persist` has no prelude of `std`.
+    std::println!("skipped: this test needs {what}");
 }

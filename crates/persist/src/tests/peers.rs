@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
-use std::{env, fs, println, thread};
+use std::{env, fs, thread};
 
 use base::intset::Intset;
 use base::listpack::{Elem, Listpack};
