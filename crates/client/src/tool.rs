@@ -52,6 +52,11 @@ fn names_host(args: &[String]) -> bool {
     args.iter().any(is_joined) || args.windows(2).any(|pair| pair[0] == "-h" && !pair[1].starts_with('-'))
 }
 
+/// A count with its noun.
+pub fn counted(count: impl Display, noun: &str) -> String {
+    format!("{count} {noun}{}", if count.to_string() == "1" { "" } else { "s" })
+}
+
 /// A number of bytes for people.
 pub fn size(bytes: u64) -> String {
     let units = [("TB", 40), ("GB", 30), ("MB", 20), ("kB", 10)];
