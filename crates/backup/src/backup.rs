@@ -22,10 +22,11 @@ use std::time::{Duration, Instant};
 
 /// Copies the data of a running Rekindle, Redis or Valkey server into an RDB file.
 #[derive(clap::Parser, Debug)]
-#[command(name = "rekindle backup", version, after_help = "The user needs SYNC and REPLCONF.")]
+#[command(name = "rekindle backup", version, allow_missing_positional = client::has_group(), after_help = "The user needs SYNC and REPLCONF.")]
 pub struct Options {
-    /// HOST:PORT, or a redis:// or rediss:// URI.
-    server: String,
+    /// HOST:PORT, or a redis:// or rediss:// URI. The default is the primary of REKINDLE_GROUP.
+    #[arg(required = !client::has_group())]
+    server: Option<String>,
     /// The file to write, a directory to write dump.rdb into, or - for the standard output.
     destination: PathBuf,
     /// Replace the file if it exists.
@@ -72,7 +73,12 @@ impl<W: Write> Write for Paced<W> {
 /// Runs the command with these arguments.
 pub fn main(args: &[String]) -> ExitCode {
     crate::tool::run(args, |options: &Options| {
-        if options.destination.as_os_str() == "-" {
+        let destination = options.destination.to_string_lossy();
+        // The group's data must not go to a file that is named like the server that was meant.
+        if options.server.is_none() && (destination.contains("://") || client::access::is_like_address(&destination)) {
+            return Err(ToolError::Server("the only argument looks like a server: name the file to write too".into()));
+        }
+        if destination == "-" {
             let (keys, summary) = pass_on(options)?;
             eprintln!("{}", outcome(keys, "the standard output", summary));
             return Ok(true);
@@ -204,7 +210,7 @@ fn connect_to_primary(options: &Options, target: &Target, session: &mut Connecti
 }
 
 fn connect(options: &Options) -> Result<Connection, ToolError> {
-    let target = options.access.target(&options.server).map_err(ToolError::Server)?;
+    let target = options.access.target(options.server.as_deref()).map_err(ToolError::Server)?;
     let mut connection = log_in(options, &target)?;
     // Without arguments the command changes nothing.
     if text(&mut connection, &["REPLCONF"])?.contains("primary-port") {

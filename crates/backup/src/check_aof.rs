@@ -76,7 +76,7 @@ pub fn main(args: &[String]) -> ExitCode {
                 return Err(ToolError::TooEarly);
             }
             let part = Part { label, path, file, is_first: index == 0, is_last: index + 1 == files.len() };
-            if !bar.suspend(|| judge(&part, scan, &options))? {
+            if !bar.suspend(|| judge(&part, scan, options))? {
                 return Ok(false);
             }
         }

@@ -1,13 +1,13 @@
-//! The options with which the tools reach servers.
+//! The options with which the tools reach servers. With `REKINDLE_GROUP`, a missing server or the group's name stands for that group.
 
-use crate::Login;
-use crate::listing::Address;
 use crate::topology::{Discovery, Sessions};
 use crate::uri::Target;
+use crate::{Endpoint, KnownGroup, Login, has_group};
+use base::rights::Role;
 use std::time::Duration;
 
 /// The login and TLS.
-#[derive(clap::Args, Debug)]
+#[derive(clap::Args, Debug, Default)]
 pub struct Access {
     /// The ACL user.
     #[arg(long)]
@@ -46,8 +46,9 @@ pub struct SentinelAccess {
 /// How to find a whole group.
 #[derive(clap::Args, Debug)]
 pub struct GroupAccess {
-    /// HOST:PORT of any server or sentinel of the group, or a redis:// or rediss:// URI.
-    node: String,
+    /// HOST:PORT of any server or sentinel of the group, or a redis:// or rediss:// URI. The default is the group of REKINDLE_GROUP.
+    #[arg(required = !has_group())]
+    pub node: Option<String>,
     #[command(flatten)]
     access: Access,
     #[command(flatten)]
@@ -65,6 +66,40 @@ fn login(user: Option<String>, password: Option<String>, variable: &str) -> Resu
     }
 }
 
+/// Whether an argument is `HOST:PORT`, and so is unlikely to be meant as a path.
+pub fn is_like_address(name: &str) -> bool {
+    !name.contains('/') && name.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok())
+}
+
+/// What an argument names.
+#[derive(Clone, Copy)]
+enum Named<'a> {
+    /// The whole group of `REKINDLE_GROUP`.
+    Group(&'a KnownGroup),
+    /// One server, which may be in that group.
+    Server(&'a str, Option<&'a KnownGroup>),
+}
+
+impl<'a> Named<'a> {
+    fn by(server: Option<&'a str>, group: Option<&'a KnownGroup>) -> Self {
+        match group {
+            Some(group) if server.is_none_or(|server| server == group.folder().name()) => Self::Group(group),
+            Some(_) | None => Self::Server(server.unwrap_or_default(), group),
+        }
+    }
+}
+
+/// Whether an argument names the group of `REKINDLE_GROUP`, or one of its machines.
+pub fn is_in_group(server: Option<&str>, group: Option<&KnownGroup>) -> bool {
+    match Named::by(server, group) {
+        Named::Group(_) => true,
+        Named::Server(server, group) => {
+            let mut target = Target::default();
+            group.is_some_and(|group| target.apply_uri(&as_uri(server)).is_ok() && group.contains(&target))
+        }
+    }
+}
+
 fn as_uri(server: &str) -> String {
     if server.contains("://") { server.to_owned() } else { format!("redis://{server}") }
 }
@@ -78,64 +113,115 @@ impl Access {
     }
 
     /// The server that an argument names, with its credentials. As in `redis-cli`, the options take precedence over a URI.
-    pub fn target(&self, server: &str) -> Result<Target, String> {
-        let mut target = Target { password: std::env::var("REDISCLI_AUTH").ok(), ..Target::default() };
-        target.apply_uri(&as_uri(server))?;
+    pub fn target(&self, server: Option<&str>) -> Result<Target, String> {
+        let group = KnownGroup::from_env(Role::Admin)?;
+        let (named, mut target) = (Named::by(server, group.as_ref()), Target::default());
+        if let Named::Server(server, _) = named {
+            target.apply_uri(&as_uri(server))?;
+        }
         self.apply_tls(&mut target);
-        Ok(Target {
-            user: self.user.clone().or(target.user),
-            password: self.pass.clone().or(target.password),
-            ..target
-        })
+        (target.user, target.password) = (self.user.clone().or(target.user), self.pass.clone().or(target.password));
+        let target = match named {
+            Named::Group(group) => group.primary(&target)?,
+            Named::Server(_, Some(group)) => group.complete(target)?,
+            Named::Server(_, None) => target,
+        };
+        Ok(Target { password: target.password.or_else(|| std::env::var("REDISCLI_AUTH").ok()), ..target })
     }
 
-    /// The server that an argument names, and the login for it. The target's database is -1 unless a URI names one.
-    pub fn resolve(&self, server: &str) -> Result<(Target, Option<Login>), String> {
+    /// The server that an argument names, and the login for it. A whole group gives its first machine. The target's database is -1
+    /// unless a URI names one.
+    fn resolve(&self, named: Named, timeout: Duration) -> Result<Endpoint, String> {
         let mut target = Target { db: -1, ..Target::default() };
-        // An empty argument, as from an unset variable, must not mean the default address.
-        if server.is_empty() || target.apply_uri(&as_uri(server)).is_err() {
-            // The cause is not shown, because it may quote a part of the password.
-            return Err("a server must be given as HOST:PORT, or as a redis:// or rediss:// URI".into());
+        if let Named::Server(server, _) = named {
+            // An empty argument, as from an unset variable, must not mean the default address.
+            if server.is_empty() || target.apply_uri(&as_uri(server)).is_err() {
+                // The cause is not shown, because it may quote a part of the password.
+                return Err("a server must be given as HOST:PORT, or as a redis:// or rediss:// URI".into());
+            }
         }
+        self.apply_tls(&mut target);
+        (target.user, target.password) = match target.password.take() {
+            Some(password) => (target.user.take().or_else(|| self.user.clone()), Some(password)),
+            None => (self.user.clone(), self.pass.clone()),
+        };
+        let (mut target, is_uri) = match named {
+            Named::Group(group) => (group.first(&target)?, false),
+            Named::Server(server, Some(group)) => (group.complete(target)?, server.contains("://")),
+            Named::Server(server, None) => (target, server.contains("://")),
+        };
         let has_files = [&self.cacert, &self.cert, &self.key].iter().any(|file| file.is_some());
-        if has_files && !self.tls && !server.contains("://") {
+        if has_files && !target.is_secure && !is_uri {
             return Err(
                 "--cacert, --cert and --key need --tls: without it the password would be sent in the clear".into()
             );
         }
-        self.apply_tls(&mut target);
-        let (user, password) = match target.password.take() {
-            Some(password) => (target.user.take().or_else(|| self.user.clone()), Some(password)),
-            None => (self.user.clone(), self.pass.clone()),
+        let login = login(target.user.take(), target.password.take(), "REDISCLI_AUTH")?;
+        Ok(Endpoint { target, login, timeout })
+    }
+
+    /// The two servers of a comparison or a move. A whole group gives its primary. If only one server is in the group, the options are
+    /// for the other one.
+    pub fn pair(
+        &self,
+        servers: [Option<&str>; 2],
+        group: Option<&KnownGroup>,
+        timeout: Duration,
+    ) -> Result<[Endpoint; 2], String> {
+        let are_in_group = servers.map(|server| is_in_group(server, group));
+        let endpoint = |at: usize| {
+            let access = if are_in_group[at] && !are_in_group[1 - at] { &Self::default() } else { self };
+            let named = Named::by(servers[at], group);
+            let endpoint = access.resolve(named, timeout)?;
+            Ok::<_, String>(match named {
+                Named::Group(group) => endpoint.at(&group.primary(&endpoint.target)?.address()),
+                Named::Server(..) => endpoint,
+            })
         };
-        Ok((target, login(user, password, "REDISCLI_AUTH")?))
+        Ok([endpoint(0)?, endpoint(1)?])
+    }
+
+    /// A discovery that begins at the server that an argument names, or at all machines of the group. `role` chooses the group's login.
+    pub fn discovery(
+        &self,
+        server: Option<&str>,
+        sentinels: &SentinelAccess,
+        role: Role,
+        timeout: Duration,
+    ) -> Result<Discovery, String> {
+        let group = KnownGroup::from_env(role)?;
+        let named = Named::by(server, group.as_ref());
+        let discovery = sentinels.discovery(self.resolve(named, timeout)?)?;
+        Ok(match named {
+            Named::Group(group) => Discovery { machines: group.folder().machines().to_vec(), ..discovery },
+            Named::Server(..) => discovery,
+        })
     }
 }
 
 impl GroupAccess {
-    /// The discovery of the group that these options name.
+    /// The operator's discovery of the group that these options name.
     pub fn discovery(&self) -> Result<Discovery, String> {
-        let (first, server_login) = self.access.resolve(&self.node)?;
-        self.sentinels.discovery(first, server_login, Duration::from_secs(self.timeout))
+        self.discovery_as(Role::Admin)
+    }
+
+    /// A discovery of the group that these options name. `role` chooses the login from the admin folder.
+    pub fn discovery_as(&self, role: Role) -> Result<Discovery, String> {
+        self.access.discovery(self.node.as_deref(), &self.sentinels, role, Duration::from_secs(self.timeout))
     }
 }
 
 impl SentinelAccess {
     /// A discovery that begins at the server or sentinel `first`.
-    pub fn discovery(
-        &self,
-        first: Target,
-        server_login: Option<Login>,
-        timeout: Duration,
-    ) -> Result<Discovery, String> {
-        let Target { host, port, is_secure, tls, .. } = first;
+    pub fn discovery(&self, first: Endpoint) -> Result<Discovery, String> {
         Ok(Discovery {
-            first: Address { host, port },
-            tls: is_secure.then_some(tls),
-            login: server_login,
+            first: first.target.address(),
+            machines: Vec::new(),
+            tls: first.target.is_secure.then_some(first.target.tls),
+            login: first.login,
             sentinel_login: login(self.sentinel_user.clone(), self.sentinel_pass.clone(), "REKINDLE_SENTINEL_AUTH")?,
             name: self.name.clone(),
-            timeout,
+            timeout: first.timeout,
             sessions: Sessions::default(),
         })
     }
@@ -147,20 +233,16 @@ mod tests {
 
     #[test]
     fn an_empty_address_and_certificates_without_tls_are_refused() {
-        let access = |tls, cacert: Option<&str>| Access {
-            user: None,
-            pass: None,
-            tls,
-            cacert: cacert.map(String::from),
-            cert: None,
-            key: None,
+        let resolve = |tls, cacert: Option<&str>, server| {
+            let access = Access { tls, cacert: cacert.map(String::from), ..Access::default() };
+            access.resolve(Named::Server(server, None), Duration::ZERO)
         };
-        assert!(access(false, None).resolve("").is_err() && access(false, Some("ca")).resolve("a:1").is_err());
+        assert!(resolve(false, None, "").is_err() && resolve(false, Some("ca"), "a:1").is_err());
         // Of two servers, only one may speak TLS.
         for (tls, server, is_secure) in
             [(true, "a:1", true), (false, "rediss://a:1", true), (false, "redis://a:1", false)]
         {
-            assert_eq!(access(tls, Some("ca")).resolve(server).unwrap().0.is_secure, is_secure, "{server}");
+            assert_eq!(resolve(tls, Some("ca"), server).unwrap().target.is_secure, is_secure, "{server}");
         }
     }
 }

@@ -17,12 +17,24 @@ pub fn run<O: clap::Parser, E: Display>(
     trouble: u8,
     tool: impl FnOnce(&O) -> Result<u8, E>,
 ) -> ExitCode {
+    run_completed(args, trouble, |_| Ok(()), tool)
+}
+
+/// Runs a tool as [`run`] does, after `complete` has filled in the options that `REKINDLE_GROUP` stands for.
+pub fn run_completed<O: clap::Parser, E: Display>(
+    args: &[String],
+    trouble: u8,
+    complete: impl FnOnce(&mut O) -> Result<(), String>,
+    tool: impl FnOnce(&O) -> Result<u8, E>,
+) -> ExitCode {
+    let mut options = match parse(args, trouble) {
+        Ok(options) => options,
+        Err(status) => return status,
+    };
+    let outcome = complete(&mut options).and_then(|()| tool(&options).map_err(|error| error.to_string()));
     // If the terminal is gone, the message has no reader anyway.
-    let complain = |error: &E| _ = writeln!(std::io::stderr(), "{}: {error}", O::command().get_name());
-    match parse(args, trouble) {
-        Ok(options) => ExitCode::from(tool(&options).inspect_err(complain).unwrap_or(trouble)),
-        Err(status) => status,
-    }
+    let complain = |error: &String| _ = writeln!(std::io::stderr(), "{}: {error}", O::command().get_name());
+    ExitCode::from(outcome.inspect_err(complain).unwrap_or(trouble))
 }
 
 /// A progress bar on the standard error, if that is a terminal. It disappears when it is dropped.

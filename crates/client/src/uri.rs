@@ -1,5 +1,6 @@
 //! Server addresses: `redis://user:password@host:port/db`, and the equivalent separate options.
 
+use crate::Login;
 use crate::listing::Address;
 
 /// A server's address, and the credentials for it.
@@ -84,6 +85,11 @@ impl Target {
     /// Another server with the same credentials and TLS settings.
     pub fn at(&self, address: &Address) -> Self {
         Self { host: address.host.clone(), port: address.port, socket: None, ..self.clone() }
+    }
+
+    /// The target's credentials, if it has a password.
+    pub fn login(&self) -> Option<Login> {
+        Some(Login { user: self.user.clone(), password: self.password.clone()? })
     }
 
     /// The command that logs in with the target's credentials, if it has a password.

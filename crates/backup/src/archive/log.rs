@@ -26,7 +26,7 @@ const VALUE_BYTES_MAX: usize = 128;
 #[derive(clap::Args, Debug)]
 pub struct Options {
     #[command(flatten)]
-    place: Place,
+    pub(super) place: Place,
     /// Begin at this time: '2026-03-01 12:00:03' in local time or with ' UTC', 2026-03-01T12:00:03.250Z, '10 minutes ago', or Unix seconds.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     from: Option<i64>,

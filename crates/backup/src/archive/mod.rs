@@ -38,15 +38,29 @@ enum Command {
 /// Where the archive is.
 #[derive(clap::Args, Debug)]
 struct Place {
-    /// The archive: a folder, or s3://BUCKET/PREFIX.
+    /// The archive: a folder, or s3://BUCKET/PREFIX. The default is the archive of REKINDLE_GROUP.
+    #[arg(id = "dest", value_name = "DEST", required = !client::has_group())]
+    given: Option<String>,
+    #[arg(skip)]
     dest: String,
     #[command(flatten)]
     store: StoreOptions,
 }
 
+fn complete(options: &mut Options) -> Result<(), String> {
+    let place = match &mut options.command {
+        Command::Run(options) => options.place()?,
+        Command::List(place) => place,
+        Command::Verify(options) => &mut options.place,
+        Command::Log(options) => &mut options.place,
+    };
+    place.dest = client::KnownGroup::archive_or(place.given.as_deref())?;
+    Ok(())
+}
+
 /// Runs the command with these arguments.
 pub fn main(args: &[String]) -> ExitCode {
-    client::tool::run(args, 1, |options: &Options| {
+    client::tool::run_completed(args, 1, complete, |options: &Options| {
         match &options.command {
             Command::Run(options) => run::run(options, args),
             Command::List(place) => list::list(place),

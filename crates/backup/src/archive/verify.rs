@@ -25,7 +25,7 @@ const DELETION_WAIT: Duration = Duration::from_secs(3);
 #[derive(clap::Args, Debug)]
 pub struct Options {
     #[command(flatten)]
-    place: Place,
+    pub(super) place: Place,
     /// The server's option `databases`.
     #[arg(long, default_value_t = 16, value_parser = 1..=65536)]
     databases: i64,

@@ -8,6 +8,7 @@ use super::part::{Extras, Part, report_expired};
 use super::source::Source;
 use super::{Options, counted, warn_of_no_keys};
 use crate::tool::{ToolError, file_error, now_ms, remove_voter_files, write_whole};
+use client::access::is_like_address;
 use datafiles::disk::RealDisk;
 use datafiles::replay::Base;
 use engine::engine::replay::Replayer;
@@ -20,7 +21,8 @@ use std::time::Duration;
 
 pub fn restore(folder: &Path, options: &Options) -> Result<(), RestoreError> {
     if options.replace {
-        return Err(RestoreError::Usage("--replace is for a running target: --into redis://HOST:PORT".into()));
+        let target = if client::has_group() { "--into-group" } else { "--into redis://HOST:PORT" };
+        return Err(RestoreError::Usage(format!("--replace is for a running target: {target}")));
     }
     if is_like_address(&options.into) && !folder.exists() {
         return Err(RestoreError::Usage(
@@ -76,11 +78,6 @@ pub fn restore(folder: &Path, options: &Options) -> Result<(), RestoreError> {
         None => println!("To replace the data of a running group or cluster: {command}"),
     }
     Ok(())
-}
-
-/// Whether it is `HOST:PORT`.
-fn is_like_address(name: &str) -> bool {
-    !name.contains('/') && name.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok())
 }
 
 /// The text as one word of a shell.

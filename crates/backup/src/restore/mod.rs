@@ -29,7 +29,10 @@ use std::process::ExitCode;
 #[command(name = "rekindle restore", version)]
 pub struct Options {
     /// An archive (a folder or s3://BUCKET/PREFIX), an RDB or AOF file, a data directory, an appendonlydir, a manifest, or the folder of a
-    /// cluster's backup.
+    /// cluster's backup. The default is the archive of REKINDLE_GROUP.
+    #[arg(id = "source", value_name = "SOURCE", required = !client::has_group())]
+    given_source: Option<String>,
+    #[arg(skip)]
     source: String,
     /// The moment to return to: '2026-03-01 12:00:03' in local time or with ' UTC', 2026-03-01T12:00:03.250Z, '10 minutes ago', or Unix
     /// seconds. An archive stops at exactly that time, and an append-only file at the end of that second. The default is the latest moment.
@@ -38,6 +41,9 @@ pub struct Options {
     /// The directory to write dump.rdb into, or the redis:// or rediss:// URI of a server, a sentinel or a node of a cluster.
     #[arg(long, value_name = "DIR|URI", default_value = "restored")]
     into: String,
+    /// Restore into the running group of REKINDLE_GROUP.
+    #[arg(long, conflicts_with = "into")]
+    into_group: bool,
     /// Delete what the running target has first: all keys and functions, or with --keys only the keys that match.
     #[arg(long)]
     replace: bool,
@@ -74,11 +80,21 @@ pub struct Options {
     timeout: u64,
 }
 
+fn complete(options: &mut Options) -> Result<(), String> {
+    if options.into_group && !client::has_group() {
+        return Err(
+            "--into-group needs REKINDLE_GROUP: set it to the folder NAME/admin that rekindle init has written".into(),
+        );
+    }
+    options.source = client::KnownGroup::archive_or(options.given_source.as_deref())?;
+    Ok(())
+}
+
 /// Runs the command with these arguments.
 pub fn main(args: &[String]) -> ExitCode {
-    client::tool::run(args, 1, |options: &Options| {
+    client::tool::run_completed(args, 1, complete, |options: &Options| {
         // A mistyped scheme must not become the name of a folder, with a password in it.
-        if options.into.contains("://") {
+        if options.into_group || options.into.contains("://") {
             // A password among the arguments leaves the list of processes.
             if sys::title::prepare() {
                 sys::title::set("rekindle restore");

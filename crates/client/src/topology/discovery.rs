@@ -33,6 +33,8 @@ pub const SURVEYED_SECTIONS: [&str; 9] =
 pub struct Discovery {
     /// The address of any node.
     pub first: Address,
+    /// The machines of an admin folder. If there are any, all are asked and kept in the topology, and `first` need not answer.
+    pub machines: Vec<Address>,
     /// The TLS settings for all nodes, if they speak TLS.
     pub tls: Option<tls::ClientSettings>,
     /// The login for servers.
@@ -128,14 +130,31 @@ impl Turn {
 pub enum DiscoveryError {
     /// The node at the first address has not answered, for this reason.
     First(Address, Failure),
+    /// No machine of the admin folder has answered, for these reasons.
+    Silent(Vec<(Address, Failure)>),
     /// The first address is a sentinel, and the given name selects none of the groups that it watches, which are listed here.
     Name(Vec<String>),
+}
+
+impl DiscoveryError {
+    /// Whether no node was reached, as opposed to a node that has refused.
+    pub fn is_unreachable(&self) -> bool {
+        match self {
+            Self::First(_, failure) => matches!(failure, Failure::Unreachable(_)),
+            Self::Silent(failures) => failures.iter().all(|(_, failure)| matches!(failure, Failure::Unreachable(_))),
+            Self::Name(_) => false,
+        }
+    }
 }
 
 impl fmt::Display for DiscoveryError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::First(address, failure) => write!(f, "{}: {failure}", address.bracketed()),
+            Self::Silent(failures) => {
+                f.write_str("no machine of the group answers")?;
+                failures.iter().try_for_each(|(address, failure)| write!(f, ". {}: {failure}", address.bracketed()))
+            }
             Self::Name(names) if names.is_empty() => f.write_str("this sentinel watches no primary"),
             Self::Name(names) => {
                 write!(f, "choose a group with --name: this sentinel watches {}", as_line(&names.join(", ")))
@@ -150,6 +169,12 @@ pub(super) type Visit<T> = Arc<dyn Fn(&mut Session) -> Result<T, Failure> + Send
 impl Discovery {
     /// Discovers the group. That takes at most six timeouts, plus 2.5 seconds to listen for sentinels' hellos.
     pub fn discover(&self) -> Result<Topology, DiscoveryError> {
+        if !self.machines.is_empty() {
+            let topology = self.revisit(&[], None);
+            let failure = |node: &Node| Some((node.asked_at.clone(), node.report.as_ref().err()?.clone()));
+            let failures: Option<Vec<_>> = topology.nodes.iter().map(failure).collect();
+            return failures.map_or(Ok(topology), |failures| Err(DiscoveryError::Silent(failures)));
+        }
         let mut deadline = Instant::now() + self.timeout * TIMEOUTS_MAX;
         let mut crawl = Crawl::new(self.first.clone(), self.name.clone());
         let mut first = Err(Failure::NotAsked);
@@ -180,6 +205,9 @@ impl Discovery {
     /// Asks the first address and the remembered nodes in `seeds`. `name` is the group's name among sentinels. Does not listen for hellos.
     pub fn revisit(&self, seeds: &[Question], name: Option<&str>) -> Topology {
         let mut crawl = Crawl::new(self.first.clone(), self.name.as_deref().or(name).map(str::to_owned));
+        for machine in &self.machines {
+            crawl.add(machine.clone(), Standing::Member);
+        }
         for seed in seeds {
             crawl.add_seed(seed.clone());
         }

@@ -78,6 +78,7 @@ impl Survey {
         }
         let discovery = Discovery {
             first: here(),
+            machines: Vec::new(),
             tls: None,
             login: own.login.clone(),
             sentinel_login: own.sentinel_login.clone(),

@@ -27,12 +27,12 @@ const PROGRESS_PERIOD: Duration = Duration::from_millis(250);
 #[derive(Parser, Debug)]
 #[command(name = "rekindle benchmark", disable_help_flag = true, version)]
 pub struct Options {
-    /// The server's name or address.
-    #[arg(short = 'h', default_value = "127.0.0.1")]
-    host: String,
-    /// The server's port.
-    #[arg(short = 'p', default_value_t = 6379)]
-    port: u16,
+    /// The server's name or address. The default is 127.0.0.1, or without -p, -s and -u the primary of REKINDLE_GROUP.
+    #[arg(short = 'h')]
+    host: Option<String>,
+    /// The server's port. The default is 6379.
+    #[arg(short = 'p')]
+    port: Option<u16>,
     /// The server's Unix socket, in place of host and port.
     #[arg(short = 's')]
     socket: Option<String>,
@@ -224,8 +224,8 @@ struct Bench {
 impl Bench {
     fn new(options: Options) -> Result<Self, String> {
         let mut target = Target {
-            host: options.host.clone(),
-            port: options.port,
+            host: options.host.clone().unwrap_or(Target::default().host),
+            port: options.port.unwrap_or(Target::default().port),
             socket: options.socket.clone(),
             user: options.user.clone(),
             password: options.password.clone(),
@@ -235,6 +235,11 @@ impl Bench {
         };
         if let Some(uri) = &options.uri {
             target.apply_uri(uri)?;
+        }
+        if let Some(group) = client::KnownGroup::from_env(base::rights::Role::Admin)? {
+            let has_address = options.port.is_some()
+                || [&options.host, &options.socket, &options.uri].iter().any(|text| text.is_some());
+            target = if has_address { group.complete(target) } else { group.primary(&target) }?;
         }
         if target.is_secure {
             crate::cli::unlock(&mut target.tls).map_err(|error| error.to_string())?;

@@ -64,8 +64,6 @@ fn learn(told: &Value, line: &[u8], told_len: usize) {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-
     #[test]
     fn the_corpus_runs() {
         client::tool::run_corpus("cli", super::fuzz_cli);

@@ -52,6 +52,9 @@ The server
   -2, -3                  the protocol
   -c                      follow MOVED and ASK to other nodes of a cluster
 
+  With REKINDLE_GROUP and no address, the server is the primary of that group. The group's machines get
+  its TLS and its operator's login, or that of --user app, --user monitor or --user archiver.
+
 Encryption
   --tls                   connect with TLS; so does a URI with rediss://
   --cacert FILE, --cacertdir FOLDER

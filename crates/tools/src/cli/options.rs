@@ -54,6 +54,8 @@ pub enum Mode {
 pub struct Options {
     /// The server.
     pub target: Target,
+    /// Whether the user has named the server.
+    pub has_address: bool,
     /// How long connecting may take; none: as long as the system tries.
     pub connect_timeout: Option<Duration>,
     /// Which addresses of a name to try first, if it is set.
@@ -126,6 +128,7 @@ pub fn parse(words: &[OsString], terminal: bool) -> Result<Options, Stop> {
     let newline = || b"\n".to_vec();
     let mut o = Options {
         target: Target::default(),
+        has_address: false,
         connect_timeout: Some(CONNECT_TIMEOUT),
         prefer: None,
         ask_password: false,
@@ -163,6 +166,7 @@ pub fn parse(words: &[OsString], terminal: bool) -> Result<Options, Stop> {
         };
         let number =
             |text: String| text.parse::<u64>().map_err(|_| Stop::Error(format!("{word}: '{text}' is not a number")));
+        o.has_address |= ["-h", "-p", "-s", "-u"].contains(&word.as_str());
         match word.as_str() {
             // Without a host it is what people type for help.
             "-h" => o.target.host = value().map_err(|_| Stop::Help)?,

@@ -328,6 +328,7 @@ impl Console {
                 b"clear" => print!("\x1b[H\x1b[2J"),
                 b"help" | b"?" if !matches!(session.debugger, Debugger::Listens(_)) => help(&self.docs, &words[1..]),
                 b"connect" if words.len() == 3 => {
+                    session.options.has_address = true;
                     session.options.target.host = String::from_utf8_lossy(&words[1]).into_owned();
                     match base::num::parse_i64(&words[2]).and_then(|p| u16::try_from(p).ok()) {
                         Some(port) => session.options.target.port = port,

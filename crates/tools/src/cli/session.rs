@@ -4,8 +4,10 @@
 use super::debugger::Debugger;
 use super::format::{self, Style};
 use super::options::Options;
+use base::rights::Role;
 use client::reply::Redirection;
-use client::{Connection, reason};
+use client::uri::Target;
+use client::{Connection, KnownGroup, reason};
 use resp::Value;
 use std::io::{self, Write};
 
@@ -55,6 +57,22 @@ impl Session {
         }
     }
 
+    /// The server to connect to. The login of `REKINDLE_GROUP` is never stored in the options, because `connect` and redirections
+    /// change the address there.
+    fn choose_target(&mut self) -> Result<Target, String> {
+        let (options, failed) = (&mut self.options, |why| format!("Could not connect: {why}"));
+        let group = KnownGroup::from_env(Role::Admin).map_err(failed)?;
+        let Some(group) = group.filter(|group| !options.has_address || group.contains(&options.target)) else {
+            return Ok(options.target.clone());
+        };
+        let password = options.target.password.clone().filter(|_| options.password_seen || options.ask_password);
+        let given = Target { password, ..options.target.clone() };
+        let target = if options.has_address { group.complete(given) } else { group.primary(&given) }.map_err(failed)?;
+        // The prompt shows this address.
+        options.target = options.target.at(&target.address());
+        Ok(target)
+    }
+
     /// Connects, logs in, selects the database and the protocol.
     ///
     /// # Errors
@@ -62,12 +80,9 @@ impl Session {
     pub fn connect(&mut self) -> Result<(), String> {
         self.connection = None;
         (self.in_multi, self.subscribed, self.debugger) = (false, 0, Debugger::Off);
-        let mut connection = Connection::target_with(
-            &self.options.target,
-            self.options.connect_timeout,
-            self.options.prefer.unwrap_or_default(),
-        )?;
-        let target = &self.options.target;
+        let target = self.choose_target()?;
+        let (timeout, prefer) = (self.options.connect_timeout, self.options.prefer.unwrap_or_default());
+        let mut connection = Connection::target_with(&target, timeout, prefer)?;
         let mut warn = |what: &str, words: &[&[u8]]| -> Result<bool, String> {
             match connection.call(words) {
                 Ok(Value::Error(text)) => {
@@ -223,7 +238,7 @@ impl Session {
         if self.options.style == Style::People {
             println!("-> Redirected to slot [{slot}] located at {to}");
         }
-        self.options.target = self.options.target.at(to);
+        (self.options.target, self.options.has_address) = (self.options.target.at(to), true);
         self.connect()?;
         if *is_asking && let Value::Error(text) = self.call(&[b"ASKING"])? {
             return Err(format!("ASKING failed: {}", String::from_utf8_lossy(&text)));

@@ -12,6 +12,7 @@ pub use reading::fuzz_diff;
 pub(crate) use reading::{Depth, Fingerprint};
 pub use side::Side;
 
+use base::rights::Role;
 use base::text::{as_word, quoted};
 use client::access::Access;
 pub(crate) use side::UNLISTED_DATABASES_MAX;
@@ -30,8 +31,9 @@ const TROUBLE: u8 = 2;
 pub struct Options {
     /// The first server: HOST:PORT, or a redis:// or rediss:// URI.
     a: String,
-    /// The second server.
-    b: String,
+    /// The second server. The default is the primary of REKINDLE_GROUP, for which the group's name stands too.
+    #[arg(required = !client::has_group())]
+    b: Option<String>,
     #[command(flatten)]
     access: Access,
     /// Accept keys whose expiry times are up to this many milliseconds apart.
@@ -48,16 +50,14 @@ pub fn main(args: &[String]) -> ExitCode {
 }
 
 fn run(options: &Options) -> Result<u8, String> {
-    let open = |which, server| {
-        let (target, login) = options.access.resolve(server)?;
-        if target.db >= 0 {
-            return Err("all databases are compared: take the database number out of the URI".to_owned());
-        }
-        let side = Side::open(&client::Endpoint { target, login, timeout: Duration::from_secs(options.timeout) });
-        side.map_err(|failure| ComparisonError::Failed(which, failure).to_string())
-    };
-    let comparison =
-        Comparison::new(open(Which::A, &options.a)?, open(Which::B, &options.b)?, options.expiry_tolerance);
+    let (group, timeout) = (client::KnownGroup::from_env(Role::Admin)?, Duration::from_secs(options.timeout));
+    let [a, b] = options.access.pair([Some(&options.a), options.b.as_deref()], group.as_ref(), timeout)?;
+    if a.target.db >= 0 || b.target.db >= 0 {
+        return Err("all databases are compared: take the database number out of the URI".to_owned());
+    }
+    let open =
+        |which, server| Side::open(server).map_err(|failure| ComparisonError::Failed(which, failure).to_string());
+    let comparison = Comparison::new(open(Which::A, &a)?, open(Which::B, &b)?, options.expiry_tolerance);
     let mut printed = Ok(());
     let mut print = |db, key: &[u8], difference| {
         printed = io::stdout().write_all(line(db, key, &difference).as_bytes());

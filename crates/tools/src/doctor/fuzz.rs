@@ -78,8 +78,6 @@ pub fn fuzz_doctor(data: &[u8]) {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-
     #[test]
     fn the_corpus_runs() {
         client::tool::run_corpus("doctor", super::fuzz_doctor);

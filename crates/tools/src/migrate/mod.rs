@@ -30,7 +30,9 @@ mod verify;
 #[cfg(any(test, feature = "fuzz"))]
 pub use copy::fuzz_copy;
 
+use base::rights::Role;
 use base::text::as_line;
+use client::KnownGroup;
 use client::access::{Access, SentinelAccess};
 use client::tool::progress_bar;
 use node::Node;
@@ -54,8 +56,9 @@ const TROUBLE: u8 = 2;
 pub struct Options {
     /// The primary that has the data: HOST:PORT, or a redis:// or rediss:// URI. TO connects to this address too.
     from: String,
-    /// The server that is to take over: an empty one, or a replica of FROM.
-    to: String,
+    /// The server that is to take over: an empty one, or a replica of FROM. The default is the group of REKINDLE_GROUP.
+    #[arg(required = !client::has_group())]
+    to: Option<String>,
     /// Copy key by key, for a FROM that forbids replication, or if either side is a cluster. Its writers must stop for the last pass:
     /// --yes says that they have, and --no-switch ends before that pass.
     #[arg(long, conflicts_with_all = ["no_verify", "max_pause"])]
@@ -105,14 +108,12 @@ pub fn main(args: &[String]) -> ExitCode {
 }
 
 fn migrate(options: &Options) -> Result<u8, String> {
-    let node = |server| {
-        let (target, login) = options.access.resolve(server)?;
-        if target.db >= 0 {
-            return Err("all databases are moved: take the database number out of the URI".to_owned());
-        }
-        Ok(Node::new(client::Endpoint { target, login, timeout: Duration::from_secs(options.timeout) }))
-    };
-    let (from, to) = (node(&options.from)?, node(&options.to)?);
+    let (group, timeout) = (KnownGroup::from_env(Role::Admin)?, Duration::from_secs(options.timeout));
+    let [from, to] = options.access.pair([Some(&options.from), options.to.as_deref()], group.as_ref(), timeout)?;
+    if from.target.db >= 0 || to.target.db >= 0 {
+        return Err("all databases are moved: take the database number out of the URI".to_owned());
+    }
+    let (from, to) = (Node::new(from), Node::new(to));
     if options.by_copy {
         return Ok(status(copy::run(options, &from, &to)));
     }

@@ -8,9 +8,9 @@ use super::roles::{self, Roles, Seen};
 use super::sentinels::{Group, HANDICAP};
 use super::survey::{Scope, survey};
 use super::{Halt, Options, say, sync, verify};
+use client::Failure;
 use client::listing::Address;
 use client::topology::Discovery;
-use client::{Endpoint, Failure};
 use std::io::{self, Write};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -56,8 +56,7 @@ pub struct Run<'a> {
 
 impl<'a> Run<'a> {
     pub fn new(options: &'a Options, from: Node, to: Node, goal: Goal) -> Result<Self, String> {
-        let Endpoint { target, login, timeout } = from.endpoint().clone();
-        let discovery = options.sentinels.discovery(target, login, timeout)?;
+        let discovery = options.sentinels.discovery(from.endpoint().clone())?;
         let (group, guard, requested_at, silence, dropped_writes, notes, chores) = Default::default();
         let (phase, roles) = (Phase::Begun, (Roles::Unknown, Instant::now()));
         Ok(Self {

@@ -25,12 +25,14 @@ use super::error::ArchiveError;
 use super::rebuild::is_command;
 use super::store::Destination;
 use super::words::{count, parse_duration, spelled, time};
+use ::base::rights::Role;
 use archive::catalog::Catalog;
 use archive::note::Notes;
 use archive::store::StoreError;
 use archive::upkeep::Policy;
 use archive::{Archiver, Settings};
-use client::access::GroupAccess;
+use client::KnownGroup;
+use client::access::{GroupAccess, is_in_group, is_like_address};
 use hub::{Complaint, Hub, say};
 use owner::{Admitted, Start};
 use signal_hook::consts::{SIGINT, SIGTERM};
@@ -75,6 +77,22 @@ pub struct Options {
     /// Hand the archive to the source, although it belongs to another group. Retention deletes the earlier data in time.
     #[arg(long)]
     accept_new_history: bool,
+}
+
+impl Options {
+    /// The archive's options. With `REKINDLE_GROUP` a single argument is the archive, unless it names the group.
+    pub(super) fn place(&mut self) -> Result<&mut Place, String> {
+        if let (Some(single), None) = (&self.source.node, &self.place.given)
+            && !is_in_group(Some(single), KnownGroup::from_env(Role::Archiver)?.as_ref())
+        {
+            // Another server must not be stored in the group's archive, nor the group in a folder that is named like a server.
+            if is_like_address(single) || (single.contains("://") && !single.starts_with("s3://")) {
+                return Err("SOURCE is not in the group of REKINDLE_GROUP, so name its archive too".into());
+            }
+            self.place.given = self.source.node.take();
+        }
+        Ok(&mut self.place)
+    }
 }
 
 fn parse_size(text: &str) -> Result<u64, &'static str> {
@@ -132,7 +150,7 @@ pub fn run(options: &Options, args: &[String]) -> Result<(), ArchiveError> {
         signal_hook::flag::register(signal, signalled.clone()).map_err(ArchiveError::System)?;
     }
     let is_stopped = || signalled.load(Ordering::Relaxed);
-    let discovery = options.source.discovery().map_err(ArchiveError::Usage)?;
+    let discovery = options.source.discovery_as(Role::Archiver).map_err(ArchiveError::Usage)?;
     let mut store = options.place.store.open(&options.place.dest, true)?;
     let mut spool = Spool::open(options.spool.as_deref(), &store.identity())?;
     store.stage_in(spool.path());

@@ -90,8 +90,9 @@ impl Start<'_> {
                 let known = found.nodes.iter().map(Node::question);
                 Ok(revisit(&known.chain(places.iter().cloned()).collect::<Vec<_>>(), found.name.as_deref()))
             }
-            Err(DiscoveryError::First(first, Failure::Unreachable(_)))
-                if is_same_source || places.iter().any(|place| place.address == first) =>
+            Err(error)
+                if error.is_unreachable()
+                    && (is_same_source || places.iter().any(|place| place.address == self.discovery.first)) =>
             {
                 Ok(revisit(places, None))
             }
@@ -109,14 +110,15 @@ impl Start<'_> {
             let surveyed_ms = clock::now().ms;
             let mut topology = match self.survey(&identity, is_same_source) {
                 Ok(topology) => topology,
-                Err(error @ DiscoveryError::First(_, Failure::Unreachable(_))) => {
+                Err(error) if error.is_unreachable() => {
                     complaint.raise(format!("Waiting to start: {error}"));
                     std::thread::sleep(PAUSE);
                     continue;
                 }
                 Err(error) => return Err(ArchiveError::Source(error.to_string())),
             };
-            let has_answered = topology.find(&given).is_some_and(|at| topology.nodes[at].report.is_ok());
+            let answers = |address| topology.find(address).is_some_and(|at| topology.nodes[at].report.is_ok());
+            let has_answered = answers(&given) || self.discovery.machines.iter().any(answers);
             check_login(&topology)?;
             let verdict = identity.judge_and_learn(&mut topology, Some(&given));
             if !verdict.primaries.is_empty() {

@@ -29,6 +29,7 @@ use super::part::{Part, report_expired};
 use super::source::{Source, Version};
 use super::{Options, counted, warn_of_no_keys};
 use crate::archive::recover::Pin;
+use base::rights::Role;
 use client::group::Primary;
 use contents::Deletion;
 use loader::Loader;
@@ -130,22 +131,29 @@ enum Mode {
 }
 
 fn connect(options: &Options) -> Result<Target, RestoreError> {
-    let (first, login) = options.access.resolve(&options.into).map_err(RestoreError::Usage)?;
-    if first.db > 0 {
-        return Err(RestoreError::Usage(
-            "the URI names a database, but each key returns to the one that it was in".into(),
-        ));
+    let (uri, patience) =
+        ((!options.into_group).then_some(options.into.as_str()), Duration::from_secs(options.timeout));
+    let discovery = options.access.discovery(uri, &options.sentinels, Role::Admin, DISCOVERY_WAIT.min(patience));
+    let discovery = discovery.map_err(RestoreError::Usage)?;
+    if let Some(uri) = uri {
+        check_uri(uri).map_err(|why| RestoreError::Usage(why.into()))?;
+    }
+    Ok(Target::open(discovery, patience)?)
+}
+
+fn check_uri(uri: &str) -> Result<(), &'static str> {
+    let mut target = client::uri::Target::default();
+    if target.apply_uri(uri).is_ok() && target.db > 0 {
+        return Err("the URI names a database, but each key returns to the one that it was in");
     }
     // `redis://$UNSET` must not mean the default address.
-    let after_scheme = options.into.split_once("://").map_or("", |(_, rest)| rest);
-    if after_scheme.rsplit('@').next().is_none_or(|address| address.is_empty() || address.starts_with([':', '/', '?']))
-    {
-        return Err(RestoreError::Usage("the URI of the target names no host".into()));
+    let after_scheme = uri.split_once("://").map_or("", |(_, rest)| rest);
+    let address = after_scheme.rsplit('@').next().unwrap_or_default();
+    if address.is_empty() || address.starts_with([':', '/', '?']) {
+        Err("the URI of the target names no host")
+    } else {
+        Ok(())
     }
-    let patience = Duration::from_secs(options.timeout);
-    let discovery =
-        options.sentinels.discovery(first, login, DISCOVERY_WAIT.min(patience)).map_err(RestoreError::Usage)?;
-    Ok(Target::open(discovery, patience)?)
 }
 
 /// What is about to be done to the target, in words.

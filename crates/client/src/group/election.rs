@@ -1,0 +1,68 @@
+//! Which machine of a known list is the primary, decided as soon as enough machines have answered.
+
+use crate::{Failure, Info};
+
+/// What the answers so far show.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Election {
+    /// The machine at this index is the primary.
+    Won(usize),
+    /// Later answers may show a primary.
+    Open,
+    /// No machine that answers has a group, so waiting would not help.
+    Hopeless,
+}
+
+/// Judges the latest `INFO replication` of each machine. [`Failure::NotAsked`] stands for a machine that has not answered or failed yet.
+pub fn elected(answers: &[Result<Info, Failure>]) -> Election {
+    let infos = || answers.iter().enumerate().filter_map(|(at, answer)| Some((at, answer.as_ref().ok()?)));
+    let is_complete = !answers.iter().any(|answer| matches!(answer, Err(Failure::NotAsked)));
+    // A leader that was replaced does not know it at once, but every majority has a machine with the later epoch.
+    if !is_complete && infos().count() * 2 <= answers.len() {
+        return Election::Open;
+    }
+    let latest = infos().map(|(_, info)| info.number("quorum_epoch")).max();
+    if let Some((at, _)) = infos().find(|(_, info)| info.led_epoch() == latest) {
+        return Election::Won(at);
+    }
+    let are_all = |states: &[&str]| is_complete && infos().all(|(_, info)| states.contains(&info.get("quorum_state")));
+    match infos().filter(|(_, info)| info.is_primary()).collect::<Vec<_>>()[..] {
+        // The operator has switched the commit quorum off.
+        [(at, _)] if are_all(&["", "off"]) => Election::Won(at),
+        _ if are_all(&["founding"]) => Election::Hopeless,
+        _ => Election::Open,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_leader_of_the_latest_epoch_wins_once_a_majority_has_answered() {
+        for (machines, expected) in [
+            ("leading/2 ? ?", Election::Open),
+            ("following/2 leading/2 ?", Election::Won(1)),
+            ("leading/2 down down", Election::Won(0)),
+            ("leading/2 following/3 ?", Election::Open),
+            ("leading/2 following/3 leading/3", Election::Won(2)),
+            ("down following/2 following/2", Election::Open),
+            ("founding/0 following/2 down", Election::Open),
+            ("founding/0 founding/0 ?", Election::Open),
+            ("founding/0 founding/0 down", Election::Hopeless),
+            ("down down down", Election::Hopeless),
+            ("off/0 down down", Election::Won(0)),
+            ("off/0 off/0 down", Election::Open),
+        ] {
+            let answer = |machine: &str| match machine.split_once('/') {
+                Some((state, epoch)) => {
+                    let role = if state == "following" { "slave" } else { "master" };
+                    Ok(Info::parse(&format!("role:{role}\nquorum_state:{state}\nquorum_epoch:{epoch}")))
+                }
+                None if machine == "?" => Err(Failure::NotAsked),
+                None => Err(Failure::Unreachable(machine.into())),
+            };
+            assert_eq!(elected(&machines.split(' ').map(answer).collect::<Vec<_>>()), expected, "{machines}");
+        }
+    }
+}
