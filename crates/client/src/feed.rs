@@ -55,6 +55,11 @@ pub fn line<E>(mut read: impl FnMut(&mut [u8]) -> Result<usize, E>) -> Result<Op
     Ok(None)
 }
 
+/// Reads a line as [`line()`] does, from a connection whose reads wait.
+pub fn read_line(connection: &mut Connection) -> io::Result<Option<String>> {
+    line(|byte| if connection.read(byte)? == 0 { Err(closed()) } else { Ok(1) })
+}
+
 /// A snapshot that is being received.
 #[derive(Debug)]
 pub enum Snapshot {
@@ -107,8 +112,7 @@ impl Snapshot {
     pub fn request(connection: &mut Connection) -> Result<Self, String> {
         let fail = |error: io::Error| format!("Error: {}", reason(&error));
         connection.write_all(b"SYNC\r\n").map_err(fail)?;
-        let read = |byte: &mut [u8]| if connection.read(byte)? == 0 { Err(closed()) } else { Ok(1) };
-        let line = line(read).map_err(fail)?.ok_or("SYNC: the reply is too long")?;
+        let line = read_line(connection).map_err(fail)?.ok_or("SYNC: the reply is too long")?;
         match line.as_bytes()[0] {
             b'$' => Self::parse(&line).ok_or_else(|| "SYNC: bad length".into()),
             b'-' => Err(format!("SYNC with master failed: {line}")),

@@ -12,7 +12,7 @@
 //! promotes the target. No order of commands from outside is as safe. If the tool promoted first and died, its pause would expire and
 //! leave two primaries; if it demoted first, there would be none.
 //!
-//! For a source that forbids replication, `copy/` is another way, which shares only the options and the output with this one.
+//! For a source that forbids replication, and for a target that is a group, `copy/` is another way, which shares only the options and the output with this one.
 
 mod behaviour;
 mod checks;
@@ -33,7 +33,7 @@ pub use copy::fuzz_copy;
 use base::rights::Role;
 use base::text::as_line;
 use client::KnownGroup;
-use client::access::{Access, SentinelAccess};
+use client::access::{Access, SentinelAccess, is_in_group};
 use client::tool::progress_bar;
 use node::Node;
 use plan::Goal;
@@ -113,11 +113,12 @@ fn migrate(options: &Options) -> Result<u8, String> {
     if from.target.db >= 0 || to.target.db >= 0 {
         return Err("all databases are moved: take the database number out of the URI".to_owned());
     }
-    let (from, to) = (Node::new(from), Node::new(to));
+    let (mut from, to) = (Node::new(from), Node::new(to));
     if options.by_copy {
         return Ok(status(copy::run(options, &from, &to)));
     }
-    if from.address().is_loopback() && !to.address().is_loopback() {
+    let into = group.as_ref().filter(|group| is_in_group(options.to.as_deref(), Some(group)));
+    if into.is_none() && from.address().is_loopback() && !to.address().is_loopback() {
         return Err(format!("{to} cannot reach {from}: give FROM by an address that other machines can use"));
     }
     let goal = match (options.check, options.no_switch) {
@@ -126,6 +127,9 @@ fn migrate(options: &Options) -> Result<u8, String> {
         _ if options.yes || guard::is_this_process() || io::stdin().is_terminal() => Goal::Switch,
         _ => return Err("there is no terminal to ask before the switch: add --yes, --no-switch or --check".into()),
     };
+    if let Some(group) = into {
+        return Ok(status(copy::into_group::run(options, &mut from, &to, group.folder())));
+    }
     let run = Run::new(options, from, to, goal)?;
     Ok(status(if guard::is_this_process() { run.guard() } else { run.drive() }))
 }

@@ -118,7 +118,8 @@ impl View {
     }
 }
 
-fn subscribers(node: &mut Node) -> Result<i64, String> {
+/// How many sentinels listen on a server.
+pub fn subscribers(node: &mut Node) -> Result<i64, String> {
     Ok(node.ask("pubsub|numsub", &[HELLO_CHANNEL])?.elements().get(1).and_then(Value::as_int).unwrap_or(0))
 }
 

@@ -81,7 +81,7 @@ pub fn survey(from: &mut Node, to: &mut Node, scope: Scope) -> Result<Verdict, S
     Ok(verdict)
 }
 
-fn with_other_way(why: String) -> String {
+pub fn with_other_way(why: String) -> String {
     format!("{why} (if FROM is a managed service that forbids this, move with --by-copy)")
 }
 

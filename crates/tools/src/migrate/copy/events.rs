@@ -1,4 +1,5 @@
-//! Collects the keys that the source's keyspace notifications name. They only save work, so none of their failures ends a copy.
+//! Collects the names of the source's keys that change: from its replication stream (`stream.rs`), or from keyspace notifications.
+//! Notifications only save work, so none of their failures ends a copy.
 
 use super::marker::is_marker;
 use super::store::{Keys, Store};
@@ -19,6 +20,8 @@ struct Changed {
     keys: BTreeMap<u32, BTreeSet<Vec<u8>>>,
     bytes: usize,
     has_heard: bool,
+    /// Keys have changed whose names are missing here.
+    has_unknown_change: bool,
 }
 
 #[derive(Clone, Default)]
@@ -84,12 +87,33 @@ impl Events {
 
     /// Notes the key that a message of the subscription names, if it names one.
     pub fn handle(&self, message: &Value) {
-        let Some((db, key)) = named_key(message).filter(|(db, key)| !is_marker(*db, key)) else { return };
+        if let Some((db, key)) = named_key(message) {
+            self.note(db, key);
+        }
+    }
+
+    /// Notes that a key has changed.
+    pub fn note(&self, db: u32, key: &[u8]) {
+        if is_marker(db, key) {
+            return;
+        }
         let mut changed = self.changed();
         changed.has_heard = true;
-        if changed.bytes < BYTES_MAX && changed.keys.entry(db).or_default().insert(key.to_vec()) {
+        if changed.bytes >= BYTES_MAX {
+            changed.has_unknown_change = true;
+        } else if changed.keys.entry(db).or_default().insert(key.to_vec()) {
             changed.bytes += key.len() + NAME_OVERHEAD;
         }
+    }
+
+    /// Notes that any key may have changed.
+    pub fn note_unknown_change(&self) {
+        self.changed().has_unknown_change = true;
+    }
+
+    /// Whether keys have changed since the last call whose names were not noted. Only a comparison of all keys finds those.
+    pub fn take_unknown_change(&self) -> bool {
+        std::mem::take(&mut self.changed().has_unknown_change)
     }
 
     pub fn has_heard(&self) -> bool {

@@ -10,7 +10,7 @@ use client::topology::Answer;
 use resp::Value;
 
 /// The entry of the fuzz target `migrate_copy`. The input is read as RESP, and also as lines of words, which a mutation breaks less often.
-/// Each value serves as a notification, and as the reply to each command of a copy.
+/// Each value serves as a notification, and as the reply to each command of a copy. The whole input serves as a replication stream.
 ///
 /// # Panics
 /// If the marker would be copied, data without a marker would be overwritten, or a key would not have one owner.
@@ -26,6 +26,8 @@ pub fn fuzz_copy(data: &[u8]) {
     }
 
     let events = Events::default();
+    let taken = super::stream::Reader::default().take(data, &events);
+    assert!(taken.unwrap_or(0) <= data.len() as u64);
     for reply in &replies {
         events.handle(reply);
         _ = client::reply::page(reply);

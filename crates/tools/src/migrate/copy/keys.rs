@@ -3,6 +3,7 @@
 use super::store::{Keys, Shard, Store};
 use crate::diff::{Depth, Difference, Which, difference};
 use crate::migrate::Halt;
+use crate::migrate::node::Node;
 use base::text::quoted;
 use client::Pipeline;
 use client::Refusal;
@@ -10,6 +11,7 @@ use client::reply::text;
 use resp::Value;
 use std::collections::BTreeMap;
 use std::hash::RandomState;
+use std::time::Duration;
 
 /// Both the source and the tool hold the payloads of a round, so the number of its keys is steered towards this size.
 const ROUND_BYTES: usize = 4 << 20;
@@ -47,8 +49,9 @@ pub struct Pair {
 }
 
 impl Pair {
-    pub fn new(from: Store, to: Store) -> Self {
-        Self { from, to, hash_key: RandomState::new(), round_keys: 8, big: BTreeMap::new() }
+    pub fn open(from: &Node, to: &Node, timeout: Duration) -> Result<Self, Halt> {
+        let (from, to) = (Store::open(from, timeout)?, Store::open(to, timeout)?);
+        Ok(Self { from, to, hash_key: RandomState::new(), round_keys: 8, big: BTreeMap::new() })
     }
 
     /// Makes the target's functions those of the source. A service may forbid `FUNCTION`, so it is not sent without need.

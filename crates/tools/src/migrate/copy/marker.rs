@@ -10,7 +10,7 @@ use client::reply::text;
 use std::collections::BTreeMap;
 
 /// Its name in database 0.
-const KEY: &str = "rekindle-migrate:unfinished";
+pub const KEY: &str = "rekindle-migrate:unfinished";
 /// The field with the source's address. A field that is a shard's run ID and a database has the cursor there.
 const SOURCE: &str = "from";
 const DONE: &str = "done";

@@ -5,14 +5,18 @@
 //! ```
 //!
 //! Only the last step proves anything. So a key that changes while it is copied, a lost notification and an interruption cost time, but no data.
+//!
+//! `into_group.rs` takes the same steps, but learns of all changes from the replication stream, and stops the writers itself.
 
 mod capacity;
 mod events;
 #[cfg(any(test, feature = "fuzz"))]
 mod fuzz;
+pub mod into_group;
 mod keys;
 mod marker;
 mod store;
+mod stream;
 
 #[cfg(any(test, feature = "fuzz"))]
 pub use fuzz::fuzz_copy;
@@ -58,25 +62,11 @@ impl Progress {
 
 pub fn run(options: &Options, from: &Node, to: &Node) -> Result<(), Halt> {
     let timeout = Duration::from_secs(options.timeout);
-    let open = || Ok::<_, Halt>(Pair::new(Store::open(from, timeout)?, Store::open(to, timeout)?));
+    let open = || Pair::open(from, to, timeout);
     let mut pair = open()?;
     let (old, new) = (release(pair.from.report()), release(pair.to.report()));
     say(&format!("From {from} ({old}) to {to} ({new}), key by key."));
-    let mut marker = check(&mut pair, from)?;
-    capacity::check_rights(&mut pair)?;
-    let lack = capacity::lack_of_memory(&pair.from, &pair.to);
-    if options.check {
-        check_types(&mut pair.from)?;
-        capacity::check_payloads(&mut pair)?;
-    }
-    match lack {
-        Some(lack) if options.check => {
-            return Err(Halt::Refused(format!("{lack}. Raise it, or TO would evict keys or refuse them")));
-        }
-        // Products need different amounts for the same data, and a copy that does not fit loses nothing.
-        Some(lack) => say(&format!("Warning: {lack}. The copy fails if TO evicts keys or refuses them.")),
-        None => say("Checked: nothing stands in the way."),
-    }
+    let mut marker = check_all(&mut pair, from, options)?;
     if options.check {
         return Ok(());
     }
@@ -99,7 +89,7 @@ pub fn run(options: &Options, from: &Node, to: &Node) -> Result<(), Halt> {
         let mut pair = open()?;
         marker.require_intact(&pair.from)?;
         pair.copy_functions()?;
-        let (keys, repaired) = verify(&mut pair, &events)?;
+        let (keys, repaired) = verify(&mut pair, &events, &|_| Ok(()))?;
         let after = open()?;
         if repaired > 0 {
             say(&format!("Repaired: {repaired} keys differed, so all are compared again."));
@@ -117,7 +107,27 @@ pub fn run(options: &Options, from: &Node, to: &Node) -> Result<(), Halt> {
     )))
 }
 
-/// Changes nothing. Returns how far an earlier run has come.
+/// Makes all checks, and changes nothing. Returns how far an earlier run has come.
+fn check_all(pair: &mut Pair, from: &Node, options: &Options) -> Result<Marker, Halt> {
+    let marker = check(pair, from)?;
+    capacity::check_rights(pair)?;
+    let lack = capacity::lack_of_memory(&pair.from, &pair.to);
+    if options.check {
+        check_types(&mut pair.from)?;
+        capacity::check_payloads(pair)?;
+    }
+    match lack {
+        Some(lack) if options.check => {
+            return Err(Halt::Refused(format!("{lack}. Raise it, or TO would evict keys or refuse them")));
+        }
+        // Products need different amounts for the same data, and a copy that does not fit loses nothing.
+        Some(lack) => say(&format!("Warning: {lack}. The copy fails if TO evicts keys or refuses them.")),
+        None => say("Checked: nothing stands in the way."),
+    }
+    Ok(marker)
+}
+
+/// Checks the servers themselves. Returns how far an earlier run has come.
 fn check(pair: &mut Pair, from: &Node) -> Result<Marker, Halt> {
     if pair.from.shares_a_server_with(&pair.to) {
         return Err(Halt::Refused("FROM and TO are the same server".into()));
@@ -202,6 +212,11 @@ fn follow(pair: &mut Pair, events: &Events, from: &Node) -> Result<(), Halt> {
         "Following: no keyspace notification has come yet. With notify-keyspace-events EA on FROM, the last pass has less to repair."
     });
     say(&format!("Stop all writers of {from}, and then type yes for the last pass."));
+    await_yes(pair, events)
+}
+
+/// Copies the keys that change, until the user types yes.
+fn await_yes(pair: &mut Pair, events: &Events) -> Result<(), Halt> {
     let (sender, answers) = mpsc::channel();
     std::thread::spawn(move || sender.send(std::io::stdin().lines().next()));
     loop {
@@ -221,7 +236,11 @@ fn follow(pair: &mut Pair, events: &Events, from: &Node) -> Result<(), Halt> {
 }
 
 /// Compares all keys, and copies those that differ. Returns how many there are, and how many have differed.
-fn verify(pair: &mut Pair, events: &Events) -> Result<(u64, u64), Halt> {
+fn verify(
+    pair: &mut Pair,
+    events: &Events,
+    between_pages: &dyn Fn(&mut Pair) -> Result<(), Halt>,
+) -> Result<(u64, u64), Halt> {
     let (mut progress, mut compared, mut repaired) =
         (Progress::new("Verifying", pair.from.keys() + pair.to.keys()), 0, 0);
     for is_source in [true, false] {
@@ -236,6 +255,7 @@ fn verify(pair: &mut Pair, events: &Events) -> Result<(u64, u64), Halt> {
                 }
                 compared += keys.len() as u64;
                 repaired += pair.repair(db, keys)?;
+                between_pages(pair)?;
             }
         }
     }
