@@ -140,7 +140,7 @@ impl Remote {
         let patience = reach.timeout.map_or(patience, Duration::from_secs);
         let mut remote = match &reach.member {
             Some(member) => {
-                let (target, login) = reach.access.resolve(member)?;
+                let client::Endpoint { target, login, .. } = reach.access.server(member, ANSWER_TIME)?;
                 let first = Address { host: target.host, port: target.port };
                 Self::new(first, target.is_secure.then_some(target.tls), login, patience)
             }
@@ -177,7 +177,8 @@ impl Remote {
 
     fn new(first: Address, tls: Option<tls::ClientSettings>, login: Option<Login>, patience: Duration) -> Self {
         let (sentinel_login, name, sessions) = (None, None, Sessions::default());
-        let discovery = Discovery { first, tls, login, sentinel_login, name, timeout: ANSWER_TIME, sessions };
+        let discovery =
+            Discovery { first, machines: Vec::new(), tls, login, sentinel_login, name, timeout: ANSWER_TIME, sessions };
         Self {
             admin: None,
             discovery,

@@ -7,7 +7,6 @@ use crate::cli::options::Options;
 use base::slots::slot_of;
 use client::listing::Address;
 use client::uri::Target;
-use resp::Value;
 use std::collections::BTreeMap;
 
 pub fn import(options: &Options, entry: &Address) -> Result {
