@@ -3,6 +3,7 @@
 mod access;
 mod groups;
 mod logins;
+mod managed;
 mod servers;
 mod sharing;
 mod verdict;

@@ -104,7 +104,7 @@ fn unreachable(topology: &Topology, at: usize, failure: &Failure, down: &[usize]
 
 /// How to renew the certificates of a group that `rekindle init` has made.
 pub(super) const RENEWAL: &str =
-    "In a group from rekindle init, run rekindle init --renew, and copy server.crt and server.key to the machine.";
+    "In a group from rekindle init, run rekindle init --renew, and copy the new server.crt to the machine.";
 
 /// Why a connection has failed, as far as the words of the system and of OpenSSL tell.
 enum Cause {

@@ -11,8 +11,6 @@ use client::{Connection, Failure, reason};
 use resp::Value;
 use std::time::Duration;
 
-/// The exit status if no machine could be examined.
-const UNKNOWN: u8 = 3;
 /// The options that name a machine's further ports, and who uses each port.
 const PORTS: [(&str, &str); 2] = [("primary-port", "Applications"), ("admin-port", "The page, probes and Prometheus")];
 /// The most machines whose further ports are tried. Each port takes a thread.
@@ -54,7 +52,7 @@ pub fn run(options: &Options) -> Result<u8, String> {
     } else {
         report(&topology, &health, &machines, &found).into_bytes()
     })?;
-    Ok(if topology.nodes.iter().any(|node| node.report.is_ok()) { health.level.exit_status() } else { UNKNOWN })
+    Ok(health.level.exit_status())
 }
 
 fn machines<'a>(discovery: &Discovery, topology: &'a Topology) -> Vec<Machine<'a>> {
