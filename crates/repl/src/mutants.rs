@@ -262,6 +262,8 @@ pub enum Mutant {
     QuorumServesRemoved,
     /// A removed machine campaigns, and may win.
     QuorumElectsRemoved,
+    /// A spare that has resumed from the former primary stays its replica.
+    QuorumStaysBehindOldPrimary,
 }
 
 base::mutant_switch!(Mutant);

@@ -125,7 +125,7 @@ fn restore_and_compare(site: &Site, values: &[Value]) {
     let restored = wait_for("the last write in the archive", || {
         let folder = Folder::new();
         let data = folder.file("data");
-        site.run(&["restore", &site.archive(), "--into", &data]).ok()?;
+        site.run(&["restore", &site.archive(), "--with-shared", "--into", &data]).ok()?;
         let server = ours(&["--dir", &data]);
         (server.int(&["EXISTS", "end"]) == 1)
             .then(|| (server.int(&["DBSIZE"]), values_of(&mut server.client()).unwrap()))

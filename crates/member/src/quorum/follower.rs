@@ -35,6 +35,8 @@ pub struct Follower {
     is_deposed: bool,
     /// The last address that the protocol, rather than an operator, has made this server follow.
     followed_address: Option<HostPort>,
+    /// The last address at which the link has reached a primary, since the operator last chose a source.
+    led_from: Option<HostPort>,
     /// Since when each probe has found this voter linked to a replica.
     chained_ms: Option<FreshTime>,
 }
@@ -68,7 +70,10 @@ impl Follower {
         self.handshake = Some(Handshake { attempt: cx.node.attempt(), offer: offer(state), source: None });
     }
 
-    pub fn answered(&mut self, source: Option<PeerState>) {
+    pub fn answered(&mut self, source: Option<PeerState>, cx: &Context) {
+        if source.is_some_and(|source| source.role == PeerRole::Primary) {
+            self.led_from = cx.node.primary().cloned();
+        }
         if let Some(handshake) = &mut self.handshake {
             handshake.source = Some(source);
         }
@@ -91,8 +96,10 @@ impl Follower {
         let data_epoch = local.affiliation.record().map_or(0, |record| record.epoch);
         // In a cluster, operators do not chain replicas. A chain there is left over from a winner that was replaced before the bus heard of
         // it.
-        // The same holds with seeds, which replace `replicaof`.
-        let finds_own_source = cx.node.is_clustered() || local.seeds.are_given();
+        // The same holds with seeds, which replace `replicaof`, and behind a source that was the primary when the server came to it.
+        let has_former_primary =
+            self.led_from.as_ref() == cx.node.primary() && !breaks(Mutant::QuorumStaysBehindOldPrimary);
+        let finds_own_source = cx.node.is_clustered() || local.seeds.are_given() || has_former_primary;
         let may_be_chained = !(local.is_listed() || is_needed && cx.settings.quorum.votes || finds_own_source);
         let by_link = match (cx.node.link().map(|link| (link.state(), link.heard_ms())), source) {
             // The old data is gone, and the new data needs no link to be built.
@@ -117,6 +124,11 @@ impl Follower {
             (Some(_) | None, _) => 0,
         };
         self.followed_epoch.max(by_link)
+    }
+
+    /// The operator chooses the server's source, which may be a replica.
+    pub fn note_operator_choice(&mut self) {
+        self.led_from = None;
     }
 
     pub fn note_followed_address(&mut self, address: HostPort) {

@@ -463,6 +463,7 @@ impl RoleState {
         }
         self.step_down(now, "it was told to follow another server", None, cx);
         if let Role::Follower(follower, election) = &mut self.role {
+            follower.note_operator_choice();
             follower.note_followed(self.local.affiliation.record().map_or(0, |record| record.epoch));
             election.cancel(FreshTime::default());
         }

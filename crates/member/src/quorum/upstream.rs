@@ -141,7 +141,7 @@ fn leave_unless_voter(role_state: &mut RoleState, cx: &mut Context) {
 
 fn note_source(source: Option<PeerState>, role_state: &mut RoleState, cx: &mut Context) {
     let Role::Follower(follower, election) = &mut role_state.role else { return };
-    follower.answered(source);
+    follower.answered(source, cx);
     let is_chained = source
         .is_some_and(|source| source.role == PeerRole::Follower && source.silent_ms < Timer::PrimaryAlive.ms() as u64);
     if is_chained && role_state.local.is_listed() && !election.is_candidate() {

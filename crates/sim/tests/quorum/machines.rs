@@ -153,3 +153,17 @@ fn force_keeps_the_removed_machines_out_and_stops_calling_those_removed_later() 
     assert_eq!(stage.report(1).unwrap().abandoned, []);
     stage.end()
 }
+
+/// Only a direct replica of the primary can take a voter's place.
+#[test]
+pub fn a_spare_does_not_stay_behind_the_former_primary() -> Verdict {
+    let mut stage = Stage::new(Plan::quiet(3, 4, ALWAYS))?;
+    stage.split(&[1], &[3]);
+    stage.order(0, Order::Failover(Some(1)));
+    stage.await_leader(1)?;
+    let value = stage.write(1, 1)?;
+    stage.wait(|world| world.follows(3) == Some(0) && world.value(3, 1) == value)?;
+    stage.heal_network();
+    stage.expect_soon(|world| world.follows(3) == Some(1), "the spare stays behind")?;
+    stage.end()
+}

@@ -164,6 +164,7 @@ const BY_SCENARIO: &[Directed] = &[
         machines::a_removed_machine_with_all_the_data_wins_no_election,
         "leads although it is removed",
     ),
+    (Mutant::QuorumStaysBehindOldPrimary, machines::a_spare_does_not_stay_behind_the_former_primary, "stays behind"),
     (Mutant::QuorumObeysVerdictOnBusyPrimary, crate::shards::scenarios::a_busy_primary_keeps_its_shard, "is deposed"),
 ];
 
