@@ -15,12 +15,14 @@ $ STEADY='--quorum-failover-after 20000 --quorum-timeout 20000'
 "#;
 
 /// The steps that the page describes in words, each with the command before which the reader takes it.
-const BY_HAND: [(&str, &str); 7] = [
+const BY_HAND: [(&str, &str); 8] = [
     ("export REKINDLE_GROUP", "start shop/db1 shop/db2 shop/db3"),
     (
         "rekindle migrate",
-        "redis-server --port OLD_PORT --bind 127.0.0.1 --save '' --logfile old.log &\n$ redis-cli -p OLD_PORT set old 1\nOK",
+        "redis-server --port OLD_PORT --bind 127.0.0.1 --save '' --requirepass PASSWORD --logfile old.log &\n\
+         $ REDISCLI_AUTH=PASSWORD redis-cli -p OLD_PORT set old data\nOK",
     ),
+    ("rekindle cli set greeting", "rekindle cli get old\n\"data\""),
     ("rekindle group add db4", "off shop/db3; start shop/db4"),
     ("rekindle group add db5", "start shop/db5 shop/db6"),
     ("rekindle group restart\n", "off shop/db5 shop/db6"),
@@ -44,7 +46,7 @@ fn a_group_is_set_up_and_operated_as_documented() {
         page = page.replace(&format!("db{n}"), &format!("127.0.0.{n}:{port}"));
     }
     let page = page.replace("db.example.com", "localhost").replace("/backups/shop", "backups");
-    let page = page.replace("old:6379", "127.0.0.1:OLD_PORT").replace("OLD_PORT", &old_port.to_string());
+    let page = page.replace("old-redis:6379", "127.0.0.1:OLD_PORT").replace("OLD_PORT", &old_port.to_string());
     replay(&Shell::start(), &format!("{MACHINES}{page}"));
 }
 

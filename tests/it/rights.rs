@@ -1,6 +1,5 @@
 //! The table of rights: the manual shows it, each row is enough for its job, and no row has more than its job takes.
 
-use crate::support::client::text;
 use crate::support::sentinel::{NAME, Sentinel};
 use crate::support::session::document;
 use crate::support::shop::{Running, Shop};
@@ -101,7 +100,7 @@ fn the_archiver_and_the_doctor_use_each_of_their_rights() {
     let (primary, replica) = (ours(&[]), ours(&[]));
     replica.follow(&primary);
     let _sentinel = Sentinel::start(Product::Ours, &format!("sentinel monitor {NAME} 127.0.0.1 {} 1\n", primary.port));
-    wait_until(PATIENCE, || text(&primary.call(&["PUBSUB", "NUMSUB", "__sentinel__:hello"]).elements()[1]) != "0");
+    wait_until(PATIENCE, || primary.call(&["PUBSUB", "NUMSUB", "__sentinel__:hello"]).elements()[1].as_int() > Some(0));
     let (servers, folder) = ([&node, &primary, &replica], Folder::new());
     let (mut users, mut tools) = (Vec::new(), Vec::new());
     for (role, targets) in [(Role::Monitor, &servers[..2]), (Role::Archiver, &servers[..1])] {

@@ -39,13 +39,12 @@ const PATIENCE_OF_ADD: Duration = Duration::from_secs(900);
 /// Shows the health of a group, and founds, grows, shrinks, restarts and recovers it.
 #[derive(clap::Parser, Debug)]
 #[command(name = "rekindle group", version, args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
-#[command(
-    after_help = "REKINDLE_GROUP names the admin folder that rekindle init has written. For any other commit quorum, give a \
-member's address: as the argument, or to a command as --member.
+#[command(after_help = "\
+REKINDLE_GROUP names the admin folder that rekindle init has written. For any other commit quorum,
+give a member's address: as the argument, or to a command as --member.
 
-Without a command, the exit status is 0 if the group is healthy, 1 for a warning, 2 for something critical, and 3 if nothing could be \
-examined. A command exits with 0 when its job is done, and with 1 otherwise. It can then be repeated."
-)]
+Exit status without a command: 0 healthy, 1 a warning, 2 something critical, 3 nothing could be examined.
+A command exits with 0 when its job is done, and otherwise with 1. An interrupted one can be repeated.")]
 pub struct Options {
     // For the help and the completions. `main` parses a subcommand by itself, since its exit statuses differ.
     #[command(subcommand)]

@@ -140,9 +140,18 @@ impl Remote {
         let patience = reach.timeout.map_or(patience, Duration::from_secs);
         let mut remote = match &reach.member {
             Some(member) => {
-                let (target, login) = reach.access.resolve(member)?;
-                let first = Address { host: target.host, port: target.port };
-                Self::new(first, target.is_secure.then_some(target.tls), login, patience)
+                if member.is_empty() {
+                    return Err("--member needs HOST:PORT".into());
+                }
+                let target = reach.access.target(Some(member))?;
+                let has_files = target.tls != tls::ClientSettings::default();
+                if has_files && !target.is_secure {
+                    return Err(
+                        "--cacert, --cert and --key need --tls: without it the password would be sent in the clear"
+                            .into(),
+                    );
+                }
+                Self::new(target.address(), target.is_secure.then(|| target.tls.clone()), target.login(), patience)
             }
             None => Self::of_folder(admin_folder(", or give a member's address with --member")?, patience)?,
         };
@@ -177,7 +186,8 @@ impl Remote {
 
     fn new(first: Address, tls: Option<tls::ClientSettings>, login: Option<Login>, patience: Duration) -> Self {
         let (sentinel_login, name, sessions) = (None, None, Sessions::default());
-        let discovery = Discovery { first, tls, login, sentinel_login, name, timeout: ANSWER_TIME, sessions };
+        let discovery =
+            Discovery { first, machines: Vec::new(), tls, login, sentinel_login, name, timeout: ANSWER_TIME, sessions };
         Self {
             admin: None,
             discovery,
@@ -194,9 +204,10 @@ impl Remote {
         self.admin.as_ref().map_or("the group", AdminFolder::name)
     }
 
-    /// Also asks these machines in each look. They get the password, so the operator must have named them.
+    /// Also asks these new machines in each look. They get the password, so the operator must have named them.
     pub fn include(&mut self, machines: &[Address]) {
         self.seeds.extend(machines.iter().cloned());
+        self.direct.extend(machines.iter().cloned());
     }
 
     /// Asks all servers for their state.
@@ -279,12 +290,27 @@ impl Remote {
     pub fn wait<T>(
         &mut self,
         advice: &str,
-        step: impl FnMut(&Self, &View) -> Result<Step<T>, String>,
+        mut step: impl FnMut(&Self, &View) -> Result<Step<T>, String>,
     ) -> Result<T, String> {
         let patience = self.patience;
-        let outcome = self.repeat(patience, true, step)?;
+        let outcome = self.repeat(patience, true, |remote, view| match remote.unchain(view)? {
+            Ok(()) => step(remote, view),
+            Err(pending) => Ok(Err(pending)),
+        })?;
         outcome
             .map_err(|pending| format!("no progress for {} s: {}", patience.as_secs(), with_advice(&pending, advice)))
+    }
+
+    /// After a handover, a spare can stay behind as a replica of the former primary, where it cannot become a voter. This points it at
+    /// the primary.
+    fn unchain(&self, view: &View) -> Result<Step<()>, String> {
+        let is_left_behind =
+            |address: &Address| self.direct.contains(address) && view.is_chained(address) && !view.votes(address);
+        let spare = view.machines().into_iter().find(is_left_behind).and_then(|address| view.node(&address));
+        let Some((spare, primary)) = spare.zip(view.primary()) else { return Ok(Ok(())) };
+        let Address { host, port } = view.announced(&primary.address);
+        let sent = self.send(spare, "replicaof", &[&host, &port.to_string()])?;
+        Ok(sent.and(Err(Pending::new(format!("{} still replicates from another replica", name(&spare.address))))))
     }
 
     /// Checks a condition of a command. The refusal comes only if the condition stays unmet for a few seconds.

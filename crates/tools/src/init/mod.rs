@@ -191,7 +191,7 @@ pub(crate) fn how_to_start(root: &Path, machines: &[Machine]) -> String {
     if machines.iter().all(machines::is_loopback) {
         let lines =
             machines.iter().map(|m| format!("\n     rekindle server {} &", folder(m).join(SERVER_FILE).display()));
-        return format!("Start the servers:{}", lines.collect::<String>());
+        return format!("Start each server:{}", lines.collect::<String>());
     }
     let lines = machines.iter().map(|m| format!("\n     {}  to /etc/rekindle on {}", folder(m).display(), m.host()));
     format!(
