@@ -2,7 +2,7 @@
 
 use crate::support::shop::{Outcome, Running, Shop};
 use crate::support::waiting::{SILENCE_LIMIT, StopAtEnd};
-use crate::support::{Folder, PATIENCE, Server, client, holds_within, ours, program, wait_until};
+use crate::support::{Folder, PATIENCE, Server, client, free_port, holds_within, ours, program, wait_until};
 use std::fs;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -216,6 +216,15 @@ fn commands_that_are_killed_at_any_point_can_be_repeated() {
     interrupt_until_done(&mut shop, &["group", "restart"]).expect(0, &["Restarted"]);
     assert_eq!((voters(&shop), shop.app(3).text(&["GET", "k"])), (vec![1, 2, 3], "v".into()));
     assert_lists(&shop, &[1, 2, 3]);
+    (1..3).for_each(|machine| shop.kill(machine));
+    interrupt_until_done(&mut shop, &["group", "recover", &host, "--yes"]).expect(0, &["To get back to three"]);
+    // The lost machines return with their disks.
+    shop.start(&[1, 2]);
+    wait_until(PATIENCE, || {
+        [1, 2].map(|machine| shop.info(machine, "master_port")) == [3, 3].map(|m| shop.port(m).to_string())
+    });
+    wait_until(PATIENCE, || voters(&shop) == [1, 2, 3]);
+    assert_eq!(shop.app(1).text(&["GET", "k"]), "v");
 }
 
 #[test]
@@ -288,6 +297,9 @@ fn a_commit_quorum_that_init_did_not_make_is_operated_through_any_member() {
     spawn(1, &["add", &hosts[3]]).finish().expect(0, &["The group has 4 machines and 3 voters"]);
     spawn(0, &["remove", &hosts[0]]).finish().expect(0, &["The group has 3 machines and 3 voters"]);
     servers[0].kill();
+    let dead_spare = format!("127.0.0.1:{}", free_port());
+    spawn(1, &["remove", &dead_spare]).finish().expect(1, &["add --unknown"]);
+    spawn(1, &["remove", &dead_spare, "--unknown"]).finish().expect(0, &["is removed"]);
     spawn(2, &["failover", &hosts[3]]).finish().expect(0, &[]);
     let restarting = spawn(1, &["restart", &hosts[1]]);
     servers[1].wait_for_end();

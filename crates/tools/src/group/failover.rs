@@ -77,7 +77,7 @@ impl Handover {
 pub fn stragglers(before: &View, view: &View) -> Option<Pending> {
     let mut followers = view.machines();
     followers.retain(|address| before.is_ready(address) && view.state(address).is_running());
-    let unheard = || voters::is_unheard(view).then(|| Pending::new("the primary has not heard all voters"));
+    let unheard = || voters::is_unheard(view).then(|| Pending::voters(view));
     Pending::machines(view, &followers).or_else(unheard)
 }
 

@@ -11,6 +11,7 @@ use crate::init::folders::{self, APP_URL, SHARED_ROLES};
 use crate::wording::{list, say, warn};
 use base::machine::Machine;
 use base::text::as_line;
+use client::access::Access;
 use client::admin_folder::address_of;
 use client::listing::Address;
 use client::reply::text;
@@ -25,7 +26,7 @@ pub fn run(patience: Duration) -> Result<(), String> {
     let admin = remote::admin_folder("")?;
     let users = user_commands(&admin)?;
     folders::check_writable(&admin)?;
-    let mut remote = Remote::of_folder(admin.clone(), patience)?;
+    let mut remote = Remote::of_folder(admin.clone(), &Access::default(), patience)?;
     let first =
         remote.require(&format!("Nothing was changed. {REPEAT}"), |remote, view| check(remote, &admin, view))?;
     warn_of_closed_ports(&admin.file().machines);
@@ -160,7 +161,10 @@ fn advance(remote: &Remote, view: &View, first: &Address, pace: &mut Pace) -> Re
     if let Some(pending) = Pending::machines(view, &view.listed) {
         return Ok(Err(pending));
     }
-    if !view.is_settled() || voters::is_unheard(view) || primary.field("quorum_survives_primary_loss") != "1" {
+    if !view.is_settled() || voters::is_unheard(view) {
+        return Ok(Err(Pending::voters(view)));
+    }
+    if primary.field("quorum_survives_primary_loss") != "1" {
         let others = list(view.listed.iter().filter(|address| !view.is_primary(address)).map(name));
         return Ok(Err(Pending::new(format!(
             "{others} could not elect a primary yet. If that lasts, check that each machine may connect to each other one"

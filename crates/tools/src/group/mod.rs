@@ -75,6 +75,9 @@ enum Command {
         /// The machines, as rekindle group shows them.
         #[arg(value_name = "HOST", required = true)]
         hosts: Vec<String>,
+        /// Also keep out a machine that the group does not know. The group forgets a spare that is down, unless the admin folder lists it.
+        #[arg(long)]
+        unknown: bool,
         #[command(flatten)]
         reach: Reach,
     },
@@ -117,7 +120,7 @@ fn run(command: &Command) -> Result<(), String> {
     match command {
         Command::Found { timeout } => found::run(timeout.map_or(PATIENCE, Duration::from_secs)),
         Command::Add { hosts, reach } => add::run(&mut Remote::open(reach, PATIENCE_OF_ADD)?, hosts),
-        Command::Remove { hosts, reach } => remove::run(&mut Remote::open(reach, PATIENCE)?, hosts),
+        Command::Remove { hosts, unknown, reach } => remove::run(&mut Remote::open(reach, PATIENCE)?, hosts, *unknown),
         Command::Failover { host, reach } => failover::run(&mut Remote::open(reach, PATIENCE)?, host.as_deref()),
         Command::Restart { hosts, reach } => restart::run(&mut Remote::open(reach, PATIENCE)?, hosts),
         Command::Recover { host, yes, reach } => recover::run(&mut Remote::open(reach, PATIENCE)?, host, *yes),

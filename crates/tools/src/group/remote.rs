@@ -3,14 +3,14 @@
 use super::state::{State, cause, name};
 use super::view::{View, group_id, number};
 use crate::wording::{list, progress};
-use base::rights::Role;
+
 use base::text::as_line;
 use client::access::Access;
 use client::admin_folder::VARIABLE;
 use client::group::Identity;
 use client::listing::Address;
 use client::topology::{Discovery, Node, Question, Sessions, Standing, Topology};
-use client::{AdminFolder, Failure, Login, Refusal, Session};
+use client::{AdminFolder, Failure, Refusal, Session};
 use resp::Value;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -36,7 +36,7 @@ pub fn seconds() -> clap::builder::RangedU64ValueParser {
 /// How a subcommand finds the group, and how long it waits.
 #[derive(clap::Args, Debug)]
 pub struct Reach {
-    /// Any member of the group, in place of REKINDLE_GROUP. No admin folder is then read or updated.
+    /// Any member of the group, in place of REKINDLE_GROUP. The admin folder is then not updated.
     #[arg(long, value_name = "HOST:PORT")]
     member: Option<String>,
     #[command(flatten)]
@@ -82,6 +82,21 @@ impl Pending {
     /// The same wait, as the last part of a longer one. Reaching it is progress.
     pub fn into_last_stage(self) -> Self {
         Self { stage: u64::MAX, ..self }
+    }
+
+    /// The wait for the primary to count a voter or to change their list. After a full sync that takes until the replica has written its
+    /// append-only file, which reports no progress but its duration.
+    pub fn voters(view: &View) -> Self {
+        let writing = view.members().filter(|node| node.field("aof_rewrite_in_progress") == "1");
+        let writing: Vec<&Node> = writing.filter(|node| !view.is_primary(&node.address)).collect();
+        let amount =
+            writing.iter().map(|node| number(node, "aof_current_rewrite_time_sec")).fold(0, u64::saturating_add);
+        match writing.first() {
+            Some(node) => {
+                Self { amount, ..Self::new(format!("{} is writing the data to its disk", name(&node.address))) }
+            }
+            None => Self::new("the primary has not confirmed all voters"),
+        }
     }
 
     /// The wait of a group that has no primary.
@@ -138,22 +153,12 @@ impl Remote {
     /// Finds a group that has been founded.
     pub fn open(reach: &Reach, patience: Duration) -> Result<Self, String> {
         let patience = reach.timeout.map_or(patience, Duration::from_secs);
-        let mut remote = match &reach.member {
-            Some(member) => {
-                if member.is_empty() {
-                    return Err("--member needs HOST:PORT".into());
-                }
-                let target = reach.access.target(Some(member))?;
-                let has_files = target.tls != tls::ClientSettings::default();
-                if has_files && !target.is_secure {
-                    return Err(
-                        "--cacert, --cert and --key need --tls: without it the password would be sent in the clear"
-                            .into(),
-                    );
-                }
-                Self::new(target.address(), target.is_secure.then(|| target.tls.clone()), target.login(), patience)
+        let mut remote = match reach.member.as_deref() {
+            Some("") => return Err("--member needs HOST:PORT".into()),
+            Some(member) => Self::at(member, &reach.access, patience)?,
+            None => {
+                Self::of_folder(admin_folder(", or give a member's address with --member")?, &reach.access, patience)?
             }
-            None => Self::of_folder(admin_folder(", or give a member's address with --member")?, patience)?,
         };
         remote.require("", |remote, view| {
             let failure = |node: &Node| Some(cause(&node.address, node.report.as_ref().err()?));
@@ -178,25 +183,31 @@ impl Remote {
     }
 
     /// The machines of an admin folder, which need not have a group yet.
-    pub fn of_folder(admin: AdminFolder, patience: Duration) -> Result<Self, String> {
-        let login = admin.login(Role::Admin).map_err(|error| error.to_string())?;
-        let remote = Self::new(admin.machines()[0].clone(), admin.tls(), Some(login), patience);
+    pub fn of_folder(admin: AdminFolder, access: &Access, patience: Duration) -> Result<Self, String> {
+        let remote = Self::at(&admin.machines()[0].bracketed(), access, patience)?;
         Ok(Self { seeds: admin.machines().iter().cloned().collect(), admin: Some(admin), ..remote })
     }
 
-    fn new(first: Address, tls: Option<tls::ClientSettings>, login: Option<Login>, patience: Duration) -> Self {
-        let (sentinel_login, name, sessions) = (None, None, Sessions::default());
-        let discovery =
-            Discovery { first, machines: Vec::new(), tls, login, sentinel_login, name, timeout: ANSWER_TIME, sessions };
-        Self {
-            admin: None,
-            discovery,
-            seeds: BTreeSet::new(),
-            pinned: None,
-            direct: BTreeSet::new(),
-            first_commit: None,
-            patience,
+    /// The group of one server. For a machine of `REKINDLE_GROUP`, the admin folder supplies what the options leave out.
+    fn at(server: &str, access: &Access, patience: Duration) -> Result<Self, String> {
+        let target = access.target(Some(server))?;
+        if !target.is_secure && target.tls != tls::ClientSettings::default() {
+            return Err(
+                "--cacert, --cert and --key need --tls: without it the password would be sent in the clear".into()
+            );
         }
+        let discovery = Discovery {
+            first: target.address(),
+            machines: Vec::new(),
+            login: target.login(),
+            tls: target.is_secure.then_some(target.tls),
+            sentinel_login: None,
+            name: None,
+            timeout: ANSWER_TIME,
+            sessions: Sessions::default(),
+        };
+        let (seeds, direct) = Default::default();
+        Ok(Self { admin: None, discovery, seeds, pinned: None, direct, first_commit: None, patience })
     }
 
     /// The group's name for a sentence.

@@ -9,7 +9,7 @@ use crate::wording::{list, say};
 use client::admin_folder::address_of;
 use client::listing::Address;
 
-pub fn run(remote: &mut Remote, hosts: &[String]) -> Result<(), String> {
+pub fn run(remote: &mut Remote, hosts: &[String], allows_unknown: bool) -> Result<(), String> {
     let before = remote.await_primary()?;
     if let Some(primary) = before.primary().filter(|primary| primary.field("quorum_settled").is_empty()) {
         return Err(format!(
@@ -20,7 +20,14 @@ pub fn run(remote: &mut Remote, hosts: &[String]) -> Result<(), String> {
     let known = [before.machines(), before.removed()].concat();
     let mut leaving = Vec::new();
     for host in hosts {
-        let address = before.choose(host, &known)?;
+        let address = match (before.choose(host, &known), host.parse()) {
+            (Ok(address), _) => address,
+            (Err(_), Ok(machine)) if allows_unknown => address_of(&machine),
+            (Err(error), Ok(_)) => {
+                return Err(format!("{error}.\nIf it is a spare that is down, add --unknown to keep it out."));
+            }
+            (Err(error), Err(_)) => return Err(error),
+        };
         if !leaving.contains(&address) {
             leaving.push(address);
         }

@@ -82,7 +82,7 @@ fn can_spare(view: &View, address: &Address) -> Result<Step<()>, String> {
         return Ok(Err(Pending::primary(view)));
     }
     if !view.is_settled() || voters::is_unheard(view) {
-        return Ok(Err(Pending::new("the primary has not heard all voters")));
+        return Ok(Err(Pending::voters(view)));
     }
     let others = || voters.iter().filter(|voter| voter.address != *address);
     if !view.votes(address) || 2 * others().filter(|voter| voter.is_ready).count() > voters.len() {
@@ -105,7 +105,7 @@ fn is_back(view: &View, address: &Address) -> Step<String> {
     }
     let has_old_id = view.voters().iter().any(|voter| voter.address == *address && !voter.is_running);
     if has_old_id || !view.is_settled() || voters::is_unheard(view) {
-        return Err(Pending::new(format!("{} does not vote yet", name(address))));
+        return Err(Pending::voters(view));
     }
     Ok(view.field(address, "rekindle_version").to_owned())
 }

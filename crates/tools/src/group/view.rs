@@ -200,7 +200,7 @@ impl View {
         } else if node.field("master_sync_in_progress") == "1"
             || link.is_some_and(|link| link.state == LinkState::Syncing)
         {
-            State::Syncing(number(node, "master_sync_read_bytes").max(loaded))
+            State::Syncing(number(node, "master_sync_read_bytes").saturating_add(loaded))
         } else if node.field("loading") == "1" {
             State::Loading(loaded)
         } else if self.leader == Some(at) {

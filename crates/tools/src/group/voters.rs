@@ -65,7 +65,7 @@ fn is_complete(view: &View, size: usize, machines: &[Address]) -> Step<()> {
         voters.iter().any(|voter| !voter.is_running && machines.contains(&voter.address) && is_spare(&voter.address));
     let is_short = voters.len() < size && machines.iter().any(is_spare);
     if !view.is_settled() || voters.len() > size || is_short || has_new_id || is_unheard(view) {
-        return Err(Pending::new("the primary is changing the list of voters"));
+        return Err(Pending::voters(view));
     }
     Ok(())
 }
