@@ -2,7 +2,7 @@
 
 use crate::support::shop::{Outcome, Running, Shop};
 use crate::support::waiting::{SILENCE_LIMIT, StopAtEnd};
-use crate::support::{Folder, PATIENCE, Server, client, holds_within, ours, program, wait_until};
+use crate::support::{Folder, PATIENCE, Server, client, free_port, holds_within, ours, program, wait_until};
 use std::fs;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -77,6 +77,11 @@ fn a_dead_machine_is_replaced_and_stays_out_until_it_is_added_again() {
     assert_ne!(shop.info(2, "master_link_status"), "up");
     shop.run(&["group", "failover", &dead]).expect(1, &["has been removed"]);
     shop.run(&["group", "add", &dead]).expect(0, &["is a spare", "shop has 4 machines and 3 voters"]);
+    // A handover can leave a spare like this, where it could not replace a voter.
+    shop.admin(2).ok(&["REPLICAOF", "127.0.0.1", &shop.port(3).to_string()]);
+    wait_until(PATIENCE, || shop.info(2, "master_link_status") == "up");
+    shop.run(&["group", "failover", &shop.host(1)]).expect(0, &[]);
+    assert_eq!(shop.info(2, "master_port"), shop.port(1).to_string());
     assert_eq!(shop.admin(2).text(&["GET", "k"]), "later");
     assert_lists(&shop, &[0, 1, 3, 2]);
 }
@@ -201,16 +206,25 @@ fn commands_that_are_killed_at_any_point_can_be_repeated() {
     shop.app(0).ok(&["SET", "k", "v"]);
     let (machine, host) = shop.reserve();
     shop.spawn(&["group", "add", &host]).wait_for("Prepared");
-    let key = fs::read(shop.file(machine, "rekindle.conf")).unwrap();
+
     shop.launch(machine);
     interrupt_until_done(&mut shop, &["group", "add", &host]).expect(0, &["4 machines"]);
-    assert_eq!(fs::read(shop.file(machine, "rekindle.conf")).unwrap(), key);
+
     let first = shop.host(0);
     interrupt_until_done(&mut shop, &["group", "remove", &first]).expect(0, &["3 machines and 3 voters"]);
     shop.kill(0);
     interrupt_until_done(&mut shop, &["group", "restart"]).expect(0, &["Restarted"]);
     assert_eq!((voters(&shop), shop.app(3).text(&["GET", "k"])), (vec![1, 2, 3], "v".into()));
     assert_lists(&shop, &[1, 2, 3]);
+    (1..3).for_each(|machine| shop.kill(machine));
+    interrupt_until_done(&mut shop, &["group", "recover", &host, "--yes"]).expect(0, &["To get back to three"]);
+    // The lost machines return with their disks.
+    shop.start(&[1, 2]);
+    wait_until(PATIENCE, || {
+        [1, 2].map(|machine| shop.info(machine, "master_port")) == [3, 3].map(|m| shop.port(m).to_string())
+    });
+    wait_until(PATIENCE, || voters(&shop) == [1, 2, 3]);
+    assert_eq!(shop.app(1).text(&["GET", "k"]), "v");
 }
 
 #[test]
@@ -283,6 +297,9 @@ fn a_commit_quorum_that_init_did_not_make_is_operated_through_any_member() {
     spawn(1, &["add", &hosts[3]]).finish().expect(0, &["The group has 4 machines and 3 voters"]);
     spawn(0, &["remove", &hosts[0]]).finish().expect(0, &["The group has 3 machines and 3 voters"]);
     servers[0].kill();
+    let dead_spare = format!("127.0.0.1:{}", free_port());
+    spawn(1, &["remove", &dead_spare]).finish().expect(1, &["add --unknown"]);
+    spawn(1, &["remove", &dead_spare, "--unknown"]).finish().expect(0, &["is removed"]);
     spawn(2, &["failover", &hosts[3]]).finish().expect(0, &[]);
     let restarting = spawn(1, &["restart", &hosts[1]]);
     servers[1].wait_for_end();

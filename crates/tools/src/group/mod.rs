@@ -39,13 +39,12 @@ const PATIENCE_OF_ADD: Duration = Duration::from_secs(900);
 /// Shows the health of a group, and founds, grows, shrinks, restarts and recovers it.
 #[derive(clap::Parser, Debug)]
 #[command(name = "rekindle group", version, args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
-#[command(
-    after_help = "REKINDLE_GROUP names the admin folder that rekindle init has written. For any other commit quorum, give a \
-member's address: as the argument, or to a command as --member.
+#[command(after_help = "\
+REKINDLE_GROUP names the admin folder that rekindle init has written. For any other commit quorum,
+give a member's address: as the argument, or to a command as --member.
 
-Without a command, the exit status is 0 if the group is healthy, 1 for a warning, 2 for something critical, and 3 if nothing could be \
-examined. A command exits with 0 when its job is done, and with 1 otherwise. It can then be repeated."
-)]
+Exit status without a command: 0 healthy, 1 a warning, 2 something critical, 3 nothing could be examined.
+A command exits with 0 when its job is done, and otherwise with 1. An interrupted one can be repeated.")]
 pub struct Options {
     // For the help and the completions. `main` parses a subcommand by itself, since its exit statuses differ.
     #[command(subcommand)]
@@ -76,6 +75,9 @@ enum Command {
         /// The machines, as rekindle group shows them.
         #[arg(value_name = "HOST", required = true)]
         hosts: Vec<String>,
+        /// Also keep out a machine that the group does not know. The group forgets a spare that is down, unless the admin folder lists it.
+        #[arg(long)]
+        unknown: bool,
         #[command(flatten)]
         reach: Reach,
     },
@@ -118,7 +120,7 @@ fn run(command: &Command) -> Result<(), String> {
     match command {
         Command::Found { timeout } => found::run(timeout.map_or(PATIENCE, Duration::from_secs)),
         Command::Add { hosts, reach } => add::run(&mut Remote::open(reach, PATIENCE_OF_ADD)?, hosts),
-        Command::Remove { hosts, reach } => remove::run(&mut Remote::open(reach, PATIENCE)?, hosts),
+        Command::Remove { hosts, unknown, reach } => remove::run(&mut Remote::open(reach, PATIENCE)?, hosts, *unknown),
         Command::Failover { host, reach } => failover::run(&mut Remote::open(reach, PATIENCE)?, host.as_deref()),
         Command::Restart { hosts, reach } => restart::run(&mut Remote::open(reach, PATIENCE)?, hosts),
         Command::Recover { host, yes, reach } => recover::run(&mut Remote::open(reach, PATIENCE)?, host, *yes),
