@@ -220,6 +220,17 @@ fn the_files_of_a_voter_open_whole_and_in_their_group() {
 }
 
 #[test]
+fn a_record_still_names_its_removed_machine() {
+    for fixture in fixtures("removed.rdb") {
+        let mut server = Server::prepare(Product::Ours, &["--replicaof", "127.0.0.1", &free_port().to_string()]);
+        fs::copy(&fixture, server.folder.file("dump.rdb")).unwrap();
+        server.restart();
+        assert_eq!(server.info("quorum_removed0"), "host=127.0.0.1,port=31302");
+        assert_eq!((server.number("quorum_voters"), server.text(&["GET", "k"])), (3, "v".into()));
+    }
+}
+
+#[test]
 fn a_voter_comes_back_with_its_id_and_its_group() {
     for fixture in fixtures("voter") {
         let mut server = Server::prepare(Product::Ours, &[]);

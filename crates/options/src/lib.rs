@@ -308,6 +308,8 @@ const FUZZ_VALUES: &[&str] = &[
     "(~a +get)",
     "resetkeys",
     "sentinel",
+    "db1:7000",
+    "[::1]:7000",
     "no one",
     "# it's a comment",
     "#x",
