@@ -64,8 +64,7 @@ pub fn read_secrets(config: &Config) -> Result<Option<Secrets>, GroupError> {
     };
     let secrets = Secrets {
         folder: folder.display().to_string(),
-        // `masterauth-file` reads the same file, and counts spaces as part of the password.
-        server_password: read(files::SERVER_PASSWORD, |line| Ok(line.into()))?,
+        server_password: read(files::SERVER_PASSWORD, parse_password)?,
         admin_hash: read(files::ADMIN_HASH, parse_hash)?,
         admin_token: read(files::ADMIN_TOKEN, |line| Ok(line.trim().into()))?,
     };
@@ -93,11 +92,16 @@ fn parse_line(bytes: &[u8]) -> Result<&str, &'static str> {
     let line = text.strip_prefix('\u{feff}').unwrap_or(text).trim_end_matches(['\r', '\n']);
     if line.trim().is_empty() {
         Err("it is empty")
-    } else if line.contains(char::is_control) {
+    } else if line.trim().contains(char::is_control) {
         Err("it must have one line of text")
     } else {
         Ok(line)
     }
+}
+
+/// `masterauth-file` reads the same file, and would count a stray space as part of the password.
+fn parse_password(line: &str) -> Result<String, &'static str> {
+    if line == line.trim() { Ok(line.into()) } else { Err("it has a space before or after the password") }
 }
 
 /// Accepts the output of `sha256sum` too, which has a file name after the hash.
@@ -169,6 +173,14 @@ mod tests {
         }
         for bad in [&b""[..], b" \n", b"a\nb\n", b"s\x003\x00", b"\xff\xfes\x00", &[b'x'; 4097]] {
             assert!(parse_line(bad).is_err(), "{bad:?}");
+        }
+    }
+
+    #[test]
+    fn a_stray_space_never_becomes_part_of_a_secret() {
+        for saved in ["s3cret \n", " s3cret\n", "s3cret\t\r\n", "s3cret\n  \n"] {
+            let line = parse_line(saved.as_bytes()).unwrap();
+            assert!(line.trim() == "s3cret" && parse_password(line).is_err(), "{saved:?}");
         }
     }
 
