@@ -79,7 +79,8 @@ fn unfit(from: &Report, to: &Report) -> Option<&'static str> {
 }
 
 pub const QUORUM_ADVICE: &str = "TO is set up for a commit quorum, which is founded after the move: start TO empty and without \
-                                 quorum-voters, move, add two replicas, and then run CONFIG SET quorum-voters 3";
+                                 quorum-voters, move, add two replicas, and then run CONFIG SET quorum-voters 3. For a group of \
+                                 rekindle init, set REKINDLE_GROUP instead";
 
 impl Roles {
     /// `to` is `None` if the target at `to_address` does not answer. `is_own` says that a `FAILOVER` of the source is this run's.

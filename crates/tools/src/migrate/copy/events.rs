@@ -111,6 +111,12 @@ impl Events {
         self.changed().has_unknown_change = true;
     }
 
+    /// Whether the noted keys must be copied now, so that no name is dropped. Once one is missing, all keys are compared anyway.
+    pub fn is_crowded(&self) -> bool {
+        let changed = self.changed();
+        changed.bytes >= BYTES_MAX / 2 && !changed.has_unknown_change
+    }
+
     /// Whether keys have changed since the last call whose names were not noted. Only a comparison of all keys finds those.
     pub fn take_unknown_change(&self) -> bool {
         std::mem::take(&mut self.changed().has_unknown_change)

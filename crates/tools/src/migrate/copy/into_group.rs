@@ -24,6 +24,9 @@ use std::time::{Duration, Instant};
 /// The options with which the source refuses every write and stays as it is otherwise. No server has so many replicas.
 const FENCE: [(&str, &str); 2] = [("min-replicas-to-write", "1000000"), ("min-replicas-max-lag", "10")];
 
+/// If the changes of one round are copied in this time, the next round is short enough to run behind the fence.
+const SHORT_ROUND: Duration = Duration::from_millis(200);
+
 struct Move<'a> {
     from: &'a mut Node,
     to: &'a Node,
@@ -38,6 +41,12 @@ struct Move<'a> {
 
 fn state_of(store: &Store) -> (String, u64) {
     (store.shards[0].run_id().to_owned(), store.report().count("evicted_keys"))
+}
+
+/// Copies changed keys during a pass, but only if too many wait. Busy writers would otherwise keep the pass from ever ending.
+fn make_room(pair: &mut Pair, stream: &Stream, events: &Events) -> Result<(), Halt> {
+    stream.offset()?;
+    if events.is_crowded() { copy_changed(pair, events) } else { Ok(()) }
 }
 
 /// Refuses a source that the fence would not hold, because another server could take its place.
@@ -77,7 +86,8 @@ pub fn run(options: &Options, from: &mut Node, to: &Node, folder: &AdminFolder) 
     let pair = Pair::open(from, to, patience)?;
     let mut work = Move { target_state: state_of(&pair.to), from, to, patience, pair, marker, events, stream };
     work.marker.place(&work.pair.from, &mut work.pair.to)?;
-    copy_all(&mut work.pair, &work.marker, &work.events)?;
+    work.pair.copy_functions()?;
+    copy_all(&mut work.pair, &work.marker, &|pair| make_room(pair, &work.stream, &work.events))?;
     if options.no_switch {
         say(&format!("To do: Run the tool again with --yes to switch. Keep clients off {} until then.", folder.name()));
         return Ok(());
@@ -111,12 +121,11 @@ pub fn run(options: &Options, from: &mut Node, to: &Node, folder: &AdminFolder) 
 impl Move<'_> {
     /// Compares all keys, and copies those that differ.
     fn compare_all(&mut self) -> Result<(), Halt> {
+        // The comparison finds all that has changed so far.
+        self.events.take_unknown_change();
         self.pair = Pair::open(self.from, self.to, self.patience)?;
         self.marker.require_intact(&self.pair.from)?;
-        let (events, stream) = (&self.events, &self.stream);
-        let between_pages =
-            |pair: &mut Pair| stream.offset().map_err(Halt::from).and_then(|_| copy_changed(pair, events));
-        let (keys, _) = verify(&mut self.pair, events, &between_pages)?;
+        let (keys, _) = verify(&mut self.pair, &self.events, &|pair| make_room(pair, &self.stream, &self.events))?;
         say(&format!("Verified: {keys} keys were compared, and those that differed were copied again."));
         Ok(())
     }
@@ -131,20 +140,20 @@ impl Move<'_> {
         self.pair.copy_postponed().map(|()| true)
     }
 
-    /// Returns whether one of a few attempts to catch up has needed no comparison.
-    fn settle(&mut self) -> Result<bool, Halt> {
+    /// Catches up a few times, until little is left. This only shortens the time behind the fence.
+    fn approach(&mut self) -> Result<(), Halt> {
         for _ in 0..PASSES_MAX {
-            if self.catch_up()? {
-                return Ok(true);
+            let began = Instant::now();
+            if self.catch_up()? && began.elapsed() < SHORT_ROUND {
+                break;
             }
         }
-        Ok(false)
+        Ok(())
     }
 
     /// Fences the source and copies the rest. After a failure the source takes writes again, unless the move may be complete.
     fn switch(&mut self) -> Result<(), Halt> {
-        // This only shortens the time behind the fence.
-        self.settle()?;
+        self.approach()?;
         check_source(self.from)?;
         let before = [self.from.setting(FENCE[0].0)?, self.from.setting(FENCE[1].0)?];
         let set = |from: &mut Node, values: [&str; 2]| {
@@ -175,7 +184,8 @@ impl Move<'_> {
     }
 
     fn copy_rest(&mut self) -> Result<(), Halt> {
-        if !self.settle()? {
+        // After a comparison, the second call copies the keys that have expired meanwhile.
+        if !self.catch_up()? && !self.catch_up()? {
             return Err(Halt::Refused(format!("{} keeps changing keys that its stream does not name", self.from)));
         }
         // New sessions have the present counts of functions and evictions.

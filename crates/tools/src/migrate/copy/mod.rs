@@ -39,6 +39,9 @@ const FOLLOW_POLL: Duration = Duration::from_millis(100);
 /// How often a log gets a line in place of the bar.
 const REPORT_PERIOD: Duration = Duration::from_secs(10);
 
+/// What a pass over all keys does after each page.
+type BetweenPages<'a> = &'a dyn Fn(&mut Pair) -> Result<(), Halt>;
+
 struct Progress {
     what: &'static str,
     bar: ProgressBar,
@@ -73,7 +76,7 @@ pub fn run(options: &Options, from: &Node, to: &Node) -> Result<(), Halt> {
     let events = Events::subscribe(&pair.from);
     marker.place(&pair.from, &mut pair.to)?;
     pair.copy_functions()?;
-    copy_all(&mut pair, &marker, &events)?;
+    copy_all(&mut pair, &marker, &|pair| copy_changed(pair, &events))?;
     if options.no_switch {
         say(&format!(
             "To do: Stop the writers of {from}, and run the tool again with --yes. Keep clients off {to} until then."
@@ -172,7 +175,7 @@ fn check_types(from: &mut Store) -> Result<(), Halt> {
     Ok(())
 }
 
-fn copy_all(pair: &mut Pair, marker: &Marker, events: &Events) -> Result<(), Halt> {
+fn copy_all(pair: &mut Pair, marker: &Marker, between_pages: BetweenPages) -> Result<(), Halt> {
     let (mut progress, mut copied) = (Progress::new("Copying", pair.from.keys()), 0);
     if marker.is_resumed {
         let present = pair.to.keys().saturating_sub(1);
@@ -187,7 +190,7 @@ fn copy_all(pair: &mut Pair, marker: &Marker, events: &Events) -> Result<(), Hal
             (keys, cursor) = pair.from.scan(shard, db, &current)?;
             pair.copy(db, &keys)?;
             Marker::note(&mut pair.to, &part, cursor.as_deref())?;
-            copy_changed(pair, events)?;
+            between_pages(pair)?;
             progress.add(keys.len() as u64);
             copied += keys.len();
         }
@@ -236,11 +239,7 @@ fn await_yes(pair: &mut Pair, events: &Events) -> Result<(), Halt> {
 }
 
 /// Compares all keys, and copies those that differ. Returns how many there are, and how many have differed.
-fn verify(
-    pair: &mut Pair,
-    events: &Events,
-    between_pages: &dyn Fn(&mut Pair) -> Result<(), Halt>,
-) -> Result<(u64, u64), Halt> {
+fn verify(pair: &mut Pair, events: &Events, between_pages: BetweenPages) -> Result<(u64, u64), Halt> {
     let (mut progress, mut compared, mut repaired) =
         (Progress::new("Verifying", pair.from.keys() + pair.to.keys()), 0, 0);
     for is_source in [true, false] {
