@@ -45,6 +45,7 @@ mod init;
 mod install;
 mod io_threads;
 mod kept_copies;
+mod known_group;
 mod least_recently_modified;
 mod leaving;
 mod links;

@@ -2,6 +2,7 @@
 
 mod by_copy;
 mod interruptions;
+mod into_group;
 mod refusals;
 mod sentinels;
 
