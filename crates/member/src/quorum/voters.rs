@@ -100,15 +100,19 @@ impl Voters {
         self.without_right.iter().copied()
     }
 
+    /// The addresses of the replicas that offer to vote, but whose user lacks the permission.
+    pub fn addresses_without_right(&self, node: &Node) -> Vec<HostPort> {
+        let contacts = self.without_right().filter_map(|client| node.replicas().contact(client));
+        contacts.map(|contact| (contact.ip().to_owned(), contact.port)).filter(is_address).collect()
+    }
+
     /// What a founding with `size` voters lacks, apart from time for the replicas to catch up.
     pub fn shortfall(&self, size: u8, local: &LocalVoter, node: &Node) -> Option<Shortfall> {
         let offers = self.replicas(node).filter(|(state, ..)| state.votes);
         let addresses: BTreeSet<HostPort> = offers.map(|(.., voter)| voter.address).collect();
         let (refusing, fit): (Vec<_>, Vec<_>) =
             addresses.into_iter().partition(|address| local.peers.denies_right(address));
-        let contacts = self.without_right().filter_map(|client| node.replicas().contact(client));
-        let without_right =
-            contacts.map(|contact| (contact.ip().to_owned(), contact.port)).filter(is_address).collect();
+        let without_right = self.addresses_without_right(node);
         let servers = usize::from(size).saturating_sub(1 + fit.len());
         (servers > 0).then_some(Shortfall { servers, without_right, refusing })
     }
@@ -154,7 +158,11 @@ impl Voters {
     ) -> Result<Record, RemovalError> {
         let review = self.review(now_ms, self.mark, leader, local, cx);
         let rest = review.without(voter).ok_or(RemovalError::NoMajority)?;
-        if review.knows_who_runs() { Ok(rest) } else { Err(RemovalError::Busy) }
+        // A voter whose machine has just failed still counts as up, so demand a recent answer.
+        let answers = |id| {
+            id == local.id() || leader.probes.answered_ms(id).is_some_and(|at_ms| now_ms - at_ms < Timer::Late.ms())
+        };
+        if rest.has_majority(answers) { Ok(rest) } else { Err(RemovalError::Busy) }
     }
 
     /// Rule 33: notes that a server is about to stop. Returns whether that server should wait, because the list of voters is changing or
