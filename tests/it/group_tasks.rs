@@ -306,6 +306,7 @@ fn a_commit_quorum_that_init_did_not_make_is_operated_through_any_member() {
     servers[1].restart();
     restarting.finish().expect(0, &["Restarted"]);
     (2..4).for_each(|at| servers[at].kill());
-    spawn(1, &["recover", &hosts[1], "--yes"]).finish().expect(0, &["Recovered the group"]);
+    let lost = [2, 3].map(|at| format!("{} does not answer", hosts[at]));
+    spawn(1, &["recover", &hosts[1], "--yes"]).finish().expect(0, &[&lost[0], &lost[1], "Recovered the group"]);
     assert_eq!(servers[1].text(&["GET", "k"]), "v");
 }

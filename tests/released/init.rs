@@ -10,6 +10,7 @@ use std::process::Command;
 fn the_folders_of_init_found_a_group_and_renew_its_certificates() {
     for fixture in fixtures("init") {
         let (folder, port) = (Folder::new(), free_range(3));
+        fs::create_dir(folder.file("data")).unwrap();
         let hosts = [1, 2, 3].map(|n| format!("127.0.0.{n}"));
         // The machines move to a port of this test.
         let with_port = |line: &str| match line.starts_with("group") {

@@ -9,6 +9,9 @@ use client::listing::Address;
 use client::reply::text;
 use std::io::{self, BufRead, Read, Write};
 
+/// What `FORCE PREVIEW` says of a member that is down.
+const SILENT: &str = "does not answer";
+
 /// What the survivor knows, and how the group would continue.
 #[derive(PartialEq, Eq)]
 struct Plan {
@@ -124,7 +127,13 @@ fn diagnose(remote: &Remote, view: &View, survivor: &Address) -> Result<Step<Dia
         let other = line.split_once(' ').and_then(|(address, finding)| Some((Address::parse(address)?, finding)));
         let (address, finding) =
             own.or(other).ok_or_else(|| format!("cannot read what {} knows: {}", name(survivor), as_line(&line)))?;
-        if finding == "does not answer" {
+        // For a few seconds after a failure, the survivor still reports a member's last answer.
+        let finding = match view.state(&address).is_running() {
+            false => SILENT,
+            true if finding != SILENT && !with_data.contains(&view.announced(&address)) => "has no data of this group",
+            true => finding,
+        };
+        if finding == SILENT {
             if with_data.contains(&view.announced(&address)) {
                 return Ok(Err(Pending::new(format!(
                     "{0} is running and has data, but {1} does not reach it. Open the way between them, or stop {0} to give its data up",

@@ -27,6 +27,10 @@ const LONG_GRACE: Duration = Duration::from_secs(15);
 const MOMENT: Duration = Duration::from_secs(1);
 /// The shortest time between two lines about the same stage of a wait.
 const REPORT_PERIOD: Duration = Duration::from_secs(5);
+/// Most waits end by themselves, so their hints are shown only after this time without progress.
+const HINT_AFTER: Duration = Duration::from_secs(10);
+/// The words with which a hint begins. It lasts to the end of its line.
+const HINT: &str = ". If that lasts";
 
 /// The parser of `--timeout`.
 pub fn seconds() -> clap::builder::RangedU64ValueParser {
@@ -77,6 +81,12 @@ impl Pending {
     /// The same wait, with a sentence before its own.
     pub fn because(self, text: &str) -> Self {
         Self { text: format!("{text}:\n  {}", self.text), ..self }
+    }
+
+    fn without_hints(self) -> Self {
+        let lines: Vec<&str> =
+            self.text.split(".\n").map(|line| line.split_once(HINT).map_or(line, |(fact, _)| fact)).collect();
+        Self { text: lines.join(".\n"), ..self }
     }
 
     /// The same wait, as the last part of a longer one. Reaching it is progress.
@@ -362,9 +372,11 @@ impl Remote {
                 Err(pending) => pending,
             };
             let now = Instant::now();
-            if watch.note(now, &pending) >= patience {
+            let standstill = watch.note(now, &pending);
+            if standstill >= patience {
                 return Ok(Err(pending));
             }
+            let pending = if standstill < HINT_AFTER { pending.without_hints() } else { pending };
             if (is_reported || pending.amount > 0) && watch.take_report(now, &pending) {
                 progress(format_args!("Waiting: {}.", pending.text));
             }

@@ -68,7 +68,7 @@ fn restart(remote: &mut Remote, address: &Address, rest: &[Address]) -> Result<(
             // A server that stops sends no reply, so only the next look shows the outcome.
             _ = remote.send(node, "shutdown", &[])?;
         }
-        Ok(Err(Pending::new(format!("{machine} has not stopped. If that lasts, its log has the reason"))))
+        Ok(Err(Pending::new(format!("{machine} is stopping. If that lasts, its log has the reason"))))
     })?;
     let version = remote.wait(&advice, |_, view| Ok(is_back(view, address)))?;
     progress(format_args!("{machine} is back, with version {}.", as_line(&version)));

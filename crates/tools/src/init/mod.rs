@@ -55,7 +55,7 @@ pub struct Options {
     /// Prepare an archiver that stores every write in this folder or s3:// bucket.
     #[arg(long, value_name = "DEST", conflicts_with = "renew")]
     archive: Option<String>,
-    /// The folder in which each server keeps its data. The default is /var/lib/rekindle.
+    /// The folder in which each server keeps its data. The default is /var/lib/rekindle. Machines on one host get a folder each in it.
     #[arg(long, value_name = "DIR", conflicts_with = "renew")]
     data_dir: Option<String>,
     /// Write new certificates for all machines of an existing group. Keys and passwords stay.
@@ -97,6 +97,12 @@ fn create(options: &Options, address: Option<String>) -> Result<(), String> {
         return Err(occupied(&group.name));
     }
     machines::warnings(&group.machines, &group.machines).iter().for_each(warn);
+    if let Some(dir) = group.data_dir.as_ref().filter(|dir| is_local && !Path::new(dir).is_dir()) {
+        warn(format_args!(
+            "create {} before you start the servers. Each makes only its own folder in it",
+            as_line(dir)
+        ));
+    }
     files::create_folders(root, &folders::of_new_group(&group, root, options.days)?)?;
     say(next_steps(&group, root));
     Ok(())
