@@ -50,6 +50,7 @@ fn is_refused_nothing(job: impl Fn(u16) -> Command) {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn bullmq_and_celery_need_no_more_rights() {
     for (language, job) in [(Language::Js, "bullmq"), (Language::Python, "celery_tasks")] {
         if let Some(packages) = language.packages() {
@@ -59,6 +60,7 @@ fn bullmq_and_celery_need_no_more_rights() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn sidekiq_needs_no_more_rights() {
     if !have("ruby") {
         return;

@@ -59,6 +59,7 @@ fn supervised(shop: &mut Shop, args: &[&str]) -> (Outcome, Vec<usize>) {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_dead_machine_is_replaced_and_stays_out_until_it_is_added_again() {
     let mut shop = Shop::steady(3, &[]);
     shop.app(0).ok(&["SET", "k", "v"]);
@@ -87,6 +88,7 @@ fn a_dead_machine_is_replaced_and_stays_out_until_it_is_added_again() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_group_goes_to_five_and_back_without_its_primary() {
     let mut shop = Shop::steady(3, PLAIN);
     shop.app(0).ok(&["SET", "k", "v"]);
@@ -196,6 +198,7 @@ fn interrupt_until_done(shop: &mut Shop, args: &[&str]) -> Outcome {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn commands_that_are_killed_at_any_point_can_be_repeated() {
     let mut shop = Shop::init(3, PLAIN);
     shop.options = ["--quorum-failover-after", "20000"].map(String::from).into();
@@ -259,6 +262,7 @@ fn one_survivor_recovers_after_a_confirmation_and_gets_back_to_three() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn recover_prefers_the_machine_with_data_when_the_others_are_back_empty() {
     let mut shop = Shop::steady(3, PLAIN);
     shop.app(0).ok(&["SET", "k", "v"]);

@@ -91,6 +91,7 @@ fn users_lacking_one_rule(role: Role, servers: &[&Server]) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn the_archiver_and_the_doctor_use_each_of_their_rights() {
     let port = free_node_port().to_string();
     let mut node = Server::prepare(Product::Ours, &["--port", &port, "--cluster-enabled", "yes"]);
