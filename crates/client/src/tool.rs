@@ -7,8 +7,15 @@ use std::process::ExitCode;
 
 /// Parses a tool's arguments. Otherwise prints the help or the error, and returns the exit status: `trouble` for an error.
 pub fn parse<O: clap::Parser>(args: &[String], trouble: u8) -> Result<O, ExitCode> {
-    let parsed = O::try_parse_from([&O::command().get_name().to_owned()].into_iter().chain(args));
-    parsed.map_err(|error| ExitCode::from(if error.print().is_ok() && !error.use_stderr() { 0 } else { trouble }))
+    let name = O::command().get_name().to_owned();
+    O::try_parse_from([&name].into_iter().chain(args)).map_err(|error| {
+        // The status 0 after the help would mean "healthy" or "no difference" to a script.
+        if !error.use_stderr() && names_host(args) {
+            eprintln!("{name}: -h is not the host here. Give the server as one argument, HOST:PORT");
+            return ExitCode::from(trouble);
+        }
+        ExitCode::from(if error.print().is_ok() && !error.use_stderr() { 0 } else { trouble })
+    })
 }
 
 /// Parses the arguments and runs a tool, which returns its exit status. Wrong arguments and errors give the status `trouble`.
@@ -49,6 +56,12 @@ pub fn run_corpus(target: &str, entry: fn(&[u8])) {
     let folder = format!("{}/../../fuzz/corpus/{target}", env!("CARGO_MANIFEST_DIR"));
     let files = std::fs::read_dir(&folder).unwrap().map(|file| entry(&std::fs::read(file.unwrap().path()).unwrap()));
     assert!(files.count() > 0, "{folder} is empty");
+}
+
+/// Whether the arguments use `-h HOST` as `redis-cli` does. To these tools `-h` asks for the help.
+fn names_host(args: &[String]) -> bool {
+    let is_joined = |arg: &String| arg.strip_prefix("-h").is_some_and(|rest| !rest.is_empty());
+    args.iter().any(is_joined) || args.windows(2).any(|pair| pair[0] == "-h" && !pair[1].starts_with('-'))
 }
 
 /// A count with its noun.

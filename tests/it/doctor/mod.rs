@@ -3,8 +3,10 @@
 mod access;
 mod groups;
 mod logins;
+mod managed;
 mod servers;
 mod sharing;
+mod verdict;
 
 use crate::support::{PATIENCE, Product, Server, holds_within, program};
 use serde_json::Value as Json;
