@@ -1,5 +1,5 @@
 //! `rekindle manuals`: man pages and shell completions, made from the option table and from what `--help` prints, so that they
-//! cannot fall behind. `reference.rs` and `help.rs` lay the same entries out for `docs/configuration.md` and `--help OPTION`.
+//! cannot fall behind. `reference.rs` and `help.rs` lay the same entries out for `docs/reference/configuration.md` and `--help OPTION`.
 //!
 //! The server and the cli read Redis's command lines, which clap cannot parse. They are described to clap only for its generators.
 
@@ -29,7 +29,7 @@ struct Options {
     /// Where to put them, laid out like /usr/share.
     #[arg(required_unless_present = "update_page")]
     folder: Option<PathBuf>,
-    /// Regenerate the reference of options in this page, which is docs/configuration.md in the source tree.
+    /// Regenerate the reference of options in this page, which is docs/reference/configuration.md in the source tree.
     #[arg(long, value_name = "FILE")]
     update_page: Option<PathBuf>,
 }

@@ -370,7 +370,7 @@ fn the_event_loop_is_implemented_in_one_file() {
 fn the_architecture_is_short_and_names_files_that_exist() {
     let mut text = fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
     assert!(text.lines().count() < 165);
-    text += &fs::read_to_string(root().join("docs/code-map.md")).unwrap();
+    text += &fs::read_to_string(root().join("docs/developers/code-map.md")).unwrap();
     let names: Vec<_> = sources().into_iter().map(|(name, _)| format!("/{name}")).collect();
     let paths = text.split('`').skip(1).step_by(2).filter(|word| word.ends_with(".rs") || word.ends_with('/'));
     let exists = |path: &str| root().join(path).exists() || names.iter().any(|name| name.contains(&format!("/{path}")));

@@ -50,7 +50,7 @@ fn unknown(role: Role, entries: &[Entry], name: &str) -> String {
     } else if !related.is_empty() {
         format!("These mention it: {}.", related.join(", "))
     } else {
-        format!("`man rekindle-{}` and docs/configuration.md list them.", role.command())
+        format!("`man rekindle-{}` and docs/reference/configuration.md list them.", role.command())
     };
     format!("rekindle: '{name}' is not among the {}'s options. {advice}", role.command())
 }

@@ -1,4 +1,4 @@
-//! What is generated from the tables of options: man pages, shell completions, `docs/configuration.md` and `--help OPTION`.
+//! What is generated from the tables of options: man pages, shell completions, `docs/reference/configuration.md` and `--help OPTION`.
 
 use crate::support::client::texts;
 use crate::support::{Folder, Server, newest, ours, program};
@@ -53,7 +53,7 @@ fn bash_completes_commands_options_and_their_values() {
     }
 }
 
-const REGENERATE: &str = "cargo run -- manuals --update-page docs/configuration.md";
+const REGENERATE: &str = "cargo run -- manuals --update-page docs/reference/configuration.md";
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -70,8 +70,8 @@ fn regenerated(page: &str) -> String {
 
 #[test]
 fn the_reference_page_is_not_stale() {
-    let page = fs::read_to_string(root().join("docs/configuration.md")).unwrap();
-    assert!(regenerated(&page) == page, "docs/configuration.md is stale. Run: {REGENERATE}");
+    let page = fs::read_to_string(root().join("docs/reference/configuration.md")).unwrap();
+    assert!(regenerated(&page) == page, "docs/reference/configuration.md is stale. Run: {REGENERATE}");
     assert!(page.contains(REGENERATE) && page.contains("\n## Sentinel options\n"));
     for name in OPTIONS.iter().flat_map(OptionSpec::names) {
         assert!(page.contains(&format!("`{name}`")), "{name}");
@@ -83,7 +83,7 @@ fn the_reference_page_is_not_stale() {
 
 #[test]
 fn regenerating_repairs_the_reference_and_keeps_what_is_written_by_hand() {
-    let page = regenerated(&fs::read_to_string(root().join("docs/configuration.md")).unwrap());
+    let page = regenerated(&fs::read_to_string(root().join("docs/reference/configuration.md")).unwrap());
     let stale = page.replace("| `maxmemory` |", "| `stale` |");
     assert_ne!(stale, page);
     assert_eq!(regenerated(&format!("By hand.\n{stale}")), format!("By hand.\n{page}"));
@@ -100,7 +100,7 @@ fn every_option_has_a_description_of_one_or_two_sentences() {
     let options = OPTIONS.iter().map(|option| (option.name, option.description));
     for (name, text) in options.chain(sentinel::DIRECTIVES.iter().map(|row| (row.name, row.description))) {
         assert!(text.split(' ').count() >= 4 && text.ends_with('.'), "describe {name} in its row: {text:?}");
-        assert!(text.split(". ").count() <= 2, "{name}: move the rest to docs/configuration.md");
+        assert!(text.split(". ").count() <= 2, "{name}: move the rest to docs/reference/configuration.md");
         assert!(!text.contains('|') && text.matches('`').count() % 2 == 0, "{name} would break a Markdown table");
     }
 }

@@ -94,7 +94,7 @@ fn each_routine_task_is_done_as_documented() {
 
 #[test]
 fn limits_have_the_documented_defaults() {
-    follow(&Shell::start(), "docs/limits.md");
+    follow(&Shell::start(), "docs/reference/limits.md");
 }
 
 #[test]

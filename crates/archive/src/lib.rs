@@ -1,4 +1,4 @@
-//! The archive of a server, a group or a cluster: what is stored, and which moments it restores. See docs/archive-format.md.
+//! The archive of a server, a group or a cluster: what is stored, and which moments it restores. See docs/developers/archive-format.md.
 //!
 //! ```text
 //!   stream ─► framer ─► recorder ─┐                          ┌─► catalog ─► moments ─► restore

@@ -5,7 +5,7 @@
 //! change, and its [`Support`]. Then, where they apply: the `unit` of a plain number, the [`Hook`] that applies a change,
 //! and [`Mark`]s. The type gives the range.
 //!
-//! After a change, regenerate the reference: `cargo run -- manuals --update-page docs/configuration.md`.
+//! After a change, regenerate the reference: `cargo run -- manuals --update-page docs/reference/configuration.md`.
 
 use super::addresses::{AnnouncedHost, SourceAddress};
 use super::facts::{Hook, Mark, NoEffect, Support, Topic};

@@ -9,7 +9,7 @@
 //!
 //! `reads/` lets the replica answer some reads itself.
 //!
-//! Begin with [`Relay`]; `api.rs` has all that goes in and out. `docs/relay-protocol.md` describes the wire format.
+//! Begin with [`Relay`]; `api.rs` has all that goes in and out. `docs/developers/relay-protocol.md` describes the wire format.
 #![no_std]
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]

@@ -1,6 +1,6 @@
 //! The commit quorum: the primary answers once a majority of the voters has what the answer depends on.
 //!
-//! The protocol is Raft's, except that a candidate fetches what it lacks. Its rules are numbered in `docs/quorum-protocol.md`, and
+//! The protocol is Raft's, except that a candidate fetches what it lacks. Its rules are numbered in `docs/developers/quorum-protocol.md`, and
 //! `model/quorum/` has a model of them. Change the model first.
 //!
 //! | file | has |

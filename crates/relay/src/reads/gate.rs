@@ -1,4 +1,4 @@
-//! The read gate: when a replica may run a read, and when the reply may leave. These are rules 28 to 30 of `docs/quorum-protocol.md`.
+//! The read gate: when a replica may run a read, and when the reply may leave. These are rules 28 to 30 of `docs/developers/quorum-protocol.md`.
 //!
 //! ```text
 //!   wait ─► a question leaves ─► its answer: an offset ─► the replica has applied that ─► Run ─┬─► the reply leaves

@@ -1,6 +1,6 @@
 //! The table of the `sentinel` lines of a configuration file, from which the manuals are made. The parser takes no line that is not here.
 //!
-//! After a change, regenerate the reference: `cargo run -- manuals --update-page docs/configuration.md`.
+//! After a change, regenerate the reference: `cargo run -- manuals --update-page docs/reference/configuration.md`.
 
 /// What changes a directive's value while the sentinel runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
