@@ -15,25 +15,29 @@ static ALLOCATOR: sys::allocator::Reporting<tikv_jemallocator::Jemalloc> =
 
 const USAGE: &str = "Usage: rekindle COMMAND [options]
 
-Commands:
-  init          write the configuration, certificates and passwords of a production group, which is a commit quorum
-  group         show such a group's health; found, grow, shrink, restart and recover it
+Start:
+  up            start a primary, two replicas and three sentinels on this machine and show them live
+  init          write the configuration, certificates and passwords for production: machines in a commit quorum
   server        run a server (redis-server's options and files)
   sentinel      watch primaries and their replicas, and fail over (redis-sentinel's files)
+  migrate       move a running Redis or Valkey to Rekindle, or back, without losing a write
+
+Operate:
+  group         show a commit quorum's health; found, grow, shrink, restart and recover it
   cli           send commands to a server, interactively or one by one (redis-cli's options)
+  doctor        examine a whole group or cluster, and say what is wrong and how to cure it
+  top           show a running group or cluster live
+  archive       back up a server, a group or a cluster continuously, and examine that backup
+  backup        copy a running server's data into an RDB file
+  restore       bring an archive, a backup or an append-only file back, into a folder or into running servers
+  diff          list the keys that differ between two servers
+
+Reference and other tools:
+  manuals       write man pages and shell completions into a folder
   benchmark     measure a server's throughput and latency (redis-benchmark's options)
   check-rdb     read an RDB file and say whether it is good
   check-aof     read an append-only file, say whether it is good, and repair its end
-  backup        copy a running server's data into an RDB file
-  archive       back up a server, a group or a cluster continuously, and examine that backup
-  restore       bring an archive, a backup or an append-only file back, into a folder or into running servers
-  doctor        examine a whole group or cluster, and say what is wrong and how to cure it
-  diff          list the keys that differ between two servers
-  migrate       move a running Redis or Valkey to Rekindle, or back, without losing a write
-  top           show a running group or cluster live
-  up            start a primary, two replicas and three sentinels on this machine and show them live
   links         create links named redis-server, redis-cli and so on in a folder
-  manuals       write man pages and shell completions into a folder
 
 A link to this program named redis-server, valkey-server or rekindle-server acts as the command after the dash;
 so do links for the other commands.

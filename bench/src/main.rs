@@ -1,5 +1,5 @@
 //! Measures Rekindle and its peers side by side: CPU time per request, latency, what replicas cost, memory, and what
-//! snapshots and full syncs do to clients. `README.md` says how to read it, `docs/performance.md` holds the results.
+//! snapshots and full syncs do to clients. `README.md` says how to read it, `bench/RESULTS.md` holds the results.
 
 mod cores;
 mod deadline;
@@ -214,7 +214,7 @@ enum Run {
     },
     /// All of them but archive, growth, instructions, page and sizes
     All(Common),
-    /// Measures a fixed selection and regenerates docs/performance.md with its charts
+    /// Measures a fixed selection and regenerates bench/RESULTS.md with its charts
     Report(report::Options),
 }
 

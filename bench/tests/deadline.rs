@@ -30,7 +30,7 @@ struct Place(tempfile::TempDir);
 impl Place {
     fn new() -> Place {
         let place = Place(tempfile::tempdir().unwrap());
-        for folder in ["tmp", "docs", "bench/results"] {
+        for folder in ["tmp", "bench/results"] {
             fs::create_dir_all(place.path(folder)).unwrap();
         }
         fs::write(place.path("rekindle"), SILENT_SERVER).unwrap();

@@ -11,6 +11,22 @@ fn examples(document: &str) -> impl Iterator<Item = &str> {
     document.split("\n```conf\n").skip(1).map(|rest| rest.split("```").next().unwrap())
 }
 
+/// The pages for operators, by their paths from the repository's root.
+fn pages() -> Vec<String> {
+    let in_folder = |folder: &'static str| {
+        let entries = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)).unwrap();
+        entries.map(move |entry| format!("{folder}/{}", entry.unwrap().file_name().display()))
+    };
+    ["docs", "docs/reference"].into_iter().flat_map(in_folder).filter(|path| path.ends_with(".md")).collect()
+}
+
+#[test]
+fn the_pages_to_start_and_operate_have_at_most_35000_words() {
+    let words = |page: &String| crate::support::session::document(page).split_whitespace().count();
+    let total: usize = pages().iter().filter(|page| !page.starts_with("docs/reference/")).map(words).sum();
+    assert!(total <= 35_000, "{total} words: remove repetition, or move what is only looked up to docs/reference/");
+}
+
 #[test]
 fn servers_and_sentinels_start_with_the_examples() {
     let mut certificates = Certificates::new();
@@ -18,8 +34,7 @@ fn servers_and_sentinels_start_with_the_examples() {
     std::fs::write(certificates.file("users.acl"), "").unwrap();
     let folder = certificates.file("");
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let documents = std::fs::read_dir(root.join("docs")).unwrap().map(|file| file.unwrap().path());
-    let documents = documents.filter(|path| path.is_file());
+    let documents = pages().into_iter().map(|page| root.join(page));
     let mut seen = 0;
     for document in documents.chain([root.join("README.md"), root.join("COMPAT.md")]) {
         for example in examples(&std::fs::read_to_string(document).unwrap()) {
@@ -42,11 +57,11 @@ fn servers_and_sentinels_start_with_the_examples() {
 fn the_readme_has_the_current_figures_and_lists_every_page() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let read = |name: &str| std::fs::read_to_string(root.join(name)).unwrap();
-    let (readme, performance) = (read("README.md"), read("docs/performance.md"));
+    let (readme, performance) = (read("README.md"), read("bench/RESULTS.md"));
     let headlines = performance.split("\n\n").find(|block| block.starts_with('|')).unwrap();
     assert!(readme.contains(headlines), "copy this table to README.md:\n{headlines}");
-    for file in std::fs::read_dir(root.join("docs")).unwrap().flatten().filter(|file| file.path().is_file()) {
-        let link = format!("(docs/{})", file.file_name().display());
+    for page in pages() {
+        let link = format!("({page})");
         assert!(readme.contains(&link), "README.md lacks the link {link}");
     }
 }

@@ -1,7 +1,7 @@
-//! `bench report`: measures a fixed selection, and renders `docs/performance.md` and its charts from the saved results.
+//! `bench report`: measures a fixed selection, and renders `bench/RESULTS.md` and its charts from the saved results.
 //!
 //! ```text
-//! parts ── measure ──► bench/results/PART.json ── render ──► docs/performance.md, docs/pictures/performance-*.svg,
+//! parts ── measure ──► bench/results/PART.json ── render ──► bench/RESULTS.md, bench/charts/*.svg,
 //!                                                            the table of figures in README.md
 //! ```
 //!
@@ -64,7 +64,7 @@ pub fn run(
     measure: impl Fn(&[OsString], Duration) -> Result<Vec<Figure>>,
 ) -> Result<()> {
     let root = &options.root;
-    ensure!(root.join("docs").is_dir(), "{} has no docs/: name the repository with --root", root.display());
+    ensure!(root.join("bench").is_dir(), "{} has no bench/: name the repository with --root", root.display());
     if let Some(ours) = &options.ours {
         let path = ours.canonicalize().with_context(|| ours.display().to_string())?;
         let products = [&[Product { name: "rekindle".to_owned(), path }], &options.peer[..]].concat();
@@ -150,7 +150,7 @@ fn render(root: &Path) -> Result<Vec<(PathBuf, String)>> {
         bail!("these parts have no saved results, so measure them with `bench report --resume`: {}", missing.join(","));
     }
     let pages = page::render(&results)?.into_iter();
-    let mut files: Vec<_> = pages.map(|(path, text)| (root.join("docs").join(path), text)).collect();
+    let mut files: Vec<_> = pages.map(|(path, text)| (root.join("bench").join(path), text)).collect();
     let readme = root.join("README.md");
     let text = fs::read_to_string(&readme).with_context(|| readme.display().to_string())?;
     files.push((readme, page::with_headlines(&text, &results)?));

@@ -64,7 +64,7 @@ pub const SECTIONS: &[Section] = &[
         "Values by size",
         "50 connections send pipelines of 16; there are fewer of both where a batch would exceed 16 MB, or all batches 128 MB.\n\
          Rekindle reads a value of 32 KB or more into the memory that the key keeps, and sends one of 8 KB or more from there;\n\
-         [Limits](limits.md#long-values) has the exceptions. The kernel still copies the bytes to and from the sockets, for every product.",
+         [Limits](../docs/reference/limits.md#long-values) has the exceptions. The kernel still copies the bytes to and from the sockets, for every product.",
     ),
     section(
         "threads",
@@ -145,7 +145,7 @@ pub const SECTIONS: &[Section] = &[
              client writes 1,200 times a second, and asks the sentinels for the primary when a write fails. The full sync that\n\
              the killed primary may need after its restart is not counted.\n\n\
              The time after `kill -9` includes detecting the failure. Frozen primaries and partitions are not measured here;\n\
-             [Replication](replication.md#when-writes-can-be-lost) lists the cases that can lose writes.",
+             [Replication](../docs/replication.md#when-writes-can-be-lost) lists the cases that can lose writes.",
         )
     },
     Section {
