@@ -32,13 +32,8 @@ fn a_commit_quorum_is_set_up_and_fails_over_as_documented() {
 }
 
 #[test]
-fn one_address_reaches_the_primary_as_documented() {
+fn one_address_reaches_the_primary_and_replicas_answer_reads_as_documented() {
     follow(&Shell::start(), "docs/one-address.md");
-}
-
-#[test]
-fn replicas_answer_reads_as_documented() {
-    follow(&Shell::start(), "docs/local-reads.md");
 }
 
 #[test]
@@ -85,11 +80,24 @@ fn data_moves_in_from_the_installed_redis_and_back_as_documented() {
 }
 
 #[test]
+fn users_are_shared_and_a_password_is_rotated_as_documented() {
+    follow(&Shell::start(), "docs/users.md");
+}
+
+#[test]
+fn a_group_is_upgraded_as_documented() {
+    follow(&Shell::start(), "docs/upgrading.md");
+}
+
+#[test]
+fn big_keys_hot_keys_and_slow_commands_are_found_as_documented() {
+    follow(&Shell::start(), "docs/slow-commands.md");
+}
+
+#[test]
 #[ignore = "runs in .ci/nightly"]
-fn each_routine_task_is_done_as_documented() {
-    if have("openssl") {
-        follow(&Shell::start(), "docs/day-two.md");
-    }
+fn a_cluster_without_most_primaries_is_recovered_as_documented() {
+    follow(&Shell::start(), "docs/cluster-recovery.md");
 }
 
 #[test]
@@ -127,12 +135,12 @@ fn the_sentinel_page_explains_exactly_the_events_that_the_code_emits() {
         let name = text.strip_prefix(['+', '-']).unwrap_or_default();
         name.starts_with(|c: char| c.is_ascii_lowercase()) && name.chars().all(|c| c.is_ascii_lowercase() || c == '-')
     };
-    let (code, page) = (code("crates/sentinel/src"), document("docs/sentinel.md"));
+    let (code, page) = (code("crates/sentinel/src"), document("docs/reference/sentinel.md"));
     let emitted: BTreeSet<&str> = code.split('"').filter(is_event).collect();
     let explained: BTreeSet<&str> = quoted_in_first_column(&page).filter(is_event).collect();
     assert!(emitted.contains("+switch-master"), "the events were not found");
     let differing: Vec<_> = emitted.symmetric_difference(&explained).collect();
-    assert!(differing.is_empty(), "only in the code, or only in docs/sentinel.md: {differing:?}");
+    assert!(differing.is_empty(), "only in the code, or only in docs/reference/sentinel.md: {differing:?}");
 }
 
 #[test]

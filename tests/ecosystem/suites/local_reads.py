@@ -1,6 +1,6 @@
 """Runs redis-py's own tests through a replica's primary-port, with relayed and with local reads: local_reads.py FOLDER PROGRAM
 
-Each test has to end the same in both runs, unless it is about a difference that docs/local-reads.md names. `compare.py` fetches the
+Each test has to end the same in both runs, unless it is about a difference that docs/reference/primary-port.md names. `compare.py` fetches the
 tests into FOLDER. Each run has its own namespaces for the network and for processes.
 """
 

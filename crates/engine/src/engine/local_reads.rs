@@ -277,7 +277,9 @@ mod tests {
 
     #[test]
     fn the_manual_names_every_read_that_is_relayed() {
-        let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/local-reads.md")).unwrap();
+        let page =
+            std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/primary-port.md"))
+                .unwrap();
         let is_relayed = |command: &&Command| command.flags.has(Flags::READONLY) && local(command) == Local::Never;
         let names = Handlers::of_server().table.iter_all().filter(is_relayed).map(|command| command.spec.name);
         let is_named = |name: &&str| page.contains(&format!("`{}", name.split('|').next().unwrap().to_uppercase()));
