@@ -160,11 +160,6 @@ impl Access {
         Ok(Endpoint { target, login, timeout })
     }
 
-    /// The one server that an argument names, and the login for it.
-    pub fn server(&self, server: &str, timeout: Duration) -> Result<Endpoint, String> {
-        self.resolve(Named::Server(server, KnownGroup::from_env(Role::Admin)?.as_ref()), timeout)
-    }
-
     /// The two servers of a comparison or a move. A whole group gives its primary. If only one server is in the group, the options are
     /// for the other one.
     pub fn pair(
