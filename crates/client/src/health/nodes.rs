@@ -107,16 +107,23 @@ pub(super) const RENEWAL: &str =
     "In a group from rekindle init, run rekindle init --renew, and copy the new server.crt to the machine.";
 
 /// Why a connection has failed, as far as the words of the system and of OpenSSL tell.
-enum Cause {
+#[derive(Clone, Copy, Debug)]
+pub enum Cause {
+    /// The server's certificate has expired.
     Expired,
+    /// The server's certificate is not accepted for another reason.
     Untrusted,
+    /// The host name has no address.
     Unresolved,
+    /// The port refuses connections.
     Closed,
+    /// Anything else, such as a timeout.
     Silent,
 }
 
 impl Cause {
-    fn of(why: &str) -> Self {
+    /// The cause of a [`Failure::Unreachable`] with this text.
+    pub fn of(why: &str) -> Self {
         if why.contains("certificate has expired") {
             Self::Expired
         } else if why.contains("certificate") && !why.contains("alert") {

@@ -4,7 +4,7 @@
 //! so that it never brings a deleted user back.
 
 use super::remote::{self, Pace, Pending, Remote, Step};
-use super::state::{State, name};
+use super::state::{State, expired, name};
 use super::view::{View, group_id};
 use super::voters;
 use crate::init::folders::{self, APP_URL, SHARED_ROLES};
@@ -62,9 +62,7 @@ fn check(remote: &Remote, admin: &AdminFolder, view: &View) -> Result<Step<Addre
     for machine in &admin.file().machines {
         let address = address_of(machine);
         match (view.state(&address), view.node(&address)) {
-            (State::Down(_), _) if folders::has_expired(admin, machine) => problems.push(format!(
-                "the certificate of {machine} has expired. Run rekindle init --renew, and copy the new server.crt there"
-            )),
+            (State::Down(_), _) if folders::has_expired(admin, machine) => problems.push(expired(&name(&address))),
             (State::Loading(_), _) => {
                 return Ok(Err(Pending::machines(view, &[address]).expect("the machine is loading")));
             }

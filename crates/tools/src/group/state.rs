@@ -3,6 +3,7 @@
 use base::machine::Machine;
 use base::text::as_line;
 use client::Failure;
+use client::health::Cause;
 use client::listing::Address;
 use client::tool::size;
 
@@ -85,31 +86,35 @@ impl State {
 /// Why a machine does not answer, and what to do about it.
 pub fn cause(address: &Address, failure: &Failure) -> String {
     let (machine, Address { host, port }) = (name(address), address);
-    let why = failure.to_string();
-    let has = |sign| matches!(failure, Failure::Unreachable(_)) && why.contains(sign);
-    if has("lookup address") {
-        format!("the name {} does not resolve here. Check its spelling, and DNS or /etc/hosts", as_line(host))
-    } else if has("Connection refused") {
-        format!(
+    let other_init = "Is its folder from another run of rekindle init?";
+    let why = match failure {
+        Failure::Unreachable(why) => why,
+        Failure::LoginRefused => return format!("{machine} refuses the user or the password. {other_init}"),
+        Failure::NeedsLogin => return format!("{machine} demands a password. Give --user and --pass"),
+        Failure::Refused(_) | Failure::NotAsked | Failure::Stranger => {
+            return format!("{machine} cannot be asked: {failure}");
+        }
+    };
+    match Cause::of(why) {
+        Cause::Unresolved => {
+            format!("the name {} does not resolve here. Check its spelling, and DNS or /etc/hosts", as_line(host))
+        }
+        Cause::Closed => format!(
             "{machine} refuses connections on port {port}: its server is not running, or a firewall closes the port"
-        )
-    } else if has("timed out") || has("No route") || has("unreachable") {
-        format!("{machine} does not answer on port {port}: the machine is off or frozen, or a firewall closes the port")
-    } else if has("certificate has expired") {
-        format!(
-            "the certificate of {machine} has expired. Run rekindle init --renew, and copy the new server.crt there"
-        )
-    } else if has("not yet valid") {
-        format!("the certificate of {machine} is not valid yet. Check the clock of this machine")
-    } else if has("certificate is not accepted") {
-        format!(
-            "the certificate of {machine} is from another authority. Is its folder from another run of rekindle init?"
-        )
-    } else if *failure == Failure::LoginRefused {
-        format!("{machine} refuses the user or the password. Is its folder from another run of rekindle init?")
-    } else if *failure == Failure::NeedsLogin {
-        format!("{machine} demands a password. Give --user and --pass")
-    } else {
-        format!("{machine} cannot be asked: {why}")
+        ),
+        Cause::Expired => expired(&machine),
+        Cause::Untrusted if why.contains("not yet valid") => {
+            format!("the certificate of {machine} is not valid yet. Check the clock of this machine")
+        }
+        Cause::Untrusted => format!("the certificate of {machine} is from another authority. {other_init}"),
+        Cause::Silent if why.contains("TLS") => format!("{machine} cannot be asked: {why}"),
+        Cause::Silent => format!(
+            "{machine} does not answer on port {port} ({why}): it is off or frozen, or a firewall closes the port"
+        ),
     }
+}
+
+/// What to do about a machine whose certificate has expired.
+pub fn expired(machine: &str) -> String {
+    format!("the certificate of {machine} has expired. Run rekindle init --renew, and copy the new server.crt there")
 }
