@@ -27,7 +27,8 @@ fn the_manual_shows_the_table_and_no_page_has_other_rights_for_replication() {
     }
     let pages =
         std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/docs")).unwrap().map(|entry| entry.unwrap().path());
-    for path in pages.filter(|path| path.is_file()) {
+    // `migrate` logs in to a server outside the group, with a user that the table does not have.
+    for path in pages.filter(|path| path.is_file() && !path.ends_with("moving-from-redis.md")) {
         for own in std::fs::read_to_string(&path).unwrap().lines().filter(|own| own.contains("+psync")) {
             assert!(
                 Role::ALL.iter().any(|role| own.ends_with(&line(*role))),
