@@ -1,7 +1,7 @@
 //! The one verdict on a group's health, which `rekindle group`, `doctor`, `top` and the page all show. This module has no I/O.
 //!
 //! The verdict rests on a [`Topology`] alone, so it needs no more than `INFO`, and describes the group's present state. `doctor` adds
-//! findings about the set-up, for which it reads options and users. Each check has a row in docs/doctor.md.
+//! findings about the set-up, for which it reads options and users. Each check has a row in docs/reference/checks.md.
 //!
 //! Texts quote other machines: escape them for the place where they are shown.
 

@@ -28,7 +28,7 @@ fn one_seed() {
     explore::show_seed::<Plan>();
 }
 
-/// `CLUSTER_NODES=n` sets the size. The figures are printed, and docs/cluster.md states them.
+/// `CLUSTER_NODES=n` sets the size. The figures are printed, and docs/reference/cluster.md states them.
 #[test]
 fn news_reaches_all_nodes_of_a_large_cluster() {
     let nodes = std::env::var("CLUSTER_NODES").map_or(30, |text| text.parse().unwrap());
