@@ -78,9 +78,10 @@ fn unfit(from: &Report, to: &Report) -> Option<&'static str> {
     obstacles.into_iter().find_map(|(holds, words)| holds.then_some(words))
 }
 
-pub const QUORUM_ADVICE: &str = "TO is set up for a commit quorum, which is founded after the move: start TO empty and without \
-                                 quorum-voters, move, add two replicas, and then run CONFIG SET quorum-voters 3. For a group of \
-                                 rekindle init, set REKINDLE_GROUP instead";
+pub const QUORUM_ADVICE: &str = "TO is set up for a commit quorum, whose primary follows no other server. For a group of rekindle \
+                                 init, set REKINDLE_GROUP and leave TO out. For any other, add --by-copy. Or found it after the move: \
+                                 start TO empty and without quorum-voters, move, add two replicas, and then run CONFIG SET \
+                                 quorum-voters 3";
 
 impl Roles {
     /// `to` is `None` if the target at `to_address` does not answer. `is_own` says that a `FAILOVER` of the source is this run's.
