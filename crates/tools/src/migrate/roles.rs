@@ -79,7 +79,7 @@ fn unfit(from: &Report, to: &Report) -> Option<&'static str> {
 }
 
 pub const QUORUM_ADVICE: &str = "TO is set up for a commit quorum, whose primary follows no other server. For a group of rekindle \
-                                 init, set REKINDLE_GROUP and leave TO out. For any other, add --by-copy. Or found it after the move: \
+                                 init, set REKINDLE_GROUP and leave TO out. For any other, add --by-copy. Or have it founded after the move: \
                                  start TO empty and without quorum-voters, move, add two replicas, and then run CONFIG SET \
                                  quorum-voters 3";
 
