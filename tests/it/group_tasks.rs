@@ -314,3 +314,32 @@ fn a_commit_quorum_that_init_did_not_make_is_operated_through_any_member() {
     spawn(1, &["recover", &hosts[1], "--yes"]).finish().expect(0, &[&lost[0], &lost[1], "Recovered the group"]);
     assert_eq!(servers[1].text(&["GET", "k"]), "v");
 }
+
+/// The steps are those of "In a group from `rekindle init`" in docs/users.md.
+#[test]
+fn the_passwords_of_the_local_users_are_changed_while_the_group_serves() {
+    // `printf old | sha256sum`
+    let hash = "cba06b5736faf67e54b07b561eae94395e774c517a7d910a54369e1263ccfbd4  -\n";
+    let (mut shop, new) = (Shop::steady(3, PLAIN), [("server", "between-us"), ("admin", "old")]);
+    let former = new.map(|(user, _)| (user, shop.read(&format!("{user}.password")).trim().to_owned()));
+    for (machine, (user, password)) in (0..3).flat_map(|machine| new.map(|login| (machine, login))) {
+        let (port, rule) = (shop.port(machine).to_string(), format!(">{password}"));
+        shop.run(&["cli", "-h", "127.0.0.1", "-p", &port, "acl", "setuser", user, &rule]).expect(0, &["OK"]);
+    }
+    for (user, password) in new {
+        fs::write(shop.admin_file(&format!("{user}.password")), password).unwrap();
+    }
+    for machine in 0..3 {
+        fs::write(shop.file(machine, "server.password"), new[0].1).unwrap();
+        fs::write(shop.file(machine, "admin.sha256"), hash).unwrap();
+    }
+    let mut restart = shop.spawn(&["group", "restart"]);
+    wait_until(SILENCE_LIMIT, || {
+        shop.supervise();
+        restart.has_ended()
+    });
+    restart.finish().expect(0, &["Restarted"]);
+    for (machine, (user, password)) in (0..3).flat_map(|machine| former.iter().map(move |login| (machine, login))) {
+        assert!(shop.admin(machine).text(&["AUTH", user, password]).starts_with("WRONGPASS"), "{user}");
+    }
+}
