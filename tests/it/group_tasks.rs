@@ -115,6 +115,7 @@ fn what_would_end_the_majority_or_lose_data_is_refused() {
         shop.run(&[&["group"], words, &["--timeout", "1"]].concat()).expect(1, &[cause]);
     };
     refuse(&shop, &["remove", &second, &third], &format!("would leave only {first}"));
+    refuse(&shop, &["remove", &second], "the next failure would stop the group");
     refuse(&shop, &["remove", "127.0.0.9"], &format!("127.0.0.9 is no machine of the group, which has {first}"));
     refuse(&shop, &["add", &format!("127.0.0.1:{}", shop.port(0) + 1)], "need the same port");
     shop.run(&["group", "recover", &second, "--yes"]).expect(0, &["nothing to recover"]);

@@ -277,7 +277,10 @@ fn doctor_still_misses_the_archiver_after_a_failover() {
     group.0[1].ok(&["REPLICAOF", "NO", "ONE"]);
     let doctor =
         || String::from_utf8(archive.command(&["doctor", &address(&group.0[1])]).output().unwrap().stdout).unwrap();
-    assert!(doctor().contains("warning: archiver-gone"), "{}", doctor());
+    wait_until(2 * PATIENCE, || {
+        std::thread::sleep(std::time::Duration::from_millis(500));
+        doctor().contains("warning: archiver-gone")
+    });
     group.0[1].ok(&["CONFIG", "RESETSTAT"]);
     assert!(!doctor().contains("archiver-gone"));
 }

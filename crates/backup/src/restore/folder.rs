@@ -68,7 +68,8 @@ pub fn restore(folder: &Path, options: &Options) -> Result<(), RestoreError> {
     let (file, dir) = (shell_word(&path.to_string_lossy()), shell_word(&folder.to_string_lossy()));
     println!("Restored {} to {}. To serve them: rekindle server --dir {dir}", counted(keys, "key"), path.display());
     report_expired(expired);
-    let command = format!("rekindle restore {file} --into redis://HOST:PORT --replace");
+    let target = if client::has_group() { "--into-group" } else { "--into redis://HOST:PORT" };
+    let command = format!("rekindle restore {file} {target} --replace");
     match &options.keys {
         _ if keys == 0 => warn_of_no_keys(options),
         // Without the pattern, `--replace` would delete all other keys.

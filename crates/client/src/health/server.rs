@@ -97,11 +97,18 @@ pub fn archive_lag_in_words(lag: ArchiveLag) -> String {
     format!("{:.1} s {rest}", lag.ms as f64 / 1000.0)
 }
 
+/// The lag up to which a new primary's archiver may still be on its way. The lag begins at up to five seconds.
+const ARCHIVER_RETURNS_MS: u64 = 12_000;
+
 fn archive(server: Server, found: &mut Findings) {
     let Some(lag) = server.report.archive_lag() else { return };
     let at = &[server.at];
     let reason = format!("The archive is {}, and later writes cannot be restored.", archive_lag_in_words(lag));
     if !lag.has_archiver {
+        // A new primary knows no stored offset until the archiver has followed the failover.
+        if lag.bytes.is_none() && lag.ms < ARCHIVER_RETURNS_MS {
+            return;
+        }
         let reason = format!("No archiver is connected. {reason}");
         let cure = "Start rekindle archive run, or read its log. If it is gone for good, CONFIG RESETSTAT makes the server forget it.";
         found.add(Warning, "archiver-gone", at, &reason, cure).summarize("The archiver is gone");

@@ -39,8 +39,10 @@ pub fn run(remote: &mut Remote, hosts: &[String]) -> Result<(), String> {
             )),
         }
     }
-    let advice =
-        format!("A server that starts later still joins. To finish then: rekindle group add {}", hosts.join(" "));
+    let advice = format!(
+        "A server that starts later still joins. To finish then: rekindle group add {}\nIf a host was mistyped, only delete its folder.",
+        hosts.join(" ")
+    );
     let mut pace = Pace::default();
     remote.wait(&advice, |remote, view| join(remote, view, &addresses, &mut pace))?;
     let view = voters::settle(remote, usize::max)?;

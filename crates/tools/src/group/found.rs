@@ -47,7 +47,7 @@ pub fn run(patience: Duration) -> Result<(), String> {
 fn check(remote: &Remote, admin: &AdminFolder, view: &View) -> Result<Step<Address>, String> {
     if view.id.is_some() && view.id == admin.file().founded {
         let next = match view.primary() {
-            Some(_) => "A new or emptied machine joins with rekindle group add HOST",
+            Some(_) => "A machine that has lost its disk joins by itself, and a new one with rekindle group add HOST",
             None => {
                 "It has no primary: rekindle group shows why, and rekindle group recover HOST continues without a majority"
             }

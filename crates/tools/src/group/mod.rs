@@ -113,6 +113,12 @@ pub fn main(args: &[String]) -> ExitCode {
     if args.first().is_some_and(|word| Command::has_subcommand(word)) {
         return tool::run(args, 1, |command: &Command| run(command).map(|()| 0));
     }
+    if args.is_empty() && !client::has_group() {
+        eprintln!(
+            "rekindle group: set REKINDLE_GROUP to the admin folder that rekindle init has written, or give a member's HOST:PORT"
+        );
+        return ExitCode::from(UNKNOWN);
+    }
     tool::run(args, UNKNOWN, |options: &Options| status::run(&options.status))
 }
 

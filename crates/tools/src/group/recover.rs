@@ -163,7 +163,8 @@ fn explanation(title: &str, survivor: &Address, plan: &Plan, findings: &[String]
     };
     if !plan.silent.is_empty() {
         text += &format!(
-            "If you can start {silent} with the data intact, do that instead: it loses nothing.\n\
+            "If you can start enough of {silent} for a majority, with the data intact, do that instead: it loses nothing. \
+             Of three voters, two are a majority.\n\
              Otherwise make sure that no application reaches {silent}: a machine that is only cut off may still be serving.\n"
         );
     }

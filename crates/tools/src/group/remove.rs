@@ -108,5 +108,13 @@ fn plan(view: &View, leaving: &[Address]) -> Step<Vec<Address>> {
             (spares, listed, ready) = (spares - 1, listed + 1, ready + 1);
         }
     }
+    // Removing a dead machine costs nothing, but a running one is what lets three machines survive a failure.
+    if let Some(running) = order.iter().find(|address| view.is_ready(address)).filter(|_| staying.len() < 3) {
+        return Err(Pending::new(format!(
+            "without {}, the next failure would stop the group. First add a machine: rekindle group add HOST. \
+             To do without, stop that server and repeat the command",
+            name(running)
+        )));
+    }
     Ok(order)
 }

@@ -27,7 +27,9 @@ pub fn settle(remote: &mut Remote, choose: fn(usize, usize) -> usize) -> Result<
             }
             Err(pending) => return Ok(Err(pending)),
         };
-        let size = choose(present, wanted(machines.len()));
+        // A machine that is down and does not vote could not fill a new place in the list, so it is no reason to grow.
+        let usable = machines.iter().filter(|address| view.votes(address) || view.state(address).is_running()).count();
+        let size = choose(present, wanted(machines.len())).min(present.max(wanted(usable)));
         if size != present {
             if pace.take_turn() {
                 match remote.send(primary, "config|set", &["quorum-voters", &size.to_string()])? {

@@ -48,6 +48,8 @@ fn a_primary_and_a_replica_have_the_findings_of_the_table() {
             &["warning archive-base-overdue"],
         ),
         ("connected_archivers:0 archive_lag_ms:0 archive_lag_bytes:0", "", &["warning archiver-gone"]),
+        ("connected_archivers:0 archive_lag_ms:6000 archive_lag_bytes:-1", "", &[]),
+        ("connected_archivers:0 archive_lag_ms:20000 archive_lag_bytes:-1", "", &["warning archiver-gone"]),
         ("", "kept_copies:0", &[]),
         ("", "kept_copies:1", &["warning replaced-data-kept"]),
         (&lag("lag=9"), "", &[]),
