@@ -19,7 +19,7 @@ pub trait RoundHost: Host {
     /// Carries out an action of the member.
     fn carry_out(&mut self, action: Action);
 
-    /// Whether connections have closed whose owners have not been told.
+    /// Whether any connection has closed without its owner having been told.
     fn has_departures(&self) -> bool {
         false
     }
@@ -67,7 +67,7 @@ pub trait RoundHost: Host {
         self.handle(Event::Append);
     }
 
-    /// Whether a job of the append-only file has ended since the last append. With `waits` the host waits for the running one.
+    /// Whether a job of the append-only file has ended since the last append. With `waits` the host first waits for the running job.
     fn collect_job(&mut self, waits: bool) -> bool;
 
     /// Sends each replica what [`Member::feeder`](member::Member::feeder) has for it.

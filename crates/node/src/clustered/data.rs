@@ -15,7 +15,7 @@ pub fn group_role(member: &Member) -> Option<GroupRole> {
     })
 }
 
-/// The state of the data as the core takes it. A replica's data counts only while it has a position in its shard's history.
+/// Describes the member's data for the cluster's core. A replica's data counts only while it has a position in its shard's history.
 pub fn of(member: &Member, has_data: impl FnOnce() -> bool) -> Data {
     let group_role = group_role(member);
     let is_empty_replica = member.is_replica() && !has_data();
@@ -27,7 +27,7 @@ pub fn of(member: &Member, has_data: impl FnOnce() -> bool) -> Data {
     Data { offset, link: if link.is_up() { PrimaryLink::Up } else { down() }, ..without_link }
 }
 
-/// The member's part of an action of the core, if it has one.
+/// The event that the member must get for an action of the cluster's core, if any.
 pub fn event_for(action: &Action) -> Option<Event> {
     Some(match action {
         Action::Follow { id, host, port, keeps_history } => order_event(ClusterOrder::Follow {
@@ -55,7 +55,7 @@ pub fn event_for(action: &Action) -> Option<Event> {
     })
 }
 
-/// An order of the cluster as the member takes it.
+/// Wraps an order of the cluster in an event for the member.
 pub fn order_event(order: ClusterOrder) -> Event {
     Event::Replication(repl::Event::Cluster(order))
 }

@@ -5,7 +5,7 @@ use super::{ClusterHost, StreamCommand, state};
 use base::slots::SlotSet;
 use cluster::moves::{JobEvent, JobId, MoveAction, MoveEvent};
 
-/// The waits of all jobs.
+/// What all slot migration jobs are waiting for.
 #[derive(Debug, Default)]
 pub struct Moves {
     /// Jobs that wait until these slots are empty.
