@@ -184,7 +184,7 @@ pub enum Event {
     DataDiffers,
     /// `DEBUG CHANGE-REPL-ID`.
     RenameHistory,
-    /// The stream has its first command that old replicas do not know.
+    /// The replication stream now has its first command of a feature that replicas of older releases do not know.
     NewerFeature(Feature),
     /// The copy that [`Reception::keeps`] asked for exists.
     StartFileKept,
@@ -256,7 +256,7 @@ pub enum Action {
     MatchPrimary {
         /// The server that the sentinels name.
         primary: HostPort,
-        /// The replicas of the last run.
+        /// The replicas that this server had before it restarted.
         replicas: Vec<HostPort>,
     },
     /// Give the loaded data to the engine, and report [`Event::Installed`].

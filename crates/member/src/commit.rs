@@ -91,7 +91,7 @@ struct Change {
     offset: u64,
 }
 
-/// What a reply waits for. Of two barriers of one round, the greater covers both.
+/// What a reply waits for before it may be sent. Of two barriers of the same round, the greater one covers both.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReplyBarrier {
     change: Change,
@@ -279,7 +279,8 @@ impl CommitGate {
         });
     }
 
-    /// Called when the server no longer leads a commit quorum. When it leads again, offsets may belong to another history.
+    /// Clears the replication offsets of all tracked changes, when the server stops leading a commit quorum.
+    /// If it leads again, offsets may belong to another history.
     pub fn forget_offsets(&mut self) {
         let others = [&mut self.oldest_key, &mut self.any_key, &mut self.last_change, &mut self.users];
         for change in self.keys.values_mut().chain(others) {
@@ -288,7 +289,7 @@ impl CommitGate {
     }
 }
 
-/// Rule 17: a reply that is given up never leaves.
+/// Rule 17: the action for a reply that has stopped waiting for its commit. Such a reply is never sent.
 fn giving_up(refused: Refused) -> Action {
     if breaks(Mutant::QuorumReleasesAtStepDown) {
         return Action::Release(refused.client);
@@ -296,7 +297,8 @@ fn giving_up(refused: Refused) -> Action {
     Action::Refuse(refused)
 }
 
-/// Rule 17: a write may still commit after its reply was given up, so the client gets no error that it could take for a refusal.
+/// Rule 17: whether to close the client instead of sending an error.
+/// A write may still commit after its reply was given up, and the client could take an error for a refusal.
 fn closes(pending: Pending) -> bool {
     if breaks(Mutant::QuorumErrorInsteadOfClose) {
         return false;

@@ -11,7 +11,8 @@ pub(crate) struct Context {
     pub settings: Settings,
     pub engine: EngineState,
     pub saving: SaveState,
-    /// The offset after the last change that the engine has recorded in this epoch. Only records and heartbeats follow it.
+    /// The offset after the last change that the engine has recorded in this epoch.
+    /// After this offset the log has only the commit quorum's records and heartbeats.
     pub changes_end: u64,
     /// Actions that precede those still queued in the node.
     actions: VecDeque<Action>,

@@ -68,7 +68,8 @@ pub(crate) struct Discovery {
     /// The only servers that may be followed. `None` with `sentinel-hint`, whose sentinels may name any server.
     replicas: Option<Vec<HostPort>>,
     answers: Vec<Answer>,
-    /// The majority's primary, while the driver resolves names to compare it with `replicas`.
+    /// The primary that a majority of the sentinels has named.
+    /// It is kept here while the driver resolves host names to compare it with `replicas`.
     matching: Option<HostPort>,
 }
 
@@ -154,7 +155,8 @@ impl Discovery {
         })
     }
 
-    /// The driver has compared the majority's primary with the replicas of the last run.
+    /// Finishes the discovery, once the driver has resolved the address of the primary that most sentinels name.
+    /// `was_replica` says whether that server was one of this server's replicas before this server restarted.
     pub fn matched(&mut self, cx: &mut Context, was_replica: bool) -> Option<Verdict> {
         let primary = self.matching.take()?;
         Some(self.other_primary(cx, primary, was_replica))

@@ -19,7 +19,7 @@ pub struct Suffix {
 }
 
 impl Suffix {
-    /// Reads only what this type writes, so that a file that an operator has renamed is left alone.
+    /// Parses a suffix. Only the exact text that `Display` writes is accepted, so that a file that an operator has renamed is left alone.
     pub fn parse(text: &str) -> Option<Self> {
         let (series, number) = text.strip_prefix(".kept-")?.split_once('-')?;
         let suffix = Self { series: series.parse().ok()?, number: number.parse().ok()? };

@@ -500,7 +500,7 @@ impl Member {
         Ok(())
     }
 
-    /// An operator's commands that found a commit quorum, or found it again.
+    /// The handle for the operator's commands that found a commit quorum, or found it again.
     pub fn founder(&mut self) -> Founder<'_> {
         Founder { quorum: &mut self.quorum, cx: &mut self.cx }
     }

@@ -84,7 +84,7 @@ const DEFERRED_MAX: usize = 64;
 /// The guards of a server that starts or has stalled, and the state that each is in.
 #[derive(Debug)]
 pub(crate) struct Restart {
-    /// The server has started as a primary, from files that may lack writes of its last run, and has been one since.
+    /// The server started as a primary from files that may lack writes from before the restart, and has been a primary ever since.
     has_old_files: bool,
     /// The offsets that replicas with more data have requested from this primary in a cluster, each with the time of the first request.
     deferred: Vec<(i64, i64)>,
@@ -279,7 +279,7 @@ _ if cx.node.is_replica() => None,
         self.set_fence(self.fence().or(late_fence).filter(holds));
     }
 
-    /// The server has its primary's data now.
+    /// Notes that a full sync has replaced the data, so the server no longer counts as having started empty.
     pub fn data_replaced(&mut self) {
         self.empty_start = None;
     }

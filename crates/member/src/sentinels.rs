@@ -66,7 +66,8 @@ impl Sentinels {
     /// Called when the server begins to serve. Returns the offset of the last run's clean stop, and removes it from the file, where it
     /// would be taken for a clean stop of this run.
     pub fn begin_to_serve(&mut self, now_ms: i64, cx: &mut Context) -> Option<u64> {
-        // The sentinels need a moment to reconnect, and a replica's first request to its primary does not wait for them.
+        // Assume that the sentinels still watch this replica.
+        // They need a moment to reconnect, and the replica's first request to its primary does not wait for them.
         if cx.node.is_replica() && !self.known.sentinels.is_empty() {
             self.expected_until_ms = now_ms + Timer::SentinelsReturn.ms();
             cx.node.watch(true);
@@ -100,13 +101,13 @@ impl Sentinels {
         }
     }
 
-    /// An operator has promoted this server, so it has left its old group.
+    /// Forgets all sentinels and replicas. Called when an operator promotes this server, which thereby leaves its old group.
     pub fn forget(&mut self) {
         self.known = KnownSentinels::default();
         self.is_changed = true;
     }
 
-    /// The server stops, and its files hold everything up to `offset`.
+    /// Records a clean stop in the sentinels' file. The data files hold everything up to `offset`.
     pub fn note_clean_stop(&mut self, cx: &mut Context, offset: u64) {
         if !self.known.sentinels.is_empty() {
             self.known.stopped_at = Some(offset);
@@ -124,7 +125,7 @@ impl Sentinels {
 
     pub fn stored(&mut self, at_once: bool, is_stored: bool) {
         self.is_storing &= at_once;
-        // The next tick retries once, in the background.
+        // If a synchronous write has failed, the next tick retries it once, in the background.
         self.is_changed |= at_once && !is_stored;
     }
 

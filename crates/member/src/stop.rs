@@ -275,7 +275,7 @@ impl Stop {
     fn close_files(&mut self, now_ms: i64, cx: &mut Context, files: Files) {
         let Some(pending @ Pending { mode, .. }) = self.0 else { return };
         if cx.engine.script_suspended && !mode.nosave {
-            // Half of a script's changes must not be saved. The next tick asks again.
+            // Wait until the script has ended, because half of its changes must not be saved. The next tick checks again.
         } else if !pending.is_signalled || mode.force || !files.is_writing_base(cx) {
             self.0 = Some(Pending { is_closing: true, ..pending });
             cx.push(Action::Stop(StopAction::CancelSave));

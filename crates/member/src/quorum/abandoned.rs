@@ -18,7 +18,7 @@ pub const ABANDONED_MAX: usize = 3 * VOTERS_MAX;
 pub struct Abandoned {
     /// The newest first.
     addresses: Vec<HostPort>,
-    /// The addresses at which a server answers that the group may claim as a member.
+    /// The abandoned addresses at which a server answers that the group may take in as a member.
     reachable: Vec<HostPort>,
 }
 
@@ -51,7 +51,8 @@ impl Abandoned {
         }
         self.reachable.clear();
         self.addresses.retain(|address| {
-            // By removing a machine, the operator has said that it is gone. One that still answers is told of the `FORCE` all the same.
+            // The operator has declared a removed machine gone, so forget it.
+            // If it still answers, keep it until it has heard of the `FORCE`.
             let is_removed = record.removed.has_address(address);
             let Contact::Answers(state) = peers.contact(address) else { return !is_removed };
             if is_removed && (!is_ours(&state) || state.promised >= record.epoch) {

@@ -25,7 +25,7 @@ pub enum Affiliation {
     Joining { group: Id, peers: Vec<HostPort> },
     Member {
         record: Record,
-        /// The record ends at this offset or before.
+        /// An upper bound of the replication offset at which `record` ends.
         record_end: u64,
         /// The latest position that the data has reached. It is kept even if a failed full sync has dropped the data.
         floor: Position,
@@ -46,7 +46,7 @@ impl Affiliation {
         matches!(self, Self::Joining { .. } | Self::Member { .. })
     }
 
-    /// The group whose rules apply.
+    /// The ID of the group that this server is joining or is a member of.
     pub fn group(&self) -> Option<Id> {
         match self {
             Self::Joining { group, .. } | Self::Member { record: Record { group, .. }, .. } => Some(*group),

@@ -70,7 +70,7 @@ pub struct Ballot {
     alive: Vec<HostPort>,
     not_before_ms: FreshTime,
     refused_ms: Option<FreshTime>,
-    /// Since when the candidate could win.
+    /// Since when the candidate has had enough promises and data to win.
     able_ms: Option<FreshTime>,
     pub fetch: Option<Fetch>,
 }
@@ -218,7 +218,7 @@ impl Ballot {
         ahead.max_by_key(|(_, (_, at))| *at).map(|(address, _)| address.clone())
     }
 
-    /// Rule 9: a fetch may bring a later list, and the latest one counts.
+    /// Rule 9: the record whose list of voters decides the majority. A fetch may bring a newer record, and the newest one counts.
     fn counted_list<'a>(&'a self, latest: &'a Record) -> &'a Record {
         if breaks(Mutant::QuorumCountsOldList) {
             return &self.first;

@@ -8,10 +8,10 @@ use super::wire::{Reply, Request};
 use crate::clocks::FreshTime;
 use crate::context::Context;
 
-/// How far a stopping server has come with leaving the list.
+/// How far a stopping server has come with leaving the list of voters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Departure {
-    /// No stop waits.
+    /// No stop is waiting for this voter to be replaced.
     #[default]
     Staying,
     /// `LEAVE` has no answer yet. The field says whether an earlier `LEAVE` was answered with `WAIT`.

@@ -71,7 +71,7 @@ impl Directory {
         self.reaches.insert(from, Told { what: found, at_ms: now_ms });
     }
 
-    /// The addresses at which other members reach this id.
+    /// The addresses at which other members say that they reach the voter with this ID.
     pub fn reported_addresses(&self, id: Id) -> impl Iterator<Item = &HostPort> {
         let found = self.reaches.iter().filter(move |(from, _)| **from != id).flat_map(|(_, told)| &told.what);
         found.filter(move |voter| voter.id == id).map(|voter| &voter.address)

@@ -55,7 +55,8 @@ impl Order {
 #[derive(Clone, Copy, Debug)]
 struct Ordered {
     order: Order,
-    /// The latest epoch that had a primary when the order came. A later primary ends the order.
+    /// The latest epoch that had a primary when the order to campaign came.
+    /// A probe from the primary of a later epoch cancels the order, unless the order is `FORCE`.
     epoch: u64,
     progress_ms: FreshTime,
 }
@@ -97,7 +98,7 @@ pub struct ElectionInputs {
     pub now_ms: FreshTime,
     /// [`Now::ms`](crate::Now::ms), for the node.
     pub round: RoundTime,
-    /// A primary of this epoch or an earlier one is no reason to change the link.
+    /// The server keeps its replication link if a poll finds a primary of this epoch or an earlier one.
     pub followed_epoch: u64,
     pub is_stopping: bool,
 }
@@ -171,7 +172,7 @@ impl Election {
         *self = Self { next_ms, ..Self::default() };
     }
 
-    /// Another candidate has this server's promise, and gets time to use it.
+    /// Ends this server's own candidacy and delays its next poll, so that the candidate that got its promise has time to win.
     pub fn yield_to_candidate(&mut self, now_ms: FreshTime, round: RoundTime, cx: &mut Context) {
         self.abort_candidacy(round, cx);
         self.next_ms = now_ms + Timer::PrimarySearch.ms();
@@ -320,7 +321,7 @@ impl Election {
         match std::mem::take(&mut self.phase) {
             Phase::Candidate(_, Some((host, port))) | Phase::Forcing(_, _, Some((host, port))) => {
                 cx.node.follow(round.ms(), host, port);
-                // The old primary has most likely stepped down, and the next candidacy would close the link again.
+                // Delay reconnecting: the old primary has most likely stepped down, and the next candidacy would close the link again.
                 cx.node.drop_link(round.ms(), Some(Timer::PrimarySearch.ms()));
             }
             Phase::Candidate(_, None) | Phase::Forcing(_, _, None) => cx.node.resign(round.ms(), None),
@@ -510,8 +511,8 @@ impl Election {
         }
     }
 
-    /// The member to follow if this server `is_lost`: the primary may have become a voter after this server's last record, so that polls do
-    /// not reach it.
+    /// Finds another member to replicate from if this server `is_lost`.
+    /// Polls may never reach the primary, because it may have become a voter after this server's last record.
     fn search(&mut self, poll: &Poll, is_lost: bool, local: &LocalVoter, cx: &Context) -> Option<HostPort> {
         let promised = local.identity.highest_epoch();
         let has_source = cx.node.link().is_some_and(|link| link.is_up() || link.receiving().is_some());
@@ -607,8 +608,8 @@ fn obstacle(poll: &Poll, is_ordered: bool, local: &LocalVoter, cx: &Context) -> 
     None
 }
 
-/// Rule 37: whether a server that follows nobody is no former primary, and only lacks a `replicaof` in its file. It must not depose a
-/// primary that one of its polls has missed.
+/// Rule 37: whether a server that follows nobody was a replica, which only lacks a `replicaof` in its configuration file.
+/// Unlike a former primary, such a server must not depose a primary that one of its polls has missed.
 fn was_replica(local: &LocalVoter, cx: &Context) -> bool {
     if breaks(Mutant::QuorumRestartDeposesPrimary) {
         return false;

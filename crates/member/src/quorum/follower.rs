@@ -17,7 +17,7 @@ struct Handshake {
     attempt: u64,
     /// The id and the offer to vote with which this server has introduced itself.
     offer: (Id, bool),
-    /// The answer: nothing yet, that of another product, or a state.
+    /// The primary's answer: `None` until it arrives, `Some(None)` from another product, and otherwise the primary's state.
     source: Option<Option<PeerState>>,
 }
 
@@ -89,8 +89,8 @@ impl Follower {
         cx.node.is_linked() && self.present(cx).is_some_and(|at| at.offer != offer(state)) && !self.follows_stranger(cx)
     }
 
-    /// The latest epoch whose primary is no reason to change the link. A server that `is_needed` as a voter leaves a chain of replicas to
-    /// follow the primary directly.
+    /// The server keeps its replication link when it hears of a primary of the returned epoch or an earlier one.
+    /// A server that `is_needed` as a voter leaves a chain of replicas to follow the primary directly.
     pub fn followed_epoch(&self, round: RoundTime, is_needed: bool, local: &LocalVoter, cx: &Context) -> u64 {
         let source = self.present(cx).and_then(|handshake| handshake.source.flatten());
         let data_epoch = local.affiliation.record().map_or(0, |record| record.epoch);
@@ -102,7 +102,7 @@ impl Follower {
         let finds_own_source = cx.node.is_clustered() || local.seeds.are_given() || has_former_primary;
         let may_be_chained = !(local.is_listed() || is_needed && cx.settings.quorum.votes || finds_own_source);
         let by_link = match (cx.node.link().map(|link| (link.state(), link.heard_ms())), source) {
-            // The old data is gone, and the new data needs no link to be built.
+            // Keep the link: the old data is already dropped, and building the new data does not need the source to stay reachable.
             (Some((LinkState::Receiving { .. }, _)), _) if cx.node.lineage().is_missing() => u64::MAX,
             (Some((LinkState::Connecting | LinkState::Handshake { .. }, at_ms)), _)
                 if round - RoundTime::from_ms(at_ms) < Timer::YoungHandshake.ms() && self.followed_epoch == 0 =>
@@ -186,7 +186,7 @@ impl Follower {
         }
     }
 
-    /// What an acknowledgement says now, and its epoch.
+    /// The content of this server's next acknowledgement, and the epoch that it is for.
     pub fn acknowledgement(&self, local: &LocalVoter, cx: &Context) -> Option<(Holding, u64)> {
         let (_, holding) = self.acknowledged.filter(|(attempt, _)| *attempt == cx.node.attempt())?;
         let data_epoch = local.affiliation.last_record().map(|record| record.epoch)?;

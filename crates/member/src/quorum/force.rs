@@ -86,7 +86,7 @@ pub(super) fn sightings(local: &LocalVoter) -> Vec<Sighting> {
 
 /// Whether a member that does not answer, or that is unknown, may have more data than the members that answer.
 pub(super) fn may_overlook_data(local: &LocalVoter, sightings: &[Sighting]) -> bool {
-    /// No group has fewer voters.
+    /// The minimum size of a group.
     const VOTERS_MIN: usize = 3;
     // A server that has also lost its voter file knows only the members that have contacted it. It gets the list of voters with a member's
     // data, and checks again then.
@@ -136,7 +136,7 @@ pub(super) fn health(now_ms: FreshTime, local: &LocalVoter) -> Health {
     states.retain(|state| state.promised == epoch && state.position.is_some());
     let has_primary = states.iter().any(|state| state.role == PeerRole::Primary);
     let Some(record) = local.affiliation.record() else {
-        // Without the list the server cannot count. It gets the list by following that primary.
+        // Without the list of voters the server cannot count a majority. It will get the list by following the primary that answers.
         return if has_primary { Health::Led } else { Health::Leaderless };
     };
     let is_recent = |silent_ms: u64| silent_ms < Timer::PrimaryAlive.ms() as u64;

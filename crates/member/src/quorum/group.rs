@@ -201,7 +201,8 @@ impl Quorum {
         } else if let Some(group) = remembered {
             self.role_state.local.affiliation = Affiliation::Joining { group, peers: Vec::new() };
         } else if has_file {
-            // The voter file is unusable. Without a record, only this intent keeps the server from serving its leftover data.
+            // The voter file is unusable.
+            // If the data has no record either, only `AwaitGroup` keeps the server from serving its leftover data.
             self.role_state.intent = Intent::AwaitGroup;
         }
         has_file
@@ -261,7 +262,7 @@ impl Quorum {
         if !cx.node.is_replica() {
             cx.node.resign(now.ms, None);
             self.role_state.role = Role::Follower(Follower::deposed(), Election::default());
-            // While it was loading, the server has told its clients that it is the primary.
+            // Close the clients, because during loading the server has told them that it is the primary.
             cx.push(api::Action::Quorum(Action::CloseClients));
         }
     }
@@ -413,7 +414,7 @@ impl Quorum {
         upstream::judge_source(now, &mut self.role_state, cx);
     }
 
-    /// Takes note of the options that are in force, before they change.
+    /// Notes whether the current options let the data differ from the primary's stream. Called before the options change.
     pub fn note_settings(&mut self, cx: &Context) {
         self.upstream.note_settings(cx);
     }
@@ -489,7 +490,7 @@ impl Quorum {
         self.voters.check_duplicate(now, client, state.id, local, &cx.node).then_some(PeerError::DuplicateId)
     }
 
-    /// A server without the group's data finds the group through its replicas.
+    /// Remembers a replica's address as that of a peer. A server without the group's data needs these addresses to find the group.
     fn remember_address(&mut self, client: ReplicaId, cx: &Context) {
         let Some(contact) = cx.node.replicas().contact(client) else { return };
         let address = (contact.ip().to_owned(), contact.port);
@@ -551,7 +552,8 @@ impl Quorum {
         }
     }
 
-    /// Rule 16: a lease is checked after the commands have run, since a stall during the batch may have outlasted it.
+    /// Rule 16: returns the time at which to check the lease.
+    /// That is the time after the batch, since a stall during the batch may have outlasted the lease.
     #[inline]
     fn advance_lease_clock(&mut self, boot_ms: BootTime) -> BootTime {
         if breaks(Mutant::QuorumClockBeforeBatch) {
@@ -561,7 +563,7 @@ impl Quorum {
         boot_ms
     }
 
-    /// Acknowledges or commits what the files allow.
+    /// Acknowledges (as a follower) or commits (as the primary) as much of the stream as the append-only file allows.
     #[inline]
     pub fn count(&mut self, now: Now, aof: &Aof, cx: &mut Context) {
         if self.life != Life::Running {
@@ -638,7 +640,7 @@ impl Quorum {
         if !cx.node.is_replica() {
             if !cx.engine.script_suspended {
                 cx.node.resign(now.ms, None);
-                // The script's reply may have been produced after the other replies were given up.
+                // Close the clients again: the script's reply may have been produced after the other replies were given up.
                 cx.push(api::Action::Quorum(Action::CloseClients));
             }
             return;

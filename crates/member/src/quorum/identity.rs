@@ -44,7 +44,8 @@ struct Promise {
 /// What a restart could find in the voter file.
 #[derive(Debug)]
 struct OnDisk {
-    /// The file, unless it is unknown: unreadable, another server's, or in doubt after a failure.
+    /// The voter file's content, or `Some(None)` if there is no file.
+    /// `None` if that is unknown: the file is unreadable, is another server's, or is in doubt after a failed write.
     known: Option<Option<VoterFile>>,
     /// The strongest durability that the file on the disk may state for this server's ID.
     durability: Durability,
@@ -185,7 +186,8 @@ impl Identity {
         assert!(self.with_primary <= self.highest_epoch, "the epoch of a known primary has been observed");
     }
 
-    /// Whether the server has observed this epoch, or at least `FREE_EPOCHS`, which is as far as one message is sure to raise the epoch.
+    /// Whether the server has seen this epoch or a later one.
+    /// Epochs beyond `FREE_EPOCHS` count as `FREE_EPOCHS`, because one message may not raise the server's epoch any further.
     pub fn has_observed(&self, epoch: u64) -> bool {
         epoch.min(FREE_EPOCHS) <= self.highest_epoch
     }

@@ -31,7 +31,7 @@ impl KnownCommit {
         self.position.map(|at| at.offset)
     }
 
-    /// The data ends at `data`, and the primary of its epoch has committed up to `commit`.
+    /// Raises the known commit position. This server's data ends at `data`, and the primary of that epoch has committed up to `commit`.
     pub fn raise(&mut self, data: Position, commit: u64) {
         let offset = commit.min(data.offset);
         if offset > self.offset().unwrap_or(0) {

@@ -151,7 +151,7 @@ impl Leader {
         assert!(self.probes.confirmed() < self.probes.next_number(), "only a probe that has left is confirmed");
     }
 
-    /// The last record has the slot ownership with this number.
+    /// Notes that the last appended record carries the slot ownership with this number.
     pub fn note_ownership(&mut self, number: u64) {
         self.appended_ownership = number;
     }
@@ -314,13 +314,13 @@ impl Leader {
         }
     }
 
-    /// Forgets the servers that no longer matter.
+    /// Keeps the acknowledgements and the disk states of only those servers for which `matters` returns true.
     pub fn retain(&mut self, matters: impl Fn(Id) -> bool) {
         self.acknowledged.retain(|id, _| matters(*id));
         self.storage.retain(matters);
     }
 
-    /// Until when a lease of an earlier primary holds the first commit back.
+    /// The earliest time for this primary's first commit: when the lease of an earlier primary has surely ended.
     pub fn not_before_ms(&self) -> Option<FreshTime> {
         if breaks(Mutant::QuorumLeaseNotWaitedOut) {
             return None;
@@ -425,7 +425,8 @@ impl Leader {
         can_store == Some(false) && self.stored_commit < cx.changes_end
     }
 
-    /// Rules 17 and 18: times how long the commit lags behind `end`, and ends a stall that it has overcome.
+    /// Rules 17 and 18: times how long the commit offset lags behind `end`.
+    /// A primary that has timed out serves again once a majority has caught up.
     #[inline]
     fn watch_progress(&mut self, now_ms: FreshTime, end: u64, cx: &mut Context) {
         let commit = self.commit.unwrap_or(0);

@@ -210,7 +210,7 @@ impl LocalVoter {
         }
     }
 
-    /// The voter file with this durability. A server outside a group has none.
+    /// The content of the voter file, stating this durability. A server outside a group has no voter file.
     pub fn file(&self, durability: Durability) -> Option<VoterFile> {
         let abandoned = self.abandoned.addresses().to_vec();
         Some(self.identity.file(durability, self.affiliation.group()?, self.affiliation.addresses(), abandoned))

@@ -113,7 +113,7 @@ impl Peers {
         self.all.get(address).is_some_and(|peer| peer.is_reported)
     }
 
-    /// The id that has answered at this address last.
+    /// The voter ID that last answered at this address.
     pub fn id_at(&self, address: &HostPort) -> Option<Id> {
         self.all.get(address)?.id
     }
@@ -122,7 +122,7 @@ impl Peers {
         self.all.get(address).map_or(Contact::Silent, |peer| peer.contact)
     }
 
-    /// The state at this address, if it was asked for at this time or later.
+    /// The state of the peer at this address, if the request for that state was sent at `time_ms` or later.
     pub fn state_since(&self, time_ms: FreshTime, address: &HostPort) -> Option<PeerState> {
         let peer = self.all.get(address).filter(|peer| peer.asked_ms >= time_ms)?;
         if let Contact::Answers(state) = peer.contact { Some(state) } else { None }

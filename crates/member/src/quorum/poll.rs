@@ -25,7 +25,7 @@ impl Poll {
         Self { began_ms: now_ms, asked, answers: BTreeMap::new(), majority_ms: None }
     }
 
-    /// An answer to a request from before the poll does not count.
+    /// Records a voter's answer, unless its request was sent before this poll began.
     pub fn hear(&mut self, sent_ms: FreshTime, address: HostPort, state: PeerState) {
         if sent_ms >= self.began_ms {
             self.answers.insert(address, state);
@@ -69,7 +69,7 @@ impl Poll {
         self.states().find(|state| state.id == id)
     }
 
-    /// Whether the list is full, and each of its voters has answered.
+    /// Whether the list of voters has its full size, and each voter has answered.
     pub fn has_seen_all(&self, local: &LocalVoter) -> bool {
         let Some(record) = local.affiliation.record() else { return false };
         record.voters.len() >= record.size.into() && record.voters.iter().all(|voter| self.state_of(voter.id).is_some())

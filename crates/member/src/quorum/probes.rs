@@ -82,7 +82,7 @@ impl Probes {
         }
     }
 
-    /// Counts the answers of the present list.
+    /// Updates the last confirmed probe, from the answers of the voters that `record` lists.
     pub fn count(&mut self, now_ms: FreshTime, record: &Record, own_id: Id) {
         self.answers.retain(|id, _| record.lists(*id));
         let answer = |id| if id == own_id { self.number } else { self.answers.get(&id).map_or(0, |answer| answer.0) };

@@ -10,12 +10,13 @@ pub const REMOVED_MAX: usize = 256;
 /// The ID in the entry of a machine that neither voted nor was connected when it was removed.
 pub const UNKNOWN_ID: Id = Id(0);
 
-/// Each machine with its last ID and its address. The ID finds a machine that has moved, and the address one that has lost its disk.
+/// The removed machines, each with its last voter ID and its address.
+/// The ID identifies a machine that has moved, and the address identifies one that has lost its disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Removed(Arc<[Voter]>);
 
 impl Removed {
-    /// What the text begins with. No slot ownership does.
+    /// The prefix of this list's text in a record. No slot ownership begins with it.
     pub const PREFIX: &str = "removed:";
 
     /// Reads what follows the prefix: `<id>@<host>:<port>,…`.

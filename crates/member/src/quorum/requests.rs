@@ -14,7 +14,7 @@ fn line(reply: Reply) -> PeerAnswer {
     PeerAnswer::Line(reply.to_string())
 }
 
-/// A refusal carries the server's state, from which the sender learns why.
+/// Builds a `REFUSED` answer. It carries this server's state, from which the sender learns the reason.
 pub fn refusal(now: Now, role_state: &RoleState, cx: &Context) -> PeerAnswer {
     line(Reply::Refused(role_state.peer_state(now.fresh(), cx)))
 }
@@ -108,7 +108,7 @@ fn check_group(group: Id, role_state: &RoleState) -> Result<(), PeerError> {
     if role_state.local.affiliation.group() == Some(group) { Ok(()) } else { Err(PeerError::OtherGroup) }
 }
 
-/// Rule 27: a probe has reached a server that is in no group.
+/// Rule 27: handles a probe that has reached a server in no group. The server joins the sender's group if it may.
 fn join_if_claimed(now: Now, group: Id, epoch: u64, role_state: &mut RoleState, cx: &mut Context) {
     if role_state.is_bound() || cx.node.is_linked() || !cx.settings.quorum.is_exact {
         return;

@@ -69,7 +69,7 @@ pub struct RoleState {
     pub gives_up: bool,
     /// Too many replies are held.
     pub is_congested: bool,
-    /// Until when a server that has the closing record acknowledges it.
+    /// Until when this server keeps acknowledging as a voter, after it has received the record that ends the group.
     pub farewell_until_ms: Option<FreshTime>,
     /// When the server last stepped down.
     pub stepped_down_ms: FreshTime,
@@ -309,7 +309,7 @@ impl RoleState {
         cx.push(api::Action::Replication(repl::Action::SaveRole));
     }
 
-    /// The group has ended with this record.
+    /// Ends the group with this closing record. Replication is asynchronous from now on.
     pub fn close(&mut self, record: Record, cx: &mut Context) {
         cx.notice(format!("Commit quorum: the group {} has ended, and replication is asynchronous", record.group));
         self.local.affiliation = Affiliation::Closed(record);
@@ -369,7 +369,7 @@ impl RoleState {
             return self.close(record, cx);
         }
         if local.affiliation.record().is_none() {
-            // The first probe is still to come, and silence counts from here.
+            // Count the primary's silence from now, because its first probe is still to come.
             local.silence.note_probe(now.fresh());
         }
         if local.affiliation.record().is_none() || local.is_listed() != record.lists(local.id()) {
@@ -396,7 +396,7 @@ impl RoleState {
             return None;
         }
         self.observe_epoch(now, epoch, &format!("the candidate {candidate}"), cx);
-        // A primary that waits for its script does not know its last position yet.
+        // A primary that is stepping down promises nothing until its script has ended, because its final position is not known yet.
         let is_new = self.local.identity.candidate() != Some(candidate) || self.local.identity.highest_epoch() != epoch;
         let Role::Follower(_, election) = &mut self.role else { return None };
         if !self.local.has_data(cx) || !cx.node.is_replica() || !self.local.identity.grant_promise(epoch, candidate) {
@@ -574,7 +574,7 @@ impl RoleState {
     /// Returns whether the held replies must be given up, and resets the flag. The gate must have seen all replies so far.
     #[inline]
     pub fn take_giving_up(&mut self, cx: &Context) -> bool {
-        // A former primary that waits for its script still changes its data.
+        // Keep the flag set on a former primary whose script is still running, because the script still changes the data.
         let is_changing = self.gives_up && self.is_bound() && !self.leads() && !cx.node.is_replica();
         std::mem::replace(&mut self.gives_up, is_changing)
     }
@@ -640,8 +640,8 @@ impl RoleState {
         self.lead(now_ms, origin, record, cx);
         self.local.review_abandoned();
         if is_forced {
-            // The next tick would be too late: a lone voter acknowledges writes at once, and after a crash only the file names the members
-            // that were left behind.
+            // Write the voter file now, not at the next tick.
+            // A lone voter acknowledges writes at once, and after a crash only that file names the members that were left behind.
             self.local.store(cx, self.local.file(self.local.identity.durability()));
         }
     }

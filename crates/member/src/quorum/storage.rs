@@ -59,7 +59,7 @@ impl Storage {
         }
     }
 
-    /// How much a voter has stored of the stream that it holds up to `held`.
+    /// The offset up to which a voter has stored the stream on its disk, given that it has received the stream up to `held`.
     pub fn stored(&self, id: Id, held: u64) -> u64 {
         self.voters.get(&id).map_or(held, |voter| voter.stored)
     }

@@ -22,7 +22,7 @@ pub enum Timer {
     Stragglers,
     /// The shortest pause between two polls. A random time is added.
     PollPause,
-    /// The period of the polls of a server that cannot campaign, and only looks for the primary.
+    /// The interval between the polls of a server that cannot campaign, and only looks for the primary.
     PrimarySearch,
     /// The delay before the log reports why no election succeeds. Servers that start together do not find each other at once.
     Explain,
@@ -30,7 +30,7 @@ pub enum Timer {
     AfterRefusal,
     /// How long a candidate that could already win keeps fetching from a voter that is further ahead.
     OptionalFetch,
-    /// The period with which a candidate makes sure that its source is still there.
+    /// How often a candidate checks that the voter it fetches from is still running.
     SourceCheck,
     /// A fetch that brings nothing for this long has failed.
     FetchStall,

@@ -23,7 +23,7 @@ pub struct Upstream {
 }
 
 impl Upstream {
-    /// Takes note of the options that are in force, before they change.
+    /// Notes whether the current options let the data differ from the primary's stream. Called before the options change.
     pub fn note_settings(&mut self, cx: &Context) {
         self.may_differ |= !cx.settings.quorum.is_exact && cx.node.is_replica();
     }
@@ -131,7 +131,7 @@ fn judge_error(line: &[u8], is_bound: bool) -> Option<SourceVerdict> {
     None
 }
 
-/// No majority counts on a server that does not vote, so it may follow another product.
+/// Leaves the group, unless this server is a voter. No majority counts on a non-voter, so it may follow another product.
 fn leave_unless_voter(role_state: &mut RoleState, cx: &mut Context) {
     let knows_group = role_state.is_bound() || role_state.local.affiliation.last_record().is_some();
     if knows_group && !role_state.local.is_listed() {

@@ -183,7 +183,8 @@ impl Voters {
         if !leader.serves() || leader.is_founding() || record.is_closing() {
             return false;
         }
-        // The mark may be only a moment old. A spare that is still acknowledging will reach it, and is worth the wait.
+        // A spare need not have reached `self.mark`, a commit offset that may be only a moment old.
+        // A spare that is still acknowledging will reach it, and is worth the wait.
         let mut review = self.review(now_ms, 0, leader, local, cx);
         review.offers.retain(|offer| match leader.acknowledged(offer.id) {
             _ if offer.id == local.id() => true,
@@ -213,12 +214,14 @@ impl Voters {
         is_duplicate
     }
 
-    /// Rule 36: a replica that was admitted while an earlier replica with the same ID was silent, if the earlier replica answers again.
+    /// Rule 36: finds the later of two replicas with the same voter ID.
+    /// The later one was admitted while the earlier one was silent, and is returned once the earlier one answers again.
     pub fn later_twin(&self, node: &Node) -> Option<ReplicaId> {
         let address = |client| node.replicas().contact(client).map(|contact| (contact.ip(), contact.port));
         for (&client, later) in &self.introduced {
             for (&other, earlier) in self.introduced.range(..client).filter(|(_, at)| at.state.id == later.state.id) {
-                // The last acknowledgement of a server that has moved may still have been on its way.
+                // Ignore acknowledgements from just after the introduction: if one server has merely moved, its last one may still have
+                // been on its way.
                 let since_ms = later.at_ms.max(earlier.at_ms) + Timer::Late.ms();
                 let answers = node.replicas().get(other).is_some_and(|progress| progress.acknowledged_ms() > since_ms);
                 if answers && address(other) != address(client) {
@@ -331,7 +334,7 @@ impl Voters {
         let commit = leader.commit().unwrap_or(0);
         let mark = std::mem::replace(&mut self.mark, commit).min(commit);
         if record.voters.is_empty() {
-            // `FORCE` founds a group without a list.
+            // The list of voters is empty, as after `FORCE`, so build the first list.
             let voters = self.first_list(now, size.max(record.size), local, &cx.node).ok()?;
             return Some((Record { voters, ..record.clone() }, "enough replicas have caught up".into()));
         }
