@@ -54,7 +54,8 @@ pub(crate) struct Archive {
     complete_ms: i64,
     /// The newest base, and when it was reported.
     base: Option<(BaseAge, i64)>,
-    /// A separate timeline, because sharing the replicas' timeline would make that one coarse while a store is unreachable.
+    /// When each part of the stream was written.
+    /// The replicas' timeline is not shared, because it would become coarse while the archive's store is unreachable.
     timeline: Timeline,
 }
 
@@ -63,7 +64,7 @@ impl Archive {
         Self { stored: None, reported_ms: now_ms, complete_ms: now_ms, base: None, timeline: Timeline::default() }
     }
 
-    /// The stream ends at `end` now.
+    /// Records that the replication stream has reached the offset `end` at this time.
     #[inline]
     pub(crate) fn mark(&mut self, now_ms: i64, end: u64) {
         self.timeline.mark(now_ms, end);
@@ -160,7 +161,7 @@ impl Node {
     /// Once a second: disconnects the archivers that this server cannot serve, so that they look for the primary.
     pub(crate) fn tick_archivers(&mut self, now_ms: i64) {
         if self.is_replica() && self.replicas.archivers().next().is_none() {
-            // The primary reports the lag now. This server reports it again if it is promoted.
+            // Reporting the archive's lag is now the primary's job. This server reports the lag again if it is promoted.
             let complete_ms = self.replicas.archive.take().map(|archive| archive.complete_ms);
             self.replicas.archived_ms = self.replicas.archived_ms.max(complete_ms);
         }

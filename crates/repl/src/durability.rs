@@ -34,7 +34,7 @@ impl Node {
         self.aof = reader.map(|reader| (reader, self.log().restarts()));
     }
 
-    /// The reader's offsets, which mean nothing once the log has restarted.
+    /// The offsets of the append-only file as a reader of the log. They are all `None` if the log has restarted since they were reported.
     pub(crate) fn aof_reader(&self) -> AofReader {
         self.aof.filter(|(_, restarts)| *restarts == self.log().restarts()).unwrap_or_default().0
     }

@@ -215,7 +215,7 @@ impl Node {
         candidates.filter(move |(replica, contact)| replica.is_online() && !failed(contact))
     }
 
-    /// Whether the target has had its time to answer, and another replica has everything.
+    /// Whether the failover's target has not answered in time, while another replica has acknowledged the whole stream.
     pub(crate) fn target_is_overdue(&self, now_ms: i64) -> bool {
         let is_target = |contact: &Contact| {
             self.failover
@@ -403,7 +403,7 @@ impl Node {
         }
     }
 
-    /// The stop waits for its failover until the deadline.
+    /// Advances a stop that waits for its failover to finish, at most until the plan's deadline.
     fn await_handover(&mut self, now_ms: i64, plan: StopPlan) -> StopAdvice {
         match self.failover.stage {
             // Being a replica now proves no handover: somebody may have aborted the failover and sent `REPLICAOF`.

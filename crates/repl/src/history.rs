@@ -110,7 +110,7 @@ impl History {
         self.id = id;
     }
 
-    /// The second offset of a history that ends at `end`. A replica that has all of it asks for `end + 1`, which must be granted.
+    /// The `second_offset` for a history that ends at `end`. A replica that has all of it asks for `end + 1`, which must be granted.
     fn fork_offset(end: u64) -> i64 {
         if breaks(Mutant::SecondIdTooShort) {
             return end as i64;

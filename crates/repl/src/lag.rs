@@ -153,7 +153,7 @@ impl Node {
             .saturating_sub(self.settings.backlog_bytes.saturating_add(MEMORY_SLACK_BYTES));
         let limit_bytes = if limit.hard_bytes > 0 { limit.hard_bytes } else { limit.soft_bytes } as u64;
         let lag = &mut self.replicas.lag;
-        // One big write is over the limit at once, and the disk needs a moment for it.
+        // A single big write exceeds the limit at once, and spilling it takes a moment. So only a lasting excess counts as an overflow.
         let overflows = unspilled_bytes > limit_bytes && unspilled_bytes >= lag.room.unspilled_bytes;
         lag.overflow_ms = if overflows { lag.overflow_ms + elapsed_ms } else { 0 };
         let is_on_disk = lag.can_spill && lag.overflow_ms < OVERFLOW_MS;

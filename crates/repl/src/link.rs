@@ -215,6 +215,7 @@ impl Link {
 
     /// The primary answers that it cannot serve replicas.
     pub(crate) fn note_cannot_serve(&mut self, now_ms: i64) {
+        // Count the time since the previous such answer only if it is short.
         // After a longer gap an attempt has gone unanswered, and the primary may have taken writes meanwhile.
         if let Some(then_ms) = self.idle_at_ms.replace(now_ms).filter(|then_ms| now_ms - then_ms < 2 * RETRY_MS) {
             self.idle_ms += now_ms - then_ms;
@@ -258,7 +259,7 @@ impl Link {
         }
     }
 
-    /// The attempt is over, whatever it was doing.
+    /// Ends the current attempt to follow the primary, in whatever state it is.
     pub(crate) fn leave(&mut self, now_ms: i64) {
         if self.is_up() {
             self.down_since_ms = Some(now_ms);

@@ -300,7 +300,8 @@ impl Node {
             }
         }
         let enough = self.settings.sync_replicas_max > 0 && waiting >= self.settings.sync_replicas_max;
-        // An archiver shares no transfer, so it has nobody to wait for. It must not cut the wait of replicas short either.
+        // An archiver's full sync begins at once, because it shares its transfer with nobody.
+        // But it must not end the delay of waiting replicas.
         if due || enough || (has_archiver && waiting == 0) {
             self.actions.push_back(Action::Transfer);
         }
@@ -311,10 +312,11 @@ impl Node {
             && self.replicas.contacts.get(&replica).is_some_and(|contact| contact.capabilities.eof)
     }
 
-    /// Each attempt reads all data and fills the disk again, so replicas wait longer and longer for the next one.
+    /// Delays the next disk-based full sync, after its file could not be written.
+    /// The delay grows, because each attempt reads all data and fills the disk again.
     fn back_off_file_sync(&mut self, now_ms: i64) {
         let (failures, at_ms) = self.replicas.file_retry.unwrap_or((0, now_ms));
-        // Replicas that shared the file report the same failure.
+        // Count a failure only once: all replicas that shared the file report it.
         if now_ms >= at_ms {
             let pause_ms = FILE_RETRY_MS << failures.min(FILE_RETRY_DOUBLINGS);
             self.replicas.file_retry = Some((failures.saturating_add(1), now_ms + pause_ms));
@@ -577,7 +579,7 @@ impl Node {
         }
     }
 
-    /// A replica that waits for its full sync gets no stream, and would time out without a keepalive.
+    /// Sends a keepalive to each replica that waits for its full sync. Such a replica gets no stream, and would otherwise time out.
     fn keep_waiting_replicas_alive(&mut self) {
         if breaks(Mutant::NoSignsOfLife) {
             return;

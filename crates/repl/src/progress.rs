@@ -131,7 +131,7 @@ impl Progress {
         Self::new(state, end, None, now_ms, tcp_merges)
     }
 
-    /// The same reader as an archiver, which it stays for as long as it is connected.
+    /// Marks this reader as an archiver, for as long as it stays connected.
     pub(crate) fn into_archiver(self) -> Self {
         Self { archiving: Some(Archiving::default()), ..self }
     }
@@ -289,7 +289,8 @@ impl Progress {
         now_ms - since_ms
     }
 
-    /// After an RDB that ends with a mark, the stream waits for an acknowledgement: the replica would read it as part of the RDB.
+    /// The replica's state once its snapshot is sent. After an RDB that ends with an EOF mark, the stream waits for an acknowledgement, or
+    /// the replica would read the stream as part of the RDB.
     fn state_after_transfer(by_mark: bool) -> ReplicaState {
         if breaks(Mutant::StreamBeforeMark) {
             return ReplicaState::Streaming;

@@ -55,7 +55,7 @@ pub enum AtRisk {
     DataFile,
 }
 
-/// What the rule needs to know besides the two positions.
+/// What decides whether a full sync may replace the data, besides the positions of the replica and the primary.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Guard {
     /// An operator has named this primary, and the link has not come up since.
@@ -92,7 +92,7 @@ impl Guard {
         (offer.offset < committed || ids.any(|id| id == offer.history.second_id)).then_some(false)
     }
 
-    /// The rule: what the full sync of this attempt could erase for good.
+    /// The data that this attempt's full sync could erase for good, if any.
     fn at_risk(&self, attempt: u64, own: &Lineage, is_empty: bool, offer: &Offer) -> Option<AtRisk> {
         if breaks(Mutant::SyncKeepsNothing) {
             return None;

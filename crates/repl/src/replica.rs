@@ -87,7 +87,7 @@ impl Node {
     pub fn data_differs(&mut self, now_ms: i64) {
         self.unlogged_changes += 1;
         if self.is_linked() {
-            // The link was made while the transaction still ran.
+            // The link to the new primary came up while this server's own transaction was still running.
             self.stream_broken(now_ms, "a transaction of this server has changed its data since");
         } else if self.is_replica() {
             self.lineage.lose_data();
@@ -263,7 +263,7 @@ impl Node {
                 input.extend_from_slice(bytes);
                 self.read_answers(now_ms);
             }
-            // The first bytes of the data.
+            // These are the first bytes of the snapshot.
             Some(LinkState::Announced { input, .. }) => input.extend_from_slice(bytes),
             Some(
                 LinkState::Idle
@@ -501,7 +501,8 @@ impl Node {
         true
     }
 
-    /// The data loses its position. If it `goes`, it also counts as missing until a full sync has replaced it.
+    /// Disconnects this server's replicas, and marks the data as having no position.
+    /// With `goes` the data is dropped, and counts as missing until a full sync has replaced it.
     fn give_up_data(&mut self, goes: bool) {
         self.close_replicas();
         if breaks(Mutant::DroppedIsKnown) {

@@ -28,7 +28,7 @@ impl Default for Timeline {
 }
 
 impl Timeline {
-    /// The stream ends at `end` now.
+    /// Records that the replication stream has reached the offset `end` at this time.
     #[inline]
     pub fn mark(&mut self, now_ms: i64, end: u64) {
         match self.marks.back_mut() {
