@@ -116,7 +116,7 @@ impl Relay {
             Place::Unknown => {}
         }
         if let Some(id) = self.route.as_ref().and_then(Route::trying_session) {
-            // Otherwise all other sessions would wait for an attempt that never ends.
+            // If the session that tries the route were not opening a link, all other sessions would wait for it forever.
             let is_opening = self.has(id) && matches!(self.get(id).phase, Phase::Opening { .. });
             assert!(is_opening, "the session that tries the route is opening a link");
         }
@@ -443,7 +443,7 @@ impl Relay {
     fn try_link(&mut self, now_ms: i64, id: SessionId) {
         let session = self.sessions[id].as_mut().expect("the session is there");
         match (&session.phase, &self.view.place, &mut self.route) {
-            // This server would never learn that the client has half-closed the connection.
+            // Close a session whose client has half-closed its connection. As a local client, this server would never learn of that close.
             (Phase::Waiting(_), Place::Here, _) if session.has_ended => self.close(now_ms, id, None),
             (Phase::Waiting(_), Place::Here, _) => {
                 let Session { address, token, requests, replies, origin, .. } = *self.remove(now_ms, id);

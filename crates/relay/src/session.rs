@@ -55,7 +55,7 @@ pub enum Phase {
 #[derive(Debug, PartialEq, Eq)]
 pub enum News {
     Nothing,
-    /// The primary has handed the session back, and the requests are ready for the next one.
+    /// The primary has handed the session back, and the session's requests are ready to be sent to the next primary.
     Moves,
     /// The session cannot continue, for this reason.
     Cut(&'static str),
@@ -74,7 +74,7 @@ impl Standing {
             Some(state) => {
                 Self { is_logged_in: state.is_admitted, is_protected: state.switches.contains(&NO_EVICT_SWITCH) }
             }
-            // The state comes from a later release. That primary still applies its own limits.
+            // The state cannot be decoded, because the primary runs a later release. That primary still applies its own limits.
             None => Self { is_logged_in: true, is_protected: false },
         }
     }

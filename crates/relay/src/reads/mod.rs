@@ -50,7 +50,7 @@ pub(crate) struct LocalReads {
     target: Option<HostPort>,
     /// The question link, and when its last question was sent.
     link: Option<(QuestionLink, i64)>,
-    /// The primary's terms in its last answer.
+    /// The conditions that the primary set for local reads in its last answer, such as its idle timeout and its unshared users.
     terms: Terms,
     accesses: Accesses,
     /// The latest known counts of user removals.
@@ -226,7 +226,7 @@ impl LocalReads {
         if !has_answered && link.history.as_bytes() != applied.position.history.as_bytes() {
             return Err(Reason::Replica);
         }
-        // The answer may have brought a new timeout.
+        // Check again, because the primary's answer may have changed the idle timeout.
         self.check_sign_of_life(now_ms, session)?;
         let Session { reader, requests, replies, token, .. } = session;
         if reader.state.is_none() {
@@ -392,7 +392,8 @@ fn may_read<'a>(session: &'a Session, data: &impl Data) -> Result<(&'a Link, App
     Ok((link, applied))
 }
 
-/// Whether the primary vouches for a session's user. Otherwise the user is a shared one.
+/// Whether the primary has said that the session's user may read everything.
+/// `Ok(false)` means that the group shares the user, so the replica checks the permissions itself.
 fn is_vouched_for(terms: &Terms, login: &Login, checked: Removals) -> Result<bool, Reason> {
     let (user, is_logged_in): (&[u8], _) = match login {
         Login::Anonymous => (b"default", false),

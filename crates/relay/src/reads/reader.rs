@@ -51,7 +51,8 @@ pub struct Reader {
     pub relayed: u64,
     /// When a request was last left to the primary.
     pub relayed_ms: i64,
-    /// The removal counts as of that request. If the primary has replied since, none of those removals was of this session's user.
+    /// The counts of user removals when a request was last relayed.
+    /// If the primary has replied since, none of those removals was of this session's user.
     pub removals: Removals,
     /// The session's state, decoded.
     pub state: Option<State>,

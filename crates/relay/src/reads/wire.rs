@@ -21,7 +21,7 @@ pub const ACCESSES_MAX: usize = 2048;
 /// The maximum total size of the key accesses in one question.
 const ACCESS_BYTES_MAX: usize = 128 << 10;
 
-/// What the primary demands of local reads.
+/// The conditions that the primary sets for local reads. It sends them with each answer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Terms {
     /// The primary closes a session that has sent nothing for this many milliseconds; 0 for never.
