@@ -60,7 +60,7 @@ impl Entry {
         Self { key, version: 0, value: None }
     }
 
-    /// Whether this is a deleted user or a note that can be dropped once every shard has it.
+    /// Whether this entry is a deleted user or a revocation note, which can be dropped once every shard has it.
     pub(crate) fn is_forgettable(&self) -> bool {
         self.key.kind == Kind::User && self.value.is_none() && self.key != Key::horizon()
     }

@@ -170,7 +170,7 @@ struct Peer {
     has_slots: bool,
     /// The peer has confirmed the changes up to this number.
     confirmed: u64,
-    /// `trouble` is the peer's answer to the changes up to this number.
+    /// The number of the last change that the peer has answered for. `trouble` applies to the changes up to this number.
     answered: u64,
     trouble: Option<Trouble>,
     differs: bool,
@@ -210,7 +210,7 @@ impl Peer {
         }
     }
 
-    /// Whether waiting would not help.
+    /// Whether the peer's last failure is of a kind that waiting would not fix.
     fn has_final_trouble(&self) -> bool {
         match self.trouble {
             Some(Trouble::Refused(_) | Trouble::Unsupported(_)) => true,
@@ -435,7 +435,7 @@ impl<Id: Copy + Ord, Waiter> Spreader<Id, Waiter> {
     }
 
     fn set_primaries(&mut self, now_ms: i64, own: Id, others: &[Primary<Id>]) {
-        // Each node begins with its own successor, so that they do not all check the same primary at once.
+        // Each node begins its periodic checks at the ID after its own, so that they do not all check the same primary at once.
         self.turn.get_or_insert(own);
         let mut old = std::mem::take(&mut self.peers);
         for primary in others {
@@ -519,7 +519,7 @@ impl<Id: Copy + Ord, Waiter> Spreader<Id, Waiter> {
                 repairs.push((peer.failures, *id, content));
             }
         }
-        // Primaries that keep failing must not take all exchanges.
+        // Sort by failures, so that primaries that keep failing cannot occupy all concurrent exchanges.
         awaited.sort_by_key(|(failures, ..)| *failures);
         repairs.sort_by_key(|(failures, ..)| *failures);
         for (_, to, content) in awaited.into_iter().chain(repairs).take(EXCHANGES_MAX - running) {

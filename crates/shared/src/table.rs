@@ -71,7 +71,7 @@ pub struct Table {
     cluster_digest: u64,
 }
 
-/// Of two entries with the same key, the one with the greater rank wins. At the same version a deletion does, so that a tie never grants rights.
+/// Orders two entries with the same key: the greater rank wins. At equal versions a deletion wins, so that a tie never grants rights.
 fn rank(entry: &Entry) -> (u64, Reverse<&Value>) {
     (entry.version, Reverse(&entry.value))
 }
