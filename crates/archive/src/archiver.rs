@@ -188,7 +188,7 @@ pub struct Archiver {
     settings: Settings,
     /// The latest time so far, which may be a millisecond ahead of the clock.
     now_ms: i64,
-    /// The last time at which the archive's time and the system clock disagreed. A sample up to that time proves no moment.
+    /// The last time at which the archive's time and the system clock disagreed. A sample taken up to then makes no moment restorable.
     doubted_ms: i64,
     shards: BTreeMap<ShardId, Shard>,
     cutter: Cutter,
@@ -428,7 +428,7 @@ impl Archiver {
         Ok(wants_ack)
     }
 
-    /// Takes the unknown commands that have not been reported yet: one for each base that is followed by any.
+    /// Takes the unknown commands that have not been reported yet: at most one after each base.
     pub fn take_unknown(&mut self) -> Vec<Unknown> {
         std::mem::take(&mut self.unknown)
     }
@@ -486,7 +486,7 @@ impl Archiver {
         }
         let seals = is_due || (!self.is_sealing_cuts && self.cutter.has_turned(now_ms));
         for Shard { recorder, base, unknown, passed_unknown_ms, .. } in self.shards.values_mut() {
-            // A new base gets past an unknown command, because the moments after a base need no earlier command.
+            // After a command that a restore does not know, take a new base. Restoring a moment after that base replays no earlier command.
             let has_unknown =
                 unknown.is_some() && passed_unknown_ms.is_none_or(|ms| now.steady_ms - ms >= UNKNOWN_PAUSE_MS);
             if recorder

@@ -102,7 +102,7 @@ pub struct Hole {
 /// The part of a search for a base that lies within one history.
 struct Leg {
     end: Position,
-    /// The leg that continues this one.
+    /// The index of the leg that comes after this one in the stream.
     next: Option<usize>,
 }
 
@@ -303,7 +303,8 @@ impl Catalog {
                     .parent
                     .and_then(|id| self.histories.get(id.as_str()))
                     .is_some_and(|parent| parent.runs.iter().any(|run| run.contains(&before.start)));
-                // Retention leaves a run that begins before its base, but only where that base lies in the run's first segment.
+                // After retention, a run of segments may begin before its base.
+                // That is no hole if the base lies within the run's first segment.
                 let has_base =
                     history.bases.iter().any(|(base, _)| (before.start..=before.end).contains(&base.position.offset));
                 let is_torn = !has_base && !self.reaches(before.last(), i64::MAX);

@@ -72,7 +72,7 @@ impl Clock {
             self.skips.push((steady_ms, lead_ms));
             (system_ms, true)
         } else if is_ahead || last.steady_ms - jump.since_ms <= SLACK_MS {
-            // The moments that were proven before the jump pass at their real speed.
+            // Run at normal speed, so that the moments which became restorable before the jump pass in real time.
             (expected_ms, false)
         } else {
             (last.ms + steady_ms / SLOWDOWN - last.steady_ms / SLOWDOWN, false)

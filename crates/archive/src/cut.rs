@@ -65,7 +65,8 @@ impl Cut {
     pub(crate) fn decode(payload: &[u8]) -> Option<Self> {
         let mut fields = Fields(payload);
         let mut cut = Self { at_ms: i64::from_le_bytes(fields.take()?), shares: Vec::new() };
-        // A slot is in at most two shares. Ranges that repeat would let a short record cost much time.
+        // Limit the total number of slots, or a short record with repeated ranges would take long to parse.
+        // A slot is in at most two shares.
         let mut slots_left = 2 * SLOTS;
         while !fields.0.is_empty() && cut.shares.len() < PARTS_MAX {
             let id = ReplicationId::parse(&fields.take::<40>()?)?;

@@ -107,7 +107,7 @@ impl Cutter {
         self.timeline.has_turned(now_ms)
     }
 
-    /// Makes a cut, if the samples allow one. Samples taken up to `doubted_ms` prove no moment.
+    /// Makes a cut, if the samples allow one. Samples taken up to `doubted_ms`, when the clock was in doubt, make no moment restorable.
     pub(crate) fn cut(&mut self, now_ms: i64, doubted_ms: i64, spool: &mut Spool) {
         assert!(!self.has_turned(now_ms), "the object has ended first");
         if !std::mem::take(&mut self.has_new_sample) {
@@ -115,7 +115,7 @@ impl Cutter {
         }
         let Some(shares) = self.shares() else { return };
         let cut = Cut { at_ms: now_ms, shares };
-        // A slot move can force a cut back to an older sample. Skip such a cut while the moments that the current cut has proven last.
+        // A slot move can force a cut back to an older sample. Skip such a cut as long as the current cut still covers the present moment.
         if self.seen_ms().is_some_and(|seen_ms| cut.seen_ms() < seen_ms && now_ms <= seen_ms + SLACK_MS) {
             return;
         }

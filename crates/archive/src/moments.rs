@@ -28,7 +28,7 @@ pub enum Gap {
 }
 
 impl Catalog {
-    /// The moments of one object that can be restored, with the position at its end.
+    /// The period of an object whose moments can be restored, and the stream position at the object's end.
     pub(crate) fn offered(&self, name: &Name) -> Option<(Period, Option<Position>)> {
         let period = Some(name.period()).filter(|period| period.is_timely)?;
         match name {

@@ -172,7 +172,7 @@ impl Name {
         }
     }
 
-    /// Whether this is another object that restores all that `other` does.
+    /// Whether this object differs from `other`, and can restore everything that `other` can.
     pub fn replaces(&self, other: &Self) -> bool {
         self != other
             && match (self, other) {

@@ -35,13 +35,14 @@ pub struct Unknown {
 pub struct Note {
     /// The random number of the archiver's run, which names the note.
     pub run: u64,
-    /// A hash of the machine's name and the spool's path, by which the next run knows its predecessor.
+    /// A hash of the machine's name and the spool's path. A restarted archiver recognizes its previous note by this hash.
     pub place: u64,
     /// The source, as the operator gave it.
     pub source: String,
     /// When the archive was handed to this archiver's group, or 0. The notes with the latest such time name the archive's owner.
     pub owner_since_ms: i64,
-    /// Since when the archiver has followed the histories of its anchors.
+    /// When the archiver began to record its current replication stream.
+    /// The time is reset when none of the replication IDs in `anchors` carries over to the new anchors.
     pub since_ms: i64,
     /// When the note was written.
     pub written_ms: i64,
@@ -55,7 +56,7 @@ pub struct Note {
     pub left: Vec<(ReplicationId, i64)>,
     /// The slots whose primary has no keys. Outside a cluster that is all or none.
     pub keyless: SlotSet,
-    /// One unknown command for each base that is followed by any, oldest first.
+    /// The commands in the stream that a restore does not know, oldest first. At most one is listed after each base snapshot.
     pub unknown: Vec<Unknown>,
     /// The identity of the group, as lines that `client::group` reads.
     pub group: String,
@@ -157,7 +158,7 @@ impl Note {
         self.unknown.drain(..self.unknown.len().saturating_sub(UNKNOWN_MAX));
     }
 
-    /// Whether the archiver follows this history.
+    /// Whether the archiver is recording the stream with this replication ID.
     pub fn follows(&self, id: ReplicationId) -> bool {
         self.anchors.iter().any(|anchor| anchor.id == id)
     }
@@ -167,7 +168,7 @@ impl Note {
         self.until_ms.saturating_add(self.keep_ms.max(keep_ms)) < now_ms
     }
 
-    /// Whether both archivers have stored different histories at the same time.
+    /// Whether this archiver and `other` have recorded different replication histories at the same time.
     fn is_rival_of(&self, other: &Self) -> bool {
         let differs = !self.anchors.iter().any(|anchor| other.follows(anchor.id));
         let overlaps = self.since_ms < other.until_ms && other.since_ms < self.until_ms;
@@ -223,7 +224,7 @@ impl Notes {
 
     /// The archivers that were storing different histories at this time.
     pub fn rivals_at(&self, at_ms: i64) -> Vec<&Note> {
-        // A note is written just after the first object of its history.
+        // Allow some slack, because an archiver writes its note just after the first object of a history.
         let was_running = |note: &&Note| (note.since_ms - crate::SLACK_MS..=note.until_ms).contains(&at_ms);
         let running = || self.intact.iter().filter(was_running);
         running().filter(|note| running().any(|other| note.is_rival_of(other))).collect()

@@ -38,7 +38,7 @@ pub(crate) struct Recorder {
     start: u64,
     boundary: u64,
     received: u64,
-    /// Only pings lie between `start` and this offset. `None` if the open segment has no write.
+    /// A lower bound of the offset of the open segment's first write, if it has one. Only pings lie between `start` and this offset.
     first_write: Option<u64>,
     /// The open segment ends at the next boundary.
     is_overdue: bool,

@@ -289,7 +289,7 @@ impl<'a> View<'a> {
             };
             let mut reader = reader?;
             let mut has_own = false;
-            // The first cut is the one in force before the object, and may be from before the chain began.
+            // Look beyond the object's first cut. That cut repeats the one in force before the object, and may predate the chain.
             while !has_own && let Some(Record::Cut(cut)) = reader.next_record()? {
                 has_own = cut.shares.iter().any(is_own);
             }
@@ -375,7 +375,7 @@ impl<'a> View<'a> {
 
     /// Of several objects at one moment, picks the object with the highest end offset. Fails if they belong to different chains.
     fn farthest(&self, mut candidates: Vec<(Name, Option<Position>)>) -> Result<Option<Name>, Refusal> {
-        // A stream can have a hole and still be one history.
+        // Positions with the same replication ID count as one chain, even if segments are missing between them.
         let is_on_way = |a: Position, b: Position| a.id == b.id || self.catalog.is_one_chain(a, b);
         candidates.sort_by_key(|(name, end)| (end.map(|end| end.offset), name.period().last_ms));
         let mut chains: Vec<Position> = Vec::new();
@@ -433,7 +433,7 @@ impl<'a> View<'a> {
                     end.offset += piece.bytes.len() as u64;
                     ControlFlow::Continue(())
                 })?;
-                // A base from before the moment can be ahead of a stream that lags, and holds no later write either.
+                // Prefer a base that is ahead of the lagging stream, if it was taken before the moment: it holds no later write either.
                 let base = self.catalog.base_of(segment.last(), at_ms).map(|base| base.position);
                 self.single(base.filter(|base| base.offset > end.offset).unwrap_or(end), at_ms, at_ms)
             }
@@ -529,7 +529,7 @@ impl<'a> View<'a> {
         let (mut cut, period) = before.ok_or(Refusal::NotOffered(at_ms))?;
         later.sort_by_key(|(cut, _)| cut.at_ms);
         let between = later.iter().position(|(cut, _)| has_write(cut)).map_or(&[][..], |last| &later[..=last]);
-        // Only an archiver that kept up has seen every move.
+        // The cuts show every slot move only if the archiver was never behind.
         let is_steady = |(next, own): &(Cut, Period)| own.is_timely && next.is_settled();
         let is_unbroken = between.first().is_some_and(|(_, own)| period.is_timely && own.first_ms <= period.last_ms);
         if is_unbroken && cut.is_settled() && between.iter().all(is_steady) {
@@ -565,7 +565,8 @@ impl<'a> View<'a> {
         let Some(proven) = later.iter().map_while(|next| next.shares.iter().find(is_same)).last() else {
             return Ok(());
         };
-        // A mark has the time of its last arrival, and a FLUSHALL reaches all shards at about the same time.
+        // Stop before the whole interval of the write's mark.
+        // A mark has the time of the last command in its interval, and a FLUSHALL reaches all shards at about the same time.
         let limit_ms = at_ms - at_ms.rem_euclid(MARK_MS);
         let limit_ms = if breaks(Mutant::OtherShardsRunOn) { i64::MAX } else { limit_ms };
         let arrived = self.arrived_before(share.position, limit_ms)?;

@@ -21,8 +21,8 @@ const LOOKAHEAD: usize = 256;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FileId(pub u64);
 
-/// Returns the objects that an earlier run has left in the spool, up to the first that cannot be restored, and a catalog of the `listed`
-/// objects together with those.
+/// Returns the objects that an earlier run has left in the spool, up to the first one that cannot be restored.
+/// Also returns a catalog of those objects and the `listed` ones.
 pub fn recover(listed: &Catalog, mut left: Vec<(FileId, Entry)>) -> (Vec<(FileId, Entry)>, Catalog) {
     let with = |left: &[(FileId, Entry)]| {
         Catalog::new(listed.entries().iter().chain(left.iter().map(|(_, entry)| entry)).copied())

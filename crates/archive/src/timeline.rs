@@ -19,12 +19,12 @@ pub(crate) struct Timeline {
 }
 
 impl Timeline {
-    /// Begins late: nothing is proven yet.
+    /// A timeline whose first period is late, because no sample has shown yet that the archiver has caught up.
     pub(crate) fn new(now_ms: i64) -> Self {
         Self { first_ms: now_ms, is_timely: false, timely_until_ms: i64::MIN }
     }
 
-    /// Begins timely at the time of a primary's snapshot.
+    /// A timeline whose first period is timely, and begins at the time of a primary's snapshot.
     pub(crate) fn from_snapshot(at_ms: i64) -> Self {
         Self { first_ms: at_ms, is_timely: true, timely_until_ms: at_ms + SLACK_MS - ANNOUNCEMENT_MS }
     }

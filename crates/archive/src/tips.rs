@@ -16,7 +16,7 @@ pub struct Tip {
 }
 
 impl Catalog {
-    /// The tips that can be rebuilt.
+    /// The ends of all chains whose data can be rebuilt.
     pub fn tips(&self) -> Vec<Tip> {
         let key = |position: Position| (position.id.to_string(), position.offset);
         let mut ends = BTreeMap::new();

@@ -283,7 +283,8 @@ impl Upkeep {
         if !self.entries.keys().chain(&self.damaged).any(is_old) {
             return Ok(());
         }
-        // A full sync can leave a gap within one history, and each part of it has a base of its own.
+        // Find the lowest position for each unbroken run of segments.
+        // A full sync can leave a gap within one history, and each run then has its own base.
         let mut lowest: BTreeMap<(String, u64), Position> = BTreeMap::new();
         for period in self.anchoring_cuts(horizon_ms) {
             read_cuts(store, period, &mut |cut| {
@@ -356,7 +357,7 @@ impl Upkeep {
     }
 }
 
-/// Whether another kept base leads to the position of this one.
+/// Whether `name` is a base whose position can also be rebuilt from an older kept base.
 fn has_older_base(kept: &Catalog, name: &Name) -> bool {
     matches!(name, Name::Base(base) if kept.reaches(base.position, base.at_ms - 1))
 }
@@ -377,7 +378,7 @@ fn needed_bases(catalog: &Catalog, horizon_ms: i64, anchors: &[Position]) -> BTr
         needed.extend(base.map(Name::Base));
     };
     for segment in catalog.segments().filter(|segment| segment.period.last_ms >= horizon_ms) {
-        // A segment needs no earlier base if it has one inside that is old enough for all of its kept moments.
+        // A segment needs no earlier base if a base lies within its offsets, and is old enough for all of the segment's kept moments.
         let by_ms = segment.period.first_ms.max(horizon_ms);
         let inside = catalog.base_of(segment.last(), by_ms).filter(|base| base.position.offset > segment.start);
         need(if inside.is_some() && segment.scope == Scope::Server { segment.last() } else { segment.first() }, by_ms);
