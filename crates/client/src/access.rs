@@ -58,7 +58,7 @@ pub struct GroupAccess {
     timeout: u64,
 }
 
-/// The login that these options and this variable make.
+/// Builds a login from the options. Without a `password`, the environment variable `variable` supplies it.
 fn login(user: Option<String>, password: Option<String>, variable: &str) -> Result<Option<Login>, String> {
     match (password.or_else(|| std::env::var(variable).ok()), user) {
         (None, Some(user)) => Err(format!("the user {user} needs a password: give it as an option, or in {variable}")),
@@ -160,8 +160,8 @@ impl Access {
         Ok(Endpoint { target, login, timeout })
     }
 
-    /// The two servers of a comparison or a move. A whole group gives its primary. If only one server is in the group, the options are
-    /// for the other one.
+    /// The two servers to compare, or to migrate between. A whole group stands for its primary.
+    /// If only one server is in the group of `REKINDLE_GROUP`, the login and TLS options apply to the other server.
     pub fn pair(
         &self,
         servers: [Option<&str>; 2],

@@ -87,7 +87,7 @@ impl KnownGroup {
         Ok(target)
     }
 
-    /// The first machine, completed as by [`KnownGroup::complete`]. `options` has all but the address.
+    /// The target for the group's first machine, completed as by [`KnownGroup::complete`]. `options` supplies everything but the address.
     pub fn first(&self, options: &Target) -> Result<Target, String> {
         self.complete(options.at(&address_of(&self.folder.file().machines[0])))
     }
@@ -95,7 +95,7 @@ impl KnownGroup {
     /// The primary, completed as by [`KnownGroup::complete`]. It waits for an election, but not for a machine that is silent.
     pub fn primary(&self, options: &Target) -> Result<Target, String> {
         let target = self.first(options)?;
-        // The user in the options may lack `INFO`.
+        // Prefer the admin folder's login, because the user in the options may not be allowed to run `INFO`.
         let login = self.folder.login(self.role).ok().or_else(|| target.login());
         let endpoint = Endpoint { target, login, timeout: ANSWER_WAIT };
         Ok(endpoint.target.at(self.find_primary(&endpoint)?))

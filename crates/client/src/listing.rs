@@ -82,7 +82,7 @@ impl Line {
             migrating: BTreeMap::new(),
             importing: BTreeMap::new(),
         };
-        // Ranges that repeat would let a short line cost much time.
+        // Limit the total number of slots, or a short line with repeated ranges would take long to parse.
         let mut slots_left = SLOTS;
         for field in slots {
             let field = field.trim_matches(['[', ']']);

@@ -73,7 +73,7 @@ pub fn counted(count: impl Display, noun: &str) -> String {
 pub fn size(bytes: u64) -> String {
     let units = [("TB", 40), ("GB", 30), ("MB", 20), ("kB", 10)];
     match units.into_iter().find(|(_, shift)| bytes >> shift > 0) {
-        // With a fourth digit and a fraction, the text would fill its column in `top`.
+        // Omit the fraction: with four digits and a fraction, the text would fill its column in `top`.
         Some((unit, shift)) if bytes >> shift >= 999 => format!("{} {unit}", bytes >> shift),
         Some((unit, shift)) => format!("{:.1} {unit}", bytes as f64 / (1u64 << shift) as f64),
         None => format!("{bytes} B"),

@@ -9,7 +9,8 @@ use std::fmt;
 /// Why the servers do not agree on who takes writes. A failover explains each of these.
 #[derive(Debug)]
 pub enum Unsettled {
-    /// No primary answers, in a cluster for so many slots. The second field names a server that has failed, and may be that primary.
+    /// No primary answers. In a cluster, the first field is the number of slots without one.
+    /// The second field names a server that has failed, and may be the missing primary.
     NoPrimary(Option<usize>, Option<(Address, Failure)>),
     /// Several servers claim the same keys.
     SeveralPrimaries,
@@ -66,7 +67,8 @@ impl Primary {
         self.report.info.get("run_id")
     }
 
-    /// The addresses that may lead to it. The operator's may be that of a load balancer, so a node of a cluster has its own word too.
+    /// The addresses that may lead to this primary.
+    /// The address that the operator gave may be a load balancer's, so the address that a cluster node reports for itself is included too.
     pub fn ways(&self) -> impl Iterator<Item = &Address> {
         let own = self.report.cluster.as_ref().map(|view| &view.myself.address);
         [&self.address].into_iter().chain(own.filter(|own| **own != self.address && self.names.contains(own)))
@@ -84,7 +86,8 @@ pub struct Layout {
     primaries: Vec<Primary>,
 }
 
-/// The report of a node that calls itself a primary. A server that only hearsay names gets neither the password nor the data.
+/// The report of a trusted node that calls itself a primary.
+/// A server that no trusted node has named gets neither the password nor the data.
 fn primary_report(node: &Node) -> Option<&Report> {
     let report = node.report.as_ref().ok().filter(|_| node.standing >= Standing::Member)?;
     (!report.is_sentinel() && report.info.is_primary()).then_some(report)

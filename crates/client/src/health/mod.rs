@@ -84,7 +84,7 @@ impl Health {
         Self::with_drifts(topology, &topology.drifts())
     }
 
-    /// Judges a group whose drifts the caller has confirmed by a second look.
+    /// Judges a group, with `drifts` (differences in shared users and options) that the caller has confirmed by asking twice.
     pub fn with_drifts(topology: &Topology, drifts: &[(usize, Drift)]) -> Self {
         // Causes come before their effects, because the first finding of the highest severity gives the summary.
         let mut found = Findings::default();
@@ -185,7 +185,7 @@ fn servers(topology: &Topology) -> impl Iterator<Item = Server<'_>> {
     (0..topology.nodes.len()).filter_map(|at| server(topology, at))
 }
 
-/// A node as the commands of `rekindle group` take it: without the default port.
+/// A node's address in the form that the commands of `rekindle group` accept: without the default port.
 pub fn machine_name(node: &Node) -> String {
     let machine = Machine::new(&node.address.host, node.address.port);
     machine.map_or_else(|_| node.address.bracketed(), |machine| machine.to_string())

@@ -11,7 +11,8 @@ use base::machine::Machine;
 pub(super) fn is_down(topology: &Topology, at: usize) -> bool {
     let node = &topology.nodes[at];
     match &node.report {
-        // A replica acknowledges once a second, so one that has just done so runs.
+        // A replica acknowledges once a second.
+        // If its primary has just had an acknowledgement, the replica is running although it is unreachable.
         Err(Failure::Unreachable(_)) => node.link.and_then(|link| link.silent_s).is_none_or(|silent_s| silent_s > 1),
         Err(Failure::NotAsked | Failure::Stranger) => {
             let mut watches = topology.nodes.iter().filter_map(|other| other.report.as_ref().ok()?.watch.as_ref());
@@ -138,8 +139,8 @@ impl Cause {
     }
 }
 
-/// A server reports the machine that its folder was written for. Another name for the same machine is no fault, so the server must answer
-/// at the address of a listed voter, or its own machine must answer as another server.
+/// Reports the servers that run from a folder that was written for another machine. A second name for the same machine is no fault.
+/// So a server is reported only if it answers at a listed voter's address, or if another server answers on the folder's machine.
 pub(super) fn misplaced_folders(topology: &Topology, found: &mut Findings) {
     for server in servers(topology) {
         let Ok(machine) = server.field("group_machine").parse::<Machine>() else { continue };

@@ -85,7 +85,7 @@ pub(super) fn missing_primaries(topology: &Topology, found: &mut Findings) {
     }
 }
 
-/// `servers` all wait for a group that none of them has.
+/// Reports a commit quorum that was never founded. All `servers` wait for it, and none has its data.
 fn not_founded(topology: &Topology, servers: &[Server], found: &mut Findings) {
     let founders = servers.iter().filter(|server| server.field("quorum_state") == "founding");
     let Some(founder) = founders.max_by_key(|server| topology.replicas_of(server.at).len()) else { return };
@@ -113,7 +113,7 @@ fn not_founded(topology: &Topology, servers: &[Server], found: &mut Findings) {
     found.add(severity, "quorum-not-founded", &nodes, &reason, &cure).summarize("Not founded");
 }
 
-/// `members` are all servers of one group that have answered. None of them leads it.
+/// Reports a commit quorum without a primary. `members` are all of its servers that have answered.
 fn lost(topology: &Topology, members: &[Server], found: &mut Findings) {
     let position = |member: &&Server| (member.report.count("quorum_epoch"), member.report.count("master_repl_offset"));
     let Some(furthest) = members.iter().max_by_key(position) else { return };

@@ -6,7 +6,7 @@ use super::{Findings, Server, counted, machine_name, servers};
 use crate::tool::size;
 use crate::topology::{Link, LinkState, Role, Topology};
 
-/// From this age of its data a replica is lagging, in seconds.
+/// A replica counts as lagging once its data is this many seconds old.
 pub const LAG_S: u64 = 10;
 
 pub(super) fn examine(topology: &Topology, found: &mut Findings) {

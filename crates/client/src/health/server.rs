@@ -6,9 +6,9 @@ use super::{Findings, Server, servers};
 use crate::tool::size;
 use crate::topology::{ArchiveLag, Role, Topology};
 
-/// The alert `RekindleArchiveBaseOverdue` has the same limit.
+/// How long a new base may be overdue before that is reported. The alert `RekindleArchiveBaseOverdue` has the same limit.
 const BASE_OVERDUE_MS_MAX: u64 = 7_200_000;
-/// From this time before a certificate's end the servers' logs warn too.
+/// A certificate is reported this many seconds before it expires. The servers' logs begin to warn at the same time.
 const EXPIRY_WARNING_S: u64 = 14 * 86_400;
 
 pub(super) fn examine(topology: &Topology, found: &mut Findings) {

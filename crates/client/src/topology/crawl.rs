@@ -250,7 +250,8 @@ fn merged(entries: BTreeMap<Address, Entry>) -> Vec<Node> {
             };
             let mut aliases = std::mem::take(&mut other.aliases);
             aliases.push(alias);
-            // The report, the standing and the address that was asked stay together, so no address gains a password.
+            // Take the report, the standing and the asked address from the same entry, so that merging never entitles an address to a
+            // password.
             node = Node { address, aliases, ..if other.standing >= node.standing { other } else { node } };
             is_named |= other_is_named;
         }
@@ -357,7 +358,7 @@ impl Builder {
         }
     }
 
-    /// Makes a node whose role is still unknown a replica with this link, or a primary.
+    /// Sets a node's role, if it is still unknown: a replica if there is a `link`, and otherwise a primary.
     fn suggest(&mut self, at: usize, link: Option<Link>) {
         let node = &mut self.nodes[at];
         if node.role == Role::Unknown {

@@ -158,7 +158,7 @@ impl Topology {
         self.nodes.iter().position(|node| node.address == *address || node.aliases.contains(address))
     }
 
-    /// The nodes that have answered, without the first. The next survey asks them too, in case the first address is gone.
+    /// The nodes that have answered, except the one at the first address. The next survey asks them too, in case that address is gone.
     pub fn seeds(&self) -> Vec<Question> {
         self.nodes
             .iter()

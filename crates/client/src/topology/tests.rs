@@ -26,7 +26,7 @@ fn sentinel(primary: &str, replicas: &[&str], sentinels: &[&str]) -> Answer {
     answer
 }
 
-/// Answers all questions from a table, in which silent nodes are missing. Returns the questions.
+/// Answers all questions of the crawl from `nodes`. An address that is not in `nodes` is silent. Returns the questions.
 fn run(crawl: &mut Crawl, nodes: &[(&str, Answer)]) -> Vec<(String, Standing)> {
     let mut asked = Vec::new();
     while let questions @ [_, ..] = &crawl.poll_questions()[..] {
@@ -207,7 +207,8 @@ fn own(info: &str) -> Own {
     }
 }
 
-/// One survey, in which silent nodes are missing from the table. Returns the addresses that were asked, too.
+/// Runs one survey, with the answers in `nodes`. An address that is not in `nodes` is silent.
+/// Returns the topology, and the addresses that were asked.
 fn surveyed(survey: &mut Survey, now: Instant, own: &Own, nodes: &[(&str, Answer)]) -> (Topology, Vec<String>) {
     let mut asked = Vec::new();
     let topology = survey.crawl(now, own, &mut |questions, take| {
