@@ -203,7 +203,7 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
         ),
     }
     crate::config::read::warn(&config);
-    // A sentinel has no data, and its scripts would inherit the setting.
+    // Skip this on a sentinel: it has no data, and its scripts would inherit the huge page setting.
     if sentinel.is_none() {
         process::choose_page_size(&config);
     }
@@ -305,7 +305,7 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
     Ok(EventLoop::new(connections, engine, services, discovery, admin, workers))
 }
 
-/// A server of a group that starts without its folder is safe: it gets the data from the others before it votes.
+/// Creates the data folder if it is missing. That is safe for a server of a group, which gets the data from the others before it votes.
 fn create_data_folder(dir: &Path) -> Result<(), String> {
     if dir.is_dir() {
         return Ok(());

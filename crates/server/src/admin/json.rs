@@ -34,7 +34,8 @@ pub fn picture(topology: &Topology, at_ms: i64, period: Duration) -> String {
 }
 
 fn verdict(health: &Health) -> String {
-    // The page has its own notes on nodes that were not examined, because the cures of those findings are options of the tools.
+    // List only faults. The page has its own notes on nodes that were not examined, because the advice in those findings names options of
+    // the command-line tools.
     let faults = health.findings.iter().filter(|finding| finding.summary.is_some());
     object(&[
         ("level", text(health.level.name())),

@@ -94,7 +94,7 @@ impl Pages {
             accept: header(ACCEPT),
             lacks_certificate: visitor.lacks_certificate,
             has_foreign_host: self.acceptor().is_none() && !self.access.borrow().hosts.has(header(HOST)),
-            // A script can change the values of some of these, but a browser always sends `Accept-Language`.
+            // A page's script can influence some of these headers, but a browser always sends `Accept-Language`.
             is_from_browser: [ACCEPT_LANGUAGE, ORIGIN, REFERER].iter().any(|name| head.headers.contains_key(name))
                 || header(USER_AGENT).starts_with(b"Mozilla/"),
         };

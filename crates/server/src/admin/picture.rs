@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 /// The time from one survey to the next, for each [`NODES_PER_PERIOD`] nodes.
 const PERIOD: Duration = Duration::from_secs(1);
 const NODES_PER_PERIOD: usize = 32;
-/// The thread ends, and closes its connections, when no page has asked for this long.
+/// The survey thread ends, and closes its connections, when no browser has asked for the picture for this long.
 const IDLE: Duration = Duration::from_secs(3);
 
 /// The survey of the group that the live picture shows.

@@ -12,7 +12,7 @@ type Why = &'static str;
 pub struct Probes {
     ready: Result<(), Why>,
     primary: Result<(), Why>,
-    /// The age of a fit replica's data, if it is known.
+    /// The age of the data, if it is known, on a replica that may serve clients. Otherwise why `/replica` fails.
     replica_lag_ms: Result<Option<u64>, Why>,
 }
 
@@ -33,7 +33,7 @@ impl Probes {
         } else {
             // A stopping primary still passes: until it has handed over there is no other primary, and writes wait instead of failing.
             let obstacle = obstacles().find(|obstacle| *obstacle != NotReady::Stopping).map(NotReady::text);
-            // In both cases another server may have become the primary.
+            // With either of these reasons, another server may have become the primary.
             let doubts = [
                 (Reason::LeadershipCheck, "not ready: checking after a stall that the replicas still follow\n"),
                 (Reason::TooFewReplicas, "not ready: fewer replicas than min-replicas-to-write\n"),

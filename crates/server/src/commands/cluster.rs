@@ -17,7 +17,7 @@ fn driver(mode: &mut Mode) -> Result<&mut Driver> {
 pub fn cluster(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let attempt = services.membership.attempt();
     driver(&mut services.mode)?.command(e, &mut services.membership, a)?;
-    // Naming the current primary again begins no new attempt, so it is no decision of the operator to give up data.
+    // Only a new primary counts as the operator's consent to give up data. Naming the current primary again begins no new attempt.
     if is(&a[1], "REPLICATE") && services.membership.attempt() != attempt {
         services.membership.handle(e, member::Event::OperatorChosePrimary);
     }

@@ -292,7 +292,7 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                         contact(services, e).priority =
                             Some(number.and_then(|number| u32::try_from(number).ok()).ok_or(error::NOT_INTEGER)?);
                     } else if is(&a[at], "unstored") {
-                        // A voter sends this before EPOCH.
+                        // A voter sends this option before `EPOCH`, which reads `is_stored`.
                         is_stored = false;
                     } else if is(&a[at], "epoch")
                         && let (Ok(offset), Some(Ok(epoch))) = (u64::try_from(offset), number.map(u64::try_from))

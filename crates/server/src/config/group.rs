@@ -18,7 +18,7 @@ const RESOLVER_WAIT: Duration = Duration::from_secs(2);
 pub enum GroupError {
     /// A file of `group-secrets` cannot be used.
     Secret(PathBuf, io::Error),
-    /// The folder belongs to the first machine, and this is the second.
+    /// The folder was written for the machine in the first field, but the server runs on the machine in the second.
     WrongMachine(Machine, Machine),
 }
 
@@ -53,7 +53,7 @@ pub fn read_secrets(config: &Config) -> Result<Option<Secrets>, GroupError> {
     if config.group_secrets.get().is_empty() {
         return Ok(None);
     }
-    // The folder is copied as a whole, so a relative path begins at the configuration file.
+    // A relative path is resolved against the configuration file's folder, because that folder is copied as a whole.
     let beside = config.file.as_deref().and_then(|file| Path::new(file).parent()).unwrap_or(Path::new("."));
     let given = beside.join(config.group_secrets.get());
     let folder = std::path::absolute(&given).map_err(|error| GroupError::Secret(given, error))?;

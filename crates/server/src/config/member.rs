@@ -72,8 +72,8 @@ fn replication(config: &Config) -> repl::Settings {
         KeepReplaced::Yes => true,
         KeepReplaced::No => false,
     };
-    // A kept copy is made from memory or from the RDB file. After an early flush, an append-only file would be the only place of
-    // the latest writes, and the next full sync would overwrite it.
+    // Do not drop the old data early if a copy of it must be kept. The copy is made from memory or from the RDB file.
+    // After an early flush only the append-only file would have the latest writes, and the next full sync would overwrite it.
     let may_flush_early = !(keeps_replaced && config.appendonly);
     repl::Settings {
         timeout_ms: config.repl_timeout.get().saturating_mul(1000),

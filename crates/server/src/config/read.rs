@@ -25,7 +25,7 @@ pub fn read(args: &[String], mut config: Config) -> Result<Config, String> {
         args = &args[1..];
         read_file(path, &mut config)?;
     }
-    // A `-` is the first or the last argument.
+    // A `-`, which asks to read options from standard input, may be the first or the last argument.
     let starts_with_dash = config.file.is_none() && args.first().is_some_and(|first| first == "-");
     let (options, ends_with_dash) = option_lines(&args[usize::from(starts_with_dash)..]);
     if starts_with_dash || ends_with_dash {

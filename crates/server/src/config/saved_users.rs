@@ -16,13 +16,13 @@ fn path(config: &Config) -> PathBuf {
     beside_data(config, ".users")
 }
 
-/// Whether the next start may load older users, which the file must then correct: from an append-only file, a data file, or an earlier
-/// users file.
+/// Whether the next start could load outdated users from an append-only file, an RDB file or an earlier `dump.rdb.users`.
+/// If so, `dump.rdb.users` must be up to date, because it overrides those users.
 fn has_older_state(config: &Config) -> bool {
     config.appendonly || [path(config), beside_data(config, "")].iter().any(|file| RealDisk.stat(file).is_ok())
 }
 
-/// Gives the file to the engine, if there is one.
+/// Reads `dump.rdb.users`, if it exists, and gives its users to the engine.
 ///
 /// # Errors
 /// A message for the operator. A start without the file could bring a deleted user back.
@@ -49,7 +49,7 @@ fn write(config: &Config, record: &Record) -> Result<(), String> {
     })
 }
 
-/// Writes the file after the users have been saved.
+/// Writes `dump.rdb.users`, after a command has saved the users.
 ///
 /// # Errors
 /// If the file cannot be written, and there is data that could undo the saved users.
@@ -58,7 +58,7 @@ pub fn save(engine: &mut Engine) -> Result<(), String> {
     write(engine.config(), &record).or_else(|why| if has_older_state(engine.config()) { Err(why) } else { Ok(()) })
 }
 
-/// Writes the file again if it would mislead the next start.
+/// Writes `dump.rdb.users` again if its content would mislead the next start.
 pub(super) fn rewrite_if_stale(engine: &mut Engine) {
     if let Some(record) = engine.users_to_save_again().filter(|_| has_older_state(engine.config())) {
         // `write` logs a failure, and no client waits for the outcome.

@@ -127,7 +127,7 @@ pub fn hold_replies(
     }
     let everything = (!unprompted.is_empty()).then(|| gate.unprompted());
     for (batch, part) in batch.iter().flat_map(|batch| batch.parts.iter().map(move |part| (batch, part))) {
-        // A replica serves what its primary has accepted, whatever its own disk has.
+        // Skip the primary's stream: a replica serves what its primary has accepted, even if its own disk does not have it yet.
         let is_unprompted = match connections.get_mut(part.conn) {
             Some(conn) if conn.peer == Peer::Primary => continue,
             // A client may have written in this batch before it became a replica, and others must wait for those writes.

@@ -153,7 +153,7 @@ impl Membership {
             self.leave_stream(engine, now);
         }
         let status = self.node.member().status(now.ms);
-        // The text of the error may change while the append-only file fails.
+        // While the append-only file is failing, apply even an unchanged status, because the error's text may have changed.
         if (self.applied != Some(status) || status.has(Reason::AofFailed)) && !engine.config().sentinel {
             self.apply(engine, now, status);
         }
@@ -303,7 +303,7 @@ impl Membership {
     pub fn receive(&mut self, engine: &mut Engine, raw: &[u8]) {
         let flags = engine.clients().get(engine.current()).map(|client| client.flags).unwrap_or_default();
         if flags.any(ClientFlags::CLOSING) {
-            // The command broke the stream. In the append-only file it would stop the next start.
+            // Do not log a command that broke the stream. In the append-only file it would make the next start fail.
             return;
         }
         let in_transaction = flags.any(ClientFlags::MULTI);

@@ -142,7 +142,8 @@ impl Dispatcher {
                 return;
             }
         } else {
-            // What our primary has accepted we accept too, up to the length of a whole request.
+            // `proto-max-bulk-len` does not apply to the primary's stream: a replica accepts what its primary has accepted, up to the
+            // length of a whole request.
             let bulk_bytes_max =
                 if peer == Peer::Primary { i64::from(u32::MAX) } else { engine.config().proto_max_bulk_len.get() };
             let limits = Limits { bulk_bytes_max, authenticated: client.authenticated };
@@ -354,7 +355,7 @@ impl Dispatcher {
     /// Shows the commit gate all new output.
     pub fn hold_replies(&mut self, cx: &mut Context) {
         let batch = std::mem::take(&mut self.has_new_replies).then_some(&self.batch);
-        // An error for a command that did not run depends on nothing.
+        // Without a commit quorum the batch's commands did not run, so their error replies need not wait at the gate.
         let batch = batch.filter(|_| !self.was_refused);
         // A script's client may be gone when the script ends, and then no reply shows that the script has changed the data.
         let had_script = std::mem::replace(&mut self.had_script, cx.engine.script_suspended());

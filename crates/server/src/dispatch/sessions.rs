@@ -16,7 +16,7 @@ pub fn resume(
     may_vouch: bool,
 ) -> Result<(), Unfit> {
     let state = State::decode(&token.state).ok_or(Unfit::Malformed)?;
-    // Otherwise the client would miss its own write, and `WAIT` would confirm it.
+    // Refuse the session if this server lacks its last write. The client would not see that write, although `WAIT` would confirm it.
     if token.written > 0 && !membership.holds(&state.history, token.written) {
         return Err(Unfit::LostWrite);
     }

@@ -113,8 +113,8 @@ where
     })
 }
 
-/// Starts a thread that does `work`, which reports its own end. If the thread does not start, or panics, `failed` makes the
-/// reports from the reason.
+/// Starts a thread that does `work`, which reports its own end.
+/// If the thread does not start, or panics, `failed` is called with the reason, and its reports are sent instead.
 pub fn start<T: 'static, W, F>(name: &str, handle: LoopHandle<T>, work: W, failed: F)
 where
     W: FnOnce(&LoopHandle<T>) + Send + 'static,

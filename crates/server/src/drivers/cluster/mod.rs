@@ -89,7 +89,7 @@ fn write_log(level: LogLevel, line: &str) {
     }
 }
 
-/// This node's line in `nodes.conf`. A file that cannot be used stops the start in [`Driver::open`].
+/// This node's line in `nodes.conf`. `None` if the file cannot be used, which later stops the start in [`Driver::open`].
 pub fn stored_node(config: &Config, threads: &LoopHandle<Report>) -> Option<NodeLine> {
     let file = file::File::lock(config, threads.map(Report::Saved)).ok()?;
     let nodes = file.recall(config.tls_cluster, None).ok()??.nodes;

@@ -193,7 +193,7 @@ impl Exchange {
         Ok((target, first))
     }
 
-    /// The first `opening` replies are those of [`Self::opening`].
+    /// Reads the target's replies. The first `opening` of them answer the commands of [`Self::opening`].
     fn read_replies(self, mut target: Connection, first: Value, opening: usize) -> Outcome {
         self.changes.is_sent.store(true, Ordering::Relaxed);
         let mut first = Some(first);

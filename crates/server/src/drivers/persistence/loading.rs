@@ -257,7 +257,8 @@ impl Loading {
         let mut options = LoadOptions::from_config(engine.config(), engine.store().now_ms);
         options.name_expired = true;
         options.threads = builder_threads();
-        // A primary's stream may still extend the life of an expired key. A primary removes such keys, and propagates that.
+        // Load expired keys too if a primary's stream may still extend their life.
+        // On a primary that appends, they are removed later, so that the removal is propagated.
         options.keep_expired = appends || membership.is_replica() || membership.is_asking_sentinels();
         log!(Notice, "Loading DB in memory...");
         let (config, directory, progress) = (engine.config().clone(), directory.clone(), self.progress.clone());
@@ -311,7 +312,7 @@ impl Loading {
         let Some(mut loaded) = self.data.take() else { return false };
         let expired = std::mem::take(&mut loaded.expired_names);
         dataset::replace_data(engine, loaded, "disk");
-        // Replicas that resume from the file's position still have the keys that expired before it was loaded.
+        // Propagate the deletion of keys that had expired at load time: replicas that resume from the file's position still have them.
         if engine.propagation().enabled {
             for (db, key) in &expired {
                 let word = engine.store().expire_word;

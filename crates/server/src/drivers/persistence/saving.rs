@@ -153,7 +153,7 @@ impl Saving {
         let running = Running { since_ms: engine.steady_ms(), cancel: cancel.clone(), dirty: engine.stats().dirty };
         self.set(engine, membership, Some(running), self.last_failed);
         (self.last_try_ms, self.is_scheduled, self.number) = (engine.steady_ms(), false, self.number + 1);
-        // A FLUSHALL of this batch is in the snapshot already.
+        // A FLUSHALL of this batch needs no save of its own, because this snapshot already reflects it.
         engine.withdraw(&Action::Flushed);
         let (number, path, mut options) = (self.number, data_path(engine), dataset::save_options(engine, membership));
         options.cancel = Some(cancel);

@@ -71,7 +71,7 @@ impl VoterFile {
         RealDisk.read(&self.path)
     }
 
-    /// The voter of the last run. A file that cannot be used gives this run no id, and [`VoterFile::recall`] reports it.
+    /// The voter that this server was before the restart. `None` if the voter file cannot be used; [`VoterFile::recall`] reports that.
     pub fn stored_voter(&mut self) -> Option<StoredVoter> {
         if !self.exists() {
             return None;

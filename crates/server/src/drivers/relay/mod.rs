@@ -142,7 +142,7 @@ impl Relay {
 
     // The steps of a round.
 
-    /// The batch has applied the stream from the offset `start` on, and has changed these keys.
+    /// Tells local reads that the batch has applied the replication stream from the offset `start` on, and has changed these keys.
     pub fn note_stream(&mut self, membership: &Membership, start: u64, keys: impl Iterator<Item = Option<u64>>) {
         if let Some(end) = data::position(membership) {
             self.core.note_stream(start, end, keys);

@@ -430,7 +430,7 @@ impl PrimaryLink {
         if !cx.engine.script_suspended() {
             self.receive(cx);
         } else if let Some(id) = self.conn {
-            // The script may be working on the old data. The new data waits in the socket.
+            // Stop reading, and leave the new data in the socket: the suspended script may still be working on the old data.
             cx.connections.net_mut().pause(id);
         }
         true

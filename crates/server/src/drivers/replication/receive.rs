@@ -293,7 +293,7 @@ impl TemporaryFile {
     fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         self.file.append(bytes).map_err(|e| {
             let text = format!("Write error or short write writing to the DB dump file needed for MASTER <-> REPLICA synchronization: {e}");
-            // Each attempt would fill the disk again.
+            // A full disk is a lasting failure, because each retry would fill the disk again.
             if e.kind() == io::ErrorKind::StorageFull { Failure::Lasting(text) } else { Failure::Broken(text) }
         })
     }

@@ -76,7 +76,7 @@ pub struct Writer {
     dir: PathBuf,
     /// Bytes of the disk to leave free.
     reserve: u64,
-    /// The file cannot be created, or cannot grow.
+    /// The spool's file cannot be created, or cannot grow.
     refused: bool,
     /// The writer is far ahead of the reader.
     far_ahead: bool,

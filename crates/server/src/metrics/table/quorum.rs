@@ -23,7 +23,7 @@ pub(super) fn quorum(Source { e, .. }: Source, report: Report, out: &mut Snapsho
             );
         });
     }
-    // A primary counts no voter as up while every disk is full.
+    // `voters_up` alone does not identify a primary, because it is 0 while every voter's disk is full.
     let is_primary = report.voters_up > 0 || report.lacks_storage;
     rows!(out,
         "quorum_group" => report.group;

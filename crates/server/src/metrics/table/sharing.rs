@@ -6,7 +6,7 @@ use shared::Kind;
 
 pub(super) fn sharing(Source { e, .. }: Source, out: &mut Snapshot) {
     let (config, table) = (e.config(), e.sharing().table());
-    // A sample is a double, which cannot hold a whole digest.
+    // Keep only the digest's upper 32 bits, because a Prometheus sample is a double and cannot hold all 64.
     let as_sample = |digest: u64| digest >> 32;
     rows!(out,
         "replicate_acl" => config.replicate_acl,

@@ -80,7 +80,7 @@ impl Outflow {
                 let _ = chunks.send(Vec::new());
             }
         };
-        // Without a thread the channel is closed, which fails the job.
+        // If the thread cannot start, the channel is closed, which fails the job.
         if let Err(error) = worker::run("rk-export", work, move || alarm.wake()) {
             log!(Warning, "Can't start a thread: {error}");
         }
