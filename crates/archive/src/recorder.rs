@@ -155,7 +155,8 @@ impl Recorder {
     /// Records that the recorder has every write from before `asked_ms`.
     pub(crate) fn prove(&mut self, now_ms: i64, asked_ms: i64, spool: &mut Spool) {
         self.advance(now_ms, spool);
-        // If the period has lapsed in the middle of a long command, it must end first. Otherwise this proof would hide the lapse.
+        // If the archiver has fallen behind during a long command, `advance` could not seal the segment yet.
+        // Skip this proof then, or the period would wrongly count as timely.
         if !self.timeline.has_turned(now_ms) {
             self.timeline.prove(asked_ms);
             self.advance(now_ms, spool);

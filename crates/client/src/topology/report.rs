@@ -49,7 +49,7 @@ pub struct ArchiveLag {
 }
 
 impl ArchiveLag {
-    /// Whether the lag is more than a slow request to the store explains. The alert `RekindleArchiveStalls` has the same limit.
+    /// Whether the lag is too long to blame on one slow request to the archive's store. The alert `RekindleArchiveStalls` has the same limit.
     pub fn is_stalled(self) -> bool {
         self.ms > 60_000
     }

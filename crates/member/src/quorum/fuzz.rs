@@ -22,7 +22,7 @@ pub fn fuzz_record(data: &[u8]) {
     record.check_invariants();
 }
 
-/// A voter file that is read is written back the same, and no longer read once a byte has changed.
+/// Checks that a parsed voter file survives writing and parsing again, and that parsing fails after one bit is flipped.
 ///
 /// # Panics
 /// If not.

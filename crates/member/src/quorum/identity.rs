@@ -322,8 +322,8 @@ impl Identity {
             && !is_failing(aof)
     }
 
-    /// Whether the voter file keeps its durability during a full sync. The files of the old data remain until the new base replaces them,
-    /// and they hold all that the server has acknowledged.
+    /// Whether the `Durability` that the voter file states stays valid during a full sync.
+    /// The files of the old data remain until the new base replaces them, and they hold all that the server has acknowledged.
     pub fn keeps_durability(&self, aof: &Aof, settings: &aof::Settings, node: &Node) -> bool {
         if breaks(Mutant::QuorumAcksBeforeBase) {
             return false;

@@ -1,4 +1,4 @@
-//! Reads the long values of a connection's requests straight from the socket, while the connection's part is the last of the batch.
+//! Reads long arguments of requests straight from the socket. Only the connection whose `Part` ends the batch is read in this way.
 
 use super::{Batch, Conn, Connections, Part};
 use net::{ConnId, DataSlot, Net};
