@@ -315,8 +315,9 @@ fn during_a_full_sync_a_shared_user_only_steers_the_replica() {
     let primary = sharing(&[]);
     primary.ok(&["SET", "key", "value"]);
     let port = primary.port.to_string();
-    let replica =
-        sharing(&[&FILE_USERS[..], &["--key-load-delay", "600000000", "--replicaof", "127.0.0.1", &port]].concat());
+    // With `--replicaof` the endless load could begin before the server has answered its first `PING`.
+    let replica = sharing(&[&FILE_USERS[..], &["--key-load-delay", "600000000"]].concat());
+    replica.ok(&["REPLICAOF", "127.0.0.1", &port]);
     wait_on(&replica, || replica.info("master_sync_in_progress") == "1");
     let mut app = replica.client();
     app.ok(&["AUTH", "app", "secret"]);
