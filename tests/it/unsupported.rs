@@ -183,7 +183,11 @@ fn another_value(option: &OptionSpec) -> Option<String> {
 }
 
 /// Options whose values must fit this machine or the test.
-const NOT_TRIED: [&str; 28] = [
+const NOT_TRIED: [&str; 31] = [
+    // These set other options, and need files.
+    "group",
+    "group-machine",
+    "group-secrets",
     // With it, `min-replicas-to-write` would refuse the options that follow.
     "replicate-config",
     // Each excludes the option with the password itself.

@@ -36,7 +36,7 @@ fn a_commit_quorum_that_could_elect_no_successor_is_reported() {
 #[test]
 fn a_primary_and_a_replica_have_the_findings_of_the_table() {
     let lag = |parts: &str| format!("slave0:ip=b,port=1,state=online,offset=0,{parts}");
-    let cases: [(&str, &str, &[&str]); 24] = [
+    let cases: [(&str, &str, &[&str]); 26] = [
         ("", "", &[]),
         ("connected_archivers:0", "", &[]),
         ("connected_archivers:1 archive_lag_ms:60000 archive_lag_bytes:9", "", &[]),
