@@ -10,8 +10,9 @@ const LINES_MAX: usize = 800;
 const UNSAFE_ALLOWED: &[&str] = &["crates/keyspace/", "crates/net/", "crates/script/", "crates/sys/", "crates/tls/"];
 
 /// The crates whose imports are checked.
-const CRATES: [&str; 28] = [
+const CRATES: [&str; 29] = [
     "archive",
+    "compression",
     "backup",
     "shared",
     "acl",
