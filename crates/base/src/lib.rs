@@ -27,3 +27,4 @@ pub mod stream;
 pub mod text;
 pub mod turns;
 pub mod words;
+pub mod zone;

@@ -30,10 +30,15 @@ fn is_empty_or<T: FromStr>(text: &str) -> bool {
 
 /// Whether a text is valid as a field of `nodes.conf`.
 fn is_label(text: &str) -> bool {
-    text.len() < 256 && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._:/".contains(&byte))
+    base::zone::is_plain(text)
 }
 
 impl Config {
+    /// `availability-zone` as one word, or the empty text.
+    pub fn zone(&self) -> String {
+        base::zone::label(self.availability_zone.get().as_bytes())
+    }
+
     /// Whether the server is a cluster node. A sentinel never is, even if it shares a node's configuration file.
     #[inline]
     pub fn is_cluster(&self) -> bool {

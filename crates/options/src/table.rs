@@ -191,8 +191,9 @@ options! {
     cluster_announce_client_ipv4: Text = "".into(), "cluster-announce-client-ipv4", Live, Works(Cluster), hook Cluster;
     /// The IPv6 address that a node announces to clients.
     cluster_announce_client_ipv6: Text = "".into(), "cluster-announce-client-ipv6", Live, Works(Cluster), hook Cluster;
-    /// The zone that a node of a cluster reports to clients.
-    availability_zone: Text = "".into(), "availability-zone", Live, Works(Cluster), hook Cluster;
+    /// The zone of this server. A commit quorum spreads its voters over the zones, links within a zone are not compressed, and a cluster
+    /// reports it to clients.
+    availability_zone: Text = "".into(), "availability-zone", Live, Works(Replication), hook Cluster;
     /// A label that tests attach to a server.
     debug_context: Text = "".into(), "debug-context", Hidden, NoEffect(NotReported);
     /// The seed of the hash function for keys.
@@ -250,6 +251,9 @@ options! {
     /// Whether a full sync that no operator asked for first saves the replica's data to a file, if the primary may lack some of it. `auto`
     /// does so on a server with save points or `appendonly yes`.
     repl_keep_replaced: KeepReplaced = KeepReplaced::Auto, "repl-keep-replaced", Live, Works(Replication), hook PrimaryLink, marks [Own];
+    /// Whether the stream and diskless full syncs are compressed with zstd. Both ends of a link need it, and must not name the same
+    /// `availability-zone`.
+    repl_compression: ReplCompression = ReplCompression::No, "repl-compression", Live, Works(Replication), marks [Own];
     /// How many files of `repl-keep-replaced` stay. Each is as large as a snapshot.
     repl_keep_replaced_files: Int<2, 1000> = Int(3), "repl-keep-replaced-files", Live, Works(Replication), unit "files", marks [Own];
     /// The lowest level that is logged. `verbose` adds connections and failed TLS handshakes.
@@ -661,6 +665,9 @@ options! {
     /// How long the primary may be silent before the voters replace it themselves; 0 leaves that to sentinels, and in a cluster means
     /// `cluster-node-timeout`. Do not combine it with Redis's sentinels, which would undo the result.
     quorum_failover_after: FailoverAfter = FailoverAfter(0), "quorum-failover-after", Live, Works(Quorum), marks [Own];
+    /// For how long a voter with a better `replica-priority` must have kept up before this primary hands over to it; 0 never does. A
+    /// handover loses no write, but closes the clients.
+    quorum_return_after: Int<0, 86_400_000> = Int(0), "quorum-return-after", Live, Works(Quorum), unit "milliseconds", marks [Own];
     /// The percentiles that `INFO latencystats` shows for each command.
     latency_tracking_info_percentiles: Percentiles = Percentiles(vec![50.0, 99.0, 99.9]), "latency-tracking-info-percentiles", Live, Works(Monitoring), marks [Shared];
 }

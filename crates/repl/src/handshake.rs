@@ -7,7 +7,7 @@
 //!   AUTH [user] password   ───►  +OK                      only with masterauth
 //!   REPLCONF group-name    ───►  +OK | -WRONGGROUP        only with a name; a primary that does not know the option has none
 //!   CLUSTER MYID           ───►  the node's id            only in a cluster, where another server may have taken the address
-//!   REPLCONF listening-port, ip-address, capa eof psync2 replid2 lone-voter, version
+//!   REPLCONF listening-port, ip-address, capa eof psync2 replid2 lone-voter [zstd zstd-pieces], [zone,] version
 //!                          ───►  +OK each                 an old primary's error is no obstacle
 //!   REPLCONF quorum state  ───►  +state                   the caller judges it: see `SourceVerdict`
 //!   PSYNC id offset | ? -1 ───►
@@ -49,6 +49,10 @@ pub struct Identity {
     pub primary_id: String,
     /// Its `group-name`.
     pub group_name: GroupName,
+    /// Its zone. If it is empty, `REPLCONF zone` is not sent.
+    pub zone: String,
+    /// The replica offers to read a compressed snapshot and stream.
+    pub reads_zstd: bool,
 }
 
 /// What a replica can handle, as `REPLCONF capa` tells.
@@ -64,6 +68,10 @@ pub struct Capabilities {
     pub lone_voter: bool,
     /// The client is not a replica: it stores the stream in an archive.
     pub archiver: bool,
+    /// A snapshot and a stream in zstd frames.
+    pub zstd: bool,
+    /// A compressed stream whose pieces have a checksum each.
+    pub zstd_pieces: bool,
 }
 
 /// The result of handling one line.
@@ -367,6 +375,14 @@ impl Handshake {
             &mut out,
             &[b"REPLCONF", b"capa", b"eof", b"capa", b"psync2", b"capa", b"replid2", b"capa", b"lone-voter"],
         );
+        if self.identity.reads_zstd {
+            left += 1;
+            command(&mut out, &[b"REPLCONF", b"capa", b"zstd", b"capa", b"zstd-pieces"]);
+        }
+        if !self.identity.zone.is_empty() {
+            left += 1;
+            command(&mut out, &[b"REPLCONF", b"zone", self.identity.zone.as_bytes()]);
+        }
         command(&mut out, &[b"REPLCONF", b"version", self.identity.version.as_bytes()]);
         if !self.identity.introduction.is_empty() {
             left += 1;

@@ -264,6 +264,14 @@ pub enum Mutant {
     QuorumElectsRemoved,
     /// A spare that has resumed from the former primary stays its replica.
     QuorumStaysBehindOldPrimary,
+    /// A primary chooses its voters by priority alone.
+    QuorumIgnoresZones,
+    /// A poll does not wait for a distant voter with a better priority.
+    QuorumDistanceBeatsPriority,
+    /// A poll does not wait for a distant primary.
+    QuorumMissesDistantPrimary,
+    /// The delay of a return stays the same, however often the return fails.
+    QuorumReturnsWithoutBackoff,
 }
 
 base::mutant_switch!(Mutant);

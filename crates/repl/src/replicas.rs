@@ -33,8 +33,12 @@ pub struct Contact {
     pub announced_ip: String,
     /// The port that the client listens on.
     pub port: u16,
+    /// The client's zone, or the empty text.
+    pub zone: String,
     /// What the client can handle.
     pub capabilities: Capabilities,
+    /// The client is a replica whose link is compressed.
+    pub is_compressed: bool,
     /// The format in which the client reads the expiries of hash fields.
     pub field_format: FieldFormat,
     /// The form of listpacks that the client reads, if it has announced its version.

@@ -1,6 +1,7 @@
 //! Everything of a commit quorum that goes into a [`Member`](crate::Member) and comes out of it.
 
 use super::shard::ShardOrder;
+use super::spread::ZoneLoss;
 use super::storage::Holding;
 use super::timers::Timer;
 use super::voter_file::{Durability, VoterFile};
@@ -31,6 +32,8 @@ pub struct Settings {
     pub failover_after_ms: i64,
     /// `replica-priority`.
     pub priority: u32,
+    /// `quorum-return-after`, milliseconds, or 0.
+    pub return_after_ms: i64,
     /// `quorum-bootstrap`.
     pub bootstraps: bool,
     /// No option lets this server's data differ from the stream. If an option does, the server only follows, and cannot be a member.
@@ -46,6 +49,7 @@ impl Default for Settings {
             votes: true,
             failover_after_ms: 0,
             priority,
+            return_after_ms: 0,
             bootstraps: true,
             is_exact: true,
         }
@@ -98,6 +102,8 @@ pub enum Event {
         /// The announced port.
         port: u16,
     },
+    /// The zone of this server, or the empty text.
+    Zone(String),
     /// This record has arrived in the primary's stream.
     Record(String),
     /// A replica's acknowledgement names an epoch.
@@ -402,6 +408,8 @@ pub struct Report {
     pub voters_up: usize,
     /// On the primary, whether the other voters could elect one of themselves now.
     pub survives_primary_loss: bool,
+    /// What the loss of one zone would do now.
+    pub zone_loss: ZoneLoss,
     /// On the primary, whether writes are refused because no majority can store them.
     pub lacks_storage: bool,
     /// On the primary, the last server that was refused for having a duplicate voter ID, for as long as that server keeps trying.

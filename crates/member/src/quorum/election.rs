@@ -229,7 +229,7 @@ impl Election {
 
     /// Does what is due in the present phase.
     pub fn step(&mut self, at: ElectionInputs, local: &mut LocalVoter, cx: &mut Context) -> Option<Decision> {
-        let patience_ms = self.patience_ms();
+        let patience_ms = self.patience_ms(local, cx);
         match &mut self.phase {
             Phase::Idle => {
                 self.begin_poll(at.now_ms, local, cx);
@@ -269,12 +269,34 @@ impl Election {
     }
 
     /// How long a poll that has a majority waits for the other answers.
-    fn patience_ms(&self) -> i64 {
+    fn patience_ms(&self, local: &LocalVoter, cx: &Context) -> i64 {
         match self.order.map(|ordered| ordered.order) {
             Some(Order::Command | Order::Verdict | Order::Handover(_)) => 0,
             Some(Order::Force(_)) => Timer::Poll.ms(),
+            None if self.awaits_better_voter(local, cx) || self.awaits_primary(local, cx) => Timer::Distant.ms(),
             None => Timer::Stragglers.ms(),
         }
+    }
+
+    /// Rule 40: whether this server looks for the primary, and the poll shows that there is one but lacks its answer.
+    /// Otherwise a server that is far from the primary and near a majority would never find it, and might depose it.
+    fn awaits_primary(&self, local: &LocalVoter, cx: &Context) -> bool {
+        if breaks(Mutant::QuorumMissesDistantPrimary) {
+            return false;
+        }
+        let Phase::Polling(poll) = &self.phase else { return false };
+        let is_looking = cx.node.primary().is_none() || !local.is_listed();
+        is_looking && poll.states().any(has_live_primary) && poll.states().all(|state| state.role != PeerRole::Primary)
+    }
+
+    /// Rule 40: whether the poll lacks the answer of a voter that should campaign first. The lost primary is not waited for.
+    fn awaits_better_voter(&self, local: &LocalVoter, cx: &Context) -> bool {
+        if breaks(Mutant::QuorumDistanceBeatsPriority) {
+            return false;
+        }
+        let Phase::Polling(poll) = &self.phase else { return false };
+        let is_better = |state: &PeerState| may_campaign(state) && state.priority < cx.settings.quorum.priority;
+        local.is_listed() && poll.awaits(local, |state| state.role != PeerRole::Primary && is_better(state))
     }
 
     fn begin_poll(&mut self, now_ms: FreshTime, local: &mut LocalVoter, cx: &mut Context) {

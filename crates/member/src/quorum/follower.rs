@@ -100,6 +100,8 @@ impl Follower {
         let has_former_primary =
             self.led_from.as_ref() == cx.node.primary() && !breaks(Mutant::QuorumStaysBehindOldPrimary);
         let finds_own_source = cx.node.is_clustered() || local.seeds.are_given() || has_former_primary;
+        // Rule 39: the primary can spread its voters only over the spares that are connected to it.
+        let is_needed = is_needed || !local.zone.is_empty();
         let may_be_chained = !(local.is_listed() || is_needed && cx.settings.quorum.votes || finds_own_source);
         let by_link = match (cx.node.link().map(|link| (link.state(), link.heard_ms())), source) {
             // Keep the link: the old data is already dropped, and building the new data does not need the source to stay reachable.

@@ -23,7 +23,7 @@ pub fn call_offers(now_ms: FreshTime, local: &mut LocalVoter, replicas: &Voters,
 /// Rule 13: founds a group if enough replicas have caught up and answer.
 pub fn found(now: Now, role_state: &mut RoleState, replicas: &Voters, cx: &mut Context) {
     let now_ms = now.fresh();
-    let Ok(voters) = replicas.first_list(now, role_state.size, &role_state.local, &cx.node) else {
+    let Ok(voters) = replicas.first_list(now, role_state.size, &role_state.local, cx) else {
         return;
     };
     // Without answers to its probes, a primary that has founded a group would stop serving.

@@ -15,6 +15,7 @@ use super::known_commit::KnownCommit;
 use super::peers::Exchange;
 use super::record::{Id, Position, Record, is_address};
 use super::removal::{self, RemovalError};
+use super::returns::Returns;
 use super::role::{Intent, Role, RoleState};
 use super::seeds::{self, Seeds};
 use super::shortfall::Shortfall;
@@ -58,6 +59,7 @@ enum Life {
 pub(crate) struct Quorum {
     pub role_state: RoleState,
     voters: Voters,
+    returns: Returns,
     complaints: Complaints,
     life: Life,
     upstream: Upstream,
@@ -77,6 +79,7 @@ impl Quorum {
         Self {
             role_state: RoleState::new(entropy),
             voters: Voters::default(),
+            returns: Returns::default(),
             complaints: Complaints::default(),
             life: Life::Loading,
             upstream: Upstream::default(),
@@ -311,6 +314,7 @@ impl Quorum {
         let now_ms = now.fresh();
         match event {
             Event::Address { host, port } => self.role_state.local.announced = (host, port),
+            Event::Zone(zone) => self.role_state.local.zone = zone,
             Event::Record(text) => {
                 if let Some(record) = upstream::accept_record(&text, &self.role_state, &mut self.complaints, cx) {
                     self.upstream.record_arrived(now, record, &mut self.role_state, cx);
@@ -694,6 +698,7 @@ impl Quorum {
         } else {
             self.tick_follower(now, &state, is_awake, cx);
         }
+        self.returns.tick(now, &self.role_state, &self.voters, cx);
         if !self.role_state.is_bound() {
             seeds::seek_group(now, &mut self.role_state, cx);
         }
@@ -761,7 +766,7 @@ impl Quorum {
         }
         if cx.node.failover_stage() == Stage::None
             && let Some((record, why)) =
-                self.voters.next_record(now, self.role_state.size, leader, &self.role_state.local, cx)
+                self.voters.next_record(now, self.role_state.size, leader, &mut self.role_state.local, cx)
         {
             cx.notice(format!("Commit quorum: {why}: {}", record.abridged()));
             leader.append(now_ms, record, &mut self.role_state.local, cx);

@@ -33,6 +33,8 @@ pub struct LocalVoter {
     pub counts: Counts,
     /// The announced address. Its host may be empty.
     pub announced: HostPort,
+    /// `availability-zone`, or the empty text.
+    pub zone: String,
     pub silence: Silence,
     /// Since when the server's append-only file has been failing.
     pub aof_failed_ms: Option<FreshTime>,
@@ -55,6 +57,7 @@ impl LocalVoter {
             known_commit: KnownCommit::default(),
             counts: Counts::default(),
             announced: (String::new(), 0),
+            zone: String::new(),
             silence: Silence::default(),
             aof_failed_ms: None,
             refused_ms: None,

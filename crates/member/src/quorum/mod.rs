@@ -9,6 +9,7 @@
 //! | `timers.rs` | all durations, and their relations |
 //! | `affiliation.rs`, `identity.rs`, `local.rs` | the group and whose data is taken; the ID, the promise and their durability; both |
 //! | `leader.rs`, `probes.rs`, `voters.rs` | a primary: the commit offset, leases, the list |
+//! | `spread.rs`, `returns.rs` | the voters' zones; the handover to a better priority |
 //! | `follower.rs`, `upstream.rs` | a replica: its acknowledgements; what it accepts from its primary |
 //! | `election.rs`, `poll.rs`, `ballot.rs` | when a replica campaigns; the pre-vote; one candidacy |
 //! | `busy.rs` | the notices of a server that runs a slow command, and what they postpone |
@@ -52,10 +53,12 @@ mod removal;
 mod removed;
 mod report;
 mod requests;
+mod returns;
 mod role;
 mod seeds;
 pub(crate) mod shard;
 mod shortfall;
+mod spread;
 mod storage;
 mod timers;
 mod upstream;
@@ -72,5 +75,6 @@ pub(crate) use group::{Process, Quorum};
 pub use removal::RemovalError;
 pub use shard::{ShardOrder, ShardRole};
 pub use shortfall::Shortfall;
+pub use spread::ZoneLoss;
 pub use storage::Holding;
 pub use voter_file::StoredVoter;

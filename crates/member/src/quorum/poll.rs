@@ -1,6 +1,7 @@
 //! A poll asks the voters for their states and changes nothing on them. It is Raft's pre-vote, and also finds the primary (rule 7).
 
 use super::local::LocalVoter;
+use super::peers::Contact;
 use super::record::{Id, Position};
 use super::timers::Timer;
 use super::wire::{PeerRole, PeerState, Request};
@@ -41,6 +42,12 @@ impl Poll {
         self.majority_ms.is_some_and(|since_ms| now_ms - since_ms >= patience_ms)
             || now_ms - self.began_ms >= Timer::Poll.ms()
             || !self.asked.iter().any(is_open)
+    }
+
+    /// Whether a server has yet to answer whose last known state satisfies `holds`.
+    pub fn awaits(&self, local: &LocalVoter, holds: impl Fn(&PeerState) -> bool) -> bool {
+        let mut unanswered = self.asked.iter().filter(|address| !self.has_answer_from(address));
+        unanswered.any(|address| matches!(local.peers.contact(address), Contact::Answers(state) if holds(&state)))
     }
 
     pub fn addresses(&self) -> Vec<HostPort> {

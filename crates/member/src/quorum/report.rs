@@ -8,6 +8,7 @@ use super::leader::Leader;
 use super::local::LocalVoter;
 use super::record::{Record, Voter};
 use super::role::{Intent, Role, RoleState};
+use super::spread::ZoneLoss;
 use super::voters::Voters;
 use crate::api::Now;
 use crate::context::Context;
@@ -24,7 +25,7 @@ pub fn report(role_state: &RoleState, replicas: &Voters, now: Now, held_bytes: u
     let local = &role_state.local;
     let record = local.affiliation.record();
     let voters = record.map_or(&[][..], |record| &record.voters);
-    let (progress, voters_up) = match &role_state.role {
+    let (progress, voters_up, zone_loss) = match &role_state.role {
         Role::Leader(leader) => {
             let is_up = |voter: &&Voter| {
                 if voter.id == local.id() {
@@ -34,9 +35,11 @@ pub fn report(role_state: &RoleState, replicas: &Voters, now: Now, held_bytes: u
                 stores && leader.is_up(now.fresh(), voter.id) && !local.peers.has_lost(voter)
             };
             let voters_up = voters.iter().filter(is_up).count();
-            (of_leader(leader, voters_up >= role_state.size.into(), local, cx), voters_up)
+            let spread = replicas.spread(voters.iter().filter(is_up), local, cx);
+            let zone_loss = spread.zone_loss(voters.len() / 2 + 1, &local.zone);
+            (of_leader(leader, voters_up >= role_state.size.into(), local, cx), voters_up, zone_loss)
         }
-        Role::Follower(follower, election) => (of_follower(role_state, follower, election, cx), 0),
+        Role::Follower(follower, election) => (of_follower(role_state, follower, election, cx), 0, ZoneLoss::NoZones),
     };
     let survives = |record: &Record| {
         let Role::Leader(leader) = &role_state.role else { return false };
@@ -53,6 +56,7 @@ pub fn report(role_state: &RoleState, replicas: &Voters, now: Now, held_bytes: u
         voters: voters.iter().map(|voter| (voter.id.to_string(), voter.address.clone())).collect(),
         voters_up,
         survives_primary_loss: record.is_some_and(survives),
+        zone_loss,
         lacks_storage: role_state.lacks_storage(),
         duplicate: replicas.duplicate(now.fresh()),
         denied_by: local.peers.denying_addresses(),

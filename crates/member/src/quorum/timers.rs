@@ -1,6 +1,6 @@
 //! Every timer of the commit quorum, in one table. The assertions at the end say which must outlast which.
 
-/// A period or a limit. The options `quorum-timeout`, `quorum-failover-after` and `repl-timeout` are the only other durations.
+/// A period or a limit. The options `quorum-timeout`, `quorum-failover-after`, `quorum-return-after` and `repl-timeout` are the only other durations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Timer {
     // Probes and leases.
@@ -20,6 +20,8 @@ pub enum Timer {
     Poll,
     /// How long a poll or a candidacy that has a majority waits for the other voters. A voter that is ahead would need a full sync.
     Stragglers,
+    /// How long a poll that has a majority waits for the primary or for a voter with a better priority, which may be far away.
+    Distant,
     /// The shortest pause between two polls. A random time is added.
     PollPause,
     /// The interval between the polls of a server that cannot campaign, and only looks for the primary.
@@ -36,6 +38,16 @@ pub enum Timer {
     FetchStall,
     /// How long a `FAILOVER` counts as under way after the step-down.
     Handover,
+
+    // Zones and priorities.
+    /// A spare replaces a running voter only after it has been connected for this long.
+    Steady,
+    /// How long writers wait at most for the target of a return to catch up.
+    ReturnWait,
+    /// A return has lasted if its epoch is still the latest after this long.
+    ReturnLasts,
+    /// The delay of a return is doubled up to this.
+    ReturnDelayMax,
 
     // Links and addresses.
     /// A link is reopened if a request has no answer for this long. After a partition TCP would wait far longer.
@@ -93,6 +105,7 @@ impl Timer {
             Self::PrimaryAlive => 1000,
             Self::Poll => 700,
             Self::Stragglers => 20,
+            Self::Distant => 300,
             Self::PollPause => 60,
             Self::PrimarySearch => 500,
             Self::Explain => 2000,
@@ -101,6 +114,10 @@ impl Timer {
             Self::SourceCheck => 300,
             Self::FetchStall => 2500,
             Self::Handover => 2 * Self::PrimaryAlive.ms(),
+            Self::Steady => 5000,
+            Self::ReturnWait => 1000,
+            Self::ReturnLasts => 600_000,
+            Self::ReturnDelayMax => 3_600_000,
             Self::Answer => 2000,
             Self::Reopen => 40,
             Self::UnusedLink => 10_000,
@@ -149,6 +166,9 @@ const _: () = {
     assert!(Timer::Answer.outlasts(Timer::Poll, 1));
     assert!(Timer::PollPause.outlasts(Timer::Reopen, 1));
     assert!(Timer::Poll.outlasts(Timer::Stragglers, 1));
+    assert!(Timer::Poll.outlasts(Timer::Distant, 2));
+    // A preferred server that never lasts cannot outwait the longest delay.
+    assert!(Timer::ReturnDelayMax.outlasts(Timer::ReturnLasts, 1));
     // A candidate notices a dead source by its link before the fetch stalls.
     assert!(Timer::FetchStall.ms() > Timer::SourceCheck.ms() + Timer::Answer.ms());
     // The successor of a handover has time for a whole poll.

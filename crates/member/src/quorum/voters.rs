@@ -1,17 +1,19 @@
-//! The replicas that could vote, and how a primary changes the list of voters (rules 12 and 13).
+//! The replicas that could vote, and how a primary changes the list of voters (rules 12, 13 and 39).
 
 use super::leader::Leader;
 use super::local::LocalVoter;
-use super::record::{Id, Record, Voter, is_address};
+use super::record::{Id, Record, VOTERS_MAX, Voter, is_address};
 use super::removal::RemovalError;
 use super::shortfall::Shortfall;
+use super::spread::{Placement, Spread, rank};
 use super::timers::Timer;
-use super::wire::PeerState;
+use super::wire::{PeerState, Request};
 use crate::api::{HostPort, Now};
 use crate::clocks::FreshTime;
 use crate::context::Context;
 use repl::mutants::{Mutant, breaks};
 use repl::{Node, Progress, ReplicaId, ReplicaState};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
@@ -59,6 +61,8 @@ struct Introduced {
     own_ip: String,
     /// When the replica introduced itself, by [`Now::ms`].
     at_ms: i64,
+    /// The same moment on the commit quorum's clock.
+    since_ms: FreshTime,
     /// The replica has acknowledged as a member on this connection. After a full sync, it does so only once its append-only file has the
     /// data.
     has_acknowledged: bool,
@@ -76,6 +80,8 @@ pub struct Voters {
     duplicate: Option<(HostPort, FreshTime)>,
     /// The commit offset at the last tick, which a spare must have reached. Under load a spare never has the current commit offset.
     mark: u64,
+    /// The spare that is taking the place of a running voter, and since when.
+    incoming: Option<(Id, FreshTime)>,
 }
 
 impl Voters {
@@ -83,8 +89,8 @@ impl Voters {
         self.without_right.remove(&client);
         // A server that has restarted is no longer stopping. A server that is still stopping will send `LEAVE` again.
         self.leaving.remove(&state.id);
-        self.introduced
-            .insert(client, Introduced { state, own_ip: own_ip.to_owned(), at_ms: now.ms, has_acknowledged: false });
+        let (own_ip, at_ms, since_ms) = (own_ip.to_owned(), now.ms, now.fresh());
+        self.introduced.insert(client, Introduced { state, own_ip, at_ms, since_ms, has_acknowledged: false });
     }
 
     pub fn forget(&mut self, client: ReplicaId) {
@@ -263,6 +269,55 @@ impl Voters {
         self.replica_of(id).is_some()
     }
 
+    /// Whether a server has said that it is about to stop.
+    pub fn is_leaving(&self, id: Id) -> bool {
+        self.leaving.contains_key(&id)
+    }
+
+    /// A replica's priority, by its last acknowledgement or else by its introduction.
+    fn priority_of(&self, id: Id, node: &Node) -> Option<u32> {
+        let client = self.replica_of(id)?;
+        let replica = &self.introduced[&client];
+        Some(if replica.has_acknowledged {
+            node.replicas().contact(client)?.priority()
+        } else {
+            replica.state.priority
+        })
+    }
+
+    /// Where a server is. Only a server's link tells that, so the zone of a voter that is down is unknown.
+    fn placement<'a>(&self, id: Id, local: &'a LocalVoter, cx: &'a Context) -> Option<Placement<'a>> {
+        let (zone, priority) = if id == local.id() {
+            (&local.zone, cx.settings.quorum.priority)
+        } else {
+            (&cx.node.replicas().contact(self.replica_of(id)?)?.zone, self.priority_of(id, &cx.node)?)
+        };
+        Some(Placement { id, zone, priority })
+    }
+
+    /// How these voters are spread over the zones.
+    pub fn spread<'a, 'v>(
+        &self,
+        voters: impl IntoIterator<Item = &'v Voter>,
+        local: &'a LocalVoter,
+        cx: &'a Context,
+    ) -> Spread<'a> {
+        Spread::new(local.id(), voters.into_iter().filter_map(|voter| self.placement(voter.id, local, cx)).collect())
+    }
+
+    /// Rule 39: the offer to add to `listed`. It is the first of those whose zone has the fewest voters.
+    fn best_offer<'v>(
+        &self,
+        offers: impl Iterator<Item = &'v Voter>,
+        listed: &[Voter],
+        local: &LocalVoter,
+        cx: &Context,
+    ) -> Option<&'v Voter> {
+        let spread = self.spread(listed.iter().filter(|_| !breaks(Mutant::QuorumIgnoresZones)), local, cx);
+        let unlisted = offers.filter(|offer| listed.iter().all(|voter| voter.id != offer.id));
+        unlisted.min_by_key(|offer| self.placement(offer.id, local, cx).map(|place| spread.voters_in(place.zone)))
+    }
+
     /// The replicas that have introduced themselves, the newest first: an older connection of the same server may be dead.
     fn replicas<'a>(&'a self, node: &'a Node) -> impl Iterator<Item = (&'a PeerState, &'a Progress, Voter)> {
         self.introduced.iter().rev().filter_map(|(client, Introduced { state, .. })| {
@@ -297,7 +352,7 @@ impl Voters {
                 local.affiliation.record().is_some_and(|record| record.has_removed(voter.id, &voter.address));
             let offers_to_vote = state.votes && (!is_removed || breaks(Mutant::QuorumServesRemoved));
             if is_new && offers_to_vote && progress.state() == ReplicaState::Streaming && ready(voter.id, progress) {
-                offers.push((state.priority.wrapping_sub(1), voter.clone()));
+                offers.push((rank(self.priority_of(voter.id, node).unwrap_or(state.priority)), voter.clone()));
             }
             seen.push(voter);
         }
@@ -312,12 +367,14 @@ impl Voters {
     }
 
     /// The first list of a group with `size` voters. The error is the number of replicas that are ready so far.
-    pub fn first_list(&self, now: Now, size: u8, local: &LocalVoter, node: &Node) -> Result<Vec<Voter>, usize> {
-        let offers =
-            self.offers(local, node, |_, replica| replica.has_all(0) && replica.lag_ms(now.ms) <= Timer::CaughtUp.ms());
-        let (ready, size) = (offers.len(), usize::from(size));
-        let list: Vec<Voter> = self.own_voter(local).into_iter().chain(offers).take(size).collect();
-        if list.len() == size && list[0].id == local.id() { Ok(list) } else { Err(ready) }
+    pub fn first_list(&self, now: Now, size: u8, local: &LocalVoter, cx: &Context) -> Result<Vec<Voter>, usize> {
+        let is_ready = |_, replica: &Progress| replica.has_all(0) && replica.lag_ms(now.ms) <= Timer::CaughtUp.ms();
+        let offers = self.offers(local, &cx.node, is_ready);
+        let mut list = vec![self.own_voter(local).ok_or(offers.len())?];
+        while list.len() < size.into() {
+            list.push(self.best_offer(offers.iter(), &list, local, cx).ok_or(offers.len())?.clone());
+        }
+        Ok(list)
     }
 
     /// The next record of a primary that is to have `size` voters, and the reason for it. Call it with each tick.
@@ -326,16 +383,17 @@ impl Voters {
         now: Now,
         size: u8,
         leader: &Leader,
-        local: &LocalVoter,
-        cx: &Context,
+        local: &mut LocalVoter,
+        cx: &mut Context,
     ) -> Option<(Record, String)> {
         let record = local.affiliation.record()?;
+        self.incoming.take_if(|(_, since_ms)| now.fresh() - *since_ms >= Timer::VoterUp.ms());
         self.leaving.retain(|_, at_ms| now.fresh() - *at_ms < Timer::Leaving.ms());
         let commit = leader.commit().unwrap_or(0);
         let mark = std::mem::replace(&mut self.mark, commit).min(commit);
         if record.voters.is_empty() {
             // The list of voters is empty, as after `FORCE`, so build the first list.
-            let voters = self.first_list(now, size.max(record.size), local, &cx.node).ok()?;
+            let voters = self.first_list(now, size.max(record.size), local, cx).ok()?;
             return Some((Record { voters, ..record.clone() }, "enough replicas have caught up".into()));
         }
         if !leader.may_change_list() || record.is_closing() {
@@ -345,7 +403,33 @@ impl Voters {
             return Some((Record { size, ..record.clone() }, format!("quorum-voters is now {size}")));
         }
         let review = self.review(now.fresh(), mark, leader, local, cx);
-        review.change_address().or_else(|| review.remove_voter()).or_else(|| review.add_voter())
+        let change = review.change_address().or_else(|| review.remove_voter()).or_else(|| review.add_voter());
+        if change.is_some() {
+            return change;
+        }
+        let swaps = review.swaps();
+        self.begin_swap(now.fresh(), swaps, local, cx)
+    }
+
+    /// Rule 39: begins the first of these swaps whose spare answers this server. A spare that no probe can reach would weaken the list.
+    fn begin_swap(
+        &mut self,
+        now_ms: FreshTime,
+        swaps: Vec<Swap>,
+        local: &mut LocalVoter,
+        cx: &mut Context,
+    ) -> Option<(Record, String)> {
+        for Swap { spare, record, why } in swaps {
+            let state = local.peers.live_state_since(now_ms + -Timer::Survey.ms(), &spare.address);
+            if spare.id == local.id() || state.is_some_and(|state| state.id == spare.id) {
+                self.incoming = Some((spare.id, now_ms));
+                return Some((record, why));
+            }
+            if !local.peers.awaits(&spare.address, |request| *request == Request::Status) {
+                local.peers.ask(now_ms, cx, &spare.address, Request::Status);
+            }
+        }
+        None
     }
 
     /// Begins a review of the list of voters. A spare is ready if it has acknowledged `mark`.
@@ -368,6 +452,13 @@ impl Voters {
     }
 }
 
+/// The first of the two records by which a spare replaces a running voter. Rule 12 appends the second.
+struct Swap {
+    spare: Voter,
+    record: Record,
+    why: String,
+}
+
 /// A primary's review of its list of voters. Each proposed change touches one voter, so that any two successive majorities overlap (rule
 /// 12).
 struct Review<'a> {
@@ -387,7 +478,16 @@ impl Review<'_> {
     }
 
     fn spare(&self) -> Option<&Voter> {
-        self.offers.iter().find(|offer| !self.record.lists(offer.id) && !self.is_leaving(offer.id))
+        let incoming = self.spares().find(|spare| self.is_incoming(spare.id));
+        incoming.or_else(|| self.voters.best_offer(self.spares(), &self.record.voters, self.local, self.cx))
+    }
+
+    fn spares(&self) -> impl Iterator<Item = &Voter> {
+        self.offers.iter().filter(|offer| !self.record.lists(offer.id) && !self.voters.is_leaving(offer.id))
+    }
+
+    fn is_incoming(&self, id: Id) -> bool {
+        self.voters.incoming.is_some_and(|(incoming, _)| incoming == id)
     }
 
     fn is_full(&self) -> bool {
@@ -398,18 +498,14 @@ impl Review<'_> {
         self.record.voters.len() > self.record.size.into()
     }
 
-    fn is_leaving(&self, id: Id) -> bool {
-        self.voters.leaving.contains_key(&id)
-    }
-
     fn makes_room(&self) -> bool {
         self.is_too_long() || self.is_full() && self.spare().is_some()
     }
 
-    /// A voter that has stopped counts as down as soon as its connection has closed.
+    /// A voter that has stopped counts as down as soon as its connection has closed. An incoming spare gets time for its first probe.
     fn is_up(&self, id: Id) -> bool {
         let is_connected = self.voters.is_connected(id) || breaks(Mutant::QuorumDropsRunningVoter);
-        id == self.local.id() || is_connected && self.leader.is_up(self.now_ms, id)
+        id == self.local.id() || is_connected && (self.leader.is_up(self.now_ms, id) || self.is_incoming(id))
     }
 
     /// Whether each voter is known to be either running or down. A voter whose machine has just failed still appears to be up.
@@ -437,8 +533,11 @@ impl Review<'_> {
     }
 
     fn remove_voter(&self) -> Option<(Record, String)> {
+        let spread = self.voters.spread(&self.record.voters, self.local, self.cx);
+        let mut candidates: Vec<&Voter> = self.record.voters.iter().rev().collect();
+        candidates.sort_by_key(|voter| Reverse(spread.dispensability(voter.id)));
         for removal in Removal::ALL {
-            for voter in self.record.voters.iter().rev() {
+            for &voter in &candidates {
                 if !self.applies(removal, voter) {
                     continue;
                 }
@@ -456,7 +555,7 @@ impl Review<'_> {
     fn applies(&self, removal: Removal, voter: &Voter) -> bool {
         let (has_spare, makes_room) = (self.spare().is_some(), self.makes_room());
         match removal {
-            Removal::Leaving => makes_room && self.is_leaving(voter.id) && self.knows_who_runs(),
+            Removal::Leaving => makes_room && self.voters.is_leaving(voter.id) && self.knows_who_runs(),
             Removal::Replaced
             | Removal::Silent
             | Removal::Resigned
@@ -500,9 +599,45 @@ impl Review<'_> {
         newest.is_some_and(|(state, ..)| !state.votes)
     }
 
+    fn with_spare(&self, spare: &Voter) -> Record {
+        self.with(self.record.voters.iter().chain([spare]).cloned().collect())
+    }
+
     fn add_voter(&self) -> Option<(Record, String)> {
         let spare = self.spare().filter(|_| !self.is_full())?;
-        let voters = self.record.voters.iter().chain([spare]).cloned().collect();
-        Some((self.with(voters), format!("{spare} is added, since it has caught up")))
+        Some((self.with_spare(spare), format!("{spare} is added, since it has caught up")))
+    }
+
+    /// Rule 39: the spares that should replace a running voter. Nothing forces such a change, so it waits until the whole group is well.
+    fn swaps(&self) -> Vec<Swap> {
+        let listed = &self.record.voters;
+        let is_well = |voter: &Voter| self.is_up(voter.id) && self.leader.storage.failing_since(voter.id).is_none();
+        let is_calm = self.leader.is_settled() && listed.iter().all(is_well) && self.knows_who_runs();
+        if listed.len() != self.record.size.into() || !is_calm || breaks(Mutant::QuorumIgnoresZones) {
+            return Vec::new();
+        }
+        let spread = self.voters.spread(listed, self.local, self.cx);
+        self.spares().filter(|spare| self.is_steady(spare.id)).filter_map(|spare| self.swap(spare, &spread)).collect()
+    }
+
+    /// Whether a spare has been connected for a while. One that keeps restarting must not keep changing the list.
+    /// A primary that is not listed counts as a spare too.
+    fn is_steady(&self, id: Id) -> bool {
+        let since_ms = self.voters.replica_of(id).map(|client| self.voters.introduced[&client].since_ms);
+        id == self.local.id() || since_ms.is_some_and(|since_ms| self.now_ms - since_ms >= Timer::Steady.ms())
+    }
+
+    /// The spare is added first if the list has room, because a list of two survives no failure.
+    fn swap(&self, spare: &Voter, spread: &Spread) -> Option<Swap> {
+        let placement = self.voters.placement(spare.id, self.local, self.cx)?;
+        let id = spread.gives_way_to(placement, self.cx.settings.quorum.return_after_ms > 0)?;
+        let voter = self.record.voters.iter().find(|voter| voter.id == id)?;
+        let (record, what) = if self.record.voters.len() < VOTERS_MAX {
+            (self.with_spare(spare), format!("{spare} is added"))
+        } else {
+            (self.without(voter)?, format!("{voter} is removed"))
+        };
+        let why = format!("{what}, since {spare} has a better zone or priority than {voter}");
+        Some(Swap { spare: spare.clone(), record, why })
     }
 }

@@ -55,6 +55,7 @@ fn quorum(config: &Config) -> quorum::Settings {
             after_ms => after_ms,
         },
         priority: priority(config),
+        return_after_ms: config.quorum_return_after.get(),
         is_exact: config.applies_stream_exactly(),
     }
 }

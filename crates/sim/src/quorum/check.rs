@@ -44,6 +44,10 @@ pub struct Counts {
     pub retirements: u64,
     /// Healthy groups that had to elect a primary beside a full disk.
     pub full_disk_trials: u64,
+    /// Healthy groups that had to survive the loss of a zone.
+    pub lost_zones: u64,
+    /// Healthy groups whose primary had to settle while the preferred server kept restarting.
+    pub settled_returns: u64,
     /// Elections that were won.
     pub elections: u64,
     /// Voters that were added or removed.
@@ -103,6 +107,8 @@ impl std::ops::AddAssign for Counts {
         self.abandoned_returns += other.abandoned_returns;
         self.retirements += other.retirements;
         self.full_disk_trials += other.full_disk_trials;
+        self.lost_zones += other.lost_zones;
+        self.settled_returns += other.settled_returns;
         self.elections += other.elections;
         self.list_changes += other.list_changes;
         self.removals += other.removals;

@@ -112,6 +112,8 @@ pub enum FaultKind {
     CrashAtStore(Loss),
     /// All servers crash.
     Outage(Loss),
+    /// All servers of its zone crash, or without a loss are cut off.
+    ZoneOutage(Option<Loss>),
     /// The operator gives it an order.
     Order(Order),
     /// The operator tells a sentinel to fail over.
@@ -323,6 +325,11 @@ impl World {
                     let ms = between(&mut self.wire.rng, ms / 2, ms);
                     self.crash(s, loss, ms);
                 }
+            }
+            FaultKind::ZoneOutage(Some(loss)) => self.neighbours(s).into_iter().for_each(|s| self.crash(s, loss, ms)),
+            FaultKind::ZoneOutage(None) => {
+                let zone: u32 = self.neighbours(s).into_iter().map(|s| 1 << s).sum();
+                self.cut(zone, !zone, Way::Both, ms);
             }
             FaultKind::Order(order) => {
                 server.machine.down_ms = ms;

@@ -118,6 +118,11 @@ impl Machine {
             .map_or_else(|| self.name.clone(), |node| node.settings.endpoint.hostname.clone())
     }
 
+    /// `availability-zone`.
+    pub fn zone(&self) -> String {
+        self.options.zone.map_or("", |zone| super::zones::ZONES[zone]).into()
+    }
+
     // Clocks. Each has its own origin, so that mixing two shows.
 
     fn counted_us(&self, ms: Time) -> u64 {

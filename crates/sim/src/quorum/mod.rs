@@ -15,6 +15,7 @@
 //! | `plan.rs`, `faults.rs` | what a seed means; what each fault does |
 //! | `slow_work.rs` | big writes on slow links and slow commands, as faults and as a last trial of the healed group |
 //! | `procedures.rs` | `FORCE` with a majority that returns, and the retirement of voters |
+//! | `zones.rs` | zones with delays between them, the loss of one, and the return to a preferred server |
 //! | `world.rs`, `wire.rs` | who is told what happens; time and connections |
 //! | `machine.rs`, `store.rs` | what outlives a process; the keys and their commands |
 //! | `driver/` | the host of a server's `node::DataNode`: its clients, links, files and local reads |
@@ -42,6 +43,7 @@ pub(crate) mod slow_work;
 pub(crate) mod store;
 pub(crate) mod wire;
 pub(crate) mod world;
+mod zones;
 
 pub use check::Counts;
 pub use driver::{Order, Point};
@@ -52,3 +54,4 @@ pub use procedures::{RETIREMENT_FAILS, Retirement};
 pub use slow_work::{Cost, SLOW_WORK_FAILS, Trial};
 pub use store::Command;
 pub use world::{Backup, World};
+pub use zones::{ZONES_FAIL, ZoneTrial};

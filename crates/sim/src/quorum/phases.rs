@@ -87,7 +87,7 @@ impl World {
 
     /// Admits the removed machines again, and points the servers at the primary that cannot find it: those that an operator has led astray, those that never had a list, and all if
     /// it is in no list.
-    fn point_at_leader(&mut self) {
+    pub(super) fn point_at_leader(&mut self) {
         let Some(leader) = self.leader() else { return };
         self.admit_removed(leader);
         let was_meddled_with = self.plan.sentinels != Sentinels::None
@@ -189,6 +189,9 @@ impl World {
         if self.plan.tries_full_disk && self.is_calm() {
             self.try_full_disk();
         }
+        if let Some(trial) = self.plan.zone_trial {
+            self.try_zones(trial);
+        }
         Some(took_ms)
     }
 
@@ -254,6 +257,7 @@ impl Explored for Plan {
         |plan| plan.trial = None,
         |plan| plan.retirement = None,
         |plan| plan.tries_full_disk = false,
+        |plan| plan.zone_trial = None,
         |plan| plan.delay_ms = (1, 1),
         |plan| plan.servers.iter_mut().for_each(|server| server.clock_rate = 1000),
     ];

@@ -6,6 +6,7 @@ use super::faults::{Fault, FaultKind, draw_faults};
 use super::machines;
 use super::procedures::{self, Retirement};
 use super::slow_work::{self, Trial};
+use super::zones::ZoneTrial;
 use crate::Time;
 use crate::sharing::Planted;
 use base::rng::Rng;
@@ -48,6 +49,8 @@ pub struct ServerPlan {
     pub priority: u32,
     /// `replica-votes`.
     pub votes: bool,
+    /// The number of its zone.
+    pub zone: Option<usize>,
     /// How many milliseconds its clocks count in a second.
     pub clock_rate: u64,
 }
@@ -75,6 +78,8 @@ pub struct Plan {
     pub timeout_ms: u64,
     /// `quorum-failover-after`.
     pub failover_after_ms: u64,
+    /// `quorum-return-after`.
+    pub return_after_ms: u64,
     /// Who watches.
     pub sentinels: Sentinels,
     /// Their `down-after-milliseconds`.
@@ -91,6 +96,8 @@ pub struct Plan {
     pub saves_role: bool,
     /// How long a message takes, at least and at most.
     pub delay_ms: (u64, u64),
+    /// How much longer a message takes between the zones 0 and 1, 0 and 2, and 1 and 2.
+    pub zone_delays_ms: [u64; 3],
     /// How long a message waits at most behind the stream of its sender, on a slow link.
     pub queue_ms: u64,
     /// How many messages of a thousand are lost, and come late.
@@ -119,6 +126,8 @@ pub struct Plan {
     pub retirement: Option<Retirement>,
     /// At the very end its primary dies while a voter's disk is full.
     pub tries_full_disk: bool,
+    /// What a group with zones must survive in place of those trials.
+    pub zone_trial: Option<ZoneTrial>,
 }
 
 impl Plan {
@@ -127,7 +136,10 @@ impl Plan {
         Self {
             seed: 1,
             voters,
-            servers: vec![ServerPlan { persistence, priority: 100, votes: true, clock_rate: 1000 }; servers],
+            servers: vec![
+                ServerPlan { persistence, priority: 100, votes: true, zone: None, clock_rate: 1000 };
+                servers
+            ],
             founds_at: None,
             bootstraps: true,
             has_seeds: false,
@@ -135,6 +147,7 @@ impl Plan {
             reads: Reads::Lease,
             timeout_ms: 5000,
             failover_after_ms: 0,
+            return_after_ms: 0,
             sentinels: Sentinels::None,
             down_after_ms: 500,
             replication_timeout_ms: 2500,
@@ -143,6 +156,7 @@ impl Plan {
             data_policy: DataPolicy::Disabled,
             saves_role: true,
             delay_ms: (1, 1),
+            zone_delays_ms: [0; 3],
             queue_ms: 0,
             lost_per_mille: 0,
             sync_ms: 2,
@@ -157,6 +171,7 @@ impl Plan {
             trial: None,
             retirement: None,
             tries_full_disk: false,
+            zone_trial: None,
         }
     }
 
@@ -165,7 +180,7 @@ impl Plan {
         let mut plan = Self::without_procedures(seed);
         procedures::mix_in(&mut Rng::new(seed ^ 0xF0_4CE), &mut plan);
         machines::mix_in(&mut Rng::new(seed ^ 0x5EED5), &mut plan);
-        plan
+        if Rng::new(seed ^ 0xA2E).below(8) == 0 { plan.with_zones() } else { plan }
     }
 
     /// The same without disasters and retirements. Such a run is shorter, which suits a search for a broken rule.

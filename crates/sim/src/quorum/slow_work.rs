@@ -83,7 +83,7 @@ pub(super) fn mix_in(rng: &mut Rng, plan: &mut Plan) {
 
 impl World {
     /// The primary, and the latest epoch that any server has promised.
-    fn reign(&self) -> Option<(usize, u64)> {
+    pub(super) fn reign(&self) -> Option<(usize, u64)> {
         Some((self.leader()?, self.processes().map(|(_, process)| process.report().promised_epoch).max()?))
     }
 
@@ -104,10 +104,18 @@ impl World {
     pub(super) fn is_calm(&mut self) -> bool {
         let reign = self.reign();
         self.run_for(CALM_MS);
-        let is_busy = self.processes().any(|(_, process)| {
+        reign.is_some()
+            && reign == self.reign()
+            && !self.is_changing_roles()
+            && self.can_recover()
+            && self.is_list_full()
+    }
+
+    /// Whether an election or a handover is under way.
+    pub(super) fn is_changing_roles(&self) -> bool {
+        self.processes().any(|(_, process)| {
             process.member().is_candidate() || process.member().failover_stage() != repl::Stage::None
-        });
-        reign.is_some() && reign == self.reign() && !is_busy && self.can_recover() && self.is_list_full()
+        })
     }
 
     /// A client sends the primary a slow command. The command must commit and get its reply, and no election may begin.

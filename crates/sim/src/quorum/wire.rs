@@ -147,6 +147,9 @@ pub struct Wire {
     pub bandwidths: [Option<u64>; NODES],
     /// How long a parcel waits at most behind those of its sender's other connections.
     pub queue_ms: u64,
+    /// The zone of each server, and the [delays](super::Plan::zone_delays_ms) between the zones.
+    pub zones: [Option<usize>; NODES],
+    pub zone_delays_ms: [u64; 3],
     /// Until when each node's streams fill its link.
     full_until: [Time; NODES],
     /// Print what happens.
@@ -167,6 +170,8 @@ impl Wire {
             named,
             bandwidths: [None; NODES],
             queue_ms: 0,
+            zones: [None; NODES],
+            zone_delays_ms: [0; 3],
             full_until: [0; NODES],
             verbose,
         }
@@ -320,7 +325,11 @@ impl Wire {
         if !self.net.reaches(sender, to.node) || !to.stalled.is_empty() {
             return to.stalled.push(parcel);
         }
-        to.last_at = to.last_at.max(self.now + queued_ms + self.net.delay(&mut self.rng)) + sending_ms;
+        let distance_ms = match (self.zones[sender], self.zones[to.node]) {
+            (Some(one), Some(other)) if one != other => self.zone_delays_ms[one + other - 1],
+            (Some(_) | None, _) => 0,
+        };
+        to.last_at = to.last_at.max(self.now + queued_ms + distance_ms + self.net.delay(&mut self.rng)) + sending_ms;
         if sending_ms >= PIECE_MS {
             self.full_until[sender] = self.full_until[sender].max(to.last_at);
         }

@@ -269,6 +269,8 @@ impl Plan {
         }
         if plan.stage.voters > 0 && rng.below(3) == 0 {
             plan.draw_slow_work(rng);
+        } else if plan.stage.voters > 0 && rng.below(3) == 0 {
+            plan.stage.place_in_zones(rng, &[1, 2, 5]);
         }
         plan
     }

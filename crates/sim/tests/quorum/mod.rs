@@ -11,6 +11,7 @@ mod procedures;
 mod scenarios;
 mod slow_work;
 mod stage;
+mod zones;
 
 use sim::explore;
 use sim::quorum::{Counts, Plan, run};

@@ -1,7 +1,7 @@
 //! The worlds can fail: whichever rule is broken, a scenario or a seed shows it.
 
 use super::stage::Verdict;
-use super::{addresses, disks, last_resorts, machines, operations, scenarios, slow_work};
+use super::{addresses, disks, last_resorts, machines, operations, scenarios, slow_work, zones};
 use repl::mutants::{self, Mutant};
 use sim::quorum::{NO_RECOVERY, Plan, run};
 
@@ -16,7 +16,7 @@ const BY_SEED: &[(Mutant, u64)] = &[
     (Mutant::QuorumReplyBeforeMajority, 1),
     (Mutant::QuorumCommitsInheritedTail, 729),
     (Mutant::QuorumPromisesTwice, 62),
-    (Mutant::QuorumForgetsPromise, 290),
+    (Mutant::QuorumForgetsPromise, 494),
     (Mutant::QuorumWinsWithoutCatchUp, 37),
     (Mutant::QuorumSwapsVoter, 1),
     (Mutant::QuorumChangesOverlap, 25),
@@ -43,8 +43,8 @@ const BY_PROCEDURE: &[(Mutant, u64)] = &[
     (Mutant::QuorumUndoesForce, 140),
     (Mutant::QuorumStopsBeforeReplacement, 113),
     (Mutant::QuorumDropsRunningVoter, 29),
-    (Mutant::QuorumRepliesFromMemory, 5),
-    (Mutant::QuorumFetchStopsAtFullDisk, 8),
+    (Mutant::QuorumRepliesFromMemory, 22),
+    (Mutant::QuorumFetchStopsAtFullDisk, 52),
 ];
 
 /// A rule, the scenario that needs it, and words of the violation.
@@ -106,6 +106,18 @@ const BY_SCENARIO: &[Directed] = &[
         Mutant::QuorumHandsOverToLostVoter,
         addresses::a_stopping_primary_passes_over_a_voter_whose_name_leads_nowhere,
         "nobody takes over",
+    ),
+    (Mutant::QuorumIgnoresZones, zones::voters_that_share_a_zone_give_way_to_spares_in_the_others, "share a zone"),
+    (
+        Mutant::QuorumMissesDistantPrimary,
+        zones::servers_that_restart_near_a_majority_find_the_distant_primary,
+        "is not found",
+    ),
+    (Mutant::QuorumDistanceBeatsPriority, zones::a_better_priority_wins_from_further_away, "distance beats"),
+    (
+        Mutant::QuorumReturnsWithoutBackoff,
+        zones::the_primary_settles_while_the_preferred_server_keeps_restarting,
+        "does not settle",
     ),
     (Mutant::QuorumForcesHealthyGroup, last_resorts::force_is_refused_while_a_majority_has_a_primary, "is obeyed"),
     (

@@ -109,7 +109,8 @@ impl Driver<'_> {
             (Parcel::SynAck, _) => {
                 self.check.homes.insert(self.id(), self.s);
                 let announce_ip = self.machine.announced_host();
-                let identity = Identity { port: PORT, announce_ip, version: "7.2.4".into(), ..Identity::default() };
+                let (version, zone) = ("7.2.4".into(), self.machine.zone());
+                let identity = Identity { port: PORT, announce_ip, version, zone, ..Identity::default() };
                 self.give(repl::Event::LinkOpened { attempt, identity });
             }
             (Parcel::Bytes(bytes), Reader::Handshake) => self.give(repl::Event::LinkData { attempt, bytes }),

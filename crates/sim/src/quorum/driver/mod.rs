@@ -247,6 +247,7 @@ fn settings(plan: &Plan, machine: &Machine) -> member::Settings {
             votes: options.votes,
             failover_after_ms: plan.failover_after_ms as i64,
             priority: options.priority,
+            return_after_ms: plan.return_after_ms as i64,
             bootstraps: plan.bootstraps,
             is_exact: true,
         },
@@ -446,6 +447,7 @@ impl Driver<'_> {
 
     fn announce(&mut self) {
         self.handle(Event::Quorum(quorum::Event::Address { host: self.machine.announced_host(), port: PORT }));
+        self.handle(Event::Quorum(quorum::Event::Zone(self.machine.zone())));
     }
 
     fn is_command(&self, socket: Socket, parcel: &Parcel) -> bool {

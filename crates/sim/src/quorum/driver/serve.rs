@@ -171,6 +171,7 @@ impl Driver<'_> {
                         ["listening-port", port] => contact.port = number(port),
                         ["ip-address", host] => contact.announced_ip = (*host).into(),
                         ["version", version] => contact.field_format = FieldFormat::of_version(version.as_bytes()),
+                        ["zone", zone] => contact.zone = (*zone).into(),
                         ["capa", "eof"] => contact.capabilities.eof = true,
                         ["capa", "psync2"] => contact.capabilities.psync2 = true,
                         ["capa", "lone-voter"] => contact.capabilities.lone_voter = true,
