@@ -13,6 +13,7 @@ mod cli_terminal;
 mod client_memory;
 mod clients;
 pub mod cluster;
+mod compression;
 mod config_files;
 mod config_values;
 mod crashes;

@@ -170,6 +170,23 @@ pub fn is_own_error_code(code: &[u8]) -> bool {
     OWN_ERROR_CODES.split(' ').any(|own| own.as_bytes() == code)
 }
 
+/// A count of bytes before and after their compression.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CompressedBytes {
+    /// The bytes before.
+    pub before: u64,
+    /// The bytes after.
+    pub after: u64,
+}
+
+impl CompressedBytes {
+    /// Counts more bytes.
+    pub fn add(&mut self, before: u64, after: u64) {
+        self.before += before;
+        self.after += after;
+    }
+}
+
 /// All counters.
 #[derive(Debug, Default)]
 pub struct Stats {
@@ -193,6 +210,10 @@ pub struct Stats {
     pub repl_in: u64,
     /// See [`Stats::repl_in`].
     pub repl_out: u64,
+    /// The snapshots and streams that were received and sent on compressed links.
+    pub repl_compressed_in: CompressedBytes,
+    /// See [`Stats::repl_compressed_in`].
+    pub repl_compressed_out: CompressedBytes,
     /// Buffers received from clients and sent to them.
     pub reads: u64,
     /// See [`Stats::reads`].

@@ -209,6 +209,7 @@ impl EventLoop {
                 net::Event::Secured { conn } => accept::secured(context!(self), conn),
             }
         }
+        self.dispatcher.decode_stream(context!(self));
         round::end_input(self);
     }
 

@@ -22,7 +22,7 @@ fn the_voters_of_an_earlier_release_keep_their_ids_through_a_rolling_upgrade() {
         group.0.push(server);
     }
     assert_eq!(group.settle(3), 0);
-    assert!(group.0[0].text(&["QUORUM", "FORGET"]).starts_with("ERR expected"), "it runs the earlier release");
+    assert!(group.0[0].text(&["QUORUM", "HELP"]).starts_with("ERR expected"), "it runs the earlier release");
     let ids = |group: &Voters| group.0.iter().map(|server| server.info("quorum_id")).collect::<Vec<_>>();
     let (first_ids, mut count) = (ids(&group), 0);
     // After each step, both releases lead the others once, while there are both.
@@ -32,7 +32,9 @@ fn the_voters_of_an_earlier_release_keep_their_ids_through_a_rolling_upgrade() {
         group.0[number].shutdown(&[]);
         group.0[number].program = None;
         let port = group.0[primary].port.to_string();
-        group.0[number].restart_with(&[&options[..], &["--replicaof", "127.0.0.1", &port]].concat());
+        // The earlier release gets a plain stream, and need not know the zones.
+        let new = ["--repl-compression", "zstd", "--availability-zone", ["a", "b", "c"][number]];
+        group.0[number].restart_with(&[&options[..], &new, &["--replicaof", "127.0.0.1", &port]].concat());
         for successor in [number, if number == 1 { 2 } else { 0 }] {
             group.settle(3);
             group.0[successor].ok(&["REPLICAOF", "NO", "ONE"]);

@@ -258,7 +258,10 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                 capabilities.replid2 |= is(value, "replid2");
                 capabilities.lone_voter |= is(value, "lone-voter");
                 capabilities.archiver |= is(value, "archiver");
+                capabilities.zstd |= is(value, "zstd");
+                capabilities.zstd_pieces |= is(value, "zstd-pieces");
             }
+            () if is(option, "zone") => contact(services, e).zone = base::zone::label(value),
             () if is(option, "version") => {
                 let (contact, format) = (contact(services, e), repl::FieldFormat::of_version(value));
                 contact.field_format = format;
@@ -288,7 +291,7 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                 for at in (i + 2..a.len()).step_by(2) {
                     let number = base::num::parse_i64(&a[at + 1]);
                     if is(&a[at], "priority") {
-                        // Only Rekindle replicas send this option, and only if the priority is not the default.
+                        // Only Rekindle replicas send this option, and only once the priority has differed from the default.
                         contact(services, e).priority =
                             Some(number.and_then(|number| u32::try_from(number).ok()).ok_or(error::NOT_INTEGER)?);
                     } else if is(&a[at], "unstored") {

@@ -113,11 +113,12 @@ impl Membership {
         self.announce(engine);
     }
 
-    /// Tells the member where other servers reach it.
+    /// Tells the member where other servers reach it, and its zone.
     pub fn announce(&mut self, engine: &mut Engine) {
         let (host, port) =
             (engine.config().replica_announce_ip.get().to_owned(), config::member::announced_port(engine.config()));
         self.handle(engine, Event::Quorum(quorum::Event::Address { host, port }));
+        self.handle(engine, Event::Quorum(quorum::Event::Zone(engine.config().zone())));
     }
 
     fn update_member(&mut self, engine: &mut Engine) -> Now {

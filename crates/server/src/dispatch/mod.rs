@@ -19,7 +19,7 @@ pub use limits::{close_for_input, close_for_output, evict_client, evict_clients}
 pub use membership::Membership;
 
 use crate::io::threads::StartError;
-use crate::io::{Batch, Conn, Connections, Part, Peer, Rules, Value, Wait};
+use crate::io::{Batch, Conn, Connections, Decoded, Part, Peer, Rules, Value, Wait};
 use crate::os::log::log;
 use crate::os::worker::LoopHandle;
 use context::{key_of, wait_of};
@@ -114,12 +114,33 @@ impl Dispatcher {
         cx.engine.stats_mut().reads += 1;
         if is_primary {
             cx.engine.stats_mut().repl_in += len;
+            if cx.connections.receive_compressed(id, slot) {
+                return;
+            }
             cx.membership.heard_primary(cx.engine, len);
         } else {
             cx.engine.stats_mut().net_in += len;
         }
         if let Some(unparsed) = cx.connections.receive(id, slot) {
             self.parse(cx, id, unparsed, Some(slot));
+        }
+    }
+
+    /// After the round's buffers: adds the next part of a compressed stream to the batch.
+    #[inline]
+    pub fn decode_stream(&mut self, cx: &mut Context) {
+        let Some((id, decoded)) = cx.connections.decode() else { return };
+        let plain_bytes = match decoded {
+            Decoded::Plain(bytes) => bytes,
+            Decoded::Compressed(sizes) => {
+                cx.engine.stats_mut().repl_compressed_in.add(sizes.plain, sizes.compressed);
+                sizes.plain
+            }
+            Decoded::Damaged { damage, is_data_in_doubt } => return end_damaged_link(cx, id, damage, is_data_in_doubt),
+        };
+        if plain_bytes > 0 {
+            cx.membership.heard_primary(cx.engine, plain_bytes);
+            self.parse(cx, id, None, None);
         }
     }
 
@@ -500,6 +521,16 @@ fn protocol_error(cx: &mut Context, id: ConnId, key: ClientKey, error: &resp::Pr
     cx.engine.stats_mut().count_error(b"ERR");
     cx.engine.output_of(key).error(&[&b"ERR Protocol error: "[..], &error.0].concat());
     cx.engine.clients_mut().close_after_reply(key);
+}
+
+/// Ends a link whose compressed stream is damaged. The replica resumes, unless damaged bytes may have run.
+#[cold]
+fn end_damaged_link(cx: &mut Context, id: ConnId, damage: compression::Damage, is_data_in_doubt: bool) {
+    let why = format!("the compressed stream is damaged: {damage}");
+    match cx.key(id) {
+        Some(key) if is_data_in_doubt => cx.membership.stream_broken(cx.engine, key, why),
+        Some(_) | None => cx.ended(id, Some(io::Error::other(why))),
+    }
 }
 
 /// Reports to the engine how much a client has sent that has not run.

@@ -3,6 +3,7 @@
 use super::batch::{PART_REQUESTS_MAX, Request};
 use super::input::Input;
 use super::values::Value;
+use compression::{StreamDecoder, StreamEncoder};
 use net::ConnId;
 use resp::RequestParser;
 
@@ -88,6 +89,10 @@ pub struct Conn {
     pub(super) requests_max: usize,
     /// Bytes received and not run yet; empty unless a request is unfinished or the connection waits.
     pub(super) input: Input,
+    /// On a link to a primary that may compress: the bytes that have arrived and are not in `input` yet.
+    pub(super) decoder: Option<Box<StreamDecoder>>,
+    /// On a replica's connection: compresses its stream.
+    pub encoder: Option<Box<StreamEncoder>>,
     /// The length of the buffer that is being sent, if a send is under way.
     pub(super) sending: Option<usize>,
     /// The bytes that the peer had not yet taken when the client was last checked for being idle.
@@ -244,6 +249,8 @@ impl Table {
             parser: RequestParser::default(),
             requests_max: PART_REQUESTS_MAX,
             input: Input::default(),
+            decoder: None,
+            encoder: None,
             sending: None,
             unsent_bytes: 0,
             sent_much: false,

@@ -8,6 +8,7 @@
 //! parse and send for most clients, and nothing changes for the caller.
 
 mod batch;
+mod compressed;
 mod conn;
 mod gather;
 mod input;
@@ -15,6 +16,7 @@ pub mod threads;
 mod values;
 
 pub use batch::{Batch, Part};
+pub use compressed::Decoded;
 pub use conn::{Conn, Peer, Wait};
 pub use gather::Rules;
 pub use values::Value;
@@ -75,6 +77,8 @@ pub struct Connections {
     /// Connections that may have something to send.
     touched: Vec<ConnId>,
     departures: Vec<Departure>,
+    /// The last link that has got a decoder. It may be closed by now.
+    compressed_link: Option<ConnId>,
 }
 
 impl Connections {
@@ -87,12 +91,14 @@ impl Connections {
             late: Vec::new(),
             touched: Vec::new(),
             departures: Vec::new(),
+            compressed_link: None,
         }
     }
 
     /// Waits for the sockets. It does not wait while kept input is ready to run.
     pub fn poll(&mut self, timeout: Duration, events: &mut Vec<Event>) -> io::Result<()> {
-        self.net.poll(Some(if self.resumed.is_empty() { timeout } else { Duration::ZERO }), events)
+        let is_idle = self.resumed.is_empty() && self.link_to_decode().is_none();
+        self.net.poll(Some(if is_idle { timeout } else { Duration::ZERO }), events)
     }
 
     /// The sockets, to read their state.
@@ -324,7 +330,7 @@ impl Connections {
 
     /// Whether a connection has requests for the next batch.
     pub fn is_resumed(&self, id: ConnId) -> bool {
-        self.resumed.contains(&id)
+        self.resumed.contains(&id) || self.link_to_decode() == Some(id)
     }
 
     /// Keeps the input of a connection that waits, and stops reading the socket when there is too much. A blocked client has a higher
@@ -411,7 +417,9 @@ impl Connections {
             }
         } else if conn.is_paused && (conn.is_output_full() || !part.is_cut()) {
             conn.is_paused = false;
-            self.net.recv(id);
+            if !conn.is_decoder_full() {
+                self.net.recv(id);
+            }
         }
         Some(conn)
     }
@@ -440,7 +448,9 @@ impl Connections {
         // With more input than `INPUT_PAUSE_BYTES`, the round that runs the input resumes reading.
         if conn.is_paused && !conn.is_sending() && conn.input.len() <= INPUT_PAUSE_BYTES {
             conn.is_paused = false;
-            self.net.recv(id);
+            if !conn.is_decoder_full() {
+                self.net.recv(id);
+            }
         }
         if !conn.input.is_empty() && !self.resumed.contains(&id) {
             self.resumed.push(id);

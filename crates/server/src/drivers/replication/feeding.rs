@@ -58,6 +58,11 @@ fn feed_replica(cx: &mut Context, spill: &Spill, replica: ReplicaId, may_flush: 
             }
             return;
         };
+        if let Some(encoder) = &mut conn.encoder {
+            let plain_bytes = buf.len() as u64;
+            encoder.encode(cx.engine.steady_ms(), &mut buf);
+            cx.engine.stats_mut().repl_compressed_out.add(plain_bytes, buf.len() as u64);
+        }
         cx.engine.stats_mut().repl_out += buf.len() as u64;
         if !cx.send(id, key, buf, SendFlags { quiet: !more, more: keep_back }) {
             return;

@@ -6,6 +6,7 @@
 //! ```
 
 use super::candidates::Candidates;
+use super::compressing::Announced;
 use super::keeping::Keeping;
 use super::product::{Finding, Product};
 use super::receive::{self, Arrival, Failure, Reception};
@@ -25,6 +26,7 @@ use engine::clients::ClientFlags;
 use net::{ConnId, DataSlot, SendFlags};
 use persist::disk::Disk;
 use repl::{Event, Identity, LinkState, OldData};
+use std::cell::Cell;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -46,6 +48,9 @@ pub struct PrimaryLink {
     unproven: Option<(member::HostPort, SocketAddr)>,
     /// Whether the attempt's connection is encrypted.
     is_encrypted: bool,
+    announced: Announced,
+    /// An acknowledgement on this link has named a priority. All later ones do too, or the primary would miss a return to the default.
+    has_sent_priority: Cell<bool>,
     renewal: Renewal,
     product: Product,
     /// The primary is about to send its data. Reception begins after this round's events, because some of them may hold its first bytes.
@@ -129,6 +134,8 @@ impl PrimaryLink {
             candidates: Candidates::default(),
             unproven: None,
             is_encrypted: false,
+            announced: Announced::default(),
+            has_sent_priority: Cell::new(false),
             renewal: Renewal::default(),
             product: Product::default(),
             is_announced: false,
@@ -241,7 +248,11 @@ impl PrimaryLink {
         let config = cx.engine.config();
         self.renewal.login = crate::config::login(config);
         let login = self.renewal.login.clone().unwrap_or_default();
+        self.announced = Announced::of(config);
+        self.has_sent_priority.set(false);
         let identity = Identity {
+            zone: self.announced.zone.clone(),
+            reads_zstd: self.announced.reads_zstd,
             port: crate::config::member::announced_port(config),
             announce_ip: config.replica_announce_ip.get().to_owned(),
             user: login.user,
@@ -299,7 +310,11 @@ impl PrimaryLink {
         client.flags.set(ClientFlags::PRIMARY, true);
         (client.logged_in, client.authenticated) = (true, true);
         cx.membership.attach_stream(cx.engine, key, self.attempt, db);
-        cx.connections.attach_client(id, key.0, rest);
+        if self.announced.reads_zstd {
+            cx.connections.attach_compressed(id, key.0, rest);
+        } else {
+            cx.connections.attach_client(id, key.0, rest);
+        }
         self.product.reset(cx, db.is_none());
         self.ask_product(cx);
     }
@@ -325,11 +340,12 @@ impl PrimaryLink {
         };
         let ((member::quorum::Holding { offset, is_stored }, epoch), priority) =
             (cx.membership.acknowledgement(), crate::config::member::priority(cx.engine.config()));
+        self.has_sent_priority.set(self.has_sent_priority.get() || priority != repl::PRIORITY);
         // Primaries of other products ignore the options after `FACK`.
         let options = [
             ("ACK", Some(offset as i64)),
             ("FACK", cx.membership.synced_offset().map(|offset| offset as i64)),
-            ("PRIORITY", (priority != repl::PRIORITY).then_some(priority.into())),
+            ("PRIORITY", self.has_sent_priority.get().then_some(priority.into())),
             ("UNSTORED", (!is_stored).then_some(1)),
             ("EPOCH", epoch.map(|epoch| epoch as i64)),
             ("RECEIVED", received.map(|offset| offset as i64)),
@@ -395,6 +411,14 @@ impl PrimaryLink {
         let is_open = self.conn.is_some() || self.reception.is_some();
         if cx.engine.config().tls_replication && is_open && !self.is_encrypted {
             let error = Some("it is not encrypted, and tls-replication is on now".to_owned());
+            report(cx, Event::LinkClosed { attempt: self.attempt, error });
+        }
+    }
+
+    /// Drops a working link whose handshake no longer describes this server. The next attempt resumes.
+    pub(super) fn drop_if_outdated(&self, cx: &mut Context) {
+        if cx.membership.stream_client().is_some() && self.announced.is_outdated(cx) {
+            let error = Some("it is made anew, with the new repl-compression or zone".to_owned());
             report(cx, Event::LinkClosed { attempt: self.attempt, error });
         }
     }
@@ -467,7 +491,8 @@ impl PrimaryLink {
         options.keep_expired = true;
         options.cancelled = incoming.cancel.clone();
         let (stall, arrival) = (Duration::from_secs(config.repl_timeout.get().max(1) as u64), incoming.arrival.clone());
-        let reception = Reception { connection: detached.connection, input, stall, arrival, options, folder, keeping };
+        let (connection, reads_zstd) = (detached.connection, self.announced.reads_zstd);
+        let reception = Reception { connection, input, stall, arrival, options, folder, keeping, reads_zstd };
         let (nice, data_path) = (config.background_nice.get(), self.start_file.clone());
         let work = move |handle: &LoopHandle<_>| {
             let _registered = keyspace::memory::register_thread();
@@ -495,7 +520,7 @@ impl PrimaryLink {
         attempt: u64,
         result: Result<Box<receive::Received>, Failure>,
     ) -> Option<Received> {
-        let receive::Received { loaded, connection, rest } = match result {
+        let receive::Received { loaded, connection, rest, sizes } = match result {
             Ok(received) => *received,
             Err(error) => {
                 let lasting = matches!(error, Failure::Lasting(_));
@@ -503,6 +528,7 @@ impl PrimaryLink {
                 return None;
             }
         };
+        cx.engine.stats_mut().repl_compressed_in.add(sizes.plain, sizes.compressed);
         let record = loaded.replication.as_ref().and_then(|position| position.quorum.as_deref());
         if !cx.membership.change(cx.engine, |member, now| member.data_is_built(now, attempt, record)) {
             self.freer.free(loaded.keyspace, Size::default());

@@ -7,8 +7,10 @@
 //! | our primary | `keeping.rs`, `kept_files.rs` | the copies of data that its full syncs have replaced |
 //! | our replicas | `transfers.rs`, `spool.rs` | the threads that send full syncs |
 //! | our replicas | `feeding.rs`, `spill.rs` | the stream, and the part of the log that is on the disk |
+//! | both | `compressing.rs` | which links are compressed |
 
 mod candidates;
+mod compressing;
 mod feeding;
 mod keeping;
 mod kept_files;
@@ -22,12 +24,13 @@ mod start_file;
 mod successor;
 mod transfers;
 
-use crate::dispatch::membership::client_of;
+use crate::dispatch::membership::{client_of, replica_id};
 use crate::dispatch::{self, Context};
 use crate::io::Peer;
 use crate::os::freer::Freer;
 use crate::os::log::{self, log};
 use crate::os::worker::LoopHandle;
+use compression::{Sizes, StreamEncoder};
 use datafiles::disk::RealDisk;
 use engine::clients::ClientKey;
 use engine::engine::Engine;
@@ -63,6 +66,8 @@ pub enum WorkerEvent {
     SuccessorRefused(String),
     /// The file for a replica's full sync is written, and is being sent.
     TransferSending(ReplicaId),
+    /// A replica has been sent a compressed snapshot.
+    SnapshotCompressed(Sizes),
     /// A full sync to a replica has ended, after this many bytes.
     Transferred(ReplicaId, Result<u64, TransferError>),
 }
@@ -110,6 +115,8 @@ impl Replication {
     pub fn each_second(&mut self, cx: &mut Context) {
         self.transfers.keep_alive(cx);
         self.link.ask_product(cx);
+        self.link.drop_if_outdated(cx);
+        compressing::reconnect_outdated_replicas(cx);
     }
 
     /// Carries out a replication action of the member.
@@ -180,6 +187,9 @@ impl Replication {
             WorkerEvent::TransferSending(replica) => {
                 cx.handle(Event::Replication(repl::Event::TransferSending { replica }))
             }
+            WorkerEvent::SnapshotCompressed(sizes) => {
+                cx.engine.stats_mut().repl_compressed_out.add(sizes.plain, sizes.compressed);
+            }
             WorkerEvent::Transferred(replica, result) => self.transfers.ended(cx, replica, result),
         }
         None
@@ -223,8 +233,14 @@ impl Replication {
 /// A client has become a replica: from now on its connection is fed from the log.
 pub fn replica_attached(cx: &mut Context, key: ClientKey) {
     let Some(id) = cx.conn_of(key) else { return };
+    let replica = replica_id(cx.engine, key);
+    let framing = replica.and_then(|replica| compressing::framing_for(cx, replica));
     if let Some(conn) = cx.connections.get_mut(id) {
         conn.peer = Peer::Replica;
+        conn.encoder = framing.map(|framing| Box::new(StreamEncoder::new(framing)));
+    }
+    if let Some(replica) = replica.filter(|_| framing.is_some()) {
+        cx.membership.contact_mut(replica, "").is_compressed = true;
     }
     // Take the socket back from its I/O thread, so that the stream is sent before the replies to clients.
     cx.connections.net_mut().recall(id);

@@ -8,9 +8,10 @@
 //! ```
 //!
 //! The primary gets a heartbeat once a second in every phase. It sends either `$length` and that many bytes, or
-//! `$EOF:mark`, the data, and the mark again. The replication stream follows.
+//! `$EOF:mark`, the data, and the mark again. The data may be compressed. The replication stream follows.
 
 use super::keeping::Keeping;
+use compression::{Damage, ENVELOPE_BYTES, Sizes, SnapshotDecoder};
 use datafiles::disk::RealDisk;
 use engine::rdb::{LoadOptions, Loaded};
 use net::{BlockingReader, Lent};
@@ -26,6 +27,11 @@ const LINE_BYTES_MAX: usize = 4096;
 /// Bytes that are read from the socket, and from the file, at once.
 const CHUNK_BYTES: usize = 256 << 10;
 
+/// Bytes of compressed data that are read from the socket at once.
+const COMPRESSED_CHUNK_BYTES: usize = 64 << 10;
+
+const ENDED_EARLY: &str = "the connection ended before the data did";
+
 /// A data set received from a primary, and the connection that carries the stream.
 #[derive(Debug)]
 pub struct Received {
@@ -35,6 +41,8 @@ pub struct Received {
     pub connection: Lent,
     /// Bytes read beyond the data set.
     pub rest: Vec<u8>,
+    /// The size of the data before and after its compression. Both are 0 for plain data.
+    pub sizes: Sizes,
 }
 
 /// The progress of a full sync, for `INFO`.
@@ -94,6 +102,8 @@ pub struct Reception {
     pub folder: Option<PathBuf>,
     /// The copy of the old data, which must be durable before the new data is reported.
     pub keeping: Option<Keeping>,
+    /// This server has offered to read compressed data.
+    pub reads_zstd: bool,
 }
 
 impl Reception {
@@ -102,9 +112,16 @@ impl Reception {
         let copy = || self.connection.try_clone().map_err(|e| e.to_string());
         let beat = Heartbeat { connection: copy()?, at: Instant::now() };
         let reader = BlockingReader::new(copy()?, self.stall, self.options.cancelled.clone());
-        let mut source = SocketSource { input: self.input, at: 0, left: u64::MAX, reader, beat, arrival: self.arrival };
+        let (input, arrival) = (self.input, self.arrival);
+        let mut source = SocketSource { input, at: 0, left: u64::MAX, decoder: None, reader, beat, arrival };
         let end = source.header()?;
         source.arrival.begin(&end, (source.input.len() - source.at) as u64);
+        if let End::Length(length) = end {
+            source.left = length;
+        }
+        if self.reads_zstd {
+            source.read_envelope()?;
+        }
         let Some(folder) = &self.folder else {
             let received = from_socket(source, &end, &self.options, self.connection)?;
             if let Some(keeping) = self.keeping {
@@ -117,7 +134,7 @@ impl Reception {
         fits_on_disk(&end, folder)?;
         let mut file = TemporaryFile::create(folder)?;
         let rest = to_file(&mut source, &end, &mut file)?;
-        let mut beat = source.beat;
+        let (sizes, mut beat) = (source.sizes(), source.beat);
         let (mut source, beyond) = engine::rdb::check(file.source(&mut beat, &self.options.cancelled)?, &self.options)?;
         if !beyond.is_empty() || persist::Source::read(&mut source, &mut [0]).map_err(|e| e.to_string())? > 0 {
             return Err(ended_early());
@@ -128,7 +145,7 @@ impl Reception {
         let path = file.hand_over();
         received(path);
         let (loaded, _, _) = engine::rdb::load(file.source(&mut beat, &self.options.cancelled)?, &self.options)?;
-        Ok(Received { loaded, connection: self.connection, rest })
+        Ok(Received { loaded, connection: self.connection, rest, sizes })
     }
 }
 
@@ -190,16 +207,9 @@ fn fits_on_disk(end: &End, folder: &Path) -> Result<(), Failure> {
     Err(Failure::Lasting(format!("the primary announces {length} bytes, and the disk of {folder} has room for {room}")))
 }
 
-fn from_socket(
-    mut source: SocketSource,
-    end: &End,
-    options: &LoadOptions,
-    connection: Lent,
-) -> Result<Received, Failure> {
-    if let End::Length(length) = end {
-        source.left = *length;
-    }
+fn from_socket(source: SocketSource, end: &End, options: &LoadOptions, connection: Lent) -> Result<Received, Failure> {
     let (loaded, mut source, mut rest) = engine::rdb::load(source, options)?;
+    source.end_frame()?;
     match end {
         End::Length(_) if source.left > 0 || !rest.is_empty() => return Err(ended_early()),
         End::Length(_) => {}
@@ -219,7 +229,7 @@ fn from_socket(
         }
     }
     rest.extend_from_slice(&source.input[source.at..]);
-    Ok(Received { loaded, connection, rest })
+    Ok(Received { loaded, connection, rest, sizes: source.sizes() })
 }
 
 /// The magic strings that RDB files start with.
@@ -230,21 +240,18 @@ const MAGIC_MAX: usize = 6;
 fn to_file(source: &mut SocketSource, end: &End, file: &mut TemporaryFile) -> Result<Vec<u8>, Failure> {
     let mut chunk = vec![0; CHUNK_BYTES];
     let next = |source: &mut SocketSource, chunk: &mut [u8]| match persist::Source::read(source, chunk) {
-        Ok(0) => Err("the connection ended before the data did".to_owned()),
+        Ok(0) => Err(ENDED_EARLY.to_owned()),
         Ok(n) => Ok(n),
         Err(error) => Err(error.to_string()),
     };
     match end {
-        End::Length(length) => {
-            let mut left = *length;
-            while left > 0 {
-                let most = chunk.len().min(usize::try_from(left).unwrap_or(usize::MAX));
-                let n = next(source, &mut chunk[..most])?;
-                file.write(&chunk[..n])?;
-                left -= n as u64;
+        End::Length(_) => loop {
+            match persist::Source::read(source, &mut chunk).map_err(|error| error.to_string())? {
+                0 if source.left == 0 => return Ok(source.input[source.at..].to_vec()),
+                0 => return Err(Failure::Broken(ENDED_EARLY.into())),
+                n => file.write(&chunk[..n])?,
             }
-            Ok(source.input[source.at..].to_vec())
-        }
+        },
         End::Mark(mark) => {
             // The mark may be split across two reads, so a mark's length of bytes is held back.
             let mut held: Vec<u8> = Vec::new();
@@ -260,6 +267,7 @@ fn to_file(source: &mut SocketSource, end: &End, file: &mut TemporaryFile) -> Re
                     }
                 }
                 if let Some(at) = memchr::memmem::find(&held, mark) {
+                    source.end_frame()?;
                     file.write(&held[..at])?;
                     let mut rest = held.split_off(at + mark.len());
                     rest.extend_from_slice(&source.input[source.at..]);
@@ -358,8 +366,10 @@ impl Heartbeat {
 struct SocketSource {
     input: Vec<u8>,
     at: usize,
-    /// Bytes of the data that remain, if its length is known.
+    /// Bytes of the data that remain on the link, if its length is known.
     left: u64,
+    /// Decodes compressed data. What follows its frame is read as it is.
+    decoder: Option<SnapshotDecoder>,
     reader: BlockingReader,
     beat: Heartbeat,
     arrival: Arc<Arrival>,
@@ -399,10 +409,80 @@ impl SocketSource {
             )
         })
     }
+
+    /// Reads more from the socket into `input`.
+    fn fill(&mut self) -> Result<(), String> {
+        self.input.drain(..std::mem::take(&mut self.at));
+        let len = self.input.len();
+        self.input.resize(len + COMPRESSED_CHUNK_BYTES, 0);
+        self.beat.give();
+        let n = self.reader.read(&mut self.input[len..]).map_err(|error| error.to_string())?;
+        self.input.truncate(len + n);
+        self.arrival.hear(n as u64);
+        if n == 0 { Err(ENDED_EARLY.into()) } else { Ok(()) }
+    }
+
+    /// Begins to decode if the data begins with an envelope.
+    fn read_envelope(&mut self) -> Result<(), String> {
+        while self.left >= ENVELOPE_BYTES as u64 {
+            let Some(first) = self.input[self.at..].first_chunk() else {
+                self.fill()?;
+                continue;
+            };
+            self.decoder = SnapshotDecoder::after(first).map_err(damaged)?;
+            if self.decoder.is_some() {
+                self.at += ENVELOPE_BYTES;
+                self.left -= ENVELOPE_BYTES as u64;
+            }
+            break;
+        }
+        Ok(())
+    }
+
+    /// Decodes at least one byte into `buf`. Returns 0 if the data is plain, or its frame has ended.
+    fn decode(&mut self, buf: &mut [u8]) -> Result<usize, String> {
+        while let Some(decoder) = self.decoder.as_mut().filter(|decoder| !decoder.is_finished()) {
+            let input = &self.input[self.at..];
+            let input = &input[..input.len().min(usize::try_from(self.left).unwrap_or(usize::MAX))];
+            let (read, written) = decoder.decode(input, buf).map_err(damaged)?;
+            let needs_input = read == 0 && !decoder.is_finished();
+            self.at += read;
+            self.left -= read as u64;
+            if written > 0 {
+                // A little input can expand for a long time.
+                self.beat.give();
+                return Ok(written);
+            }
+            if needs_input && self.left == 0 {
+                return Err("the compressed data is longer than the primary has announced".into());
+            }
+            if needs_input {
+                self.fill()?;
+            }
+        }
+        Ok(0)
+    }
+
+    /// Reads the checksum that ends compressed data. The caller has read all of the data.
+    fn end_frame(&mut self) -> Result<(), Failure> {
+        if self.decode(&mut [0])? == 0 { Ok(()) } else { Err(ended_early()) }
+    }
+
+    fn sizes(&self) -> Sizes {
+        self.decoder.as_ref().map(SnapshotDecoder::sizes).unwrap_or_default()
+    }
+}
+
+fn damaged(damage: Damage) -> String {
+    format!("the compressed data is damaged: {damage}")
 }
 
 impl persist::Source for SocketSource {
     fn read(&mut self, buf: &mut [u8]) -> Result<usize, persist::SourceError> {
+        let decoded = self.decode(buf).map_err(persist::SourceError::new)?;
+        if decoded > 0 {
+            return Ok(decoded);
+        }
         let most = buf.len().min(usize::try_from(self.left).unwrap_or(usize::MAX));
         let buf = &mut buf[..most];
         if buf.is_empty() {

@@ -14,6 +14,7 @@ use crate::os::descriptors::Lease;
 use crate::os::log::log;
 use crate::os::worker::LoopHandle;
 use base::listpack::Backlen;
+use compression::SnapshotEncoder;
 use datafiles::disk::{BackgroundFile, RealDisk};
 use engine::rdb::backlen_for;
 use engine::rdb::{CancelToken, SaveOptions, write_snapshot};
@@ -83,6 +84,8 @@ struct Running {
 struct Kind {
     /// The data ends with a mark instead of starting with a length, so no file is needed.
     by_mark: bool,
+    /// The data is compressed as it is sent, which only a transfer by mark allows.
+    is_compressed: bool,
     parts: Parts,
     /// The data has hash fields with an expiry, which are written in Valkey's format.
     for_valkey: bool,
@@ -187,10 +190,11 @@ impl Transfers {
             Some(_) | None => backlen_for(streams, cx.engine.config().rdb_dialect),
         };
         let archiver = cx.membership.replicas().reader(id).is_some_and(repl::Progress::is_archiver).then_some(id);
+        let is_compressed = by_mark && contact.is_some_and(|contact| contact.is_compressed);
         let (release, released) = is_held.then(channel).unzip();
         let first = Planned { group: Arc::default(), targets: Vec::new(), lease: for_file, release: released };
         let Planned { group, targets, .. } =
-            planned.entry(Kind { by_mark, parts, for_valkey, backlen, archiver }).or_insert(first);
+            planned.entry(Kind { by_mark, is_compressed, parts, for_valkey, backlen, archiver }).or_insert(first);
         group.left.fetch_add(1, Ordering::Relaxed);
         let has_begun = Arc::new(Mutex::new(by_mark && !is_held));
         let sent = Arc::<AtomicU64>::default();
@@ -208,7 +212,7 @@ impl Transfers {
     }
 
     fn spawn(&mut self, cx: &mut Context, kind: Kind, Planned { group, targets, lease, release }: Planned) {
-        let Kind { by_mark, parts, for_valkey, backlen, .. } = kind;
+        let Kind { by_mark, is_compressed, parts, for_valkey, backlen, .. } = kind;
         let replicas = cx.membership.replicas();
         let names: Vec<String> =
             targets.iter().filter_map(|t| replicas.contact(t.id)).map(|contact| contact.to_string()).collect();
@@ -223,6 +227,8 @@ impl Transfers {
         options.cancel = Some(group.cancel.clone());
         options.add_open_slots(cx.engine.open_slots());
         options.backlen = Some(backlen);
+        // zstd finds less in values that LZF has compressed one by one.
+        options.compress &= !is_compressed;
         options.dialect = if for_valkey { RdbDialect::Valkey } else { RdbDialect::Redis };
         if parts == Parts::Nothing {
             options.leave_functions_out();
@@ -244,13 +250,15 @@ impl Transfers {
             crate::os::process::lower_priority(nice);
             let ids: Vec<_> = targets.iter().map(|target| (target.id, target.has_begun.clone())).collect();
             let mut outputs = Outputs { targets, bytes: 0 };
+            let mut encoder = is_compressed.then(SnapshotEncoder::default);
             let result = if release.is_some_and(|release| release.recv().is_err()) {
                 Err(TransferError::Failed("the snapshot was never committed".into()))
             } else if by_mark {
                 for (_, has_begun) in &ids {
                     *has_begun.lock().unwrap_or_else(PoisonError::into_inner) = true;
                 }
-                read_ahead(snapshot, options, &dir, reserve, nice).and_then(|data| transfer_by_mark(&mut outputs, data))
+                read_ahead(snapshot, options, &dir, reserve, nice)
+                    .and_then(|data| transfer_by_mark(&mut outputs, data, encoder.as_mut()))
             } else {
                 let sending = || {
                     for (replica, has_begun) in &ids {
@@ -269,6 +277,9 @@ impl Transfers {
             }
             for target in targets {
                 let error = target.socket.err().or_else(|| result.as_ref().err().cloned());
+                if let Some(encoder) = encoder.as_ref().filter(|_| error.is_none()) {
+                    handle.send(WorkerEvent::SnapshotCompressed(encoder.sizes()));
+                }
                 handle.send(WorkerEvent::Transferred(target.id, error.map_or(Ok(bytes), Err)));
             }
         };
@@ -394,14 +405,21 @@ fn read_ahead(
     Ok(reader)
 }
 
-fn transfer_by_mark(outputs: &mut Outputs, mut data: spool::Reader) -> Result<(), TransferError> {
+fn transfer_by_mark(
+    outputs: &mut Outputs,
+    mut data: spool::Reader,
+    mut encoder: Option<&mut SnapshotEncoder>,
+) -> Result<(), TransferError> {
     let mut mark = [0; 20];
     crate::os::fill_random(&mut mark);
     let mark = repl::ReplicationId::from_random(mark);
     outputs.write_lines(&format!("$EOF:{mark}\r\n"));
     let mut buf = Vec::new();
     while data.next(&mut buf)? {
-        outputs.write_all(&buf)?;
+        outputs.write_all(encoder.as_mut().map_or(&buf, |encoder| encoder.encode(&buf)))?;
+    }
+    if let Some(encoder) = encoder {
+        outputs.write_all(encoder.finish())?;
     }
     outputs.write_all(mark.as_str().as_bytes())
 }

@@ -2,7 +2,7 @@
 
 use super::{Labels, RECORD_ID, Snapshot, Source, rows};
 use crate::dispatch::membership::now;
-use member::quorum::{Report, State};
+use member::quorum::{Report, State, ZoneLoss};
 
 const STATE: Labels = &[("state", RECORD_ID)];
 
@@ -65,6 +65,15 @@ pub(super) fn quorum(Source { e, .. }: Source, report: Report, out: &mut Snapsho
             "quorum_survives_primary_loss" => report.survives_primary_loss,
                 Gauge "rekindle_quorum_survives_primary_loss": "On the primary, 1 if the other voters could elect one of themselves now.";
         );
+        if report.zone_loss != ZoneLoss::NoZones {
+            rows!(out,
+                "quorum_survives_zone_loss" => report.zone_loss == ZoneLoss::Survived,
+                    Gauge "rekindle_quorum_survives_zone_loss": "On the primary of a group with zones, 1 if the group could lose any one zone now.";
+            );
+        }
+        if let ZoneLoss::Stops(zone) = report.zone_loss {
+            rows!(out, "quorum_critical_zone" => zone;);
+        }
     }
     let denied = report.denied.into_iter().map(|address| (address, "self"));
     for (i, ((host, port), by)) in

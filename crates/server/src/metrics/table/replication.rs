@@ -94,6 +94,9 @@ pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut
                 "link_bytes_per_sec" => replica.sent_bytes_per_s(),
                     Gauge "rekindle_replica_link_bytes_per_second" by REPLICA: "Rate at which a replica is sent its snapshot or the stream.";
             );
+            if replicas.contact(id).is_some_and(|contact| contact.is_compressed) {
+                rows!(out, "compression" => "zstd";);
+            }
         });
     }
     let backlog = report.has_backlog;

@@ -42,6 +42,7 @@ pub(super) fn server(Source { services, e, process, .. }: Source, out: &mut Snap
         "process_supervised" => OptionValue::show(&crate::os::process::supervisor(e.config()));
         "run_id" => services.facts.run_id.clone();
         "group_name" => e.config().group_name.to_string();
+        "availability_zone" => e.config().zone();
         "tcp_port" => e.config().any_port();
         "server_time_usec" => clock::unix_us();
         "uptime_in_seconds" => uptime_s,

@@ -21,6 +21,14 @@ pub(super) fn stats(Source { services, e, .. }: Source, out: &mut Snapshot) {
             Counter "redis_net_repl_input_bytes_total": "Bytes received from primaries.";
         "total_net_repl_output_bytes" => s.repl_out,
             Counter "redis_net_repl_output_bytes_total": "Bytes sent to replicas.";
+        "repl_output_bytes_before_compression" => s.repl_compressed_out.before,
+            Counter "rekindle_repl_output_before_compression_bytes_total": "Snapshots and streams for compressed links, as plain bytes.";
+        "repl_output_bytes_after_compression" => s.repl_compressed_out.after,
+            Counter "rekindle_repl_output_after_compression_bytes_total": "Snapshots and streams for compressed links, as they were sent.";
+        "repl_input_bytes_before_compression" => s.repl_compressed_in.before,
+            Counter "rekindle_repl_input_before_compression_bytes_total": "Snapshots and streams from compressed links, as plain bytes.";
+        "repl_input_bytes_after_compression" => s.repl_compressed_in.after,
+            Counter "rekindle_repl_input_after_compression_bytes_total": "Snapshots and streams from compressed links, as they arrived.";
         "instantaneous_input_kbps" => Value::Fixed(s.rates.per_second(1) as f64 / 1024.0, 2);
         "instantaneous_output_kbps" => Value::Fixed(s.rates.per_second(2) as f64 / 1024.0, 2);
         "instantaneous_input_repl_kbps" => Value::Fixed(s.rates.per_second(3) as f64 / 1024.0, 2);
