@@ -255,6 +255,15 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'rekindle_quorum_survives_zone_loss{group="healthy",instance="healthy"}', values: 1x17 0 1x20}
+      - {series: 'rekindle_quorum_survives_zone_loss{group="sick",instance="sick"}', values: 0x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleZoneCritical",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
       - {series: 'rekindle_quorum_elections_total{group="healthy",instance="healthy"}', values: 0x15 2x25}
       - {series: 'rekindle_quorum_elections_total{group="sick",instance="sick"}', values: 0+1x40}
     promql_expr_test:

@@ -130,6 +130,14 @@ groups:
           summary: "The group {{ $labels.group }} would stop if {{ $labels.instance }} were lost"
           description: The other voters cannot elect one of themselves. Their logs say which of them cannot reach each other.
 
+      - alert: RekindleZoneCritical
+        expr: rekindle_quorum_survives_zone_loss == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The group {{ $labels.group }} would stop if one zone were lost"
+          description: It needs running voters in three zones. `rekindle group` names the zone.
+
       - alert: RekindleRepeatedElections
         expr: sum by (group) (increase(rekindle_quorum_elections_total[10m])) > 5
         labels: {severity: warning}

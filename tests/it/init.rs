@@ -292,3 +292,17 @@ fn found_finishes_an_interrupted_founding_and_never_brings_a_deleted_user_back()
     shop.found();
     assert_eq!(users(&shop), "admin app archiver default monitor server");
 }
+
+#[test]
+fn zones_go_into_the_machines_files_and_are_checked_first() {
+    let desk = Desk::new();
+    for (zones, cause) in [("a,b", "2 zones for 3 hosts"), ("a,,c", "cannot be a zone"), ("a,b,c#", "'c#' cannot be")] {
+        desk.run(&format!("{INIT} --zones {zones}")).expect(1, &[cause]);
+        assert!(files_in(desk.folder.path()).is_empty());
+    }
+    desk.run(&format!("{INIT} --zones east,west,east")).expect(0, &["the loss of the zone east would stop the group"]);
+    for (machine, zone) in [(1, "east"), (2, "west"), (3, "east")] {
+        let text = desk.read(&format!("shop/db{machine}.group.test/rekindle.conf"));
+        assert!(text.contains(&format!("\navailability-zone {zone}\n")), "{text}");
+    }
+}

@@ -103,6 +103,9 @@ resources:
 
 # required: each pod needs a node of its own. preferred: pods may share a node, and then fail together.
 antiAffinity: required
+# Whether each server takes its zone from its pod's label topology.kubernetes.io/zone, which Kubernetes 1.35 copies from the node.
+# The pods are then spread evenly over the zones, unless you give topologySpreadConstraints.
+zones: false
 nodeAffinity: {}
 nodeSelector: {}
 tolerations: []

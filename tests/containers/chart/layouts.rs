@@ -100,8 +100,9 @@ fn a_new_release_keeps_shared_users_and_options_through_a_new_password_and_resta
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn a_release_from_before_sharing_stays_without_it_also_on_a_new_volume() {
-    let Some(mut pods) = Pods::install("failoverAfterMs=1000,sharing=false") else { return };
+    let Some(mut pods) = Pods::install("failoverAfterMs=1000,sharing=false,zones=true") else { return };
     pods.wait_until_ready();
+    pods.expect(1, "config get availability-zone", "availability-zone\nzone-1");
     // The volumes of an earlier chart lack this file.
     (0..3).for_each(|ordinal| _ = pods.engine.run(&format!("docker exec server-{ordinal} rm /data/sharing")));
     pods.upgrade("failoverAfterMs=1000");

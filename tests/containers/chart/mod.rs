@@ -16,7 +16,7 @@ const LAYOUTS: [&str; 4] = ["quorum", "single", "sentinel", "cluster"];
 /// Values that switch on all that is optional.
 const EVERYTHING: &str = "auth.existingSecret=login,auth.aclSecret=users,tls.existingSecret=certificate,tls.authClients=true,\
     metrics.tokenSecret=token,metrics.serviceMonitor.enabled=true,metrics.rules.enabled=true,config=maxmemory 100mb,\
-    antiAffinity=preferred,nodeSelector.disk=fast,tolerations[0].operator=Exists,imagePullSecrets[0].name=registry,\
+    antiAffinity=preferred,zones=true,nodeSelector.disk=fast,tolerations[0].operator=Exists,imagePullSecrets[0].name=registry,\
     archive.enabled=true,archive.destination=s3://backups/shop,archive.existingSecret=store,archive.extraArgs[0]=--virtual-hosted,\
     podLabels.team=shop,podAnnotations.team=shop,persistence.storageClass=fast,networkPolicy.from[0].podSelector.matchLabels.team=shop";
 

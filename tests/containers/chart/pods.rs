@@ -103,6 +103,7 @@ impl Pods {
         let (field, secret) = (&variable["valueFrom"]["fieldRef"]["fieldPath"], &variable["valueFrom"]["secretKeyRef"]);
         let value = match field.as_str() {
             Some("metadata.name") => format!("rekindle-{ordinal}"),
+            Some("metadata.labels['topology.kubernetes.io/zone']") => format!("zone-{}", ordinal % 3),
             Some("status.podIP") => address.to_owned(),
             _ => fs::read_to_string(self.tools.folder.path().join(text(&secret["name"])).join(text(&secret["key"])))
                 .unwrap(),

@@ -156,3 +156,17 @@ fn a_host_in_the_style_of_redis_cli_is_not_answered_with_the_status_of_health() 
         assert!(tool(&[name, "-h"]).status.success(), "{name}");
     }
 }
+
+#[test]
+fn the_tools_and_the_page_say_when_the_loss_of_a_zone_would_stop_the_group() {
+    let shop = Shop::start(3, &["--availability-zone", "east"]);
+    shop.group.settle(3);
+    shop.group.0[1].ok(&["CONFIG", "SET", "availability-zone", "west"]);
+    let headline = "shop is degraded: the loss of one zone would stop it. It still survives the loss of 1 machine.";
+    assert!(shop.expect(headline, &["zone-critical"], 1).contains("--zones"));
+    shop.group.0[2].ok(&["CONFIG", "SET", "availability-zone", "far north"]);
+    shop.expect("shop is healthy, and survives the loss of 1 machine or any one zone.", &[], 0);
+    let table = printed(&tool(&["group", &shop.address(0)]));
+    assert!(table.contains("ZONE\n") && table.contains(" far%20north\n"), "{table}");
+    assert!(get(shop.admin_port, "/metrics").1.contains("\nrekindle_quorum_survives_zone_loss 1\n"));
+}

@@ -11,6 +11,7 @@ mod roles;
 mod seeds;
 mod slow_work;
 mod upgrades;
+mod zones;
 
 use crate::support::{PATIENCE, Product, Server, holds_within};
 

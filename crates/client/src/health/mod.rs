@@ -75,6 +75,7 @@ pub struct Health {
     pub archive: Option<ArchiveLag>,
     /// The findings, the most urgent first.
     pub findings: Vec<Finding>,
+    survives_zone_loss: bool,
     is_cluster: bool,
 }
 
@@ -115,6 +116,7 @@ impl Health {
             survivable_losses,
             archive: servers(topology).filter_map(|server| server.report.archive_lag()).max_by_key(|lag| lag.ms),
             findings,
+            survives_zone_loss: quorum::survives_zone_loss(topology),
             is_cluster: topology.is_cluster(),
         }
     }
@@ -138,7 +140,8 @@ impl Health {
             Level::Degraded => format!("{name} is degraded: {fault}"),
             Level::Critical => format!("{name} is in a critical state: {fault}"),
         };
-        let machines = |count| counted(count, "machine", "machines");
+        let or_zone = if self.survives_zone_loss { " or any one zone" } else { "" };
+        let machines = |count| counted(count, "machine", "machines") + or_zone;
         text += &match (self.survivable_losses, self.level) {
             (None, _) | (Some(1..), Level::Critical) => ".".into(),
             (Some(0), _) => ". The next failure could stop it.".into(),

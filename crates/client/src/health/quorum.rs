@@ -196,5 +196,42 @@ fn examine_primary(topology: &Topology, primary: Server, found: &mut Findings) {
         let cure = "Let the voters connect to each other: their logs name those that they cannot reach. \
             One of them needs a working disk and CONFIG SET replica-priority 100";
         found.add(Critical, "no-election-possible", at, reason, cure).summarize("No election is possible");
+    } else if primary.field("quorum_survives_zone_loss") == "0" {
+        critical_zone(topology, primary, found);
     }
+}
+
+/// Reports a commit quorum whose voters are all up, and which the loss of one zone would stop.
+fn critical_zone(topology: &Topology, primary: Server, found: &mut Findings) {
+    let (zone, voters) = (primary.field("quorum_critical_zone"), primary.voters(topology));
+    let is_inside = |at: &usize| topology.nodes[*at].field("availability_zone") == zone;
+    let inside: Vec<usize> = voters.iter().copied().filter(is_inside).collect();
+    let (reason, cure) = if zone.is_empty() {
+        let reason =
+            format!("{} name no zone. If they share one, its loss would stop the group.", names(topology, &inside));
+        (reason, "Put availability-zone in their configuration files, and set it with CONFIG SET too.")
+    } else if 2 * inside.len() < voters.len() {
+        let reason = format!(
+            "The loss of the zone {zone:.100} would stop the group: no voter outside it may become the primary."
+        );
+        (reason, "A voter in another zone needs CONFIG SET replica-priority 100")
+    } else {
+        let (count, listed) = (inside.len(), voters.len());
+        let reason =
+            format!("The loss of the zone {zone:.100} would stop the group: {count} of its {listed} voters are there.");
+        let cure = if topology.is_cluster() {
+            "The shard needs voters in three zones. Add a replica in another zone, and it replaces a voter within seconds."
+        } else {
+            "The group needs voters in three zones: run rekindle group add NEW-HOST --zones ZONE. \
+             A spare in another zone replaces a voter within seconds."
+        };
+        (reason, cure)
+    };
+    found.add(Warning, "zone-critical", &[primary.at], &reason, cure).summarize("The loss of one zone would stop it");
+}
+
+/// Whether there is a commit quorum with a primary, and each one has zones and would survive the loss of any.
+pub(super) fn survives_zone_loss(topology: &Topology) -> bool {
+    let mut primaries = servers(topology).filter(|server| server.leads()).peekable();
+    primaries.peek().is_some() && primaries.all(|primary| primary.field("quorum_survives_zone_loss") == "1")
 }

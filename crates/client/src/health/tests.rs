@@ -51,6 +51,14 @@ fn the_headline_has_the_name_the_worst_fault_and_the_losses_that_the_group_survi
             ["quorum_survives_primary_loss:0", "", ""],
             "shop is in a critical state: no election is possible. The next failure could stop it.",
         ),
+        (
+            ["quorum_survives_zone_loss:1", "", ""],
+            "shop is healthy, and survives the loss of 1 machine or any one zone.",
+        ),
+        (
+            ["quorum_survives_zone_loss:0", "", ""],
+            "shop is degraded: the loss of one zone would stop it. It still survives the loss of 1 machine.",
+        ),
         (["quorum_state:no-quorum", "-", "-"], "shop is in a critical state: no commit quorum."),
         (["group_writes:OOM", "", ""], "shop is in a critical state: writes fail: OOM."),
     ] {
@@ -150,4 +158,17 @@ fn a_removed_machine_that_still_runs_is_no_emergency() {
     let health = Health::of(&group(["quorum_removed0:host=c,port=1", "", "master_link_status:down"]));
     assert_eq!((health.level, checks(&health)), (Level::Degraded, vec!["quorum-not-joined"]));
     assert!(cure(&health, "quorum-not-joined").ends_with("rekindle group add c:1"));
+}
+
+#[test]
+fn the_cure_for_a_critical_zone_fits_its_cause() {
+    for (critical, zones, expected) in [
+        ("x", ["x", "x", "y"], "rekindle group add NEW-HOST --zones"),
+        ("x", ["x", "y", "z"], "replica-priority"),
+        ("", ["x", "", ""], "availability-zone"),
+    ] {
+        let [first, second, third] = zones.map(|zone| format!("availability_zone:{zone}"));
+        let first = format!("{first} quorum_survives_zone_loss:0 quorum_critical_zone:{critical}");
+        assert!(cure(&Health::of(&group([&first, &second, &third])), "zone-critical").contains(expected), "{zones:?}");
+    }
 }

@@ -5,6 +5,7 @@ use super::remote::{Pace, Pending, Remote, Step};
 use super::state::{State, name};
 use super::view::{View, group_id};
 use super::voters;
+use crate::init::zones::Zones;
 use crate::init::{self, folders, machines};
 use crate::wording::{count, list, progress, say, warn};
 use base::machine::Machine;
@@ -13,8 +14,9 @@ use client::listing::Address;
 use client::topology::{Node, Role};
 use client::{AdminFolder, Info};
 
-pub fn run(remote: &mut Remote, hosts: &[String]) -> Result<(), String> {
+pub fn run(remote: &mut Remote, hosts: &[String], zones: &[String]) -> Result<(), String> {
     let new = machines::parse(hosts)?;
+    let zones = Zones::of(&new, zones)?;
     let addresses: Vec<Address> = new.iter().map(address_of).collect();
     let view = remote.await_primary()?;
     let admin = remote.admin.clone();
@@ -27,12 +29,17 @@ pub fn run(remote: &mut Remote, hosts: &[String]) -> Result<(), String> {
     remote.include(&addresses);
     let view = remote.await_primary()?;
     addresses.iter().try_for_each(|address| check(remote, &view, address))?;
+    check_zones(&view, &new, &zones)?;
+    let has_zones = view.topology.nodes.iter().any(|node| !node.field("availability_zone").is_empty());
     let silent: Vec<Machine> =
         new.iter().filter(|machine| !view.state(&address_of(machine)).is_running()).cloned().collect();
     if !silent.is_empty() {
         machines::warnings(&[&others[..], &new].concat(), &silent).iter().for_each(warn);
+        if has_zones && zones.get(&silent[0]).is_none() {
+            warn("the group has zones, and none is given here. Repeat this with --zones before you start the servers");
+        }
         match &admin {
-            Some(admin) => prepare(admin, &others, &new, &silent)?,
+            Some(admin) => prepare(admin, &others, &new, &silent, &zones)?,
             None => say(format_args!(
                 "Start a server without data on {}, with the options of the other servers.",
                 list(&silent)
@@ -65,12 +72,33 @@ pub fn run(remote: &mut Remote, hosts: &[String]) -> Result<(), String> {
     }
     voters::summarize(remote, &view);
     notes.iter().for_each(say);
+    check_zones(&view, &new, &zones)
+}
+
+/// Fails if a server runs in another zone than `--zones` says. This command cannot change the file on that machine.
+fn check_zones(view: &View, new: &[Machine], zones: &Zones) -> Result<(), String> {
+    for machine in new {
+        let running = view.node(&address_of(machine)).filter(|node| node.report.is_ok());
+        if let (Some(node), Some(zone)) = (running, zones.get(machine))
+            && node.field("availability_zone") != zone
+        {
+            return Err(format!(
+                "the server on {machine} is not in the zone {zone}. Put `availability-zone {zone}` in its configuration file, and restart it"
+            ));
+        }
+    }
     Ok(())
 }
 
-fn prepare(admin: &AdminFolder, others: &[Machine], new: &[Machine], silent: &[Machine]) -> Result<(), String> {
+fn prepare(
+    admin: &AdminFolder,
+    others: &[Machine],
+    new: &[Machine],
+    silent: &[Machine],
+    zones: &Zones,
+) -> Result<(), String> {
     let running: Vec<Machine> = others.iter().chain(new).filter(|machine| !silent.contains(machine)).cloned().collect();
-    folders::prepare(admin, &running, silent)?;
+    folders::prepare(admin, &running, silent, zones)?;
     let root = folders::root_of(admin);
     let paths = silent.iter().map(|machine| root.join(folders::name_of(machine)).display().to_string());
     say(format_args!("Prepared {}.\n   {}", list(paths), init::how_to_start(&root, silent)));

@@ -67,6 +67,9 @@ enum Command {
         /// The new machines, each as HOST or HOST:PORT.
         #[arg(value_name = "HOST", required = true)]
         hosts: Vec<String>,
+        /// The zone of each host, in the same order.
+        #[arg(long, value_name = "ZONE,…", value_delimiter = ',')]
+        zones: Vec<String>,
         #[command(flatten)]
         reach: Reach,
     },
@@ -125,7 +128,7 @@ pub fn main(args: &[String]) -> ExitCode {
 fn run(command: &Command) -> Result<(), String> {
     match command {
         Command::Found { timeout } => found::run(timeout.map_or(PATIENCE, Duration::from_secs)),
-        Command::Add { hosts, reach } => add::run(&mut Remote::open(reach, PATIENCE_OF_ADD)?, hosts),
+        Command::Add { hosts, zones, reach } => add::run(&mut Remote::open(reach, PATIENCE_OF_ADD)?, hosts, zones),
         Command::Remove { hosts, unknown, reach } => remove::run(&mut Remote::open(reach, PATIENCE)?, hosts, *unknown),
         Command::Failover { host, reach } => failover::run(&mut Remote::open(reach, PATIENCE)?, host.as_deref()),
         Command::Restart { hosts, reach } => restart::run(&mut Remote::open(reach, PATIENCE)?, hosts),

@@ -138,7 +138,11 @@ impl Machine<'_> {
         self.node.report.as_ref().ok()?.certificate_left_s("server")
     }
 
-    fn row(&self) -> [String; 6] {
+    fn zone(&self) -> Option<&str> {
+        Some(self.node.field("availability_zone")).filter(|zone| !zone.is_empty())
+    }
+
+    fn row(&self) -> [String; 7] {
         let lag = match self.lag_ms() {
             None => String::new(),
             Some(ms @ ..1000) => format!("{ms} ms"),
@@ -150,7 +154,8 @@ impl Machine<'_> {
             Some(left_s) => counted(left_s / 86_400, "day", "days"),
         };
         let version = format!("{:.40}", self.version().unwrap_or_default());
-        [machine_name(self.node), self.role().into(), self.votes().into(), lag, version, certificate]
+        let zone = format!("{:.40}", self.zone().unwrap_or_default());
+        [machine_name(self.node), self.role().into(), self.votes().into(), lag, version, certificate, zone]
             .map(|cell| as_line(&cell).replace('\t', " "))
     }
 
@@ -163,15 +168,17 @@ impl Machine<'_> {
             ("lag_ms", number(self.lag_ms())),
             ("version", self.version().map_or(Value::Null, string)),
             ("certificate_expires_in_seconds", number(self.certificate_left_s())),
+            ("zone", self.zone().map_or(Value::Null, string)),
         ])
     }
 }
 
 fn report(topology: &Topology, health: &Health, machines: &[Machine], found: &[Finding]) -> String {
-    let titles = ["MACHINE", "ROLE", "VOTES", "LAG", "VERSION", "CERTIFICATE"].map(String::from);
-    let rows: Vec<[String; 6]> = [titles].into_iter().chain(machines.iter().map(Machine::row)).collect();
+    let zone = if machines.iter().any(|machine| machine.zone().is_some()) { "ZONE" } else { "" };
+    let titles = ["MACHINE", "ROLE", "VOTES", "LAG", "VERSION", "CERTIFICATE", zone].map(String::from);
+    let rows: Vec<[String; 7]> = [titles].into_iter().chain(machines.iter().map(Machine::row)).collect();
     let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0) + 2;
-    let widths: [usize; 6] = std::array::from_fn(width);
+    let widths: [usize; 7] = std::array::from_fn(width);
     let mut out = format!("{}\n", as_line(&health.headline()));
     for row in &rows {
         let cells: Vec<String> = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}")).collect();

@@ -10,6 +10,7 @@
 
 use super::certificates::{self, Authority, Key};
 use super::files::{self, Entry, Folder};
+use super::zones::Zones;
 use super::{DAYS, machines};
 use crate::wording::list;
 use base::config_file::{Line, Text};
@@ -35,6 +36,7 @@ pub const APP_URL: &str = "app.url";
 pub const SHARED_ROLES: [Role; 3] = [Role::App, Role::Archiver, Role::Monitor];
 const AUTHORITY_KEY: &str = "ca.key";
 const PROMETHEUS: &str = "prometheus.yml";
+const ZONE: &str = "availability-zone";
 const DATA_DIR: &str = "/var/lib/rekindle";
 /// `rekindle group add` renews the certificate in an existing folder if it has fewer days left.
 const DAYS_LEFT_MIN: u32 = 30;
@@ -81,6 +83,8 @@ pub(super) struct Kit {
     pub group: GroupFile,
     /// `None` without TLS.
     pub authority: Option<Authority>,
+    /// The zones of a new group's machines.
+    zones: Zones,
     root: PathBuf,
     server_password: String,
     admin_password: String,
@@ -94,6 +98,7 @@ impl Kit {
         Ok(Self {
             group: admin.file().clone(),
             authority: admin.file().has_tls.then(|| read_authority(admin)).transpose()?,
+            zones: Zones::default(),
             root: root_of(admin),
             server_password: secret(SERVER_PASSWORD)?,
             admin_password: secret(&password_file(Role::Admin))?,
@@ -143,6 +148,9 @@ impl Kit {
         if !group.has_tls {
             text += "group-tls no\n";
         }
+        if let Some(zone) = self.zones.get(machine) {
+            text += &format!("{ZONE} {zone}\n");
+        }
         text += &format!("dir {}\n", as_word(&dir));
         if is_local {
             text += &format!("bind {}\n", machines::bound_host(machine));
@@ -187,10 +195,11 @@ fn read_authority(admin: &AdminFolder) -> Result<Authority, String> {
 }
 
 /// All folders of a new group, with new secrets. The admin folder is the last.
-pub(super) fn of_new_group(group: &GroupFile, root: &Path, days: u32) -> Result<Vec<Folder>, String> {
+pub(super) fn of_new_group(group: &GroupFile, zones: Zones, root: &Path, days: u32) -> Result<Vec<Folder>, String> {
     let kit = Kit {
         group: group.clone(),
         authority: group.has_tls.then(|| Authority::generate(&group.name, days)).transpose()?,
+        zones,
         root: root.to_owned(),
         server_password: new_secret()?,
         admin_password: new_secret()?,
@@ -278,14 +287,15 @@ fn change_lines(folder: &Path, name: &str, change: impl Fn(Line) -> Option<Strin
     Ok(text.lines().any(|line| change(line).is_some()))
 }
 
-/// Sets a line of `group.conf`.
-fn set_line(admin: &AdminFolder, keyword: &str, value: &str) -> Result<(), String> {
+/// Replaces or adds the line with this keyword in a file that exists.
+fn set_line(folder: &Path, name: &str, keyword: &str, value: &str) -> Result<(), String> {
     let new = format!("{keyword} {}", as_word(value));
-    if !change_lines(admin.path(), GROUP_FILE, |line| (line.keyword(0) == keyword.as_bytes()).then(|| new.clone()))? {
-        let bytes = admin.read(GROUP_FILE).map_err(|error| error.to_string())?;
+    if !change_lines(folder, name, |line| (line.keyword(0) == keyword.as_bytes()).then(|| new.clone()))? {
+        let path = folder.join(name);
+        let bytes = files::read(&path)?.ok_or_else(|| format!("{} does not exist", path.display()))?;
         let text = Text::new(&bytes);
         let longer = text.with_lines(text.lines().map(|line| line.bytes).chain([new.as_bytes()]));
-        Entry::public(GROUP_FILE, longer).write_into(admin.path())?;
+        Entry::public(name, longer).write_into(folder)?;
     }
     Ok(())
 }
@@ -299,7 +309,7 @@ pub fn check_writable(admin: &AdminFolder) -> Result<(), String> {
 pub fn record_founding(admin: &AdminFolder, id: &str) -> Result<(), String> {
     let _lock = files::lock(admin.path());
     write_app_url(admin, admin.file())?;
-    set_line(admin, "founded", id)
+    set_line(admin.path(), GROUP_FILE, "founded", id)
 }
 
 /// Records a new load balancer.
@@ -307,16 +317,23 @@ pub(super) fn record_address(admin: &AdminFolder, group: &GroupFile, address: &s
     if admin.path().join(APP_URL).exists() {
         write_app_url(admin, group)?;
     }
-    set_line(admin, "address", address)
+    set_line(admin.path(), GROUP_FILE, "address", address)
 }
 
 /// Writes the folders of machines that are to join the `others`.
-pub fn prepare(admin: &AdminFolder, others: &[Machine], new: &[Machine]) -> Result<(), String> {
+pub fn prepare(admin: &AdminFolder, others: &[Machine], new: &[Machine], zones: &Zones) -> Result<(), String> {
     let _lock = files::lock(admin.path());
     let mut kit = Kit::read(admin)?;
     kit.group.machines = others.iter().chain(new).cloned().collect();
     kit.write(new, DAYS, DAYS_LEFT_MIN)?;
-    new.iter().try_for_each(|machine| set_group_line(&kit.root.join(name_of(machine)), SERVER_FILE, &kit.group))
+    for machine in new {
+        let folder = kit.root.join(name_of(machine));
+        set_group_line(&folder, SERVER_FILE, &kit.group)?;
+        if let Some(zone) = zones.get(machine) {
+            set_line(&folder, SERVER_FILE, ZONE, zone)?;
+        }
+    }
+    Ok(())
 }
 
 fn set_group_line(folder: &Path, name: &str, group: &GroupFile) -> Result<(), String> {

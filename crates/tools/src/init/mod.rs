@@ -3,6 +3,7 @@
 //! | file | has |
 //! |---|---|
 //! | `machines.rs` | the checks of the hosts that the operator has typed |
+//! | `zones.rs` | `--zones` |
 //! | `certificates.rs` | the authority, and the certificates that it signs |
 //! | `folders.rs` | what each folder contains, and how `rekindle group` updates that |
 //! | `files.rs` | writing files so that an interruption leaves no partial one |
@@ -13,6 +14,7 @@ mod files;
 pub(crate) mod folders;
 pub(crate) mod machines;
 mod renew;
+pub(crate) mod zones;
 
 use crate::wording::{list, say, warn};
 use base::group_name::GroupName;
@@ -23,6 +25,7 @@ use client::tool;
 use folders::{ADMIN, ARCHIVER, SERVER_FILE};
 use std::path::Path;
 use std::process::ExitCode;
+use zones::Zones;
 
 /// How long a machine's certificate is valid by default.
 const DAYS: u32 = 365;
@@ -49,6 +52,9 @@ pub struct Options {
     /// The load balancer or DNS name through which applications connect. It goes into the certificates and the application's URL.
     #[arg(long, value_name = "NAME[:PORT]")]
     address: Option<String>,
+    /// The zone of each host, in the same order, such as eu-1a,eu-1b,eu-1c. In three zones the group survives the loss of one.
+    #[arg(long, value_name = "ZONE,…", value_delimiter = ',', conflicts_with = "renew")]
+    zones: Vec<String>,
     /// Encrypt nothing. Passwords and data then cross the network in the clear.
     #[arg(long, conflicts_with_all = ["renew", "days"])]
     no_tls: bool,
@@ -84,6 +90,7 @@ fn create(options: &Options, address: Option<String>) -> Result<(), String> {
     let machines = machines::parse(&options.hosts)?;
     machines::check_count(&name, &machines)?;
     machines::check_together(&machines)?;
+    let zones = Zones::of(&machines, &options.zones)?;
     let is_local = machines.iter().all(machines::is_loopback);
     let group = GroupFile {
         has_tls: !options.no_tls,
@@ -96,14 +103,14 @@ fn create(options: &Options, address: Option<String>) -> Result<(), String> {
     if !files::is_vacant(root)? {
         return Err(occupied(&group.name));
     }
-    machines::warnings(&group.machines, &group.machines).iter().for_each(warn);
+    machines::warnings(&group.machines, &group.machines).iter().chain(&zones.warning()).for_each(warn);
     if let Some(dir) = group.data_dir.as_ref().filter(|dir| is_local && !Path::new(dir).is_dir()) {
         warn(format_args!(
             "create {} before you start the servers. Each makes only its own folder in it",
             as_line(dir)
         ));
     }
-    files::create_folders(root, &folders::of_new_group(&group, root, options.days)?)?;
+    files::create_folders(root, &folders::of_new_group(&group, zones, root, options.days)?)?;
     say(next_steps(&group, root));
     Ok(())
 }

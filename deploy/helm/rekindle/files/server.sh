@@ -124,6 +124,13 @@ if [ "$sharing" = yes ]; then
 sentinel-hint-pass-file /run/rekindle/server-password"
 fi
 
+zone=
+if [ -n "${POD_ZONE-}" ]; then
+  zone="availability-zone $(quoted "$POD_ZONE")"
+elif [ -n "${POD_ZONE+set}" ]; then
+  echo "This pod has no label topology.kubernetes.io/zone, so the server does not know its zone."
+fi
+
 options=$(cat /etc/rekindle/redis.conf)
 replace redis.conf <<END
 $options
@@ -135,6 +142,7 @@ admin-token $(quoted "${ADMIN_TOKEN-}")
 quorum-voters $voters
 replica-priority $priority
 $(if [ "$layout" = cluster ]; then echo cluster-announce-hostname; else echo replica-announce-ip; fi) $self
+$zone
 $role
 END
 exec redis-server /data/redis.conf

@@ -88,6 +88,10 @@ env:
     valueFrom: {fieldRef: {fieldPath: metadata.name}}
   - name: POD_IP
     valueFrom: {fieldRef: {fieldPath: status.podIP}}
+  {{- if .Values.zones }}
+  - name: POD_ZONE
+    valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+  {{- end }}
   - name: REDISCLI_AUTH
     valueFrom: {secretKeyRef: {name: {{ include "rekindle.secret" . | quote }}, key: {{ include "rekindle.passwordKey" . | quote }}}}
   {{- with .Values.metrics.tokenSecret }}

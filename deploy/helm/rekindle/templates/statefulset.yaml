@@ -43,6 +43,14 @@ spec:
       {{- dict $key $value | toYaml | nindent 6 }}
       {{- end }}
       {{- end }}
+      {{- if and .Values.zones (not .Values.topologySpreadConstraints) }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: DoNotSchedule
+          labelSelector:
+            matchLabels: {{- include "rekindle.selector" . | nindent 14 }}
+      {{- end }}
       affinity:
         {{- with .Values.nodeAffinity }}
         nodeAffinity: {{- toYaml . | nindent 10 }}

@@ -1,0 +1,48 @@
+//! The option `--zones` of `rekindle init` and `rekindle group add`.
+
+use crate::wording::{count, list};
+use base::machine::Machine;
+use base::text::as_line;
+
+/// The zone of each machine that the operator has named. It is empty without `--zones`.
+#[derive(Clone, Debug, Default)]
+pub struct Zones(Vec<(Machine, String)>);
+
+impl Zones {
+    /// Pairs the machines with the zones, in their order.
+    pub fn of(machines: &[Machine], names: &[String]) -> Result<Self, String> {
+        if !names.is_empty() && names.len() != machines.len() {
+            return Err(format!(
+                "--zones names {} for {}. Name one zone for each host, in the same order and with commas between them",
+                count(names.len(), "zone"),
+                count(machines.len(), "host")
+            ));
+        }
+        if let Some(name) = names.iter().find(|name| name.is_empty() || !base::zone::is_plain(name)) {
+            return Err(format!(
+                "'{}' cannot be a zone: a zone has 1 to {} characters, which are letters, digits or - . _ : /",
+                as_line(name),
+                base::zone::BYTES_MAX
+            ));
+        }
+        Ok(Self(machines.iter().cloned().zip(names.iter().cloned()).collect()))
+    }
+
+    pub fn get(&self, machine: &Machine) -> Option<&str> {
+        self.0.iter().find(|(own, _)| own == machine).map(|(_, zone)| zone.as_str())
+    }
+
+    /// A warning if these are all machines of a group, and the loss of one zone would stop it.
+    pub fn warning(&self) -> Option<String> {
+        let voters = self.0.len().min(5);
+        self.0.iter().find_map(|(_, zone)| {
+            let inside: Vec<&Machine> = self.0.iter().filter(|(_, own)| own == zone).map(|(at, _)| at).collect();
+            (2 * (self.0.len() - inside.len()) < voters).then(|| {
+                format!(
+                    "the loss of the zone {zone} would stop the group: without {} it has no majority. Use three zones",
+                    list(inside)
+                )
+            })
+        })
+    }
+}
