@@ -11,6 +11,7 @@
 //! Limits: numbers below ten milliards; a hole is always ten digits wide, so keys are of one length.
 
 use crate::resp;
+use std::sync::Arc;
 
 /// A small fast source of random numbers (xorshift64*); the same seed gives the same numbers.
 #[derive(Debug, Clone)]
@@ -55,6 +56,8 @@ pub struct Work {
     count: u64,
     /// One request in so many, at random, is of this other work.
     mixed: Option<(Box<Work>, u64)>,
+    /// Whole requests that are sent in turn, in place of the form.
+    prepared: Option<Arc<[Vec<u8>]>>,
 }
 
 /// The mark of a hole in the words of a command.
@@ -95,7 +98,13 @@ impl Work {
             rng: Rng::new(1),
             count: 0,
             mixed: None,
+            prepared: None,
         }
+    }
+
+    /// These encoded commands, again and again.
+    pub fn cycling(requests: Vec<Vec<u8>>) -> Work {
+        Work { answers: 1, prepared: Some(requests.into()), ..Work::several(&[], &[]) }
     }
 
     /// The same work with other random numbers.
@@ -123,6 +132,10 @@ impl Work {
             && self.rng.below(*one_in) == 0
         {
             return other.write(out);
+        }
+        if let Some(requests) = &self.prepared {
+            self.count += 1;
+            return out.extend_from_slice(&requests[self.count as usize % requests.len()]);
         }
         let base = out.len();
         out.extend_from_slice(&self.form);

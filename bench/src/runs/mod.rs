@@ -3,6 +3,7 @@
 pub mod archive;
 pub mod cache;
 pub mod cluster;
+pub mod compression;
 pub mod connections;
 pub mod durability;
 pub mod failover;
