@@ -1,6 +1,7 @@
 //! How the voters are spread over the zones, and which change would improve that (rule 39).
 //!
-//! Servers without a zone count as one zone, so in a group without zones only the priorities decide.
+//! A server without a zone may be in any zone. So it is the last choice, and never counts as a survivor. In a group without zones only the
+//! priorities decide.
 
 use super::record::Id;
 
@@ -11,7 +12,7 @@ pub enum ZoneLoss {
     NoZones,
     /// The group would keep serving, whichever zone is lost.
     Survived,
-    /// The group would stop if this zone were lost. The empty name stands for the voters without a zone.
+    /// The group would stop if this zone were lost. The name is empty if that depends on where the voters without a zone are.
     Stops(String),
 }
 
@@ -40,26 +41,31 @@ impl<'a> Spread<'a> {
         Self { primary, voters }
     }
 
-    pub fn add(&mut self, voter: Placement<'a>) {
-        self.voters.push(voter);
+    /// How many of the voters are in this zone.
+    fn voters_in(&self, zone: &str) -> usize {
+        self.voters.iter().filter(|voter| voter.zone == zone).count()
     }
 
-    /// How many of the voters are in this zone.
-    pub fn voters_in(&self, zone: &str) -> usize {
-        self.voters.iter().filter(|voter| voter.zone == zone).count()
+    /// How bad a zone is for one more voter. No zone is the worst.
+    pub fn crowding(&self, zone: &str) -> usize {
+        if zone.is_empty() { usize::MAX } else { self.voters_in(zone) }
     }
 
     /// The voter with the highest value is the first to go: it is in the fullest zone, and has the worst priority there.
     pub fn dispensability(&self, id: Id) -> Option<(usize, u32)> {
         let voter = self.voters.iter().find(|voter| voter.id == id)?;
-        Some((self.voters_in(voter.zone), rank(voter.priority)))
+        Some((self.crowding(voter.zone), rank(voter.priority)))
     }
 
     /// The voter that should give its place to `spare`, if any. That is so if the voters would be spread better. If the primary
     /// `hands_over` to better priorities, it is also so for a spare that beats all voters and spreads them no worse.
     pub fn gives_way_to(&self, spare: Placement<'a>, hands_over: bool) -> Option<Id> {
+        if self.voters.iter().any(|voter| voter.zone.is_empty() != spare.zone.is_empty()) {
+            // While only some servers name their zones, any change could make the spread worse.
+            return None;
+        }
         let mut longer = self.clone();
-        longer.add(spare);
+        longer.voters.push(spare);
         let others = longer.voters.iter().filter(|voter| voter.id != self.primary);
         let surplus =
             others.max_by_key(|voter| longer.dispensability(voter.id)).filter(|voter| voter.id != spare.id)?;
@@ -73,14 +79,20 @@ impl<'a> Spread<'a> {
         if self.voters.iter().all(|voter| voter.zone.is_empty()) {
             return ZoneLoss::NoZones;
         }
-        let stops = |zone: &&str| {
-            let survivors = || self.voters.iter().filter(|voter| voter.zone != *zone);
-            survivors().count() < majority || *zone == primary_zone && survivors().all(|voter| voter.priority == 0)
+        let critical_zone = |counts_unnamed: bool| {
+            let stops = |zone: &&str| {
+                let survives = |voter: &&Placement| voter.zone != *zone && (counts_unnamed || !voter.zone.is_empty());
+                let survivors = || self.voters.iter().filter(survives);
+                let loses_primary = *zone == primary_zone || primary_zone.is_empty() && !counts_unnamed;
+                survivors().count() < majority || loses_primary && survivors().all(|voter| voter.priority == 0)
+            };
+            let zones = self.voters.iter().map(|voter| voter.zone).chain([primary_zone]);
+            zones.filter(|zone| !zone.is_empty()).filter(stops).max_by_key(|zone| self.voters_in(zone))
         };
-        let zones = self.voters.iter().map(|voter| voter.zone).chain([primary_zone]);
-        match zones.filter(stops).max_by_key(|zone| self.voters_in(zone)) {
-            Some(zone) => ZoneLoss::Stops(zone.to_owned()),
-            None => ZoneLoss::Survived,
+        match (critical_zone(true), critical_zone(false)) {
+            (Some(zone), _) => ZoneLoss::Stops(zone.to_owned()),
+            (None, Some(_)) => ZoneLoss::Stops(String::new()),
+            (None, None) => ZoneLoss::Survived,
         }
     }
 }
@@ -114,6 +126,9 @@ mod tests {
             ("a b c a", false, None),
             ("a a a b b c", false, Some(2)),
             ("a a b b c c", false, None),
+            ("a a b b c -", false, None),
+            ("a b c -10", true, None),
+            ("a - - a", false, None),
             ("- - - -", false, None),
             ("- - - -10", false, None),
             ("- - - -10", true, Some(2)),
@@ -137,6 +152,9 @@ mod tests {
             ("a a a", 2, stops("a")),
             ("a b b", 2, stops("b")),
             ("a - -", 2, stops("")),
+            ("a b -", 2, stops("")),
+            ("a a -", 2, stops("a")),
+            ("a b c d -", 3, ZoneLoss::Survived),
             ("a b0 c0", 2, stops("a")),
             ("a a b b c", 3, ZoneLoss::Survived),
             ("a b b c", 3, stops("b")),

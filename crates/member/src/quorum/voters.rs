@@ -315,7 +315,7 @@ impl Voters {
     ) -> Option<&'v Voter> {
         let spread = self.spread(listed.iter().filter(|_| !breaks(Mutant::QuorumIgnoresZones)), local, cx);
         let unlisted = offers.filter(|offer| listed.iter().all(|voter| voter.id != offer.id));
-        unlisted.min_by_key(|offer| self.placement(offer.id, local, cx).map(|place| spread.voters_in(place.zone)))
+        unlisted.min_by_key(|offer| self.placement(offer.id, local, cx).map(|place| spread.crowding(place.zone)))
     }
 
     /// The replicas that have introduced themselves, the newest first: an older connection of the same server may be dead.
