@@ -104,7 +104,13 @@ enum Run {
         full_speed_only: bool,
     },
     /// How much repl-compression shrinks the stream, and the CPU that it costs
-    Compression(Common),
+    Compression {
+        #[command(flatten)]
+        common: Common,
+        /// Only the cases whose names contain one of these, for example JSON,pipeline
+        #[arg(long, value_delimiter = ',')]
+        only: Vec<String>,
+    },
     /// Resident memory and used_memory per key or element, by the shape of the data
     Memory {
         #[command(flatten)]
@@ -310,7 +316,7 @@ fn measure(name: &str, run: Run, limit: Option<Duration>) -> Result<Vec<Figure>>
         Run::Archive { common, selection } => runs::archive::run(&plan(common)?, &selection).map(no_figures),
         Run::Scrapes(common) => runs::scrapes::run(&plan(common)?),
         Run::Page(common) => runs::page::run(&plan(common)?).map(no_figures),
-        Run::Compression(common) => runs::compression::run(&plan(common)?).map(no_figures),
+        Run::Compression { common, only } => runs::compression::run(&plan(common)?, &only).map(no_figures),
         Run::Users(common) => runs::users::run(&plan(common)?).map(no_figures),
         Run::Connections(common) => runs::connections::run(&plan(common)?).map(no_figures),
         Run::Failover { common, only } => runs::failover::run(&plan(common)?, &only),

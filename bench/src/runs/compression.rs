@@ -16,7 +16,7 @@ const REQUESTS: usize = 50_000;
 const RANDOM_BYTES: usize = 512;
 /// The name of each load, its connections, their pipeline, and its requests. A single client makes each write a batch of its own.
 const LOADS: [(&str, usize, usize, u64); 3] =
-    [("50 clients, pipeline 16", 50, 16, 1_000_000), ("50 clients", 50, 1, 300_000), ("1 client", 1, 1, 80_000)];
+    [("50 clients at pipeline 16", 50, 16, 1_000_000), ("50 clients", 50, 1, 300_000), ("1 client", 1, 1, 80_000)];
 const BROWSERS: [&str; 3] = [
     "Mozilla/5.0 (Windows NT 10.0; Win64; x64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/131.0.0.0 Safari/537.36",
     "Mozilla/5.0 (iPhone; CPU iPhone OS 18_1 like Mac OS X) AppleWebKit/605.1.15 (KHTML, like Gecko) Mobile/15E148",
@@ -79,13 +79,17 @@ fn one(product: &Product, option: &str, load: Load) -> Result<[f64; 3]> {
 }
 
 /// Measures and prints.
-pub fn run(plan: &Plan) -> Result<()> {
+pub fn run(plan: &Plan, only: &[String]) -> Result<()> {
     let columns =
         ["values", "load", "bytes left", "primary", "with zstd", "replica", "with zstd", "both, ratio", "spread"];
     let mut table = Table::new("repl-compression: the stream, and CPU µs per SET", &columns);
     for (values, work) in [("JSON sessions", work(session)), ("random bytes", work(random))] {
         for (name, clients, pipeline, ops) in LOADS {
-            note(&format!("compression, {values}, {name}"));
+            let case = format!("{values} from {name}");
+            if !only.is_empty() && !only.iter().any(|word| case.contains(word)) {
+                continue;
+            }
+            note(&format!("compression, {case}"));
             let mut found = [Vec::new(), Vec::new()];
             for at in (0..plan.rounds).flat_map(|round| [round % 2, 1 - round % 2]) {
                 let load = Load { port: 0, clients, pipeline, rate: None, ops: plan.scaled(ops), work: work.clone() };

@@ -41,8 +41,9 @@ impl Saving {
 pub struct StreamEncoder {
     framing: Framing,
     compressor: Compressor,
-    /// The buffer for the next batch. Before the first batch it holds the envelope.
-    out: Vec<u8>,
+    /// The plain bytes that are to be encoded next.
+    input: Vec<u8>,
+    has_sent_envelope: bool,
     /// The plain bytes in the open frame, under [`Framing::Frames`].
     frame_bytes: usize,
     /// Under [`Framing::Pieces`].
@@ -53,38 +54,54 @@ impl StreamEncoder {
     /// An encoder that has sent nothing yet.
     pub fn new(framing: Framing) -> Self {
         let compressor = Compressor::new(framing == Framing::Frames);
-        Self { framing, compressor, out: framing.envelope().into(), frame_bytes: 0, saving: Saving::default() }
-    }
-
-    /// Replaces the next bytes of the stream with what is sent for them. `now_ms` is a steady clock.
-    pub fn encode(&mut self, now_ms: i64, batch: &mut Vec<u8>) {
-        match self.framing {
-            Framing::Frames => batch.chunks(FRAME_BYTES).for_each(|plain| self.add_to_frame(plain)),
-            Framing::Pieces => batch.chunks(PIECE_BYTES_MAX).for_each(|plain| self.add_piece(now_ms, plain)),
+        Self {
+            framing,
+            compressor,
+            input: Vec::new(),
+            has_sent_envelope: false,
+            frame_bytes: 0,
+            saving: Saving::default(),
         }
-        std::mem::swap(batch, &mut self.out);
-        self.out.clear();
     }
 
-    fn add_to_frame(&mut self, plain: &[u8]) {
+    /// The buffer to which the caller appends the next bytes of the stream.
+    pub fn input(&mut self) -> &mut Vec<u8> {
+        &mut self.input
+    }
+
+    /// Appends to `out` what is sent for the input, and empties the input. `now_ms` is a steady clock.
+    pub fn encode(&mut self, now_ms: i64, out: &mut Vec<u8>) {
+        let mut input = std::mem::take(&mut self.input);
+        if !input.is_empty() && !std::mem::replace(&mut self.has_sent_envelope, true) {
+            out.extend_from_slice(&self.framing.envelope());
+        }
+        match self.framing {
+            Framing::Frames => input.chunks(FRAME_BYTES).for_each(|plain| self.add_to_frame(plain, out)),
+            Framing::Pieces => input.chunks(PIECE_BYTES_MAX).for_each(|plain| self.add_piece(now_ms, plain, out)),
+        }
+        input.clear();
+        self.input = input;
+    }
+
+    fn add_to_frame(&mut self, plain: &[u8], out: &mut Vec<u8>) {
         self.frame_bytes += plain.len();
         if self.frame_bytes < FRAME_BYTES {
-            self.compressor.compress(plain, Then::Flush, &mut self.out);
+            self.compressor.compress(plain, Then::Flush, out);
         } else {
-            self.compressor.compress(plain, Then::End, &mut self.out);
+            self.compressor.compress(plain, Then::End, out);
             self.frame_bytes = 0;
         }
     }
 
-    fn add_piece(&mut self, now_ms: i64, plain: &[u8]) {
+    fn add_piece(&mut self, now_ms: i64, plain: &[u8], out: &mut Vec<u8>) {
         if self.saving.is_paused(now_ms) {
-            self.out.extend_from_slice(&Header::encode(plain, true));
-            return self.out.extend_from_slice(plain);
+            out.extend_from_slice(&Header::encode(plain, true));
+            return out.extend_from_slice(plain);
         }
-        let start = self.out.len();
-        self.out.extend_from_slice(&[0; HEADER_BYTES]);
-        self.compressor.compress(plain, Then::Flush, &mut self.out);
-        let (header, body) = self.out[start..].split_at_mut(HEADER_BYTES);
+        let start = out.len();
+        out.extend_from_slice(&[0; HEADER_BYTES]);
+        self.compressor.compress(plain, Then::Flush, out);
+        let (header, body) = out[start..].split_at_mut(HEADER_BYTES);
         header.copy_from_slice(&Header::encode(body, false));
         self.saving.note(now_ms, plain.len(), body.len());
     }

@@ -34,9 +34,8 @@ pub fn fuzz_compression(bytes: &[u8]) {
         decode_stream(&[&framing.envelope(), bytes].concat(), part_bytes);
         let (mut encoder, mut sent) = (StreamEncoder::new(framing), Vec::new());
         for batch in bytes.chunks(part_bytes.max(bytes.len() / 16)) {
-            let mut batch = batch.to_vec();
-            encoder.encode(0, &mut batch);
-            sent.append(&mut batch);
+            encoder.input().extend(batch);
+            encoder.encode(0, &mut sent);
         }
         assert_eq!(decode_stream(&sent, part_bytes), (bytes.to_vec(), None));
     }

@@ -23,9 +23,10 @@ fn random(seed: u64, len: usize) -> Vec<u8> {
 }
 
 fn encode(encoder: &mut StreamEncoder, now_ms: i64, plain: &[u8]) -> Vec<u8> {
-    let mut batch = plain.to_vec();
-    encoder.encode(now_ms, &mut batch);
-    batch
+    let mut sent = Vec::new();
+    encoder.input().extend(plain);
+    encoder.encode(now_ms, &mut sent);
+    sent
 }
 
 /// The plain bytes of some batches, what is sent for them, and both lengths after each batch.

@@ -10,8 +10,8 @@ use super::{Conn, Connections, INPUT_PAUSE_BYTES};
 use compression::{Damage, Sizes, StreamDecoder};
 use net::{ConnId, DataSlot};
 
-/// The plain bytes that are decoded in one round.
-const ROUND_BYTES: usize = 256 << 10;
+/// The plain bytes that are decoded in one round. That is more than a round usually receives, so bytes that have not shrunk never wait.
+const ROUND_BYTES: usize = 768 << 10;
 
 /// What [`Connections::decode`] has done.
 #[derive(Clone, Copy, Debug)]

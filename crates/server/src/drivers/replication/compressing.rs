@@ -40,18 +40,18 @@ pub(super) fn framing_for(cx: &Context, replica: ReplicaId) -> Option<Framing> {
     Some(if contact.capabilities.zstd_pieces { Framing::Pieces } else { Framing::Frames })
 }
 
-/// Disconnects the replicas whose compression is no longer what the options say. Each is left alone until it can resume from the backlog.
-pub(super) fn reconnect_outdated_replicas(cx: &mut Context) {
+/// Disconnects a replica whose compression is no longer what the options say, if it can resume from the backlog. Only one is disconnected
+/// each second, so that a commit quorum keeps its majority.
+pub(super) fn reconnect_outdated_replica(cx: &mut Context) {
     let resumes_from = cx.membership.offset().saturating_sub(cx.engine.config().repl_backlog_size.get() as u64 / 2);
-    let mut outdated = Vec::new();
-    for (replica, progress) in cx.membership.replicas().iter() {
-        let Some(id) = super::conn_of(cx, replica).filter(|_| progress.has_all(resumes_from)) else { continue };
-        let is_compressed = cx.membership.replicas().contact(replica).is_some_and(|contact| contact.is_compressed);
-        if is_compressed != framing_for(cx, replica).is_some() {
-            outdated.push((id, cx.membership.replicas().name(replica)));
-        }
-    }
-    for (id, name) in outdated {
+    let replicas = cx.membership.replicas();
+    let is_outdated = |replica| {
+        replicas.contact(replica).is_some_and(|contact| contact.is_compressed != framing_for(cx, replica).is_some())
+    };
+    let found = replicas.iter().find(|(replica, progress)| progress.has_all(resumes_from) && is_outdated(*replica));
+    let Some((replica, _)) = found else { return };
+    if let Some(id) = super::conn_of(cx, replica) {
+        let name = replicas.name(replica);
         log!(Notice, "Disconnecting replica {name}, so that it resumes with the new repl-compression or zone");
         cx.close(id);
     }

@@ -4,12 +4,19 @@ use super::spill::Spill;
 use crate::dispatch::Context;
 use crate::dispatch::membership::client_of;
 use crate::os::log::log;
+use compression::StreamEncoder;
 use datafiles::disk::RealDisk;
+use engine::engine::Engine;
+use member::Feeder;
 use net::SendFlags;
 use repl::{Feed, ReplicaId};
+use std::io;
 
 /// Bytes of the log that one send to a replica takes.
 const FEED_BYTES: usize = 256 << 10;
+/// The most bytes of the log that are compressed for one send, and in one step.
+const COMPRESSED_FEED_BYTES: usize = 1 << 20;
+const STEP_BYTES: usize = 16 << 10;
 
 /// Sends each replica what the log holds for it.
 #[inline]
@@ -33,24 +40,22 @@ fn feed_replica(cx: &mut Context, spill: &Spill, replica: ReplicaId, may_flush: 
         if conn.is_sending() || !cx.engine.clients()[key].out.buf.is_empty() {
             return;
         }
-        let (mut buf, mut feeder) = (conn.take_spare(), cx.membership.feeder());
-        let mut feed = feeder.feed(replica, may_flush, FEED_BYTES, &mut buf);
-        if let Feed::Stored { position, len } = feed {
-            let read = if position < feeder.log().first() {
-                feeder.read_aof(&RealDisk, position, len, &mut buf).map(drop)
-            } else {
-                spill.read(position, len, &mut buf)
-            };
-            if let Err(error) = read {
+        let (mut buf, feeder) = (conn.take_spare(), cx.membership.feeder());
+        let mut source = Source { feeder, spill, replica, may_flush };
+        let read = match &mut conn.encoder {
+            None => source.read(FEED_BYTES, &mut buf),
+            Some(encoder) => source.compress(encoder, cx.engine, &mut buf),
+        };
+        let feed = match read {
+            Ok(feed) => feed,
+            Err(error) => {
                 log!(
                     Warning,
                     "The replication log cannot be read back from the disk, a replica must begin anew: {error}"
                 );
                 return cx.close(id);
             }
-            feeder.fed(replica, buf.len());
-            feed = feeder.feed(replica, may_flush, buf.len(), &mut buf);
-        }
+        };
         let Feed::Bytes { more, keep_back } = feed else {
             conn.return_spare(buf);
             if feed == Feed::Flush {
@@ -58,14 +63,53 @@ fn feed_replica(cx: &mut Context, spill: &Spill, replica: ReplicaId, may_flush: 
             }
             return;
         };
-        if let Some(encoder) = &mut conn.encoder {
-            let plain_bytes = buf.len() as u64;
-            encoder.encode(cx.engine.steady_ms(), &mut buf);
-            cx.engine.stats_mut().repl_compressed_out.add(plain_bytes, buf.len() as u64);
-        }
         cx.engine.stats_mut().repl_out += buf.len() as u64;
         if !cx.send(id, key, buf, SendFlags { quiet: !more, more: keep_back }) {
             return;
         }
+    }
+}
+
+/// Where one replica's stream comes from.
+struct Source<'a> {
+    feeder: Feeder<'a>,
+    spill: &'a Spill,
+    replica: ReplicaId,
+    may_flush: bool,
+}
+
+impl Source<'_> {
+    /// Puts about `bytes_max` of the stream into the empty `buf`, from memory or from the disk.
+    #[inline]
+    fn read(&mut self, bytes_max: usize, buf: &mut Vec<u8>) -> io::Result<Feed> {
+        let Self { feeder, spill, replica, may_flush } = self;
+        let feed = feeder.feed(*replica, *may_flush, bytes_max, buf);
+        let Feed::Stored { position, len } = feed else { return Ok(feed) };
+        if position < feeder.log().first() {
+            feeder.read_aof(&RealDisk, position, len, buf)?;
+        } else {
+            spill.read(position, len, buf)?;
+        }
+        feeder.fed(*replica, buf.len());
+        Ok(feeder.feed(*replica, *may_flush, buf.len(), buf))
+    }
+
+    /// Puts the next part of the stream into `buf`, compressed. It reads in small steps, which stay in the processor's cache.
+    fn compress(&mut self, encoder: &mut StreamEncoder, engine: &mut Engine, buf: &mut Vec<u8>) -> io::Result<Feed> {
+        let mut feed = self.read(STEP_BYTES, encoder.input())?;
+        let mut plain_bytes = 0;
+        while !encoder.input().is_empty() {
+            plain_bytes += encoder.input().len();
+            encoder.encode(engine.steady_ms(), buf);
+            let has_room = buf.len() < FEED_BYTES && plain_bytes < COMPRESSED_FEED_BYTES;
+            if has_room
+                && matches!(feed, Feed::Bytes { more: true, .. })
+                && let next @ Feed::Bytes { .. } = self.read(STEP_BYTES, encoder.input())?
+            {
+                feed = next;
+            }
+        }
+        engine.stats_mut().repl_compressed_out.add(plain_bytes as u64, buf.len() as u64);
+        Ok(feed)
     }
 }

@@ -116,7 +116,7 @@ impl Replication {
         self.transfers.keep_alive(cx);
         self.link.ask_product(cx);
         self.link.drop_if_outdated(cx);
-        compressing::reconnect_outdated_replicas(cx);
+        compressing::reconnect_outdated_replica(cx);
     }
 
     /// Carries out a replication action of the member.
