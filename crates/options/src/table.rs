@@ -253,7 +253,7 @@ options! {
     repl_keep_replaced: KeepReplaced = KeepReplaced::Auto, "repl-keep-replaced", Live, Works(Replication), hook PrimaryLink, marks [Own];
     /// Whether the stream and diskless full syncs are compressed with zstd. Both ends of a link need it, and must not name the same
     /// `availability-zone`.
-    repl_compression: ReplCompression = ReplCompression::No, "repl-compression", Live, Works(Replication), marks [Own];
+    repl_compression: ReplCompression = ReplCompression::No, "repl-compression", Live, Works(Replication), marks [Own, Shared];
     /// How many files of `repl-keep-replaced` stay. Each is as large as a snapshot.
     repl_keep_replaced_files: Int<2, 1000> = Int(3), "repl-keep-replaced-files", Live, Works(Replication), unit "files", marks [Own];
     /// The lowest level that is logged. `verbose` adds connections and failed TLS handshakes.
@@ -667,7 +667,7 @@ options! {
     quorum_failover_after: FailoverAfter = FailoverAfter(0), "quorum-failover-after", Live, Works(Quorum), marks [Own];
     /// For how long a voter with a better `replica-priority` must have kept up before this primary hands over to it; 0 never does. A
     /// handover loses no write, but closes the clients.
-    quorum_return_after: Int<0, 86_400_000> = Int(0), "quorum-return-after", Live, Works(Quorum), unit "milliseconds", marks [Own];
+    quorum_return_after: Int<0, 86_400_000> = Int(0), "quorum-return-after", Live, Works(Quorum), unit "milliseconds", marks [Own, Shared];
     /// The percentiles that `INFO latencystats` shows for each command.
     latency_tracking_info_percentiles: Percentiles = Percentiles(vec![50.0, 99.0, 99.9]), "latency-tracking-info-percentiles", Live, Works(Monitoring), marks [Shared];
 }

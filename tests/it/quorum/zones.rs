@@ -18,6 +18,9 @@ fn a_machine_that_is_added_in_a_third_zone_replaces_a_voter() {
     });
     wait_until(PATIENCE, || shop.info(shop.primary(), "quorum_survives_zone_loss") == "1");
     assert_eq!(shop.info(2, "quorum_is_voter"), "1");
+    shop.admin(new).ok(&["CONFIG", "SET", "replica-priority", "10"]);
+    shop.admin(shop.primary()).ok(&["CONFIG", "SET", "quorum-return-after", "3600000"]);
+    shop.run(&["group", "failover", &shop.host(2)]).expect(0, &["it will hand over again after 3600000 ms"]);
     shop.run(&["group", "add", &host, "--zones", "south"]).expect(1, &["is not in the zone south"]);
 }
 

@@ -194,6 +194,12 @@ pub fn machine_name(node: &Node) -> String {
     machine.map_or_else(|_| node.address.bracketed(), |machine| machine.to_string())
 }
 
+/// The command that adds a machine to this group.
+fn add_command(topology: &Topology) -> String {
+    let has_zones = servers(topology).any(|server| !server.field("availability_zone").is_empty());
+    format!("rekindle group add NEW-HOST{}", if has_zones { " --zones ZONE" } else { "" })
+}
+
 /// A count with its noun.
 pub fn counted(count: u64, one: &str, many: &str) -> String {
     format!("{count} {}", if count == 1 { one } else { many })

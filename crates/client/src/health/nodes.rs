@@ -55,7 +55,8 @@ fn unreachable(topology: &Topology, at: usize, failure: &Failure, down: &[usize]
     let is_managed = servers(topology).any(|server| server.is_managed());
     let if_gone = if (node.is_voter || is_managed) && node.is_server() && !topology.is_cluster() {
         format!(
-            "If it is gone for good, run rekindle group add NEW-HOST, then rekindle group remove {}",
+            "If it is gone for good, run {}, then rekindle group remove {}",
+            super::add_command(topology),
             machine_name(node)
         )
     } else {

@@ -2,7 +2,7 @@
 
 use super::Severity::{Critical, Warning};
 use super::nodes::is_down;
-use super::{Findings, Server, counted, machine_name, servers};
+use super::{Findings, Server, add_command, counted, machine_name, servers};
 use crate::topology::{LinkState, Role, Topology};
 use std::collections::BTreeMap;
 
@@ -170,7 +170,11 @@ fn examine_primary(topology: &Topology, primary: Server, found: &mut Findings) {
         let cure = "One of the two runs on a copy of the other's folder. Stop it, delete its file quorum-PORT.voter, and start it again.";
         found.add(Critical, "duplicate-voter", at, &reason, cure).summarize("Two servers have one voter ID");
     }
-    let add = if topology.is_cluster() { "add a replica to the shard" } else { "run rekindle group add NEW-HOST" };
+    let add = if topology.is_cluster() {
+        "add a replica to the shard".into()
+    } else {
+        format!("run {}", add_command(topology))
+    };
     if primary.field("quorum_can_store") == "0" {
         let reason = "No majority of the voters can store writes, so the primary refuses them.";
         let cure = format!("Free space on the voters whose aof_last_write_status is err, or {add}");
@@ -207,27 +211,31 @@ fn critical_zone(topology: &Topology, primary: Server, found: &mut Findings) {
     let is_inside = |at: &usize| topology.nodes[*at].field("availability_zone") == zone;
     let inside: Vec<usize> = voters.iter().copied().filter(is_inside).collect();
     let (reason, cure) = if zone.is_empty() {
-        let reason =
-            format!("{} name no zone. If they share one, its loss would stop the group.", names(topology, &inside));
-        (reason, "Put availability-zone in their configuration files, and set it with CONFIG SET too.")
+        let unnamed = names(topology, &inside);
+        let reason = format!("The zone of {unnamed} is unknown, so the loss of one zone may stop the group.");
+        (reason, "Put availability-zone in the configuration file there, and set it with CONFIG SET too.".to_owned())
     } else if 2 * inside.len() < voters.len() {
         let reason = format!(
             "The loss of the zone {zone:.100} would stop the group: no voter outside it may become the primary."
         );
-        (reason, "A voter in another zone needs CONFIG SET replica-priority 100")
+        (reason, "A voter in another zone needs CONFIG SET replica-priority 100".to_owned())
     } else {
         let (count, listed) = (inside.len(), voters.len());
         let reason =
             format!("The loss of the zone {zone:.100} would stop the group: {count} of its {listed} voters are there.");
-        let cure = if topology.is_cluster() {
-            "The shard needs voters in three zones. Add a replica in another zone, and it replaces a voter within seconds."
+        let how = if topology.is_cluster() {
+            "add replicas to the shard, or move some from other shards with CLUSTER REPLICATE".to_owned()
         } else {
-            "The group needs voters in three zones: run rekindle group add NEW-HOST --zones ZONE. \
-             A spare in another zone replaces a voter within seconds."
+            format!("run {}", add_command(topology))
         };
+        let cure = format!(
+            "No zone may have more than {} of the voters, so there must be at least three zones. For servers outside {zone:.100}, {how}. \
+             They replace voters within seconds.",
+            (listed - 1) / 2
+        );
         (reason, cure)
     };
-    found.add(Warning, "zone-critical", &[primary.at], &reason, cure).summarize("The loss of one zone would stop it");
+    found.add(Warning, "zone-critical", &[primary.at], &reason, &cure).summarize("The loss of one zone would stop it");
 }
 
 /// Whether there is a commit quorum with a primary, and each one has zones and would survive the loss of any.

@@ -4,7 +4,7 @@ use super::remote::{Pace, Pending, Remote};
 use super::state::name;
 use super::view::{View, number};
 use super::voters;
-use crate::wording::{progress, say};
+use crate::wording::{progress, say, warn};
 use client::listing::Address;
 
 /// How long the primary may hold writes while the target catches up, milliseconds.
@@ -105,5 +105,21 @@ pub fn run(remote: &mut Remote, host: Option<&str>) -> Result<(), String> {
     // The group is as safe as before only when the others follow the new primary.
     remote.wait(advice, |_, view| Ok(stragglers(&before, view).map_or(Ok(()), Err)))?;
     say(format_args!("{} is the primary now.", name(&primary)));
+    if let Some(delay_ms) = return_delay_ms(remote, &before, &primary) {
+        warn(format_args!(
+            "it will hand over again after {delay_ms} ms or more, since it has quorum-return-after and another machine has a better replica-priority"
+        ));
+    }
     Ok(())
+}
+
+/// The new primary's `quorum-return-after`, if that will undo the failover. An option that cannot be read counts as off.
+fn return_delay_ms(remote: &Remote, view: &View, primary: &Address) -> Option<u64> {
+    let option = |address: &Address, name| remote.option(view.node(address)?, name).ok()?.ok()?.parse::<u64>().ok();
+    let delay_ms = option(primary, "quorum-return-after").filter(|ms| *ms > 0)?;
+    let better = 1..option(primary, "replica-priority")?;
+    let is_preferred = |address: &Address| {
+        view.state(address).is_running() && option(address, "replica-priority").is_some_and(|own| better.contains(&own))
+    };
+    view.machines().iter().any(is_preferred).then_some(delay_ms)
 }

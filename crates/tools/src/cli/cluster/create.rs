@@ -5,6 +5,7 @@ use super::node::Node;
 use super::{Failure, Result, check, complaint, confirm, quorum};
 use crate::cli::options::Options;
 use base::slots::{SLOTS, Slot};
+use client::Info;
 use client::listing::Address;
 use std::ops::RangeInclusive;
 
@@ -17,22 +18,23 @@ struct Plan {
 }
 
 impl Plan {
-    /// Spreads the primaries over the hosts, and keeps the nodes of a shard on different hosts where it can.
-    fn new(hosts: &[&str], primaries: usize) -> Self {
-        let mut order: Vec<usize> = (0..hosts.len()).collect();
-        let turn = |at: usize| hosts[..at].iter().filter(|host| **host == hosts[at]).count();
-        order.sort_by_cached_key(|at| (turn(*at), hosts.iter().position(|host| *host == hosts[*at])));
+    /// Spreads the primaries over the zones. It keeps the nodes of a shard in different zones where it can, and then on different hosts.
+    /// Without zones, the caller passes the hosts twice.
+    fn new(zones: &[&str], hosts: &[&str], primaries: usize) -> Self {
+        let mut order: Vec<usize> = (0..zones.len()).collect();
+        let turn = |at: usize| zones[..at].iter().filter(|zone| **zone == zones[at]).count();
+        order.sort_by_cached_key(|at| (turn(*at), zones.iter().position(|zone| *zone == zones[*at])));
         let replicas = order.split_off(primaries).into_iter().zip(order.iter().copied().cycle()).collect();
         let mut plan = Self { primaries: order, replicas };
-        while plan.improve(hosts) {}
+        while plan.improve(zones, hosts) {}
         plan
     }
 
     /// Exchanges the primaries of replicas where that lowers the risk. Returns whether it did.
-    fn improve(&mut self, hosts: &[&str]) -> bool {
+    fn improve(&mut self, zones: &[&str], hosts: &[&str]) -> bool {
         let mut has_improved = false;
         for (a, b) in (0..self.replicas.len()).flat_map(|a| (0..a).map(move |b| (a, b))) {
-            let risk = |plan: &Self| plan.risk(a, hosts) + plan.risk(b, hosts);
+            let risk = |plan: &Self| [zones, hosts].map(|places| plan.risk(a, places) + plan.risk(b, places));
             let exchange = |plan: &mut Self| {
                 (plan.replicas[a].1, plan.replicas[b].1) = (plan.replicas[b].1, plan.replicas[a].1);
             };
@@ -104,6 +106,11 @@ pub fn create(options: &Options, addresses: &[String]) -> Result {
     check::require_health(&mut group)
 }
 
+/// A node's `availability-zone`, or the empty text.
+fn zone(node: &mut Node) -> String {
+    node.link.text("INFO server").map(|info| Info::parse(&info).get("availability_zone").to_owned()).unwrap_or_default()
+}
+
 /// Makes the plan, and prints it.
 fn propose(group: &mut Group) -> Result<Plan> {
     let (count, each) = (group.nodes.len(), group.options.manager.replicas);
@@ -119,8 +126,11 @@ fn propose(group: &mut Group) -> Result<Plan> {
         confirm(question, group.options.manager.has_agreed)?;
     }
     println!(">>> Performing hash slots allocation on {count} nodes...");
+    let zones: Vec<String> = group.nodes.iter_mut().map(zone).collect();
+    let zones: Vec<&str> = zones.iter().map(String::as_str).collect();
     let hosts: Vec<&str> = group.nodes.iter().map(|node| node.address().host.as_str()).collect();
-    let plan = Plan::new(&hosts, primaries);
+    let has_zones = !zones.contains(&"") && zones.iter().any(|zone| *zone != zones[0]);
+    let plan = Plan::new(if has_zones { &zones } else { &hosts }, &hosts, primaries);
     let shares_host = plan.replicas.iter().any(|(replica, primary)| hosts[*replica] == hosts[*primary]);
     for (number, at) in plan.primaries.iter().enumerate() {
         let slots = share(number, primaries);
@@ -154,10 +164,30 @@ mod tests {
     fn no_shard_has_two_nodes_on_a_host_where_that_can_be_avoided() {
         for (hosts, primaries) in [("aabbcc", 3), ("abcabc", 3), ("aaabbbccc", 3), ("aaaabbbb", 4), ("aabbccd", 3)] {
             let hosts: Vec<&str> = (0..hosts.len()).map(|at| &hosts[at..=at]).collect();
-            let plan = Plan::new(&hosts, primaries);
+            let plan = Plan::new(&hosts, &hosts, primaries);
             assert_eq!((plan.primaries.len(), plan.replicas.len()), (primaries, hosts.len() - primaries));
             assert!((0..plan.replicas.len()).all(|at| plan.risk(at, &hosts) == 0), "{hosts:?}: {plan:?}");
             assert_ne!(hosts[plan.primaries[0]], hosts[plan.primaries[1]]);
+        }
+    }
+
+    #[test]
+    fn shards_are_spread_over_the_zones_and_then_over_the_hosts() {
+        let words = |text: &'static str| (0..text.len()).map(|at| &text[at..=at]).collect::<Vec<_>>();
+        for (zones, hosts, zones_per_shard) in
+            [("abcabcabc", "123456789", 3), ("aaabbbccc", "111111111", 3), ("aaaabb", "112233", 2)]
+        {
+            let (zones, hosts) = (words(zones), words(hosts));
+            let plan = Plan::new(&zones, &hosts, zones.len() / 3);
+            for &primary in &plan.primaries {
+                let replicas = plan.replicas.iter().filter(|(_, of)| *of == primary).map(|(replica, _)| *replica);
+                let shard: Vec<usize> = replicas.chain([primary]).collect();
+                let count = |places: &[&str]| {
+                    shard.iter().map(|at| places[*at]).collect::<std::collections::BTreeSet<_>>().len()
+                };
+                assert_eq!(count(&zones), zones_per_shard, "{zones:?}: {plan:?}");
+                assert_eq!(count(&hosts), if hosts[0] == hosts[5] { 1 } else { 3 }, "{hosts:?}: {plan:?}");
+            }
         }
     }
 }
