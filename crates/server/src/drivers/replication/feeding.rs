@@ -101,7 +101,8 @@ impl Source<'_> {
         while !encoder.input().is_empty() {
             plain_bytes += encoder.input().len();
             encoder.encode(engine.steady_ms(), buf);
-            let has_room = buf.len() < FEED_BYTES && plain_bytes < COMPRESSED_FEED_BYTES;
+            // io_uring would need a second round for the bytes beyond `FEED_BYTES`, so leave room for a step and its headers.
+            let has_room = buf.len() + STEP_BYTES + 1024 <= FEED_BYTES && plain_bytes < COMPRESSED_FEED_BYTES;
             if has_room
                 && matches!(feed, Feed::Bytes { more: true, .. })
                 && let next @ Feed::Bytes { .. } = self.read(STEP_BYTES, encoder.input())?
