@@ -1,7 +1,10 @@
 //! What `repl-compression` saves and costs: a primary with one replica, with the option and without it, in turn.
+//!
+//! The primary has a core of its own ([`crate::cores`]), because the scheduler's choices would change the CPU by more than the option does.
 
 use super::replicas::caught_up;
 use super::{Plan, note};
+use crate::cores::Apart;
 use crate::load::Load;
 use crate::resp;
 use crate::server::Product;
@@ -58,12 +61,14 @@ fn work(value: fn(&mut Rng) -> Vec<u8>) -> Work {
 
 /// The bytes on the link for each byte of the stream, and the CPU µs per write of the primary and of the replica.
 fn one(product: &Product, option: &str, load: Load) -> Result<[f64; 3]> {
+    let apart = Apart::new()?;
     // On two cores a replica falls behind at full speed; being cut for it would be another measurement.
     let options = ["--repl-compression", option, "--client-output-buffer-limit", "replica 0 0 0"];
     let (primary, replica) = (product.start(&options)?, product.start(&options)?);
     crate::load::fill(primary.port, REQUESTS as u64, load.work.clone())?;
     replica.follow(&primary)?;
     caught_up(&primary, &replica)?;
+    apart.give_core_to(primary.id())?;
     let read = || -> Result<[f64; 4]> {
         let mut control = primary.control()?;
         let sent = control.info("stats", "total_net_repl_output_bytes")?.parse()?;
