@@ -282,7 +282,10 @@ impl Progress {
         let ReplicaState::Transferring { since_ms, by_mark, .. } = self.state else {
             panic!("only a transfer that has begun can end")
         };
-        self.state = Self::state_after_transfer(by_mark);
+        // The acknowledgement of the snapshot can overtake the report of the thread that has sent it. The next one would take a second.
+        let has_loaded =
+            self.acknowledged >= Some(self.cursor) && self.acknowledged_ms >= since_ms && !self.is_archiver();
+        self.state = Self::state_after_transfer(by_mark && !has_loaded);
         self.intake.note_progress();
         self.acknowledged_ms = now_ms;
         self.heard_ms = now_ms;
@@ -291,11 +294,11 @@ impl Progress {
 
     /// The replica's state once its snapshot is sent. After an RDB that ends with an EOF mark, the stream waits for an acknowledgement, or
     /// the replica would read the stream as part of the RDB.
-    fn state_after_transfer(by_mark: bool) -> ReplicaState {
+    fn state_after_transfer(awaits_ack: bool) -> ReplicaState {
         if breaks(Mutant::StreamBeforeMark) {
             return ReplicaState::Streaming;
         }
-        if by_mark { ReplicaState::AwaitingAck } else { ReplicaState::Streaming }
+        if awaits_ack { ReplicaState::AwaitingAck } else { ReplicaState::Streaming }
     }
 
     /// Notes a sign of life without an offset, as a replica sends while it loads.
@@ -573,5 +576,22 @@ mod tests {
         assert!(!replica.check_over_limit(&LagLimit::default(), u64::MAX >> 1, 9000), "no limit");
         let mut waiting = Progress::waiting(false, 0, 0, false);
         assert!(!waiting.check_over_limit(&limit, 1000, 0), "who waits needs nothing of the log yet");
+    }
+
+    #[test]
+    fn the_stream_begins_at_once_if_the_snapshot_was_acknowledged_before_its_transfer_ended() {
+        for (acknowledged, expected) in [
+            (None, ReplicaState::AwaitingAck),
+            (Some(0), ReplicaState::AwaitingAck),
+            (Some(500), ReplicaState::Streaming),
+        ] {
+            let mut replica = Progress::waiting(false, 500, 0, false);
+            replica.begin_transfer(500, true, 10);
+            if let Some(offset) = acknowledged {
+                replica.acknowledge(offset, 900, 20, &Timeline::default());
+            }
+            replica.end_transfer(21);
+            assert_eq!(replica.state(), expected, "{acknowledged:?}");
+        }
     }
 }
