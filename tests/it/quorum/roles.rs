@@ -12,9 +12,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 #[test]
 fn a_server_that_starts_with_the_option_is_neither_ready_nor_serves_before_it_is_in_the_committed_list() {
-    let (primary, admin) = monitored(&["--quorum-voters", "3"]);
+    // Only a group with zones has each series that the alerts name.
+    let (primary, admin) = monitored(&["--quorum-voters", "3", "--availability-zone", "a"]);
     let mut group = Voters(vec![primary]);
-    group.add(&[]);
+    group.add(&["--availability-zone", "b"]);
     group.0[1].wait_for_link();
     assert_eq!([state(&group.0[0]), state(&group.0[1])], ["founding", "joining"]);
     assert!(group.0[0].text(&["GET", "k"]).starts_with("MASTERDOWN"));
@@ -22,7 +23,7 @@ fn a_server_that_starts_with_the_option_is_neither_ready_nor_serves_before_it_is
     assert_eq!(get(admin, "/primary"), get(admin, "/readyz"));
 
     let port = group.0[0].port.to_string();
-    let (third, third_admin) = monitored(&["--replicaof", "127.0.0.1", &port]);
+    let (third, third_admin) = monitored(&["--replicaof", "127.0.0.1", &port, "--availability-zone", "c"]);
     group.0.push(third);
     group.settle(3);
     group.wait(|| get(admin, "/readyz").0 == 200 && get(third_admin, "/readyz").0 == 200);
