@@ -12,8 +12,9 @@ use super::follower::Follower;
 use super::force::{self, Force, Sighting};
 use super::identity::Found;
 use super::known_commit::KnownCommit;
+use super::newcomer::Newcomer;
 use super::peers::Exchange;
-use super::record::{Id, Position, Record, is_address};
+use super::record::{Id, Position, Record};
 use super::removal::{self, RemovalError};
 use super::returns::Returns;
 use super::role::{Intent, Role, RoleState};
@@ -447,60 +448,9 @@ impl Quorum {
         if self.life != Life::Running {
             return Err(PeerError::Loading);
         }
-        if let Some(error) = self.why_no_member(&state, from.has_right) {
-            // The replica still gets the answer, since it may follow without being a voter.
-            if self.role_state.size > 0 {
-                self.complaints.log(cx, from.seen_ip, error.to_string(), &[b"REPLCONF quorum", from.state]);
-            }
-            self.voters.forget(client);
-            if error == PeerError::NoRight && state.votes {
-                self.voters.note_missing_right(client);
-            }
-        } else if let Some(error) = self.why_refused(now, client, &state, cx) {
-            self.complaints.log(cx, from.seen_ip, error.to_string(), &[b"REPLCONF quorum", from.state]);
-            return Err(error);
-        } else {
-            if let Some(group) = state.open_group() {
-                requests::observe_replica_of(now, group, from.seen_ip, &mut self.role_state, cx);
-                self.remember_address(client, cx);
-            }
-            self.role_state.observe_peer(now, &state, cx);
-            self.voters.introduce(now, client, state, from.own_ip);
-        }
+        let newcomer = Newcomer { client, state, from };
+        newcomer.admit(now, &mut self.role_state, &mut self.voters, &mut self.complaints, cx)?;
         Ok(self.role_state.peer_state(now.fresh(), cx).to_string())
-    }
-
-    fn why_no_member(&self, state: &PeerState, has_right: bool) -> Option<PeerError> {
-        if !has_right {
-            return Some(PeerError::NoRight);
-        }
-        let ours = self.role_state.local.affiliation.group()?;
-        (state.open_group()? != ours).then_some(PeerError::OtherGroup)
-    }
-
-    /// Why this server refuses a member even as a replica, if it does.
-    fn why_refused(&mut self, now: Now, client: ReplicaId, state: &PeerState, cx: &Context) -> Option<PeerError> {
-        let local = &self.role_state.local;
-        let record = local.affiliation.record()?;
-        if Voters::is_removed(client, state.id, record, &cx.node) {
-            return Some(PeerError::Removed);
-        }
-        if !self.role_state.leads() {
-            return None;
-        }
-        if record.voters.len() == 1 && !cx.node.replicas().contact(client)?.capabilities.lone_voter {
-            return Some(PeerError::EarlierRelease);
-        }
-        self.voters.check_duplicate(now, client, state.id, local, &cx.node).then_some(PeerError::DuplicateId)
-    }
-
-    /// Remembers a replica's address as that of a peer. A server without the group's data needs these addresses to find the group.
-    fn remember_address(&mut self, client: ReplicaId, cx: &Context) {
-        let Some(contact) = cx.node.replicas().contact(client) else { return };
-        let address = (contact.ip().to_owned(), contact.port);
-        if is_address(&address) {
-            self.role_state.local.affiliation.add_peer(address);
-        }
     }
 
     /// Whether this client is the candidate that has this server's promise (rule 9).

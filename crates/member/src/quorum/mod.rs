@@ -23,7 +23,7 @@
 //! | `departure.rs` | a voter that lets a spare replace it before it stops |
 //! | `removal.rs`, `removed.rs` | the commands that take a machine out of the group; the record's list of such machines |
 //! | `shard.rs` | what a cluster asks of the group of one of its shards |
-//! | `peers.rs`, `requests.rs` | the links to other members; what they ask of this one |
+//! | `peers.rs`, `requests.rs`, `newcomer.rs` | the links to other members; what they ask of this one; a replica's introduction |
 //! | `group.rs`, `report.rs` | the start, events and the steps of a round; what `INFO` shows |
 
 mod abandoned;
@@ -45,6 +45,7 @@ mod identity;
 mod known_commit;
 mod leader;
 mod local;
+mod newcomer;
 mod peers;
 mod poll;
 mod probes;

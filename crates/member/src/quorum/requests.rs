@@ -1,4 +1,4 @@
-//! What other members ask of this one: the introduction of a replica, and the subcommands of `QUORUM`.
+//! What other members ask of this one: the subcommands of `QUORUM`.
 
 use super::api::{PeerAnswer, PeerError};
 use super::election::Order;
