@@ -22,6 +22,7 @@ pub mod private;
 pub mod restart_timers;
 pub mod rights;
 pub mod rng;
+pub mod site;
 pub mod slots;
 pub mod stream;
 pub mod text;

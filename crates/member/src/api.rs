@@ -161,6 +161,8 @@ pub enum Event {
     Replication(repl::Event),
     /// A heartbeat of the primary has been run.
     Heartbeat {
+        /// When the primary wrote it, Unix milliseconds.
+        sent_ms: i64,
         /// How long ago the primary wrote it, milliseconds.
         age_ms: i64,
     },

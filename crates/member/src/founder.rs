@@ -1,8 +1,8 @@
-//! An operator's commands that found a commit quorum, found it again, or change its machines.
+//! An operator's commands that found a commit quorum, found it again, or change its machines or its site.
 
 use crate::api::{HostPort, Now};
 use crate::context::Context;
-use crate::quorum::{CommandError, Force, Quorum, RemovalError, Shortfall, Sighting};
+use crate::quorum::{CommandError, Force, Quorum, RemovalError, Shortfall, Sighting, SwitchError};
 
 /// The parts of a [`Member`](crate::Member) that these commands change. A [`Shortfall`] says what the accepted command still waits for.
 #[derive(Debug)]
@@ -50,6 +50,14 @@ impl Founder<'_> {
     /// If the server is not the primary, or another change is under way.
     pub fn admit(self, now: Now, address: HostPort) -> Result<(), RemovalError> {
         self.quorum.admit(now, address, self.cx)
+    }
+
+    /// `FAILOVER SITE`: the group begins to move to this site.
+    ///
+    /// # Errors
+    /// If the server is not the primary, the site cannot take over, or another change is under way.
+    pub fn switch(self, now: Now, site: &str) -> Result<(), SwitchError> {
+        self.quorum.switch(now, site, self.cx)
     }
 
     /// `QUORUM FORGET`: the server stops contacting the members that `FORCE` has left behind. Returns their number.

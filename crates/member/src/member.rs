@@ -142,7 +142,10 @@ impl Member {
                 quorum.judge_source(now, cx);
             }
             Event::Quorum(event) => quorum.handle(now, event, cx),
-            Event::Heartbeat { age_ms } => cx.node.heartbeat(now.ms, age_ms),
+            Event::Heartbeat { sent_ms, age_ms } => {
+                cx.node.heartbeat(now.ms, age_ms);
+                quorum.hear_heartbeat(now, sent_ms);
+            }
             Event::ReplicaAcknowledged(replica, offset) => cx.node.acknowledge(now.ms, replica, offset),
             Event::ReplicaSynced(replica, offset) => cx.node.acknowledge_fsync(replica, offset),
             Event::ArchiverBase(archiver, base) => cx.node.acknowledge_base(now.ms, archiver, base),
@@ -597,6 +600,9 @@ impl Member {
     pub fn psync(&mut self, now: Now, request: SyncRequest) -> Result<PsyncAnswer, SyncError> {
         self.note_committed();
         let (SyncRequest { client, seen_ip, id, offset, newest_feature }, cx) = (request, &mut self.cx);
+        let own_id = cx.node.history().id;
+        let id = if self.quorum.continues(id, offset) { own_id.as_str().as_bytes() } else { id };
+        self.quorum.mark_standbys(cx);
         if let Some(feature) = newest_feature {
             let may_defer = self.restart.may_defer_sync(now.ms, cx, offset);
             cx.node.check_format(now.ms, client, feature, id, offset, may_defer).map_err(SyncError::Refused)?;

@@ -50,6 +50,27 @@ impl OptionValue for AnnouncedHost {
     }
 }
 
+/// `site`: where a server is, for a group that has a standby site.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SiteName(pub String);
+
+impl OptionValue for SiteName {
+    const FORM: Form = Form::Other(base::site::FORM);
+
+    fn parse(&mut self, words: &[&[u8]]) -> Result<(), String> {
+        let name = text(one(words)?)?;
+        if !base::site::is_name(&name) {
+            return Err(format!("a site's name has {}", base::site::FORM));
+        }
+        self.0 = name;
+        Ok(())
+    }
+
+    fn show(&self) -> String {
+        self.0.clone()
+    }
+}
+
 impl OptionValue for GroupName {
     const FORM: Form = Form::Other("at most 64 letters, digits, `.`, `_` or `-`");
 

@@ -88,6 +88,11 @@ impl Config {
             ),
             (is_label(self.cluster_announce_human_nodename.get()), "cluster-announce-human-nodename", LABEL),
             (is_label(self.availability_zone.get()), "availability-zone", LABEL),
+            (
+                self.site.0 == base::site::DEFAULT,
+                "site",
+                "A cluster has no standby site. To survive the loss of a site, keep an archive elsewhere: see rekindle archive --help",
+            ),
         ]
         .into_iter()
         .filter(move |(is_fine, ..)| is_cluster && !is_fine)

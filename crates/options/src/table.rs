@@ -7,7 +7,7 @@
 //!
 //! After a change, regenerate the reference: `cargo run -- manuals --update-page docs/reference/configuration.md`.
 
-use super::addresses::{AnnouncedHost, SourceAddress};
+use super::addresses::{AnnouncedHost, SiteName, SourceAddress};
 use super::facts::{Hook, Mark, NoEffect, Support, Topic};
 use super::file_stem::FileStem;
 use super::group::{Group, OwnMachine};
@@ -252,7 +252,7 @@ options! {
     /// does so on a server with save points or `appendonly yes`.
     repl_keep_replaced: KeepReplaced = KeepReplaced::Auto, "repl-keep-replaced", Live, Works(Replication), hook PrimaryLink, marks [Own];
     /// Whether the stream and diskless full syncs are compressed with zstd. Both ends of a link need it, and must not name the same
-    /// `availability-zone`.
+    /// `availability-zone`. With `sites`, only the links between two sites are compressed.
     repl_compression: ReplCompression = ReplCompression::No, "repl-compression", Live, Works(Replication), marks [Own, Shared];
     /// How many files of `repl-keep-replaced` stay. Each is as large as a snapshot.
     repl_keep_replaced_files: Int<2, 1000> = Int(3), "repl-keep-replaced-files", Live, Works(Replication), unit "files", marks [Own];
@@ -668,6 +668,8 @@ options! {
     /// For how long a voter with a better `replica-priority` must have kept up before this primary hands over to it; 0 never does. A
     /// handover loses no write, but closes the clients.
     quorum_return_after: Int<0, 86_400_000> = Int(0), "quorum-return-after", Live, Works(Quorum), unit "milliseconds", marks [Own, Shared];
+    /// The site of this server. Only the members of the group's active site vote, and those of any other site are its standby.
+    site: SiteName = SiteName(base::site::DEFAULT.into()), "site", Fixed, Works(Quorum), marks [Own];
     /// The percentiles that `INFO latencystats` shows for each command.
     latency_tracking_info_percentiles: Percentiles = Percentiles(vec![50.0, 99.0, 99.9]), "latency-tracking-info-percentiles", Live, Works(Monitoring), marks [Shared];
 }

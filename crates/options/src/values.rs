@@ -791,8 +791,8 @@ choices! {
     PrimaryPortReads { Primary = "primary", Local = "local" }
     /// Whether a full sync keeps a copy of data that the primary may lack.
     KeepReplaced { Auto = "auto", Yes = "yes", No = "no" }
-    /// Whether replication links are compressed. `yes` means `zstd`.
-    ReplCompression { No = "no", Yes = "yes", Zstd = "zstd" }
+    /// Whether replication links are compressed. `yes` means `zstd`, and `sites` means zstd between sites only.
+    ReplCompression { No = "no", Yes = "yes", Zstd = "zstd", Sites = "sites" }
     /// Whether replicas can resume from the append-only file.
     BacklogDisk { Auto = "auto", Yes = "yes", No = "no" }
     /// The I/O backend.

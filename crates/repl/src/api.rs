@@ -9,6 +9,7 @@
 //! never reused, so late events of an abandoned attempt are ignored, and the driver need not guard against such races.
 
 use crate::handshake::Identity;
+use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -45,7 +46,7 @@ pub enum Event {
         /// The attempt that the connection belongs to.
         attempt: u64,
         /// This replica's identity, according to the current settings.
-        identity: Identity,
+        identity: Box<Identity>,
     },
     /// The connection to the primary could not be made, or its socket failed during the handshake.
     LinkFailed {

@@ -3,7 +3,7 @@
 //! An *elective* node is a node in a commit quorum. It becomes a primary only through [`Node::promote`], even after an aborted failover. It
 //! never stops recording, never delays the stream to its replicas, and keeps its position for as long as a full sync allows.
 
-use crate::api::Action;
+use crate::api::{Action, ReplicaId, Signal};
 use crate::failover::{Failover, Stage};
 use crate::handshake::HandshakeError;
 use crate::link::{LinkState, REFUSED_MS_MAX};
@@ -33,6 +33,24 @@ impl Node {
     #[inline]
     pub fn is_elective(&self) -> bool {
         self.is_elective
+    }
+
+    /// Says whether a client is a member in a standby site. A standby gets only committed data, slows no writer and never takes over.
+    pub fn set_standby(&mut self, client: ReplicaId, is_standby: bool) {
+        if let Some(contact) = self.replicas.contacts.get_mut(&client) {
+            contact.is_standby = is_standby;
+            contact.is_member &= !is_standby;
+        }
+        if let Some(replica) = self.replicas.table.get_mut(&client) {
+            replica.set_standby(is_standby);
+        }
+    }
+
+    /// Appends a heartbeat before the next one is due, unless that would delay a failover.
+    pub fn append_heartbeat(&mut self) {
+        if self.may_append_heartbeat() {
+            self.actions.push_back(Action::Append(Signal::Heartbeat));
+        }
     }
 
     /// Makes the server a replica without a primary. A failover in progress ends, unless there is a `successor`: then the failover lasts

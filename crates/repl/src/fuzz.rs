@@ -17,6 +17,7 @@ pub fn fuzz_handshake(data: &[u8]) {
     let Some((&how, lines)) = data.split_first() else { return };
     let text = |on: bool, text: &str| if on { String::from(text) } else { String::new() };
     let identity = Identity {
+        site: "far".into(),
         zone: text(how & 128 != 0, "east"),
         reads_zstd: how & 128 != 0,
         group_name: GroupName::parse(text(how & 64 != 0, "shop").as_bytes()).expect("it is a name"),

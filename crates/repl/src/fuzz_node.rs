@@ -1,7 +1,8 @@
 //! Turns arbitrary bytes into events for a node: sync requests, arbitrary answers from a primary, changes of role, and trimming and
 //! spilling of the log. In any order of events the node's invariants hold, and each replica is sent exactly the stream of its history.
 
-use crate::{Event, FailoverRequest, Feed, Identity, Node, ReplicaId, Settings, TransferError};
+use crate::{Event, FailoverRequest, Feed, Node, ReplicaId, Settings, TransferError};
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -98,7 +99,7 @@ impl World {
             10 => node.forget_client(client),
             11 => node.follow(now_ms, String::from("10.0.0.9"), 6379),
             12 if !node.lineage().is_missing() => node.promote(now_ms),
-            13 => node.handle(now_ms, Event::LinkOpened { attempt, identity: Identity::default() }),
+            13 => node.handle(now_ms, Event::LinkOpened { attempt, identity: Box::default() }),
             14 => node.handle(now_ms, Event::LinkSent { attempt }),
             15 => {
                 let bytes = self.say(choices);

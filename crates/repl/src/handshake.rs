@@ -7,7 +7,7 @@
 //!   AUTH [user] password   ───►  +OK                      only with masterauth
 //!   REPLCONF group-name    ───►  +OK | -WRONGGROUP        only with a name; a primary that does not know the option has none
 //!   CLUSTER MYID           ───►  the node's id            only in a cluster, where another server may have taken the address
-//!   REPLCONF listening-port, ip-address, capa eof psync2 replid2 lone-voter [zstd zstd-pieces], [zone,] version
+//!   REPLCONF listening-port, ip-address, capa eof psync2 replid2 lone-voter [zstd zstd-pieces], [zone,] [site,] version
 //!                          ───►  +OK each                 an old primary's error is no obstacle
 //!   REPLCONF quorum state  ───►  +state                   the caller judges it: see `SourceVerdict`
 //!   PSYNC id offset | ? -1 ───►
@@ -51,6 +51,8 @@ pub struct Identity {
     pub group_name: GroupName,
     /// Its zone. If it is empty, `REPLCONF zone` is not sent.
     pub zone: String,
+    /// Its site. `REPLCONF site` is not sent for the default site, or if this is empty.
+    pub site: String,
     /// The replica offers to read a compressed snapshot and stream.
     pub reads_zstd: bool,
 }
@@ -382,6 +384,10 @@ impl Handshake {
         if !self.identity.zone.is_empty() {
             left += 1;
             command(&mut out, &[b"REPLCONF", b"zone", self.identity.zone.as_bytes()]);
+        }
+        if !["", base::site::DEFAULT].contains(&self.identity.site.as_str()) {
+            left += 1;
+            command(&mut out, &[b"REPLCONF", b"site", self.identity.site.as_bytes()]);
         }
         command(&mut out, &[b"REPLCONF", b"version", self.identity.version.as_bytes()]);
         if !self.identity.introduction.is_empty() {

@@ -272,6 +272,28 @@ pub enum Mutant {
     QuorumMissesDistantPrimary,
     /// The delay of a return stays the same, however often the return fails.
     QuorumReturnsWithoutBackoff,
+    /// A standby site gets bytes that are not committed.
+    QuorumStandbyGetsUncommitted,
+    /// Each member of a standby site follows the primary.
+    QuorumEveryStandbyCrosses,
+    /// A standby site's link goes to a member without data, although another could resume.
+    QuorumHolderWithoutData,
+    /// The former replication IDs in the record are not used.
+    QuorumForgetsFormerIds,
+    /// A former replication ID is accepted beyond its end.
+    QuorumFormerIdForEver,
+    /// A standby takes the arrival of a heartbeat for the time up to which it has all writes.
+    QuorumStandbyCountsArrival,
+    /// A primary does not continue a switch that an earlier primary has begun.
+    QuorumForgetsSwitch,
+    /// A voter that has just started campaigns without waiting for the other sites.
+    QuorumIgnoresOtherSites,
+    /// `FORCE` does not ask the other members of a standby site.
+    QuorumForcesPastSiteMates,
+    /// During a switch, a winner steps down before the other site's voters can have connected.
+    QuorumHurriesOtherSite,
+    /// After a refusal, a candidate does not wait for the promise of a distant voter.
+    QuorumRefusalHurriesDistantVoter,
 }
 
 base::mutant_switch!(Mutant);

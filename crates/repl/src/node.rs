@@ -262,7 +262,7 @@ impl Node {
                 }
             }
             Event::LinkOpened { attempt, identity } if self.is_current_attempt(attempt) => {
-                self.link_opened(now_ms, identity)
+                self.link_opened(now_ms, *identity)
             }
             Event::LinkFailed { attempt } if self.is_current_attempt(attempt) => self.link_failed(now_ms),
             Event::LinkData { attempt, bytes } if self.is_current_attempt(attempt) => self.link_data(now_ms, &bytes),

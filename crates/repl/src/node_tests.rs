@@ -5,6 +5,7 @@ use crate::{
     DataPolicy, FailoverError, FailoverRequest, Feed, Identity, LagLimit, OldData, PsyncAnswer, PsyncError, ReplicaId,
     Signal, StopAdvice, StopPlan, TransferError,
 };
+use alloc::boxed::Box;
 use alloc::string::ToString;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -47,7 +48,7 @@ pub(crate) fn attach(node: &mut Node, id: ReplicaId, now_ms: i64) {
 pub(crate) fn answer_psync(node: &mut Node, now_ms: i64, answer: &str) {
     let attempt = node.attempt();
     assert!(actions(node).contains(&Action::Connect { attempt }));
-    node.handle(now_ms, Event::LinkOpened { attempt, identity: Identity::default() });
+    node.handle(now_ms, Event::LinkOpened { attempt, identity: Box::default() });
     for line in ["+PONG", "+OK", "+OK", "+OK", answer] {
         node.handle(now_ms, Event::LinkSent { attempt });
         node.handle(now_ms, Event::LinkData { attempt, bytes: [line.as_bytes(), b"\r\n"].concat() });
@@ -245,7 +246,7 @@ fn an_answer_is_read_only_after_the_question_has_left() {
     let mut node = primary(2);
     node.follow(0, "10.0.0.9".into(), 6379);
     let attempt = node.attempt();
-    node.handle(0, Event::LinkOpened { attempt, identity: Identity::default() });
+    node.handle(0, Event::LinkOpened { attempt, identity: Box::default() });
     node.handle(0, Event::LinkData { attempt, bytes: b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n".to_vec() });
     let sends = |node: &mut Node| actions(node).iter().filter(|a| matches!(a, Action::Send { .. })).count();
     assert_eq!(sends(&mut node), 1);
@@ -264,7 +265,7 @@ fn what_comes_from_an_attempt_that_was_given_up_is_ignored() {
     node.follow(0, "10.0.0.8".into(), 6379);
     actions(&mut node);
     for event in [
-        Event::LinkOpened { attempt: old, identity: Identity::default() },
+        Event::LinkOpened { attempt: old, identity: Box::default() },
         Event::LinkFailed { attempt: old },
         Event::LinkClosed { attempt: old, error: None },
         Event::ReceptionFailed { attempt: old, error: "late".into(), lasting: true },
@@ -399,7 +400,7 @@ fn a_refused_password_is_tried_ever_more_seldom_until_a_setting_changes() {
     for wait_ms in [1000, 2000, 4000] {
         let attempt = node.attempt();
         let identity = Identity { password: "x".into(), ..Identity::default() };
-        node.handle(now_ms, Event::LinkOpened { attempt, identity });
+        node.handle(now_ms, Event::LinkOpened { attempt, identity: Box::new(identity) });
         for line in [&b"+PONG\r\n"[..], b"-WRONGPASS no\r\n"] {
             node.handle(now_ms, Event::LinkSent { attempt });
             node.handle(now_ms, Event::LinkData { attempt, bytes: line.to_vec() });

@@ -43,6 +43,8 @@ pub enum PsyncError {
     NoPrimaryLink,
     /// The client is an archiver, and this server does not know what its commit quorum has committed.
     NothingCommitted,
+    /// The same for a member in a standby site.
+    NothingForStandby,
     /// The client needs a full sync in a format that it cannot read.
     UnreadableFormat(Feature),
     /// The client asks this server to take over, but this server is a primary already.
@@ -60,6 +62,7 @@ impl core::fmt::Display for PsyncError {
         f.write_str(match self {
             Self::NoPrimaryLink => "NOMASTERLINK Can't SYNC while not connected with my master",
             Self::NothingCommitted => "NOMASTERLINK In a commit quorum only a primary that commits serves archivers",
+            Self::NothingForStandby => "NOMASTERLINK Only a primary that commits serves a standby site",
             Self::UnreadableFormat(Feature::NewerStreams) => {
                 "NOMASTERLINK The data has streams with idempotence state or released entries, which need Redis 8.8"
             }
@@ -135,7 +138,7 @@ impl Node {
         if !self.contact_mut(client, seen_ip).may_fetch || !self.lineage.has_backlog() {
             self.can_serve_replicas()?;
         }
-        self.can_serve_archiver(client)?;
+        self.can_serve_committed(client)?;
         let name = self.replicas.name(client);
         self.notice(format!("Replica {name} asks for synchronization"));
         match self.decide(id, offset) {
@@ -168,7 +171,7 @@ impl Node {
     pub fn sync(&mut self, now_ms: i64, client: ReplicaId, seen_ip: &str) -> Result<(), PsyncError> {
         self.contact_mut(client, seen_ip);
         self.can_serve_replicas()?;
-        self.can_serve_archiver(client)?;
+        self.can_serve_committed(client)?;
         self.attach_for_full_sync(now_ms, client, true);
         Ok(())
     }
@@ -184,12 +187,17 @@ impl Node {
         if self.is_replica() && !self.is_linked() { Err(PsyncError::NoPrimaryLink) } else { Ok(()) }
     }
 
-    fn can_serve_archiver(&self, client: ReplicaId) -> Result<(), PsyncError> {
-        let is_refused = self.committed == Committed::Unknown && self.replicas.contacts[&client].capabilities.archiver;
-        if is_refused { Err(PsyncError::NothingCommitted) } else { Ok(()) }
+    fn can_serve_committed(&self, client: ReplicaId) -> Result<(), PsyncError> {
+        let contact = &self.replicas.contacts[&client];
+        match self.committed {
+            Committed::Unknown if contact.capabilities.archiver => Err(PsyncError::NothingCommitted),
+            Committed::Unknown if contact.is_standby => Err(PsyncError::NothingForStandby),
+            Committed::Unknown | Committed::UpTo(_) | Committed::All => Ok(()),
+        }
     }
 
     fn add_reader(&mut self, now_ms: i64, client: ReplicaId, mut reader: Progress) {
+        reader.set_standby(self.replicas.contacts[&client].is_standby);
         if self.replicas.contacts[&client].capabilities.archiver {
             reader = reader.into_archiver();
             self.replicas.archive.get_or_insert_with(|| Archive::new(now_ms));
@@ -335,7 +343,7 @@ impl Node {
         let (by_mark, archivable) = (self.is_diskless(replica), self.archivable());
         let progress = self.replicas.table.get_mut(&replica).filter(|replica| replica.is_waiting())?;
         let old_sync = progress.begin_transfer(end, by_mark, now_ms);
-        let is_held = progress.is_archiver() && !progress.release_snapshot(archivable);
+        let is_held = progress.awaits_commit() && !progress.release_snapshot(archivable);
         let line = if old_sync {
             String::new()
         } else if reads_second_id && second_offset > 0 {
@@ -470,14 +478,14 @@ impl Node {
     /// The end of the part of the log that this reader may get.
     #[inline]
     fn end_for(&self, reader: &Progress) -> u64 {
-        if reader.is_archiver() { self.archivable().unwrap_or(0) } else { self.released() }
+        if reader.awaits_commit() { self.archivable().unwrap_or(0) } else { self.released() }
     }
 
     /// Puts the next bytes for a replica into `buf`, until `buf` has `bytes_max` bytes or a little more.
     pub fn feed(&mut self, id: ReplicaId, may_flush: bool, bytes_max: usize, buf: &mut Vec<u8>) -> Feed {
         let (log, released, archivable) = (self.lineage.log(), self.released(), self.archivable());
         let Some(replica) = self.replicas.table.get_mut(&id) else { return Feed::Nothing };
-        let end = if replica.is_archiver() { archivable.unwrap_or(0) } else { released };
+        let end = if replica.awaits_commit() { archivable.unwrap_or(0) } else { released };
         if replica.cursor() < log.first_in_memory() {
             let len = log
                 .first_in_memory()
@@ -552,15 +560,18 @@ impl Node {
         if breaks(Mutant::NoHeartbeats) {
             return false;
         }
+        // The nodes of a cluster take a replica at offset 0 for one that is still loading, and hide it from clients.
+        let is_due =
+            self.seconds % self.settings.heartbeat_s.max(1) == 0 || (self.is_clustered() && self.offset() == 0);
+        is_due && self.may_append_heartbeat()
+    }
+
+    pub(crate) fn may_append_heartbeat(&self) -> bool {
         // A heartbeat would give the target of a failover more to catch up with. A failover without a time limit still gets heartbeats,
         // or the other replicas would time out.
         let is_failing_over = self.failover.stage != Stage::None && self.failover.deadline_ms.is_some();
         // A replica only passes on the heartbeats of its primary.
-        if self.is_replica() || is_failing_over || self.is_paused_by_cluster() || !self.replicas.has_readers() {
-            return false;
-        }
-        // The nodes of a cluster take a replica at offset 0 for one that is still loading, and hide it from clients.
-        self.seconds % self.settings.heartbeat_s.max(1) == 0 || (self.is_clustered() && self.offset() == 0)
+        !self.is_replica() && !is_failing_over && !self.is_paused_by_cluster() && self.replicas.has_readers()
     }
 
     /// Disconnects the online replicas that have sent nothing for `repl-timeout`.

@@ -55,15 +55,16 @@ enum CatchUp {
     LostLog,
 }
 
-/// What only an archiver has.
-#[derive(Clone, Copy, Debug, Default)]
-struct Archiving {
-    /// The archiver's snapshot has writes that are not committed yet.
-    is_held: bool,
-    /// The offset of the snapshot that the archiver was sent, or 0.
-    snapshot: u64,
-    /// The offset up to which the archiver's store has everything.
-    stored: Option<u64>,
+/// Who reads the stream. Only a plain replica gets bytes that are not committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Reader {
+    Replica,
+    /// A member of a commit quorum in a standby site.
+    Standby,
+    /// An archiver, whose store has everything up to this offset.
+    Archiver {
+        stored: Option<u64>,
+    },
 }
 
 /// What a primary knows about one replica: its state, what it was sent, and what it has acknowledged.
@@ -93,7 +94,11 @@ pub struct Progress {
     moved: (u64, i64),
     intake: Intake,
     catch_up: CatchUp,
-    archiving: Option<Archiving>,
+    reader: Reader,
+    /// The offset of the reader's snapshot, or 0.
+    snapshot: u64,
+    /// The snapshot is not sent yet, because it has writes that are not committed.
+    is_held: bool,
 }
 
 impl Progress {
@@ -113,7 +118,9 @@ impl Progress {
             moved: (position, now_ms),
             intake: Intake::default(),
             catch_up: if state == ReplicaState::Streaming { CatchUp::Done } else { CatchUp::Pending },
-            archiving: None,
+            reader: Reader::Replica,
+            snapshot: 0,
+            is_held: false,
         }
     }
 
@@ -133,41 +140,63 @@ impl Progress {
 
     /// Marks this reader as an archiver, for as long as it stays connected.
     pub(crate) fn into_archiver(self) -> Self {
-        Self { archiving: Some(Archiving::default()), ..self }
+        Self { reader: Reader::Archiver { stored: None }, ..self }
     }
 
     /// Whether this reader is an archiver, and so not a replica.
     #[inline]
     pub fn is_archiver(&self) -> bool {
-        self.archiving.is_some()
+        matches!(self.reader, Reader::Archiver { .. })
+    }
+
+    /// Makes this replica a standby, or a plain replica again. An archiver stays one.
+    pub(crate) fn set_standby(&mut self, is_standby: bool) {
+        if !self.is_archiver() {
+            self.reader = if is_standby { Reader::Standby } else { Reader::Replica };
+        }
+    }
+
+    /// Whether this replica is a member in a standby site. Nothing waits for such a replica, and it cannot take over.
+    #[inline]
+    pub fn is_standby(&self) -> bool {
+        self.reader == Reader::Standby
+    }
+
+    /// Whether this reader gets only committed data.
+    #[inline]
+    pub fn awaits_commit(&self) -> bool {
+        match self.reader {
+            Reader::Replica => false,
+            Reader::Standby => !breaks(Mutant::QuorumStandbyGetsUncommitted),
+            Reader::Archiver { .. } => true,
+        }
     }
 
     /// The offset up to which an archiver's store has everything, once it has said so.
     pub fn stored(&self) -> Option<u64> {
-        self.archiving?.stored
+        if let Reader::Archiver { stored } = self.reader { stored } else { None }
     }
 
     /// Accepts an archiver's report of what is stored, unless the offset can only belong to another history. Returns whether it was
     /// accepted.
     pub(crate) fn acknowledge_stored(&mut self, offset: u64) -> bool {
-        let (is_online, cursor) = (self.is_online(), self.cursor);
-        let is_possible = |archiving: &&mut Archiving| is_online && (archiving.snapshot..=cursor).contains(&offset);
-        let Some(archiving) = self.archiving.as_mut().filter(is_possible) else { return false };
-        archiving.stored = archiving.stored.max(Some(offset));
+        let is_possible = self.is_online() && (self.snapshot..=self.cursor).contains(&offset);
+        let (Reader::Archiver { stored }, true) = (&mut self.reader, is_possible) else { return false };
+        *stored = (*stored).max(Some(offset));
         true
     }
 
-    /// Since when an archiver's snapshot waits to be committed.
+    /// Since when the reader's snapshot waits to be committed.
     pub(crate) fn held_since_ms(&self) -> Option<i64> {
         let ReplicaState::Transferring { since_ms, .. } = self.state else { return None };
-        self.archiving?.is_held.then_some(since_ms)
+        self.is_held.then_some(since_ms)
     }
 
-    /// Releases an archiver's held snapshot if `archivable` covers it. Returns whether this call released it.
+    /// Releases a held snapshot if `archivable` covers it, or if the reader need not wait any more. Returns whether this call released it.
     #[inline]
     pub(crate) fn release_snapshot(&mut self, archivable: Option<u64>) -> bool {
-        let Some(archiving) = &mut self.archiving else { return false };
-        Some(archiving.snapshot) <= archivable && core::mem::take(&mut archiving.is_held)
+        let is_due = self.is_held && (Some(self.snapshot) <= archivable || !self.awaits_commit());
+        is_due && core::mem::take(&mut self.is_held)
     }
 
     /// The stage of the replica's synchronization.
@@ -259,9 +288,7 @@ impl Progress {
         if !breaks(Mutant::StreamFromRequest) {
             self.cursor = end;
         }
-        if let Some(archiving) = &mut self.archiving {
-            *archiving = Archiving { is_held: true, snapshot: end, stored: None };
-        }
+        (self.snapshot, self.is_held) = (end, self.awaits_commit());
         old_sync
     }
 
@@ -308,7 +335,7 @@ impl Progress {
     }
 
     /// When the replica was last heard from.
-    pub(crate) fn heard_ms(&self) -> i64 {
+    pub fn heard_ms(&self) -> i64 {
         self.heard_ms
     }
 
@@ -436,9 +463,9 @@ impl Progress {
     }
 
     /// The percentage of the second half of its limit that the replica has used up. It is 0 for a replica that has read nothing for a
-    /// while, because that replica will not catch up however long the writers wait.
+    /// while, because that replica will not catch up however long the writers wait. It is also 0 for a standby.
     pub(crate) fn pressure(&self, limit: &LagLimit, room: &Room, end: u64, now_ms: i64) -> i64 {
-        if self.is_waiting() || self.has_lost_log() || now_ms - self.moved.1 > STALL_MS {
+        if self.is_waiting() || self.is_standby() || self.has_lost_log() || now_ms - self.moved.1 > STALL_MS {
             return 0;
         }
         let part = |used: i64, allowed: i64| match allowed - allowed / 2 {

@@ -64,6 +64,8 @@ pub(crate) struct Guard {
     vouched_attempt: Option<u64>,
     /// This server's data up to this offset is known to be committed.
     committed: Option<u64>,
+    /// The attempt whose full sync keeps a copy even on a server without persistence.
+    copying_attempt: Option<u64>,
     /// The offer for which the data was last dropped.
     dropped_for: Option<Offer>,
 }
@@ -123,6 +125,11 @@ impl Node {
         self.guard.vouched_attempt = Some(self.attempt);
     }
 
+    /// Has the full sync of the current attempt keep a copy of data at risk, although the settings ask for none.
+    pub fn demand_copy(&mut self) {
+        self.guard.copying_attempt = Some(self.attempt);
+    }
+
     /// What must be kept before this offer replaces the data.
     pub(crate) fn data_to_keep(&mut self, offer: &Offer, is_empty: bool) -> Option<AtRisk> {
         let at_risk = self.guard.at_risk(self.attempt, &self.lineage, is_empty, offer)?;
@@ -134,7 +141,7 @@ impl Node {
                     .into(),
             );
         }
-        if !self.settings.keeps_replaced {
+        if !self.settings.keeps_replaced && self.guard.copying_attempt != Some(self.attempt) {
             self.notice("The primary may lack some of the data that its full sync replaces. No copy is kept: see repl-keep-replaced".into());
             return None;
         }

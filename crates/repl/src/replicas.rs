@@ -35,6 +35,10 @@ pub struct Contact {
     pub port: u16,
     /// The client's zone, or the empty text.
     pub zone: String,
+    /// The client's site, if it has named one.
+    pub site: Option<String>,
+    /// The client is a member of this server's commit quorum in a standby site.
+    pub is_standby: bool,
     /// What the client can handle.
     pub capabilities: Capabilities,
     /// The client is a replica whose link is compressed.
@@ -66,6 +70,11 @@ impl Contact {
     /// The address under which the replica is known.
     pub fn ip(&self) -> &str {
         if self.announced_ip.is_empty() { &self.seen_ip } else { &self.announced_ip }
+    }
+
+    /// The client's site.
+    pub fn site(&self) -> &str {
+        self.site.as_deref().unwrap_or(base::site::DEFAULT)
     }
 
     /// Whether the client is a server that others can reach at its address.
@@ -176,9 +185,9 @@ impl Replicas {
         self.table.values().any(|r| r.is_transferring() && r.state_name() != "send_bulk")
     }
 
-    /// The number of online replicas that have not acknowledged up to `end`.
+    /// The number of online replicas that have not acknowledged up to `end`. Nothing waits for a standby, so it does not count.
     pub(crate) fn lagging(&self, end: u64) -> usize {
-        self.iter().filter(|(_, r)| r.is_online() && !r.has_all(end)).count()
+        self.iter().filter(|(_, r)| r.is_online() && !r.is_standby() && !r.has_all(end)).count()
     }
 
     /// The replica that is known by this address.

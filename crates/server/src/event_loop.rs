@@ -516,7 +516,7 @@ impl EventLoop {
             EngineAction::Acknowledge => self.services.replication.link.acknowledge(cx),
             EngineAction::Heartbeat(sent_ms) => {
                 let age_ms = cx.engine.store().now_ms.saturating_sub(sent_ms).max(0);
-                cx.handle(Event::Heartbeat { age_ms });
+                cx.handle(Event::Heartbeat { sent_ms, age_ms });
                 cx.engine.note_lag(age_ms as u64);
             }
             EngineAction::Publish { sharded, channel, message } => {

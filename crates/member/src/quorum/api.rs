@@ -36,6 +36,8 @@ pub struct Settings {
     pub return_after_ms: i64,
     /// `quorum-bootstrap`.
     pub bootstraps: bool,
+    /// `repl-keep-replaced` is not `no`.
+    pub may_keep_copy: bool,
     /// No option lets this server's data differ from the stream. If an option does, the server only follows, and cannot be a member.
     pub is_exact: bool,
 }
@@ -51,6 +53,7 @@ impl Default for Settings {
             priority,
             return_after_ms: 0,
             bootstraps: true,
+            may_keep_copy: true,
             is_exact: true,
         }
     }
@@ -63,6 +66,8 @@ pub struct Start {
     pub voters: u8,
     /// `quorum-group`, or nothing.
     pub group: String,
+    /// `site`, or nothing for the default.
+    pub site: String,
     /// The machines of the option `group`.
     pub seeds: Vec<HostPort>,
     /// The content of the voter file, if there is one. An unreadable file counts as empty.
@@ -256,6 +261,8 @@ pub enum PeerError {
     EarlierRelease,
     /// The operator has removed the sender from the group.
     Removed,
+    /// The sender is in a standby site, and another member holds that site's link, or is about to.
+    NotHolder,
 }
 
 impl fmt::Display for PeerError {
@@ -273,6 +280,7 @@ impl fmt::Display for PeerError {
             Self::DuplicateId => f.write_str(
                 "BUSYID another running server has this voter ID. If this server's folder is a copy, stop it and delete its voter file",
             ),
+            Self::NotHolder => f.write_str("BUSYSITE this server feeds one member of each standby site, and the others follow that member"),
             Self::Loading => f.write_str("LOADING Redis is loading the dataset in memory"),
         }
     }
@@ -387,6 +395,42 @@ pub struct Counts {
     pub timeouts: u64,
 }
 
+/// A standby site as the primary sees it.
+#[derive(Clone, Debug)]
+pub struct StandbySite {
+    /// The site's name.
+    pub name: String,
+    /// How many members the record lists there.
+    pub members: usize,
+    /// How many of them have just reported.
+    pub members_up: usize,
+    /// The member that holds the link.
+    pub holder: Option<HostPort>,
+    /// The latest time up to which a member there has had all writes, Unix milliseconds.
+    pub complete_until_ms: Option<i64>,
+    /// For how long this server has been the primary, milliseconds. A site that has named no time lacks at least the writes since then.
+    pub leading_ms: i64,
+}
+
+/// The sites of a group that has more than one.
+#[derive(Clone, Debug)]
+pub struct SiteReport {
+    /// The site that has the voters, or is about to get them.
+    pub active: String,
+    /// This server is a standby.
+    pub is_standby: bool,
+    /// A voter, or this server as the primary, is outside the active site.
+    pub is_switching: bool,
+    /// On a standby, the time up to which it has all writes, Unix milliseconds.
+    pub complete_until_ms: Option<i64>,
+    /// On a standby, how many committed bytes it is known to lack.
+    pub missing_bytes: Option<u64>,
+    /// The site and the address of each member.
+    pub members: Vec<(String, HostPort)>,
+    /// On the primary, the sites that are neither active nor its own.
+    pub standbys: Vec<StandbySite>,
+}
+
 /// Figures for `INFO`, metrics and probes.
 #[derive(Clone, Debug)]
 pub struct Report {
@@ -410,6 +454,8 @@ pub struct Report {
     pub survives_primary_loss: bool,
     /// What the loss of one zone would do now.
     pub zone_loss: ZoneLoss,
+    /// The sites, if the group has more than one.
+    pub sites: Option<SiteReport>,
     /// On the primary, whether writes are refused because no majority can store them.
     pub lacks_storage: bool,
     /// On the primary, the last server that was refused for having a duplicate voter ID, for as long as that server keeps trying.

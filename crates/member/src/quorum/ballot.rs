@@ -125,7 +125,13 @@ impl Ballot {
                 self.refused_ms.get_or_insert(now_ms);
             }
             Reply::State(_) => self.alive.push(address),
-            Reply::Promise(_) | Reply::Refused(_) | Reply::Alive(..) | Reply::Peers(..) | Reply::Wait | Reply::Ok => {}
+            Reply::Promise(_)
+            | Reply::Refused(_)
+            | Reply::Alive(..)
+            | Reply::Peers(..)
+            | Reply::Source(..)
+            | Reply::Wait
+            | Reply::Ok => {}
         }
     }
 
@@ -248,8 +254,12 @@ impl Ballot {
     }
 
     fn expects_promises(&self, now_ms: FreshTime, local: &LocalVoter) -> bool {
-        self.asked.keys().any(|address| self.awaits_promise(address, local))
-            && self.refused_ms.is_none_or(|at_ms| now_ms - at_ms < Timer::AfterRefusal.ms())
+        self.asked.keys().filter(|address| self.awaits_promise(address, local)).any(|address| {
+            // A near voter that has lost its disk refuses every candidate, long before a distant promise can arrive.
+            let is_alive = self.alive.contains(address) && !breaks(Mutant::QuorumRefusalHurriesDistantVoter);
+            let patience = if is_alive { Timer::Poll } else { Timer::AfterRefusal };
+            self.refused_ms.is_none_or(|at_ms| now_ms - at_ms < patience.ms())
+        })
     }
 
     /// Whether the peer link to the source of the fetch has failed. A full sync would notice the loss only after `repl-timeout`.

@@ -198,7 +198,10 @@ impl Election {
     /// When the next poll begins.
     fn due_ms(&self, local: &LocalVoter, cx: &Context) -> Option<FreshTime> {
         let after_ms = cx.settings.quorum.failover_after_ms;
-        if self.order.is_some() || cx.node.primary().is_none() || !local.is_listed() {
+        if self.order.is_none() && local.is_standby() {
+            // A standby never campaigns by itself, and finds the primary through its reports.
+            None
+        } else if self.order.is_some() || cx.node.primary().is_none() || !local.is_listed() {
             Some(self.next_ms)
         } else {
             (after_ms > 0).then(|| self.next_ms.max(local.silence.reaches_at(after_ms)))
@@ -285,6 +288,12 @@ impl Election {
             return false;
         }
         let Phase::Polling(poll) = &self.phase else { return false };
+        // After a switch or a disaster, the primary is in another site and in no list that this server has.
+        if let Some(record) = local.affiliation.record().filter(|record| record.sites.is_some())
+            && poll.awaits(local, |state| state.role == PeerRole::Primary && state.promised > record.epoch)
+        {
+            return true;
+        }
         let is_looking = cx.node.primary().is_none() || !local.is_listed();
         is_looking && poll.states().any(has_live_primary) && poll.states().all(|state| state.role != PeerRole::Primary)
     }
@@ -364,6 +373,9 @@ impl Election {
         self.lacks_voter_ms = if self.has_seen_all { None } else { self.lacks_voter_ms.or(Some(at.now_ms)) };
         if self.is_forced() {
             return self.begin_force(at, poll, local, cx);
+        }
+        if self.order.is_none() && local.is_standby() {
+            return None;
         }
         if let Some(decision) = self.find_source(at, poll, local, cx) {
             return Some(decision);
@@ -560,7 +572,7 @@ impl Election {
         if let Some(ordered) = self.order {
             return Some(ordered.order.reason(cx).into());
         }
-        if at.is_stopping {
+        if at.is_stopping || local.awaits_other_sites(at.now_ms) {
             return None;
         }
         // A primary whose append-only file fails still serves reads, which is better than no primary. So campaign only if no other voter

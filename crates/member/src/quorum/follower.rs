@@ -79,6 +79,11 @@ impl Follower {
         }
     }
 
+    /// The ID of the member that the link has reached.
+    pub fn source_id(&self, cx: &Context) -> Option<Id> {
+        Some(self.present(cx)?.source??.id)
+    }
+
     /// Whether the primary is another product, which passes records on without keeping their rules.
     pub fn follows_stranger(&self, cx: &Context) -> bool {
         self.present(cx).is_some_and(|handshake| handshake.source == Some(None))
@@ -100,8 +105,9 @@ impl Follower {
         let has_former_primary =
             self.led_from.as_ref() == cx.node.primary() && !breaks(Mutant::QuorumStaysBehindOldPrimary);
         let finds_own_source = cx.node.is_clustered() || local.seeds.are_given() || has_former_primary;
-        // Rule 39: the primary can spread its voters only over the spares that are connected to it.
-        let is_needed = is_needed || !local.zone.is_empty();
+        // Rule 39: the primary can spread its voters only over the spares that are connected to it. Rule 46 needs them too.
+        let has_sites = local.affiliation.record().is_some_and(|record| record.sites.is_some());
+        let is_needed = is_needed || !local.zone.is_empty() || has_sites;
         let may_be_chained = !(local.is_listed() || is_needed && cx.settings.quorum.votes || finds_own_source);
         let by_link = match (cx.node.link().map(|link| (link.state(), link.heard_ms())), source) {
             // Keep the link: the old data is already dropped, and building the new data does not need the source to stay reachable.

@@ -61,11 +61,16 @@ pub struct Sighting {
     pub finding: Finding,
 }
 
-/// All other members that the server knows of: the voters, and those that have made themselves known.
+/// All other members that the server knows of: the voters, the members of the sites, and those that have made themselves known.
 pub(super) fn sightings(local: &LocalVoter) -> Vec<Sighting> {
     let mut addresses = local.voter_addresses();
+    if !breaks(Mutant::QuorumForcesPastSiteMates) {
+        addresses.extend(local.site_addresses());
+    }
     let answers = |address: &&HostPort| local.peers.contact(address) != Contact::Silent;
-    addresses.extend(local.directory.hinted_addresses().filter(answers).cloned());
+    let counts =
+        |address: &&HostPort| answers(address) && !(breaks(Mutant::QuorumForcesPastSiteMates) && local.is_standby());
+    addresses.extend(local.directory.hinted_addresses().filter(counts).cloned());
     addresses.sort();
     addresses.dedup();
     let mut all = Vec::new();
@@ -157,7 +162,12 @@ pub(super) fn missing_servers(now_ms: FreshTime, size: u8, local: &LocalVoter) -
         Contact::Loading => true,
         Contact::Silent => false,
     };
-    usize::from(size).saturating_sub(1 + sightings(local).into_iter().filter(may_vote).count())
+    // `FORCE` makes this server's site the active one.
+    let sites = local.affiliation.record().and_then(|record| record.sites.as_ref());
+    let is_near = |sighting: &Sighting| {
+        sites.is_none_or(|sites| sites.members_of(&local.site).any(|member| member.address == sighting.address))
+    };
+    usize::from(size).saturating_sub(1 + sightings(local).into_iter().filter(is_near).filter(may_vote).count())
 }
 
 /// The epoch of a `FORCE`, far beyond all epochs that the server knows. It grows with the time of day, so it also supersedes an earlier

@@ -30,14 +30,7 @@ pub fn found(now: Now, role_state: &mut RoleState, replicas: &Voters, cx: &mut C
     if !voters[1..].iter().all(|voter| role_state.local.peers.is_at(voter.id, &voter.address)) {
         return;
     }
-    let record = Record {
-        group: role_state.local.random_id(),
-        epoch: 1,
-        size: role_state.size,
-        voters,
-        ownership: None,
-        removed: Default::default(),
-    };
+    let record = Record::new(role_state.local.random_id(), 1, role_state.size, voters);
     cx.notice(format!("Commit quorum: founding a group, since enough replicas have caught up: {record}"));
     role_state.local.identity.forget_epochs();
     role_state.lead(now_ms, Origin::Founded { was_serving: role_state.intent != Intent::AwaitGroup }, record, cx);

@@ -21,19 +21,20 @@ use super::role::{Intent, Role, RoleState};
 use super::seeds::{self, Seeds};
 use super::shortfall::Shortfall;
 use super::storage::Holding;
+use super::switch::{self, Switch, SwitchError};
 use super::timers::Timer;
 use super::upstream::{self, Upstream};
 use super::voter_file::Durability;
 use super::voters::Voters;
 use super::wire::{PeerState, Reply, Request, STATE_FORM};
-use super::{founding, report, requests, shard};
+use super::{founding, report, requests, shard, standby};
 use crate::api::{self, Now};
 use crate::clocks::{BootTime, FreshTime};
 use crate::commit::{CommitPoint, Held};
 use crate::context::Context;
 use aof::Aof;
 use repl::mutants::{Mutant, breaks};
-use repl::{ReplicaId, Stage};
+use repl::{ReplicaId, ReplicationId, Stage};
 
 /// Data commands are refused while more than this many bytes of replies are held, and one reply has waited for [`Timer::Congestion`].
 const HELD_BYTES_MAX: usize = 256 << 20;
@@ -61,6 +62,7 @@ pub(crate) struct Quorum {
     pub role_state: RoleState,
     voters: Voters,
     returns: Returns,
+    switch: Switch,
     complaints: Complaints,
     life: Life,
     upstream: Upstream,
@@ -81,6 +83,7 @@ impl Quorum {
             role_state: RoleState::new(entropy),
             voters: Voters::default(),
             returns: Returns::default(),
+            switch: Switch::default(),
             complaints: Complaints::default(),
             life: Life::Loading,
             upstream: Upstream::default(),
@@ -155,6 +158,30 @@ impl Quorum {
         removal::admit(now, address, &mut self.role_state, cx)
     }
 
+    /// `FAILOVER SITE`.
+    pub fn switch(&mut self, now: Now, site: &str, cx: &mut Context) -> Result<(), SwitchError> {
+        switch::begin(now, site, &mut self.role_state, &self.voters, cx)?;
+        self.mark_standbys(cx);
+        Ok(())
+    }
+
+    /// Call this after each change of the record or the role, and before a replica is served.
+    pub fn mark_standbys(&self, cx: &mut Context) {
+        self.voters.mark_standbys(&self.role_state.local, self.role_state.leads(), &mut cx.node);
+    }
+
+    /// Rule 44: whether the record shows that this server's data continues that of a replica which sends `PSYNC id offset`.
+    pub fn continues(&self, id: &[u8], offset: i64) -> bool {
+        let record = self.role_state.local.affiliation.record();
+        let asked = ReplicationId::parse(id).zip(u64::try_from(offset.saturating_sub(1)).ok());
+        let Some((record, (id, offset))) = record.zip(asked) else { return false };
+        record.sites.as_ref().is_some_and(|sites| sites.ancestry.continues(record.epoch, id, offset))
+    }
+
+    pub fn hear_heartbeat(&mut self, now: Now, sent_ms: i64) {
+        standby::hear_heartbeat(now, sent_ms, &mut self.role_state);
+    }
+
     pub fn replicas_without_right(&self) -> impl Iterator<Item = ReplicaId> {
         self.voters.without_right()
     }
@@ -194,6 +221,9 @@ impl Quorum {
     pub fn start(&mut self, now: Now, mut start: Start) -> bool {
         self.commit_note = std::mem::take(&mut start.commit_note);
         self.role_state.local.seeds = Seeds::new(std::mem::take(&mut start.seeds));
+        if !start.site.is_empty() {
+            self.role_state.local.site = std::mem::take(&mut start.site);
+        }
         self.role_state.size = start.voters;
         self.role_state.local.silence.note_probe(now.fresh());
         self.role_state.intent = if start.voters > 0 { Intent::AwaitGroup } else { Intent::Serve };
@@ -291,6 +321,7 @@ impl Quorum {
         self.role_state.has_keys = !is_empty;
         self.life = Life::Running;
         self.round_ms = now.fresh();
+        self.role_state.local.started_ms = now.fresh();
         self.role_state.has_news = self.is_active();
     }
 
@@ -319,6 +350,7 @@ impl Quorum {
             Event::Record(text) => {
                 if let Some(record) = upstream::accept_record(&text, &self.role_state, &mut self.complaints, cx) {
                     self.upstream.record_arrived(now, record, &mut self.role_state, cx);
+                    self.mark_standbys(cx);
                 }
             }
             Event::Acknowledged { replica, holding, epoch } => {
@@ -362,6 +394,9 @@ impl Quorum {
         if !matches!(&self.role_state.role, Role::Leader(leader) if !leader.predates_group(offset)) {
             return false;
         }
+        if cx.node.replicas().get(replica).is_some_and(repl::Progress::is_standby) {
+            return false;
+        }
         let Some(id) = self.voters.note_acknowledgement(replica) else { return false };
         self.role_state.observe_epoch(now, epoch, "a replica", cx);
         let RoleState { role: Role::Leader(leader), local, .. } = &mut self.role_state else { return false };
@@ -384,6 +419,11 @@ impl Quorum {
             (_, _, Reply::Peers(state, found)) => {
                 local.directory.hear(now_ms, state.id, found.clone(), local.affiliation.record());
             }
+            (_, Request::Standby(_), Reply::Source(primary, source, commit)) => {
+                let advice = (source.clone(), *commit);
+                standby::hear_source(now, exchange.address, *primary, advice, &mut self.role_state, cx);
+            }
+            (_, Request::Standby(_), _) => standby::hear_refusal(&exchange.address, local),
             (_, Request::Leave { .. }, reply) if matches!(self.departure, Departure::Asked(_)) => {
                 self.departure.hear(reply, cx);
             }
@@ -637,18 +677,22 @@ impl Quorum {
         if local.affiliation.is_bound() || self.role_state.intent != Intent::AwaitGroup {
             local.store_changes(now_ms, aof, cx);
         }
-        if is_awake {
+        // Outside a group no round notes the time, so the server never counts as awake.
+        if is_awake || !local.affiliation.is_bound() {
             local.peers.tick(now_ms, cx);
         }
         local.observe_aof(now_ms, aof);
         local.refused_ms.take_if(|at_ms| now_ms - *at_ms >= Timer::Refused.ms());
         local.survey(now_ms, cx);
         if self.role_state.leads() {
+            self.switch.tick(now, &mut self.role_state, &self.voters, cx);
             self.tick_leader(now, is_awake, cx);
         } else {
+            standby::tick(now_ms, state, &mut self.role_state.local, cx);
             self.tick_follower(now, &state, is_awake, cx);
         }
         self.returns.tick(now, &self.role_state, &self.voters, cx);
+        self.mark_standbys(cx);
         if !self.role_state.is_bound() {
             seeds::seek_group(now, &mut self.role_state, cx);
         }
@@ -672,6 +716,12 @@ impl Quorum {
         }
         if follower.is_misknown(state, cx) {
             cx.node.drop_link(now.ms, Some(0));
+        }
+        // Rule 38: the primary cannot close a link inside a standby site.
+        let record =
+            self.role_state.local.affiliation.record().filter(|_| self.role_state.local.is_standby_by_record());
+        if let Some(removed) = record.and_then(|record| self.voters.removed_replica(record, &cx.node)) {
+            cx.push(api::Action::Replication(repl::Action::CloseReplica(removed)));
         }
         let stage = cx.node.failover_stage();
         if is_bound {
@@ -709,8 +759,13 @@ impl Quorum {
         let local = &self.role_state.local;
         let failed_ms = local.aof_failed_ms.filter(|at_ms| local.has_fit_successor(*at_ms));
         let failed = failed_ms.map(|since_ms| (since_ms, "its append-only file fails"));
+        // During a switch a winner needs voters in the other site. Their handshake takes several round trips, which each epoch would begin anew.
+        let awaits_other_site = leader.commit().is_none()
+            && record.voters.iter().any(|voter| record.is_outside(voter))
+            && !breaks(Mutant::QuorumHurriesOtherSite);
+        let limit_ms = if awaits_other_site { after_ms.max(Timer::HolderStart.ms()) } else { after_ms };
         let stuck =
-            leader.stuck().into_iter().chain(failed).min().filter(|&(since_ms, _)| now_ms - since_ms >= after_ms);
+            leader.stuck().into_iter().chain(failed).min().filter(|&(since_ms, _)| now_ms - since_ms >= limit_ms);
         if let Some((_, why)) = stuck.filter(|_| after_ms > 0 && is_awake && !leader.is_founding()) {
             return self.role_state.step_down(now, &format!("for quorum-failover-after {why}"), None, cx);
         }

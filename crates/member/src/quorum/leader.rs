@@ -2,6 +2,7 @@
 
 use super::affiliation::Affiliation;
 use super::busy::postponed;
+use super::holders::Holders;
 use super::local::LocalVoter;
 use super::probes::Probes;
 use super::record::{Id, Record};
@@ -77,6 +78,7 @@ pub struct Leader {
     own_offset: Option<u64>,
     busy: BusyVoters,
     pub probes: Probes,
+    pub holders: Holders,
     behind: Option<Behind>,
     /// When the stream last brought a voter closer to the awaited offset. A full sync does not count here: no reply should wait for one.
     streamed_ms: FreshTime,
@@ -110,6 +112,7 @@ impl Leader {
             own_offset: None,
             busy: BusyVoters::default(),
             probes: Probes::default(),
+            holders: Holders::default(),
             behind: None,
             streamed_ms: now_ms,
             stall: None,

@@ -5,11 +5,13 @@ use super::affiliation::Affiliation;
 use super::api::{Action, Counts};
 use super::busy::Silence;
 use super::directory::{Directory, Survey};
+use super::hearsay::Hearsay;
 use super::identity::{Identity, is_forced_since};
 use super::known_commit::KnownCommit;
-use super::peers::Peers;
+use super::peers::{Contact, Peers};
 use super::record::{Id, Position, Voter, is_address};
 use super::seeds::Seeds;
+use super::standby::Standby;
 use super::timers::Timer;
 use super::voter_file::{Durability, VoterFile};
 use super::wire::{PeerRole, PeerState, Request, SEEN_HOST};
@@ -35,6 +37,12 @@ pub struct LocalVoter {
     pub announced: HostPort,
     /// `availability-zone`, or the empty text.
     pub zone: String,
+    /// The option `site`.
+    pub site: String,
+    pub standby: Standby,
+    pub hearsay: Hearsay,
+    /// When the server began to serve.
+    pub started_ms: FreshTime,
     pub silence: Silence,
     /// Since when the server's append-only file has been failing.
     pub aof_failed_ms: Option<FreshTime>,
@@ -58,6 +66,10 @@ impl LocalVoter {
             counts: Counts::default(),
             announced: (String::new(), 0),
             zone: String::new(),
+            site: base::site::DEFAULT.into(),
+            standby: Standby::default(),
+            hearsay: Hearsay::default(),
+            started_ms: FreshTime::default(),
             silence: Silence::default(),
             aof_failed_ms: None,
             refused_ms: None,
@@ -106,6 +118,60 @@ impl LocalVoter {
         }
         self.refused_ms.is_some()
             || self.affiliation.record().is_some_and(|record| record.has_removed(self.id(), &self.announced))
+    }
+
+    /// The site that provides the voters. While the record names none, all known members are in this server's site.
+    pub fn active_site(&self) -> &str {
+        self.affiliation.record().and_then(|record| record.sites.as_ref()).map_or(&self.site, |sites| &sites.active)
+    }
+
+    /// Rule 42: whether this server's record makes a standby of the member with this ID and site.
+    pub fn takes_for_standby(&self, id: Id, site: &str) -> bool {
+        site != self.active_site() && !self.affiliation.record().is_some_and(|record| record.lists(id))
+    }
+
+    pub fn is_standby_by_record(&self) -> bool {
+        self.takes_for_standby(self.id(), &self.site)
+    }
+
+    /// Whether this server is a standby, by its record or by the word of a primary.
+    pub fn is_standby(&self) -> bool {
+        self.standby.is_told() || self.is_standby_by_record()
+    }
+
+    /// Whether a message with this sender may have crossed the link between two sites.
+    pub fn is_distant(&self, sender: Id) -> bool {
+        match self.affiliation.record().and_then(|record| record.sites.as_ref()) {
+            Some(sites) => sites.members_of(&self.site).all(|member| member.id != sender),
+            None => self.standby.is_told() || self.affiliation.record().is_none() && self.site != base::site::DEFAULT,
+        }
+    }
+
+    /// The addresses of the other members that the record lists with their sites.
+    pub fn site_addresses(&self) -> Vec<HostPort> {
+        let Some(sites) = self.affiliation.record().and_then(|record| record.sites.as_ref()) else { return Vec::new() };
+        // An earlier ID of this server may be listed at its address.
+        let is_own = |server: &Voter| server.id == self.id() || server.address == self.announced;
+        let others = sites.members.iter().map(|member| &member.server).filter(|server| !is_own(server));
+        others.map(|server| self.peers.locate(server).clone()).filter(|(host, _)| host != SEEN_HOST).collect()
+    }
+
+    /// Rule 48: whether the server has just started, and a member of another site has yet to answer. That site may have taken over.
+    pub fn awaits_other_sites(&self, now_ms: FreshTime) -> bool {
+        if now_ms - self.started_ms >= Timer::OtherSites.ms() || breaks(Mutant::QuorumIgnoresOtherSites) {
+            return false;
+        }
+        let Some(sites) = self.affiliation.record().and_then(|record| record.sites.as_ref()) else { return false };
+        let mut others = sites.members.iter().filter(|member| member.site != self.site);
+        self.hearsay.is_open(self.identity.highest_epoch())
+            || others
+                .any(|member| !matches!(self.peers.contact(self.peers.locate(&member.server)), Contact::Answers(_)))
+    }
+
+    /// The address that a request names as its sender's, unless the server has no port.
+    pub fn sender_address(&self) -> Option<HostPort> {
+        let host = if is_address(&self.announced) { self.announced.0.clone() } else { SEEN_HOST.into() };
+        Some((host, self.announced.1)).filter(is_address)
     }
 
     /// Where others reach this server, if it knows.
@@ -172,16 +238,15 @@ impl LocalVoter {
     /// Tells the other members where this one is, and asks them where the voters are (rule 25).
     pub fn survey(&mut self, now_ms: FreshTime, cx: &mut Context) {
         let Some(group) = self.affiliation.group() else { return };
-        let host = if is_address(&self.announced) { self.announced.0.clone() } else { SEEN_HOST.into() };
-        let sender = Voter { id: self.id(), address: (host, self.announced.1) };
+        let sender = self.sender_address().map(|address| Voter { id: self.id(), address });
         let survey = Survey {
             own_id: self.id(),
             record: self.affiliation.record(),
-            listed: self.affiliation.addresses(),
+            listed: [self.affiliation.addresses(), self.site_addresses()].concat(),
             seeds: self.seeds.others(&self.announced),
             abandoned: self.abandoned.addresses(),
             own_address: self.address(),
-            request: if is_address(&sender.address) { Request::Peers { group, sender } } else { Request::Status },
+            request: sender.map_or(Request::Status, |sender| Request::Peers { group, sender }),
         };
         self.directory.survey(now_ms, survey, &mut self.peers, cx);
         self.review_abandoned();

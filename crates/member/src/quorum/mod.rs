@@ -10,6 +10,9 @@
 //! | `affiliation.rs`, `identity.rs`, `local.rs` | the group and whose data is taken; the ID, the promise and their durability; both |
 //! | `leader.rs`, `probes.rs`, `voters.rs` | a primary: the commit offset, leases, the list |
 //! | `spread.rs`, `returns.rs` | the voters' zones; the handover to a better priority |
+//! | `sites.rs`, `switch.rs` | the record's list of sites; how a primary keeps it, and moves the group to another site |
+//! | `standby.rs`, `holders.rs` | a member in a standby site; which of them the primary lets hold the link |
+//! | `hearsay.rs` | an epoch that another site has named only once |
 //! | `follower.rs`, `upstream.rs` | a replica: its acknowledgements; what it accepts from its primary |
 //! | `election.rs`, `poll.rs`, `ballot.rs` | when a replica campaigns; the pre-vote; one candidacy |
 //! | `busy.rs` | the notices of a server that runs a slow command, and what they postpone |
@@ -41,6 +44,8 @@ mod founding;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod group;
+mod hearsay;
+mod holders;
 mod identity;
 mod known_commit;
 mod leader;
@@ -59,8 +64,11 @@ mod role;
 mod seeds;
 pub(crate) mod shard;
 mod shortfall;
+mod sites;
 mod spread;
+mod standby;
 mod storage;
+mod switch;
 mod timers;
 mod upstream;
 mod voter_file;
@@ -69,7 +77,7 @@ mod wire;
 
 pub use api::{
     Action, BusyNotice, CommandError, Counts, Event, Introduction, PeerAnswer, PeerError, PeerRequest, Reads, Report,
-    Settings, Start, State,
+    Settings, SiteReport, StandbySite, Start, State,
 };
 pub use force::{Finding, Force, Sighting};
 pub(crate) use group::{Process, Quorum};
@@ -78,4 +86,5 @@ pub use shard::{ShardOrder, ShardRole};
 pub use shortfall::Shortfall;
 pub use spread::ZoneLoss;
 pub use storage::Holding;
+pub use switch::SwitchError;
 pub use voter_file::StoredVoter;

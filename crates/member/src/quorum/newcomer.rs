@@ -6,7 +6,7 @@ use super::record::is_address;
 use super::requests;
 use super::role::RoleState;
 use super::voters::Voters;
-use super::wire::PeerState;
+use super::wire::{PeerState, Source, StandbyReport};
 use crate::api::{HostPort, Now};
 use crate::context::Context;
 use repl::ReplicaId;
@@ -56,8 +56,31 @@ impl Newcomer<'_> {
             }
         }
         role_state.observe_peer(now, &state, cx);
+        if self.lacks_link(now, role_state, voters, cx)? {
+            return Err(PeerError::NotHolder);
+        }
         voters.introduce(now, client, state, from.own_ip);
         Ok(())
+    }
+
+    /// Rule 43: whether this server is the primary, and the client is a standby that does not hold its site's link.
+    fn lacks_link(
+        &self,
+        now: Now,
+        role_state: &mut RoleState,
+        voters: &Voters,
+        cx: &mut Context,
+    ) -> Result<bool, PeerError> {
+        let (Some(contact), Some(address)) = (cx.node.replicas().contact(self.client), self.address(cx)) else {
+            return Ok(false);
+        };
+        if !role_state.leads() || !role_state.local.takes_for_standby(self.state.id, contact.site()) {
+            return Ok(false);
+        }
+        let report =
+            StandbyReport { site: contact.site().to_owned(), address, complete_until_ms: None, state: self.state };
+        let source = requests::assign_source(now, report, role_state, voters, cx)?;
+        Ok(matches!(source, Some(Source::Wait | Source::Via(_))))
     }
 
     fn why_no_member(&self, role_state: &RoleState) -> Option<PeerError> {

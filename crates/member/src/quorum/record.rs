@@ -1,13 +1,14 @@
 //! The record, which says in the stream who the voters are (rule 1), and positions in a group's data (rule 2).
 //!
 //! ```text
-//!   quorum <group> <epoch> <size> <id>@<host>:<port> … [deed=<ownership> | deed=removed:<id>@<host>:<port>,…]
+//!   quorum <group> <epoch> <size> <id>@<host>:<port> … [deed=<ownership> | deed=[sites:…][=][removed:<id>@<host>:<port>,…]]
 //! ```
 //! The size is `quorum-voters`. A size of 0 ends the group. An empty list of voters, which `FORCE` writes, can neither commit nor elect. A
-//! list with one voter comes from `FORCE ALONE`. In a shard of a cluster, `deed=` holds the slot ownership. Elsewhere it holds the removed
-//! machines, because earlier releases pass that word on without reading it. Each record inherits the word.
+//! list with one voter comes from `FORCE ALONE`. In a shard of a cluster, `deed=` holds the slot ownership. Elsewhere it holds the sites
+//! (`sites.rs`) and the removed machines, because earlier releases pass that word on without reading it. Each record inherits the word.
 
 use super::removed::Removed;
+use super::sites::{MEMBERS_MAX, Sites};
 use crate::api::HostPort;
 use std::fmt;
 use std::sync::Arc;
@@ -102,9 +103,16 @@ pub struct Record {
     pub ownership: Option<Arc<str>>,
     /// Empty in a record with an ownership.
     pub removed: Removed,
+    /// `None` while all members are in one site, and in a record with an ownership.
+    pub sites: Option<Arc<Sites>>,
 }
 
 impl Record {
+    /// A record that has nothing but its voters.
+    pub fn new(group: Id, epoch: u64, size: u8, voters: Vec<Voter>) -> Self {
+        Self { group, epoch, size, voters, ownership: None, removed: Removed::default(), sites: None }
+    }
+
     pub fn parse(text: &str) -> Option<Self> {
         let (text, ownership) =
             text.split_once(" deed=").map_or((text, None), |(text, ownership)| (text, Some(ownership)));
@@ -115,11 +123,10 @@ impl Record {
         let group = Id::parse(words.next()?)?;
         let epoch = parse_number(words.next()?).filter(|epoch| *epoch > 0)?;
         let size = parse_number(words.next()?).filter(|size| [0, 3, 5].contains(size))? as u8;
-        let (ownership, removed) = match ownership.and_then(|word| word.strip_prefix(Removed::PREFIX)) {
-            Some(list) => (None, Removed::parse(list)?),
-            None => (ownership.map(Arc::from), Removed::default()),
-        };
-        let mut record = Self { group, epoch, size, voters: Vec::new(), ownership, removed };
+        let mut record = Self::new(group, epoch, size, Vec::new());
+        if let Some(word) = ownership {
+            record.read_last_word(word)?;
+        }
         for word in words {
             let voter =
                 Voter::parse(word).filter(|voter| !record.lists(voter.id) && record.voters.len() < VOTERS_MAX)?;
@@ -128,10 +135,29 @@ impl Record {
         Some(record)
     }
 
+    /// Reads what follows `deed=`.
+    fn read_last_word(&mut self, word: &str) -> Option<()> {
+        if let Some(list) = word.strip_prefix(Removed::PREFIX) {
+            self.removed = Removed::parse(list)?;
+        } else if let Some(mut sites) = word.strip_prefix(Sites::PREFIX) {
+            if let Some((before, list)) = sites.split_once("=removed:") {
+                (sites, self.removed) = (before, Removed::parse(list)?);
+            }
+            self.sites = Some(Arc::new(Sites::parse(sites)?));
+        } else {
+            self.ownership = Some(word.into());
+        }
+        Some(())
+    }
+
     /// Checks the same limits as [`Record::parse`], so that every other member accepts the record.
     pub fn check_invariants(&self) {
         assert!(self.epoch > 0, "epochs count from 1");
         assert!(self.ownership.is_none() || self.removed.is_empty(), "a shard has no removed machines");
+        if let Some(sites) = &self.sites {
+            assert!(self.ownership.is_none(), "a shard has no sites");
+            assert!(sites.members.len() <= MEMBERS_MAX, "a record lists at most {MEMBERS_MAX} members");
+        }
         assert!(self.voters.len() <= VOTERS_MAX, "a list has at most {VOTERS_MAX} voters");
         for (at, voter) in self.voters.iter().enumerate() {
             assert!(self.voters[..at].iter().all(|earlier| earlier.id != voter.id), "a list names each voter once");
@@ -144,9 +170,9 @@ impl Record {
         format!("*2\r\n$4\r\nPING\r\n${}\r\n{text}\r\n", text.len()).into_bytes()
     }
 
-    /// A copy for log messages, in which the ownership or the removed machines would be too long.
+    /// A copy for log messages, in which the ownership, the sites or the removed machines would be too long.
     pub fn abridged(&self) -> Self {
-        Self { ownership: None, removed: Removed::default(), ..self.clone() }
+        Self::new(self.group, self.epoch, self.size, self.voters.clone())
     }
 
     pub fn is_closing(&self) -> bool {
@@ -160,6 +186,11 @@ impl Record {
     /// Rule 38: whether the operator has removed the server with this ID and address. A listed voter may have got a removed machine's address.
     pub fn has_removed(&self, id: Id, address: &HostPort) -> bool {
         !self.lists(id) && (self.removed.has_id(id) || self.removed.has_address(address))
+    }
+
+    /// Whether a voter is outside the active site, as some are during a switch.
+    pub fn is_outside(&self, voter: &Voter) -> bool {
+        self.sites.as_ref().is_some_and(|sites| sites.is_outside(voter))
     }
 
     /// How many voters are a majority of the list.
@@ -191,6 +222,11 @@ impl fmt::Display for Record {
         }
         if let Some(ownership) = &self.ownership {
             write!(f, " deed={ownership}")?;
+        } else if let Some(sites) = &self.sites {
+            write!(f, " deed={sites}")?;
+            if !self.removed.is_empty() {
+                write!(f, "={}", self.removed)?;
+            }
         } else if !self.removed.is_empty() {
             write!(f, " deed={}", self.removed)?;
         }

@@ -96,7 +96,10 @@ pub fn remove(
     let (id, rest) = match voter {
         Some(voter) => (voter.id, replicas.record_without(now.fresh(), voter, leader, local, cx)?),
         None if record.removed.has_address(&address) => return Ok(()),
-        None => (replicas.id_at(&address, &cx.node).unwrap_or(UNKNOWN_ID), record.clone()),
+        None => {
+            let listed = || record.sites.as_ref()?.id_at(&address);
+            (replicas.id_at(&address, &cx.node).or_else(listed).unwrap_or(UNKNOWN_ID), record.clone())
+        }
     };
     if rest.lists(id) {
         // A voter has just moved to this address. The next record will say so.

@@ -1,7 +1,7 @@
 //! What `INFO` and the metrics show of a server's commit quorum.
 
 use super::affiliation::Affiliation;
-use super::api::{Report, State};
+use super::api::{Report, SiteReport, StandbySite, State};
 use super::election::Election;
 use super::follower::Follower;
 use super::leader::Leader;
@@ -57,6 +57,7 @@ pub fn report(role_state: &RoleState, replicas: &Voters, now: Now, held_bytes: u
         voters_up,
         survives_primary_loss: record.is_some_and(survives),
         zone_loss,
+        sites: sites(role_state, now, cx),
         lacks_storage: role_state.lacks_storage(),
         duplicate: replicas.duplicate(now.fresh()),
         denied_by: local.peers.denying_addresses(),
@@ -70,6 +71,39 @@ pub fn report(role_state: &RoleState, replicas: &Voters, now: Now, held_bytes: u
         held_bytes,
         counts: local.counts,
     }
+}
+
+fn sites(role_state: &RoleState, now: Now, cx: &Context) -> Option<SiteReport> {
+    let (local, now_ms) = (&role_state.local, now.fresh());
+    let record = local.affiliation.record()?;
+    let sites = record.sites.as_ref()?;
+    let mut standbys = Vec::new();
+    if let Role::Leader(leader) = &role_state.role {
+        for name in sites.names().into_iter().filter(|name| *name != sites.active && *name != local.site) {
+            let is_listed = |id| sites.members_of(name).any(|member| member.id == id);
+            let reports = || leader.holders.all().filter(|heard| is_listed(heard.report.state.id));
+            standbys.push(StandbySite {
+                name: name.to_owned(),
+                members: sites.members_of(name).count(),
+                members_up: reports().filter(|heard| heard.is_recent(now_ms)).count(),
+                holder: leader.holders.holder_of(now_ms, name).map(|holder| holder.address),
+                complete_until_ms: reports().filter_map(|heard| heard.report.complete_until_ms).max(),
+                leading_ms: now_ms - leader.since_ms(),
+            });
+        }
+    }
+    let is_primary_outside = role_state.leads() && local.site != sites.active;
+    let is_standby = local.is_standby() && !role_state.leads();
+    let has_data = is_standby && local.has_data(cx);
+    Some(SiteReport {
+        active: sites.active.clone(),
+        is_standby,
+        is_switching: is_primary_outside || record.voters.iter().any(|voter| sites.is_outside(voter)),
+        complete_until_ms: local.standby.complete_until_ms().filter(|_| has_data),
+        missing_bytes: local.standby.missing_bytes(cx.node.offset()).filter(|_| has_data),
+        members: sites.members.iter().map(|member| (member.site.clone(), member.server.address.clone())).collect(),
+        standbys,
+    })
 }
 
 fn of_leader(leader: &Leader, is_list_full: bool, local: &LocalVoter, cx: &Context) -> Progress {
@@ -102,7 +136,7 @@ fn of_follower(role_state: &RoleState, follower: &Follower, election: &Election,
             let is_settled = if role_state.local.is_listed() {
                 commit_offset >= *record_end
             } else {
-                !cx.settings.quorum.votes || election.has_seen_all()
+                !cx.settings.quorum.votes || election.has_seen_all() || role_state.local.is_standby()
             };
             Progress { state, commit_offset, is_settled }
         }

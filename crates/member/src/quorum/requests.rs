@@ -5,7 +5,7 @@ use super::election::Order;
 use super::record::{Id, Voter, is_address};
 use super::role::{Intent, Role, RoleState};
 use super::voters::Voters;
-use super::wire::{Reply, Request, SEEN_HOST};
+use super::wire::{Reply, Request, SEEN_HOST, Source, StandbyReport};
 use crate::api::Now;
 use crate::context::Context;
 use repl::mutants::{Mutant, breaks};
@@ -63,7 +63,57 @@ pub fn serve(
             check_group(group, role_state)?;
             Ok(line(answer_leave(now, sender, role_state, voters, cx)))
         }
+        Request::Standby(mut report) => {
+            if report.address.0 == SEEN_HOST {
+                report.address.0 = seen_ip.to_owned();
+            }
+            let source = assign_source(now, report, role_state, voters, cx)?;
+            let state = role_state.peer_state(now.fresh(), cx);
+            Ok(line(match (source, &role_state.role) {
+                (Some(source), Role::Leader(leader)) => Reply::Source(state, source, leader.commit().unwrap_or(0)),
+                (Some(_) | None, _) => Reply::Refused(state),
+            }))
+        }
     }
+}
+
+/// Rule 43: takes the report of a member that is a standby or believes so. Returns whom it is to follow, if this server is the primary.
+pub fn assign_source(
+    now: Now,
+    report: StandbyReport,
+    role_state: &mut RoleState,
+    voters: &Voters,
+    cx: &mut Context,
+) -> Result<Option<Source>, PeerError> {
+    let (now_ms, state) = (now.fresh(), report.state);
+    if !role_state.is_bound() {
+        return Ok(None);
+    }
+    check_epoch(state.promised, role_state)?;
+    if let Some(group) = state.open_group() {
+        check_group(group, role_state)?;
+    }
+    if let (Role::Leader(leader), Some(record)) = (&role_state.role, role_state.local.affiliation.record()) {
+        if record.has_removed(state.id, &report.address) {
+            return Err(PeerError::Removed);
+        }
+        if state.id == role_state.local.id() || leader.holders.is_twin(now_ms, &report) {
+            return Err(PeerError::DuplicateId);
+        }
+    }
+    role_state.observe_peer(now, &state, cx);
+    let RoleState { role: Role::Leader(leader), local, .. } = role_state else { return Ok(None) };
+    let (site, epoch) = (report.site.clone(), local.identity.highest_epoch());
+    if !local.takes_for_standby(state.id, &site) {
+        return Ok(Some(Source::Active));
+    }
+    if is_address(&report.address) {
+        leader.holders.hear(now_ms, epoch, report);
+    }
+    if leader.commit().is_none() {
+        return Ok(Some(Source::Wait));
+    }
+    Ok(Some(leader.holders.source_for(now_ms, epoch, state.id, &site, |id| voters.is_linked(now, id, &cx.node))))
 }
 
 /// Rule 33: answers the `LEAVE` of a voter that is about to stop.

@@ -97,7 +97,7 @@ fn preferred_voters<'a>(
 ) -> Vec<Preferred<'a>> {
     let record = local.affiliation.record().expect("a primary has its record");
     let mut preferred = Vec::new();
-    for voter in &record.voters {
+    for voter in record.voters.iter().filter(|voter| !record.is_outside(voter)) {
         // The state comes from the last survey, and has the priority 0 if the voter's append-only file fails.
         let Contact::Answers(state) = local.peers.contact(local.peers.locate(voter)) else { continue };
         let Some(replica) = voters.replica_of(voter.id) else { continue };

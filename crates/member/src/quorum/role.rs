@@ -14,7 +14,8 @@ use super::force::{self, Force, Health};
 use super::identity::is_forced_since;
 use super::leader::{Leader, Origin};
 use super::local::LocalVoter;
-use super::record::{Id, Record, Voter, is_address};
+use super::record::{Id, Position, Record, Voter, is_address};
+use super::sites::{Ancestry, Sites};
 use super::storage::Holding;
 use super::timers::Timer;
 use super::wire::{PeerRole, PeerState, Reply, Request, SEEN_HOST};
@@ -22,7 +23,9 @@ use crate::api::{self, HostPort, Now};
 use crate::clocks::FreshTime;
 use crate::commit::CommitPoint;
 use crate::context::Context;
+use repl::ReplicationId;
 use repl::mutants::{Mutant, breaks};
+use std::sync::Arc;
 
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "a server has one")]
@@ -199,7 +202,11 @@ impl RoleState {
     }
 
     pub fn observe_peer(&mut self, now: Now, state: &PeerState, cx: &mut Context) {
-        if self.is_bound() && state.open_group() == self.local.affiliation.group() {
+        if !self.is_bound() || state.open_group() != self.local.affiliation.group() {
+            return;
+        }
+        let highest = self.local.identity.highest_epoch();
+        if !self.local.is_distant(state.id) || self.local.hearsay.confirm(state.id, state.promised, highest) {
             self.observe_epoch(now, state.promised, &format!("the server {}", state.id), cx);
         }
     }
@@ -434,6 +441,11 @@ impl RoleState {
         self.local.silence.note_probe(now.fresh());
         follower.note_commit(epoch, commit);
         election.observe_primary(epoch, cx);
+        if self.local.is_standby() && !election.is_candidate() {
+            // Rule 43: a probe does not take a member from its holder.
+            self.local.standby.note_probe(primary);
+            return true;
+        }
         let is_free = cx.node.is_replica() && !election.is_ordered() && is_address(&primary);
         // Probes go to the addresses of voters, so this server is a voter or is about to replace one.
         let followed_epoch = follower.followed_epoch(now.round(), true, &self.local, cx);
@@ -606,7 +618,8 @@ impl RoleState {
 
     pub fn decide(&mut self, now: Now, decision: Decision, cx: &mut Context) {
         let (local, now_ms) = (&mut self.local, now.fresh());
-        let (origin, record) = match decision {
+        let position = local.position(cx);
+        let (origin, mut record) = match decision {
             Decision::Follow { primary, epoch } => return self.follow(now, primary, epoch, cx),
             Decision::Relay { source: (host, port), why } => {
                 cx.notice(format!("Commit quorum: following {host}:{port}, since {why}"));
@@ -635,6 +648,7 @@ impl RoleState {
             Decision::Found(force) => (Origin::Forced, self.forced_record(now, force, cx)),
         };
         cx.node.promote(now.ms);
+        continue_ancestry(&mut record, position, cx.node.history().id);
         cx.push(api::Action::Replication(repl::Action::SaveRole));
         let is_forced = matches!(origin, Origin::Forced);
         self.lead(now_ms, origin, record, cx);
@@ -663,19 +677,33 @@ impl RoleState {
             voters.push(Voter { id: local.id(), address });
         }
         self.size = self.size.max(3);
-        let ownership = local.affiliation.record().and_then(|record| record.ownership.clone());
-        let removed = local
-            .affiliation
-            .record()
-            .map(|record| record.removed.without_server(local.id(), local.address().as_ref()));
-        Record { group, epoch, size: self.size, voters, ownership, removed: removed.unwrap_or_default() }
+        let mut forced = Record::new(group, epoch, self.size, voters);
+        if let Some(record) = local.affiliation.record() {
+            forced.ownership = record.ownership.clone();
+            forced.removed = record.removed.without_server(local.id(), local.address().as_ref());
+            // Rule 47: the site of the forced server becomes the active one.
+            forced.sites =
+                record.sites.as_deref().map(|old| Arc::new(Sites { active: local.site.clone(), ..old.clone() }));
+        }
+        forced
     }
 
     pub fn lead(&mut self, now_ms: FreshTime, origin: Origin, record: Record, cx: &mut Context) {
         cx.node.set_elective(true);
+        self.local.standby = Default::default();
         self.role = Role::Leader(Box::new(Leader::new(now_ms, origin, record, &mut self.local, cx)));
         self.has_news = true;
         self.farewell_until_ms = None;
+    }
+}
+
+/// Rule 44: adds the replication ID of a new primary, whose data had this position, to its first record.
+fn continue_ancestry(record: &mut Record, position: Option<Position>, id: ReplicationId) {
+    if let Some(sites) = record.sites.as_mut().map(Arc::make_mut) {
+        sites.ancestry = match position {
+            Some(at) => sites.ancestry.continued(at.epoch, at.offset, record.epoch, id),
+            None => Ancestry::new(record.epoch, id),
+        };
     }
 }
 
@@ -705,14 +733,7 @@ mod tests {
         let mut cx = Context::new([7; 20], api::Settings::default());
         cx.node.restore(repl::ReplicationId::from_random([1; 20]), 100);
         let mut role_state = RoleState::new([7; 20]);
-        let record = Record {
-            group: Id(1),
-            epoch: 1,
-            size: 3,
-            voters: Vec::new(),
-            ownership: None,
-            removed: Default::default(),
-        };
+        let record = Record::new(Id(1), 1, 3, Vec::new());
         role_state.lead(FreshTime::default(), Origin::Forced, record, &mut cx);
         role_state.check_invariants(&cx);
         role_state.local.identity.observe_epoch(2);

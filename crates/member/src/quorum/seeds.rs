@@ -67,15 +67,15 @@ pub fn seek_group(now: Now, role_state: &mut RoleState, cx: &mut Context) {
     }
 }
 
-/// The addresses at which a primary of this server's group has answered, among the seeds and the voters that they have named. A poll asks
-/// them too, because the server's own list may be empty or outdated.
+/// The addresses at which a primary of this server's group has answered, among the members of the sites, the seeds, and the voters that
+/// the seeds have named. A poll asks them too, because the server's own list may be empty or outdated.
 pub fn primaries(local: &LocalVoter) -> Vec<HostPort> {
-    if !local.seeds.are_given() {
-        return Vec::new();
-    }
     let leads = |state: PeerState| state.role == PeerRole::Primary && state.open_group() == local.affiliation.group();
-    let mut addresses = local.seeds.others(&local.announced);
-    addresses.extend(local.directory.hinted_addresses().cloned());
+    let mut addresses = local.site_addresses();
+    if local.seeds.are_given() {
+        addresses.extend(local.seeds.others(&local.announced));
+        addresses.extend(local.directory.hinted_addresses().cloned());
+    }
     addresses.retain(|address| matches!(local.peers.contact(address), Contact::Answers(state) if leads(state)));
     addresses
 }

@@ -100,7 +100,7 @@ pub(crate) fn carry_out(role_state: &mut RoleState, now: Now, order: ShardOrder,
             if let (Role::Leader(leader), Some(record)) = (&mut role_state.role, record) {
                 leader.append(
                     now.fresh(),
-                    Record { ownership: Some(ownership.into()), removed: Default::default(), ..record.clone() },
+                    Record { ownership: Some(ownership.into()), ..record.abridged() },
                     &mut role_state.local,
                     cx,
                 );

@@ -28,7 +28,7 @@ pub enum Timer {
     PrimarySearch,
     /// The delay before the log reports why no election succeeds. Servers that start together do not find each other at once.
     Explain,
-    /// How long a candidate waits for the missing promises after a refusal.
+    /// How long a candidate waits for the missing promises after a refusal. For a voter that has just answered, it waits as long as a poll.
     AfterRefusal,
     /// How long a candidate that could already win keeps fetching from a voter that is further ahead.
     OptionalFetch,
@@ -48,6 +48,24 @@ pub enum Timer {
     ReturnLasts,
     /// The delay of a return is doubled up to this.
     ReturnDelayMax,
+
+    // Sites.
+    /// The period of a standby member's reports to the primary, and of the primary's heartbeats in a group with sites.
+    Standby,
+    /// A standby member's report, and the primary's answer to it, count for this long.
+    StandbyReport,
+    /// A member that its primary has called a standby acts as one for this long, whatever its own record says.
+    Told,
+    /// How long a member of another site has to connect: after it was chosen to hold its site's link, or as a voter after an election.
+    HolderStart,
+    /// How long a holder that has lost its link keeps its place.
+    HolderGrace,
+    /// A site can take over only if it has what was committed this long ago.
+    SiteLag,
+    /// The pause between two attempts to hand over to the active site.
+    SwitchRetry,
+    /// How long a voter that has started waits for the other sites before it campaigns.
+    OtherSites,
 
     // Links and addresses.
     /// A link is reopened if a request has no answer for this long. After a partition TCP would wait far longer.
@@ -118,6 +136,14 @@ impl Timer {
             Self::ReturnWait => 1000,
             Self::ReturnLasts => 600_000,
             Self::ReturnDelayMax => 3_600_000,
+            Self::Standby => 450,
+            Self::StandbyReport => 1500,
+            Self::Told => 3000,
+            Self::HolderStart => 3500,
+            Self::HolderGrace => 1000,
+            Self::SiteLag => 1000,
+            Self::SwitchRetry => 3000,
+            Self::OtherSites => 1500,
             Self::Answer => 2000,
             Self::Reopen => 40,
             Self::UnusedLink => 10_000,
@@ -169,6 +195,12 @@ const _: () = {
     assert!(Timer::Poll.outlasts(Timer::Distant, 2));
     // A preferred server that never lasts cannot outwait the longest delay.
     assert!(Timer::ReturnDelayMax.outlasts(Timer::ReturnLasts, 1));
+    // A late report does not make a standby member count as gone, and a new holder hears of its choice in time.
+    assert!(Timer::StandbyReport.outlasts(Timer::Standby, 3));
+    assert!(Timer::Told.outlasts(Timer::StandbyReport, 1));
+    assert!(Timer::HolderStart.outlasts(Timer::StandbyReport, 2));
+    // Writers run between two attempts of a switch.
+    assert!(Timer::SwitchRetry.outlasts(Timer::ReturnWait, 2));
     // A candidate notices a dead source by its link before the fetch stalls.
     assert!(Timer::FetchStall.ms() > Timer::SourceCheck.ms() + Timer::Answer.ms());
     // The successor of a handover has time for a whole poll.

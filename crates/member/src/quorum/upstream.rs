@@ -14,6 +14,8 @@ use repl::mutants::{Mutant, breaks};
 
 /// How the reply of `PeerError::Removed` begins.
 const REMOVED: &[u8] = b"-NOMEMBER";
+/// The same for `PeerError::NotHolder`.
+const NOT_HOLDER: &[u8] = b"-BUSYSITE";
 
 /// Whether the data still equals the primary's stream.
 #[derive(Debug, Default)]
@@ -52,6 +54,7 @@ impl Upstream {
         }
         role_state.local.identity.data_replaced();
         role_state.local.known_commit = Default::default();
+        role_state.local.standby.data_replaced();
         role_state.has_keys = true;
         self.may_differ = false;
         if let Some(record) = record {
@@ -98,6 +101,9 @@ pub fn accept_record(
 pub fn judge_source(now: Now, role_state: &mut RoleState, cx: &mut Context) {
     let Some(line) = cx.node.source() else { return };
     role_state.local.refused_ms = line.starts_with(REMOVED).then_some(now.fresh());
+    if line.starts_with(NOT_HOLDER) {
+        role_state.local.standby.note_refusal(now.fresh());
+    }
     if let Some(verdict) = judge_error(line, role_state.is_bound()) {
         return cx.node.judge_source(now.ms, verdict);
     }
@@ -118,7 +124,7 @@ pub fn judge_source(now: Now, role_state: &mut RoleState, cx: &mut Context) {
 /// The verdict on an error that any product may give, and which therefore says nothing of the primary's group.
 fn judge_error(line: &[u8], is_bound: bool) -> Option<SourceVerdict> {
     let error = || base::private::reply_of_peer(line);
-    if line.starts_with(b"-LOADING") || is_bound && line.starts_with(b"-BUSY") {
+    if line.starts_with(b"-LOADING") || line.starts_with(NOT_HOLDER) || is_bound && line.starts_with(b"-BUSY") {
         return Some(SourceVerdict::NotYet(error()));
     }
     if line.starts_with(REMOVED) {
@@ -165,6 +171,10 @@ fn judge_as_member(now: Now, source: Option<PeerState>, role_state: &mut RoleSta
     affiliation.raise_floor(&cx.node);
     if source.is_some_and(|source| affiliation.is_covered_by(&source)) {
         cx.node.vouch_for_source(committed);
+    }
+    // Rule 48: a site that returns after a disaster may have the only copy of acknowledged writes.
+    if cx.settings.quorum.may_keep_copy && affiliation.record().is_some_and(|record| record.sites.is_some()) {
+        cx.node.demand_copy();
     }
     affiliation.judge(source.as_ref())
 }

@@ -1,10 +1,11 @@
-//! The replicas that could vote, and how a primary changes the list of voters (rules 12, 13 and 39).
+//! The replicas that could vote, and how a primary changes the list of voters (rules 12, 13, 39 and 46).
 
 use super::leader::Leader;
 use super::local::LocalVoter;
 use super::record::{Id, Record, VOTERS_MAX, Voter, is_address};
 use super::removal::RemovalError;
 use super::shortfall::Shortfall;
+use super::sites::Resident;
 use super::spread::{Placement, Spread, rank};
 use super::timers::Timer;
 use super::wire::{PeerState, Request};
@@ -269,13 +270,40 @@ impl Voters {
         self.replica_of(id).is_some()
     }
 
+    /// Whether a server gets a full sync or the stream from this one, and has not fallen silent.
+    pub fn is_linked(&self, now: Now, id: Id, node: &Node) -> bool {
+        let replica = self.replica_of(id).and_then(|client| node.replicas().get(client));
+        replica.is_some_and(|replica| !replica.is_online() || now.ms - replica.heard_ms() < Timer::VoterUp.ms())
+    }
+
+    /// The members that follow this server directly, each with its site, the oldest connection first.
+    pub fn residents(&self, node: &Node) -> Vec<Resident> {
+        let site_of = |id| Some(node.replicas().contact(self.replica_of(id)?)?.site().to_owned());
+        let resident = |(.., server): (_, _, Voter)| Some(Resident { site: site_of(server.id)?, server });
+        let mut all: Vec<Resident> = self.replicas(node).filter_map(resident).collect();
+        all.reverse();
+        all
+    }
+
+    /// Rule 42: tells the node which clients are standbys. A standby serves others as it is, since it has only committed data. The
+    /// candidate that has this server's promise needs all data.
+    pub fn mark_standbys(&self, local: &LocalVoter, leads: bool, node: &mut Node) {
+        let has_uncommitted = local.affiliation.record().is_some() && (leads || !local.is_standby_by_record());
+        for (&client, Introduced { state, .. }) in &self.introduced {
+            let Some(contact) = node.replicas().contact(client) else { continue };
+            let is_candidate = local.identity.candidate() == Some(state.id);
+            let is_standby = has_uncommitted && !is_candidate && local.takes_for_standby(state.id, contact.site());
+            node.set_standby(client, is_standby);
+        }
+    }
+
     /// Whether a server has said that it is about to stop.
     pub fn is_leaving(&self, id: Id) -> bool {
         self.leaving.contains_key(&id)
     }
 
     /// A replica's priority, by its last acknowledgement or else by its introduction.
-    fn priority_of(&self, id: Id, node: &Node) -> Option<u32> {
+    pub fn priority_of(&self, id: Id, node: &Node) -> Option<u32> {
         let client = self.replica_of(id)?;
         let replica = &self.introduced[&client];
         Some(if replica.has_acknowledged {
@@ -350,7 +378,9 @@ impl Voters {
                 voter.id != local.id() && !seen.iter().any(|old| old.id == voter.id || old.address == voter.address);
             let is_removed =
                 local.affiliation.record().is_some_and(|record| record.has_removed(voter.id, &voter.address));
-            let offers_to_vote = state.votes && (!is_removed || breaks(Mutant::QuorumServesRemoved));
+            let contact = self.replica_of(voter.id).and_then(|client| node.replicas().contact(client));
+            let is_standby = contact.is_some_and(|contact| local.takes_for_standby(voter.id, contact.site()));
+            let offers_to_vote = state.votes && !is_standby && (!is_removed || breaks(Mutant::QuorumServesRemoved));
             if is_new && offers_to_vote && progress.state() == ReplicaState::Streaming && ready(voter.id, progress) {
                 offers.push((rank(self.priority_of(voter.id, node).unwrap_or(state.priority)), voter.clone()));
             }
@@ -390,7 +420,11 @@ impl Voters {
         self.incoming.take_if(|(_, since_ms)| now.fresh() - *since_ms >= Timer::VoterUp.ms());
         self.leaving.retain(|_, at_ms| now.fresh() - *at_ms < Timer::Leaving.ms());
         let commit = leader.commit().unwrap_or(0);
-        let mark = std::mem::replace(&mut self.mark, commit).min(commit);
+        let mut mark = std::mem::replace(&mut self.mark, commit).min(commit);
+        if local.site != local.active_site() {
+            // The spares are far away, so under load they never have the commit offset of the last tick.
+            mark = mark.min(leader.holders.commit_before(now.fresh(), Timer::Distant));
+        }
         if record.voters.is_empty() {
             // The list of voters is empty, as after `FORCE`, so build the first list.
             let voters = self.first_list(now, size.max(record.size), local, cx).ok()?;
@@ -445,8 +479,8 @@ impl Voters {
         let can_store = |id| leader.storage.failing_since(id).is_none();
         let has_mark =
             |id, _: &Progress| can_store(id) && leader.acknowledged(id).is_some_and(|last| last.offset >= mark);
-        let own_offer =
-            self.own_voter(local).filter(|_| cx.settings.quorum.votes && can_store(local.id()) || local.is_listed());
+        let offers_to_vote = cx.settings.quorum.votes && can_store(local.id()) && !local.is_standby_by_record();
+        let own_offer = self.own_voter(local).filter(|_| offers_to_vote || local.is_listed());
         let offers = own_offer.into_iter().chain(self.offers(local, &cx.node, has_mark)).collect();
         Review { now_ms, record, offers, voters: self, leader, local, cx }
     }
@@ -535,7 +569,7 @@ impl Review<'_> {
     fn remove_voter(&self) -> Option<(Record, String)> {
         let spread = self.voters.spread(&self.record.voters, self.local, self.cx);
         let mut candidates: Vec<&Voter> = self.record.voters.iter().rev().collect();
-        candidates.sort_by_key(|voter| Reverse(spread.dispensability(voter.id)));
+        candidates.sort_by_key(|voter| Reverse((self.record.is_outside(voter), spread.dispensability(voter.id))));
         for removal in Removal::ALL {
             for &voter in &candidates {
                 if !self.applies(removal, voter) {
@@ -611,6 +645,12 @@ impl Review<'_> {
     /// Rule 39: the spares that should replace a running voter. Nothing forces such a change, so it waits until the whole group is well.
     fn swaps(&self) -> Vec<Swap> {
         let listed = &self.record.voters;
+        if let Some(voter) = self.outgoing_voter() {
+            let why = |spare: &Voter| format!("{spare} is in the active site, and {voter} is not");
+            let mut spares: Vec<&Voter> = self.spare().into_iter().collect();
+            spares.extend(self.spares().filter(|spare| Some(*spare) != self.spare()));
+            return spares.into_iter().filter_map(|spare| self.replace(voter, spare, &why(spare))).collect();
+        }
         let is_well = |voter: &Voter| self.is_up(voter.id) && self.leader.storage.failing_since(voter.id).is_none();
         let is_calm = self.leader.is_settled() && listed.iter().all(is_well) && self.knows_who_runs();
         if listed.len() != self.record.size.into() || !is_calm || breaks(Mutant::QuorumIgnoresZones) {
@@ -620,6 +660,18 @@ impl Review<'_> {
         self.spares().filter(|spare| self.is_steady(spare.id)).filter_map(|spare| self.swap(spare, &spread)).collect()
     }
 
+    /// Rule 46: the next voter that a switch replaces, first one that is down. The primary hands over instead.
+    fn outgoing_voter(&self) -> Option<&Voter> {
+        if breaks(Mutant::QuorumForgetsSwitch) && self.record.epoch > 1 {
+            return None;
+        }
+        let is_due =
+            self.record.voters.len() == self.record.size.into() && self.leader.is_settled() && self.knows_who_runs();
+        let outside =
+            self.record.voters.iter().filter(|voter| voter.id != self.local.id() && self.record.is_outside(voter));
+        outside.min_by_key(|voter| self.is_up(voter.id)).filter(|_| is_due)
+    }
+
     /// Whether a spare has been connected for a while. One that keeps restarting must not keep changing the list.
     /// A primary that is not listed counts as a spare too.
     fn is_steady(&self, id: Id) -> bool {
@@ -627,17 +679,20 @@ impl Review<'_> {
         id == self.local.id() || since_ms.is_some_and(|since_ms| self.now_ms - since_ms >= Timer::Steady.ms())
     }
 
-    /// The spare is added first if the list has room, because a list of two survives no failure.
     fn swap(&self, spare: &Voter, spread: &Spread) -> Option<Swap> {
         let placement = self.voters.placement(spare.id, self.local, self.cx)?;
         let id = spread.gives_way_to(placement, self.cx.settings.quorum.return_after_ms > 0)?;
         let voter = self.record.voters.iter().find(|voter| voter.id == id)?;
+        self.replace(voter, spare, &format!("{spare} has a better zone or priority than {voter}"))
+    }
+
+    /// The spare is added first if the list has room, because a list of two survives no failure.
+    fn replace(&self, voter: &Voter, spare: &Voter, why: &str) -> Option<Swap> {
         let (record, what) = if self.record.voters.len() < VOTERS_MAX {
             (self.with_spare(spare), format!("{spare} is added"))
         } else {
             (self.without(voter)?, format!("{voter} is removed"))
         };
-        let why = format!("{what}, since {spare} has a better zone or priority than {voter}");
-        Some(Swap { spare: spare.clone(), record, why })
+        Some(Swap { spare: spare.clone(), record, why: format!("{what}, since {why}") })
     }
 }

@@ -9,7 +9,9 @@
 //!   QUORUM BUSY <group> <epoch> <id> <primary|follower>            +OK
 //!   QUORUM LEAVE <group> <id>                                      +WAIT | +OK
 //!   QUORUM PEERS <group> <id> <host> <port>                        +PEERS <count> <id>@<host>:<port> … <state> | +REFUSED <state>
+//!   QUORUM STANDBY <site> <host> <port> <complete until> <state>   +SOURCE <source> <commit> <state> | +REFUSED <state>
 //!
+//!   <source> active | holder | wait | <id>@<host>:<port>
 //!   <state>  <group|-> <id> <promised> <epoch> <offset> <role> <votes> <priority> <ms since last probe>
 //! ```
 //! A server whose data has no position names the epoch 0. The host `-` stands for the address that the request comes from.
@@ -99,6 +101,52 @@ pub enum Request {
     Peers { group: Id, sender: Voter },
     Busy { group: Id, epoch: u64, sender: Id, leads: bool },
     Leave { group: Id, sender: Id },
+    Standby(StandbyReport),
+}
+
+/// What a member of a standby site tells the primary.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StandbyReport {
+    pub site: String,
+    pub address: HostPort,
+    /// The member has all writes that were acknowledged before this Unix time in milliseconds. The wire has 0 for `None`.
+    pub complete_until_ms: Option<i64>,
+    pub state: PeerState,
+}
+
+/// Whom a member that has sent a [`StandbyReport`] is to follow (rule 43).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// The primary, because the member is no standby.
+    Active,
+    /// The primary, because the member holds its site's link.
+    Holder,
+    /// Nobody so far.
+    Wait,
+    /// This holder.
+    Via(Voter),
+}
+
+impl Source {
+    fn parse(word: &str) -> Option<Self> {
+        match word {
+            "active" => Some(Self::Active),
+            "holder" => Some(Self::Holder),
+            "wait" => Some(Self::Wait),
+            _ => Voter::parse(word).map(Self::Via),
+        }
+    }
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Active => f.write_str("active"),
+            Self::Holder => f.write_str("holder"),
+            Self::Wait => f.write_str("wait"),
+            Self::Via(holder) => holder.fmt(f),
+        }
+    }
 }
 
 impl Request {
@@ -123,6 +171,14 @@ impl Request {
             has(&[5]).and(Some(Self::Busy { group: id(1)?, epoch: number(2)?, sender: id(3)?, leads }))
         };
         let leave = || has(&[3]).and(Some(Self::Leave { group: id(1)?, sender: id(2)? }));
+        let standby = || {
+            Some(Self::Standby(StandbyReport {
+                site: text(1).filter(|site| base::site::is_name(site))?.to_owned(),
+                address: parse_host_port(text(2)?, text(3)?)?,
+                complete_until_ms: Some(number(4)? as i64).filter(|ms| *ms > 0),
+                state: PeerState::parse(&words.get(5..)?.join(&b' '))?,
+            }))
+        };
         let (request, form) = if is("status") {
             (has(&[1]).map(|()| Self::Status), "QUORUM STATUS")
         } else if is("elect") {
@@ -137,6 +193,8 @@ impl Request {
             (busy(), "QUORUM BUSY <group> <epoch> <id> <primary|follower>")
         } else if is("leave") {
             (leave(), "QUORUM LEAVE <group> <id>")
+        } else if is("standby") {
+            (standby(), "QUORUM STANDBY <site> <host> <port> <complete until> <state>")
         } else {
             (None, "QUORUM STATUS, ELECT, PROBE, STAND, PEERS, BUSY, LEAVE, FOUND or FORGET")
         };
@@ -156,6 +214,9 @@ impl Request {
                 format!("QUORUM PEERS {group} {id} {host} {port}")
             }
             Self::Leave { group, sender } => format!("QUORUM LEAVE {group} {sender}"),
+            Self::Standby(StandbyReport { site, address: (host, port), complete_until_ms, state }) => {
+                format!("QUORUM STANDBY {site} {host} {port} {} {state}", complete_until_ms.unwrap_or(0))
+            }
             Self::Busy { group, epoch, sender, leads } => {
                 format!("QUORUM BUSY {group} {epoch} {sender} {}", if *leads { "primary" } else { "follower" })
             }
@@ -172,9 +233,10 @@ impl Request {
             (Self::Leave { .. }, _) if text == "WAIT" => Some(Reply::Wait),
             (Self::Leave { .. }, Some(("REFUSED", rest))) => state(rest).map(Reply::Refused),
             (Self::Stand { .. } | Self::Busy { .. } | Self::Leave { .. }, _) => (text == "OK").then_some(Reply::Ok),
-            (Self::Elect { .. } | Self::Probe { .. } | Self::Peers { .. }, Some(("REFUSED", rest))) => {
-                state(rest).map(Reply::Refused)
-            }
+            (
+                Self::Elect { .. } | Self::Probe { .. } | Self::Peers { .. } | Self::Standby(_),
+                Some(("REFUSED", rest)),
+            ) => state(rest).map(Reply::Refused),
             (Self::Peers { group, .. }, Some(("PEERS", rest))) => {
                 let (count, rest) = rest.split_once(' ')?;
                 let count = parse_number(count).filter(|count| *count <= VOTERS_MAX as u64)? as usize;
@@ -191,7 +253,11 @@ impl Request {
                 let (_, id) = rest.split_once(' ').filter(|(answered, _)| parse_number(answered) == Some(*number))?;
                 Some(Reply::Alive(*number, Id::parse(id)?))
             }
-            (Self::Elect { .. } | Self::Probe { .. } | Self::Peers { .. }, _) => None,
+            (Self::Standby(_), Some(("SOURCE", rest))) => {
+                let [source, commit, primary] = rest.splitn(3, ' ').collect::<Vec<_>>()[..] else { return None };
+                Some(Reply::Source(state(primary)?, Source::parse(source)?, parse_number(commit)?))
+            }
+            (Self::Elect { .. } | Self::Probe { .. } | Self::Peers { .. } | Self::Standby(_), _) => None,
         }
     }
 }
@@ -206,6 +272,8 @@ pub enum Reply {
     Alive(u64, Id),
     /// Who answers, and the voters that it reaches.
     Peers(PeerState, Vec<Voter>),
+    /// The primary that answers, whom the standby is to follow, and the commit offset.
+    Source(PeerState, Source, u64),
     /// The primary is replacing the voter that has sent `LEAVE`.
     Wait,
     Ok,
@@ -214,7 +282,11 @@ pub enum Reply {
 impl Reply {
     pub fn state(&self) -> Option<&PeerState> {
         match self {
-            Self::State(state) | Self::Promise(state) | Self::Refused(state) | Self::Peers(state, _) => Some(state),
+            Self::State(state)
+            | Self::Promise(state)
+            | Self::Refused(state)
+            | Self::Peers(state, _)
+            | Self::Source(state, ..) => Some(state),
             Self::Alive(..) | Self::Wait | Self::Ok => None,
         }
     }
@@ -234,6 +306,7 @@ impl fmt::Display for Reply {
                 }
                 write!(f, " {state}")
             }
+            Self::Source(state, source, commit) => write!(f, "SOURCE {source} {commit} {state}"),
             Self::Wait => f.write_str("WAIT"),
             Self::Ok => f.write_str("OK"),
         }

@@ -1,4 +1,4 @@
-//! QUORUM, REPLCONF quorum and REPLICAOF NO ONE FORCE: passes what other members and operators ask of the commit quorum to the member.
+//! QUORUM, REPLCONF quorum, FAILOVER SITE and REPLICAOF NO ONE FORCE: passes what other members and operators ask of the commit quorum to the member.
 
 use super::replication::{current, ip_of, seen_ip};
 use crate::os::log::log;
@@ -13,7 +13,7 @@ use member::{Event, HostPort};
 use resp::Args;
 
 /// The most words in a member's request. Further words are ignored.
-const WORDS_MAX: usize = 8;
+const WORDS_MAX: usize = 16;
 
 /// Whether the current client may act as a quorum member. Also sets the client's `VOTER` flag to match.
 fn check_and_mark_voter(e: &mut Engine) -> bool {
@@ -50,7 +50,7 @@ const HELP: &[(&str, &str)] = &[
     ("FORGET", "Stop calling the members that REPLICAOF NO ONE FORCE has left behind."),
     ("STATUS", "Show this server's state as the other voters see it. INFO replication is easier to read."),
     (
-        "ELECT|PROBE|STAND|PEERS|BUSY|LEAVE ...",
+        "ELECT|PROBE|STAND|PEERS|BUSY|LEAVE|STANDBY ...",
         "For the voters among themselves. `rekindle group` has the commands for operators.",
     ),
 ];
@@ -95,7 +95,7 @@ fn parse_address(host: &[u8], port: &[u8]) -> Option<HostPort> {
     Some((str::from_utf8(host).ok()?.to_owned(), u16::try_from(base::num::parse_i64(port)?).ok()?))
 }
 
-/// QUORUM STATUS | ELECT … | PROBE … | STAND … | PEERS … | BUSY … | LEAVE …
+/// QUORUM STATUS | ELECT … | PROBE … | STAND … | PEERS … | BUSY … | LEAVE … | STANDBY …
 fn answer_member(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let (words, seen_ip) = (a.iter_from(1).take(WORDS_MAX).collect::<Vec<_>>(), seen_ip(e));
     let request = PeerRequest { words: &words, seen_ip: &seen_ip, has_right: check_and_mark_voter(e) };
@@ -114,6 +114,15 @@ fn answer_member(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     }
 }
 
+/// `FAILOVER SITE name`.
+pub fn switch(services: &mut Services, e: &mut Engine, site: &[u8]) -> Result {
+    let site = String::from_utf8_lossy(site);
+    let outcome = services.membership.change(e, |member, now| member.founder().switch(now, &site));
+    outcome.map_err(|error| Error::new(error.to_string()))?;
+    e.out().ok();
+    Ok(())
+}
+
 /// REPLCONF quorum state.
 pub fn introduce(services: &mut Services, e: &mut Engine, state: &[u8]) -> Result {
     let (client, seen_ip, own_ip) = (current(e), seen_ip(e), ip_of(&e.client().laddr));
@@ -130,7 +139,16 @@ pub fn force(services: &mut Services, e: &mut Engine, word: Option<&[u8]>) -> Re
         let report = services.membership.quorum_report(crate::dispatch::membership::now(e));
         let data = Finding::Data { epoch: report.epoch, offset: services.membership.offset() };
         e.out().array(1 + sightings.len());
-        e.out().bulk(format!("this server {}", if report.can_stand { data } else { Finding::NoData }).as_bytes());
+        let mut own = format!("this server {}", if report.can_stand { data } else { Finding::NoData });
+        if let Some(sites) = &report.sites {
+            if let Some(time) = sites.complete_until_ms.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok()) {
+                own += &format!(", with all writes from before {time:.3}");
+            }
+            if let Some(bytes @ 1..) = sites.missing_bytes {
+                own += &format!(", and is known to lack {bytes} bytes");
+            }
+        }
+        e.out().bulk(own.as_bytes());
         for Sighting { address: (host, port), finding } in sightings {
             e.out().bulk(format!("{host}:{port} {finding}").as_bytes());
         }

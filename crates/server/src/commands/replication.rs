@@ -79,13 +79,16 @@ pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-/// `FAILOVER [TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]`.
+/// `FAILOVER [TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]`, or `FAILOVER SITE name`.
 pub fn failover(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let refused = |error: FailoverError| Error::new(format!("ERR {error}"));
     if a.len() == 2 && is(&a[1], "abort") {
         services.membership.change(e, |member, now| member.failover(now, None)).map_err(refused)?;
         e.out().ok();
         return Ok(());
+    }
+    if a.len() == 3 && is(&a[1], "site") {
+        return super::quorum::switch(services, e, &a[2]);
     }
     let mut request = FailoverRequest::default();
     let mut i = 1;
@@ -262,6 +265,11 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                 capabilities.zstd_pieces |= is(value, "zstd-pieces");
             }
             () if is(option, "zone") => contact(services, e).zone = base::zone::label(value),
+            () if is(option, "site") => {
+                let name = str::from_utf8(value).ok().filter(|name| base::site::is_name(name));
+                let name = name.ok_or_else(|| Error::new(format!("ERR a site's name has {}", base::site::FORM)))?;
+                contact(services, e).site = Some(name.to_owned());
+            }
             () if is(option, "version") => {
                 let (contact, format) = (contact(services, e), repl::FieldFormat::of_version(value));
                 contact.field_format = format;

@@ -13,7 +13,7 @@ use member::{Access, Action, EngineState, Event, Loaded, Member, Now, Output, St
 use node::round::{self, RoundHost};
 use node::{DataNode, Host};
 use persist::disk::{Disk, Mode};
-use repl::{Feed, Identity, PsyncAnswer, ReplicaId, ReplicationId};
+use repl::{Feed, PsyncAnswer, ReplicaId, ReplicationId};
 use std::collections::VecDeque;
 
 const STEPS: usize = 120;
@@ -600,7 +600,7 @@ impl World<'_> {
         let (attempt, offset) = (member.attempt(), member.offset());
         let resumes = member.position().is_some_and(|(own, _)| own == id);
         self.process.to_primary = None;
-        self.input(Event::Replication(repl::Event::LinkOpened { attempt, identity: Identity::default() }));
+        self.input(Event::Replication(repl::Event::LinkOpened { attempt, identity: Box::default() }));
         while let Some(bytes) = self.process.to_primary.take() {
             let commands = bytes.iter().filter(|byte| **byte == b'*').count();
             let asks = |word| String::from_utf8_lossy(&bytes).contains(word);

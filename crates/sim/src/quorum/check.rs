@@ -15,11 +15,13 @@
 //! | an id never reports less than it has acknowledged, nor more than it has | `ACK`, `PROMISE`, and each start |
 //! | a full sync erases no write without a kept copy or an operator's word, unless its group never answered it | every full sync |
 //! | an acknowledged deletion of a user is never undone (`revocations.rs`) | every answer |
+//! | a standby has only committed data, and all that was answered before the time that it names (`standbys.rs`) | every batch that it runs |
 //! | a command that got an error changed nothing; histories are linearizable | the end of the run |
 
 use super::history::{End, History};
 use super::revocations::Revocations;
 use super::slow_work::Cost;
+use super::standbys::Standbys;
 use super::store::{Command, KEYS, Store, Value, Version};
 use crate::erasure::Replaced;
 use crate::replication::Tree;
@@ -48,6 +50,14 @@ pub struct Counts {
     pub lost_zones: u64,
     /// Healthy groups whose primary had to settle while the preferred server kept restarting.
     pub settled_returns: u64,
+    /// Healthy groups that had to move to the other site.
+    pub switches: u64,
+    /// Healthy groups whose standby site had to take over after a disaster, and to take the other site back.
+    pub disasters: u64,
+    /// Healthy groups whose standby site had to resume after several elections.
+    pub resumed_sites: u64,
+    /// Batches after which a standby's time was checked against the answers.
+    pub standby_claims: u64,
     /// Elections that were won.
     pub elections: u64,
     /// Voters that were added or removed.
@@ -109,6 +119,10 @@ impl std::ops::AddAssign for Counts {
         self.full_disk_trials += other.full_disk_trials;
         self.lost_zones += other.lost_zones;
         self.settled_returns += other.settled_returns;
+        self.switches += other.switches;
+        self.disasters += other.disasters;
+        self.resumed_sites += other.resumed_sites;
+        self.standby_claims += other.standby_claims;
         self.elections += other.elections;
         self.list_changes += other.list_changes;
         self.removals += other.removals;
@@ -176,7 +190,7 @@ pub struct Group {
     /// The most that a reply has shown, and the epoch of that reply.
     answered: (Version, u64),
     /// The first record of its latest epoch.
-    latest_win: usize,
+    pub(super) latest_win: usize,
 }
 
 impl Group {
@@ -204,6 +218,7 @@ pub struct Checker {
     pub tree: Tree,
     pub tables: Tables,
     pub revocations: Revocations,
+    pub standbys: Standbys,
     pub history: History,
     pub records: Vec<Record>,
     pub groups: Vec<Group>,
@@ -244,6 +259,14 @@ impl Checker {
         match self.had[server].last_mut() {
             Some(last) if !is_replaced => *last = version,
             Some(_) | None => self.had[server].push(version),
+        }
+    }
+
+    /// A server is granted a partial resync by a source that has this data.
+    pub fn resumes(&mut self, server: usize, source: &Store) {
+        let own = self.had.get(server).and_then(|had| had.last()).copied().unwrap_or(Version::EMPTY);
+        if !self.tree.includes(source.version, own) {
+            self.fail(format!("server {server} resumes with data that its source lacks"));
         }
     }
 
@@ -349,7 +372,7 @@ impl Checker {
 
     /// No record comes from a server that it lists as removed, or adds such a server to the voters. `store` has the record before.
     fn judge_removed(&mut self, author: usize, text: &str, voters: &[(String, usize)], store: &Store) {
-        let Some((_, list)) = text.split_once(" deed=removed:") else { return };
+        let Some((_, list)) = text.split_once("=removed:") else { return };
         self.counts.removals += 1;
         let before = store.record.map_or(&[][..], |before| &self.records[before].voters).to_vec();
         for entry in list.split(',') {
@@ -370,6 +393,9 @@ impl Checker {
         self.counts.elections += 1;
         if epoch > answered_in && !self.tree.includes(version, answered) {
             self.fail(format!("server {server} wins epoch {epoch} without what was answered in epoch {answered_in}"));
+        }
+        if !self.tree.includes(version, self.standbys.due_in(group, epoch)) {
+            self.fail(format!("server {server} wins epoch {epoch} without what a standby has"));
         }
         if epoch < self.records[before].epoch {
             self.fail(format!("server {server} wins epoch {epoch} with the data of a later one"));
@@ -428,6 +454,7 @@ impl Checker {
             "with data that the winner of a later epoch lacks"
         } else {
             self.groups[group].answered = (shown, epoch);
+            self.standbys.note_answer(self.now, group, shown);
             self.counts.forced_writes += u64::from(first_epoch > FORCE_STEP);
             return;
         };

@@ -114,6 +114,10 @@ pub enum FaultKind {
     Outage(Loss),
     /// All servers of its zone crash, or without a loss are cut off.
     ZoneOutage(Option<Loss>),
+    /// The link between the sites stops these messages of its site.
+    SiteCut(Way),
+    /// All servers of its site crash.
+    SiteOutage(Loss),
     /// The operator gives it an order.
     Order(Order),
     /// The operator tells a sentinel to fail over.
@@ -331,6 +335,11 @@ impl World {
                 let zone: u32 = self.neighbours(s).into_iter().map(|s| 1 << s).sum();
                 self.cut(zone, !zone, Way::Both, ms);
             }
+            FaultKind::SiteCut(way) => {
+                let site: u32 = self.site_mates(s).into_iter().map(|s| 1 << s).sum();
+                self.cut(site, !site & ((1 << FIRST_SENTINEL) - 1), way, ms);
+            }
+            FaultKind::SiteOutage(loss) => self.site_mates(s).into_iter().for_each(|s| self.crash(s, loss, ms)),
             FaultKind::Order(order) => {
                 server.machine.down_ms = ms;
                 self.give(s, Input::Order(order));

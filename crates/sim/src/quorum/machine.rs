@@ -123,6 +123,11 @@ impl Machine {
         self.options.zone.map_or("", |zone| super::zones::ZONES[zone]).into()
     }
 
+    /// `site`.
+    pub fn site(&self) -> String {
+        super::sites::SITES[self.options.site].into()
+    }
+
     // Clocks. Each has its own origin, so that mixing two shows.
 
     fn counted_us(&self, ms: Time) -> u64 {

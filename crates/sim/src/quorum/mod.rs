@@ -16,6 +16,7 @@
 //! | `slow_work.rs` | big writes on slow links and slow commands, as faults and as a last trial of the healed group |
 //! | `procedures.rs` | `FORCE` with a majority that returns, and the retirement of voters |
 //! | `zones.rs` | zones with delays between them, the loss of one, and the return to a preferred server |
+//! | `sites.rs`, `standbys.rs` | a standby site behind a slow link, switches and disasters; what a standby's data must be |
 //! | `world.rs`, `wire.rs` | who is told what happens; time and connections |
 //! | `machine.rs`, `store.rs` | what outlives a process; the keys and their commands |
 //! | `driver/` | the host of a server's `node::DataNode`: its clients, links, files and local reads |
@@ -39,7 +40,9 @@ pub(crate) mod plan;
 mod procedures;
 mod revocations;
 mod sentinels;
+mod sites;
 pub(crate) mod slow_work;
+mod standbys;
 pub(crate) mod store;
 pub(crate) mod wire;
 pub(crate) mod world;
@@ -51,6 +54,7 @@ pub use faults::{Clocks, Fault, FaultKind, Loss, Moment, Target, Way};
 pub use phases::{NO_RECOVERY, SELF_FAILOVER_BOUND_MS, SENTINEL_BOUND_MS, run};
 pub use plan::{Persistence, Plan, Sentinels};
 pub use procedures::{RETIREMENT_FAILS, Retirement};
+pub use sites::{SITES_FAIL, SiteTrial};
 pub use slow_work::{Cost, SLOW_WORK_FAILS, Trial};
 pub use store::Command;
 pub use world::{Backup, World};

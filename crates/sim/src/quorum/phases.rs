@@ -105,7 +105,11 @@ impl World {
                 .process
                 .as_ref()
                 .is_some_and(|process| process.store.record.is_none() && !seeks(process));
-            if self.follows(s) != Some(leader) && (is_new || was_meddled_with) {
+            // A standby finds its source by itself, once it has met the primary.
+            let has_holder = self.follows(s).is_some_and(|source| self.running_in(self.site_of(s)).contains(&source));
+            let is_standby = self.site_of(s) != self.active_site()
+                && (has_holder || self.report(s).and_then(|report| report.sites).is_some_and(|sites| sites.is_standby));
+            if self.follows(s) != Some(leader) && !is_standby && (is_new || was_meddled_with) {
                 self.order(s, Order::Follow(leader));
             }
         }
@@ -115,7 +119,8 @@ impl World {
     pub(super) fn is_list_full(&self) -> bool {
         let Some(process) = self.leader().and_then(|s| self.servers[s].process.as_ref()) else { return false };
         let size = process.store.record.map_or(0, |record| self.check.records[record].size);
-        let willing = self.processes().filter(|(s, _)| self.servers[*s].machine.options.votes).count();
+        let active = self.running_in(self.active_site());
+        let willing = active.iter().filter(|s| self.servers[**s].machine.options.votes).count();
         let report = process.report();
         report.voters_up >= willing.min(size.into()) && report.voters.len() <= size.into() && report.removed.is_empty()
     }
@@ -178,7 +183,7 @@ impl World {
                 None => format!("{NO_RECOVERY}: its list does not fill up"),
             });
         } else if self.plan.shares {
-            self.compare_tables(bound_ms + REFILL_BOUND_MS);
+            self.compare_tables(bound_ms + REFILL_BOUND_MS, is_manual);
         }
         if let Some(retirement) = self.plan.retirement.filter(|_| self.is_calm()) {
             self.try_retirement(retirement);
@@ -192,6 +197,9 @@ impl World {
         if let Some(trial) = self.plan.zone_trial {
             self.try_zones(trial);
         }
+        if let Some(trial) = self.plan.site_trial {
+            self.try_sites(trial);
+        }
         Some(took_ms)
     }
 
@@ -202,7 +210,7 @@ impl World {
     }
 
     /// The clients stop changing the shared users and options, and all servers must get the same.
-    fn compare_tables(&mut self, bound_ms: u64) {
+    fn compare_tables(&mut self, bound_ms: u64, is_manual: bool) {
         self.clients.iter_mut().for_each(|client| client.shares = false);
         let mut next_order_at = self.now();
         self.run_until(bound_ms, LOOK_MS, |world| {
@@ -212,6 +220,9 @@ impl World {
             if world.now() >= next_order_at {
                 next_order_at = world.now() + 1000;
                 world.point_at_leader();
+                if is_manual && world.leader().is_none() {
+                    world.promote_somebody();
+                }
             }
             false
         });
@@ -258,6 +269,7 @@ impl Explored for Plan {
         |plan| plan.retirement = None,
         |plan| plan.tries_full_disk = false,
         |plan| plan.zone_trial = None,
+        |plan| plan.site_trial = None,
         |plan| plan.delay_ms = (1, 1),
         |plan| plan.servers.iter_mut().for_each(|server| server.clock_rate = 1000),
     ];

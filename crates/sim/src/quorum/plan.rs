@@ -5,6 +5,7 @@ use super::driver::Order;
 use super::faults::{Fault, FaultKind, draw_faults};
 use super::machines;
 use super::procedures::{self, Retirement};
+use super::sites::SiteTrial;
 use super::slow_work::{self, Trial};
 use super::zones::ZoneTrial;
 use crate::Time;
@@ -51,6 +52,8 @@ pub struct ServerPlan {
     pub votes: bool,
     /// The number of its zone.
     pub zone: Option<usize>,
+    /// The number of its site.
+    pub site: usize,
     /// How many milliseconds its clocks count in a second.
     pub clock_rate: u64,
 }
@@ -98,6 +101,8 @@ pub struct Plan {
     pub delay_ms: (u64, u64),
     /// How much longer a message takes between the zones 0 and 1, 0 and 2, and 1 and 2.
     pub zone_delays_ms: [u64; 3],
+    /// How much longer a message takes between the sites, and how many bytes a connection between them carries in a millisecond.
+    pub site_link: (u64, u64),
     /// How long a message waits at most behind the stream of its sender, on a slow link.
     pub queue_ms: u64,
     /// How many messages of a thousand are lost, and come late.
@@ -128,6 +133,8 @@ pub struct Plan {
     pub tries_full_disk: bool,
     /// What a group with zones must survive in place of those trials.
     pub zone_trial: Option<ZoneTrial>,
+    /// The same for a group with a standby site.
+    pub site_trial: Option<SiteTrial>,
 }
 
 impl Plan {
@@ -137,7 +144,7 @@ impl Plan {
             seed: 1,
             voters,
             servers: vec![
-                ServerPlan { persistence, priority: 100, votes: true, zone: None, clock_rate: 1000 };
+                ServerPlan { persistence, priority: 100, votes: true, zone: None, site: 0, clock_rate: 1000 };
                 servers
             ],
             founds_at: None,
@@ -157,6 +164,7 @@ impl Plan {
             saves_role: true,
             delay_ms: (1, 1),
             zone_delays_ms: [0; 3],
+            site_link: (30, 5000),
             queue_ms: 0,
             lost_per_mille: 0,
             sync_ms: 2,
@@ -172,11 +180,18 @@ impl Plan {
             retirement: None,
             tries_full_disk: false,
             zone_trial: None,
+            site_trial: None,
         }
     }
 
     /// The plan of a seed.
     pub fn from_seed(seed: u64) -> Self {
+        let plan = Self::in_one_site(seed);
+        if Rng::new(seed ^ 0x517E5).below(16) == 0 { plan.with_sites() } else { plan }
+    }
+
+    /// The same without a standby site.
+    pub fn in_one_site(seed: u64) -> Self {
         let mut plan = Self::without_procedures(seed);
         procedures::mix_in(&mut Rng::new(seed ^ 0xF0_4CE), &mut plan);
         machines::mix_in(&mut Rng::new(seed ^ 0x5EED5), &mut plan);
@@ -244,6 +259,11 @@ impl Plan {
             self.clients.push(Habits { pause_ms, window: 3, write_percent: 0, patience_ms: 1000 });
         }
         self
+    }
+
+    /// Whether there is a second site.
+    pub fn has_sites(&self) -> bool {
+        self.servers.iter().any(|server| server.site > 0)
     }
 
     /// Whether the operator points a server somewhere.

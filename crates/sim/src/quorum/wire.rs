@@ -150,6 +150,11 @@ pub struct Wire {
     /// The zone of each server, and the [delays](super::Plan::zone_delays_ms) between the zones.
     pub zones: [Option<usize>; NODES],
     pub zone_delays_ms: [u64; 3],
+    /// The site of each server, and the [link](super::Plan::site_link) between the sites.
+    pub sites: [Option<usize>; NODES],
+    pub site_link: (u64, u64),
+    /// The bytes of replication streams, and the snapshots, that have been sent across that link.
+    pub crossed: (u64, u64),
     /// Until when each node's streams fill its link.
     full_until: [Time; NODES],
     /// Print what happens.
@@ -172,6 +177,9 @@ impl Wire {
             queue_ms: 0,
             zones: [None; NODES],
             zone_delays_ms: [0; 3],
+            sites: [None; NODES],
+            site_link: (0, 0),
+            crossed: (0, 0),
             full_until: [0; NODES],
             verbose,
         }
@@ -300,13 +308,19 @@ impl Wire {
     }
 
     fn bandwidth(&self, socket: Socket) -> Option<u64> {
-        [socket, socket.peer()].into_iter().filter_map(|end| self.bandwidths[self.node(end)]).min()
+        let own = [socket, socket.peer()].into_iter().filter_map(|end| self.bandwidths[self.node(end)]);
+        own.chain(self.crosses_sites(socket).then_some(self.site_link.1)).min()
+    }
+
+    fn crosses_sites(&self, socket: Socket) -> bool {
+        self.sites[self.node(socket)].zip(self.sites[self.node(socket.peer())]).is_some_and(|(one, other)| one != other)
     }
 
     /// Sends bytes of a replication stream, in as many pieces as the link needs.
     pub fn send_stream(&mut self, from: Socket, bytes: &[u8]) {
         let piece_bytes = self.bandwidth(from).map_or(usize::MAX, |bytes_per_ms| (bytes_per_ms * PIECE_MS) as usize);
         if self.is_open(from) {
+            self.crossed.0 += if self.crosses_sites(from) { bytes.len() as u64 } else { 0 };
             for piece in bytes.chunks(piece_bytes) {
                 self.transmit(from, Parcel::Bytes(piece.to_vec()), 0);
             }
@@ -321,11 +335,14 @@ impl Wire {
     fn transmit(&mut self, from: Socket, parcel: Parcel, queued_ms: u64) {
         let bytes = if let Parcel::Bytes(bytes) = &parcel { bytes.len() as u64 } else { 0 };
         let sending_ms = self.bandwidth(from).map_or(0, |bytes_per_ms| bytes / bytes_per_ms);
+        let crosses_sites = self.crosses_sites(from);
+        self.crossed.1 += u64::from(crosses_sites && matches!(parcel, Parcel::Snapshot(_)));
         let (sender, to) = (self.node(from), &mut self.ends[from.peer().0]);
         if !self.net.reaches(sender, to.node) || !to.stalled.is_empty() {
             return to.stalled.push(parcel);
         }
         let distance_ms = match (self.zones[sender], self.zones[to.node]) {
+            _ if crosses_sites => self.site_link.0,
             (Some(one), Some(other)) if one != other => self.zone_delays_ms[one + other - 1],
             (Some(_) | None, _) => 0,
         };

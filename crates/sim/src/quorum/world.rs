@@ -67,7 +67,7 @@ impl World {
     pub(crate) fn of(machines: Vec<Machine>, plan: Plan, verbose: bool) -> Self {
         let net = Network::new(NODES, plan.delay_ms, plan.lost_per_mille, RETRANSMIT_MS);
         let mut wire = Wire::new(Rng::new(plan.seed.wrapping_mul(0x9E37_79B9_7F4A_7C15)), net, verbose);
-        (wire.queue_ms, wire.zone_delays_ms) = (plan.queue_ms, plan.zone_delays_ms);
+        (wire.queue_ms, wire.zone_delays_ms, wire.site_link) = (plan.queue_ms, plan.zone_delays_ms, plan.site_link);
         let watchers = if plan.sentinels == Sentinels::None { 0 } else { SENTINELS };
         let sentinels = (0..watchers).map(|index| Watcher::start(index, &plan, &mut wire)).collect();
         (0..plan.clients.len()).for_each(|client| wire.after(1, Happening::ClientDue(client)));
@@ -265,7 +265,7 @@ impl World {
         self.wire.tell(|| {
             format!("server {s}: STARTS, to follow {:?} with quorum-voters {}", machine.follows, machine.voters)
         });
-        self.wire.zones[s] = machine.options.zone;
+        (self.wire.zones[s], self.wire.sites[s]) = (machine.options.zone, Some(machine.options.site));
         machine.mend_disk();
         self.check.full_disks.remove(&s);
         (machine.runs, machine.is_off) = (machine.runs + 1, false);
@@ -285,7 +285,7 @@ impl World {
             return;
         }
         let promised = self.servers.len().max(self.plan.servers.len() + self.retired());
-        if loss == Loss::Machine && promised == SERVERS_MAX {
+        if loss == Loss::Machine && promised >= SERVERS_MAX {
             loss = Loss::Disk;
         }
         self.wire.tell(|| format!("server {s}: ENDS, and loses {loss:?}"));

@@ -39,7 +39,7 @@ impl World {
                 group_name: self.group_name,
                 ..Identity::default()
             };
-            self.give(s, Event::LinkOpened { attempt, identity });
+            self.give(s, Event::LinkOpened { attempt, identity: Box::new(identity) });
         }
     }
 

@@ -9,6 +9,7 @@ mod mutants;
 mod operations;
 mod procedures;
 mod scenarios;
+mod sites;
 mod slow_work;
 mod stage;
 mod zones;

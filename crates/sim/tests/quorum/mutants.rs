@@ -1,7 +1,7 @@
 //! The worlds can fail: whichever rule is broken, a scenario or a seed shows it.
 
 use super::stage::Verdict;
-use super::{addresses, disks, last_resorts, machines, operations, scenarios, slow_work, zones};
+use super::{addresses, disks, last_resorts, machines, operations, scenarios, sites, slow_work, zones};
 use repl::mutants::{self, Mutant};
 use sim::quorum::{NO_RECOVERY, Plan, run};
 
@@ -119,6 +119,45 @@ const BY_SCENARIO: &[Directed] = &[
         zones::the_primary_settles_while_the_preferred_server_keeps_restarting,
         "does not settle",
     ),
+    (
+        Mutant::QuorumStandbyGetsUncommitted,
+        sites::a_standby_never_gets_a_write_that_an_election_undoes,
+        "what a standby has",
+    ),
+    (
+        Mutant::QuorumEveryStandbyCrosses,
+        sites::one_copy_crosses_the_link_also_after_its_holder_has_lost_its_disk,
+        "one copy",
+    ),
+    (
+        Mutant::QuorumHolderWithoutData,
+        sites::one_copy_crosses_the_link_also_after_its_holder_has_lost_its_disk,
+        "full sync",
+    ),
+    (Mutant::QuorumForgetsFormerIds, sites::elections_during_a_break_cost_the_standby_no_full_sync, "full sync"),
+    (
+        Mutant::QuorumFormerIdForEver,
+        sites::a_returning_site_resumes_only_if_it_has_nothing_beyond_the_fork,
+        "that its source lacks",
+    ),
+    (
+        Mutant::QuorumStandbyCountsArrival,
+        sites::a_standby_behind_a_slow_link_names_the_time_that_its_data_has,
+        "the time that it names",
+    ),
+    (Mutant::QuorumHurriesOtherSite, sites::a_switch_over_a_very_long_link_survives_a_lost_disk, "is not finished"),
+    (
+        Mutant::QuorumRefusalHurriesDistantVoter,
+        sites::a_switch_over_a_very_long_link_survives_a_lost_disk,
+        "is not finished",
+    ),
+    (Mutant::QuorumForgetsSwitch, sites::any_later_primary_finishes_a_switch, "is not finished"),
+    (Mutant::QuorumIgnoresOtherSites, sites::a_site_that_restarts_after_a_promotion_elects_nobody, "elects a primary"),
+    (
+        Mutant::QuorumForcesPastSiteMates,
+        sites::a_promoted_standby_takes_the_data_of_the_furthest_member,
+        "lacks a write",
+    ),
     (Mutant::QuorumForcesHealthyGroup, last_resorts::force_is_refused_while_a_majority_has_a_primary, "is obeyed"),
     (
         Mutant::QuorumForgetsAbandonedVoters,
@@ -183,7 +222,7 @@ const BY_SCENARIO: &[Directed] = &[
 #[test]
 fn random_worlds_find_broken_rules() {
     search(BY_SEED, Plan::without_procedures);
-    search(BY_PROCEDURE, Plan::from_seed);
+    search(BY_PROCEDURE, Plan::in_one_site);
 }
 
 fn search(rules: &[(Mutant, u64)], plan_of: fn(u64) -> Plan) {

@@ -6,6 +6,8 @@ use sim::quorum::{Command, FaultKind, Loss, Order, Persistence, Plan, World};
 
 /// A fault that lasts until the scenario ends it.
 pub const FOR_EVER: u64 = 1_000_000;
+/// How many clients a world has.
+const CLIENTS: usize = 5;
 pub const ALWAYS: Persistence = Persistence::Aof(aof::Fsync::Always);
 
 pub type Verdict<T = ()> = Result<T, Violation>;
@@ -77,10 +79,11 @@ impl Stage {
     /// Sends a command over a new connection of this server's client, and gives it time to run. Returns its number.
     #[track_caller]
     pub fn send(&mut self, s: usize, command: Command) -> Verdict<u32> {
-        self.connect(s, s);
+        let client = s % CLIENTS;
+        self.connect(client, s);
         let mut number = None;
         self.wait(|world| {
-            number = world.call(s, command);
+            number = world.call(client, command);
             number.is_some()
         })?;
         self.run_for(20);

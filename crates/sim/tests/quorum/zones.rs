@@ -17,7 +17,7 @@ impl Explored for ZonedPlan {
     const SIMPLER: &'static [fn(&mut Self)] = &[];
 
     fn from_seed(seed: u64) -> Self {
-        let plan = Plan::from_seed(seed);
+        let plan = Plan::in_one_site(seed);
         Self(if plan.servers[0].zone.is_some() { plan } else { plan.with_zones() })
     }
 

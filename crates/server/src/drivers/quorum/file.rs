@@ -98,6 +98,7 @@ impl VoterFile {
         Start {
             voters: config.quorum_voters.get() as u8,
             group: config.quorum_group.to_string(),
+            site: config.site.0.clone(),
             seeds: config.group.seeds().iter().map(|seed| (seed.host().to_owned(), seed.port())).collect(),
             commit_note: if voter_file.is_some() { self.commit_note.read() } else { Vec::new() },
             voter_file,

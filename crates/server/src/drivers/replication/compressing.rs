@@ -34,7 +34,8 @@ pub(super) fn framing_for(cx: &Context, replica: ReplicaId) -> Option<Framing> {
         return None;
     }
     // Traffic within a zone is fast and free.
-    if !contact.zone.is_empty() && contact.zone == config.zone() {
+    let is_in_zone = !contact.zone.is_empty() && contact.zone == config.zone();
+    if contact.site() == config.site.0 && (is_in_zone || config.repl_compression == ReplCompression::Sites) {
         return None;
     }
     Some(if contact.capabilities.zstd_pieces { Framing::Pieces } else { Framing::Frames })

@@ -252,6 +252,7 @@ impl PrimaryLink {
         self.has_sent_priority.set(false);
         let identity = Identity {
             zone: self.announced.zone.clone(),
+            site: config.site.0.clone(),
             reads_zstd: self.announced.reads_zstd,
             port: crate::config::member::announced_port(config),
             announce_ip: config.replica_announce_ip.get().to_owned(),
@@ -264,7 +265,7 @@ impl PrimaryLink {
         if let Err(error) = cx.connections.connected(id) {
             log!(Verbose, "Can't set TCP_NODELAY on the link to the primary: {error}");
         }
-        report(cx, Event::LinkOpened { attempt: self.attempt, identity });
+        report(cx, Event::LinkOpened { attempt: self.attempt, identity: Box::new(identity) });
     }
 
     // The handshake.

@@ -90,8 +90,8 @@ struct Kind {
     /// The data has hash fields with an expiry, which are written in Valkey's format.
     for_valkey: bool,
     backlen: Backlen,
-    /// An archiver shares its transfer with nobody, since the slowest reader sets the pace.
-    archiver: Option<ReplicaId>,
+    /// An archiver or a standby shares its transfer with nobody, since the slowest reader sets the pace.
+    sole_reader: Option<ReplicaId>,
 }
 
 /// The replicas of one transfer.
@@ -117,7 +117,7 @@ impl Transfers {
         }
     }
 
-    /// Lets the thread send an archiver's snapshot, which is committed now.
+    /// Lets the thread send a held snapshot, which is committed now.
     pub(super) fn release(&mut self, id: ReplicaId) {
         if let Some(release) = self.running.get_mut(&id).and_then(|running| running.release.take()) {
             // The send fails only if the thread could not start, which has already been reported.
@@ -189,12 +189,12 @@ impl Transfers {
             Some(_) | None if files_are_valkey => backlen_for(streams, RdbDialect::Redis),
             Some(_) | None => backlen_for(streams, cx.engine.config().rdb_dialect),
         };
-        let archiver = cx.membership.replicas().reader(id).is_some_and(repl::Progress::is_archiver).then_some(id);
+        let sole_reader = cx.membership.replicas().reader(id).is_some_and(repl::Progress::awaits_commit).then_some(id);
         let is_compressed = by_mark && contact.is_some_and(|contact| contact.is_compressed);
         let (release, released) = is_held.then(channel).unzip();
         let first = Planned { group: Arc::default(), targets: Vec::new(), lease: for_file, release: released };
         let Planned { group, targets, .. } =
-            planned.entry(Kind { by_mark, is_compressed, parts, for_valkey, backlen, archiver }).or_insert(first);
+            planned.entry(Kind { by_mark, is_compressed, parts, for_valkey, backlen, sole_reader }).or_insert(first);
         group.left.fetch_add(1, Ordering::Relaxed);
         let has_begun = Arc::new(Mutex::new(by_mark && !is_held));
         let sent = Arc::<AtomicU64>::default();

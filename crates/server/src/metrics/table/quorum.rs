@@ -2,9 +2,10 @@
 
 use super::{Labels, RECORD_ID, Snapshot, Source, rows};
 use crate::dispatch::membership::now;
-use member::quorum::{Report, State, ZoneLoss};
+use member::quorum::{Report, SiteReport, State, ZoneLoss};
 
 const STATE: Labels = &[("state", RECORD_ID)];
+const SITE: Labels = &[("site", "name")];
 
 pub(super) fn report(Source { services, e, .. }: Source) -> Report {
     services.membership.quorum_report(now(e))
@@ -12,6 +13,9 @@ pub(super) fn report(Source { services, e, .. }: Source) -> Report {
 
 pub(super) fn quorum(Source { e, .. }: Source, report: Report, out: &mut Snapshot) {
     rows!(out, "quorum_state" => report.state.name(););
+    if report.sites.is_some() || e.config().site.0 != base::site::DEFAULT {
+        rows!(out, "site" => e.config().site.0.clone(););
+    }
     if report.state == State::Off {
         return;
     }
@@ -91,6 +95,48 @@ pub(super) fn quorum(Source { e, .. }: Source, report: Report, out: &mut Snapsho
     for (i, (host, port)) in report.removed.into_iter().enumerate() {
         out.record("quorum_removed", i, |out| {
             rows!(out, "host" => host; "port" => port;);
+        });
+    }
+    if let Some(report) = report.sites {
+        sites(report, e.store().now_ms, out);
+    }
+}
+
+fn sites(report: SiteReport, unix_ms: i64, out: &mut Snapshot) {
+    rows!(out,
+        "site_active" => report.active;
+        "site_is_standby" => report.is_standby,
+            Gauge "rekindle_site_is_standby": "In a group with several sites, 1 if this server is a standby.";
+        "site_switching" => report.is_switching,
+            Gauge "rekindle_site_switching": "1 while the primary or a voter is outside the active site.";
+    );
+    if let Some(until_ms) = report.complete_until_ms {
+        rows!(out,
+            "site_complete_until_ms" => until_ms,
+                Gauge "rekindle_site_complete_until_timestamp_seconds" / 1e3: "On a standby, the time up to which it has all acknowledged writes, by the primary's clock.";
+        );
+    }
+    if let Some(bytes) = report.missing_bytes {
+        rows!(out, "site_missing_bytes" => bytes;);
+    }
+    for (i, site) in report.standbys.into_iter().enumerate() {
+        let lag_ms = site.complete_until_ms.map_or(site.leading_ms, |until_ms| unix_ms.saturating_sub(until_ms).max(0));
+        out.record("site_standby", i, |out| {
+            rows!(out,
+                "name" => site.name;
+                "members" => site.members;
+                "up" => site.members_up,
+                    Gauge "rekindle_site_members_up" by SITE: "On the primary, the members of a standby site that report to it.";
+                "holder" => site.holder.map_or("-".into(), |(host, port)| format!("{host}:{port}"));
+                "is_known" => site.complete_until_ms.is_some();
+                "lag_ms" => lag_ms,
+                    Gauge "rekindle_site_lag_seconds" / 1e3 by SITE: "On the primary, how many seconds of writes the loss of the active site would cost now.";
+            );
+        });
+    }
+    for (i, (site, (host, port))) in report.members.into_iter().enumerate() {
+        out.record("site_member", i, |out| {
+            rows!(out, "site" => site; "host" => host; "port" => port;);
         });
     }
 }

@@ -3,6 +3,7 @@
 use super::{Driver, Input, Note, Snapshot};
 use crate::erasure::Replaced;
 use crate::quorum::faults::Moment;
+use crate::quorum::standbys::{Claim, UNIX_ORIGIN_MS};
 use crate::quorum::store::{Command, Store, Version, record_in};
 use crate::quorum::wire::{Parcel, Socket};
 use crate::replication::PORT;
@@ -93,10 +94,10 @@ impl Driver<'_> {
             Action::ReportArrival(offset) => self.acknowledge(Some(offset)),
             Action::CloseReplica(id) | Action::CutOff(id) => self.close_replica(id),
             Action::Transfer => self.begin_transfers(),
-            Action::Append(signal) => self.record(&signal.encode(1_700_000_000_000)),
+            Action::Append(signal) => self.record(&signal.encode(UNIX_ORIGIN_MS + self.wire.now as i64)),
             Action::AskToTakeOver(host, _) => self.ask_successor(&host),
             Action::SaveRole => self.rewrite_configuration(),
-            Action::ReleaseTransfer(_) => unreachable!("this world has no archiver"),
+            Action::ReleaseTransfer(id) => self.release_transfer(id),
             Action::KeepAlive(id) => self.keep_alive(id),
         }
     }
@@ -109,9 +110,9 @@ impl Driver<'_> {
             (Parcel::SynAck, _) => {
                 self.check.homes.insert(self.id(), self.s);
                 let announce_ip = self.machine.announced_host();
-                let (version, zone) = ("7.2.4".into(), self.machine.zone());
-                let identity = Identity { port: PORT, announce_ip, version, zone, ..Identity::default() };
-                self.give(repl::Event::LinkOpened { attempt, identity });
+                let (version, zone, site) = ("7.2.4".into(), self.machine.zone(), self.machine.site());
+                let identity = Identity { port: PORT, announce_ip, version, zone, site, ..Identity::default() };
+                self.give(repl::Event::LinkOpened { attempt, identity: Box::new(identity) });
             }
             (Parcel::Bytes(bytes), Reader::Handshake) => self.give(repl::Event::LinkData { attempt, bytes }),
             (Parcel::Bytes(bytes), reader) => {
@@ -197,6 +198,17 @@ impl Driver<'_> {
             link.reader = Reader::Stream;
             let open_slots = std::mem::take(&mut link.open_slots);
             self.note_synced(open_slots);
+            self.judge_standby();
+        }
+    }
+
+    fn judge_standby(&mut self) {
+        if self.plan.has_sites() {
+            let report = self.p.report();
+            let (until_ms, is_candidate) =
+                (report.sites.and_then(|sites| sites.complete_until_ms), self.p.member().is_candidate());
+            let standby = Claim { server: self.s, id: &report.id, site: &self.machine.site(), until_ms, is_candidate };
+            self.check.judge_standby(standby, &self.p.store);
         }
     }
 
@@ -226,6 +238,10 @@ impl Driver<'_> {
             } else if let Some(number) = crate::sharing::number_in(&args) {
                 self.p.store.table = self.check.tables.follow(self.p.store.table, number, &args[2]);
                 self.p.store.version = self.check.tree.after(self.p.store.version, number);
+            } else if let (b"PING", Some(sent_ms)) = (&args[0], args.get(1).and_then(base::num::parse_i64)) {
+                if self.plan.has_sites() {
+                    self.handle(Event::Heartbeat { sent_ms, age_ms: UNIX_ORIGIN_MS + self.wire.now as i64 - sent_ms });
+                }
             } else if &args[0] == b"CLUSTER" {
                 self.obey_stream(&args);
             } else if let Some((command, number)) = Command::decode(&args) {
@@ -239,6 +255,7 @@ impl Driver<'_> {
         }
         self.note_stream(start, changed_keys);
         self.check.holds(self.s, self.p.store.version, false);
+        self.judge_standby();
         input.drain(..at);
         self.p.parser = parser;
         self.link_of(attempt).expect("no action has run since").input = input;

@@ -20,6 +20,7 @@ use super::faults::{Clocks, Loss, Moment};
 use super::machine::Machine;
 use super::plan::{Persistence, Plan};
 use super::slow_work::Cost;
+use super::standbys::UNIX_ORIGIN_MS;
 use super::store::{Parser, Store, record_in};
 use super::wire::{Happening, Parcel, Socket, Wire};
 use crate::Time;
@@ -162,6 +163,8 @@ pub struct Process {
     pub exit: Option<Exit>,
     link: Option<Link>,
     peers: Vec<(u64, Socket)>,
+    /// The full syncs to standbys that wait for their commit, each with its first line.
+    held_transfers: Vec<(repl::ReplicaId, String, Box<Snapshot>)>,
     local_reads: LocalReads,
     /// Those who have connected, by their slots.
     sessions: Vec<Option<Session>>,
@@ -249,6 +252,7 @@ fn settings(plan: &Plan, machine: &Machine) -> member::Settings {
             priority: options.priority,
             return_after_ms: plan.return_after_ms as i64,
             bootstraps: plan.bootstraps,
+            may_keep_copy: true,
             is_exact: true,
         },
         replica_read_only: true,
@@ -300,6 +304,7 @@ impl Process {
                 commit_note: machine.commit_note.clone().into_bytes(),
                 voter_file: machine.voter_file.clone().map(String::into_bytes),
                 group: machine.group.clone(),
+                site: machine.site(),
                 seeds: seeds.map(|seed| (address(seed), PORT)).collect(),
                 owner: format!("files-{s}"),
                 former_owners: Vec::new(),
@@ -338,6 +343,7 @@ impl Process {
             exit: None,
             link: None,
             peers: Vec::new(),
+            held_transfers: Vec::new(),
             local_reads: LocalReads::default(),
             sessions: Vec::new(),
             changes: Vec::new(),
@@ -674,7 +680,7 @@ impl Host for Driver<'_> {
 
 impl RoundHost for Driver<'_> {
     fn now(&self) -> Now {
-        Now { ms: self.p.now_ms, ns: self.p.now_ns, unix_s: 1_700_000_000 + self.wire.now as i64 / 1000 }
+        Now { ms: self.p.now_ms, ns: self.p.now_ns, unix_s: (UNIX_ORIGIN_MS + self.wire.now as i64) / 1000 }
     }
 
     fn carry_out(&mut self, action: Action) {

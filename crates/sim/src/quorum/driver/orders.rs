@@ -3,6 +3,7 @@
 use super::{Driver, Exit, settings};
 use crate::quorum::faults::Loss;
 use crate::quorum::plan::Persistence;
+use crate::quorum::sites::SITES;
 use crate::quorum::wire::{NAME_PREFIX, locate};
 use crate::replication::{PORT, server_at};
 use member::quorum::Force;
@@ -33,6 +34,8 @@ pub enum Order {
     Leave(usize),
     /// `FAILOVER`, perhaps to this server.
     Failover(Option<usize>),
+    /// `FAILOVER SITE` with the site of this number.
+    Switch(usize),
     /// `FAILOVER ABORT`.
     AbortFailover,
     /// `SHUTDOWN`.
@@ -105,6 +108,7 @@ impl Driver<'_> {
                 let request = FailoverRequest { target, timeout_ms: Some(1000), force: false };
                 return self.change(|member, now| member.failover(now, Some(request))).is_ok();
             }
+            Order::Switch(site) => return self.change(|member, now| member.founder().switch(now, SITES[site])).is_ok(),
             Order::AbortFailover => return self.change(|member, now| member.failover(now, None)).is_ok(),
             Order::Stop(mode) => self.handle(Event::Stop(StopEvent::Command(mode))),
             Order::SetVoters(voters) => {

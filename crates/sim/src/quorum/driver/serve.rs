@@ -118,7 +118,7 @@ impl Driver<'_> {
                 PeerAnswer::AfterStore(text) => self.store_voter_file(Some(text)),
             }
         };
-        if !line.starts_with("+ALIVE") && !line.starts_with("+PEERS") && words[1] != "BUSY" {
+        if !line.starts_with("+ALIVE") && !line.starts_with("+PEERS") && !["BUSY", "STANDBY"].contains(&&*words[1]) {
             self.tell(|| format!("to {seen_ip}: {} -> {line}", words.join(" ")));
         }
         if !self.has_crashed() {
@@ -172,6 +172,7 @@ impl Driver<'_> {
                         ["ip-address", host] => contact.announced_ip = (*host).into(),
                         ["version", version] => contact.field_format = FieldFormat::of_version(version.as_bytes()),
                         ["zone", zone] => contact.zone = (*zone).into(),
+                        ["site", site] => contact.site = Some((*site).into()),
                         ["capa", "eof"] => contact.capabilities.eof = true,
                         ["capa", "psync2"] => contact.capabilities.psync2 = true,
                         ["capa", "lone-voter"] => contact.capabilities.lone_voter = true,
@@ -192,7 +193,13 @@ impl Driver<'_> {
                 });
                 self.session(slot).is_server = answer.is_ok();
                 match answer {
-                    Ok(PsyncAnswer::Continue(line)) => format!("+{line}"),
+                    Ok(PsyncAnswer::Continue(line)) => {
+                        let replica = self.session(slot).socket.peer();
+                        if self.plan.has_sites() && self.wire.is_open(replica) {
+                            self.check.resumes(self.wire.node(replica), &self.p.store);
+                        }
+                        format!("+{line}")
+                    }
                     Ok(PsyncAnswer::FullSync { .. }) => return None,
                     Err(error) => format!("-{error}"),
                 }
@@ -222,16 +229,26 @@ impl Driver<'_> {
     pub(super) fn begin_transfers(&mut self) {
         let replicas = self.p.member().replicas().iter();
         for replica in replicas.filter(|(_, progress)| progress.is_waiting()).map(|(id, _)| id).collect::<Vec<_>>() {
-            let Some(socket) = self.socket_of(replica) else { continue };
-            if let Some(transfer) = self.change(|member, now| member.begin_transfer(now, replica)) {
-                self.send(socket, Parcel::Bytes(transfer.line.into_bytes()));
-                if let Some(list) = self.p.node.cluster().map(cluster::Cluster::open_slots) {
-                    self.send(socket, Parcel::Cluster(Note::OpenSlots(list)));
-                }
+            if self.socket_of(replica).is_some()
+                && let Some(transfer) = self.change(|member, now| member.begin_transfer(now, replica))
+            {
                 let snapshot = Box::new(self.snapshot());
-                self.later(self.plan.snapshot_ms, Input::Sent(socket, snapshot));
+                self.p.held_transfers.push((replica, transfer.line, snapshot));
+                if !transfer.is_held {
+                    self.release_transfer(replica);
+                }
             }
         }
+    }
+
+    pub(super) fn release_transfer(&mut self, replica: ReplicaId) {
+        let held = self.p.held_transfers.extract_if(.., |(id, ..)| *id == replica).next();
+        let (Some((_, line, snapshot)), Some(socket)) = (held, self.socket_of(replica)) else { return };
+        self.send(socket, Parcel::Bytes(line.into_bytes()));
+        if let Some(list) = self.p.node.cluster().map(cluster::Cluster::open_slots) {
+            self.send(socket, Parcel::Cluster(Note::OpenSlots(list)));
+        }
+        self.later(self.plan.snapshot_ms, Input::Sent(socket, snapshot));
     }
 
     pub(super) fn end_transfer(&mut self, socket: Socket, snapshot: Box<Snapshot>) {

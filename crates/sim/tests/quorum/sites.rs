@@ -1,0 +1,323 @@
+//! Groups with a standby site. `SITES_SEEDS=n` runs n worlds, from seed `SITES_FIRST` on; `SITES_SEED=s` shows one.
+
+use super::stage::{ALWAYS, FOR_EVER, Stage, Verdict};
+use member::quorum::State;
+use sim::Violation;
+use sim::explore::{self, Explored, Outcome};
+use sim::quorum::{Command, Counts, FaultKind, Loss, Order, Persistence, Plan, SiteTrial, Way, World, run};
+
+const SEEDS: u64 = 40;
+
+#[derive(Clone, Debug)]
+struct TwoSites(Plan);
+
+impl Explored for TwoSites {
+    const TEST: &'static str = "quorum::sites";
+    const VARIABLES: &'static str = "SITES";
+    const SIMPLER: &'static [fn(&mut Self)] = &[];
+
+    fn from_seed(seed: u64) -> Self {
+        Self(Plan::in_one_site(seed).with_sites())
+    }
+
+    fn seed(&self) -> u64 {
+        self.0.seed
+    }
+
+    fn run(&self, verbose: bool) -> Result<Outcome, Violation> {
+        Explored::run(&self.0, verbose)
+    }
+
+    fn faults(&self) -> usize {
+        self.0.faults()
+    }
+
+    fn leave_out(&mut self, fault: usize) {
+        self.0.leave_out(fault);
+    }
+}
+
+#[test]
+fn random_groups_with_a_standby_site_hold() {
+    explore::seeds_must_hold::<TwoSites>(SEEDS);
+}
+
+#[test]
+fn one_seed() {
+    explore::show_seed::<TwoSites>();
+}
+
+#[test]
+fn the_worlds_switch_promote_and_resume() {
+    let mut all = Counts::default();
+    for seed in 1..=SEEDS {
+        all += run(&TwoSites::from_seed(seed).0, false).expect("it holds").1;
+    }
+    assert!(all.switches >= 3 && all.disasters >= 2 && all.resumed_sites >= 1 && all.standby_claims >= 1000, "{all:?}");
+}
+
+const HOME: [usize; 3] = [0, 1, 2];
+const FAR: [usize; 3] = [3, 4, 5];
+
+/// So many voters at home, and as many servers 30 ms away.
+fn plan(voters: u8, persistence: Persistence) -> Plan {
+    let mut plan = Plan::quiet(voters, 2 * usize::from(voters), persistence);
+    plan.servers[voters.into()..].iter_mut().for_each(|server| server.site = 1);
+    Plan { failover_after_ms: 600, ..plan }
+}
+
+/// A group whose standby site keeps up, and the member that holds the link.
+fn settled(plan: Plan) -> Verdict<(Stage, usize)> {
+    let mut stage = Stage::new(plan)?;
+    let holder = await_holder(&mut stage)?;
+    stage.run_for(1200);
+    Ok((stage, holder))
+}
+
+fn await_holder(stage: &mut Stage) -> Verdict<usize> {
+    stage.expect_soon(|world| world.holder().is_some(), "not exactly one copy crosses the link")?;
+    Ok(stage.holder().unwrap())
+}
+
+fn leader_in(world: &World, site: usize) -> Option<usize> {
+    world.running_in(site).into_iter().find(|s| world.is(*s, State::Leading))
+}
+
+fn promote(stage: &mut Stage, s: usize) -> Verdict {
+    stage.run_for(2500);
+    stage.order(s, Order::ForceAnyway);
+    stage.await_leader(s)
+}
+
+#[test]
+pub fn one_copy_crosses_the_link_also_after_its_holder_has_lost_its_disk() -> Verdict {
+    for seed in 1..=6 {
+        let (mut stage, holder) = settled(Plan { seed, ..plan(3, ALWAYS).with_seeds() })?;
+        stage.expect(stage.crossed().1 == 1, "not one full sync sets the site up")?;
+        // The empty server is the first to reach the primary when the link returns.
+        stage.split(&HOME, &FAR);
+        stage.restart(holder, Loss::Disk);
+        stage.run_for(4000);
+        stage.mend_between(&HOME, &[holder]);
+        stage.run_for(900);
+        let others: Vec<usize> = FAR.into_iter().filter(|s| *s != holder).collect();
+        stage.mend_between(&HOME, &others);
+        await_holder(&mut stage)?;
+        stage.expect(stage.crossed().1 == 1, "a second full sync crosses the link")?;
+        assert!(stage.listed_servers() == HOME && FAR.iter().all(|s| stage.value(*s, 0) == stage.value(0, 0)));
+        stage.end()?;
+    }
+    Ok(())
+}
+
+#[test]
+pub fn a_standby_never_gets_a_write_that_an_election_undoes() -> Verdict {
+    let (mut stage, holder) = settled(plan(3, ALWAYS))?;
+    stage.split(&[0], &[1, 2]);
+    stage.send(0, Command::Set(1))?;
+    stage.wait(|world| world.is(1, State::Leading) || world.is(2, State::Leading))?;
+    stage.finish()?;
+    assert!(stage.value(0, 1) != 0 && stage.value(holder, 1) == 0);
+    stage.end()
+}
+
+#[test]
+pub fn elections_during_a_break_cost_the_standby_no_full_sync() -> Verdict {
+    let (mut stage, _) = settled(plan(3, ALWAYS))?;
+    stage.try_sites(SiteTrial::Elections);
+    let counts = stage.finish()?;
+    assert!(counts.resumed_sites == 1 && counts.elections == 3, "{counts:?}");
+    Ok(())
+}
+
+#[test]
+fn a_link_that_fails_in_any_way_delays_no_write_at_home() -> Verdict {
+    let (mut stage, holder) = settled(plan(3, ALWAYS))?;
+    let faults = [Way::Both, Way::In, Way::Out].map(FaultKind::SiteCut);
+    for fault in
+        faults.into_iter().chain([FaultKind::SlowLink(1), FaultKind::Reset, FaultKind::SiteOutage(Loss::Power)])
+    {
+        stage.strike(holder, fault, 3000);
+        for _ in 0..200 {
+            let began = stage.now();
+            stage.write(0, 1)?;
+            assert!(stage.now() - began < 30, "{fault:?}");
+        }
+    }
+    assert_eq!(stage.finish()?.elections, 0);
+    Ok(())
+}
+
+#[test]
+pub fn a_standby_behind_a_slow_link_names_the_time_that_its_data_has() -> Verdict {
+    let (mut stage, holder) = settled(plan(3, ALWAYS))?;
+    stage.strike(holder, FaultKind::SlowLink(1), FOR_EVER);
+    let named_ms = stage.complete_until_ms(holder);
+    for _ in 0..400 {
+        stage.write(0, 1)?;
+    }
+    assert!(stage.complete_until_ms(holder) > named_ms && stage.value(holder, 1) != stage.value(0, 1));
+    stage.end()
+}
+
+#[test]
+fn a_switch_there_and_back_loses_nothing_and_needs_no_full_sync() -> Verdict {
+    for voters in [3, 5] {
+        let (mut stage, _) = settled(plan(voters, ALWAYS).with_seeds())?;
+        let syncs = stage.finish()?.full_syncs;
+        for site in [1, 0] {
+            let primary = leader_in(&stage, 1 - site).unwrap();
+            let value = stage.write(primary, 1)?;
+            stage.order(primary, Order::Switch(site));
+            stage.wait(|world| leader_in(world, site).is_some() && world.holder().is_some())?;
+            assert_eq!(
+                (stage.listed_servers(), stage.value(leader_in(&stage, site).unwrap(), 1)),
+                (stage.running_in(site), value)
+            );
+            stage.run_for(1200);
+        }
+        assert_eq!(stage.finish()?.full_syncs, syncs);
+    }
+    Ok(())
+}
+
+#[test]
+pub fn any_later_primary_finishes_a_switch() -> Verdict {
+    for after_ms in (20..1500).step_by(120) {
+        let (mut stage, _) = settled(plan(3, ALWAYS).with_seeds())?;
+        stage.order(0, Order::Switch(1));
+        stage.run_for(after_ms);
+        stage.kill(0, Loss::Power);
+        stage.run_for(1500);
+        stage.start(0);
+        stage.expect_soon(
+            |world| world.listed_servers() == FAR && leader_in(world, 1).is_some(),
+            "the switch is not finished",
+        )?;
+        stage.end()?;
+    }
+    Ok(())
+}
+
+#[test]
+pub fn a_switch_over_a_very_long_link_survives_a_lost_disk() -> Verdict {
+    for after_ms in (100..3000).step_by(130) {
+        let mut plan = Plan { site_link: (110, 5000), ..plan(3, ALWAYS).with_seeds() };
+        // The candidates are then at home, where the empty server refuses them at once.
+        plan.servers[..3].iter_mut().for_each(|server| server.priority = 50);
+        let (mut stage, _) = settled(plan)?;
+        stage.order(0, Order::Switch(1));
+        stage.run_for(after_ms);
+        stage.restart(0, Loss::Disk);
+        stage.run_for(10_000);
+        stage.expect_soon(
+            |world| world.listed_servers() == FAR && leader_in(world, 1).is_some(),
+            "the switch is not finished",
+        )?;
+        stage.end()?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_switch_to_a_site_that_lags_or_lacks_a_member_is_refused_and_one_that_is_stuck_is_called_off() -> Verdict {
+    let active = |stage: &Stage| stage.report(0).unwrap().sites.unwrap().active;
+    for fault in [FaultKind::Crash(Loss::Power), FaultKind::Lag] {
+        let (mut stage, holder) = settled(plan(3, ALWAYS))?;
+        stage.strike(holder, fault, 2400);
+        stage.run_for(2300);
+        stage.order(0, Order::Switch(1));
+        stage.run_for(5000);
+        assert_eq!(active(&stage), "main", "{fault:?}");
+    }
+    let (mut stage, _) = settled(plan(3, ALWAYS))?;
+    stage.split(&HOME, &FAR);
+    stage.order(0, Order::Switch(1));
+    stage.run_for(5000);
+    stage.write(0, 1)?;
+    assert_eq!(active(&stage), "far");
+    stage.order(0, Order::Switch(0));
+    stage.run_for(100);
+    stage.heal_network();
+    await_holder(&mut stage)?;
+    assert_eq!((active(&stage), stage.listed_servers()), ("main".into(), HOME.into()));
+    stage.end()
+}
+
+#[test]
+pub fn a_promoted_standby_takes_the_data_of_the_furthest_member() -> Verdict {
+    let (mut stage, holder) = settled(plan(3, ALWAYS))?;
+    let behind = FAR.into_iter().find(|s| *s != holder).unwrap();
+    stage.kill(behind, Loss::Process);
+    let value = stage.write(0, 1)?;
+    stage.run_for(100);
+    stage.strike(0, FaultKind::SiteOutage(Loss::Power), FOR_EVER);
+    stage.restart(holder, Loss::Process);
+    stage.strike(holder, FaultKind::Reset, 0);
+    stage.start(behind);
+    promote(&mut stage, behind).or_else(|_| stage.expect(false, "it lacks a write"))?;
+    stage.expect(stage.value(behind, 1) == value, "the promoted server lacks a write that another member has")?;
+    assert_eq!(stage.listed_servers(), FAR);
+    stage.end()
+}
+
+#[test]
+pub fn a_site_that_restarts_after_a_promotion_elects_nobody() -> Verdict {
+    let clients = Plan::without_procedures(1).clients;
+    let mut world = World::new(Plan { site_link: (150, 5000), clients, ..plan(3, ALWAYS) }, Stage::is_verbose());
+    world.run_for(3000);
+    let mut stage = Stage(world);
+    stage.try_sites(SiteTrial::Disaster(0, Some(Loss::Power)));
+    assert_eq!(stage.finish()?.disasters, 1);
+    Ok(())
+}
+
+#[test]
+pub fn a_returning_site_resumes_only_if_it_has_nothing_beyond_the_fork() -> Verdict {
+    for (persistence, has_own_write) in [(ALWAYS, false), (ALWAYS, true), (Persistence::None, true)] {
+        let (mut stage, holder) = settled(plan(3, persistence))?;
+        let named_ms = stage.complete_until_ms(holder);
+        stage.wait(|world| world.complete_until_ms(holder) > named_ms)?;
+        if has_own_write {
+            stage.split(&HOME, &FAR);
+            stage.write(0, 1)?;
+        } else {
+            stage.strike(0, FaultKind::SiteOutage(Loss::Power), FOR_EVER);
+        }
+        promote(&mut stage, holder)?;
+        // The stream of the promoted site must be the longer one, or no replica could ask for a part of it.
+        for _ in 0..100 {
+            stage.write(holder, 2)?;
+        }
+        let snapshots = stage.crossed().1;
+        stage.heal_network();
+        HOME.into_iter().for_each(|s| stage.start(s));
+        stage.run_until(10_000, 10, |world| world.holder().is_some() || world.crossed().1 > snapshots);
+        stage.finish()?;
+        stage.expect(
+            (stage.crossed().1 > snapshots) == has_own_write,
+            "the old site keeps its own writes, or cannot resume",
+        )?;
+        await_holder(&mut stage)?;
+        assert_eq!(stage.crossed().1 - snapshots, u64::from(has_own_write));
+        assert!(HOME.iter().all(|s| (stage.value(*s, 1), stage.value(*s, 2)) == (0, stage.value(holder, 2))));
+        stage.end()?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_voter_that_was_down_during_a_switch_becomes_a_standby_and_deposes_nobody() -> Verdict {
+    for has_seeds in [false, true] {
+        let (mut stage, _) = settled(if has_seeds { plan(3, ALWAYS).with_seeds() } else { plan(3, ALWAYS) })?;
+        stage.kill(2, Loss::Power);
+        stage.order(0, Order::Switch(1));
+        stage.wait(|world| world.listed_servers() == FAR && world.holder().is_some())?;
+        let elections = stage.finish()?.elections;
+        stage.start(2);
+        stage.run_for(500);
+        await_holder(&mut stage)?;
+        assert_eq!(stage.finish()?.elections, elections);
+    }
+    Ok(())
+}
