@@ -264,6 +264,15 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'rekindle_site_lag_seconds{group="healthy",instance="healthy",site="far"}', values: 0.6x18 30 0.6x20}
+      - {series: 'rekindle_site_lag_seconds{group="sick",instance="sick",site="far"}', values: 0+60x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleStandbyBehind",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
       - {series: 'rekindle_quorum_elections_total{group="healthy",instance="healthy"}', values: 0x15 2x25}
       - {series: 'rekindle_quorum_elections_total{group="sick",instance="sick"}', values: 0+1x40}
     promql_expr_test:

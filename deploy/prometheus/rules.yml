@@ -138,6 +138,14 @@ groups:
           summary: "The group {{ $labels.group }} would stop if one zone were lost"
           description: It needs running voters in three zones. `rekindle group` names the zone.
 
+      - alert: RekindleStandbyBehind
+        expr: rekindle_site_lag_seconds > 10
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "A disaster would cost the group {{ $labels.group }} {{ $value | humanizeDuration }} of writes"
+          description: "The standby site {{ $labels.site }} is behind or does not answer. `rekindle group` says why."
+
       - alert: RekindleRepeatedElections
         expr: sum by (group) (increase(rekindle_quorum_elections_total[10m])) > 5
         labels: {severity: warning}

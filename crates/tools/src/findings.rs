@@ -3,7 +3,7 @@
 
 use crate::cli::format::{self, Delimiters, Style};
 use base::text::as_line;
-use client::health::{Finding, Health};
+use client::health::{DisasterCost, Finding, Health};
 use client::topology::{Node, Topology};
 use resp::Value;
 use std::io::{self, Write};
@@ -54,12 +54,15 @@ pub fn json(topology: &Topology, health: &Health, findings: &[Finding], own: (&s
             ("cure", string(&finding.cure)),
         ])
     };
+    let disaster_cost_ms =
+        if let Some(DisasterCost::Milliseconds(ms)) = health.disaster_cost { Some(ms) } else { None };
     let verdict = object(vec![
         ("name", health.name.as_deref().map_or(Value::Null, string)),
         ("level", string(health.level.name())),
         ("summary", string(&health.summary)),
         ("headline", string(&health.headline())),
         ("survivable_losses", number(health.survivable_losses)),
+        ("disaster_cost_ms", number(disaster_cost_ms)),
         ("archive_lag_ms", number(health.archive.map(|lag| lag.ms))),
     ]);
     let all =

@@ -13,6 +13,7 @@ mod replication;
 mod sentinels;
 mod server;
 mod sharing;
+mod sites;
 
 pub use cluster::slot_ranges;
 pub use findings::{Finding, Findings, Severity};
@@ -20,6 +21,7 @@ pub use nodes::{Cause, login_cure, report_unexamined};
 pub use replication::LAG_S;
 pub use sentinels::needed_sentinels;
 pub use server::archive_lag_in_words;
+pub use sites::DisasterCost;
 
 use crate::topology::{ArchiveLag, Drift, Node, Report, Topology};
 use base::machine::Machine;
@@ -73,6 +75,8 @@ pub struct Health {
     pub survivable_losses: Option<u64>,
     /// The greatest lag of an archive, if there is an archive.
     pub archive: Option<ArchiveLag>,
+    /// What the loss of the active site would cost, if there is a standby site and a primary.
+    pub disaster_cost: Option<DisasterCost>,
     /// The findings, the most urgent first.
     pub findings: Vec<Finding>,
     survives_zone_loss: bool,
@@ -95,6 +99,7 @@ impl Health {
         cluster::examine(topology, &mut found);
         nodes::failures(topology, &mut found);
         let survivable_losses = quorum::primaries(topology, &mut found);
+        let disaster_cost = sites::examine(topology, &mut found);
         replication::examine(topology, &mut found);
         server::examine(topology, &mut found);
         sentinels::examine(topology, &mut found);
@@ -115,18 +120,19 @@ impl Health {
             summary,
             survivable_losses,
             archive: servers(topology).filter_map(|server| server.report.archive_lag()).max_by_key(|lag| lag.ms),
+            disaster_cost,
             findings,
             survives_zone_loss: quorum::survives_zone_loss(topology),
             is_cluster: topology.is_cluster(),
         }
     }
 
-    /// The [`state`](Self::state), and how far the archive is behind.
+    /// The [`state`](Self::state), what a disaster would cost, and how far the archive is behind.
     pub fn headline(&self) -> String {
-        match self.archive {
-            Some(lag) => format!("{} The archive is {:.1} s behind.", self.state(), lag.ms as f64 / 1000.0),
-            None => self.state(),
-        }
+        let mut sentences = vec![self.state()];
+        sentences.extend(self.disaster_cost.map(DisasterCost::sentence));
+        sentences.extend(self.archive.map(|lag| format!("The archive is {:.1} s behind.", lag.ms as f64 / 1000.0)));
+        sentences.join(" ")
     }
 
     /// The verdict in sentences, such as `shop is healthy, and survives the loss of 1 machine.`
@@ -197,7 +203,8 @@ pub fn machine_name(node: &Node) -> String {
 /// The command that adds a machine to this group.
 fn add_command(topology: &Topology) -> String {
     let has_zones = servers(topology).any(|server| !server.field("availability_zone").is_empty());
-    format!("rekindle group add NEW-HOST{}", if has_zones { " --zones ZONE" } else { "" })
+    let site = if servers(topology).any(|server| !server.field("site").is_empty()) { " --site SITE" } else { "" };
+    format!("rekindle group add NEW-HOST{site}{}", if has_zones { " --zones ZONE" } else { "" })
 }
 
 /// A count with its noun.

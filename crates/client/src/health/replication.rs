@@ -68,7 +68,8 @@ fn link_down(topology: &Topology, at: usize, count: usize, found: &mut Findings)
     } else {
         "Read the cause in the replica's log. Check masterauth, masteruser, tls-replication and the network."
     };
-    found.add(Critical, "link-down", &[at], &reason, cure).summarize(summary);
+    let severity = if super::server(topology, at).is_some_and(Server::is_standby) { Warning } else { Critical };
+    found.add(severity, "link-down", &[at], &reason, cure).summarize(summary);
 }
 
 fn lag(topology: &Topology, server: Server, found: &mut Findings) {

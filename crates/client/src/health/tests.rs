@@ -41,6 +41,26 @@ fn the_headline_has_the_name_the_worst_fault_and_the_losses_that_the_group_survi
             ["connected_archivers:1 archive_lag_ms:600", "", ""],
             "shop is healthy, and survives the loss of 1 machine. The archive is 0.6 s behind.",
         ),
+        (
+            [
+                "site_standby0:name=far,members=3,up=3,is_known=1,lag_ms=400 site_standby1:name=moon,members=3,up=3,is_known=1,lag_ms=2600",
+                "",
+                "",
+            ],
+            "shop is healthy, and survives the loss of 1 machine. A disaster would cost 0.4 s of writes.",
+        ),
+        (
+            ["site_standby0:name=far,members=3,up=0,is_known=0,lag_ms=10000", "", ""],
+            "shop is degraded: the standby site is behind. It still survives the loss of 1 machine. What a disaster would cost is unknown.",
+        ),
+        (
+            ["site_standby0:name=far,members=2,up=2,is_known=1,lag_ms=9900", "", ""],
+            "shop is degraded: the standby site is too small. It still survives the loss of 1 machine. A disaster would cost 9.9 s of writes.",
+        ),
+        (
+            ["site_switching:1", "", ""],
+            "shop is degraded: a switch is under way. It still survives the loss of 1 machine.",
+        ),
         (["quorum_voters:5 quorum_voters_up:5", "", ""], "shop is healthy, and survives the loss of 2 machines."),
         (
             ["quorum_voters:5 quorum_voters_up:4", "", "-"],

@@ -159,7 +159,14 @@ impl Crawl {
                 Vouching::Peers { has_password } => report.peers(has_password),
             };
             let members = listing.iter().filter_map(member_address);
-            for address in report.primary().into_iter().chain(replicas).chain(report.voters()).chain(members) {
+            for address in report
+                .primary()
+                .into_iter()
+                .chain(replicas)
+                .chain(report.voters())
+                .chain(report.site_members())
+                .chain(members)
+            {
                 self.add(as_meant(teller, &address), standing);
             }
             if let Some(watch) = &mut report.watch {

@@ -317,6 +317,11 @@ impl Report {
         self.info.numbered("quorum_removed").filter_map(|(_, field)| self.address_in(field)).collect()
     }
 
+    /// The members that the node's record lists with their sites.
+    pub(crate) fn site_members(&self) -> Vec<Address> {
+        self.info.numbered("site_member").filter_map(|(_, field)| self.address_in(field)).collect()
+    }
+
     pub(crate) fn voters(&self) -> Vec<Address> {
         self.info.numbered("quorum_voter").filter_map(|(_, field)| self.address_in(field)).collect()
     }

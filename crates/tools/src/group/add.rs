@@ -3,18 +3,19 @@
 use super::found::{misplaced, warn_of_closed_ports};
 use super::remote::{Pace, Pending, Remote, Step};
 use super::state::{State, name};
-use super::view::{View, group_id};
+use super::view::{View, group_id, site_of};
 use super::voters;
 use crate::init::zones::Zones;
 use crate::init::{self, folders, machines};
 use crate::wording::{count, list, progress, say, warn};
 use base::machine::Machine;
+use base::text::as_line;
 use client::admin_folder::address_of;
 use client::listing::Address;
 use client::topology::{Node, Role};
 use client::{AdminFolder, Info};
 
-pub fn run(remote: &mut Remote, hosts: &[String], zones: &[String]) -> Result<(), String> {
+pub fn run(remote: &mut Remote, hosts: &[String], zones: &[String], site: Option<&str>) -> Result<(), String> {
     let new = machines::parse(hosts)?;
     let zones = Zones::of(&new, zones)?;
     let addresses: Vec<Address> = new.iter().map(address_of).collect();
@@ -30,6 +31,11 @@ pub fn run(remote: &mut Remote, hosts: &[String], zones: &[String]) -> Result<()
     let view = remote.await_primary()?;
     addresses.iter().try_for_each(|address| check(remote, &view, address))?;
     check_zones(&view, &new, &zones)?;
+    let site = choose_site(&view, &addresses, site)?;
+    let is_standby = site != view.active_site();
+    if is_standby {
+        prepare_for_standby(remote)?;
+    }
     let has_zones = view.topology.nodes.iter().any(|node| !node.field("availability_zone").is_empty());
     let silent: Vec<Machine> =
         new.iter().filter(|machine| !view.state(&address_of(machine)).is_running()).cloned().collect();
@@ -39,19 +45,24 @@ pub fn run(remote: &mut Remote, hosts: &[String], zones: &[String]) -> Result<()
             warn("the group has zones, and none is given here. Repeat this with --zones before you start the servers");
         }
         match &admin {
-            Some(admin) => prepare(admin, &others, &new, &silent, &zones)?,
+            Some(admin) => prepare(admin, &others, &new, &silent, &zones, (&site, is_standby))?,
             None => say(format_args!(
-                "Start a server without data on {}, with the options of the other servers.",
-                list(&silent)
+                "Start a server without data on {}, with the options of the other servers{}.",
+                list(&silent),
+                if is_standby { format!(", `site {site}` and `repl-compression sites`") } else { String::new() }
             )),
         }
     }
     let advice = format!(
-        "A server that starts later still joins. To finish then: rekindle group add {}\nIf a host was mistyped, only delete its folder.",
+        "A server that starts later still joins. To finish then: rekindle group add {}{}\nIf a host was mistyped, only delete its folder.",
+        if is_standby { format!("--site {site} ") } else { String::new() },
         hosts.join(" ")
     );
     let mut pace = Pace::default();
-    remote.wait(&advice, |remote, view| join(remote, view, &addresses, &mut pace))?;
+    remote.wait(&advice, |remote, view| {
+        choose_site(view, &addresses, Some(&site))?;
+        Ok(join(remote, view, &addresses, &mut pace)?.and_then(|()| is_listed(view, &addresses)))
+    })?;
     let view = voters::settle(remote, usize::max)?;
     let notes = match &admin {
         Some(admin) => {
@@ -67,12 +78,104 @@ pub fn run(remote: &mut Remote, hosts: &[String], zones: &[String]) -> Result<()
         say(format_args!(
             "{} has caught up, and {}.",
             name(address),
-            if view.votes(address) { "votes" } else { "is a spare" }
+            match (view.votes(address), is_standby) {
+                (true, _) => "votes".to_owned(),
+                (false, true) => format!("is a standby in {site}"),
+                (false, false) => "is a spare".to_owned(),
+            }
         ));
     }
     voters::summarize(remote, &view);
     notes.iter().for_each(say);
     check_zones(&view, &new, &zones)
+}
+
+/// The command that adds so many machines to a site.
+pub fn command_for(view: &View, site: &str, machines: usize) -> String {
+    let has_one_site = view.residents().is_empty();
+    let option = if has_one_site { String::new() } else { format!(" --site {}", as_line(site)) };
+    format!("rekindle group add{option}{}", " HOST".repeat(machines))
+}
+
+/// The site of the new machines. Fails if one of them runs in another. This command cannot change the file on that machine.
+fn choose_site(view: &View, new: &[Address], named: Option<&str>) -> Result<String, String> {
+    let site = match named {
+        Some(site) if base::site::is_name(site) => site,
+        Some(site) => return Err(format!("'{}' cannot be a site: a name has {}", as_line(site), base::site::FORM)),
+        None if view.residents().is_empty() => view.active_site(),
+        None => {
+            return Err(format!(
+                "the group has several sites. Name one with --site; {} is active",
+                as_line(view.active_site())
+            ));
+        }
+    };
+    for node in new.iter().filter_map(|address| view.node(address)).filter(|node| node.report.is_ok()) {
+        if site_of(node) != site {
+            return Err(format!(
+                "the server on {} is in the site {}, and not in {site}. Put `site {site}` in its configuration file, and restart it",
+                name(&node.address),
+                as_line(site_of(node))
+            ));
+        }
+    }
+    Ok(site.to_owned())
+}
+
+/// Checks that each server knows sites, and has the links between them compressed.
+fn prepare_for_standby(remote: &mut Remote) -> Result<(), String> {
+    let advice = "A standby site needs every server to know sites. Nothing was changed.";
+    remote.expect(advice, |remote, view| {
+        for address in view.machines_in(view.active_site()) {
+            let Some(node) = view.node(&address).filter(|node| node.report.is_ok()) else {
+                // A new machine that has not started yet counts as in the active site.
+                if view.voters().iter().any(|voter| voter.address == address) && view.residents().is_empty() {
+                    return Ok(Err(Pending::new(view.state(&address).describe(&address))));
+                }
+                continue;
+            };
+            match remote.option(node, "site")? {
+                Ok(site) if site.is_empty() => {
+                    return Err(format!(
+                        "{} runs a release that knows no sites. Upgrade all servers first",
+                        name(&address)
+                    ));
+                }
+                Ok(_) => {}
+                Err(pending) => return Ok(Err(pending)),
+            }
+        }
+        Ok(Ok(()))
+    })?;
+    remote.expect("Repeat the command.", |remote, view| {
+        let Some(primary) = view.primary() else { return Ok(Err(Pending::primary(view))) };
+        // Where settings are shared, the primary's value reaches the others, which refuse the command.
+        let shares = remote.option(primary, "replicate-config")?.is_ok_and(|value| value == "yes");
+        for node in view.members().filter(|node| !shares || view.is_primary(&node.address)) {
+            let set = match remote.option(node, "repl-compression")? {
+                Ok(value) if value == "no" => {
+                    remote.send(node, "config|set", &["repl-compression", "sites"])?.map(drop)
+                }
+                Ok(_) => Ok(()),
+                Err(pending) => Err(pending),
+            };
+            if set.is_err() {
+                return Ok(set);
+            }
+        }
+        Ok(Ok(()))
+    })
+}
+
+/// Whether the primary has recorded the new standbys, and each knows up to which time it has all writes.
+fn is_listed(view: &View, new: &[Address]) -> Step<()> {
+    let is_missing = |address: &&Address| {
+        let is_resident = view.residents().iter().any(|(_, listed)| *listed == view.announced(address));
+        view.is_standby(address) && (!is_resident || view.field(address, "site_complete_until_ms").is_empty())
+    };
+    new.iter()
+        .find(is_missing)
+        .map_or(Ok(()), |address| Err(Pending::new(format!("the primary has not listed {} yet", name(address)))))
 }
 
 /// Fails if a server runs in another zone than `--zones` says. This command cannot change the file on that machine.
@@ -96,9 +199,11 @@ fn prepare(
     new: &[Machine],
     silent: &[Machine],
     zones: &Zones,
+    (site, is_standby): (&str, bool),
 ) -> Result<(), String> {
     let running: Vec<Machine> = others.iter().chain(new).filter(|machine| !silent.contains(machine)).cloned().collect();
     folders::prepare(admin, &running, silent, zones)?;
+    folders::set_site(admin, silent, site, is_standby)?;
     let root = folders::root_of(admin);
     let paths = silent.iter().map(|machine| root.join(folders::name_of(machine)).display().to_string());
     say(format_args!("Prepared {}.\n   {}", list(paths), init::how_to_start(&root, silent)));
@@ -145,8 +250,10 @@ fn join(remote: &Remote, view: &View, new: &[Address], pace: &mut Pace) -> Resul
         let target = view.announced(&primary.address);
         for address in new {
             check(remote, view, address)?;
+            let is_source =
+                |other: &Address| view.is_primary(other) || view.is_standby(address) && view.is_standby(other);
             if let (State::Unlinked(tried), Some(node)) = (view.state(address), view.node(address))
-                && tried.is_none_or(|tried| !view.is_primary(&tried))
+                && tried.is_none_or(|tried| !is_source(&tried))
                 && needs_replicaof(remote, node)?
                 && let Err(pending) = remote.send(node, "replicaof", &[&target.host, &target.port.to_string()])?
             {

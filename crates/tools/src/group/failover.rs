@@ -22,7 +22,7 @@ pub struct Handover {
 /// The eligible machine that should take over: a voter rather than a spare, and the one with the best `replica-priority`.
 fn successor(view: &View, is_eligible: &dyn Fn(&Address) -> bool) -> Result<Address, Pending> {
     let mut candidates = view.machines();
-    candidates.retain(|address| is_eligible(address) && !view.is_primary(address));
+    candidates.retain(|address| is_eligible(address) && !view.is_primary(address) && !view.is_standby(address));
     let priority = |address: &Address| view.node(address).map_or(0, |node| number(node, "slave_priority"));
     let fit = candidates
         .iter()
@@ -76,7 +76,9 @@ impl Handover {
 /// The machines that had caught up `before` a handover, are still running, and do not follow the new primary yet.
 pub fn stragglers(before: &View, view: &View) -> Option<Pending> {
     let mut followers = view.machines();
-    followers.retain(|address| before.is_ready(address) && view.state(address).is_running());
+    // A standby needs a few seconds longer, and the group's safety does not rest on it.
+    followers
+        .retain(|address| !view.is_standby(address) && before.is_ready(address) && view.state(address).is_running());
     let unheard = || voters::is_unheard(view).then(|| Pending::voters(view));
     Pending::machines(view, &followers).or_else(unheard)
 }
@@ -88,6 +90,13 @@ pub fn run(remote: &mut Remote, host: Option<&str>) -> Result<(), String> {
     if let Some(target) = target.as_ref().filter(|target| before.is_primary(target)) {
         say(format_args!("{} is the primary already.", name(target)));
         return Ok(());
+    }
+    if let Some(target) = target.as_ref().filter(|target| before.is_standby(target)) {
+        let site = base::text::as_line(before.site(target));
+        return Err(format!(
+            "{} is in the standby site {site}. To move the whole group there: rekindle group switch {site}",
+            name(target)
+        ));
     }
     let is_eligible =
         |address: &Address| target.as_ref().map_or(!before.is_primary(address), |target| target == address);
@@ -121,5 +130,5 @@ fn return_delay_ms(remote: &Remote, view: &View, primary: &Address) -> Option<u6
     let is_preferred = |address: &Address| {
         view.state(address).is_running() && option(address, "replica-priority").is_some_and(|own| better.contains(&own))
     };
-    view.machines().iter().any(is_preferred).then_some(delay_ms)
+    view.machines_in(view.active_site()).iter().any(is_preferred).then_some(delay_ms)
 }

@@ -5,7 +5,7 @@
 
 use super::remote::{self, Pace, Pending, Remote, Step};
 use super::state::{State, expired, name};
-use super::view::{View, group_id};
+use super::view::{View, group_id, site_of};
 use super::voters;
 use crate::init::folders::{self, APP_URL, SHARED_ROLES};
 use crate::wording::{list, say, warn};
@@ -147,6 +147,9 @@ fn advance(remote: &Remote, view: &View, first: &Address, pace: &mut Pace) -> Re
                     _ = remote.send(node, "replicaof", &[&first.host, &port])?;
                 }
             }
+            if let Err(pending) = choose_size(remote, view, first)? {
+                return Ok(Err(pending));
+            }
             if let Some(Err(pending)) =
                 view.node(first).map(|node| remote.send(node, "quorum", &["FOUND"])).transpose()?
             {
@@ -169,6 +172,17 @@ fn advance(remote: &Remote, view: &View, first: &Address, pace: &mut Pace) -> Re
         ))));
     }
     Ok(Ok(id.clone()))
+}
+
+/// A server chooses the number of voters by the length of its `group` line. That line also has the standbys, which cannot vote.
+fn choose_size(remote: &Remote, view: &View, first: &Address) -> Result<Step<()>, String> {
+    let Some(founder) = view.node(first) else { return Ok(Ok(())) };
+    let is_mate = |address: &&Address| view.node(address).is_none_or(|node| site_of(node) == site_of(founder));
+    let mates = view.listed.iter().filter(is_mate).count();
+    if mates == view.listed.len() {
+        return Ok(Ok(()));
+    }
+    Ok(remote.send(founder, "config|set", &["quorum-voters", &voters::wanted(mates).to_string()])?.map(drop))
 }
 
 /// Why the first primary does not lead yet.

@@ -20,6 +20,7 @@ mod remove;
 mod restart;
 mod state;
 mod status;
+mod switch;
 mod view;
 mod voters;
 
@@ -36,7 +37,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// `add` also waits for the operator, who has to copy a folder and start a server.
 const PATIENCE_OF_ADD: Duration = Duration::from_secs(900);
 
-/// Shows the health of a group, and founds, grows, shrinks, restarts and recovers it.
+/// Shows the health of a group, and founds, grows, shrinks, restarts, moves and recovers it.
 #[derive(clap::Parser, Debug)]
 #[command(name = "rekindle group", version, args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 #[command(after_help = "\
@@ -70,6 +71,9 @@ enum Command {
         /// The zone of each host, in the same order.
         #[arg(long, value_name = "ZONE,…", value_delimiter = ',')]
         zones: Vec<String>,
+        /// The site of these machines. Any site but the active one is a standby for disasters. A group begins in the site main.
+        #[arg(long, value_name = "NAME")]
+        site: Option<String>,
         #[command(flatten)]
         reach: Reach,
     },
@@ -91,6 +95,13 @@ enum Command {
         #[command(flatten)]
         reach: Reach,
     },
+    /// Moves the voters and the primary to a standby site, without losing a write. The other site becomes the standby.
+    Switch {
+        /// The site, as rekindle group shows it.
+        site: String,
+        #[command(flatten)]
+        reach: Reach,
+    },
     /// Stops one server at a time, the primary last, and waits until its supervisor has started it again.
     Restart {
         /// The machines to restart. The default is all.
@@ -99,10 +110,11 @@ enum Command {
         #[command(flatten)]
         reach: Reach,
     },
-    /// Continues on a surviving machine after a majority of the voters is lost. That may lose acknowledged writes.
+    /// Continues on a surviving machine after a majority of the voters, or the active site, is lost. That may lose acknowledged writes.
     Recover {
-        /// The machine that becomes the primary. It first fetches the newest data from the other survivors.
-        host: String,
+        /// The machine that becomes the primary. It first fetches the newest data from the other survivors. The default is a machine of
+        /// the standby site.
+        host: Option<String>,
         /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
@@ -128,10 +140,15 @@ pub fn main(args: &[String]) -> ExitCode {
 fn run(command: &Command) -> Result<(), String> {
     match command {
         Command::Found { timeout } => found::run(timeout.map_or(PATIENCE, Duration::from_secs)),
-        Command::Add { hosts, zones, reach } => add::run(&mut Remote::open(reach, PATIENCE_OF_ADD)?, hosts, zones),
+        Command::Add { hosts, zones, site, reach } => {
+            add::run(&mut Remote::open(reach, PATIENCE_OF_ADD)?, hosts, zones, site.as_deref())
+        }
+        Command::Switch { site, reach } => switch::run(&mut Remote::open(reach, PATIENCE)?, site),
         Command::Remove { hosts, unknown, reach } => remove::run(&mut Remote::open(reach, PATIENCE)?, hosts, *unknown),
         Command::Failover { host, reach } => failover::run(&mut Remote::open(reach, PATIENCE)?, host.as_deref()),
         Command::Restart { hosts, reach } => restart::run(&mut Remote::open(reach, PATIENCE)?, hosts),
-        Command::Recover { host, yes, reach } => recover::run(&mut Remote::open(reach, PATIENCE)?, host, *yes),
+        Command::Recover { host, yes, reach } => {
+            recover::run(&mut Remote::open(reach, PATIENCE)?, host.as_deref(), *yes)
+        }
     }
 }

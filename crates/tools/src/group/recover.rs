@@ -1,12 +1,13 @@
-//! `rekindle group recover`: leads through `REPLICAOF NO ONE FORCE` after the loss of a majority.
+//! `rekindle group recover`: leads through `REPLICAOF NO ONE FORCE` after the loss of a majority, or of the active site.
 
 use super::remote::{Pending, Remote, Step};
 use super::state::name;
-use super::view::View;
+use super::view::{View, number};
 use crate::wording::{count, list, progress, say};
 use base::text::as_line;
 use client::listing::Address;
 use client::reply::text;
+use client::tool::size;
 use std::io::{self, BufRead, Read, Write};
 
 /// What `FORCE PREVIEW` says of a member that is down.
@@ -21,6 +22,8 @@ struct Plan {
     has_data: bool,
     /// Too few servers are running for the list of voters, so the survivor begins as the only voter.
     is_alone: bool,
+    /// The survivor's site, if that is a standby which becomes the active site.
+    promoted_site: Option<String>,
 }
 
 /// What a look at the group shows.
@@ -31,9 +34,12 @@ enum Diagnosis {
     Lost(Plan, Vec<String>),
 }
 
-pub fn run(remote: &mut Remote, host: &str, is_confirmed: bool) -> Result<(), String> {
+pub fn run(remote: &mut Remote, host: Option<&str>, is_confirmed: bool) -> Result<(), String> {
     let view = remote.look()?;
-    let survivor = view.choose(host, &view.machines())?;
+    let survivor = match host {
+        Some(host) => view.choose(host, &view.machines())?,
+        None => default_survivor(&view)?,
+    };
     let unchanged = "Nothing was changed.";
     let (plan, findings) = match remote.expect(unchanged, |remote, view| diagnose(remote, view, &survivor))? {
         Diagnosis::Serves(primary) => {
@@ -43,7 +49,8 @@ pub fn run(remote: &mut Remote, host: &str, is_confirmed: bool) -> Result<(), St
         }
         Diagnosis::Lost(plan, findings) => (plan, findings),
     };
-    say(explanation(remote.title(), &survivor, &plan, &findings));
+    let complete_until = completeness(&remote.look()?);
+    say(explanation(remote.title(), &survivor, &plan, &findings, &complete_until));
     if !is_confirmed {
         confirm(&survivor)?;
     }
@@ -69,11 +76,48 @@ pub fn run(remote: &mut Remote, host: &str, is_confirmed: bool) -> Result<(), St
         remote.send(node, "replicaof", &[&["NO", "ONE", "FORCE"], mode].concat())
     })?;
     let advice = format!("The log of {} says what it waits for. The command can be repeated.", name(&survivor));
-    let view = remote.wait(&advice, |_, view| Ok(has_recovered(view)))?;
+    let view = remote.wait(&advice, |_, view| Ok(has_recovered(view, &survivor)))?;
     let primary = view.primary().map(|primary| name(&view.announced(&primary.address))).unwrap_or_default();
     say(format_args!("Recovered {}. {primary} is the primary, and accepts writes.", remote.title()));
+    if let Some(site) = &plan.promoted_site {
+        say(format_args!("{} is the active site now. {complete_until}", as_line(site)));
+    }
     advise(&view);
     Ok(())
+}
+
+/// The primary if there is one, and otherwise the machine with the best priority in the only standby site that has data.
+fn default_survivor(view: &View) -> Result<Address, String> {
+    if let Some(primary) = view.primary() {
+        return Ok(view.announced(&primary.address));
+    }
+    let mut standbys = view.machines();
+    standbys.retain(|address| view.is_standby(address) && view.field(address, "quorum_can_stand") == "1");
+    let rank = |address: &&Address| view.node(address).map(|node| number(node, "slave_priority").wrapping_sub(1));
+    let best = standbys
+        .iter()
+        .min_by_key(rank)
+        .filter(|best| standbys.iter().all(|other| view.site(other) == view.site(best)));
+    best.cloned().ok_or_else(|| {
+        let running = view.machines().into_iter().filter(|address| view.state(address).is_running());
+        format!(
+            "name the machine to continue on: rekindle group recover HOST. These are running: {}",
+            list(running.map(|at| name(&at)))
+        )
+    })
+}
+
+/// A sentence that says up to which time the running standbys have all writes.
+fn completeness(view: &View) -> String {
+    let until_ms = view.members().filter_map(|node| node.field("site_complete_until_ms").parse::<i64>().ok()).max();
+    let lacking = view.members().filter_map(|node| node.field("site_missing_bytes").parse::<u64>().ok()).min();
+    let Some(time) = until_ms.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok()) else {
+        return "No running server knows up to which time it has all writes: each has restarted since it last heard the primary.".into();
+    };
+    let more = lacking
+        .filter(|bytes| *bytes > 0)
+        .map_or(String::new(), |bytes| format!(" It lacks at least {} of later writes.", size(bytes)));
+    format!("It has all writes that were acknowledged before {time:.3}, by the old primary's clock.{more}")
 }
 
 fn diagnose(remote: &Remote, view: &View, survivor: &Address) -> Result<Step<Diagnosis>, String> {
@@ -114,7 +158,7 @@ fn diagnose(remote: &Remote, view: &View, survivor: &Address) -> Result<Step<Dia
             "{survivor} does not have the group's data, but {better} has. Run: rekindle group recover {better}"
         ));
     }
-    let (preview, size) = match (
+    let (preview, wanted) = match (
         remote.send(node, "replicaof", &["NO", "ONE", "FORCE", "PREVIEW"])?,
         remote.option(node, "quorum-voters")?,
     ) {
@@ -145,11 +189,14 @@ fn diagnose(remote: &Remote, view: &View, survivor: &Address) -> Result<Step<Dia
         }
         findings.push(format!("{} {}", name(&address), as_line(finding)));
     }
-    let servers = view.machines().iter().filter(|address| view.state(address).is_running()).count();
-    Ok(Ok(Diagnosis::Lost(Plan { silent, has_data: !with_data.is_empty(), is_alone: servers < size }, findings)))
+    let site = view.site(survivor);
+    let servers = view.machines_in(site).iter().filter(|address| view.state(address).is_running()).count();
+    let promoted_site = view.is_standby(survivor).then(|| site.to_owned());
+    let plan = Plan { silent, has_data: !with_data.is_empty(), is_alone: servers < wanted, promoted_site };
+    Ok(Ok(Diagnosis::Lost(plan, findings)))
 }
 
-fn explanation(title: &str, survivor: &Address, plan: &Plan, findings: &[String]) -> String {
+fn explanation(title: &str, survivor: &Address, plan: &Plan, findings: &[String], complete_until: &str) -> String {
     let (survivor, silent) = (name(survivor), list(&plan.silent));
     let mut text = format!("A majority of the voters of {title} is lost:\n  {}\n", findings.join("\n  "));
     text += &match (plan.has_data, plan.silent.is_empty()) {
@@ -161,6 +208,9 @@ fn explanation(title: &str, survivor: &Address, plan: &Plan, findings: &[String]
             "{survivor} continues with the newest of this data. Acknowledged writes that only {silent} received are lost.\n"
         ),
     };
+    if let Some(site) = &plan.promoted_site {
+        text += &format!("The site {} becomes the active one. {complete_until}\n", as_line(site));
+    }
     if !plan.silent.is_empty() {
         text += &format!(
             "If you can start enough of {silent} for a majority, with the data intact, do that instead: it loses nothing. \
@@ -187,9 +237,9 @@ fn confirm(survivor: &Address) -> Result<(), String> {
     Err("not confirmed, so nothing was changed. In a script, add --yes".into())
 }
 
-/// Whether there is a primary, and all running members have caught up with it.
-fn has_recovered(view: &View) -> Step<View> {
-    let mut members = view.machines();
+/// Whether there is a primary, and all running members in the survivor's site have caught up with it.
+fn has_recovered(view: &View, survivor: &Address) -> Step<View> {
+    let mut members = view.machines_in(view.site(survivor));
     members.retain(|address| view.members().any(|node| view.announced(&node.address) == *address));
     match Pending::machines(view, &members) {
         Some(pending) => Err(pending),
@@ -201,7 +251,7 @@ fn has_recovered(view: &View) -> Step<View> {
 /// Says how to get back to three machines, if fewer are running.
 fn advise(view: &View) {
     let (running, lost): (Vec<Address>, Vec<Address>) =
-        view.machines().into_iter().partition(|address| view.state(address).is_running());
+        view.machines_in(view.active_site()).into_iter().partition(|address| view.state(address).is_running());
     let (missing, lost): (_, Vec<String>) = (3usize.saturating_sub(running.len()), lost.iter().map(name).collect());
     let remove = if lost.is_empty() { String::new() } else { format!("\n  rekindle group remove {}", lost.join(" ")) };
     if missing > 0 {
@@ -211,11 +261,21 @@ fn advise(view: &View) {
             format!("start {} again, with or without data, or ", list(&lost))
         };
         say(format_args!(
-            "The group has only {}, and stops if one more fails. To get back to three, {restart}run:\n  rekindle group add{}{remove}",
+            "The group has only {}, and stops if one more fails. To get back to three, {restart}run:\n  {}{remove}",
             count(running.len(), "running machine"),
-            " HOST".repeat(missing)
+            super::add::command_for(view, view.active_site(), missing)
         ));
     } else if !lost.is_empty() {
         say(format_args!("Start {} again, with or without data, or run:{remove}", list(&lost)));
+    }
+    let is_away = |address: &Address| view.is_standby(address) && !view.state(address).is_running();
+    let away: Vec<Address> = view.machines().into_iter().filter(is_away).collect();
+    if let Some(first) = away.first() {
+        say(format_args!(
+            "When {} can reach this site again, each becomes a standby by itself, and keeps a copy of what only it had. \
+             To move the group back then:\n  rekindle group switch {}",
+            list(away.iter().map(name)),
+            as_line(view.site(first))
+        ));
     }
 }

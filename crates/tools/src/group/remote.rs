@@ -323,10 +323,15 @@ impl Remote {
     }
 
     /// After a handover, a spare can stay behind as a replica of the former primary, where it cannot become a voter. This points it at
-    /// the primary.
+    /// the primary. In a group with sites each member finds its source by itself.
     fn unchain(&self, view: &View) -> Result<Step<()>, String> {
-        let is_left_behind =
-            |address: &Address| self.direct.contains(address) && view.is_chained(address) && !view.votes(address);
+        let is_left_behind = |address: &Address| {
+            self.direct.contains(address)
+                && view.residents().is_empty()
+                && view.is_chained(address)
+                && !view.votes(address)
+                && !view.is_standby(address)
+        };
         let spare = view.machines().into_iter().find(is_left_behind).and_then(|address| view.node(&address));
         let Some((spare, primary)) = spare.zip(view.primary()) else { return Ok(Ok(())) };
         let Address { host, port } = view.announced(&primary.address);

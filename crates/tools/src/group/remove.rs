@@ -71,7 +71,8 @@ fn plan(view: &View, leaving: &[Address]) -> Step<Vec<Address>> {
         return Err(Pending::primary(view));
     }
     let (removed, voters) = (view.removed(), view.voters());
-    let staying: Vec<Address> = view.machines().into_iter().filter(|address| !leaving.contains(address)).collect();
+    let staying: Vec<Address> =
+        view.machines_in(view.active_site()).into_iter().filter(|address| !leaving.contains(address)).collect();
     // A machine that has lost its disk can be in the list under two IDs, and each `QUORUM REMOVE` drops one.
     let is_due =
         |address: &&Address| !removed.contains(address) || voters.iter().any(|voter| voter.address == **address);
@@ -109,7 +110,9 @@ fn plan(view: &View, leaving: &[Address]) -> Step<Vec<Address>> {
         }
     }
     // Removing a dead machine costs nothing, but a running one is what lets three machines survive a failure.
-    if let Some(running) = order.iter().find(|address| view.is_ready(address)).filter(|_| staying.len() < 3) {
+    if let Some(running) =
+        order.iter().find(|address| view.is_ready(address) && !view.is_standby(address)).filter(|_| staying.len() < 3)
+    {
         return Err(Pending::new(format!(
             "without {}, the next failure would stop the group. First add a machine: rekindle group add HOST. \
              To do without, stop that server and repeat the command",

@@ -88,7 +88,9 @@ fn can_spare(view: &View, address: &Address) -> Result<Step<()>, String> {
     if !view.votes(address) || 2 * others().filter(|voter| voter.is_ready).count() > voters.len() {
         return Ok(Ok(()));
     }
-    if voters.len() < 3 && view.machines().iter().filter(|other| view.state(other).is_running()).count() < 3 {
+    if voters.len() < 3
+        && view.machines_in(view.active_site()).iter().filter(|other| view.state(other).is_running()).count() < 3
+    {
         return Err(format!(
             "a restart of {machine} would stop the group, which has fewer than three voters. First: rekindle group add HOST"
         ));

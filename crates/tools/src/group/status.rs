@@ -32,6 +32,8 @@ struct Machine<'a> {
     /// The server's index in the topology.
     at: usize,
     node: &'a Node,
+    /// The server's site, in a group that has several.
+    site: Option<&'a str>,
     /// False if the server has `replica-votes no`.
     offers_to_vote: bool,
     /// The ports of [`PORTS`] that are on.
@@ -65,9 +67,31 @@ fn machines<'a>(discovery: &Discovery, topology: &'a Topology) -> Vec<Machine<'a
         let own = if node.report.is_ok() { replies.next().and_then(Result::ok) } else { None };
         let value = |index: usize| Some(text(own.as_ref()?.get(index)?.elements().get(1)?));
         let port = |index| value(index)?.parse().ok().filter(|port| *port != 0);
-        Machine { at, node, offers_to_vote: value(0).as_deref() != Some("no"), ports: [port(1), port(2)] }
+        Machine {
+            at,
+            node,
+            site: site_in(topology, at),
+            offers_to_vote: value(0).as_deref() != Some("no"),
+            ports: [port(1), port(2)],
+        }
     };
     servers().map(machine).collect()
+}
+
+/// The site that a server names, or that another server's record lists it in.
+fn site_in(topology: &Topology, at: usize) -> Option<&str> {
+    let listed = |node| {
+        let info = Node::info(node);
+        let is_it = |field: &&str| {
+            let address =
+                info.part(field, "port").parse().map(|port| Address { host: info.part(field, "host").into(), port });
+            address.is_ok_and(|address| topology.find(&address) == Some(at))
+        };
+        info.numbered("site_member").map(|(_, field)| field).find(is_it).map(|field| info.part(field, "site"))
+    };
+    Some(topology.nodes[at].field("site"))
+        .filter(|site| !site.is_empty())
+        .or_else(|| topology.nodes.iter().find_map(listed))
 }
 
 /// Connects to the further ports of the machines that have the option `group`. A closed port is only a note, and no part of the verdict,
@@ -119,6 +143,8 @@ impl Machine<'_> {
     fn votes(&self) -> &'static str {
         if self.node.is_voter {
             "yes"
+        } else if self.node.field("site_is_standby") == "1" {
+            "standby"
         } else if self.offers_to_vote && self.node.field("quorum_state") == "following" {
             "spare"
         } else {
@@ -142,7 +168,7 @@ impl Machine<'_> {
         Some(self.node.field("availability_zone")).filter(|zone| !zone.is_empty())
     }
 
-    fn row(&self) -> [String; 7] {
+    fn row(&self) -> [String; 8] {
         let lag = match self.lag_ms() {
             None => String::new(),
             Some(ms @ ..1000) => format!("{ms} ms"),
@@ -155,7 +181,8 @@ impl Machine<'_> {
         };
         let version = format!("{:.40}", self.version().unwrap_or_default());
         let zone = format!("{:.40}", self.zone().unwrap_or_default());
-        [machine_name(self.node), self.role().into(), self.votes().into(), lag, version, certificate, zone]
+        let site = format!("{:.64}", self.site.unwrap_or_default());
+        [machine_name(self.node), self.role().into(), self.votes().into(), lag, version, certificate, zone, site]
             .map(|cell| as_line(&cell).replace('\t', " "))
     }
 
@@ -169,16 +196,21 @@ impl Machine<'_> {
             ("version", self.version().map_or(Value::Null, string)),
             ("certificate_expires_in_seconds", number(self.certificate_left_s())),
             ("zone", self.zone().map_or(Value::Null, string)),
+            ("site", self.site.map_or(Value::Null, string)),
         ])
     }
 }
 
 fn report(topology: &Topology, health: &Health, machines: &[Machine], found: &[Finding]) -> String {
     let zone = if machines.iter().any(|machine| machine.zone().is_some()) { "ZONE" } else { "" };
-    let titles = ["MACHINE", "ROLE", "VOTES", "LAG", "VERSION", "CERTIFICATE", zone].map(String::from);
-    let rows: Vec<[String; 7]> = [titles].into_iter().chain(machines.iter().map(Machine::row)).collect();
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0) + 2;
-    let widths: [usize; 7] = std::array::from_fn(width);
+    let site = if machines.iter().any(|machine| machine.site.is_some()) { "SITE" } else { "" };
+    let titles = ["MACHINE", "ROLE", "VOTES", "LAG", "VERSION", "CERTIFICATE", zone, site].map(String::from);
+    let rows: Vec<[String; 8]> = [titles].into_iter().chain(machines.iter().map(Machine::row)).collect();
+    let width = |column: usize| match rows.iter().map(|row| row[column].chars().count()).max() {
+        Some(chars @ 1..) => chars + 2,
+        Some(_) | None => 0,
+    };
+    let widths: [usize; 8] = std::array::from_fn(width);
     let mut out = format!("{}\n", as_line(&health.headline()));
     for row in &rows {
         let cells: Vec<String> = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}")).collect();

@@ -17,6 +17,11 @@ pub fn group_id(node: &Node) -> Option<&str> {
     Some(node.field("quorum_group")).filter(|id| !["", "-"].contains(id))
 }
 
+/// The site of a server that answers.
+pub fn site_of(node: &Node) -> &str {
+    Some(node.field("site")).filter(|site| !site.is_empty()).unwrap_or(base::site::DEFAULT)
+}
+
 /// A numeric field of a server's `INFO`, or 0.
 pub fn number(node: &Node, field: &str) -> u64 {
     node.field(field).parse().unwrap_or(0)
@@ -128,7 +133,7 @@ impl View {
         let (Some(informed), Some(at)) = (self.best_informed(), self.topology.find(address)) else {
             return address.clone();
         };
-        let lists = [("quorum_voter", "host"), ("slave", "ip"), ("quorum_removed", "host")];
+        let lists = [("quorum_voter", "host"), ("slave", "ip"), ("site_member", "host"), ("quorum_removed", "host")];
         let mut named = lists.into_iter().flat_map(|(prefix, host)| addresses_in(informed, prefix, host));
         let found = named.find(|(_, named)| self.topology.find(named) == Some(at));
         found.map_or_else(|| self.topology.nodes[at].address.clone(), |(_, address)| address)
@@ -139,13 +144,45 @@ impl View {
         let members = self.members().map(|node| node.address.clone());
         let voters = self.voters().into_iter().map(|voter| voter.address);
         let (mut machines, removed) = (Vec::new(), self.removed());
-        for address in self.listed.iter().cloned().chain(voters).chain(members) {
+        let residents = self.residents().into_iter().map(|(_, address)| address);
+        for address in self.listed.iter().cloned().chain(voters).chain(members).chain(residents) {
             let address = self.announced(&address);
             if !machines.contains(&address) && !removed.contains(&address) {
                 machines.push(address);
             }
         }
         machines
+    }
+
+    /// The members that the newest record lists with their sites. A group in one site has none.
+    pub fn residents(&self) -> Vec<(&str, Address)> {
+        let Some(node) = self.best_informed() else { return Vec::new() };
+        let sites = node.info().numbered("site_member").map(|(_, field)| node.info().part(field, "site"));
+        sites.zip(addresses_in(node, "site_member", "host").map(|(_, address)| address)).collect()
+    }
+
+    /// The site that has the voters, or is about to get them.
+    pub fn active_site(&self) -> &str {
+        let Some(node) = self.best_informed() else { return base::site::DEFAULT };
+        Some(node.field("site_active")).filter(|site| !site.is_empty()).unwrap_or(site_of(node))
+    }
+
+    /// A machine's site. One that is down and in no record counts as in the active site.
+    pub fn site(&self, address: &Address) -> &str {
+        let address = self.announced(address);
+        let listed = || self.residents().into_iter().find(|(_, listed)| *listed == address).map(|(site, _)| site);
+        let own = self.node(&address).filter(|node| node.report.is_ok()).map(site_of);
+        own.or_else(listed).unwrap_or(self.active_site())
+    }
+
+    /// The group's machines in one site.
+    pub fn machines_in(&self, site: &str) -> Vec<Address> {
+        self.machines().into_iter().filter(|address| self.site(address) == site).collect()
+    }
+
+    /// Whether a machine is outside the active site, and so takes neither a place among the voters nor the primary's role.
+    pub fn is_standby(&self, address: &Address) -> bool {
+        self.site(address) != self.active_site()
     }
 
     /// The machine among `candidates` that the operator means. The port may be left out if the host has only one machine.
@@ -178,7 +215,7 @@ impl View {
 
     /// Whether the primary could make a voter of this machine now.
     pub fn is_spare(&self, address: &Address) -> bool {
-        self.is_ready(address) && !self.votes(address) && !self.is_chained(address)
+        self.is_ready(address) && !self.votes(address) && !self.is_chained(address) && !self.is_standby(address)
     }
 
     pub fn is_ready(&self, address: &Address) -> bool {

@@ -43,10 +43,10 @@ pub fn settle(remote: &mut Remote, choose: fn(usize, usize) -> usize) -> Result<
     })
 }
 
-/// The machines that may vote. One that is down counts, since it cannot be asked.
+/// The machines of the active site that may vote. One that is down counts, since it cannot be asked.
 fn willing(remote: &Remote, view: &View) -> Result<Step<Vec<Address>>, String> {
     let mut machines = Vec::new();
-    for address in view.machines() {
+    for address in view.machines_in(view.active_site()) {
         if let Some(spare) = view.node(&address).filter(|_| view.is_spare(&address)) {
             match remote.option(spare, "replica-votes")? {
                 Ok(votes) if votes == "no" => continue,
@@ -99,10 +99,12 @@ pub fn summarize(remote: &Remote, view: &View) {
             down.join(" ")
         ));
     }
-    if machines.len() < 3 {
+    let active = view.machines_in(view.active_site()).len();
+    if active < 3 {
         warn(format_args!(
-            "a group needs three machines. Add more: rekindle group add{}",
-            " HOST".repeat(3 - machines.len())
+            "a group needs three machines{}. Add more: {}",
+            if active < machines.len() { " in its active site" } else { "" },
+            super::add::command_for(view, view.active_site(), 3 - active)
         ));
     }
 }

@@ -336,6 +336,23 @@ pub fn prepare(admin: &AdminFolder, others: &[Machine], new: &[Machine], zones: 
     Ok(())
 }
 
+/// Writes the site into the files of these machines. A standby's first full sync comes before the shared settings, so its file asks for compression.
+pub fn set_site(admin: &AdminFolder, machines: &[Machine], site: &str, is_standby: bool) -> Result<(), String> {
+    let _lock = files::lock(admin.path());
+    for folder in machines.iter().map(|machine| root_of(admin).join(name_of(machine))) {
+        if site == base::site::DEFAULT {
+            // A file from an earlier command may name another site. Earlier releases refuse the option, so it is not added.
+            change_lines(&folder, SERVER_FILE, |line| (line.keyword(0) == b"site").then(|| format!("site {site}")))?;
+        } else {
+            set_line(&folder, SERVER_FILE, "site", site)?;
+        }
+        if is_standby {
+            set_line(&folder, SERVER_FILE, "repl-compression", "sites")?;
+        }
+    }
+    Ok(())
+}
+
 fn set_group_line(folder: &Path, name: &str, group: &GroupFile) -> Result<(), String> {
     change_lines(folder, name, |line| (line.keyword(0) == b"group").then(|| group.group_line())).map(drop)
 }

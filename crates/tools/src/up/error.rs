@@ -50,6 +50,8 @@ pub enum Error {
     NoSentinel,
     /// There is no primary.
     NoPrimary,
+    /// A step of `--sites` has failed, in this way.
+    Step(String),
     /// The archive does not catch up.
     ArchiveStalls,
     /// The archive has no `FLUSHALL`.
@@ -100,6 +102,7 @@ impl fmt::Display for Error {
             Self::ArchiveStalls => {
                 write!(f, "the archive does not catch up: see archive.log in the folder of this run")
             }
+            Self::Step(what) => write!(f, "the demonstration cannot continue: {what}"),
             Self::NothingToUndo => write!(f, "the archive has none; x runs one"),
             Self::Certificates(error) => write!(f, "can't make certificates: {error}"),
             Self::Signals(error) => write!(f, "can't watch for signals: {error}"),

@@ -1,6 +1,6 @@
 //! `rekindle up`: one primary, its replicas and three sentinels on this machine, shown live, stopped together.
 //! With `--quorum` there are three voters instead, which talk to each other through `relay.rs`. `cluster/` has `--cluster`,
-//! and `archive.rs` has `--archive`.
+//! `archive.rs` has `--archive`, and `sites.rs` has `--sites`.
 //!
 //! Servers and sentinels are ordinary processes of this program. Threads poll and subscribe to them, and send
 //! timestamped events to one state. The state decides the actions, and the screen is drawn from it:
@@ -24,6 +24,7 @@ mod load;
 mod nodes;
 mod plain;
 mod relay;
+mod sites;
 mod state;
 mod threads;
 mod view;
@@ -85,6 +86,11 @@ pub struct Options {
     /// Start a cluster of three primaries with a replica each. It uses twelve ports from --port on, and the twelve that are 10000 higher.
     #[arg(long, conflicts_with_all = ["replicas", "sentinels", "sentinel_port", "quorum", "cut_after", "verbose"])]
     cluster: bool,
+    /// Show a disaster and the way back, with a group in two sites. It uses eighteen ports from --port on, and prints plain lines.
+    #[arg(long, conflicts_with_all = [
+        "replicas", "sentinels", "sentinel_port", "quorum", "cluster", "archive", "down_after", "load", "tls", "page", "local_reads", "verbose",
+    ])]
+    sites: bool,
     /// Begin with a load, and after this many seconds cut the primary off from the other voters, but not from its clients.
     #[arg(long, value_name = "SECONDS", requires = "quorum")]
     cut_after: Option<u64>,
@@ -129,6 +135,10 @@ impl Options {
     /// The processes to start, and their ports.
     fn planned(&self) -> Result<Vec<(Service, u16)>, Error> {
         let range = |first: u16, n: u16| first.checked_add(n).map(|end| first..end);
+        if self.sites {
+            let ports = range(self.port, sites::PORTS).ok_or(Error::PortsTooHigh { option: "--port" })?;
+            return Ok(ports.map(|port| (Service::Server, port)).collect());
+        }
         if self.cluster {
             range(self.port, cluster::BUS_OFFSET + 2 * cluster::NODES)
                 .ok_or(Error::PortsTooHigh { option: "--port" })?;
@@ -227,7 +237,9 @@ fn run(options: &Options) -> Result<(), Error> {
         signal_hook::flag::register(signal, stop.clone()).map_err(Error::Signals)?;
     }
     let mut nodes = Vec::new();
-    let (result, primary) = if options.cluster {
+    let (result, primary) = if options.sites {
+        (sites::run(options, &base, &stop), None)
+    } else if options.cluster {
         (cluster::run(options, &planned, &base, &scratch, &mut nodes, &stop), None)
     } else {
         let mut state = State::new(&planned, options.load.unwrap_or(LOAD_RATE), options.begins_with_load());

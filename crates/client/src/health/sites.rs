@@ -1,0 +1,75 @@
+//! Groups with a standby site: what a disaster would cost, and whether the site could take over.
+
+use super::Severity::Warning;
+use super::{Findings, Server, counted, servers};
+use crate::topology::Topology;
+
+/// A standby site counts as behind once a disaster would cost this many seconds of writes.
+const LAG_S_MAX: u64 = 10;
+/// The most standby sites that are examined.
+const SITES_MAX: usize = 8;
+
+/// What the loss of the active site would cost now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DisasterCost {
+    /// The writes of at most so many milliseconds.
+    Milliseconds(u64),
+    /// No standby site has told the primary what it has.
+    Unknown,
+}
+
+impl DisasterCost {
+    /// The cost as a sentence.
+    pub(super) fn sentence(self) -> String {
+        match self {
+            Self::Milliseconds(ms) => format!("A disaster would cost {:.1} s of writes.", ms as f64 / 1000.0),
+            Self::Unknown => "What a disaster would cost is unknown.".into(),
+        }
+    }
+}
+
+impl Server<'_> {
+    /// Whether the server is a member in a standby site, which no write and no election needs.
+    pub(super) fn is_standby(self) -> bool {
+        self.field("site_is_standby") == "1"
+    }
+}
+
+/// Examines the standby sites by what their primary says. Returns the cost with the best of them, if there is one.
+pub(super) fn examine(topology: &Topology, found: &mut Findings) -> Option<DisasterCost> {
+    let primary = servers(topology).find(|server| server.field("quorum_state") == "leading")?;
+    let (at, info, active) = (&[primary.at], &primary.report.info, primary.field("site_active"));
+    if primary.field("site_switching") == "1" {
+        let reason = format!(
+            "The group is moving to the site {active:.64}, and some voters or the primary are still outside it."
+        );
+        let cure = format!(
+            "A switch takes seconds. If it lasts, start the machines in {active:.64} and check the link, or go back: rekindle group switch SITE"
+        );
+        found.add(Warning, "switch-unfinished", at, &reason, &cure).summarize("A switch is under way");
+    }
+    let mut lags = Vec::new();
+    for (_, field) in info.numbered("site_standby").take(SITES_MAX) {
+        let (name, number) = (info.part(field, "name"), |part| info.part(field, part).parse::<u64>().unwrap_or(0));
+        let (lag_ms, wanted) = (number("lag_ms"), primary.report.count("quorum_voters_wanted"));
+        lags.push((number("is_known") == 1).then_some(lag_ms));
+        if lag_ms >= LAG_S_MAX * 1000 {
+            let reason =
+                format!("The standby site {name:.64} may lack the writes of the last {} s or more.", lag_ms / 1000);
+            let cure = match number("up") {
+                0 => "None of its servers reaches the primary. Start them, or repair the link between the sites.",
+                _ => {
+                    "Wait if it is in a full sync. Otherwise the link carries less than is written, or the log of its holder has the reason."
+                }
+            };
+            found.add(Warning, "standby-behind", at, &reason, cure).summarize("The standby site is behind");
+        } else if number("members") < wanted {
+            let machines = counted(number("members"), "machine", "machines");
+            let reason = format!("The standby site {name:.64} has {machines}, and a switch to it needs {wanted}.");
+            let cure = format!("Run rekindle group add --site {name:.64} NEW-HOST");
+            found.add(Warning, "standby-too-small", at, &reason, &cure).summarize("The standby site is too small");
+        }
+    }
+    let best = lags.iter().flatten().min().map_or(DisasterCost::Unknown, |ms| DisasterCost::Milliseconds(*ms));
+    (!lags.is_empty()).then_some(best)
+}
