@@ -1,4 +1,4 @@
-//! "Run it in production" is replayed on this machine, with a loopback address for each host of the page.
+//! "Run it in production" and "A standby site" are replayed on this machine, with a loopback address for each host of the pages.
 
 use crate::support::session::{document, replay};
 use crate::support::shell::Shell;
@@ -47,6 +47,28 @@ fn a_group_is_set_up_and_operated_as_documented() {
     }
     let page = page.replace("db.example.com", "localhost").replace("/backups/shop", "backups");
     let page = page.replace("old-redis:6379", "127.0.0.1:OLD_PORT").replace("OLD_PORT", &old_port.to_string());
+    replay(&Shell::start(), &format!("{MACHINES}{page}"));
+}
+
+#[test]
+fn a_standby_site_is_set_up_and_used_as_documented() {
+    let mut page = document("docs/sites.md");
+    assert!(page.split_whitespace().count() <= 1200, "{}", page.split_whitespace().count());
+    let first = "rekindle init shop db1 db2 db3 --no-tls\n$ start shop/db1 shop/db2 shop/db3\n\
+        $ export REKINDLE_GROUP=$PWD/shop/admin; rekindle group found\n$ start shop/db4 shop/db5 shop/db6";
+    for (command, step) in [
+        ("rekindle group add --site", first),
+        ("rekindle group recover", "off shop/db1 shop/db2 shop/db3"),
+        ("rekindle group  ", "rm shop/*/off; start shop/db1 shop/db2 shop/db3"),
+    ] {
+        assert_eq!(page.matches(&format!("\n$ {command}")).count(), 1, "{command}");
+        page = page.replace(&format!("\n$ {command}"), &format!("\n$ {step}\n$ {command}"));
+    }
+    let port = free_range(3);
+    for n in 1..=6 {
+        page = page.replace(&format!("shop/db{n}"), &format!("shop/127.0.0.{n}-{port}"));
+        page = page.replace(&format!("db{n}"), &format!("127.0.0.{n}:{port}"));
+    }
     replay(&Shell::start(), &format!("{MACHINES}{page}"));
 }
 

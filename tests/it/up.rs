@@ -447,3 +447,18 @@ fn a_bad_flushall_is_undone_from_the_archive() {
     assert_eq!(replica.call(&["GET", "up:order:7"]), bulk("paid 7"));
     assert!(replica.text(&["INFO", "commandstats"]).contains("cmdstat_flushall:calls=2,"));
 }
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn with_sites_it_shows_a_disaster_and_the_way_back() {
+    let folder = Folder::new();
+    let mut command = Command::new(program());
+    command.args(["up", "--sites", "--seconds", "1", "--port", &free_range(18).to_string()]);
+    let told = [
+        "A disaster would cost",
+        "far is the active site now. It has all writes that were acknowledged before",
+        "main is the active site now",
+        "This step has lost 0 of its",
+    ];
+    crate::support::shop::Running::start(&mut command, &folder).finish().expect(0, &told);
+}

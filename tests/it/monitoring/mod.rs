@@ -26,7 +26,7 @@ fn exchange(port: u16, request: &[u8]) -> String {
 }
 
 /// The status, 0 without a response, and the body.
-fn get_with(port: u16, path: &str, headers: &str) -> (u16, String) {
+pub fn get_with(port: u16, path: &str, headers: &str) -> (u16, String) {
     let response = exchange(port, format!("GET {path} HTTP/1.0\r\n{headers}\r\n").as_bytes());
     response.split_once("\r\n\r\n").map(|(head, body)| (head[9..12].parse().unwrap(), body.into())).unwrap_or_default()
 }

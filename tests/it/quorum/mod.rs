@@ -9,6 +9,7 @@ mod messages;
 mod replies;
 mod roles;
 mod seeds;
+mod sites;
 mod slow_work;
 mod upgrades;
 mod zones;
