@@ -231,6 +231,19 @@ fn a_record_still_names_its_removed_machine() {
 }
 
 #[test]
+fn a_record_still_names_its_sites() {
+    for fixture in fixtures("sites.rdb") {
+        let options = ["--site", "far", "--replicaof", "127.0.0.1", &free_port().to_string()];
+        let mut server = Server::prepare(Product::Ours, &options);
+        fs::copy(&fixture, server.folder.file("dump.rdb")).unwrap();
+        server.restart();
+        assert_eq!(["site_active", "site_is_standby"].map(|field| server.info(field)), ["main", "1"]);
+        assert_eq!(server.info("site_member0"), "site=far,host=127.0.0.1,port=31303");
+        assert_eq!((server.number("quorum_voters"), server.text(&["GET", "k"])), (3, "v".into()));
+    }
+}
+
+#[test]
 fn a_voter_comes_back_with_its_id_and_its_group() {
     for fixture in fixtures("voter") {
         let mut server = Server::prepare(Product::Ours, &[]);
