@@ -161,6 +161,8 @@ fn one_copy_crosses_the_link_and_a_switch_under_load_loses_nothing() {
     for (site, standbys) in [("far", MAIN), ("main", FAR)] {
         pause = pause.max(sites.under_load(1, || {
             sites.shop.run(&["group", "switch", site]).expect(0, &[&format!("{site} is the active site now")]);
+            let verdict = sites.shop.run(&["group"]).printed;
+            assert!(!verdict.contains("critical"), "{verdict}");
             sites.await_standbys(standbys);
         }));
     }
@@ -174,12 +176,13 @@ fn one_copy_crosses_the_link_and_a_switch_under_load_loses_nothing() {
 #[test]
 fn a_disaster_and_the_way_back_take_two_commands_and_one_full_copy() {
     let mut sites = Sites::found();
-    let metrics = || {
+    let metrics = |sites: &Sites, machine: usize| {
         let header = format!("Authorization: Bearer {}\r\n", sites.shop.read("admin.token"));
-        get_with(sites.shop.port(0) + 2, "/metrics", &header).1
+        get_with(sites.shop.port(machine) + 2, "/metrics", &header).1
     };
-    wait_until(PATIENCE, || metrics().contains("\nrekindle_site_lag_seconds{site=\"far\"} "));
+    wait_until(PATIENCE, || metrics(&sites, 0).contains("\nrekindle_site_lag_seconds{site=\"far\"} 0."));
     sites.shop.run(&["group", "recover", "--yes"]).expect(0, &["nothing to recover"]);
+    sites.shop.run(&["group", "recover", &sites.shop.host(3), "--yes"]).expect(1, &["rekindle group switch far"]);
     sites.shop.app(0).ok(&["SET", "early", "1"]);
     let early_ms = unix_ms();
     wait_until(PATIENCE, || FAR.iter().any(|machine| sites.number(*machine, "site_complete_until_ms") > early_ms));
@@ -188,7 +191,10 @@ fn a_disaster_and_the_way_back_take_two_commands_and_one_full_copy() {
     sites.link.state.is_cut.store(true, Relaxed);
     sites.shop.app(0).ok(&["SET", "late", "1"]);
     let late_ms = unix_ms();
+    sites.shop.run(&["group", "failover", &sites.shop.host(1)]).expect(0, &[]);
+    assert!(metrics(&sites, 1).contains("\nrekindle_site_lag_seconds{site=\"far\"} +Inf\n"));
     MAIN.into_iter().for_each(|machine| sites.shop.kill(machine));
+    sites.shop.run(&["group"]).expect(2, &["the active site does not answer", "all writes that are older than"]);
     let printed = sites
         .shop
         .run(&["group", "recover", "--yes"])

@@ -145,7 +145,10 @@ fn lost(topology: &Topology, members: &[Server], found: &mut Findings) {
         let start = if down.is_empty() { String::new() } else { format!("Start {}. ", names(topology, &down)) };
         format!("{start}Only if a majority is lost for good, run {last_resort}")
     };
-    found.add(Critical, "quorum-lost", &nodes, &reason, &cure).summarize("No commit quorum");
+    let disaster = super::sites::disaster(members);
+    let summary = if disaster.is_some() { "The active site does not answer" } else { "No commit quorum" };
+    reason += &disaster.unwrap_or_default();
+    found.add(Critical, "quorum-lost", &nodes, &reason, &cure).summarize(summary);
 }
 
 /// Examines the groups that have a primary. Returns the lowest number of voters that one of them can lose.
@@ -195,6 +198,8 @@ fn examine_primary(topology: &Topology, primary: Server, found: &mut Findings) {
         };
         let summary = format!("Only {up} of {wanted} voters are up");
         found.add(Warning, "quorum-degraded", at, &reason, &cure).summarize(summary);
+    } else if primary.field("site_switching") == "1" {
+        // The voters change faster than they report whom they reach. The finding `switch-unfinished` covers this time.
     } else if primary.field("quorum_survives_primary_loss") == "0" {
         let reason = "All voters reach the primary, but without it they could elect nobody, and the group would stop.";
         let cure = "Let the voters connect to each other: their logs name those that they cannot reach. \

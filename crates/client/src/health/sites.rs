@@ -35,6 +35,23 @@ impl Server<'_> {
     }
 }
 
+/// If all running `members` of a group are standbys, a sentence that says what they have.
+pub(super) fn disaster(members: &[Server]) -> Option<String> {
+    if !members.iter().all(|member| member.is_standby()) {
+        return None;
+    }
+    let age_ms = |member: &Server| {
+        let until_ms: u64 = member.field("site_complete_until_ms").parse().ok()?;
+        Some((member.report.count("server_time_usec") / 1000).saturating_sub(until_ms))
+    };
+    Some(match members.iter().filter_map(age_ms).min() {
+        Some(ms) => {
+            format!(" Only a standby site answers. It has all writes that are older than {} s.", ms.div_ceil(1000))
+        }
+        None => " Only a standby site answers.".into(),
+    })
+}
+
 /// Examines the standby sites by what their primary says. Returns the cost with the best of them, if there is one.
 pub(super) fn examine(topology: &Topology, found: &mut Findings) -> Option<DisasterCost> {
     let primary = servers(topology).find(|server| server.field("quorum_state") == "leading")?;

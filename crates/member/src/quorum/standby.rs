@@ -1,5 +1,6 @@
 //! A member in a standby site: it reports to the primary, and follows the server that the primary names (rules 43 and 45).
 
+use super::affiliation::Affiliation;
 use super::local::LocalVoter;
 use super::record::Voter;
 use super::role::{Role, RoleState};
@@ -77,7 +78,10 @@ pub fn hear_heartbeat(now: Now, sent_ms: i64, role_state: &mut RoleState) {
 
 /// Reports to the primary. While none answers, the report goes to every known server. Call it with each tick.
 pub fn tick(now_ms: FreshTime, state: PeerState, local: &mut LocalVoter, cx: &mut Context) {
-    local.standby.told_ms.take_if(|at_ms| now_ms - *at_ms >= Timer::Told.ms());
+    // A member without a record has only the primary's word. If it forgot that, it would stay with a source that has no data for it.
+    if !matches!(local.affiliation, Affiliation::Joining { .. }) || breaks(Mutant::QuorumEmptyStandbyForgets) {
+        local.standby.told_ms.take_if(|at_ms| now_ms - *at_ms >= Timer::Told.ms());
+    }
     if !local.is_standby() {
         local.standby = Standby::default();
         return;

@@ -117,6 +117,7 @@ impl Family {
             Value::Int(n) => self.sample("", [labels, ""], *n as f64 / divisor),
             Value::Human(bytes) => self.sample("", [labels, ""], bytes),
             Value::Percent(x) => self.sample("", [labels, ""], x),
+            Value::Fixed(f64::INFINITY, _) => self.sample("", [labels, ""], "+Inf"),
             Value::Fixed(..) => self.sample("", [labels, ""], value),
             Value::Status(is_good, _) => self.sample("", [labels, ""], u8::from(*is_good)),
             Value::Unknown | Value::Text(_) => {}

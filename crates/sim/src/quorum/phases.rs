@@ -56,10 +56,11 @@ impl World {
     /// Whether the group has to serve again.
     pub(super) fn can_recover(&self) -> bool {
         let Some(group) = self.check.groups.len().checked_sub(1) else { return false };
+        let is_related = |record: &Record| record.group == group || self.check.overrules(group, record);
         // The promise begins when the founding is committed, and a closing record ends it. Only an operator can join two groups.
         self.check.groups[group].has_answered()
-            && !self.check.records.iter().any(|record| record.group == group && record.size == 0)
-            && self.held_records().all(|record| record.group == group || self.check.overrules(group, record))
+            && !self.check.records.iter().any(|record| record.size == 0 && is_related(record))
+            && self.held_records().all(is_related)
             && self.processes().all(|(_, p)| ["-", &self.check.groups[group].name].contains(&&*p.report().group))
             && self.has_majority(group)
     }

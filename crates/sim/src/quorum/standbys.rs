@@ -71,7 +71,16 @@ impl Checker {
         if self.standbys.exempt.contains(&group) {
             return;
         }
+        // `FORCE` commits all that its server has, also what an election had undone.
+        let is_forced_in = |forced: usize| {
+            self.overrules(forced, record)
+                && self.tree.includes(self.records[self.groups[forced].latest_win].version, store.version)
+        };
+        let is_committed_by_force = (0..self.groups.len()).any(is_forced_in);
         let won = &self.records[self.groups[group].latest_win];
+        if is_committed_by_force {
+            return;
+        }
         if won.epoch > record.epoch && !self.tree.includes(won.version, store.version) {
             return self.fail(format!("server {server} is a standby, and has data that a later winner lacks"));
         }

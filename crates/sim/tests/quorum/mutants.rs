@@ -151,6 +151,11 @@ const BY_SCENARIO: &[Directed] = &[
         sites::a_switch_over_a_very_long_link_survives_a_lost_disk,
         "is not finished",
     ),
+    (
+        Mutant::QuorumEmptyStandbyForgets,
+        sites::a_new_site_gets_its_first_copy_after_an_election_and_a_break,
+        "one copy",
+    ),
     (Mutant::QuorumForgetsSwitch, sites::any_later_primary_finishes_a_switch, "is not finished"),
     (Mutant::QuorumIgnoresOtherSites, sites::a_site_that_restarts_after_a_promotion_elects_nobody, "elects a primary"),
     (

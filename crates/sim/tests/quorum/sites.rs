@@ -220,6 +220,25 @@ pub fn a_switch_over_a_very_long_link_survives_a_lost_disk() -> Verdict {
 }
 
 #[test]
+pub fn a_new_site_gets_its_first_copy_after_an_election_and_a_break() -> Verdict {
+    for after_ms in (1000..3000).step_by(250) {
+        let (mut stage, _) = settled(plan(3, ALWAYS).with_seeds())?;
+        FAR.into_iter().for_each(|s| stage.restart(s, Loss::Disk));
+        stage.run_for(after_ms);
+        stage.kill(0, Loss::Process);
+        stage.run_for(800);
+        stage.start(0);
+        stage.run_for(1200);
+        stage.split(&HOME, &FAR);
+        stage.run_for(4000);
+        stage.heal_network();
+        await_holder(&mut stage)?;
+        stage.end()?;
+    }
+    Ok(())
+}
+
+#[test]
 fn a_switch_to_a_site_that_lags_or_lacks_a_member_is_refused_and_one_that_is_stuck_is_called_off() -> Verdict {
     let active = |stage: &Stage| stage.report(0).unwrap().sites.unwrap().active;
     for fault in [FaultKind::Crash(Loss::Power), FaultKind::Lag] {

@@ -86,6 +86,10 @@ pub fn run(remote: &mut Remote, hosts: &[String], zones: &[String], site: Option
         ));
     }
     voters::summarize(remote, &view);
+    let lacking = view.voters().len().saturating_sub(view.machines_in(&site).len());
+    if is_standby && lacking > 0 {
+        warn(format_args!("{site} is too small for a switch. Add more: {}", command_for(&view, &site, lacking)));
+    }
     notes.iter().for_each(say);
     check_zones(&view, &new, &zones)
 }
@@ -99,10 +103,13 @@ pub fn command_for(view: &View, site: &str, machines: usize) -> String {
 
 /// The site of the new machines. Fails if one of them runs in another. This command cannot change the file on that machine.
 fn choose_site(view: &View, new: &[Address], named: Option<&str>) -> Result<String, String> {
+    let running: Vec<&Node> =
+        new.iter().filter_map(|address| view.node(address)).filter(|node| node.report.is_ok()).collect();
     let site = match named {
         Some(site) if base::site::is_name(site) => site,
         Some(site) => return Err(format!("'{}' cannot be a site: a name has {}", as_line(site), base::site::FORM)),
         None if view.residents().is_empty() => view.active_site(),
+        None if running.len() == new.len() && !running.is_empty() => site_of(running[0]),
         None => {
             return Err(format!(
                 "the group has several sites. Name one with --site; {} is active",
@@ -110,8 +117,10 @@ fn choose_site(view: &View, new: &[Address], named: Option<&str>) -> Result<Stri
             ));
         }
     };
-    for node in new.iter().filter_map(|address| view.node(address)).filter(|node| node.report.is_ok()) {
-        if site_of(node) != site {
+    for node in running {
+        if site_of(node) != site && view.votes(&node.address) {
+            return Err(format!("{} is a voter in the site {}", name(&node.address), as_line(site_of(node))));
+        } else if site_of(node) != site {
             return Err(format!(
                 "the server on {} is in the site {}, and not in {site}. Put `site {site}` in its configuration file, and restart it",
                 name(&node.address),

@@ -52,11 +52,10 @@ fn check(remote: &Remote, admin: &AdminFolder, view: &View) -> Result<Step<Addre
                 "It has no primary: rekindle group shows why, and rekindle group recover HOST continues without a majority"
             }
         };
-        let members = list(view.members().map(|node| name(&node.address)));
-        return Err(format!(
-            "{} is founded already, and has data on {members}. Nothing was changed.\n{next}.",
-            admin.name()
-        ));
+        let has_data = |node: &&Node| node.field("quorum_state") != "joining";
+        let holders: Vec<String> = view.members().filter(has_data).map(|node| name(&node.address)).collect();
+        let data = if holders.is_empty() { String::new() } else { format!(", and has data on {}", list(&holders)) };
+        return Err(format!("{} is founded already{data}. Nothing was changed.\n{next}.", admin.name()));
     }
     let mut problems = Vec::new();
     for machine in &admin.file().machines {

@@ -43,8 +43,18 @@ pub fn run(remote: &mut Remote, host: Option<&str>, is_confirmed: bool) -> Resul
     let unchanged = "Nothing was changed.";
     let (plan, findings) = match remote.expect(unchanged, |remote, view| diagnose(remote, view, &survivor))? {
         Diagnosis::Serves(primary) => {
-            say(format_args!("{} is the primary and has a majority, so there is nothing to recover.", name(&primary)));
-            advise(&remote.look()?);
+            let (view, primary) = (remote.look()?, name(&primary));
+            if view.is_standby(&survivor) {
+                let site = as_line(view.site(&survivor));
+                return Err(format!(
+                    "{site} was not promoted, because {primary} is the primary and has a majority. To move without a loss: rekindle group switch {site}"
+                ));
+            }
+            say(format_args!("{primary} is the primary and has a majority, so there is nothing to recover."));
+            if !view.residents().is_empty() {
+                say(format_args!("The active site is {}.", as_line(view.active_site())));
+            }
+            advise(&view);
             return Ok(());
         }
         Diagnosis::Lost(plan, findings) => (plan, findings),
@@ -77,6 +87,7 @@ pub fn run(remote: &mut Remote, host: Option<&str>, is_confirmed: bool) -> Resul
     })?;
     let advice = format!("The log of {} says what it waits for. The command can be repeated.", name(&survivor));
     let view = remote.wait(&advice, |_, view| Ok(has_recovered(view, &survivor)))?;
+    super::voters::await_reports(remote)?;
     let primary = view.primary().map(|primary| name(&view.announced(&primary.address))).unwrap_or_default();
     say(format_args!("Recovered {}. {primary} is the primary, and accepts writes.", remote.title()));
     if let Some(site) = &plan.promoted_site {
@@ -112,7 +123,7 @@ fn completeness(view: &View) -> String {
     let until_ms = view.members().filter_map(|node| node.field("site_complete_until_ms").parse::<i64>().ok()).max();
     let lacking = view.members().filter_map(|node| node.field("site_missing_bytes").parse::<u64>().ok()).min();
     let Some(time) = until_ms.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok()) else {
-        return "No running server knows up to which time it has all writes: each has restarted since it last heard the primary.".into();
+        return "No running server knows up to which time it has all writes. A restart, a full sync or a switch erases that time.".into();
     };
     let more = lacking
         .filter(|bytes| *bytes > 0)
@@ -273,7 +284,7 @@ fn advise(view: &View) {
     if let Some(first) = away.first() {
         say(format_args!(
             "When {} can reach this site again, each becomes a standby by itself, and keeps a copy of what only it had. \
-             To move the group back then:\n  rekindle group switch {}",
+             To move the group there then:\n  rekindle group switch {}",
             list(away.iter().map(name)),
             as_line(view.site(first))
         ));

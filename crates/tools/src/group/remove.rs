@@ -78,6 +78,7 @@ fn plan(view: &View, leaving: &[Address]) -> Step<Vec<Address>> {
         |address: &&Address| !removed.contains(address) || voters.iter().any(|voter| voter.address == **address);
     let mut order: Vec<Address> = leaving.iter().filter(is_due).cloned().collect();
     order.sort_by_key(|address| (view.is_ready(address), view.votes(address)));
+    let add = super::add::command_for(view, view.active_site(), 1);
     let mut spares = staying.iter().filter(|address| view.is_spare(address)).count();
     let (mut listed, mut ready) = (voters.len(), voters.iter().filter(|voter| voter.is_ready).count());
     for voter in order.iter().filter_map(|address| voters.iter().find(|voter| voter.address == *address)) {
@@ -89,8 +90,14 @@ fn plan(view: &View, leaving: &[Address]) -> Step<Vec<Address>> {
             } else {
                 format!("only {}", list(staying.iter().map(name)))
             };
+            let (place, or_switch) = match view.residents().is_empty() {
+                true => ("", ""),
+                false => {
+                    (" in the active site", "\nTo give up that site, first move the group: rekindle group switch SITE")
+                }
+            };
             return Err(Pending::new(format!(
-                "removing {all} would leave {rest}, and a group needs at least two voters. First add machines: rekindle group add HOST"
+                "removing {all} would leave {rest}{place}, and a group needs at least two voters. First add machines: {add}{or_switch}"
             )));
         }
         if 2 * ready <= listed {
@@ -114,7 +121,7 @@ fn plan(view: &View, leaving: &[Address]) -> Step<Vec<Address>> {
         order.iter().find(|address| view.is_ready(address) && !view.is_standby(address)).filter(|_| staying.len() < 3)
     {
         return Err(Pending::new(format!(
-            "without {}, the next failure would stop the group. First add a machine: rekindle group add HOST. \
+            "without {}, the next failure would stop the group. First add a machine: {add}. \
              To do without, stop that server and repeat the command",
             name(running)
         )));

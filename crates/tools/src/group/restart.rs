@@ -92,7 +92,8 @@ fn can_spare(view: &View, address: &Address) -> Result<Step<()>, String> {
         && view.machines_in(view.active_site()).iter().filter(|other| view.state(other).is_running()).count() < 3
     {
         return Err(format!(
-            "a restart of {machine} would stop the group, which has fewer than three voters. First: rekindle group add HOST"
+            "a restart of {machine} would stop the group, which has fewer than three voters. First: {}",
+            super::add::command_for(view, view.active_site(), 1)
         ));
     }
     let text = format!("a restart of {machine} would end the majority");

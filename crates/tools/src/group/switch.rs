@@ -33,6 +33,7 @@ pub fn run(remote: &mut Remote, site: &str) -> Result<(), String> {
         // A primary that fails at once takes the order with it.
         Ok(order(remote, view, site)?.and_then(|()| has_arrived(view, site)))
     })?;
+    voters::await_reports(remote)?;
     say(format_args!("{site} is the active site now, and {} is the primary. No write was lost.", name(&primary)));
     say("Applications work through the machines of any site, but each request to another site crosses the link.");
     Ok(())

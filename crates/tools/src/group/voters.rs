@@ -5,6 +5,9 @@ use super::state::name;
 use super::view::{View, number};
 use crate::wording::{count, list, progress, say, warn};
 use client::listing::Address;
+use std::time::{Duration, Instant};
+
+const REPORTS_WAIT: Duration = Duration::from_secs(4);
 
 /// Five voters if there are that many machines, and otherwise three. Further machines are spares.
 pub fn wanted(machines: usize) -> usize {
@@ -76,6 +79,17 @@ fn is_complete(view: &View, size: usize, machines: &[Address]) -> Step<()> {
 pub fn is_unheard(view: &View) -> bool {
     let ready = view.voters().iter().filter(|voter| voter.is_ready).count() as u64;
     view.primary().is_none_or(|primary| number(primary, "quorum_voters_up") < ready)
+}
+
+/// Waits until the primary knows that the other voters could elect a successor. They report that within a second or two of a change.
+/// A group that cannot has a finding in `rekindle group`, so this gives up in silence.
+pub fn await_reports(remote: &mut Remote) -> Result<(), String> {
+    let began = Instant::now();
+    remote.wait("", |_, view| {
+        let lacks_reports = view.voters().len() >= 3
+            && view.primary().is_some_and(|primary| primary.field("quorum_survives_primary_loss") == "0");
+        Ok(if lacks_reports && began.elapsed() < REPORTS_WAIT { Err(Pending::voters(view)) } else { Ok(()) })
+    })
 }
 
 /// Says how many machines the group has and may lose, and what to do if that is too few.

@@ -2,6 +2,7 @@
 
 use super::{Labels, RECORD_ID, Snapshot, Source, rows};
 use crate::dispatch::membership::now;
+use crate::metrics::row::Value;
 use member::quorum::{Report, SiteReport, State, ZoneLoss};
 
 const STATE: Labels = &[("state", RECORD_ID)];
@@ -121,6 +122,8 @@ fn sites(report: SiteReport, unix_ms: i64, out: &mut Snapshot) {
     }
     for (i, site) in report.standbys.into_iter().enumerate() {
         let lag_ms = site.complete_until_ms.map_or(site.leading_ms, |until_ms| unix_ms.saturating_sub(until_ms).max(0));
+        // The site may have fallen behind long before this primary's election, which must not silence an alert.
+        let bound_s = if site.complete_until_ms.is_some() { lag_ms as f64 / 1e3 } else { f64::INFINITY };
         out.record("site_standby", i, |out| {
             rows!(out,
                 "name" => site.name;
@@ -129,8 +132,9 @@ fn sites(report: SiteReport, unix_ms: i64, out: &mut Snapshot) {
                     Gauge "rekindle_site_members_up" by SITE: "On the primary, the members of a standby site that report to it.";
                 "holder" => site.holder.map_or("-".into(), |(host, port)| format!("{host}:{port}"));
                 "is_known" => site.complete_until_ms.is_some();
-                "lag_ms" => lag_ms,
-                    Gauge "rekindle_site_lag_seconds" / 1e3 by SITE: "On the primary, how many seconds of writes the loss of the active site would cost now.";
+                "lag_ms" => lag_ms;
+                "_lag_s" => Value::Fixed(bound_s, 3),
+                    Gauge "rekindle_site_lag_seconds" by SITE: "On the primary, how many seconds of writes the loss of the active site would cost now, at most.";
             );
         });
     }
