@@ -469,7 +469,10 @@ impl Checker {
         let Record { group, epoch, .. } = self.records[record];
         let may_store = |(_, voter): &&(String, usize)| self.full_disks.get(voter).is_none_or(|first| *first > number);
         let mut lists = self.records.iter().filter(|record| (record.group, record.epoch) == (group, epoch));
-        if !lists.any(|record| record.voters.iter().filter(may_store).count() > record.voters.len() / 2) {
+        // After a closing record, replication is asynchronous, and the held replies leave.
+        if !lists
+            .any(|record| record.size == 0 || record.voters.iter().filter(may_store).count() > record.voters.len() / 2)
+        {
             self.fail(format!("server {server} acknowledges call {number}, which no majority can have stored"));
         }
     }

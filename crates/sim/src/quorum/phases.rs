@@ -107,7 +107,8 @@ impl World {
                 .as_ref()
                 .is_some_and(|process| process.store.record.is_none() && !seeks(process));
             // A standby finds its source by itself, once it has met the primary.
-            let has_holder = self.follows(s).is_some_and(|source| self.running_in(self.site_of(s)).contains(&source));
+            let has_holder = self.servers[s].process.as_ref().is_some_and(|process| process.store.record.is_none())
+                && self.follows(s).is_some_and(|source| self.running_in(self.site_of(s)).contains(&source));
             let is_standby = self.site_of(s) != self.active_site()
                 && (has_holder || self.report(s).and_then(|report| report.sites).is_some_and(|sites| sites.is_standby));
             if self.follows(s) != Some(leader) && !is_standby && (is_new || was_meddled_with) {

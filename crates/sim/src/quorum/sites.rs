@@ -156,6 +156,8 @@ impl World {
             }
             self.run_for(600);
             let Some(before @ (primary, holder, _)) = state(self) else { continue };
+            // The primary feeds a link that a standby has just left, until the news has crossed.
+            self.run_for(200);
             let (crossed, from) = (self.wire.crossed.0, offset(self, holder));
             self.run_for(1000);
             if state(self) == Some(before) {
