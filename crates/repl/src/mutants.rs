@@ -292,6 +292,8 @@ pub enum Mutant {
     QuorumForcesPastSiteMates,
     /// During a switch, a winner steps down before the other site's voters can have connected.
     QuorumHurriesOtherSite,
+    /// A switch keeps new voters of which none may become the primary.
+    QuorumSwitchIgnoresPriority,
     /// A member without a record forgets that it is a standby.
     QuorumEmptyStandbyForgets,
     /// After a refusal, a candidate does not wait for the promise of a distant voter.

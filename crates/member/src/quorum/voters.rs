@@ -569,7 +569,10 @@ impl Review<'_> {
     fn remove_voter(&self) -> Option<(Record, String)> {
         let spread = self.voters.spread(&self.record.voters, self.local, self.cx);
         let mut candidates: Vec<&Voter> = self.record.voters.iter().rev().collect();
-        candidates.sort_by_key(|voter| Reverse((self.record.is_outside(voter), spread.dispensability(voter.id))));
+        candidates.sort_by_key(|voter| {
+            let is_in_the_way = self.seeks_successor() && !self.may_lead(voter);
+            Reverse((self.record.is_outside(voter), is_in_the_way, spread.dispensability(voter.id)))
+        });
         for removal in Removal::ALL {
             for &voter in &candidates {
                 if !self.applies(removal, voter) {
@@ -646,9 +649,13 @@ impl Review<'_> {
     fn swaps(&self) -> Vec<Swap> {
         let listed = &self.record.voters;
         if let Some(voter) = self.outgoing_voter() {
-            let why = |spare: &Voter| format!("{spare} is in the active site, and {voter} is not");
+            let why = |spare: &Voter| match self.record.is_outside(voter) {
+                true => format!("{spare} is in the active site, and {voter} is not"),
+                false => format!("{spare} may become the primary, and {voter} may not"),
+            };
             let mut spares: Vec<&Voter> = self.spare().into_iter().collect();
             spares.extend(self.spares().filter(|spare| Some(*spare) != self.spare()));
+            spares.retain(|spare| self.record.is_outside(voter) || self.may_lead(spare));
             return spares.into_iter().filter_map(|spare| self.replace(voter, spare, &why(spare))).collect();
         }
         let is_well = |voter: &Voter| self.is_up(voter.id) && self.leader.storage.failing_since(voter.id).is_none();
@@ -660,16 +667,26 @@ impl Review<'_> {
         self.spares().filter(|spare| self.is_steady(spare.id)).filter_map(|spare| self.swap(spare, &spread)).collect()
     }
 
-    /// Rule 46: the next voter that a switch replaces, first one that is down. The primary hands over instead.
+    /// Rule 46: the next voter that a switch replaces, first one that is down. The primary hands over instead. If no
+    /// voter in the active site may succeed it, one of them is replaced too.
     fn outgoing_voter(&self) -> Option<&Voter> {
         if breaks(Mutant::QuorumForgetsSwitch) && self.record.epoch > 1 {
             return None;
         }
         let is_due =
             self.record.voters.len() == self.record.size.into() && self.leader.is_settled() && self.knows_who_runs();
-        let outside =
-            self.record.voters.iter().filter(|voter| voter.id != self.local.id() && self.record.is_outside(voter));
-        outside.min_by_key(|voter| self.is_up(voter.id)).filter(|_| is_due)
+        let others = || self.record.voters.iter().filter(|voter| voter.id != self.local.id());
+        let outside = others().filter(|voter| self.record.is_outside(voter)).min_by_key(|voter| self.is_up(voter.id));
+        let lacks_successor = self.seeks_successor() && !others().any(|voter| self.may_lead(voter));
+        outside.or_else(|| others().next().filter(|_| lacks_successor)).filter(|_| is_due)
+    }
+
+    fn seeks_successor(&self) -> bool {
+        self.local.site != self.local.active_site() && !breaks(Mutant::QuorumSwitchIgnoresPriority)
+    }
+
+    fn may_lead(&self, voter: &Voter) -> bool {
+        self.voters.priority_of(voter.id, &self.cx.node).is_some_and(|priority| priority > 0)
     }
 
     /// Whether a spare has been connected for a while. One that keeps restarting must not keep changing the list.

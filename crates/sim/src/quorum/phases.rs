@@ -174,6 +174,7 @@ impl World {
                 next_order_at = world.now() + 1000;
                 world.point_at_leader();
                 if is_manual && world.leader().is_none() {
+                    next_order_at = world.now() + PATIENCE_MS;
                     world.promote_somebody();
                 }
             }
@@ -223,6 +224,7 @@ impl World {
                 next_order_at = world.now() + 1000;
                 world.point_at_leader();
                 if is_manual && world.leader().is_none() {
+                    next_order_at = world.now() + PATIENCE_MS;
                     world.promote_somebody();
                 }
             }

@@ -156,6 +156,11 @@ const BY_SCENARIO: &[Directed] = &[
         sites::a_new_site_gets_its_first_copy_after_an_election_and_a_break,
         "one copy",
     ),
+    (
+        Mutant::QuorumSwitchIgnoresPriority,
+        sites::a_switch_ends_if_only_one_member_may_become_the_primary,
+        "is not finished",
+    ),
     (Mutant::QuorumForgetsSwitch, sites::any_later_primary_finishes_a_switch, "is not finished"),
     (Mutant::QuorumIgnoresOtherSites, sites::a_site_that_restarts_after_a_promotion_elects_nobody, "elects a primary"),
     (

@@ -239,6 +239,26 @@ pub fn a_new_site_gets_its_first_copy_after_an_election_and_a_break() -> Verdict
 }
 
 #[test]
+pub fn a_switch_ends_if_only_one_member_may_become_the_primary() -> Verdict {
+    for fit in FAR {
+        let mut plan = plan(3, ALWAYS).with_seeds();
+        FAR.into_iter().filter(|s| *s != fit).for_each(|s| plan.servers[s].priority = 0);
+        let (mut stage, _) = settled(plan)?;
+        stage.order(0, Order::Switch(1));
+        // The others are ready first.
+        stage.kill(fit, Loss::Process);
+        stage.run_for(2000);
+        stage.start(fit);
+        stage.expect_soon(
+            |world| world.listed_servers() == FAR && leader_in(world, 1) == Some(fit),
+            "the switch is not finished",
+        )?;
+        stage.end()?;
+    }
+    Ok(())
+}
+
+#[test]
 fn a_switch_to_a_site_that_lags_or_lacks_a_member_is_refused_and_one_that_is_stuck_is_called_off() -> Verdict {
     let active = |stage: &Stage| stage.report(0).unwrap().sites.unwrap().active;
     for fault in [FaultKind::Crash(Loss::Power), FaultKind::Lag] {
