@@ -251,8 +251,8 @@ options! {
     /// Whether a full sync that no operator asked for first saves the replica's data to a file, if the primary may lack some of it. `auto`
     /// does so on a server with save points or `appendonly yes`.
     repl_keep_replaced: KeepReplaced = KeepReplaced::Auto, "repl-keep-replaced", Live, Works(Replication), hook PrimaryLink, marks [Own];
-    /// Whether the stream and diskless full syncs are compressed with zstd. Both ends of a link need it, and must not name the same
-    /// `availability-zone`. With `sites`, only the links between two sites are compressed.
+    /// Whether the stream and diskless full syncs are compressed with zstd, with `sites` only between two sites. Both ends of a link need it,
+    /// and must not name the same `availability-zone`.
     repl_compression: ReplCompression = ReplCompression::No, "repl-compression", Live, Works(Replication), marks [Own, Shared];
     /// How many files of `repl-keep-replaced` stay. Each is as large as a snapshot.
     repl_keep_replaced_files: Int<2, 1000> = Int(3), "repl-keep-replaced-files", Live, Works(Replication), unit "files", marks [Own];
