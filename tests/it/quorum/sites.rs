@@ -134,6 +134,7 @@ fn unix_ms() -> u64 {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn one_copy_crosses_the_link_and_a_switch_under_load_loses_nothing() {
     let mut sites = Sites::found();
     let holder = sites.await_standbys(FAR);
