@@ -61,6 +61,8 @@ impl Folder {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let n = NEXT.fetch_add(1, Ordering::Relaxed);
         let path = std::env::temp_dir().join(format!("rekindle-it-{}-{n}", std::process::id()));
+        // A run that was killed leaves its folders behind, and process IDs are reused.
+        _ = std::fs::remove_dir_all(&path);
         std::fs::create_dir_all(&path).unwrap();
         Self(path)
     }
