@@ -76,8 +76,16 @@ impl StreamEncoder {
             out.extend_from_slice(&self.framing.envelope());
         }
         match self.framing {
-            Framing::Frames => input.chunks(FRAME_BYTES).for_each(|plain| self.add_to_frame(plain, out)),
-            Framing::Pieces => input.chunks(PIECE_BYTES_MAX).for_each(|plain| self.add_piece(now_ms, plain, out)),
+            Framing::Frames => {
+                for plain in input.chunks(FRAME_BYTES) {
+                    self.add_to_frame(plain, out);
+                }
+            }
+            Framing::Pieces => {
+                for plain in input.chunks(PIECE_BYTES_MAX) {
+                    self.add_piece(now_ms, plain, out);
+                }
+            }
         }
         input.clear();
         self.input = input;

@@ -55,7 +55,7 @@ enum CatchUp {
     LostLog,
 }
 
-/// Who reads the stream. Only a plain replica gets bytes that are not committed.
+/// Who reads the stream. Archivers and standbys get only committed bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reader {
     Replica,

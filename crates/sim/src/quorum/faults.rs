@@ -339,7 +339,11 @@ impl World {
                 let site: u32 = self.site_mates(s).into_iter().map(|s| 1 << s).sum();
                 self.cut(site, !site & ((1 << FIRST_SENTINEL) - 1), way, ms);
             }
-            FaultKind::SiteOutage(loss) => self.site_mates(s).into_iter().for_each(|s| self.crash(s, loss, ms)),
+            FaultKind::SiteOutage(loss) => {
+                for mate in self.site_mates(s) {
+                    self.crash(mate, loss, ms);
+                }
+            }
             FaultKind::Order(order) => {
                 server.machine.down_ms = ms;
                 self.give(s, Input::Order(order));

@@ -47,7 +47,9 @@ impl Plan {
         self.site_link = (pick(rng, &[10, 30, 30, 80]), pick(rng, &[5000, 200, 40]));
         // A standby site needs a few seconds for its first copy, so most faults come after that.
         let delay_ms = pick(rng, &[0, 3500, 3500]);
-        self.faults.iter_mut().for_each(|fault| fault.at += delay_ms);
+        for fault in &mut self.faults {
+            fault.at += delay_ms;
+        }
         self.heal_at += delay_ms;
         self.add_site_faults(rng, delay_ms.max(800));
         (self.trial, self.retirement, self.tries_full_disk, self.zone_trial) = (None, None, false, None);
@@ -232,7 +234,9 @@ impl World {
             return self.fail_sites("the promoted site does not serve");
         }
         // The operator moves the applications, which an old site that is only cut off would keep serving.
-        (0..self.plan.clients.len()).for_each(|client| self.connect(client, self.check.last_winner));
+        for client in 0..self.plan.clients.len() {
+            self.connect(client, self.check.last_winner);
+        }
         let first_call = self.check.history.calls.len() as u32;
         if !self.run_until(SELF_FAILOVER_BOUND_MS, 50, |world| {
             world.can_recover() && world.check.last_write >= Some(first_call)
