@@ -67,8 +67,14 @@ pub fn remove_voter_files(dir: &Path) -> Result<(), ToolError> {
     Ok(())
 }
 
+/// Opens a file to read it. The system would open a folder too, and report a size for it.
 pub fn open(path: &Path) -> Result<Handle, ToolError> {
-    RealDisk.open(path, Mode::Read).map_err(file_error(path))
+    let file = RealDisk.open(path, Mode::Read).map_err(file_error(path))?;
+    // The path is checked after the opening, because the folder may have been created a moment ago.
+    if path.is_dir() {
+        return Err(file_error(path)(std::io::ErrorKind::IsADirectory.into()));
+    }
+    Ok(file)
 }
 
 /// Parses the arguments and runs a tool, which returns whether it succeeded.

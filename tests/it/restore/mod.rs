@@ -87,3 +87,12 @@ fn populate(server: &Server, keys: usize, bytes: usize) {
         format!("for i = 1, {keys} do redis.call('SET', 'key:' .. i, string.rep(i % 10, {bytes})) end return 1");
     assert_eq!(server.int(&["EVAL", &script, "0"]), 1);
 }
+
+#[test]
+fn a_dry_run_takes_no_folder_for_a_data_file() {
+    let folder = Folder::new();
+    std::fs::create_dir(folder.file("dump.rdb")).unwrap();
+    let source = Backup { path: folder.file(""), folder };
+    let printed = source.start(&source.folder.file("restored"), &["--dry-run"]).expect(false, "is a directory");
+    assert!(!printed.contains("Would read"), "{printed}");
+}
