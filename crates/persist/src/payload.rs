@@ -13,6 +13,7 @@ use crc_fast::{CrcAlgorithm, checksum};
 use crate::error::{Fault, RdbError, write_unknown_version};
 use crate::format::{has_key_metadata, lacking, opcode};
 use crate::reader::{Options, version_is_known};
+use crate::source::Input;
 use crate::value::Decoder;
 use crate::visitor::{KeyMeta, Visitor};
 use crate::writer::{SinkError, Writer, WriterOptions};
@@ -119,7 +120,8 @@ pub fn encode_functions(sources: &[Box<[u8]>]) -> Result<Vec<u8>, SinkError> {
 /// # Errors
 /// The first fault. Offsets count from the start of the payload.
 pub fn decode_functions(payload: Payload<'_>) -> Result<Vec<Vec<u8>>, Box<RdbError>> {
-    let mut decoder = Decoder::new(payload.body, Options { checksum: false, ..Options::default() });
+    let mut decoder =
+        Decoder::of_input(Input::of_bytes(payload.body), Options { checksum: false, ..Options::default() });
     let mut sources = Vec::new();
     while decoder.input.offset() < payload.body.len() as u64 {
         let at = decoder.input.offset();
@@ -143,7 +145,7 @@ pub fn decode_value(
     options: Options,
     visitor: &mut impl Visitor,
 ) -> Result<(), Box<RdbError>> {
-    let mut decoder = Decoder::new(payload.body, Options { checksum: false, ..options });
+    let mut decoder = Decoder::of_input(Input::of_bytes(payload.body), Options { checksum: false, ..options });
     let mut kind = decoder.byte("a type")?;
     if kind == opcode::KEY_METADATA && has_key_metadata(payload.version) {
         if let Some(fault) = decoder.key_metadata()? {

@@ -56,6 +56,15 @@ pub(crate) struct Input<S> {
     digest: Option<Digest>,
 }
 
+impl<'a> Input<&'a [u8]> {
+    /// Reads bytes that are in memory, without a checksum. The buffer begins as a copy of the first ones, because a zeroed buffer costs
+    /// the allocator a system call, and most payloads are far shorter.
+    pub(crate) fn of_bytes(bytes: &'a [u8]) -> Self {
+        let (first, source) = bytes.split_at(bytes.len().min(BUFFER_LEN));
+        Input { source, buffer: first.to_vec(), start: 0, end: first.len(), summed: 0, base: 0, digest: None }
+    }
+}
+
 impl<S: Source> Input<S> {
     pub(crate) fn new(source: S, checksum: bool) -> Input<S> {
         let digest = checksum.then(|| Digest::new(CrcAlgorithm::Crc64Redis));

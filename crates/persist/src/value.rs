@@ -60,13 +60,11 @@ pub(crate) struct Decoder<S> {
 
 impl<S: Source> Decoder<S> {
     pub(crate) fn new(source: S, options: Options) -> Decoder<S> {
-        Decoder {
-            input: Input::new(source, options.checksum),
-            key: Vec::new(),
-            options,
-            int_text: [0; I64_TEXT_MAX],
-            packed: Vec::new(),
-        }
+        Self::of_input(Input::new(source, options.checksum), options)
+    }
+
+    pub(crate) fn of_input(input: Input<S>, options: Options) -> Decoder<S> {
+        Decoder { input, key: Vec::new(), options, int_text: [0; I64_TEXT_MAX], packed: Vec::new() }
     }
 
     pub(crate) fn visited(&self, answer: Visit) -> Result<()> {
