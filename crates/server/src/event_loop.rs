@@ -5,14 +5,17 @@
 //!   poll ─► read ─► execute ─► member ─► commit (append, sync) ─► feed replicas ─► send replies ─► timers
 //! ```
 
+mod events;
+
+pub use events::WorkerEvent;
+
 use crate::admin::AdminPort;
 use crate::dispatch::housekeeping::{self, Timers};
 use crate::dispatch::{self, Context, Dispatcher, accept, gate};
 use crate::drivers::discovery::{self, Discovery};
 use crate::drivers::replication::Received;
-use crate::drivers::{cluster, migration, persistence, quorum, relay, replication};
+use crate::drivers::{cluster, persistence, replication};
 use crate::io::{Connections, Departure, Peer};
-use crate::listening::encryption;
 use crate::listening::sockets::Listening;
 use crate::os::log::{self, log};
 use crate::os::{clock, process, signals};
@@ -20,6 +23,7 @@ use crate::services::{Mode, Services};
 use engine::clients::ClientKey;
 use engine::engine::{Action as EngineAction, Conditions, Engine};
 use engine::error::Error;
+use events::Link;
 use member::{Action, Event, Member, Now, StopAction, StopEvent};
 use net::ConnId;
 use node::round::{self, RoundHost};
@@ -28,34 +32,6 @@ use options::Hook;
 use std::process::ExitCode;
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
-
-/// Everything that another thread can report.
-pub enum WorkerEvent {
-    /// A signal to stop.
-    Signal(i32),
-    /// A result that goes straight to the member.
-    Member(Event),
-    /// A report from a full sync, or from the link to the primary.
-    Replication(replication::WorkerEvent),
-    /// A report from a save, a rewrite, or the load at startup.
-    Persistence(persistence::WorkerEvent),
-    /// The result of resolving another quorum member's address.
-    Quorum(quorum::Resolved),
-    /// The result of resolving the primary's address for relayed sessions.
-    Relay(relay::Resolved),
-    /// The result of work that the sentinel asked for.
-    Sentinel(sentinel::Event),
-    /// A report for the cluster's driver.
-    Cluster(cluster::Report),
-    /// A report from the work on a big value of `MIGRATE` or `RESTORE`.
-    Migration(migration::WorkerEvent),
-    /// A report from the TLS handshake thread.
-    Tls(encryption::WorkerEvent),
-    /// The thread of the admin port has ended, for this reason.
-    AdminFailed(String),
-    /// An I/O thread has ended, for this reason.
-    IoFailed(String),
-}
 
 /// The owner of the engine, the connections and all drivers.
 pub struct EventLoop {
@@ -786,11 +762,4 @@ impl RoundHost for EventLoop {
     fn tick_replication(&mut self) {
         self.services.replication.tick(context!(self));
     }
-}
-
-/// What can happen on a connection that a driver reads itself.
-enum Link {
-    Connected(std::io::Result<()>),
-    Received(net::DataSlot),
-    Sent,
 }
