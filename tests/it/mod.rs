@@ -7,6 +7,7 @@
 mod admin;
 pub mod archive;
 mod archivers;
+pub mod big_reads;
 mod causes;
 mod cli_cluster;
 mod cli_terminal;

@@ -230,6 +230,10 @@ pub struct Stats {
     pub query_limit_closes: u64,
     /// Clients closed because clients together took too much memory.
     pub evicted_clients: u64,
+    /// Reads that were left to a worker.
+    pub big_reads: u64,
+    /// Those of them that were stopped, because their client no longer waited.
+    pub big_reads_cancelled: u64,
     /// Changes since the last successful save began.
     pub dirty: u64,
     /// A command has changed the data since it was loaded.

@@ -1,6 +1,7 @@
 //! Commands on an engine without a server, compared with real peers where those are installed.
 
 mod acknowledgements;
+mod big_reads;
 mod cluster;
 mod differential;
 mod differential_acl;

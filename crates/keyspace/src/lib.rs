@@ -58,7 +58,7 @@ pub use long::LongString;
 pub use packed::PackedError;
 pub use set::Set;
 pub use size_class::size_class;
-pub use snapshot::{Keyspace, Snapshot};
+pub use snapshot::{Frozen, Keyspace, Snapshot};
 pub use stream::Stream;
 pub use string::StrRef;
 pub use trail::{End, Intents};

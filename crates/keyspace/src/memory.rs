@@ -352,6 +352,34 @@ impl Declared {
     }
 }
 
+/// A buffer that only a reply holds. It counts as a long value that no key owns: see [`Meter::only_lent`].
+#[derive(Debug)]
+pub struct ReplyBuffer(Vec<u8>);
+
+impl ReplyBuffer {
+    /// Takes over a buffer that the calling thread has filled.
+    pub fn new(mut bytes: Vec<u8>) -> ReplyBuffer {
+        bytes.shrink_to_fit();
+        note_only_lent(crate::size_class(bytes.capacity()) as i64);
+        ReplyBuffer(bytes)
+    }
+}
+
+impl AsRef<[u8]> for ReplyBuffer {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl Drop for ReplyBuffer {
+    fn drop(&mut self) {
+        let allocated = crate::size_class(self.0.capacity());
+        // The note follows the freeing, which takes long. In the other order the bytes would count as data meanwhile.
+        self.0 = Vec::new();
+        note_only_lent(-(allocated as i64));
+    }
+}
+
 /// Gives freed memory that the allocator keeps back to the system; whether it could.
 pub fn purge() -> bool {
     let call = |name: &std::ffi::CStr| {
@@ -464,7 +492,7 @@ pub fn report() -> String {
 /// The event loop's view of the memory in use.
 #[derive(Debug)]
 pub struct Meter {
-    registered: Registered,
+    registered: Option<Registered>,
     own: Option<Counters>,
     others: Cell<Tally>,
 }
@@ -472,9 +500,14 @@ pub struct Meter {
 impl Meter {
     /// Registers the calling thread and meters from it.
     pub fn new() -> Meter {
-        let meter = Meter { registered: register_thread(), own: Counters::own(), others: Cell::default() };
+        let meter = Meter { registered: Some(register_thread()), own: Counters::own(), others: Cell::default() };
         meter.refresh();
         meter
+    }
+
+    /// A meter that leaves the calling thread unregistered, and has seen no memory yet.
+    pub fn unregistered() -> Meter {
+        Meter { registered: None, own: None, others: Cell::default() }
     }
 
     #[inline]
@@ -502,7 +535,7 @@ impl Meter {
 
     /// Looks at the other threads.
     pub fn refresh(&self) {
-        self.others.set(registry().tally_without(Some(self.registered.id)));
+        self.others.set(registry().tally_without(self.registered.as_ref().map(|own| own.id)));
     }
 }
 

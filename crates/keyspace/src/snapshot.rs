@@ -243,6 +243,29 @@ impl Keyspace {
         Snapshot { dbs, has_expiring_fields: self.has_expiring_fields(), alive: Alive::new(&self.snapshots) }
     }
 
+    /// One database as it is now.
+    pub fn freeze(&self, number: usize) -> Frozen {
+        self.frozen(self.dbs[number].copy())
+    }
+
+    /// Some keys of one database as they are now. Writes to other keys copy nothing for it.
+    pub fn freeze_keys<'a>(&self, number: usize, keys: impl Iterator<Item = &'a [u8]>) -> Frozen {
+        let mut db = Db::with_order(self.order);
+        for key in keys {
+            let hash = self.hash(key);
+            if let Some(entry) = self.dbs[number].get_hashed(hash, key) {
+                // A key that is named twice is refused the second time.
+                let _ = db.insert_new(hash, entry.to_entry());
+            }
+        }
+        self.frozen(db)
+    }
+
+    fn frozen(&self, db: Db) -> Frozen {
+        let keyspace = Keyspace { dbs: vec![db], hidden: self.hidden.clone(), ..Keyspace::with_order(0, self.order) };
+        Frozen { keyspace, alive: Alive::new(&self.snapshots) }
+    }
+
     /// Databases that begin with the same contents, and go their own way from here on; one count for each database.
     pub fn copy(&self) -> Keyspace {
         Keyspace {
@@ -326,6 +349,32 @@ impl Alive {
 impl Drop for Alive {
     fn drop(&mut self) {
         self.0.alive.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// A snapshot that commands can read, on any thread: a keyspace with one database.
+pub struct Frozen {
+    keyspace: Keyspace,
+    alive: Alive,
+}
+
+impl Frozen {
+    /// The data. A reader may take it out, and puts it back so that what dropping it frees is counted.
+    pub fn keyspace_mut(&mut self) -> &mut Keyspace {
+        &mut self.keyspace
+    }
+}
+
+impl fmt::Debug for Frozen {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Frozen").finish_non_exhaustive()
+    }
+}
+
+impl Drop for Frozen {
+    fn drop(&mut self) {
+        let dbs = std::mem::take(&mut self.keyspace.dbs);
+        self.alive.0.freeing(|| drop(dbs));
     }
 }
 

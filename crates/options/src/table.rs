@@ -347,6 +347,9 @@ options! {
     /// The nice value of new threads that save, rewrite, or send or receive a full sync. A higher one favours clients on busy processors, and makes
     /// that work take longer.
     background_nice: Int<0, 19> = Int(0), "background-nice", Live, Works(Process), marks [Own];
+    /// A read such as `KEYS` or `HGETALL` runs on a worker thread if it would visit more elements than this. With 0 every read runs on the
+    /// event loop.
+    big_read_threshold: Count = Int(20_000), "big-read-threshold", Live, Works(Process), unit "elements", marks [Own];
     /// The memory that the interpreter of scripts may use, and separately that of all function libraries together; `maxmemory` counts neither.
     /// Beyond it a script fails with `not enough memory`.
     lua_memory_limit: Bytes<{ 4 * MB }, { 1 << 40 }> = Bytes(512 * MB), "lua-memory-limit", Live, Works(Scripts), marks [Own, Shared];

@@ -50,6 +50,15 @@ impl Out {
         Self { buf: Vec::new(), inserts: Inserts::default(), protocol, max, is_cut: false }
     }
 
+    /// An output with one encoded reply, of at least four bytes. All but its ends are shared instead of being copied.
+    pub fn of_shared(protocol: Protocol, reply: Bytes) -> Self {
+        let (mut out, middle) = (Self::new(protocol), 2..reply.len() - 2);
+        out.raw(&reply[..middle.start]);
+        out.raw(&reply[middle.end..]);
+        out.inserts.push(middle.start, reply.slice(middle));
+        out
+    }
+
     /// The length of the replies, shared strings included.
     #[inline]
     pub fn len(&self) -> usize {
@@ -113,6 +122,12 @@ impl Out {
     #[inline]
     pub fn take_cut(&mut self) -> bool {
         core::mem::take(&mut self.is_cut)
+    }
+
+    /// What [`Out::take_cut`] would return.
+    #[inline]
+    pub fn is_cut(&self) -> bool {
+        self.is_cut
     }
 
     /// Whether there may be so many bytes more.

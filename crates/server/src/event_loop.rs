@@ -392,6 +392,7 @@ impl EventLoop {
                 self.in_cluster(|driver, cx| driver.reported(cx.engine, cx.membership, report))
             }
             WorkerEvent::Migration(event) => self.services.migration.report(&mut self.engine, event),
+            WorkerEvent::BigRead(event) => self.services.big_reads.report(event),
             WorkerEvent::Tls(event) => self.services.encryption.report(&mut self.connections, event),
             WorkerEvent::AdminFailed(why) => self.admin.as_mut().expect("the port is open").thread_failed(&why),
             WorkerEvent::IoFailed(why) => {
@@ -697,6 +698,11 @@ impl RoundHost for EventLoop {
     fn finish_commands(&mut self) {
         if self.engine.is_cluster() {
             self.advance_migrations();
+        }
+        if self.services.big_reads.is_due(&self.engine) {
+            for id in self.services.big_reads.advance(context!(self)) {
+                self.dispatcher.note_late_reply(context!(self), id);
+            }
         }
         housekeeping::before_replies(&mut self.engine, &self.services.freer);
     }

@@ -38,6 +38,8 @@ pub struct Services {
     pub encryption: Encryption,
     /// The driver of `MIGRATE`.
     pub migration: crate::drivers::migration::Migration,
+    /// The workers for big reads.
+    pub big_reads: crate::drivers::big_reads::BigReads,
     /// Active defragmentation.
     pub defragmenter: engine::store::defrag::Defragmenter,
     /// The last changes of the role, and the last syncs.

@@ -258,6 +258,11 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
         sockets: Sockets::default(),
         encryption: Encryption::new(threads.map(WorkerEvent::Tls)),
         migration: Migration::new(threads.map(WorkerEvent::Migration)),
+        big_reads: crate::drivers::big_reads::BigReads::new(
+            &mut engine,
+            threads.map(WorkerEvent::BigRead),
+            freer.clone(),
+        ),
         defragmenter: engine::store::defrag::Defragmenter::default(),
         freer,
         history: Default::default(),

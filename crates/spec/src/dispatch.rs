@@ -65,6 +65,9 @@ impl Flags {
     pub const STEERS_SERVER: Self = Self(1 << 57);
     /// The reply shows users, so it waits for their uncommitted changes.
     pub const SHOWS_USERS: Self = Self(1 << 58);
+    /// The command runs on a worker if it would visit many elements. Its reply follows from the values of the keys that it names, or
+    /// from its database if it names none.
+    pub const BIG_READ: Self = Self(1 << 59);
 
     /// These flags with `others` cleared.
     #[inline]

@@ -1,6 +1,7 @@
 //! `primary-port` and `close-clients-on-demotion` with real processes. Published clients and HAProxy are in `tests/ecosystem`.
 
 mod backups;
+mod big_reads;
 mod failovers;
 mod local_reads;
 mod relaying;

@@ -3,6 +3,7 @@
 //! While a client runs, its replies are not in its [`Client::out`] but with the engine. Methods that may need them take them as `out`.
 
 pub mod action;
+pub mod big_reads;
 pub mod blocking;
 mod client;
 pub mod long_values;
@@ -21,6 +22,7 @@ pub use client::{Class, Client, ClientFlags, OUTPUT_LIMIT_BYTES_MIN, Traffic, Wa
 
 use crate::table::Command;
 use action::Action;
+use big_reads::BigReads;
 use long_values::LeftOut;
 use memory::ClientMemory;
 use options::Config;
@@ -73,6 +75,7 @@ pub struct Clients {
     pub(crate) monitors: Vec<ClientKey>,
     pub(crate) memory: ClientMemory,
     pub(crate) sessions: Sessions,
+    pub(crate) big_reads: BigReads,
     /// Work for the server, in the order in which it was asked for.
     pub(crate) actions: VecDeque<Action>,
 }
@@ -93,6 +96,7 @@ impl Clients {
             monitors: Vec::new(),
             memory: ClientMemory::default(),
             sessions: Sessions::new(seed),
+            big_reads: BigReads::default(),
             actions: VecDeque::new(),
         }
     }
@@ -187,6 +191,9 @@ impl Clients {
     pub(crate) fn output_of<'a>(&'a mut self, out: &'a mut Out, key: ClientKey) -> &'a mut Out {
         if key == self.current {
             return out;
+        }
+        if self[key].flags.any(ClientFlags::BLOCKED) && self.awaits_worker(key) {
+            return &mut self.big_reads.waiting.get_mut(&key).expect("the client waits").later;
         }
         self.note_buffers(key);
         self.note_output(key);

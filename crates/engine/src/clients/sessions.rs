@@ -253,10 +253,12 @@ impl Clients {
     /// may have more to say, and blocked ones are dismissed anyway.
     pub fn dismiss_clients(&mut self) {
         let knows = self.running.map(|_| self.current);
-        let stays = ClientFlags::SESSION | ClientFlags::VOTER | ClientFlags::BLOCKED | ClientFlags::CLOSE_AFTER_REPLY;
-        let goes =
-            |client: &Client| matches!(client.class(), Class::Normal | Class::PubSub) && !client.flags.any(stays);
-        let keys = self.iter().filter(|(key, client)| goes(client) && Some(*key) != knows);
+        let stays = ClientFlags::SESSION | ClientFlags::VOTER | ClientFlags::CLOSE_AFTER_REPLY;
+        let goes = |key: ClientKey, client: &Client| {
+            let is_blocked = client.flags.any(ClientFlags::BLOCKED) && !self.awaits_worker(key);
+            matches!(client.class(), Class::Normal | Class::PubSub) && !client.flags.any(stays) && !is_blocked
+        };
+        let keys = self.iter().filter(|(key, client)| goes(*key, client) && Some(*key) != knows);
         for key in keys.map(|(key, _)| key).collect::<Vec<_>>() {
             self.close_after_reply(key);
         }

@@ -1,6 +1,7 @@
 //! What the handler of a data command may touch: the store, the reply, and a few facts about its client.
 
 use crate::clients::action::Action;
+use crate::clients::big_reads::Cancel;
 use crate::clients::blocking::KeyWait;
 use crate::clients::long_values::{LeftOut, SHARED_BYTES_MIN};
 use crate::clients::{Clients, Origin};
@@ -36,7 +37,51 @@ pub struct Call<'a, S> {
     pub config: &'a Config,
     /// The random generator of commands such as `SPOP`.
     pub rng: &'a mut Rng,
-    clients: &'a mut Clients,
+    /// The client.
+    pub caller: Caller<'a>,
+}
+
+/// The client of a call. It is a field of its own, so that a handler can use it while it holds a value of the store.
+pub struct Caller<'a>(&'a mut Clients);
+
+/// How many elements of a reply are written between two checks for a reason to stop.
+const STEP_ELEMENTS: usize = 1024;
+
+impl Caller<'_> {
+    /// Whether a worker takes over the command, which would visit so many elements. The handler then returns without a reply, and the
+    /// worker runs it again on a snapshot. So it must have checked its arguments and looked up all its keys, and have written nothing.
+    #[inline(always)]
+    pub(super) fn hands_over(&mut self, elements: usize) -> bool {
+        self.0.hands_over(elements)
+    }
+
+    /// The signal to stop a long walk.
+    #[inline(always)]
+    pub(super) fn cancel(&self) -> &Cancel {
+        &self.0.big_reads.cancel
+    }
+
+    /// Writes the first `count` items, and stops early if the reply is cancelled or too long.
+    #[inline(always)]
+    pub(super) fn reply_each<T>(
+        &self,
+        out: &mut Out,
+        mut count: usize,
+        mut items: impl Iterator<Item = T>,
+        mut write: impl FnMut(&mut Out, T),
+    ) {
+        loop {
+            let step = count.min(STEP_ELEMENTS);
+            for _ in 0..step {
+                let Some(item) = items.next() else { return };
+                write(out, item);
+            }
+            count -= step;
+            if count == 0 || out.is_cut() || self.cancel().is_cancelled() {
+                return;
+            }
+        }
+    }
 }
 
 /// A call that cannot change the data.
@@ -58,31 +103,31 @@ impl<'a, S: View> Call<'a, S> {
         rng: &'a mut Rng,
         clients: &'a mut Clients,
     ) -> Self {
-        Self { store, out, config, rng, clients }
+        Self { store, out, config, rng, caller: Caller(clients) }
     }
 
     /// The name of the running command.
     pub(super) fn name(&self) -> &'static str {
-        self.clients.running.map_or("", |command| command.spec.name)
+        self.caller.0.running.map_or("", |command| command.spec.name)
     }
 
     pub(super) fn is_from_script(&self) -> bool {
-        self.clients.origin == Origin::Script
+        self.caller.0.origin == Origin::Script
     }
 
     /// The size of the output at which the client will be closed for its limit. A reply need not be built beyond it.
     pub(super) fn reply_cap(&self) -> usize {
-        self.clients.reply_cap(self.config)
+        self.caller.0.reply_cap(self.config)
     }
 
     /// See [`Clients::mark_cursors`].
     pub(super) fn mark_cursors(&mut self) -> u8 {
-        self.clients.mark_cursors()
+        self.caller.0.mark_cursors()
     }
 
     /// Leaves a warning for the server's log.
     pub(super) fn warn(&mut self, text: String) {
-        self.clients.actions.push_back(Action::Warn(text));
+        self.caller.0.actions.push_back(Action::Warn(text));
     }
 
     /// Replies with a part of a long string.
@@ -92,7 +137,7 @@ impl<'a, S: View> Call<'a, S> {
         let is_shared = range.len() >= SHARED_BYTES_MIN
             && !self.is_from_script()
             && !self.config.counts_slot_usage()
-            && self.clients.caller().is_some_and(|client| client.takes_shared);
+            && self.caller.0.caller().is_some_and(|client| client.takes_shared);
         if is_shared {
             self.out.bulk_shared(range.len(), string.share(range));
         } else {
@@ -105,7 +150,7 @@ impl ReadCall<'_> {
     /// Removes an expired key that a walk has found. Each is propagated by itself: they are no transaction, however many they are.
     pub(super) fn expire_apart(&mut self, key: &[u8]) {
         if self.store.expire_apart(key)
-            && let Some(client) = self.clients.caller_mut()
+            && let Some(client) = self.caller.0.caller_mut()
         {
             client.write_offset = self.store.propagation.end_offset;
         }
@@ -116,19 +161,19 @@ impl WriteCall<'_> {
     /// This call, for the part of its work that only reads.
     #[inline(always)]
     pub(super) fn reading(&mut self) -> ReadCall<'_> {
-        Call::new(Reader::new(self.store), self.out, self.config, self.rng, self.clients)
+        Call::new(Reader::new(self.store), self.out, self.config, self.rng, self.caller.0)
     }
 
     /// Whether the value is left out of the request.
     #[inline]
     pub(super) fn has_long_value(&self) -> bool {
-        self.clients.long_value.is_some()
+        self.caller.0.long_value.is_some()
     }
 
     /// Sets a key to the request's value: the one that is left out, or else `value`.
     #[inline]
     pub(super) fn set_to_value(&mut self, key: &[u8], value: &[u8], expiry: keyspace::Expiry) {
-        match &self.clients.long_value {
+        match &self.caller.0.long_value {
             None => self.store.set_string_until(key, value, expiry),
             Some(LeftOut { value, .. }) => self.store.set_long_string(key, value, expiry),
         }
@@ -137,13 +182,13 @@ impl WriteCall<'_> {
     /// The effects include a command that old replicas do not know. The operator is warned of the first one.
     pub(super) fn note_newer_command(&mut self, feature: Feature) {
         if self.store.propagation.note_newer_command(feature) {
-            self.clients.actions.push_back(Action::WarnOfOldReplicas(feature));
+            self.caller.0.actions.push_back(Action::WarnOfOldReplicas(feature));
         }
     }
 
     /// Propagates the running request, whose value is left out, as `SET key value` with these options, or without them as it came.
     pub(crate) fn propagate_long(&mut self, args: &Args, options: Option<&[&[u8]]>) {
-        let Some(long) = self.clients.long_value.as_ref().filter(|_| self.store.propagation.is_read()) else { return };
+        let Some(long) = self.caller.0.long_value.as_ref().filter(|_| self.store.propagation.is_read()) else { return };
         let len = long.value.view().len();
         let pieces = long.value.share(0..len);
         let (bytes, inserts) = match options {

@@ -175,28 +175,39 @@ fn hexists(e: &mut ReadCall, a: &Args) -> Result {
     Ok(())
 }
 
-fn hgetall(e: &mut ReadCall, a: &Args) -> Result {
-    let hash = e.store.whole_hash(&a[1])?;
-    e.out.map(hash.map_or(0, LiveHash::len));
-    for (field, value) in hash.into_iter().flat_map(LiveHash::iter) {
-        bulk_elem(e.out, field);
-        bulk_elem(e.out, value);
+/// Replies with something of every field. `header` gets the number of fields.
+#[inline(always)]
+fn reply_all(
+    e: &mut ReadCall,
+    key: &[u8],
+    header: fn(&mut Out, usize),
+    write: impl Fn(&mut Out, Elem<'_>, Elem<'_>),
+) -> Result {
+    let Some(hash) = e.store.whole_hash(key)? else {
+        header(e.out, 0);
+        return Ok(());
+    };
+    let len = hash.len();
+    if !e.caller.hands_over(len) {
+        header(e.out, len);
+        e.caller.reply_each(e.out, len, hash.iter(), |out, (field, value)| write(out, field, value));
     }
     Ok(())
 }
 
+fn hgetall(e: &mut ReadCall, a: &Args) -> Result {
+    reply_all(e, &a[1], Out::map, |out, field, value| {
+        bulk_elem(out, field);
+        bulk_elem(out, value);
+    })
+}
+
 fn hkeys(e: &mut ReadCall, a: &Args) -> Result {
-    let hash = e.store.whole_hash(&a[1])?;
-    e.out.array(hash.map_or(0, LiveHash::len));
-    hash.into_iter().flat_map(LiveHash::iter).for_each(|(field, _)| bulk_elem(e.out, field));
-    Ok(())
+    reply_all(e, &a[1], Out::array, |out, field, _| bulk_elem(out, field))
 }
 
 fn hvals(e: &mut ReadCall, a: &Args) -> Result {
-    let hash = e.store.whole_hash(&a[1])?;
-    e.out.array(hash.map_or(0, LiveHash::len));
-    hash.into_iter().flat_map(LiveHash::iter).for_each(|(_, value)| bulk_elem(e.out, value));
-    Ok(())
+    reply_all(e, &a[1], Out::array, |out, _, value| bulk_elem(out, value))
 }
 
 fn hscan(e: &mut ReadCall, a: &Args) -> Result {

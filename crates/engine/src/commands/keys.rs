@@ -191,11 +191,15 @@ fn keys(e: &mut ReadCall, a: &Args) -> Result {
     let all = *pattern == *b"*";
     let cap = e.reply_cap();
     let (store, slot) = (&e.store, slot_of_pattern(pattern).filter(|_| e.config.is_cluster()));
+    if e.caller.hands_over(slot.map_or(store.current().len(), |slot| store.current().len_of_slot(slot))) {
+        return Ok(());
+    }
+    let cancel = e.caller.cancel();
     e.out.counted(Out::array, |out| {
         let mut n = 0;
         // Returns whether there is room for more.
         let mut offer = |entry: EntryRef<'_>| {
-            let has_room = out.buf.len() <= cap;
+            let has_room = out.buf.len() <= cap && !out.is_cut() && !cancel.is_cancelled();
             if has_room
                 && (all || glob_matches(pattern, entry.key(), false))
                 && !store.is_expired(entry)

@@ -257,9 +257,9 @@ fn lrange(e: &mut ReadCall, a: &Args) -> Result {
         return Ok(());
     };
     let n = last - first + 1;
-    e.out.array(n);
-    for elem in list.iter_from(first).take(n) {
-        bulk_elem(e.out, elem);
+    if !e.caller.hands_over(n) {
+        e.out.array(n);
+        e.caller.reply_each(e.out, n, list.iter_from(first), bulk_elem);
     }
     Ok(())
 }

@@ -32,7 +32,7 @@ mod streams;
 pub(crate) mod string_conditions;
 pub mod strings;
 
-pub use call::{Call, Handler, ReadCall, View, WriteCall};
+pub use call::{Call, Caller, Handler, ReadCall, View, WriteCall};
 
 /// Handlers by command name; subcommands as `container|name`.
 pub type Family = &'static [(&'static str, Handler)];

@@ -12,6 +12,7 @@
 
 use super::bulk_elem;
 use super::options::{is, numbered_keys, within};
+use crate::clients::big_reads::Cancel;
 use crate::commands::Handler::{Read, Write};
 use crate::commands::{ReadCall, WriteCall};
 use crate::error::{self, Result};
@@ -41,6 +42,18 @@ enum Operation {
     Difference,
 }
 
+impl Operation {
+    /// About how many members the operation visits.
+    fn elements(self, sets: &[Option<&Set>]) -> usize {
+        let mut lens = sets.iter().map(|set| set.map_or(0, Set::len));
+        match self {
+            Self::Intersection => lens.min().unwrap_or(0),
+            Self::Union => lens.sum(),
+            Self::Difference => lens.next().unwrap_or(0),
+        }
+    }
+}
+
 /// From so many sets on a union is built as one set rather than found by looking into all that came before.
 const UNION_SETS_MAX: usize = 4;
 
@@ -67,12 +80,12 @@ fn in_any(sets: &[&Set], member: Elem<'_>) -> bool {
 }
 
 /// Gives each member of the intersection once, until `give` has enough.
-fn intersection(sets: &[Option<&Set>], mut give: impl FnMut(Elem<'_>) -> ControlFlow<()>) {
+fn intersection(sets: &[Option<&Set>], cancel: &Cancel, mut give: impl FnMut(Elem<'_>) -> ControlFlow<()>) {
     let Some(mut sets) = sets.iter().copied().collect::<Option<Vec<&Set>>>() else { return };
     sets.sort_by_key(|set| set.len());
     sets.dedup_by(|a, b| std::ptr::eq(*a, *b));
     let Some((smallest, others)) = sets.split_first() else { return };
-    for member in smallest.iter() {
+    for member in cancel.until(smallest.iter()) {
         let buffer = &mut [0; I64_TEXT_MAX];
         let text = member.as_bytes(buffer);
         if others.iter().all(|set| holds(set, member, text)) && give(member).is_break() {
@@ -82,32 +95,32 @@ fn intersection(sets: &[Option<&Set>], mut give: impl FnMut(Elem<'_>) -> Control
 }
 
 /// Gives each member of the union once.
-fn union(sets: &[Option<&Set>], limits: &Limits, mut give: impl FnMut(Elem<'_>)) -> Option<Set> {
+fn union(sets: &[Option<&Set>], limits: &Limits, cancel: &Cancel, mut give: impl FnMut(Elem<'_>)) -> Option<Set> {
     let mut sets: Vec<&Set> = sets.iter().flatten().copied().collect();
     sets.sort_by_key(|set| std::cmp::Reverse(set.len()));
     sets.dedup_by(|a, b| std::ptr::eq(*a, *b));
     if sets.len() > UNION_SETS_MAX {
-        let all = union_set(&sets, limits);
-        all.iter().for_each(give);
+        let all = union_set(&sets, limits, cancel);
+        cancel.until(all.iter()).for_each(give);
         return Some(all);
     }
     for (i, set) in sets.iter().enumerate() {
-        set.iter().filter(|member| !in_any(&sets[..i], *member)).for_each(&mut give);
+        cancel.until(set.iter()).filter(|member| !in_any(&sets[..i], *member)).for_each(&mut give);
     }
     None
 }
 
 /// The union as a set of its own.
-fn union_set(sets: &[&Set], limits: &Limits) -> Set {
+fn union_set(sets: &[&Set], limits: &Limits, cancel: &Cancel) -> Set {
     let mut all = Set::new();
-    for member in sets.iter().flat_map(|set| set.iter()) {
+    for member in cancel.until(sets.iter().flat_map(|set| set.iter())) {
         all.insert(member.as_bytes(&mut [0; I64_TEXT_MAX]), limits);
     }
     all
 }
 
 /// Gives each member of the first set that is in none of the others.
-fn difference(sets: &[Option<&Set>], limits: &Limits, mut give: impl FnMut(Elem<'_>)) -> Option<Set> {
+fn difference(sets: &[Option<&Set>], limits: &Limits, cancel: &Cancel, mut give: impl FnMut(Elem<'_>)) -> Option<Set> {
     let Some((Some(first), others)) = sets.split_first() else { return None };
     let mut others: Vec<&Set> = others.iter().flatten().copied().collect();
     if others.iter().any(|set| std::ptr::eq(*set, *first)) {
@@ -117,11 +130,11 @@ fn difference(sets: &[Option<&Set>], limits: &Limits, mut give: impl FnMut(Elem<
     let all: usize = first.len() + others.iter().map(|set| set.len()).sum::<usize>();
     // Looking costs less than adding, and often ends with the first set.
     if first.len().saturating_mul(others.len() + 1) / 2 <= all {
-        first.iter().filter(|member| !in_any(&others, *member)).for_each(give);
+        cancel.until(first.iter()).filter(|member| !in_any(&others, *member)).for_each(give);
         return None;
     }
-    let others = union_set(&others, limits);
-    for member in first.iter() {
+    let others = union_set(&others, limits, cancel);
+    for member in cancel.until(first.iter()) {
         if !in_any(&[&others], member) {
             give(member);
         }
@@ -130,12 +143,18 @@ fn difference(sets: &[Option<&Set>], limits: &Limits, mut give: impl FnMut(Elem<
 }
 
 /// Gives each member of the result once; a set that was made on the way is returned to be freed.
-fn each(operation: Operation, sets: &[Option<&Set>], limits: &Limits, mut give: impl FnMut(Elem<'_>)) -> Option<Set> {
+fn each(
+    operation: Operation,
+    sets: &[Option<&Set>],
+    limits: &Limits,
+    cancel: &Cancel,
+    mut give: impl FnMut(Elem<'_>),
+) -> Option<Set> {
     match operation {
-        Operation::Union => union(sets, limits, give),
-        Operation::Difference => difference(sets, limits, give),
+        Operation::Union => union(sets, limits, cancel, give),
+        Operation::Difference => difference(sets, limits, cancel, give),
         Operation::Intersection => {
-            intersection(sets, |member| {
+            intersection(sets, cancel, |member| {
                 give(member);
                 ControlFlow::Continue(())
             });
@@ -149,10 +168,13 @@ fn reply(e: &mut ReadCall, a: &Args, operation: Operation) -> Result {
     let limits = e.store.limits;
     let (store, out) = (&e.store, &mut *e.out);
     let sets: Vec<Option<&Set>> = a.iter_from(1).map(|key| store.set_at(key)).collect();
-    let mut made = None;
+    if e.caller.hands_over(operation.elements(&sets)) {
+        return Ok(());
+    }
+    let (cancel, mut made) = (e.caller.cancel(), None);
     out.counted(resp::Out::set, |out| {
         let mut n = 0;
-        made = each(operation, &sets, &limits, |member| {
+        made = each(operation, &sets, &limits, cancel, |member| {
             bulk_elem(out, member);
             n += 1;
         });
@@ -170,7 +192,7 @@ fn result(operation: Operation, sets: &[Option<&Set>], limits: &Limits) -> (Set,
     let mut result = match operation {
         Operation::Union => {
             let sets: Vec<&Set> = sets.iter().flatten().copied().collect();
-            return (union_set(&sets, limits), None);
+            return (union_set(&sets, limits, &Cancel::default()), None);
         }
         Operation::Difference => Set::new(),
         Operation::Intersection => {
@@ -178,7 +200,7 @@ fn result(operation: Operation, sets: &[Option<&Set>], limits: &Limits) -> (Set,
             if smallest.is_some_and(|set| set.as_intset().is_some()) { Set::new() } else { packed() }
         }
     };
-    let made = each(operation, sets, limits, |member| {
+    let made = each(operation, sets, limits, &Cancel::default(), |member| {
         result.insert(member.as_bytes(&mut [0; I64_TEXT_MAX]), limits);
     });
     if operation == Operation::Intersection {
@@ -225,8 +247,11 @@ fn sintercard(e: &mut ReadCall, a: &Args) -> Result {
     }
     check(&mut e.store, keys.iter().copied())?;
     let sets: Vec<Option<&Set>> = keys.iter().map(|key| e.store.set_at(key)).collect();
+    if e.caller.hands_over(Operation::Intersection.elements(&sets)) {
+        return Ok(());
+    }
     let mut n = 0;
-    intersection(&sets, |_| {
+    intersection(&sets, e.caller.cancel(), |_| {
         n += 1;
         if n == limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     });

@@ -112,9 +112,15 @@ fn scard(e: &mut ReadCall, a: &Args) -> Result {
 }
 
 fn smembers(e: &mut ReadCall, a: &Args) -> Result {
-    let set = e.store.set(&a[1])?;
-    e.out.set(set.map_or(0, Set::len));
-    set.into_iter().flat_map(Set::iter).for_each(|member| bulk_elem(e.out, member));
+    let Some(set) = e.store.set(&a[1])? else {
+        e.out.set(0);
+        return Ok(());
+    };
+    let len = set.len();
+    if !e.caller.hands_over(len) {
+        e.out.set(len);
+        e.caller.reply_each(e.out, len, set.iter(), bulk_elem);
+    }
     Ok(())
 }
 

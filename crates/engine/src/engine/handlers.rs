@@ -90,6 +90,8 @@ mod tests {
         for command in table.iter_all().filter(|command| command.program.is_none()) {
             let only_reads =
                 matches!(runs[usize::from(command.index)], Run::Data(Handler::Read(_) | Handler::ReadOrWait(_)));
+            let is_plain_read = matches!(runs[usize::from(command.index)], Run::Data(Handler::Read(_)));
+            assert!(is_plain_read || !command.flags.has(Flags::BIG_READ), "{command:?} cannot run on a worker");
             assert!(!only_reads || !command.flags.has(Flags::WRITE), "{command:?} writes");
             if command.flags.has(Flags::READONLY) && !command.flags.has(Flags::MAY_REPLICATE) && !only_reads {
                 others.push(command.spec.name);

@@ -176,7 +176,8 @@ impl Engine {
         let reader = Reader::new(&mut self.store);
         let result = handler(&mut Call::new(reader, out, &self.config, &mut self.rng, &mut self.clients), args);
         self.clients.running = None;
-        if out.take_cut() {
+        // A big read would stall this server's clients, and the primary has a worker for it.
+        if self.clients.big_reads.take_handover() || out.take_cut() {
             self.propagate_apart();
             return Err(Reason::Size);
         }

@@ -16,6 +16,7 @@
 mod admission;
 #[cfg(debug_assertions)]
 mod audit;
+pub mod big_reads;
 mod blocking;
 mod clock;
 pub mod cluster;
@@ -116,6 +117,7 @@ pub struct Engine {
     cluster: Cluster,
     pubsub: PubSub,
     blocking: Blocking,
+    workers: big_reads::Workers,
     pause: Pause,
     scripts: Scripts,
     runs: Runs,
@@ -151,6 +153,7 @@ impl Engine {
             cluster: Cluster::default(),
             pubsub: PubSub::default(),
             blocking: Blocking::default(),
+            workers: big_reads::Workers::default(),
             pause: Pause::default(),
             scripts: Scripts::new(seed),
             runs: Runs::default(),
@@ -178,6 +181,7 @@ impl Engine {
         self.stats.apply_config(&self.config);
         self.store.apply_config(&self.config);
         self.apply_slot_stats();
+        self.apply_big_read_threshold();
         self.limit_tracked_keys();
         if self.clients.apply_memory_limits(&self.config) {
             self.count_all_client_memory();
@@ -559,6 +563,9 @@ impl Engine {
             if self.tracker().after_tracked(request) {
                 self.limit_tracked_keys();
             }
+            if self.clients.big_reads.take_handover() {
+                self.admit_big_read(request, took_ns);
+            }
         }
         if !self.clients.deferred.buf.is_empty() && !self.clients.origin.is_nested() {
             self.out.buf.append(&mut self.clients.deferred.buf);
@@ -727,6 +734,7 @@ impl Engine {
         self.tracker().untrack(key);
         self.clients.forget_memory(key);
         self.blocking.forget(&mut self.store, key);
+        self.cancel_big_read(key);
         self.forget_debugger(key);
         self.end_decoding(key);
         self.clients.monitors.retain(|&m| m != key);

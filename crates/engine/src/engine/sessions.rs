@@ -49,11 +49,15 @@ impl Engine {
                 continue;
             }
             // Any other blocked request gets its answer or an error here, before the session moves or is closed.
-            let request = self.blocking.request_of(key).map(|request| request.args().raw());
+            let request = match self.clients.big_reads.waiting.get(&key) {
+                Some(read) => Some(&read.request).filter(|_| read.sent_ahead.is_none()),
+                None => self.blocking.request_of(key).filter(|_| self.blocking.may_be_unblocked(key)),
+            };
             let replay =
-                request.filter(|request| self.blocking.may_be_unblocked(key) && request.len() <= REPLAY_BYTES_MAX);
+                request.map(|request| request.args().raw()).filter(|request| request.len() <= REPLAY_BYTES_MAX);
             let replay = replay.map(<[u8]>::to_vec).unwrap_or_default();
             if !replay.is_empty() {
+                self.cancel_big_read(key);
                 self.blocking.forget(&mut self.store, key);
                 self.clients[key].flags.set(ClientFlags::BLOCKED, false);
             }

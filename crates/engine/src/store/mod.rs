@@ -193,6 +193,21 @@ pub fn limits(config: &Config) -> Limits {
 impl Store {
     /// Empty databases.
     pub fn new(databases: usize, order: Order, seed: u64) -> Self {
+        Self::with_meter(databases, order, seed, Meter::new())
+    }
+
+    /// A store for one database that is shared with another thread's store. Its reads remove nothing, and are no accesses.
+    pub(crate) fn for_snapshot(now_ms: i64, limits: Limits) -> Self {
+        Self {
+            now_ms,
+            limits,
+            frozen: true,
+            no_touch: true,
+            ..Self::with_meter(1, Order::Plain, 0, Meter::unregistered())
+        }
+    }
+
+    fn with_meter(databases: usize, order: Order, seed: u64, meter: Meter) -> Self {
         Self {
             keyspace: Keyspace::with_order(databases, order),
             db: 0,
@@ -220,7 +235,7 @@ impl Store {
             limits: Limits::default(),
             stats: StoreStats::default(),
             removals: removals::Removals::default(),
-            meter: Meter::new(),
+            meter,
             tracking: Tracking::default(),
             news: false,
             observed: false,

@@ -37,6 +37,9 @@ pub fn key_of(conn: &Conn) -> Option<ClientKey> {
 pub fn wait_of(engine: &Engine, conn: &Conn, client: &Client) -> Option<Wait> {
     let closing = ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY;
     if client.flags.any(ClientFlags::BLOCKED) {
+        if key_of(conn).is_some_and(|key| engine.clients().awaits_worker(key)) {
+            return Some(Wait::Worker);
+        }
         // A script that waits in the debugger does not continue by itself.
         let runs_script = engine.client_of_script() == key_of(conn) && !client.flags.any(ClientFlags::DEBUGGING);
         let other = if engine.is_migrating_for(client.id) { Wait::Turn } else { Wait::Blocked };

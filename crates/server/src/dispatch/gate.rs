@@ -100,6 +100,45 @@ fn replies(batch: &Batch<Command>, part: &Part) -> usize {
     part.answered() + usize::from(part.answered() == 1 && unsubscribes())
 }
 
+/// What the replies of big reads wait for. A reply gets the barrier of its read's admission, so later writes do not hold it back.
+#[derive(Debug, Default)]
+pub struct LateReplies {
+    /// The barrier of each read that was admitted while the gate was open.
+    barriers: Vec<(ConnId, ReplyBarrier)>,
+    /// The connections that have got such a reply, or its first byte, since the gate last ran.
+    written: Vec<ConnId>,
+}
+
+impl LateReplies {
+    /// A connection has new output from its big read.
+    pub fn note(&mut self, id: ConnId) {
+        self.written.push(id);
+    }
+
+    /// Called after the gate has seen all output: forgets the reads that have ended.
+    #[inline]
+    pub fn end_round(&mut self, cx: &Context) {
+        self.written.clear();
+        if !self.barriers.is_empty() {
+            self.barriers.retain(|(id, _)| awaits_worker(cx.engine, cx.connections, *id));
+        }
+    }
+
+    fn hold(&mut self, gate: &mut Gate, engine: &Engine, connections: &mut Connections) {
+        for id in self.written.drain(..) {
+            let barrier = self.barriers.iter().find(|(other, _)| *other == id).map(|(_, barrier)| *barrier);
+            // Unprompted output is held as a whole, for all changes so far.
+            if connections.get(id).is_some_and(|conn| !conn.has_unprompted_output) {
+                hold(gate, engine, connections, id, barrier.unwrap_or_default());
+            }
+        }
+    }
+}
+
+fn awaits_worker(engine: &Engine, connections: &Connections, id: ConnId) -> bool {
+    connections.get(id).and_then(key_of).is_some_and(|key| engine.clients().awaits_worker(key))
+}
+
 /// Holds the new replies that depend on uncommitted changes. `batch` is the one that has run since the last call, if any.
 ///
 /// The connections in `unprompted` have output that answers no request of the batch: a served `BLMOVE`, a slow script, a message.
@@ -107,6 +146,7 @@ pub fn hold_replies(
     cx: &mut Context,
     batch: Option<&Batch<Command>>,
     unprompted: &[ConnId],
+    late: &mut LateReplies,
     had_script: bool,
     was_unwritable: bool,
 ) {
@@ -126,6 +166,7 @@ pub fn hold_replies(
         gate.request(Access::Write(None));
     }
     let everything = (!unprompted.is_empty()).then(|| gate.unprompted());
+    late.hold(&mut gate, engine, connections);
     for (batch, part) in batch.iter().flat_map(|batch| batch.parts.iter().map(move |part| (batch, part))) {
         // Skip the primary's stream: a replica serves what its primary has accepted, even if its own disk does not have it yet.
         let is_unprompted = match connections.get_mut(part.conn) {
@@ -151,6 +192,9 @@ pub fn hold_replies(
             && connections.get(part.conn).and_then(key_of).is_some_and(|key| told_offset.contains(&key))
         {
             barrier = barrier.max(gate.request(Access::Offset));
+        }
+        if part.is_cut() && awaits_worker(engine, connections, part.conn) {
+            late.barriers.push((part.conn, barrier));
         }
         if !is_unprompted {
             hold(&mut gate, engine, connections, part.conn, barrier);

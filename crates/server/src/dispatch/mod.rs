@@ -19,7 +19,7 @@ pub use limits::{close_for_input, close_for_output, evict_client, evict_clients}
 pub use membership::Membership;
 
 use crate::io::threads::StartError;
-use crate::io::{Batch, Conn, Connections, Decoded, Part, Peer, Rules, Value, Wait};
+use crate::io::{Batch, Conn, Connections, Decoded, Part, Peer, PeerEnd, Rules, Value, Wait};
 use crate::os::log::log;
 use crate::os::worker::LoopHandle;
 use context::{key_of, wait_of};
@@ -79,6 +79,7 @@ pub struct Dispatcher {
     had_script: bool,
     /// The connections that got output outside their own requests since the commit gate last ran.
     unprompted: Vec<ConnId>,
+    late_replies: gate::LateReplies,
     /// Connections in [`Wait::Turn`] or [`Wait::Pause`], in the order in which they began to wait.
     postponed: Vec<ConnId>,
     /// Connections that ended while requests of theirs were still to run.
@@ -373,6 +374,20 @@ impl Dispatcher {
         }
     }
 
+    /// A connection has got the reply to its big read. As after any long reply, its next requests wait until the client has read it.
+    pub fn note_late_reply(&mut self, cx: &mut Context, id: ConnId) {
+        if let Some(conn) = cx.connections.get_mut(id) {
+            conn.new_replies += 1;
+        }
+        if has_full_output(cx, id) {
+            cx.connections.await_output(id);
+        } else {
+            cx.connections.resume(id);
+        }
+        self.late_replies.note(id);
+        cx.connections.touch(id);
+    }
+
     /// Shows the commit gate all new output.
     pub fn hold_replies(&mut self, cx: &mut Context) {
         let batch = std::mem::take(&mut self.has_new_replies).then_some(&self.batch);
@@ -380,7 +395,7 @@ impl Dispatcher {
         let batch = batch.filter(|_| !self.was_refused);
         // A script's client may be gone when the script ends, and then no reply shows that the script has changed the data.
         let had_script = std::mem::replace(&mut self.had_script, cx.engine.script_suspended());
-        gate::hold_replies(cx, batch, &self.unprompted, had_script, self.was_unwritable);
+        gate::hold_replies(cx, batch, &self.unprompted, &mut self.late_replies, had_script, self.was_unwritable);
         for id in self.unprompted.drain(..) {
             if let Some(conn) = cx.connections.get_mut(id) {
                 conn.has_unprompted_output = false;
@@ -391,6 +406,7 @@ impl Dispatcher {
     /// Sends the output of all marked connections.
     pub fn send_replies(&mut self, cx: &mut Context) {
         self.has_new_replies = false;
+        self.late_replies.end_round(cx);
         cx.connections.take_touched(&mut self.flushed);
         for id in self.flushed.drain(..) {
             cx.flush(id);
@@ -429,6 +445,9 @@ impl Dispatcher {
                     cx.connections.abandon_send(id);
                     cx.flush(id);
                 }
+                if wait == Some(Wait::Worker) {
+                    self.cancel_if_gone(cx, id, error.is_some());
+                }
                 self.leaving.push((id, error));
             } else if let Some(key) = cx.key(id).filter(|_| error.is_none() && is_owed_replies(cx, id)) {
                 cx.engine.give_up_request(key);
@@ -436,6 +455,19 @@ impl Dispatcher {
             } else {
                 cx.ended(id, error);
             }
+        }
+    }
+
+    /// Cancels the big read of a peer that has stopped sending, once it is known not to read either. A peer that has only half-closed its
+    /// connection takes the first byte of the reply, and one that has closed it answers that byte with a reset.
+    #[cold]
+    fn cancel_if_gone(&mut self, cx: &mut Context, id: ConnId, is_broken: bool) {
+        let Some(key) = cx.key(id) else { return };
+        if is_broken || cx.connections.peer_end(id) == Some(PeerEnd::Reset) {
+            cx.engine.cancel_big_read(key);
+        } else if cx.engine.begin_big_reply(key) {
+            self.late_replies.note(id);
+            cx.connections.touch(id);
         }
     }
 

@@ -2,6 +2,7 @@
 //!
 //! No driver imports another. Where one driver's work leads to work for another, the first returns a value that the event loop passes on.
 
+pub mod big_reads;
 pub mod cluster;
 pub mod copies;
 pub mod discovery;

@@ -1,6 +1,6 @@
 //! What the event loop routes besides requests: the reports of other threads, and the events of the drivers' connections.
 
-use crate::drivers::{cluster, migration, persistence, quorum, relay, replication};
+use crate::drivers::{big_reads, cluster, migration, persistence, quorum, relay, replication};
 use crate::listening::encryption;
 use member::Event;
 
@@ -24,6 +24,8 @@ pub enum WorkerEvent {
     Cluster(cluster::Report),
     /// A report from the work on a big value of `MIGRATE` or `RESTORE`.
     Migration(migration::WorkerEvent),
+    /// A report from a worker for big reads.
+    BigRead(big_reads::WorkerEvent),
     /// A report from the TLS handshake thread.
     Tls(encryption::WorkerEvent),
     /// The thread of the admin port has ended, for this reason.

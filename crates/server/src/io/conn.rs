@@ -35,6 +35,8 @@ pub enum Wait {
     Blocked,
     /// The connection's script is suspended, and will continue by itself.
     Script,
+    /// Its big read runs on a worker.
+    Worker,
     /// It waits for its turn: for the end of another client's script, a handover, backpressure, or a thread's work on a key.
     Turn,
     /// `CLIENT PAUSE` holds it.
@@ -49,7 +51,7 @@ impl Wait {
     /// Whether a command of the connection is still unanswered.
     pub fn is_unanswered(self) -> bool {
         match self {
-            Self::Blocked | Self::Script | Self::Turn | Self::Pause => true,
+            Self::Blocked | Self::Script | Self::Worker | Self::Turn | Self::Pause => true,
             Self::Output | Self::Closing => false,
         }
     }
@@ -57,7 +59,7 @@ impl Wait {
     /// Whether the wait ends soon, so that the requests still run after the peer has closed its side.
     pub fn outlasts_peer(self) -> bool {
         match self {
-            Self::Script | Self::Turn | Self::Output => true,
+            Self::Script | Self::Worker | Self::Turn | Self::Output => true,
             Self::Blocked | Self::Pause | Self::Closing => false,
         }
     }

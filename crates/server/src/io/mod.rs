@@ -343,7 +343,7 @@ impl Connections {
         let input_max = match wait {
             _ if !is_authenticated => UNAUTHENTICATED_INPUT_BYTES,
             Wait::Output | Wait::Blocked | Wait::Script => INPUT_HELD_BYTES,
-            Wait::Turn | Wait::Pause | Wait::Closing => INPUT_PAUSE_BYTES,
+            Wait::Worker | Wait::Turn | Wait::Pause | Wait::Closing => INPUT_PAUSE_BYTES,
         };
         if conn.input_len() <= input_max {
         } else if wait == Wait::Output && is_authenticated {
@@ -454,6 +454,15 @@ impl Connections {
         }
         if !conn.input.is_empty() && !self.resumed.contains(&id) {
             self.resumed.push(id);
+        }
+    }
+
+    /// A client's wait is over, but its requests wait until its output has drained. The socket is read meanwhile, because the client may
+    /// write its whole pipeline before it reads.
+    pub fn await_output(&mut self, id: ConnId) {
+        if let Some(conn) = self.table.get_mut(id) {
+            conn.output_state = OutputState::Full;
+            self.set_reading(id, true);
         }
     }
 

@@ -2,6 +2,7 @@
 
 use super::super::options::{int, is};
 use super::{pass_on_in_digits, reply_header, reply_pair, store_result};
+use crate::clients::big_reads::Cancel;
 use crate::commands::{ReadCall, WriteCall};
 use crate::error::{self, Error, Result};
 use base::listpack::Elem;
@@ -87,9 +88,10 @@ impl Input {
         }
     }
 
-    /// Gives each member with its score until `give` says false.
-    fn each(&self, mut give: impl FnMut(&[u8], f64) -> bool) {
-        let mut give = |member: Elem<'_>, score| give(member.as_bytes(&mut [0; I64_TEXT_MAX]), score);
+    /// Gives each member with its score until `give` says false, or the read is cancelled.
+    fn each(&self, cancel: &Cancel, mut give: impl FnMut(&[u8], f64) -> bool) {
+        let mut give =
+            |member: Elem<'_>, score| !cancel.is_cancelled() && give(member.as_bytes(&mut [0; I64_TEXT_MAX]), score);
         match &self.members {
             Members::Nothing => {}
             Members::Set(set) => {
@@ -108,6 +110,19 @@ struct Request {
     with_scores: bool,
     /// ZINTERCARD stops here; 0 for never.
     limit: usize,
+    cancel: Cancel,
+}
+
+impl Request {
+    /// About how many members the operation visits.
+    fn elements(&self, operation: Operation) -> usize {
+        let mut lens = self.inputs.iter().map(Input::len);
+        match operation {
+            Operation::Union => lens.sum(),
+            Operation::Intersection => lens.min().unwrap_or(0),
+            Operation::Difference => lens.next().unwrap_or(0),
+        }
+    }
 }
 
 fn read(e: &mut ReadCall, a: &Args, numkeys_at: usize, operation: Operation, purpose: Purpose) -> Result<Request> {
@@ -128,7 +143,8 @@ fn read(e: &mut ReadCall, a: &Args, numkeys_at: usize, operation: Operation, pur
         };
         inputs.push(Input { members, weight: 1.0 });
     }
-    let mut request = Request { inputs, aggregate: Aggregate::Sum, with_scores: false, limit: 0 };
+    let mut request =
+        Request { inputs, aggregate: Aggregate::Sum, with_scores: false, limit: 0, cancel: e.caller.cancel().clone() };
     let weighted = operation != Operation::Difference && purpose != Purpose::Count;
     let mut i = first + n;
     while i < a.len() {
@@ -168,7 +184,7 @@ fn intersect(request: &mut Request, mut give: impl FnMut(&[u8], f64) -> bool) {
     // From the smallest input on, as few members as possible are looked up in the others.
     request.inputs.sort_by_key(Input::len);
     let (first, others) = request.inputs.split_first().expect("there is at least one input");
-    first.each(|member, score| {
+    first.each(&request.cancel, |member, score| {
         let mut sum = number_or_zero(request.aggregate.weighted(score, first.weight));
         for other in others {
             match other.score(member) {
@@ -192,7 +208,7 @@ fn evaluate(request: &mut Request, operation: Operation) -> Vec<(Vec<u8>, f64)> 
             request.inputs.sort_by_key(Input::len);
             let mut scores: HashMap<Vec<u8>, f64> = HashMap::new();
             for input in &request.inputs {
-                input.each(|member, score| {
+                input.each(&request.cancel, |member, score| {
                     let score = number_or_zero(request.aggregate.weighted(score, input.weight));
                     match scores.get_mut(member) {
                         Some(sum) => *sum = request.aggregate.of(*sum, score),
@@ -207,7 +223,7 @@ fn evaluate(request: &mut Request, operation: Operation) -> Vec<(Vec<u8>, f64)> 
         }
         Operation::Difference => {
             let (first, others) = request.inputs.split_first().expect("there is at least one input");
-            first.each(|member, score| {
+            first.each(&request.cancel, |member, score| {
                 if !others.iter().any(|other| other.score(member).is_some()) {
                     result.push((member.to_vec(), score));
                 }
@@ -224,11 +240,14 @@ fn evaluate(request: &mut Request, operation: Operation) -> Vec<(Vec<u8>, f64)> 
 
 fn reply(e: &mut ReadCall, a: &Args, operation: Operation) -> Result {
     let mut request = read(e, a, 1, operation, Purpose::Reply)?;
+    if e.caller.hands_over(request.elements(operation)) {
+        return Ok(());
+    }
     let result = evaluate(&mut request, operation);
     reply_header(e.out, result.len(), request.with_scores);
-    for (member, score) in &result {
-        reply_pair(e.out, Elem::Bytes(member), *score, request.with_scores);
-    }
+    e.caller.reply_each(e.out, result.len(), result.iter(), |out, (member, score)| {
+        reply_pair(out, Elem::Bytes(member), *score, request.with_scores);
+    });
     Ok(())
 }
 
@@ -288,6 +307,9 @@ pub fn zdiffstore(e: &mut WriteCall, a: &Args) -> Result {
 /// `ZINTERCARD numkeys key [key …] [LIMIT limit]`
 pub fn zintercard(e: &mut ReadCall, a: &Args) -> Result {
     let mut request = read(e, a, 1, Operation::Intersection, Purpose::Count)?;
+    if e.caller.hands_over(request.elements(Operation::Intersection)) {
+        return Ok(());
+    }
     let (mut n, limit) = (0, request.limit);
     intersect(&mut request, |_, _| {
         n += 1;

@@ -10,10 +10,9 @@ use keyspace::zset::Iter;
 use resp::Args;
 use std::ops::Range;
 
-/// The members at these ranks, in the order wanted; `ranks` is not empty.
-fn walk(zset: &ZSet, ranks: Range<usize>, reverse: bool) -> std::iter::Take<Iter<'_>> {
-    let from = if reverse { zset.iter_back_from(ranks.end - 1) } else { zset.iter_from(ranks.start) };
-    from.take(ranks.len())
+/// The members from one end of these ranks on, in the order wanted; `ranks` is not empty.
+fn walk_from<'a>(zset: &'a ZSet, ranks: &Range<usize>, reverse: bool) -> Iter<'a> {
+    if reverse { zset.iter_back_from(ranks.end - 1) } else { zset.iter_from(ranks.start) }
 }
 
 fn reply_range(e: &mut ReadCall, a: &Args, by: Option<By>, reverse: Option<bool>) -> Result {
@@ -23,11 +22,14 @@ fn reply_range(e: &mut ReadCall, a: &Args, by: Option<By>, reverse: Option<bool>
         return Ok(());
     };
     let ranks = query.ranks(zset);
+    if e.caller.hands_over(ranks.len()) {
+        return Ok(());
+    }
     reply_header(e.out, ranks.len(), query.with_scores);
     if !ranks.is_empty() {
-        for (member, score) in walk(zset, ranks, query.reverse) {
-            reply_pair(e.out, member, score, query.with_scores);
-        }
+        e.caller.reply_each(e.out, ranks.len(), walk_from(zset, &ranks, query.reverse), |out, (member, score)| {
+            reply_pair(out, member, score, query.with_scores);
+        });
     }
     Ok(())
 }
@@ -72,7 +74,7 @@ pub fn zrangestore(e: &mut WriteCall, a: &Args) -> Result {
         result.reserve(ranks.len(), 0, &limits);
         if !ranks.is_empty() {
             // In ascending order each member goes to the end, whatever the order asked for.
-            for (member, score) in walk(zset, ranks.clone(), false) {
+            for (member, score) in walk_from(zset, &ranks, false).take(ranks.len()) {
                 result.insert(member.as_bytes(&mut [0; I64_TEXT_MAX]), score, &limits);
             }
         }

@@ -6,9 +6,11 @@ use crate::clients::Origin;
 use crate::clients::{ClientFlags, ClientKey};
 use crate::engine::{Conditions, Engine};
 use crate::routing::Routes;
+use crate::table::Command;
 use crate::table::names::RoutedBy;
 use crate::table::request::Request;
 use base::slots::{SLOTS, Slot, slot_of};
+use resp::Args;
 
 /// The length of the request `MULTI`, which has run before anybody knows the transaction's slot.
 const MULTI_BYTES: u64 = 15;
@@ -151,12 +153,28 @@ impl Engine {
     /// Counts the request of a blocked client that gets its reply without running it again.
     pub(crate) fn count_unblocked_for_slot(&mut self, client: ClientKey, reply_bytes: usize) {
         if self.conditions.any(Conditions::SLOT_STATS)
-            && let Some(args) = self.blocking.request_of(client).map(|request| request.args())
-            && let Some(command) = self.resolve(&args).ok().filter(|command| command.routed_by.names_keys())
-            && let Ok(Some(slot)) = self.router().slot_of_request(command, &args)
+            && let Some(request) = self.blocking.request_of(client).cloned()
+            && let Ok(command) = self.resolve(&request.args())
+        {
+            self.count_late_reply_for_slot(command, &request.args(), 0, reply_bytes);
+        }
+    }
+
+    /// Counts a request that is answered after its client has waited.
+    pub(crate) fn count_late_reply_for_slot(
+        &mut self,
+        command: &Command,
+        args: &Args,
+        took_ns: u64,
+        reply_bytes: usize,
+    ) {
+        if self.conditions.any(Conditions::SLOT_STATS)
+            && command.routed_by.names_keys()
+            && let Ok(Some(slot)) = self.router().slot_of_request(command, args)
             && self.routing.routes().is_here(slot)
         {
-            let usage = Usage { cpu_us: 0, bytes_in: args.raw().len() as u64, bytes_out: reply_bytes as u64 };
+            let usage =
+                Usage { cpu_us: took_ns / 1000, bytes_in: args.raw().len() as u64, bytes_out: reply_bytes as u64 };
             self.cluster.meter.add(slot, usage);
         }
     }

@@ -108,6 +108,8 @@ pub(super) fn clients(source: Source, out: &mut Snapshot) {
             Gauge "redis_client_recent_max_output_buffer_bytes": "The largest output buffer of a client.";
         "blocked_clients" => e.blocking().len() + census.postponed,
             Gauge "redis_blocked_clients": "Clients that wait in a blocking command or a pause.";
+        "big_read_clients" => e.clients().awaiting_workers(),
+            Gauge "rekindle_big_read_clients": "Clients whose big read runs on a worker, or waits for one.";
         "tracking_clients" => e.store().tracking.clients,
             Gauge "redis_tracking_clients": "Clients with CLIENT TRACKING on.";
         "pubsub_clients" => census.subscribed,

@@ -108,6 +108,10 @@ pub(super) fn stats(Source { services, e, .. }: Source, out: &mut Snapshot) {
             Counter "redis_io_threaded_reads_processed": "Buffers that I/O threads have received.";
         "io_threaded_writes_processed" => e.stats().threaded_writes,
             Counter "redis_io_threaded_writes_processed": "Buffers that I/O threads have sent.";
+        "big_reads" => s.big_reads,
+            Counter "rekindle_big_reads_total": "Reads that were left to a worker.";
+        "big_reads_cancelled" => s.big_reads_cancelled,
+            Counter "rekindle_big_reads_cancelled_total": "Big reads that were stopped, because their client was closed or had moved.";
         "reply_buffer_shrinks" => 0,
             Counter "redis_reply_buffer_shrinks_total": "Always 0: no timer resizes reply buffers.";
         "reply_buffer_expands" => 0,

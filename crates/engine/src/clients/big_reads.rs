@@ -1,0 +1,140 @@
+//! The clients whose read runs on a worker. `engine/big_reads.rs` has the way of such a read.
+
+use crate::clients::tracking::Mode;
+use crate::clients::{Client, ClientFlags, ClientKey, Clients, Kept};
+use crate::table::Command;
+use resp::Out;
+use spec::Flags;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// The most clients that wait for a worker. Further big reads run on the event loop.
+pub const WAITING_MAX: usize = 64;
+
+/// Tells a worker that nobody waits for its reply any more. The default is never cancelled.
+#[derive(Clone, Debug, Default)]
+pub struct Cancel(Option<Arc<AtomicBool>>);
+
+impl Cancel {
+    pub(crate) fn new() -> Self {
+        Self(Some(Arc::default()))
+    }
+
+    fn cancel(&self) {
+        if let Some(flag) = &self.0 {
+            flag.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Whether the read may stop. Its reply need not be whole then.
+    #[inline(always)]
+    pub fn is_cancelled(&self) -> bool {
+        self.0.as_ref().is_some_and(|flag| flag.load(Ordering::Relaxed))
+    }
+
+    /// The items, until the read is cancelled.
+    #[inline(always)]
+    pub(crate) fn until<I: Iterator>(&self, items: I) -> impl Iterator<Item = I::Item> {
+        items.take_while(|_| !self.is_cancelled())
+    }
+}
+
+/// The read that a client waits for. Dropping it cancels the work.
+#[derive(Debug)]
+pub(crate) struct Waiting {
+    /// Tells this read from those of an earlier client with the same key.
+    pub number: u64,
+    pub command: &'static Command,
+    pub request: Kept,
+    /// What the read has taken on the event loop, nanoseconds.
+    pub admission_ns: u64,
+    pub cancel: Cancel,
+    /// The first byte of the reply, if that has been sent ahead.
+    pub sent_ahead: Option<u8>,
+    /// The messages since the admission, which follow the reply. An invalidation that overtook the reply would leave a stale cache.
+    pub later: Out,
+}
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        self.cancel.cancel();
+    }
+}
+
+/// Which reads are big, and who waits for one.
+#[derive(Debug)]
+pub(crate) struct BigReads {
+    /// A read of more elements is big.
+    threshold: usize,
+    /// The running handler has left its work to a worker.
+    is_handed_over: bool,
+    pub waiting: BTreeMap<ClientKey, Waiting>,
+    /// On a worker, the signal of the read that runs.
+    pub cancel: Cancel,
+}
+
+impl Default for BigReads {
+    /// No read is big.
+    fn default() -> Self {
+        Self { threshold: usize::MAX, is_handed_over: false, waiting: BTreeMap::new(), cancel: Cancel::default() }
+    }
+}
+
+impl BigReads {
+    /// Takes `big-read-threshold`.
+    pub fn set_threshold(&mut self, elements: usize) {
+        self.threshold = if elements == 0 { usize::MAX } else { elements };
+    }
+
+    /// Whether the handler that has just returned has left its work to a worker.
+    #[inline]
+    pub fn take_handover(&mut self) -> bool {
+        std::mem::take(&mut self.is_handed_over)
+    }
+}
+
+/// Whether a client's replies can be delayed. Those of a subscriber cannot, because no limit would bound the messages behind them.
+fn can_wait(client: &Client) -> bool {
+    let listening = ClientFlags::PUBSUB | ClientFlags::MONITOR;
+    let servers = ClientFlags::PRIMARY | ClientFlags::REPLICA | ClientFlags::IMPORT;
+    let silent = ClientFlags::REPLY_OFF | ClientFlags::REPLY_SKIP;
+    let others = ClientFlags::DEBUGGING | ClientFlags::MOVING | ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY;
+    !client.flags.any(listening | servers | silent | others)
+        && client.tracking.as_ref().is_none_or(|interest| interest.mode != Mode::Broadcast)
+}
+
+impl Clients {
+    /// Whether the running command, which would visit so many elements, is left to a worker.
+    #[inline(always)]
+    pub(crate) fn hands_over(&mut self, elements: usize) -> bool {
+        elements > self.big_reads.threshold && self.try_handover()
+    }
+
+    #[cold]
+    fn try_handover(&mut self) -> bool {
+        if !self.running.is_some_and(|command| command.flags.has(Flags::BIG_READ)) || self.origin.is_nested() {
+            return false;
+        }
+        let is_full = self.big_reads.waiting.len() >= WAITING_MAX;
+        match self.caller_mut() {
+            Some(client) if is_full || !can_wait(client) => return false,
+            Some(client) => client.flags.set(ClientFlags::BLOCKED, true),
+            // A local read of `primary-port` has no client here. The primary's worker takes it.
+            None => {}
+        }
+        self.big_reads.is_handed_over = true;
+        true
+    }
+
+    /// Whether a client waits for a worker.
+    #[inline]
+    pub fn awaits_worker(&self, key: ClientKey) -> bool {
+        self.big_reads.waiting.contains_key(&key)
+    }
+
+    /// How many clients wait for a worker.
+    pub fn awaiting_workers(&self) -> usize {
+        self.big_reads.waiting.len()
+    }
+}

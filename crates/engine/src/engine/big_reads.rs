@@ -1,0 +1,299 @@
+//! Big reads: a command with the flag `BIG_READ` that would visit more than `big-read-threshold` elements runs on a worker.
+//!
+//! ```text
+//!   event loop   the handler looks its keys up, and hands over ─► a snapshot ─► … other commands … ─► finish_big_read: the reply
+//!   worker                                                        BigRead::run: the same handler ─┘
+//! ```
+//! The first run of the handler has all effects of a read: expiry, hits and misses, accesses, tracking and errors. The second has none,
+//! and gives the reply of the first one's moment. The client is blocked meanwhile, so its replies keep their order.
+
+use super::Engine;
+use super::handlers::Run;
+use crate::clients::action::Action;
+use crate::clients::big_reads::{Cancel, Waiting};
+use crate::clients::{ClientFlags, ClientKey, Clients, Kept};
+use crate::commands::{Call, Handler, ReadCall};
+use crate::error::{self, Error};
+use crate::store::{Reader, Store};
+use crate::table::Command;
+use crate::table::request::Request;
+use base::rng::Rng;
+use keyspace::{Frozen, Limits};
+use options::Config;
+use resp::{Args, Out, Protocol};
+
+/// `Out` leaves a string out if it and this many bytes for its header do not fit.
+const HEADER_BYTES_MAX: usize = 32;
+
+const WORKER_FAILED: Error = Error::fixed("ERR the thread that ran this read has failed");
+
+/// Names one big read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReadId {
+    /// The client that has asked for it.
+    pub client: ClientKey,
+    number: u64,
+}
+
+/// A limit for which a client is closed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Limit {
+    /// The hard limit of `client-output-buffer-limit`.
+    Output,
+    /// `maxmemory-clients`.
+    ClientMemory,
+}
+
+/// Why a big read has no reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unanswered {
+    /// The reply alone would exceed this limit.
+    Exceeds(Limit),
+    /// Nobody waits for the reply.
+    Cancelled,
+    /// The worker has ended.
+    WorkerFailed,
+}
+
+/// What the server has to do after [`Engine::finish_big_read`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Finish {
+    /// Send the client its output, and continue with its next request.
+    Send,
+    /// Close the client for this limit.
+    Close(Limit),
+    /// Nothing, because the client no longer waits.
+    Nothing,
+}
+
+/// The work of a big read, for any thread. It holds a snapshot, so dropping it may take long.
+#[derive(Debug)]
+pub struct BigRead {
+    id: ReadId,
+    data: Frozen,
+    task: Task,
+    /// The length above which the reply is not built, and the limit that it comes from.
+    reply_max: Option<(usize, Limit)>,
+}
+
+/// All that a handler uses besides the data.
+#[derive(Debug)]
+struct Task {
+    command: &'static Command,
+    handler: fn(&mut ReadCall, &Args) -> error::Result,
+    request: Kept,
+    protocol: Protocol,
+    now_ms: i64,
+    limits: Limits,
+    config: Config,
+    cancel: Cancel,
+}
+
+impl Task {
+    fn run(&self, store: &mut Store, reply_bytes_max: usize) -> Out {
+        let (mut out, mut clients, mut rng) =
+            (Out::with_max(self.protocol, reply_bytes_max), Clients::new(0), Rng::new(0));
+        (clients.running, clients.big_reads.cancel) = (Some(self.command), self.cancel.clone());
+        let mut call = Call::new(Reader::new(store), &mut out, &self.config, &mut rng, &mut clients);
+        let result = (self.handler)(&mut call, &self.request.args());
+        assert!(result.is_ok(), "{:?} hands over only after all its checks", self.command);
+        out
+    }
+
+    fn empty_store(&self) -> Store {
+        Store::for_snapshot(self.now_ms, self.limits)
+    }
+}
+
+impl BigRead {
+    /// The name for [`Engine::finish_big_read`].
+    pub fn id(&self) -> ReadId {
+        self.id
+    }
+
+    /// Whether its client no longer waits.
+    pub fn is_cancelled(&self) -> bool {
+        self.task.cancel.is_cancelled()
+    }
+
+    /// Builds the reply.
+    ///
+    /// # Errors
+    /// If the reply is too long or not wanted.
+    pub fn run(&mut self) -> Result<Out, Unanswered> {
+        let mut store = self.task.empty_store();
+        std::mem::swap(&mut store.keyspace, self.data.keyspace_mut());
+        let bytes_max = self.reply_max.map_or(usize::MAX, |(bytes, _)| bytes.saturating_add(HEADER_BYTES_MAX));
+        let out = self.task.run(&mut store, bytes_max);
+        drop(store.keyspace.take_trash());
+        std::mem::swap(&mut store.keyspace, self.data.keyspace_mut());
+        match self.reply_max {
+            _ if self.is_cancelled() => Err(Unanswered::Cancelled),
+            Some((_, limit)) if out.is_cut() => Err(Unanswered::Exceeds(limit)),
+            Some(_) | None => Ok(out),
+        }
+    }
+}
+
+/// The engine's side of the workers.
+#[derive(Debug, Default)]
+pub(super) struct Workers {
+    /// Whoever drives the engine runs big reads.
+    exist: bool,
+    /// The reads that the server has not taken yet.
+    admitted: Vec<BigRead>,
+    last_number: u64,
+}
+
+impl Engine {
+    /// From now on big reads are left to the caller, who takes them with [`Engine::take_big_reads`].
+    pub fn enable_big_reads(&mut self) {
+        self.workers.exist = true;
+        self.apply_big_read_threshold();
+    }
+
+    pub(super) fn apply_big_read_threshold(&mut self) {
+        if self.workers.exist {
+            self.clients.big_reads.set_threshold(self.config.big_read_threshold.get() as usize);
+        }
+    }
+
+    /// Whether [`Engine::take_big_reads`] has any.
+    #[inline]
+    pub fn has_big_reads(&self) -> bool {
+        !self.workers.admitted.is_empty()
+    }
+
+    /// The reads that were admitted since the last call, oldest first.
+    pub fn take_big_reads(&mut self) -> Vec<BigRead> {
+        std::mem::take(&mut self.workers.admitted)
+    }
+
+    fn task(&self, command: &'static Command, request: Kept, protocol: Protocol, cancel: Cancel) -> Task {
+        let Run::Data(Handler::Read(handler)) = self.handlers[usize::from(command.index)] else {
+            unreachable!("a big read cannot change the data");
+        };
+        let (now_ms, limits, config) = (self.store.now_ms, self.store.limits, self.config.clone());
+        Task { command, handler, request, protocol, now_ms, limits, config, cancel }
+    }
+
+    /// Takes the snapshot for the running command, whose handler has handed over after `admission_ns`.
+    #[cold]
+    pub(super) fn admit_big_read(&mut self, request: &Request, admission_ns: u64) {
+        let &Request { command, args, .. } = request;
+        let (keyspace, db) = (&self.store.keyspace, self.store.db);
+        let data = if command.spec.keys.is_empty() {
+            keyspace.freeze(db)
+        } else {
+            keyspace.freeze_keys(db, request.keys().iter().map(|key| &args[key.at]))
+        };
+        self.workers.last_number += 1;
+        let id = ReadId { client: self.clients.current, number: self.workers.last_number };
+        let (request, cancel) = (Kept::new(args), Cancel::new());
+        let task = self.task(command, request.clone(), self.out.protocol, cancel.clone());
+        self.workers.admitted.push(BigRead { id, data, task, reply_max: self.reply_max() });
+        let mut later = Out::new(self.out.protocol);
+        later.buf.append(&mut self.clients.deferred.buf);
+        let waiting = Waiting { number: id.number, command, request, admission_ns, cancel, sent_ahead: None, later };
+        self.clients.big_reads.waiting.insert(id.client, waiting);
+        self.stats.big_reads += 1;
+        self.clock.restart_tick();
+    }
+
+    /// The length above which one reply closes the running client, and the limit that does so.
+    fn reply_max(&self) -> Option<(usize, Limit)> {
+        let output = Some(self.clients.reply_cap(&self.config)).filter(|bytes| *bytes < usize::MAX);
+        let memory = self.clients.memory.limit.filter(|_| !self.clients.caller_has(ClientFlags::NO_EVICT));
+        let limits = [output.zip(Some(Limit::Output)), memory.zip(Some(Limit::ClientMemory))];
+        limits.into_iter().flatten().min_by_key(|(bytes, _)| *bytes)
+    }
+
+    /// Gives a client the first byte of its reply, which is the same for any data. Returns false if it has that byte already.
+    ///
+    /// A peer that has closed its connection looks like one that has only stopped sending, until it refuses a byte.
+    pub fn begin_big_reply(&mut self, key: ClientKey) -> bool {
+        let Some(waiting) = self.clients.big_reads.waiting.get(&key).filter(|waiting| waiting.sent_ahead.is_none())
+        else {
+            return false;
+        };
+        let task = self.task(waiting.command, waiting.request.clone(), waiting.later.protocol, Cancel::default());
+        let first = task.run(&mut task.empty_store(), usize::MAX).buf[0];
+        self.clients.big_reads.waiting.get_mut(&key).expect("the client waits").sent_ahead = Some(first);
+        self.clients[key].out.raw(&[first]);
+        true
+    }
+
+    /// Gives a client the outcome of its read, which took the worker `took_ns`. No client may be running.
+    pub fn finish_big_read(&mut self, id: ReadId, outcome: Result<Out, Unanswered>, took_ns: u64) -> Finish {
+        let key = id.client;
+        if self.clients.big_reads.waiting.get(&key).is_none_or(|waiting| waiting.number != id.number) {
+            return Finish::Nothing;
+        }
+        if self.clients[key].flags.any(ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY) {
+            // An earlier reply may have been dropped, and the client would take this one for it.
+            self.cancel_big_read(key);
+            return Finish::Nothing;
+        }
+        let mut waiting = self.end_wait_for_worker(key).expect("the client waits");
+        self.begin(key);
+        let reply_start = self.out.len();
+        let failed = outcome.is_err();
+        let finish = self.write_big_reply(outcome, waiting.sent_ahead);
+        self.count_big_read(&waiting, waiting.admission_ns + took_ns, failed, self.out.len() - reply_start);
+        if finish == Finish::Send && !waiting.later.is_empty() {
+            self.out.append(std::mem::take(&mut waiting.later));
+            self.clients.note_output(key);
+        }
+        self.end();
+        finish
+    }
+
+    fn write_big_reply(&mut self, outcome: Result<Out, Unanswered>, sent_ahead: Option<u8>) -> Finish {
+        match (outcome, sent_ahead) {
+            (Ok(reply), None) => self.out.append(reply),
+            (Ok(mut reply), Some(first)) => {
+                assert_eq!(
+                    reply.take_front(Some(1), Vec::new()).0,
+                    [first],
+                    "the type of a reply follows from its request"
+                );
+                self.out.append(reply);
+            }
+            (Err(Unanswered::Exceeds(limit)), _) => return Finish::Close(limit),
+            (Err(Unanswered::Cancelled), _) => unreachable!("the read of a waiting client is not cancelled"),
+            (Err(Unanswered::WorkerFailed), None) => self.fail(&WORKER_FAILED),
+            (Err(Unanswered::WorkerFailed), Some(_)) => {
+                self.close(self.clients.current);
+                return Finish::Nothing;
+            }
+        }
+        Finish::Send
+    }
+
+    /// Counts the read of the running client as one command.
+    fn count_big_read(&mut self, waiting: &Waiting, took_ns: u64, failed: bool, reply_bytes: usize) {
+        let (command, args) = (waiting.command, waiting.request.args());
+        self.stats.command_ran(command.index, took_ns, failed);
+        if took_ns >= self.stats.slow_ns {
+            self.stats.command_was_slow(command, &args, took_ns, self.store.now_ms / 1000, &self.clients, &self.config);
+        }
+        self.count_late_reply_for_slot(command, &args, took_ns, reply_bytes);
+    }
+
+    /// Stops the read that a client waits for, if any. The client gets no reply to it, so it must be gone or ask another server.
+    pub fn cancel_big_read(&mut self, key: ClientKey) {
+        if let Some(waiting) = self.end_wait_for_worker(key) {
+            self.stats.command_ran(waiting.command.index, waiting.admission_ns, false);
+            self.stats.big_reads_cancelled += 1;
+            self.clients.actions.push_back(Action::Resume(key));
+        }
+    }
+
+    fn end_wait_for_worker(&mut self, key: ClientKey) -> Option<Waiting> {
+        let waiting = self.clients.big_reads.waiting.remove(&key)?;
+        let flags = &mut self.clients[key].flags;
+        flags.set(ClientFlags::BLOCKED, false);
+        flags.end_request();
+        Some(waiting)
+    }
+}
