@@ -3,6 +3,7 @@
 mod backups;
 mod big_reads;
 mod failovers;
+mod io_threads;
 mod local_reads;
 mod relaying;
 mod rights;

@@ -49,6 +49,7 @@ pub fn accepted(Context { engine, connections, membership, .. }: &mut Context, i
             engine.clients_mut()[key].flags.set(ClientFlags::SESSION, true);
             if !is_secure {
                 engine.clients_mut().begin_session(key, membership.serving_history(), None);
+                connections.net_mut().delegate(id);
             }
         }
         Listening::Tcp | Listening::Unix => connections.net_mut().delegate(id),
@@ -70,9 +71,8 @@ pub fn secured(cx: &mut Context, id: ConnId) {
     let user = become_certified_user(cx, id, key);
     if is_session {
         cx.engine.clients_mut().begin_session(key, cx.membership.serving_history(), user.as_deref());
-    } else {
-        cx.connections.net_mut().delegate(id);
     }
+    cx.connections.net_mut().delegate(id);
 }
 
 fn become_certified_user(cx: &mut Context, id: ConnId, key: ClientKey) -> Option<String> {
