@@ -759,10 +759,11 @@ impl Member {
         self.stop.tick(now.ms, &mut self.cx, files);
     }
 
-    /// Tells the node how much of the stream is committed, which limits what archivers are sent.
+    /// Tells the node how much of the stream is committed, which limits what archivers and members are sent.
     #[inline]
     fn note_committed(&mut self) {
         self.cx.node.set_committed(self.quorum.role_state.committed());
+        self.cx.node.set_settled(self.quorum.role_state.is_settled());
     }
 
     fn ask_replicas(&mut self, now: Now) {

@@ -6,6 +6,7 @@
 //!      └────────────────┴───────────────────┴──────────┴────────────┘
 //!       a partial resync may start anywhere │ replicas get none of this yet
 //! ```
+//! The members of a commit quorum get the bytes up to `unwritten`, so that they sync while their primary does.
 //! While the append-only file is registered as a reader, a primary records its changes even without replicas.
 
 use crate::api::ReplicaId;
@@ -18,7 +19,7 @@ use crate::node::Node;
 pub struct AofReader {
     /// The log keeps everything from here on in memory. `None` while no file is being written.
     pub unwritten: Option<u64>,
-    /// Replicas are sent nothing from this offset on. `None` does not hold them back.
+    /// Replicas are sent nothing from this offset on, except as [`Node::set_settled`] allows. `None` does not hold them back.
     pub released: Option<u64>,
     /// The files hold the stream from here to at least the start of the log.
     pub archived: Option<u64>,
@@ -44,8 +45,28 @@ impl Node {
     }
 
     /// The end of the part of the log that replicas may get.
-    pub(crate) fn released(&self) -> u64 {
+    #[inline]
+    pub fn released(&self) -> u64 {
         self.aof_reader().released.unwrap_or(self.offset())
+    }
+
+    /// Says whether this server leads a commit quorum whose last record is committed. Its members then get what is written and not yet
+    /// synced. If a power loss takes those bytes from this server, an election decides about them. Any other replica would keep them.
+    #[inline]
+    pub fn set_settled(&mut self, is_settled: bool) {
+        self.is_settled = is_settled;
+    }
+
+    /// The end of the part of the log that this replica may get.
+    #[inline]
+    pub(crate) fn released_to(&self, replica: ReplicaId) -> u64 {
+        let AofReader { released, unwritten, .. } = self.aof_reader();
+        let Some(released) = released else { return self.offset() };
+        let is_member = || self.replicas.contacts.get(&replica).is_some_and(|contact| contact.is_member);
+        match unwritten {
+            Some(written) if written > released && self.is_settled && is_member() => written,
+            Some(_) | None => released,
+        }
     }
 
     /// Answers `PSYNC id offset` from the log and the files.
@@ -108,6 +129,20 @@ mod tests {
         assert_eq!(node.next_due(None, true), None);
         node.set_aof_reader(None);
         assert_eq!(sent(&mut node), b"efg");
+    }
+
+    #[test]
+    fn only_a_member_of_a_settled_quorum_gets_what_is_written_and_not_synced() {
+        for (is_member, is_settled, expected) in [(true, true, "def"), (false, true, "d"), (true, false, "d")] {
+            let mut node = restarted(100, b"");
+            assert!(matches!(node.psync(0, REPLICA, "::1", OLD, 101), Ok(PsyncAnswer::Continue(_))));
+            node.record(b"defg");
+            node.contact_mut(REPLICA, "").is_member = is_member;
+            node.set_settled(is_settled);
+            node.set_aof_reader(Some(AofReader { released: Some(101), unwritten: Some(103), archived: None }));
+            assert_eq!(sent(&mut node), expected.as_bytes());
+            assert_eq!(node.next_due(None, true), None);
+        }
     }
 
     #[test]

@@ -298,6 +298,10 @@ pub enum Mutant {
     QuorumEmptyStandbyForgets,
     /// After a refusal, a candidate does not wait for the promise of a distant voter.
     QuorumRefusalHurriesDistantVoter,
+    /// A write commits when the members have synced it, and the primary has not.
+    QuorumCommitsBeforeOwnSync,
+    /// A voter under `always` acknowledges what it has written, and not synced.
+    QuorumAcksBeforeSync,
 }
 
 base::mutant_switch!(Mutant);

@@ -71,6 +71,8 @@ pub struct Node {
     pub(crate) is_elective: bool,
     /// What archivers may get.
     pub(crate) committed: Committed,
+    /// See [`Node::set_settled`].
+    pub(crate) is_settled: bool,
     pub(crate) clustered: Clustered,
     /// The ID of the node that the cluster has last told this server to follow.
     pub(crate) primary_id: String,
@@ -103,6 +105,7 @@ impl Node {
             is_shared: false,
             is_elective: false,
             committed: Committed::All,
+            is_settled: false,
             clustered: Clustered::No,
             primary_id: String::new(),
             actions: VecDeque::new(),

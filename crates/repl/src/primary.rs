@@ -472,18 +472,18 @@ impl Node {
     pub fn next_due(&self, last: Option<ReplicaId>, may_flush: bool) -> Option<ReplicaId> {
         use core::ops::Bound::{Excluded, Unbounded};
         let rest = self.replicas.table.range((last.map_or(Unbounded, Excluded), Unbounded));
-        rest.into_iter().find(|(_, replica)| replica.is_due(self.end_for(replica), may_flush)).map(|(id, _)| *id)
+        rest.into_iter().find(|(id, replica)| replica.is_due(self.end_for(**id, replica), may_flush)).map(|(id, _)| *id)
     }
 
     /// The end of the part of the log that this reader may get.
     #[inline]
-    fn end_for(&self, reader: &Progress) -> u64 {
-        if reader.awaits_commit() { self.archivable().unwrap_or(0) } else { self.released() }
+    fn end_for(&self, id: ReplicaId, reader: &Progress) -> u64 {
+        if reader.awaits_commit() { self.archivable().unwrap_or(0) } else { self.released_to(id) }
     }
 
     /// Puts the next bytes for a replica into `buf`, until `buf` has `bytes_max` bytes or a little more.
     pub fn feed(&mut self, id: ReplicaId, may_flush: bool, bytes_max: usize, buf: &mut Vec<u8>) -> Feed {
-        let (log, released, archivable) = (self.lineage.log(), self.released(), self.archivable());
+        let (log, released, archivable) = (self.lineage.log(), self.released_to(id), self.archivable());
         let Some(replica) = self.replicas.table.get_mut(&id) else { return Feed::Nothing };
         let end = if replica.awaits_commit() { archivable.unwrap_or(0) } else { released };
         if replica.cursor() < log.first_in_memory() {

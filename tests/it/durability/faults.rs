@@ -252,3 +252,29 @@ fn a_client_whose_several_replies_are_refused_is_closed() {
         assert_eq!(client.try_call(&["ECHO", "x"]).is_err(), is_closed, "{request}");
     }
 }
+
+#[test]
+fn in_a_quorum_only_members_get_a_write_that_the_primary_has_not_synced() {
+    const VOTER: [&str; 6] = ["--appendfsync", "always", "--quorum-voters", "3", "--quorum-timeout", "60000"];
+    let Some(stranger) = crate::support::redis(&[]) else { return };
+    let (disk, primary) = FaultyDisk::start(&VOTER);
+    let members = [replica_of(&primary, &VOTER), replica_of(&primary, &VOTER)];
+    wait_until(PATIENCE, || primary.number("quorum_voters_up") == 3 && primary.text(&["SET", "first", "1"]) == "OK");
+    stranger.follow(&primary);
+    stranger.wait_for_offset_of(&primary);
+    let mut writer = primary.client();
+    // A heartbeat's sync may hang first, and then the write is not even written. So the write is tried until it is the one that hangs.
+    let mut count = 0;
+    wait_until(PATIENCE, || {
+        disk.set("hang", true);
+        writer.send(&["INCR", "count"]);
+        count += 1;
+        let has_it = |server: &Server| server.call(&["GET", "count"]) == bulk(&count.to_string());
+        let is_sent = crate::support::holds_within(PATIENCE / 4, || members.iter().all(has_it));
+        assert!(!has_reply(&writer) && !has_it(&stranger));
+        disk.set("hang", false);
+        assert_eq!(writer.reply(), Value::Int(count));
+        stranger.wait_for_offset_of(&primary);
+        is_sent
+    });
+}

@@ -291,6 +291,9 @@ impl Identity {
         if breaks(Mutant::QuorumAcksBeforeAppend) {
             return self.offset_within_durability(aof, node).and(Some(node.offset()));
         }
+        if breaks(Mutant::QuorumAcksBeforeSync) && aof.is_healthy() {
+            return aof.written_offset_in(node);
+        }
         // Acknowledging no more than the options guarantee also lets the voter file's durability catch up with the options.
         let guaranteed = if syncs_always(settings) { aof.synced_offset_in(node) } else { aof.written_offset_in(node) };
         let possible = guaranteed.filter(|_| aof.is_healthy() && settings.enabled).unwrap_or(node.offset());

@@ -16,6 +16,16 @@ use std::collections::BTreeMap;
 
 const REPLY_IS_LATE: &str = "a reply has waited for its commit";
 
+/// Rule 50: the end of what may commit. Members may sync a write before the primary has. If that committed it, a primary whose disk hangs
+/// would seem to make progress, and would keep its role.
+#[inline]
+fn commit_limit(cx: &Context) -> u64 {
+    if breaks(Mutant::QuorumCommitsBeforeOwnSync) {
+        return cx.node.offset();
+    }
+    cx.node.released()
+}
+
 /// How a server has become the primary.
 #[derive(Clone, Copy, Debug)]
 pub enum Origin {
@@ -76,6 +86,8 @@ pub struct Leader {
     acknowledged: BTreeMap<Id, Acknowledged>,
     /// The offset that this server itself has acknowledged as a voter.
     own_offset: Option<u64>,
+    /// The last [`commit_limit`].
+    commit_limit: u64,
     busy: BusyVoters,
     pub probes: Probes,
     pub holders: Holders,
@@ -110,6 +122,7 @@ impl Leader {
             majority_has: 0,
             acknowledged: BTreeMap::new(),
             own_offset: None,
+            commit_limit: 0,
             busy: BusyVoters::default(),
             probes: Probes::default(),
             holders: Holders::default(),
@@ -308,7 +321,8 @@ impl Leader {
         let target = self.behind.map(|behind| behind.target);
         let explains_probe =
             record.has_majority(|id| id == local.id() || is_busy(id) || self.probes.has_answered_overdue(id));
-        let explains_stream = record.has_majority(|id| is_busy(id) || offset_of(id) >= target);
+        let explains_stream =
+            Some(self.commit_limit) >= target && record.has_majority(|id| is_busy(id) || offset_of(id) >= target);
         if explains_probe && self.probes.overdue_since_ms().is_some() {
             self.busy.probe_ms = Some(now_ms);
         }
@@ -335,13 +349,13 @@ impl Leader {
     /// Commits what a majority has. `own` is this server's acknowledgement.
     #[inline]
     pub fn count(&mut self, now_ms: FreshTime, own: Option<Holding>, local: &LocalVoter, cx: &mut Context) {
-        let end = cx.node.offset();
-        let is_unchanged = self.counted == Some((end, own)) && self.stall.is_none();
+        let (end, limit) = (cx.node.offset(), commit_limit(cx));
+        let is_unchanged = self.counted == Some((end, own)) && self.commit_limit == limit && self.stall.is_none();
         let awaits_lease = self.not_before_ms().is_some_and(|at_ms| now_ms < at_ms);
         if is_unchanged || awaits_lease {
             return;
         }
-        self.counted = Some((end, own));
+        (self.counted, self.commit_limit) = (Some((end, own)), limit);
         if let Some(own) = own {
             self.storage.acknowledge(now_ms, local.id(), self.own_offset.unwrap_or(0), own);
         }
@@ -350,7 +364,7 @@ impl Leader {
         let record = local.affiliation.record().expect("a primary has its record");
         let needed = self.needed_voters(record);
         let offset_of = |id| if id == local.id() { own_offset } else { self.acknowledged(id).map(|last| last.offset) };
-        let reached_by = |count| record.reached_by(count, |id| offset_of(id).unwrap_or(0));
+        let reached_by = |count| record.reached_by(count, |id| offset_of(id).unwrap_or(0)).min(limit);
         let reached = reached_by(needed);
         let majority_has = if needed > record.majority() { reached_by(record.majority()) } else { reached };
         assert!(reached <= end, "only what was written commits");

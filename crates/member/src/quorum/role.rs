@@ -583,6 +583,12 @@ impl RoleState {
         }
     }
 
+    /// Rule 50: whether this server is a primary whose last record is committed.
+    #[inline]
+    pub fn is_settled(&self) -> bool {
+        matches!(&self.role, Role::Leader(leader) if leader.is_settled())
+    }
+
     /// Returns whether the held replies must be given up, and resets the flag. The gate must have seen all replies so far.
     #[inline]
     pub fn take_giving_up(&mut self, cx: &Context) -> bool {

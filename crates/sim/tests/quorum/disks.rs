@@ -34,6 +34,66 @@ pub fn under_always_a_group_survives_a_kill_of_all_at_any_moment_of_a_full_sync(
     Ok(())
 }
 
+/// Rule 50: a group whose disks take so long, and a write that has just been sent. Each hop takes 1 ms.
+fn write_under_way(sync_ms: [u64; 3]) -> Verdict<(Stage, u32)> {
+    let mut stage = Stage::new(Plan { failover_after_ms: 500, ..Plan::quiet(3, 3, ALWAYS) })?;
+    for (s, ms) in sync_ms.into_iter().enumerate() {
+        stage.strike(s, FaultKind::SlowDisk(ms), FOR_EVER);
+    }
+    let write = stage.call(0, Command::Set(1)).expect("its client is still connected");
+    Ok((stage, write))
+}
+
+#[test]
+fn a_write_waits_for_one_sync_and_not_for_two() -> Verdict {
+    let (mut stage, write) = write_under_way([40; 3])?;
+    stage.run_for(39);
+    assert_eq!(stage.answer(write), None);
+    stage.run_for(10);
+    assert!(stage.answer(write).is_some());
+    stage.end()
+}
+
+/// The members have the write before the primary has synced it, or after. The checker compares each answer with what survives.
+#[test]
+pub fn any_servers_may_lose_power_at_any_moment_of_a_write() -> Verdict {
+    let mut outcomes = std::collections::BTreeSet::new();
+    for sync_ms in [[30, 5, 5], [5, 30, 30], [30, 5, 60]] {
+        for victims in [&[0][..], &[0, 1], &[1, 2], &[0, 1, 2]] {
+            for lost_after_ms in [3, 12, 28, 40] {
+                let (mut stage, write) = write_under_way(sync_ms)?;
+                stage.run_for(lost_after_ms);
+                let (value, was_sent) = (stage.value(0, 1), stage.value(1, 1) == stage.value(0, 1));
+                for s in victims {
+                    stage.restart(*s, Loss::Power);
+                }
+                stage.run_for(1000);
+                stage.expect_soon(|world| leader(world).is_some(), "the group needs FORCE")?;
+                let primary = leader(&stage).expect("it was waited for");
+                let later = stage.write(primary, 2)?;
+                stage.wait(|world| (0..3).all(|s| world.value(s, 2) == later))?;
+                let is_kept = stage.ask(primary, Command::Get(1))? == value;
+                stage.expect(is_kept || stage.answer(write).is_none(), "an acknowledged write is lost")?;
+                assert!(was_sent && (0..3).all(|s| stage.value(s, 1) == stage.value(primary, 1)));
+                outcomes.insert((stage.answer(write).is_some(), is_kept));
+                stage.end()?;
+            }
+        }
+    }
+    assert_eq!(outcomes.len(), 3, "a write without an answer may survive or not: {outcomes:?}");
+    Ok(())
+}
+
+#[test]
+pub fn a_primary_whose_sync_hangs_makes_way_although_its_members_have_the_write() -> Verdict {
+    let (mut stage, _) = write_under_way([60_000, 2, 2])?;
+    stage.run_for(100);
+    assert_eq!(stage.value(1, 1), stage.value(0, 1));
+    stage.run_for(700);
+    stage.expect(!stage.is(0, State::Leading), "the primary keeps its role")?;
+    stage.end()
+}
+
 #[test]
 pub fn reads_continue_when_all_disks_are_full() -> Verdict {
     let mut stage = Stage::new(Plan { failover_after_ms: 500, ..Plan::quiet(3, 3, ALWAYS) })?;

@@ -184,6 +184,12 @@ const BY_SCENARIO: &[Directed] = &[
         disks::a_voter_keeps_a_copy_of_committed_writes_that_old_files_have_undone,
         "without a copy",
     ),
+    (Mutant::QuorumAcksBeforeSync, disks::any_servers_may_lose_power_at_any_moment_of_a_write, "has acknowledged"),
+    (
+        Mutant::QuorumCommitsBeforeOwnSync,
+        disks::a_primary_whose_sync_hangs_makes_way_although_its_members_have_the_write,
+        "keeps its role",
+    ),
     (Mutant::QuorumLeavesForNobody, disks::reads_continue_when_all_disks_are_full, "nobody serves"),
     (
         Mutant::QuorumFetchIgnoresArrivingBytes,

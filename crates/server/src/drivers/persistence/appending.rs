@@ -182,7 +182,8 @@ impl Appending {
     fn syncs_inline(&self, membership: &Membership, connections: usize) -> bool {
         let clients = connections.saturating_sub(membership.replicas().readers().count());
         let is_fast = self.last_sync_ns.is_some_and(|took_ns| took_ns < INLINE_SYNC_NS_MAX);
-        is_fast && clients > 0 && membership.waiting_clients() >= clients
+        // In a commit quorum the members must get the write while it is synced.
+        is_fast && membership.group().is_none() && clients > 0 && membership.waiting_clients() >= clients
     }
 
     fn send_job(&mut self, config: &Config, job: Job) {
