@@ -212,7 +212,7 @@ options! {
     appenddirname: FileName = FileName("appendonlydir".into()), "appenddirname", Fixed, Works(AppendOnly);
     /// The processors that the event loop runs on, such as `0-3,6` or `0-7:2`; empty for all. Threads without a list of their own inherit it.
     server_cpulist: Text = "".into(), "server-cpulist" | "server_cpulist", Fixed, Works(Process);
-    /// The processors for the threads that free values and sync the append-only file, written as for `server-cpulist`.
+    /// The processors for the threads that free values, sync the append-only file and run big reads, written as for `server-cpulist`.
     bio_cpulist: Text = "".into(), "bio-cpulist" | "bio_cpulist", Fixed, Works(Process);
     /// The processors for the thread that rewrites the append-only file, written as for `server-cpulist`.
     aof_rewrite_cpulist: Text = "".into(), "aof-rewrite-cpulist" | "aof_rewrite_cpulist", Fixed, Works(Process);
