@@ -40,6 +40,7 @@ const READS: &[&str] = &[
     "ZINTER 2 z# z# AGGREGATE MAX WITHSCORES",
     "ZDIFF 2 z# z#",
     "ZINTERCARD 2 z# s#",
+    "ZINTERCARD 2 z# s# LIMIT #",
 ];
 
 const WRITES: &[&str] = &[
@@ -215,6 +216,21 @@ fn only_the_elements_that_a_read_visits_count() {
     }
     let client = server.first;
     admit(&mut server, client, "LRANGE l0 0 10");
+}
+
+#[test]
+fn a_count_with_a_limit_is_big_only_if_its_first_elements_do_not_reach_the_limit() {
+    for command in ["SINTERCARD", "ZINTERCARD"] {
+        let mut server = with_workers(10);
+        fill(&mut server, 0, 100);
+        server.run("SADD others a b c d e f g h i j k l");
+        server.check(&[(&format!("{command} 2 s0 s0 LIMIT 10"), "10")]);
+        assert!(!server.engine.has_big_reads());
+        for rest in ["2 s0 s0 LIMIT 11", "2 s0 others LIMIT 1"] {
+            let client = server.client();
+            admit(&mut server, client, &format!("{command} {rest}"));
+        }
+    }
 }
 
 #[test]

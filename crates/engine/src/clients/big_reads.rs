@@ -87,6 +87,12 @@ impl BigReads {
         self.threshold = if elements == 0 { usize::MAX } else { elements };
     }
 
+    /// The most elements of a read that is not big.
+    #[inline]
+    pub fn threshold(&self) -> usize {
+        self.threshold
+    }
+
     /// Whether the handler that has just returned has left its work to a worker.
     #[inline]
     pub fn take_handover(&mut self) -> bool {

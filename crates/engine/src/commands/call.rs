@@ -55,6 +55,23 @@ impl Caller<'_> {
         self.0.hands_over(elements)
     }
 
+    /// Counts matches among so many elements up to `limit`, which is 0 for none. `count` is given the most elements that it may visit.
+    /// Returns `None` if a worker takes over, as under [`Caller::hands_over`].
+    #[inline(always)]
+    pub(super) fn count_or_hand_over(
+        &mut self,
+        elements: usize,
+        limit: usize,
+        mut count: impl FnMut(usize, &Cancel) -> usize,
+    ) -> Option<usize> {
+        // A count often reaches its limit after a few elements. It is no big read then, and must not wait behind one.
+        let threshold = self.0.big_reads.threshold();
+        if elements > threshold && (1..=threshold).contains(&limit) && count(threshold, self.cancel()) == limit {
+            return Some(limit);
+        }
+        if self.hands_over(elements) { None } else { Some(count(usize::MAX, self.cancel())) }
+    }
+
     /// The signal to stop a long walk.
     #[inline(always)]
     pub(super) fn cancel(&self) -> &Cancel {

@@ -79,13 +79,18 @@ fn in_any(sets: &[&Set], member: Elem<'_>) -> bool {
     sets.iter().any(|set| holds(set, member, text))
 }
 
-/// Gives each member of the intersection once, until `give` has enough.
-fn intersection(sets: &[Option<&Set>], cancel: &Cancel, mut give: impl FnMut(Elem<'_>) -> ControlFlow<()>) {
+/// Gives each member of the intersection once, until `give` has enough or `visits_max` members have been tried.
+fn intersection(
+    sets: &[Option<&Set>],
+    visits_max: usize,
+    cancel: &Cancel,
+    mut give: impl FnMut(Elem<'_>) -> ControlFlow<()>,
+) {
     let Some(mut sets) = sets.iter().copied().collect::<Option<Vec<&Set>>>() else { return };
     sets.sort_by_key(|set| set.len());
     sets.dedup_by(|a, b| std::ptr::eq(*a, *b));
     let Some((smallest, others)) = sets.split_first() else { return };
-    for member in cancel.until(smallest.iter()) {
+    for member in cancel.until(smallest.iter().take(visits_max)) {
         let buffer = &mut [0; I64_TEXT_MAX];
         let text = member.as_bytes(buffer);
         if others.iter().all(|set| holds(set, member, text)) && give(member).is_break() {
@@ -154,7 +159,7 @@ fn each(
         Operation::Union => union(sets, limits, cancel, give),
         Operation::Difference => difference(sets, limits, cancel, give),
         Operation::Intersection => {
-            intersection(sets, cancel, |member| {
+            intersection(sets, usize::MAX, cancel, |member| {
                 give(member);
                 ControlFlow::Continue(())
             });
@@ -243,18 +248,20 @@ fn sintercard(e: &mut ReadCall, a: &Args) -> Result {
         if !is(word, "LIMIT") {
             return Err(error::SYNTAX);
         }
-        limit = within(number, 0..=i64::MAX, "ERR LIMIT can't be negative")?;
+        limit = within(number, 0..=i64::MAX, "ERR LIMIT can't be negative")? as usize;
     }
     check(&mut e.store, keys.iter().copied())?;
     let sets: Vec<Option<&Set>> = keys.iter().map(|key| e.store.set_at(key)).collect();
-    if e.caller.hands_over(Operation::Intersection.elements(&sets)) {
-        return Ok(());
+    let count = |visits_max, cancel: &Cancel| {
+        let mut n = 0;
+        intersection(&sets, visits_max, cancel, |_| {
+            n += 1;
+            if n == limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
+        n
+    };
+    if let Some(n) = e.caller.count_or_hand_over(Operation::Intersection.elements(&sets), limit, count) {
+        e.out.int(n as i64);
     }
-    let mut n = 0;
-    intersection(&sets, e.caller.cancel(), |_| {
-        n += 1;
-        if n == limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    });
-    e.out.int(n);
     Ok(())
 }

@@ -179,12 +179,16 @@ fn read(e: &mut ReadCall, a: &Args, numkeys_at: usize, operation: Operation, pur
     Ok(request)
 }
 
-/// Gives each member of the intersection with its score until `give` says false.
-fn intersect(request: &mut Request, mut give: impl FnMut(&[u8], f64) -> bool) {
+/// Gives each member of the intersection with its score until `give` says false, or `visits_max` members have been tried.
+fn intersect(request: &mut Request, mut visits_max: usize, mut give: impl FnMut(&[u8], f64) -> bool) {
     // From the smallest input on, as few members as possible are looked up in the others.
     request.inputs.sort_by_key(Input::len);
     let (first, others) = request.inputs.split_first().expect("there is at least one input");
     first.each(&request.cancel, |member, score| {
+        if visits_max == 0 {
+            return false;
+        }
+        visits_max -= 1;
         let mut sum = number_or_zero(request.aggregate.weighted(score, first.weight));
         for other in others {
             match other.score(member) {
@@ -200,7 +204,7 @@ fn intersect(request: &mut Request, mut give: impl FnMut(&[u8], f64) -> bool) {
 fn evaluate(request: &mut Request, operation: Operation) -> Vec<(Vec<u8>, f64)> {
     let mut result: Vec<(Vec<u8>, f64)> = Vec::new();
     match operation {
-        Operation::Intersection => intersect(request, |member, score| {
+        Operation::Intersection => intersect(request, usize::MAX, |member, score| {
             result.push((member.to_vec(), score));
             true
         }),
@@ -307,14 +311,17 @@ pub fn zdiffstore(e: &mut WriteCall, a: &Args) -> Result {
 /// `ZINTERCARD numkeys key [key …] [LIMIT limit]`
 pub fn zintercard(e: &mut ReadCall, a: &Args) -> Result {
     let mut request = read(e, a, 1, Operation::Intersection, Purpose::Count)?;
-    if e.caller.hands_over(request.elements(Operation::Intersection)) {
-        return Ok(());
+    let (elements, limit) = (request.elements(Operation::Intersection), request.limit);
+    let count = |visits_max, _: &Cancel| {
+        let mut n = 0;
+        intersect(&mut request, visits_max, |_, _| {
+            n += 1;
+            n != limit
+        });
+        n
+    };
+    if let Some(n) = e.caller.count_or_hand_over(elements, limit, count) {
+        e.out.int(n as i64);
     }
-    let (mut n, limit) = (0, request.limit);
-    intersect(&mut request, |_, _| {
-        n += 1;
-        limit == 0 || n < limit
-    });
-    e.out.int(n as i64);
     Ok(())
 }
