@@ -38,14 +38,16 @@ pub fn wait_for_readers(server: &Server, count: usize) {
 }
 
 /// Keeps all workers busy until it is dropped, so that other big reads wait.
-pub struct BusyWorkers(#[allow(dead_code)] Vec<Client>);
+pub struct BusyWorkers {
+    _clients: Vec<Client>,
+}
 
 impl BusyWorkers {
     pub fn of(server: &Server) -> Self {
         let pattern = slow_pattern(server);
         let clients = (0..WORKERS_MAX).map(|_| begin_slow_read(server.client(), &pattern)).collect();
         wait_for_readers(server, WORKERS_MAX);
-        Self(clients)
+        Self { _clients: clients }
     }
 
     /// Sends a big read, and waits until it is admitted.
