@@ -13,6 +13,7 @@ use base::listpack::{Elem, Listpack};
 use base::num::{I64_TEXT_MAX, format_i64, parse_f64};
 use base::stream::{Counters, Node, SavedGroup, SavedIdempotence, StreamFormat};
 
+use crate::payload::{Payload, decode_functions, decode_value};
 use crate::reader::{Options, Reader};
 use crate::visitor::{KeyMeta, Visit, VisitError, Visitor};
 use crate::writer::{SinkError, Writer, WriterOptions};
@@ -22,6 +23,7 @@ use crate::writer::{SinkError, Writer, WriterOptions};
 /// # Panics
 /// The reader or the writer has a fault.
 pub fn fuzz_rdb(data: &[u8]) {
+    read_as_payload(data);
     for checksum in [false, true] {
         let mut contents = Contents::default();
         let mut reader = Reader::new(data, Options { checksum, ..Options::default() });
@@ -43,6 +45,15 @@ pub fn fuzz_rdb(data: &[u8]) {
                 "the contents are the same"
             );
         }
+    }
+}
+
+/// Reads the bytes as the body of a `DUMP` payload. Mutation alone would never get past a payload's checksum.
+fn read_as_payload(body: &[u8]) {
+    let payload = Payload { body, version: crate::format::VERSION_MAX };
+    let value = decode_value(payload, &KeyMeta::default(), Options::default(), &mut Contents::default());
+    for error in [value.err(), decode_functions(payload).err()].into_iter().flatten() {
+        assert!(error.offset <= body.len() as u64, "a fault lies within the payload");
     }
 }
 
