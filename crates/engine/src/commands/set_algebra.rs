@@ -43,11 +43,15 @@ enum Operation {
 }
 
 impl Operation {
-    /// About how many members the operation visits.
-    fn elements(self, sets: &[Option<&Set>]) -> usize {
+    /// Returns about how many members the operation visits. For an intersection it moves the smallest set to the front.
+    fn prepare(self, sets: &mut [Option<&Set>]) -> usize {
         let mut lens = sets.iter().map(|set| set.map_or(0, Set::len));
         match self {
-            Self::Intersection => lens.min().unwrap_or(0),
+            Self::Intersection => {
+                let (at, len) = lens.enumerate().min_by_key(|(_, len)| *len).expect("there is at least one key");
+                sets.swap(0, at);
+                len
+            }
             Self::Union => lens.sum(),
             Self::Difference => lens.next().unwrap_or(0),
         }
@@ -79,17 +83,25 @@ fn in_any(sets: &[&Set], member: Elem<'_>) -> bool {
     sets.iter().any(|set| holds(set, member, text))
 }
 
-/// Gives each member of the intersection once, until `give` has enough or `visits_max` members have been tried.
+/// Gives each member of the intersection once, until `give` has enough or `visits_max` members have been tried. The members come
+/// from the first set, which [`Operation::prepare`] has chosen.
 fn intersection(
     sets: &[Option<&Set>],
     visits_max: usize,
     cancel: &Cancel,
     mut give: impl FnMut(Elem<'_>) -> ControlFlow<()>,
 ) {
-    let Some(mut sets) = sets.iter().copied().collect::<Option<Vec<&Set>>>() else { return };
-    sets.sort_by_key(|set| set.len());
-    sets.dedup_by(|a, b| std::ptr::eq(*a, *b));
-    let Some((smallest, others)) = sets.split_first() else { return };
+    let Some((Some(smallest), rest)) = sets.split_first() else { return };
+    let mut others = Vec::with_capacity(rest.len());
+    for set in rest {
+        match set {
+            None => return,
+            Some(set) if std::ptr::eq(*set, *smallest) => {}
+            Some(set) => others.push(*set),
+        }
+    }
+    others.sort_by_key(|set| set.len());
+    others.dedup_by(|a, b| std::ptr::eq(*a, *b));
     for member in cancel.until(smallest.iter().take(visits_max)) {
         let buffer = &mut [0; I64_TEXT_MAX];
         let text = member.as_bytes(buffer);
@@ -172,8 +184,8 @@ fn reply(e: &mut ReadCall, a: &Args, operation: Operation) -> Result {
     check(&mut e.store, a.iter_from(1))?;
     let limits = e.store.limits;
     let (store, out) = (&e.store, &mut *e.out);
-    let sets: Vec<Option<&Set>> = a.iter_from(1).map(|key| store.set_at(key)).collect();
-    if e.caller.hands_over(operation.elements(&sets)) {
+    let mut sets: Vec<Option<&Set>> = a.iter_from(1).map(|key| store.set_at(key)).collect();
+    if e.caller.hands_over(operation.prepare(&mut sets)) {
         return Ok(());
     }
     let (cancel, mut made) = (e.caller.cancel(), None);
@@ -201,8 +213,11 @@ fn result(operation: Operation, sets: &[Option<&Set>], limits: &Limits) -> (Set,
         }
         Operation::Difference => Set::new(),
         Operation::Intersection => {
-            let smallest = sets.iter().flatten().min_by_key(|set| set.len());
-            if smallest.is_some_and(|set| set.as_intset().is_some()) { Set::new() } else { packed() }
+            if sets[0].is_some_and(|set| set.as_intset().is_some()) {
+                Set::new()
+            } else {
+                packed()
+            }
         }
     };
     let made = each(operation, sets, limits, &Cancel::default(), |member| {
@@ -217,7 +232,8 @@ fn result(operation: Operation, sets: &[Option<&Set>], limits: &Limits) -> (Set,
 fn store(e: &mut WriteCall, a: &Args, operation: Operation) -> Result {
     let to = &a[1];
     check(&mut Reader::new(e.store), a.iter_from(2))?;
-    let sets: Vec<Option<&Set>> = a.iter_from(2).map(|key| e.store.set_at(key)).collect();
+    let mut sets: Vec<Option<&Set>> = a.iter_from(2).map(|key| e.store.set_at(key)).collect();
+    operation.prepare(&mut sets);
     let (set, made) = result(operation, &sets, &e.store.limits);
     if let Some(made) = made {
         e.store.discard_value(Value::Set(made));
@@ -251,7 +267,8 @@ fn sintercard(e: &mut ReadCall, a: &Args) -> Result {
         limit = within(number, 0..=i64::MAX, "ERR LIMIT can't be negative")? as usize;
     }
     check(&mut e.store, keys.iter().copied())?;
-    let sets: Vec<Option<&Set>> = keys.iter().map(|key| e.store.set_at(key)).collect();
+    let mut sets: Vec<Option<&Set>> = keys.iter().map(|key| e.store.set_at(key)).collect();
+    let elements = Operation::Intersection.prepare(&mut sets);
     let count = |visits_max, cancel: &Cancel| {
         let mut n = 0;
         intersection(&sets, visits_max, cancel, |_| {
@@ -260,7 +277,7 @@ fn sintercard(e: &mut ReadCall, a: &Args) -> Result {
         });
         n
     };
-    if let Some(n) = e.caller.count_or_hand_over(Operation::Intersection.elements(&sets), limit, count) {
+    if let Some(n) = e.caller.count_or_hand_over(elements, limit, count) {
         e.out.int(n as i64);
     }
     Ok(())

@@ -143,6 +143,9 @@ pub(super) struct Workers {
     /// The reads that the server has not taken yet.
     admitted: Vec<BigRead>,
     last_number: u64,
+    /// How long the handler of the last command that waits has run. As an argument of [`Engine::admit_big_read`], the value would
+    /// have to be kept through every request.
+    pub admission_ns: u64,
 }
 
 impl Engine {
@@ -177,9 +180,10 @@ impl Engine {
         Task { command, handler, request, protocol, now_ms, limits, config, cancel }
     }
 
-    /// Takes the snapshot for the running command, whose handler has handed over after `admission_ns`.
+    /// Takes the snapshot for the running command, whose handler has handed over.
     #[cold]
-    pub(super) fn admit_big_read(&mut self, request: &Request, admission_ns: u64) {
+    pub(super) fn admit_big_read(&mut self, request: &Request) {
+        let admission_ns = self.workers.admission_ns;
         let &Request { command, args, .. } = request;
         let (keyspace, db) = (&self.store.keyspace, self.store.db);
         let data = if command.spec.keys.is_empty() {

@@ -534,7 +534,9 @@ impl Engine {
         self.clock.tick_ns = now_ns;
         let special = self.clients.caller().is_none_or(|client| client.flags.any(ClientFlags::SPECIAL));
         // A command that waits is counted when it has been served.
-        if !(special && self.waits()) {
+        if special && self.waits() {
+            self.workers.admission_ns = took_ns;
+        } else {
             self.stats.command_ran(command.index, took_ns, failed);
             if took_ns >= self.stats.slow_ns {
                 self.stats.command_was_slow(
@@ -564,7 +566,7 @@ impl Engine {
                 self.limit_tracked_keys();
             }
             if self.clients.big_reads.take_handover() {
-                self.admit_big_read(request, took_ns);
+                self.admit_big_read(request);
             }
         }
         if !self.clients.deferred.buf.is_empty() && !self.clients.origin.is_nested() {
