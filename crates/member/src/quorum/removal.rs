@@ -88,9 +88,9 @@ pub fn remove(
     let (leader, local) = ready_leader(&address, role_state, cx)?;
     let record = local.affiliation.record().expect("a primary has its record");
     let voter = record.voters.iter().find(|voter| voter.address == address);
-    if voter.is_some_and(|voter| voter.id == local.id())
-        || replicas.own_voter(local).is_some_and(|own| own.address == address)
-    {
+    // A primary that is not listed learns its address from its replicas. Without any, it cannot tell whether the address is its own.
+    let own = replicas.own_voter(local).ok_or(RemovalError::Busy)?;
+    if voter.is_some_and(|voter| voter.id == local.id()) || own.address == address {
         return Err(RemovalError::Primary);
     }
     let (id, rest) = match voter {

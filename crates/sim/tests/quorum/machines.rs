@@ -135,6 +135,26 @@ fn a_removal_is_refused_if_it_would_end_the_majority_or_names_the_primary() -> V
     stage.end()
 }
 
+/// A primary that neither votes nor announces an address knows its address only from its replicas' connections.
+#[test]
+fn a_primary_that_has_lost_its_replicas_does_not_remove_itself() -> Verdict {
+    let mut plan = Plan::quiet(3, 4, ALWAYS);
+    plan.servers[3].votes = false;
+    let mut stage = Stage::new(plan)?;
+    stage.wait(|world| world.is(3, State::Following))?;
+    stage.elect(3)?;
+    stage.write(3, 1)?;
+    for voter in 0..3 {
+        stage.kill(voter, Loss::Process);
+    }
+    for _ in 0..50 {
+        stage.order(3, Order::Remove(3));
+        stage.run_for(10);
+    }
+    assert_eq!(stage.report(3).unwrap().removed, []);
+    Ok(())
+}
+
 #[test]
 fn force_keeps_the_removed_machines_out_and_stops_calling_those_removed_later() -> Verdict {
     let mut stage = Stage::new(Plan::quiet(3, 4, ALWAYS).with_seeds())?;
