@@ -6,6 +6,7 @@ mod deadline;
 mod figure;
 mod floor;
 mod group;
+mod haproxy;
 mod load;
 mod process;
 mod relay;
@@ -127,6 +128,10 @@ enum Run {
         #[command(flatten)]
         how: runs::sync::Syncs,
     },
+    /// How long KEYS, HGETALL and other big reads stall the other clients
+    BigReads(Common),
+    /// The group of `rekindle init`, beside peers with two replicas, TLS and HAProxy
+    Production(Common),
     /// How fast a replica catches up that stood still for ten seconds
     Stalls(Common),
     /// What the append-only file costs under each policy, and how fast data loads
@@ -234,7 +239,7 @@ const DOWN_AFTER_MS: u32 = 30_000;
 const ROUND_LIMIT: Duration = Duration::from_secs(600);
 /// The measurements of `all`.
 const ALL: &str = "throughput floor threads cache latency messaging replicas memory families snapshot fullsync stalls \
-                   durability scrapes connections failover quorum cluster relay watching tls";
+                   durability scrapes connections failover quorum cluster relay watching tls big-reads production";
 
 #[derive(Debug, Args)]
 struct Common {
@@ -311,6 +316,8 @@ fn measure(name: &str, run: Run, limit: Option<Duration>) -> Result<Vec<Figure>>
         Run::Cache(common) => runs::cache::run(&plan(common)?),
         Run::Snapshot(common) => runs::sync::snapshot(&plan(common)?),
         Run::Fullsync { common, how } => runs::sync::full(&plan(common)?, how),
+        Run::BigReads(common) => runs::big_reads::run(&plan(common)?),
+        Run::Production(common) => runs::production::run(&plan(common)?),
         Run::Stalls(common) => runs::sync::stalls(&plan(common)?).map(no_figures),
         Run::Durability { common, only } => runs::durability::run(&plan(common)?, &only),
         Run::Archive { common, selection } => runs::archive::run(&plan(common)?, &selection).map(no_figures),

@@ -187,8 +187,7 @@ impl Server {
 
     /// CPU time used so far by its first thread, which runs the commands, in seconds.
     pub fn first_thread_cpu(&self) -> Result<f64> {
-        let text = fs::read_to_string(format!("/proc/{0}/task/{0}/schedstat", self.id()))?;
-        Ok(text.split_whitespace().next().context("/proc/PID/schedstat")?.parse::<f64>()? / 1e9)
+        first_thread_cpu(self.id())
     }
 
     /// Resident memory in bytes.
@@ -232,6 +231,12 @@ pub fn cpu(id: u32) -> Result<f64> {
     let fields: Vec<&str> = after.split_whitespace().collect();
     let ticks: u64 = fields[11].parse::<u64>()? + fields[12].parse::<u64>()?;
     Ok(ticks as f64 / rustix::param::clock_ticks_per_second() as f64)
+}
+
+/// CPU time of a process's first thread in seconds.
+pub fn first_thread_cpu(id: u32) -> Result<f64> {
+    let text = fs::read_to_string(format!("/proc/{id}/task/{id}/schedstat"))?;
+    Ok(text.split_whitespace().next().context("/proc/PID/schedstat")?.parse::<f64>()? / 1e9)
 }
 
 /// Resident memory of a process in bytes.

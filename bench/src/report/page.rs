@@ -218,7 +218,7 @@ mod tests {
                 headlines.map(|[_, _, case, unit]| Figure::cost(case, unit, [vec![1.5], vec![4.5]])).collect();
             // This part's chart has a panel that no headline fills.
             if part == "handover" {
-                figures.push(Figure::cost("by hand", "writes stop, ms", [vec![1.5], Vec::new()]));
+                figures.push(Figure::cost("by hand", "acknowledged writes lost", [vec![1.5], Vec::new()]));
             }
             let arguments = [part, "--only", "SET of 300 kB"].map(String::from).into();
             Saved { arguments, setup: setup.clone(), seconds: 60, figures }
@@ -240,10 +240,10 @@ mod tests {
     #[test]
     fn the_page_has_headlines_hardware_and_commands() {
         let page = page(&results());
-        assert!(page.contains("| Less is better | Rekindle 1.0 | Valkey 9.1 |\n|---|---|---|\n| CPU per `SET`"));
+        assert!(page.contains("| Less is better | Rekindle 1.0 | Valkey 9.1 |\n|---|---|---|\n| A write that"));
         assert!(page.contains("a virtual machine with 2 cores (Some CPU)"));
         assert!(page.contains("bench load --only 'SET of 300 kB' $PRODUCTS"));
-        assert!(page.contains("in 0 of the 8 comparisons") && !page.contains('▼'));
+        assert!(page.contains(&format!("in 0 of the {} comparisons", HEADLINES.len())) && !page.contains('▼'));
     }
 
     #[test]
@@ -252,7 +252,7 @@ mod tests {
         let figure = Figure::cost("XADD", "CPU µs", [vec![2.5, 3.0, 3.5], vec![1.0, 1.5, 2.0]]);
         results.get_mut("messaging").unwrap().figures.push(figure);
         let page = page(&results);
-        assert!(page.contains("in 1 of the 9 comparisons"));
+        assert!(page.contains(&format!("in 1 of the {} comparisons", HEADLINES.len() + 1)));
         assert!(page.contains("(#streams-and-pubsub) | XADD: CPU µs | Valkey 9.1 | **▼ 2.0× worse** |"));
         assert!(page.contains("| XADD | 3.00 (2.50–3.50) | 1.50 (1.00–2.00) | **▼ 2.0× worse** |"));
     }

@@ -20,10 +20,12 @@ const FAMILIES: &str = "BITCOUNT,PFADD dense,GEOSEARCH,HSETEX";
 
 /// In the order of measuring: those with a headline figure come first.
 pub const PARTS: &[Part] = &[
+    part("big-reads", 3, &["big-reads"]),
+    part("quorum", 3, &["quorum"]),
     part("throughput", 3, &["throughput", "--quick", "--pipelines", "1,16", "--only", COMMANDS]),
     part("memory", 1, &["memory", "--quick"]),
     part("always", 2, &["durability", "--quick", "--only", "always"]),
-    part("fullsync", 3, &["fullsync", "--quick"]),
+    part("fullsync", 3, &["fullsync", "--quick", "--tuned-peers"]),
     part("snapshot", 3, &["snapshot", "--quick"]),
     part("failover", 3, &["failover", "--only", "kill"]),
     part("handover", 2, &["failover", "--only", "by-hand,coordinated"]),
@@ -31,7 +33,7 @@ pub const PARTS: &[Part] = &[
     part("sizes", 3, &["sizes", "--quick", "--sizes", "1K,16K,300K,1M,16M"]),
     part("threads", 2, &["threads", "--quick"]),
     part("cache", 1, &["cache"]),
-    part("quorum", 3, &["quorum"]),
+    part("production", 3, &["production", "--quick"]),
     part("cluster", 1, &["cluster", "--quick"]),
     part("families", 3, &["families", "--quick", "--only", FAMILIES]),
     part("watching", 1, &["watching", "--quick", "--down-after", "1000"]),

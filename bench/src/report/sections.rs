@@ -2,21 +2,41 @@
 //!
 //! No result and no verdict is written here, because it would go stale; both come from the saved figures.
 
-/// A row of the first table: its label, and the part, case and unit of its figure.
+/// A row of the first table: its label, and the part, case and unit of its figure. What only Rekindle does comes first. Each case gives
+/// the peers their best way to do the same, and the label names that way.
 pub const HEADLINES: &[[&str; 4]] = &[
+    [
+        "A write that no failover loses, µs (peers: `WAIT`, which can lose it)",
+        "quorum",
+        "SET, one client, confirmed",
+        "p50 µs",
+    ],
+    [
+        "The same on two disks that take 2 ms more per sync, µs",
+        "quorum",
+        "synced SET, 2 ms more per sync",
+        "p50 µs, on two disks",
+    ],
+    ["Longest stall of other clients during `KEYS` over 2 million keys, ms", "big-reads", "KEYS", "longest PING, ms"],
+    ["The same during `HGETALL` of 1 million fields, ms", "big-reads", "HGETALL", "longest PING, ms"],
+    ["The same during `BGSAVE` under full write load, ms", "snapshot", "BGSAVE", "longest PING, ms"],
+    ["Extra memory during that `BGSAVE`, %", "snapshot", "BGSAVE", "extra memory, %"],
+    [
+        "Time without writes in a sentinel's failover that loses none, ms (`COORDINATED`)",
+        "handover",
+        "by hand, COORDINATED",
+        "writes stop, ms",
+    ],
+    ["Time without writes after `kill -9`, with sentinels, ms", "failover", "kill -9", "writes stop, ms"],
+    [
+        "Full sync of 1 million keys under 20,000 writes/s, seconds (peers: uncompressed, diskless)",
+        "fullsync",
+        "full sync",
+        "seconds",
+    ],
     ["CPU per `SET` without pipelining, µs", "throughput", "SET, pipeline 1", "CPU µs"],
     ["CPU per `SET` in pipelines of 16, µs", "throughput", "SET, pipeline 16", "CPU µs"],
     ["Memory per key (16 B name, 64 B value), bytes", "memory", "strings, 16 B key, 64 B value", "bytes"],
-    ["Longest stall during `BGSAVE` under full write load, ms", "snapshot", "BGSAVE", "longest PING, ms"],
-    ["Extra memory during that `BGSAVE`, %", "snapshot", "BGSAVE", "extra memory, %"],
-    ["Full sync of 1 million keys under 20,000 writes/s, seconds", "fullsync", "full sync", "seconds"],
-    ["Failover after `kill -9`: time without writes, ms", "failover", "kill -9", "writes stop, ms"],
-    [
-        "Acknowledged writes lost in a plain `SENTINEL FAILOVER` at 5,000 writes/s",
-        "handover",
-        "by hand",
-        "acknowledged writes lost",
-    ],
 ];
 
 /// A section, which shows all figures of one part.
@@ -40,6 +60,25 @@ const fn section(part: &'static str, title: &'static str, text: &'static str) ->
 
 /// In the order of the page.
 pub const SECTIONS: &[Section] = &[
+    section(
+        "production",
+        "The recommended set-up",
+        "Rekindle runs as `rekindle init` sets it up: a commit quorum of three with `appendfsync always`, TLS and local reads. A third of the\n\
+         clients connect to each machine's `primary-port`, as behind a DNS name. A peer has two replicas, TLS and `appendfsync always`, and\n\
+         its clients reach the primary through HAProxy in TCP mode. A peer answers when its own disk has a write, and Rekindle when two disks\n\
+         have it.\n\n\
+         The load comes from three processes of `rekindle benchmark`, with values of 64 bytes and 100,000 keys. The latency is that of a batch:\n\
+         the middle one of the processes' medians, and the worst p99. CPU is per request. All six or seven processes share the cores and one disk,\n\
+         so the rates are far below those of three machines.",
+    ),
+    section(
+        "big-reads",
+        "Big reads",
+        "One client reads 2 million keys, or a collection of 1 million elements, while another one sends `PING` after `PING`. `SINTERCARD`\n\
+         counts two equal sets. The time of a read lasts until its client has the last byte, and each round has the median of five reads.\n\
+         \"Worker / event loop\" divides Rekindle's time by that with `big-read-threshold 0`. `SCAN` and its kin avoid the stall in any\n\
+         product, but do not give the data of one moment.",
+    ),
     Section {
         chart: &[["CPU µs per request (less is better)", "CPU µs", "pipeline 16"]],
         by_unit: true,
@@ -134,7 +173,8 @@ pub const SECTIONS: &[Section] = &[
         "Full sync",
         "The time from `REPLICAOF` until a new replica has 1 million strings and has caught up, while clients write\n\
          20,000 times a second. Values are 64 bytes, mostly random digits. The pings and the memory are the primary's.\n\
-         By default the peers try to compress each value, and Rekindle does so only for a slow replica.",
+         Rekindle compresses only for a slow replica. The peers have `rdbcompression no` and `repl-diskless-load swapdb`, which is faster here\n\
+         than their defaults.",
     ),
     Section {
         chart: &[["Time without writes, ms (less is better)", "writes stop, ms", ""]],
@@ -168,6 +208,8 @@ pub const SECTIONS: &[Section] = &[
          has a write, but a failover can still lose it. Rekindle's client sends no `WAIT`, so its figure is the same in both rows.\n\
          Pipelines come from 50 connections. Asynchronous replicas may fall behind and catch up after the time is taken.\n\
          CPU is the primary's. Rows with a dash were measured for Rekindle only.\n\n\
+         The rows \"synced SET\" have `appendfsync always` and one client. A peer's client sends `WAIT 1 0` there too, which is far quicker\n\
+         than `WAITAOF`. All servers share one disk, and a preloaded library adds the 2 ms.\n\n\
          In the failovers one client writes up to 5,000 times a second. Detection takes 1 s, by `quorum-failover-after` or by the\n\
          `down-after-milliseconds` of three Rekindle sentinels. The client asks the sentinels for the primary, or else tries the\n\
          servers in turn. For a partition, relays between the processes drop the primary's traffic, and the client's timeout\n\

@@ -1,6 +1,7 @@
 //! The measurements. Each starts its servers fresh in every round and measures the products one after the other.
 
 pub mod archive;
+pub mod big_reads;
 pub mod cache;
 pub mod cluster;
 pub mod compression;
@@ -15,6 +16,7 @@ pub mod latency;
 pub mod memory;
 pub mod messaging;
 pub mod page;
+pub mod production;
 pub mod quorum;
 pub mod reads;
 pub mod relay;

@@ -182,11 +182,14 @@ pub struct Syncs {
     /// Give the primary one core, and the replicas and clients another
     #[arg(long)]
     apart: bool,
+    /// Give the peers their fastest settings for a fast network: no compression, and no file on the replica
+    #[arg(long)]
+    tuned_peers: bool,
 }
 
 impl Default for Syncs {
     fn default() -> Self {
-        Self { data: Data::Strings, replicas: 1, rate: 20_000, apart: false }
+        Self { data: Data::Strings, replicas: 1, rate: 20_000, apart: false, tuned_peers: false }
     }
 }
 
@@ -277,10 +280,13 @@ pub fn full(plan: &Plan, how: Syncs) -> Result<Vec<Figure>> {
     for round in 0..plan.rounds {
         note(&format!("fullsync, round {} of {}", round + 1, plan.rounds));
         for i in plan.order(round) {
-            let server = plan.products[i].start(&[])?;
+            let is_tuned = how.tuned_peers && !plan.products[i].is_ours();
+            let options: &[&str] =
+                if is_tuned { &["--rdbcompression", "no", "--repl-diskless-load", "swapdb"] } else { &[] };
+            let server = plan.products[i].start(options)?;
             apart.iter().try_for_each(|apart| apart.give_core_to(server.id()))?;
             let replicas: Vec<Server> =
-                (0..how.replicas).map(|_| plan.products[i].start(&[])).collect::<Result<_>>()?;
+                (0..how.replicas).map(|_| plan.products[i].start(options)).collect::<Result<_>>()?;
             crate::load::fill(server.port, count, filling.clone())?;
             server.rss_at_rest()?;
             let load = Load {

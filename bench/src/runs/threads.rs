@@ -2,13 +2,15 @@
 //!
 //! A small machine cannot show the scaling itself. So this measures how the work divides with `io-threads 2`, and derives a ceiling.
 
+use super::results::Results;
 use super::{Plan, fill_keys, note, overwrite};
-use crate::figure::Figure;
+use crate::figure::{Better, Figure};
 use crate::load::Load;
 use crate::server::Server;
 use crate::table::Table;
 use crate::work::{Number, Work};
 use anyhow::{Context, Result};
+use std::net::TcpListener;
 use std::sync::atomic::AtomicBool;
 
 const CLIENTS: usize = 200;
@@ -49,12 +51,11 @@ const PROJECTIONS: [Row; 2] = [
 ];
 
 /// CPU µs per request of each command: of all threads, and of the first one.
-fn measure(plan: &Plan, server: &Server) -> Result<Vec<(f64, f64)>> {
+fn measure(plan: &Plan, server: &Server, port: u16) -> Result<Vec<(f64, f64)>> {
     fill_keys(server, KEYS)?;
     let cost = |work| {
         let before = (server.cpu()?, server.first_thread_cpu()?);
-        let load =
-            Load { port: server.port, clients: CLIENTS, pipeline: 1, rate: None, ops: plan.scaled(REQUESTS), work };
+        let load = Load { port, clients: CLIENTS, pipeline: 1, rate: None, ops: plan.scaled(REQUESTS), work };
         let per_request = 1e6 / load.run(&AtomicBool::new(false))?.ops as f64;
         Ok(((server.cpu()? - before.0) * per_request, (server.first_thread_cpu()? - before.1) * per_request))
     };
@@ -67,7 +68,10 @@ pub fn run(plan: &Plan) -> Result<Vec<Figure>> {
     for i in (0..plan.rounds).flat_map(|round| plan.order(round)) {
         let product = &plan.products[i];
         note(&format!("I/O threads of {}", product.name));
-        let with = |threads| measure(plan, &product.start(&["--io-threads", threads])?).context(product.name.clone());
+        let with = |threads| {
+            let server = product.start(&["--io-threads", threads])?;
+            measure(plan, &server, server.port).context(product.name.clone())
+        };
         for ((of_command, (alone, _)), (total, command)) in all.iter_mut().zip(with("1")?).zip(with("2")?) {
             of_command[i].push(Costs { alone, command, io: (total - command).max(0.0) });
         }
@@ -91,7 +95,28 @@ pub fn run(plan: &Plan) -> Result<Vec<Figure>> {
         figures.extend(PROJECTIONS.map(|(unit, _, of)| Figure::rate(command, unit, only_ours(of))));
     }
     table.print(plan.csv);
+    figures.extend(primary_port(plan)?);
     Ok(figures)
+}
+
+/// The command thread's CPU on `primary-port`, over that on the ordinary port of the same server.
+fn primary_port(plan: &Plan) -> Result<Vec<Figure>> {
+    let mut results = Results::new(plan);
+    for _ in 0..plan.rounds {
+        let port = TcpListener::bind(("127.0.0.1", 0))?.local_addr()?.port();
+        let server = plan.products[0].start(&["--io-threads", "2", "--primary-port", &port.to_string()])?;
+        // The machine's speed drifts by more than the two ports differ, so they take several turns.
+        let mut sums = [[0.0; 2]; COMMANDS.len()];
+        for side in [0, 1, 1, 0, 1, 0, 0, 1] {
+            for (sum, (_, command_thread)) in sums.iter_mut().zip(measure(plan, &server, [server.port, port][side])?) {
+                sum[side] += command_thread;
+            }
+        }
+        for (command, [ordinary, session]) in COMMANDS.iter().zip(sums) {
+            results.add(command, "command thread, primary-port / ordinary port", Better::Less, 0, session / ordinary);
+        }
+    }
+    Ok(results.print(plan, "primary-port with io-threads 2"))
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The commit quorum: what it costs beside asynchronous replication and beside `WAIT`, and how long its failovers take.
 
 mod cost;
+mod durable;
 mod outage;
 
 use super::results::Results;
@@ -19,6 +20,8 @@ pub enum Row {
     Latency,
     /// CPU per GET of committed keys
     Reads,
+    /// SET by one client under appendfsync always, also with slow syncs
+    Durable,
     /// From kill -9 to the first write elsewhere
     Kill,
     /// From a partition to the first write elsewhere
@@ -36,6 +39,9 @@ pub fn run(plan: &Plan, only: &[Row]) -> Result<Vec<Figure>> {
     for round in 0..plan.rounds {
         note(&format!("quorum, round {} of {}", round + 1, plan.rounds));
         cost::measure(plan, round, rows, &mut results)?;
+        if rows.contains(&Row::Durable) {
+            durable::measure(plan, round, &mut results)?;
+        }
         outage::measure(&plan.products[0], round, rows, &mut results)?;
     }
     Ok(results.print(plan, "Commit quorum of three; the peers use WAIT 1"))

@@ -4,15 +4,14 @@
 
 use super::{free_port, start, verdict};
 use crate::cores::Apart;
+use crate::haproxy;
 use crate::load::{Load, Outcome};
-use crate::resp::Control;
 use crate::runs::{Plan, fill_keys, note};
-use crate::server::{Helper, cpu};
+use crate::server::cpu;
 use crate::table::{Table, median, ratio, spread};
 use crate::work::{Number, Work};
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 use std::sync::atomic::AtomicBool;
-use std::time::{Duration, Instant};
 
 const KEYS: u64 = 10_000;
 /// Each pipeline with the requests for which CPU time is measured.
@@ -21,23 +20,6 @@ const PIPELINES: [(usize, u64); 2] = [(1, 400_000), (16, 4_000_000)];
 const BATCHES: u64 = 20_000;
 /// The most that `primary-port` may cost, as a multiple of HAProxy.
 const TARGET: f64 = 1.2;
-
-fn start_haproxy(primary: u16) -> Result<(Helper, u16)> {
-    let (file, port) = (tempfile::NamedTempFile::new()?, free_port()?);
-    let lines = format!(
-        "global\n nbthread 1\n maxconn 200\nlisten relay\n mode tcp\n bind 127.0.0.1:{port}\n timeout connect 1s\n \
-         timeout client 1m\n timeout server 1m\n server primary 127.0.0.1:{primary}\n"
-    );
-    std::fs::write(&file, lines)?;
-    let haproxy = Helper::start("haproxy", &["-db", "-f", &file.path().display().to_string()])
-        .context("this needs HAProxy (Debian: package haproxy)")?;
-    let limit = Instant::now() + Duration::from_secs(20);
-    while Control::connect(port).and_then(|mut control| control.ask("PING")).is_err() {
-        ensure!(Instant::now() < limit, "HAProxy does not answer");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    Ok((haproxy, port))
-}
 
 fn read(port: u16, clients: usize, pipeline: usize, ops: u64) -> Result<Outcome> {
     let work = Work::new("GET key:00##########", &[Number::Random(KEYS)]);
@@ -62,7 +44,8 @@ pub fn measure(plan: &Plan) -> Result<()> {
         fill_keys(&primary, KEYS)?;
         let (replica, replica_port) = start(&plan.products[0], &[])?;
         replica.follow(&primary)?;
-        let (haproxy, haproxy_port) = start_haproxy(primary.port)?;
+        let haproxy_port = free_port()?;
+        let haproxy = haproxy::start(haproxy_port, primary.port)?;
         let relays = [(haproxy.id(), haproxy_port), (replica.id(), replica_port)];
         relays.iter().try_for_each(|(process, _)| apart.give_core_to(*process))?;
         for ((pipeline, requests), rounds) in PIPELINES.into_iter().zip(&mut all) {
