@@ -70,6 +70,9 @@ const ONLY_OURS: &[&str] = &[
     "shared_local_users",
     "shared_files_granting",
     "shared_files_lacking",
+    "big_read_clients",
+    "big_reads",
+    "big_reads_cancelled",
 ];
 
 #[test]
