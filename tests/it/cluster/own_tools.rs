@@ -45,7 +45,7 @@ fn the_benchmark_spreads_its_keys_over_the_primaries() {
     let count = |node: &Server| run(node, &format!("GET {}", run(node, "RANDOMKEY"))).parse::<u32>().unwrap();
     assert_eq!(nodes.running().map(count).sum::<u32>(), 300);
 
-    expect(&format!("{benchmark} GET untagged"), false, ": MOVED ");
+    expect(&format!("{benchmark} --threads 1 GET untagged"), false, ": MOVED ");
     expect(&format!("{benchmark} -c 2"), false, "-c must be at least 3");
     let alone = ours(&[]);
     expect(&format!("benchmark --cluster -p {}", alone.port), false, "cluster support disabled");
