@@ -118,11 +118,17 @@ fn union(sets: &[Option<&Set>], limits: &Limits, cancel: &Cancel, mut give: impl
     sets.dedup_by(|a, b| std::ptr::eq(*a, *b));
     if sets.len() > UNION_SETS_MAX {
         let all = union_set(&sets, limits, cancel);
-        cancel.until(all.iter()).for_each(give);
+        for member in cancel.until(all.iter()) {
+            give(member);
+        }
         return Some(all);
     }
     for (i, set) in sets.iter().enumerate() {
-        cancel.until(set.iter()).filter(|member| !in_any(&sets[..i], *member)).for_each(&mut give);
+        for member in cancel.until(set.iter()) {
+            if !in_any(&sets[..i], member) {
+                give(member);
+            }
+        }
     }
     None
 }
@@ -147,7 +153,11 @@ fn difference(sets: &[Option<&Set>], limits: &Limits, cancel: &Cancel, mut give:
     let all: usize = first.len() + others.iter().map(|set| set.len()).sum::<usize>();
     // Looking costs less than adding, and often ends with the first set.
     if first.len().saturating_mul(others.len() + 1) / 2 <= all {
-        cancel.until(first.iter()).filter(|member| !in_any(&others, *member)).for_each(give);
+        for member in cancel.until(first.iter()) {
+            if !in_any(&others, member) {
+                give(member);
+            }
+        }
         return None;
     }
     let others = union_set(&others, limits, cancel);
