@@ -352,7 +352,8 @@ fn sessions_are_resumed_and_dh_parameters_are_used() {
     assert!(connect("-reconnect").contains("Reused, "));
     server.ok(&["CONFIG", "SET", "tls-session-caching", "no"]);
     assert_eq!(connect("-reconnect").matches("New, TLS").count(), 6);
-    if openssl("ciphers DHE".into()).is_empty() {
+    // The server uses the default list, from which the system's configuration may exclude ciphers that OpenSSL knows.
+    if !openssl("ciphers -s".into()).split(':').any(|cipher| cipher.starts_with("DHE-RSA-")) {
         return crate::support::missing("DHE ciphers");
     }
     // Key exchange by DH needs an RSA certificate.

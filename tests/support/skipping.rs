@@ -6,7 +6,7 @@ const EXCUSED: [&str; 5] = [
     "IPv6",
     "transparent huge pages",
     "a network interface besides the loopback",
-    // The system's OpenSSL may be built without them.
+    // The system's OpenSSL may be built or configured without them.
     "DHE ciphers",
     // A Redis of the machine's owner may be running.
     "a free /var/run/redis.pid",

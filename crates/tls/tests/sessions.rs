@@ -312,18 +312,35 @@ fn trusted_certificate_files_are_read_and_their_trust_settings_obeyed() {
     }
 }
 
+/// Whether OpenSSL uses this cipher unless it is told otherwise. The system's configuration may exclude one that the library knows.
+fn is_default_cipher(name: &str) -> bool {
+    use foreign_types::ForeignTypeRef;
+    use openssl::ssl::{Ssl, SslContext, SslMethod};
+    use std::ffi::{CStr, c_char, c_int, c_void};
+    unsafe extern "C" {
+        fn SSL_get_cipher_list(ssl: *const c_void, rank: c_int) -> *const c_char;
+    }
+    let ssl = Ssl::new(&SslContext::builder(SslMethod::tls()).unwrap().build()).unwrap();
+    let cipher = |rank| {
+        // SAFETY: the connection lives, and any rank is allowed.
+        let text = unsafe { SSL_get_cipher_list(ssl.as_ptr().cast(), rank) };
+        // SAFETY: OpenSSL returns a static C string, or null after the last cipher.
+        (!text.is_null()).then(|| unsafe { CStr::from_ptr(text) })
+    };
+    (0..).map_while(cipher).any(|cipher| cipher.to_bytes() == name.as_bytes())
+}
+
 #[test]
 fn a_client_that_offers_only_dhe_needs_no_parameter_file() {
+    const CIPHER: &str = "DHE-RSA-AES256-GCM-SHA384";
+    if !is_default_cipher(CIPHER) {
+        return skipping::missing("DHE ciphers");
+    }
     let folder = Folder::new("dhe");
     let settings = folder.settings(&mut Trial::new().unwrap());
     let protocols = Protocols::parse("TLSv1.2").unwrap();
-    let client = Settings { ciphers: "DHE-RSA-AES256-GCM-SHA384".into(), protocols, ..settings.clone() };
-    let connector = match client.connector() {
-        Err(SettingsError::Rejected { option: "tls-ciphers", .. }) => {
-            return skipping::missing("DHE ciphers");
-        }
-        connector => connector.unwrap(),
-    };
+    let client = Settings { ciphers: CIPHER.into(), protocols, ..settings.clone() };
+    let connector = client.connector().unwrap();
     shake(&mut Session::connect(&connector), &mut Session::accept(&settings.acceptor().unwrap()), usize::MAX).unwrap();
 }
 
