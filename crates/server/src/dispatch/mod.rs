@@ -5,6 +5,7 @@
 //! ```
 
 pub mod accept;
+pub mod busy;
 mod context;
 pub mod dataset;
 pub mod gate;

@@ -1,12 +1,11 @@
-//! The driver of the commit quorum: `links.rs` has the connections to other members, `file.rs` the voter file, `commit_note.rs` the commit
-//! note, and `busy.rs` the notices of slow commands.
+//! The driver of the commit quorum: `links.rs` has the connections to other members, `file.rs` the voter file, and `commit_note.rs` the commit
+//! note.
 
-mod busy;
 mod commit_note;
 mod file;
 mod links;
 
-use crate::dispatch::Context;
+use crate::dispatch::{Context, busy};
 use crate::io::Peer;
 use crate::os::worker::LoopHandle;
 use engine::clients::{ClientFlags, ClientKey};

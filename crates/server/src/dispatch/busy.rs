@@ -6,7 +6,7 @@
 //! The watcher reads the count of rounds and the loop's CPU clock, so a command costs nothing extra. An event loop that waits for a
 //! disk or sleeps uses no processor time, and a frozen process runs no thread. Neither sends a notice.
 
-use crate::dispatch::Context;
+use super::Context;
 use crate::os::dialer::{self, Age};
 use crate::os::log::log;
 use crate::os::{process, worker};
