@@ -1,5 +1,6 @@
 //! What goes into a [`Relay`](crate::Relay), and what comes out.
 
+use crate::carried::{Script, Subscription};
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -11,6 +12,9 @@ pub type SessionId = usize;
 
 /// A pseudo session ID for the question link, over which local reads ask the primary for its offset. That link has no client.
 pub const QUESTIONS: SessionId = SessionId::MAX;
+
+/// A pseudo session ID for the contact link, over which a relay and the primary of its commit quorum tell each other that they are there.
+pub const CONTACT: SessionId = SessionId::MAX - 1;
 
 /// Where the server believes the primary to be.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -52,15 +56,25 @@ pub struct Settings {
     pub is_protected: bool,
     /// `primary-port-reads` is `local`.
     pub reads_locally: bool,
+    /// The server's run ID.
+    pub run_id: String,
+    /// Where other servers reach this one. The host is empty unless the server announces one.
+    pub address: HostPort,
 }
 
 /// What a primary needs to continue a session.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SessionToken {
     /// An encoded [`State`](crate::State). The relay passes the bytes on unchanged, so it can carry a later release's state.
     pub state: Vec<u8>,
     /// The replication offset after the session's last write, or 0.
     pub written: u64,
+    /// The scripts that the session relies on.
+    pub scripts: Vec<Script>,
+    /// The session's subscriptions, while it is between two primaries.
+    pub subscriptions: Vec<Subscription>,
+    /// Rises with each link that the relay opens. The introduction of a link that the relay has given up may arrive after that of the next.
+    pub link_number: u64,
 }
 
 /// How a session came to the relay.
@@ -117,6 +131,8 @@ pub enum Action {
     Connect(SessionId, HostPort),
     /// The session's link reached a server of another group, so the next link should prefer another address of the host name.
     Avoid(SessionId),
+    /// The session's link is about to be closed, and what it has not delivered yet must never arrive.
+    Abort(SessionId),
     /// Close the session's link, and report no more events of that link.
     Disconnect(SessionId),
     /// Poll the session, unless it has left the relay: what it has to send, which sides to read, and whether it is closing. The driver also
@@ -137,6 +153,8 @@ pub enum Action {
     },
     /// Tell the operator why sessions do not reach a primary.
     Warn(String),
+    /// Tell the operator that the contact with the primary at this address has lapsed, and that so many links were dropped.
+    Lapse(HostPort, usize),
     /// Log why one session was closed.
     Note(String),
 }

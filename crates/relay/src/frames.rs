@@ -5,8 +5,11 @@
 //!
 //!   R  replies      I  replies, after which the session is at rest
 //!   S  its state    M  the session has to move; the payload is a request that was blocked, and runs again first
+//!   L  a script that it relies on, or nothing if it no longer relies on any      C  a subscription, before `M`
 //! ```
 
+use crate::api::SessionToken;
+use crate::carried::{Script, Subscription};
 use crate::state::STATE_BYTES_MAX;
 use alloc::vec::Vec;
 use resp::{Inserts, Out};
@@ -24,6 +27,22 @@ pub struct Progress {
     pub written: u64,
     /// All executed requests are answered, and the session has no state that ties it to this primary.
     pub is_at_rest: bool,
+}
+
+/// What the primary tells a relay besides replies.
+#[derive(Clone, Copy, Debug)]
+pub enum Note<'a> {
+    /// The session's new state.
+    State(&'a [u8]),
+    /// The session relies on this script too.
+    Script(&'a Script),
+    /// The session no longer relies on the scripts that were reported so far.
+    NoScripts,
+}
+
+fn push_frame(out: &mut Vec<u8>, kind: u8, payload: &[u8], progress: Progress) {
+    out.extend(header(kind, payload.len(), progress));
+    out.extend_from_slice(payload);
 }
 
 fn header(kind: u8, len: usize, progress: Progress) -> [u8; HEADER_BYTES] {
@@ -55,12 +74,12 @@ impl Framer {
         self.executed = bytes.saturating_sub(self.handshake_bytes);
     }
 
-    /// Wraps output that is about to be sent in frames. `inserts` are the output's long strings. `state` is the session's state, if it has
-    /// changed.
+    /// Wraps output that is about to be sent in frames. `inserts` are the output's long strings. The `notes` go first, so that the relay
+    /// knows of a change before the client does.
     pub fn frame(
         &mut self,
         (output, inserts): (&mut Vec<u8>, &mut Inserts),
-        state: Option<&[u8]>,
+        notes: &[Note],
         written: u64,
         is_at_rest: bool,
     ) {
@@ -73,8 +92,16 @@ impl Framer {
         let (framed_inserts, replies_len) = (inserts.split_off(start), output.len() - start);
         let kind = if is_at_rest { b'I' } else { b'R' };
         output.splice(start..start, header(kind, replies_len + framed_inserts.len(), progress));
-        if let Some(state) = state {
-            output.splice(start..start, header(b'S', state.len(), progress).into_iter().chain(state.iter().copied()));
+        if !notes.is_empty() {
+            let mut frames = Vec::new();
+            for note in notes {
+                match note {
+                    Note::State(state) => push_frame(&mut frames, b'S', state, progress),
+                    Note::Script(script) => push_frame(&mut frames, b'L', &script.encode(true), progress),
+                    Note::NoScripts => push_frame(&mut frames, b'L', &[], progress),
+                }
+            }
+            output.splice(start..start, frames);
         }
         if !framed_inserts.is_empty() {
             inserts.append(output.len() - replies_len, framed_inserts);
@@ -86,11 +113,25 @@ impl Framer {
         self.unframed <= len
     }
 
-    /// Frames the last output, and appends the `M` frame, which tells the relay to move the session.
-    pub fn finish(mut self, output: &mut Out, state: &[u8], written: u64, replay: &[u8]) {
-        self.frame(output.parts_mut(), Some(state), written, false);
-        output.buf.extend(header(b'M', replay.len(), Progress { executed: self.executed, written, is_at_rest: false }));
-        output.buf.extend_from_slice(replay);
+    /// Puts an empty frame into an empty output, so that the session has something to send. [`Framer::frame`] then adds its news.
+    pub fn prompt(&mut self, output: &mut Vec<u8>, written: u64) {
+        assert!(output.is_empty() && self.unframed == 0, "all earlier output has been framed");
+        push_frame(output, b'R', &[], Progress { executed: self.executed, written, is_at_rest: false });
+        self.unframed = output.len();
+    }
+
+    /// Frames the last output, and appends the `M` frame, which tells the relay to move the session. The token has only the scripts that
+    /// were not reported yet. With `drops_scripts`, these replace the reported ones.
+    pub fn finish(mut self, output: &mut Out, token: &SessionToken, drops_scripts: bool, replay: &[u8]) {
+        let mut notes = alloc::vec![Note::State(&token.state)];
+        notes.extend(drops_scripts.then_some(Note::NoScripts));
+        notes.extend(token.scripts.iter().map(Note::Script));
+        self.frame(output.parts_mut(), &notes, token.written, false);
+        let progress = Progress { executed: self.executed, written: token.written, is_at_rest: false };
+        for subscription in &token.subscriptions {
+            push_frame(&mut output.buf, b'C', &subscription.encode(), progress);
+        }
+        push_frame(&mut output.buf, b'M', replay, progress);
     }
 }
 
@@ -99,6 +140,9 @@ impl Framer {
 pub enum Frame {
     Replies(Progress),
     State(Vec<u8>),
+    Script(Script),
+    NoScripts,
+    Subscription(Subscription),
     Move(Progress, Vec<u8>),
 }
 
@@ -112,7 +156,7 @@ pub struct Reader {
     header: [u8; HEADER_BYTES],
     header_len: usize,
     payload_len: u64,
-    /// The payload of an `S` or `M` frame, as far as it has arrived.
+    /// The payload of a frame that has no replies, as far as it has arrived.
     note: Vec<u8>,
 }
 
@@ -136,7 +180,7 @@ impl Reader {
         let payload = match kind {
             b'R' | b'I' => replies,
             b'S' if len <= STATE_BYTES_MAX as u64 => &mut self.note,
-            b'M' if len <= REPLAY_BYTES_MAX as u64 => &mut self.note,
+            b'M' | b'L' | b'C' if len <= REPLAY_BYTES_MAX as u64 => &mut self.note,
             _ => return Err(NoFrame),
         };
         let (part, rest) = bytes.split_at((len - self.payload_len).min(bytes.len() as u64) as usize);
@@ -147,9 +191,13 @@ impl Reader {
             return Ok(None);
         }
         (self.header_len, self.payload_len) = (0, 0);
+        let mut note = || core::mem::take(&mut self.note);
         Ok(Some(match kind {
-            b'S' => Frame::State(core::mem::take(&mut self.note)),
-            b'M' => Frame::Move(progress, core::mem::take(&mut self.note)),
+            b'S' => Frame::State(note()),
+            b'L' if len == 0 => Frame::NoScripts,
+            b'L' => Frame::Script(Script::decode(&note()).filter(|script| script.text.is_some()).ok_or(NoFrame)?),
+            b'C' => Frame::Subscription(Subscription::decode(&note()).ok_or(NoFrame)?),
+            b'M' => Frame::Move(progress, note()),
             _ => Frame::Replies(progress),
         }))
     }

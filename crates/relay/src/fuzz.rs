@@ -1,21 +1,31 @@
-//! The fuzz target. It feeds arbitrary bytes in as a primary's output, as a relay's introduction, and as requests with local reads.
+//! The fuzz target. It feeds arbitrary bytes in as a primary's output, as a relay's introduction, as requests with local reads,
+//! and as the answers on the contact link.
 
 use crate::{Action, Arrival, Event, Introduction, Origin, Place, Relay, SessionToken, Settings, State, View};
-use crate::{Applied, Data, History, Kind, Position, QUESTIONS, Read, Reason, UsedKey};
+use crate::{Applied, CONTACT, Data, History, Kind, Position, QUESTIONS, Read, Reason, UsedKey};
 use alloc::vec::Vec;
 
 /// Runs one input. The first byte sets the size of the chunks in which the rest arrives. If that byte is even, the relay has a
-/// `group-name`.
+/// `group-name`. With a multiple of three it is in a commit quorum, and with a multiple of five its session has a script.
 ///
 /// # Panics
-/// If a state does not survive its own encoding, or the relay makes more replies than it was sent bytes.
+/// If a state or an introduction does not survive its own encoding, or the relay makes more replies than it was sent bytes.
 pub fn fuzz_relay(data: &[u8]) {
     let Some((piece, data)) = data.split_first() else { return };
     if let Some(state) = State::decode(data) {
         let bytes = state.encode();
         assert!(bytes.len() > crate::STATE_BYTES_MAX || State::decode(&bytes) == Some(state));
     }
-    _ = Introduction::parse(&data.split(|byte| *byte == b' ').collect::<Vec<_>>());
+    // A tie contains spaces.
+    for separator in [b' ', b'|'] {
+        if let Some(introduction) = Introduction::parse(&data.split(|byte| *byte == separator).collect::<Vec<_>>()) {
+            let mut request = Vec::new();
+            introduction.encode(|_| true, &mut request);
+            let (words, _) = resp::parse_value(&request).expect("it is RESP").expect("it is whole");
+            let words: Vec<&[u8]> = words.elements().iter().filter_map(resp::Value::as_bytes).collect();
+            assert_eq!(Introduction::parse(&words[1..]), Some(introduction));
+        }
+    }
 
     let mut relay = Relay::default();
     relay.configure(Settings {
@@ -23,8 +33,11 @@ pub fn fuzz_relay(data: &[u8]) {
         group_name: (piece % 2 == 0).then(|| "shop".into()),
         ..Settings::default()
     });
-    relay.set_view(0, View { place: Place::Via(("primary".into(), 1)), ..View::default() });
-    let token = SessionToken { state: State::default().encode(), written: 0 };
+    let group = (piece % 3 == 0).then(|| "ours".into());
+    relay.set_view(0, View { place: Place::Via(("primary".into(), 1)), group, ..View::default() });
+    let script = crate::Script { sha: [1; 20], is_kept: false, text: Some(b"return 1"[..].into()) };
+    let scripts = if piece % 5 == 0 { alloc::vec![script] } else { Vec::new() };
+    let token = SessionToken { state: State::default().encode(), scripts, ..SessionToken::default() };
     let (address, requests) = ("192.0.2.1:1".into(), b"PING\r\nPING\r\n".to_vec());
     relay.add(0, 0, Arrival { address, is_local: false, origin: Origin::New, token, requests, replies: Vec::new() });
     let (mut has_link, mut replies_len) = (false, 0);
@@ -32,19 +45,22 @@ pub fn fuzz_relay(data: &[u8]) {
         relay.tick(now_ms);
         while let Some(action) = relay.poll() {
             match action {
+                Action::Connect(CONTACT, _) => relay.handle(now_ms, CONTACT, Event::Connected),
+                Action::Disconnect(CONTACT) => {}
                 Action::Connect(..) => {
                     has_link = true;
                     relay.handle(now_ms, 0, Event::Connected);
                 }
                 Action::Disconnect(_) => has_link = false,
                 Action::Warn(text) | Action::Note(text) => assert!(!text.contains(['\r', '\n']), "{text:?}"),
-                Action::Avoid(_) | Action::Poll(_) | Action::RunHere { .. } => {}
+                Action::Avoid(_) | Action::Abort(_) | Action::Lapse(..) | Action::Poll(_) | Action::RunHere { .. } => {}
             }
         }
         if has_link {
             relay.take_requests(0, &mut Vec::new());
             relay.handle(now_ms, 0, Event::FromPrimary(bytes));
         }
+        relay.handle(now_ms, CONTACT, Event::FromPrimary(bytes));
         replies_len += relay.take_replies(0, Vec::new()).len();
     }
     assert!(replies_len <= 3 * data.len() + 200);
@@ -86,7 +102,7 @@ fn fuzz_local_reads(piece: usize, data: &[u8]) {
     let mut relay = Relay::default();
     relay.configure(Settings { timeout_ms: 1000, reads_locally: true, ..Settings::default() });
     relay.set_view(0, View { place: Place::Via(("primary".into(), 1)), history: HISTORY.into(), ..View::default() });
-    let token = SessionToken { state: State::default().encode(), written: 0 };
+    let token = SessionToken { state: State::default().encode(), ..SessionToken::default() };
     let (address, origin) = ("192.0.2.1:1".into(), Origin::Moved);
     relay.add(0, 0, Arrival { address, is_local: false, origin, token, requests: Vec::new(), replies: Vec::new() });
     relay.handle(0, 0, Event::FromPrimary(alloc::format!("+PONG\r\n*0\r\n+RELAYING run {HISTORY}\r\n").as_bytes()));

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   PING rekindle-relay, AUTH, HELLO 2, REPLCONF relay … ─┬─► the answer of a Rekindle server
+//!                                                         ├─► it lacks scripts ─► REPLCONF relay … with their texts
 //!                                                         └─► an unknown option ─► RESET, PING ─► a plain relay
 //! ```
 //! The link has the rights of the replication user until the primary confirms that it has dropped them. So no byte of the client leaves
@@ -14,7 +15,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use resp::Value;
 
-/// Every link begins with these bytes. A `primary-port` refuses a connection that begins with them, which prevents relay loops.
+/// Every session's link begins with these bytes. A `primary-port` refuses a connection that begins with them, which prevents relay loops.
 pub const GREETING: &[u8] = b"*2\r\n$4\r\nPING\r\n$14\r\nrekindle-relay\r\n";
 /// The maximum length of an incomplete reply during a handshake or on the question link.
 pub const ANSWER_BYTES_MAX: usize = 16 << 10;
@@ -50,6 +51,9 @@ pub struct Handshake {
     step: Step,
     logs_in: bool,
     is_replica: bool,
+    introduction: Introduction,
+    /// For each script of the session, whether the server has asked for its text.
+    needed: Vec<bool>,
     /// Received bytes that are not parsed yet. Once the handshake has ended, they are the beginning of the frames.
     pub input: Vec<u8>,
     /// What is to be sent.
@@ -57,12 +61,31 @@ pub struct Handshake {
 }
 
 impl Handshake {
-    pub fn new(settings: &Settings, introduction: &Introduction) -> Self {
+    pub fn new(settings: &Settings, introduction: Introduction) -> Self {
         let mut output = Vec::new();
         let logs_in = greet(settings, &mut output);
         resp::encode_command(&mut output, [&b"HELLO"[..], b"2"].into_iter());
-        introduction.encode(&mut output);
-        Self { step: Step::Greeting, logs_in, is_replica: false, input: Vec::new(), output }
+        introduction.encode(|_| false, &mut output);
+        let needed = alloc::vec![false; introduction.token.scripts.len()];
+        Self { step: Step::Greeting, logs_in, is_replica: false, introduction, needed, input: Vec::new(), output }
+    }
+
+    /// The term of the contact that the link was introduced with.
+    pub fn term(&self) -> Option<u64> {
+        self.introduction.tie.as_ref().map(|tie| tie.term)
+    }
+
+    /// Repeats the introduction with the texts that the server has asked for. Returns false if it has asked for no further one.
+    fn send_scripts(&mut self, asked: &[bool]) -> bool {
+        let mut has_more = false;
+        for (is_needed, is_asked) in self.needed.iter_mut().zip(asked) {
+            has_more |= *is_asked && !*is_needed;
+            *is_needed |= is_asked;
+        }
+        if has_more {
+            self.introduction.encode(|index| self.needed[index], &mut self.output);
+        }
+        has_more
     }
 
     pub fn receive(&mut self, bytes: &[u8]) -> Option<Outcome> {
@@ -107,9 +130,11 @@ impl Handshake {
                 }
                 Step::Reset
             }
-            Step::Introduction => {
-                return Answer::parse(&text).map(Outcome::Answered).or_else(|| unexpected("REPLCONF"));
-            }
+            Step::Introduction => match Answer::parse(&text) {
+                Some(Answer::NeedsScripts(asked)) if self.send_scripts(&asked) => Step::Introduction,
+                Some(answer) => return Some(Outcome::Answered(answer)),
+                None => return unexpected("REPLCONF"),
+            },
             Step::Reset if *reply == Value::Simple(b"RESET".to_vec()) => Step::Ping,
             Step::Reset => return unexpected("RESET"),
             Step::Ping => return Some(Outcome::Plain { is_open: !text.starts_with("NOAUTH") }),
@@ -118,9 +143,14 @@ impl Handshake {
     }
 }
 
-/// Writes the requests with which each link begins. Returns whether `AUTH` is among them.
+/// Writes the requests with which a link begins. Returns whether `AUTH` is among them.
 pub fn greet(settings: &Settings, output: &mut Vec<u8>) -> bool {
     output.extend_from_slice(GREETING);
+    log_in(settings, output)
+}
+
+/// Writes `AUTH` if the server has a password for its primary, and returns whether it has.
+pub fn log_in(settings: &Settings, output: &mut Vec<u8>) -> bool {
     if !settings.password.is_empty() {
         let words = ["AUTH", &settings.user, &settings.password];
         let words: Vec<&[u8]> = words.iter().filter(|word| !word.is_empty()).map(|word| word.as_bytes()).collect();

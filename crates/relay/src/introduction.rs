@@ -2,9 +2,12 @@
 //!
 //! ```text
 //!   REPLCONF relay ADDRESS state STATE written OFFSET [lost RUN-ID] [group GROUP] [group-name NAME]
+//!            [version 2] [link NUMBER] [contact TIE] [script SCRIPT …] [subscription NAME …]
 //! ```
 
 use crate::api::{HostPort, SessionToken};
+use crate::carried::{SCRIPTS_MAX, Script, Subscription};
+use crate::contact::Tie;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -24,39 +27,85 @@ pub struct Introduction {
     pub group: Option<String>,
     /// The relay's `group-name`.
     pub group_name: Option<String>,
+    /// The relay carries scripts and subscriptions. One of an earlier release does not, and knows none of their frames.
+    pub carries: bool,
+    /// The contact that the link is to belong to, in a commit quorum.
+    pub tie: Option<Tie>,
 }
 
 impl Introduction {
-    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        let (address, written) = (self.address.as_bytes(), self.token.written.to_string());
-        let words = [b"REPLCONF", &b"relay"[..], address, b"state", &self.token.state, b"written", written.as_bytes()];
-        let lost = self.lost.iter().flat_map(|run_id| [b"lost", run_id.as_bytes()]);
-        let group = self.group.iter().flat_map(|group| [&b"group"[..], group.as_bytes()]);
-        let name = self.group_name.iter().flat_map(|name| [&b"group-name"[..], name.as_bytes()]);
-        resp::encode_command(
-            out,
-            words.into_iter().chain(lost).chain(group).chain(name).collect::<Vec<_>>().into_iter(),
-        );
+    /// Writes the request. `has_text` says for the index of each script whether its text is sent.
+    pub(crate) fn encode(&self, has_text: impl Fn(usize) -> bool, out: &mut Vec<u8>) {
+        let mut pairs: Vec<(&str, Vec<u8>)> = alloc::vec![
+            ("relay", self.address.clone().into()),
+            ("state", self.token.state.clone()),
+            ("written", self.token.written.to_string().into()),
+        ];
+        let optional = [
+            ("version", self.carries.then(|| "2".into())),
+            ("link", (self.token.link_number > 0).then(|| self.token.link_number.to_string())),
+            ("contact", self.tie.as_ref().map(Tie::encode)),
+            ("lost", self.lost.clone()),
+            ("group", self.group.clone()),
+            ("group-name", self.group_name.clone()),
+        ];
+        for (name, value) in optional {
+            pairs.extend(value.map(|value| (name, value.into())));
+        }
+        for (index, script) in self.token.scripts.iter().enumerate() {
+            pairs.push(("script", script.encode(has_text(index))));
+        }
+        for subscription in &self.token.subscriptions {
+            pairs.push(("subscription", subscription.encode()));
+        }
+        let mut words: Vec<&[u8]> = alloc::vec![b"REPLCONF"];
+        for (name, value) in &pairs {
+            words.extend([name.as_bytes(), value]);
+        }
+        resp::encode_command(out, words.into_iter());
     }
 
     /// Parses the arguments of `REPLCONF`. Unknown pairs are skipped.
     pub fn parse(words: &[&[u8]]) -> Option<Self> {
-        let value = |name: &str| {
-            words.chunks_exact(2).find(|pair| pair[0].eq_ignore_ascii_case(name.as_bytes())).map(|pair| pair[1])
+        let values = |name: &'static str| {
+            words.chunks_exact(2).filter(move |pair| pair[0].eq_ignore_ascii_case(name.as_bytes())).map(|pair| pair[1])
         };
+        let value = |name| values(name).next();
         let address = core::str::from_utf8(value("relay")?).ok()?;
         address.parse::<SocketAddr>().ok()?;
-        let token =
-            SessionToken { state: value("state")?.to_vec(), written: parse_i64(value("written")?)?.try_into().ok()? };
-        let text = |name: &str| value(name).map(|word| String::from_utf8_lossy(word).into());
+        if values("script").count() > SCRIPTS_MAX {
+            return None;
+        }
+        let token = SessionToken {
+            state: value("state")?.to_vec(),
+            written: parse_i64(value("written")?)?.try_into().ok()?,
+            scripts: values("script").map(Script::decode).collect::<Option<_>>()?,
+            subscriptions: values("subscription").map(Subscription::decode).collect::<Option<_>>()?,
+            link_number: value("link").map_or(Some(0), parse_i64)?.try_into().ok()?,
+        };
+        let text = |name| value(name).map(|word| String::from_utf8_lossy(word).into());
         Some(Self {
             address: address.into(),
             token,
             lost: text("lost"),
             group: text("group"),
             group_name: text("group-name"),
+            carries: value("version").and_then(parse_i64) >= Some(2),
+            // A link with an unreadable tie works, and stays untied.
+            tie: value("contact").and_then(Tie::parse),
         })
     }
+}
+
+/// What a primary does for a link besides running its requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Support {
+    /// Nothing: the primary or the relay runs an earlier release.
+    Basic,
+    /// The primary has restored the session's scripts and subscriptions, and reports new ones.
+    Carried,
+    /// As with `Carried`, and the primary has tied the link to the contact with the relay.
+    Tied,
 }
 
 /// What a server answers.
@@ -70,7 +119,13 @@ pub enum Answer {
         history: String,
         /// The primary's commit quorum, if the introduction named one. Earlier releases omit it.
         group: Option<String>,
+        /// What else the primary does.
+        support: Support,
     },
+    /// The primary needs the texts of some scripts. The list says for each script of the introduction whether it is one of them.
+    NeedsScripts(Vec<bool>),
+    /// The term of the introduction's tie is over.
+    Lapsed,
     /// The answering server is a replica of the given address.
     Follows(HostPort),
     /// The answering server does not serve clients now, for this reason.
@@ -85,12 +140,22 @@ impl Answer {
     /// Writes the reply.
     pub fn encode(&self, out: &mut resp::Out) {
         let error = match self {
-            Self::Relaying { run_id, history, group: None } => {
-                return out.simple(&format!("RELAYING {run_id} {history}"));
+            Self::Relaying { run_id, history, group, support } => {
+                let rest = match (support, group.as_deref()) {
+                    (Support::Basic, None) => String::new(),
+                    (Support::Basic, Some(group)) => format!(" {group}"),
+                    (Support::Carried, group) => format!(" {} carried", group.unwrap_or("-")),
+                    (Support::Tied, group) => format!(" {} tied", group.unwrap_or("-")),
+                };
+                return out.simple(&format!("RELAYING {run_id} {history}{rest}"));
             }
-            Self::Relaying { run_id, history, group: Some(group) } => {
-                return out.simple(&format!("RELAYING {run_id} {history} {group}"));
+            Self::NeedsScripts(needed) => {
+                format!(
+                    "NOSCRIPT {}",
+                    needed.iter().map(|is_needed| if *is_needed { '1' } else { '0' }).collect::<String>()
+                )
             }
+            Self::Lapsed => "LAPSED The contact with this relay has lapsed".into(),
             Self::Follows((host, port)) => format!("FOLLOWS {host} {port}"),
             Self::Later(why) => format!("TRYAGAIN {why}"),
             Self::Denied(why) => format!("DENIED {why}"),
@@ -108,9 +173,16 @@ impl Answer {
                 Self::Relaying {
                     run_id: words.next()?.into(),
                     history: words.next()?.into(),
-                    group: words.next().map(Into::into),
+                    group: words.next().filter(|word| *word != "-").map(Into::into),
+                    support: match words.next() {
+                        Some("tied") => Support::Tied,
+                        Some(_) => Support::Carried,
+                        None => Support::Basic,
+                    },
                 }
             }
+            "NOSCRIPT" => Self::NeedsScripts(rest.bytes().map(|digit| digit == b'1').collect()),
+            "LAPSED" => Self::Lapsed,
             "FOLLOWS" => {
                 let (host, port) = rest.rsplit_once(' ')?;
                 Self::Follows((host.into(), port.parse().ok()?))

@@ -7,7 +7,7 @@
 //! The relay parses neither requests nor replies. The primary reports how many bytes of requests it has executed, and the session's state.
 //! After a handover, the relay takes that state and the remaining bytes to the next primary, so no request runs twice.
 //!
-//! `reads/` lets the replica answer some reads itself.
+//! `reads/` lets the replica answer some reads itself. `contact/` ends the links between two members of a commit quorum that lose each other.
 //!
 //! Begin with [`Relay`]; `api.rs` has all that goes in and out. `docs/developers/relay-protocol.md` describes the wire format.
 #![no_std]
@@ -17,6 +17,8 @@
 extern crate alloc;
 
 mod api;
+mod carried;
+mod contact;
 mod frames;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
@@ -33,10 +35,13 @@ mod state;
 mod tests;
 
 pub use api::{
-    Action, Arrival, Counts, Event, HostPort, Origin, Place, QUESTIONS, SessionId, SessionToken, Settings, Usage, View,
+    Action, Arrival, CONTACT, Counts, Event, HostPort, Origin, Place, QUESTIONS, SessionId, SessionToken, Settings,
+    Usage, View,
 };
-pub use frames::{Framer, Progress, REPLAY_BYTES_MAX};
-pub use introduction::{Answer, Introduction};
+pub use carried::{CARRIED_BYTES_MAX, ITEM_BYTES_MAX, SCRIPTS_MAX, Script, Sha, Subscription, SubscriptionKind};
+pub use contact::{BEAT, BUSY_OPTION, CONTACT_OPTION, Contacts, Duty, LAPSE_MS, Lapsed, Tie, Traffic};
+pub use frames::{Framer, Note, Progress, REPLAY_BYTES_MAX};
+pub use introduction::{Answer, Introduction, Support};
 pub use reads::{ACCESSES_MAX, QUESTION, Reply, Terms, Trust, encode_reply};
 pub use reads::{Applied, Data, History, Kind, Position, Read, ReadCounts, Reason, UsedKey};
 pub use reads::{Permit, ReadGate, ReadOffset, Step};

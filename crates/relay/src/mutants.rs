@@ -11,6 +11,14 @@ pub enum Mutant {
     ReadsReuseAnswer,
     /// A local read shows a change that is not known to be committed.
     ReadsShowUncommitted,
+    /// The primary keeps the links of a relay that it no longer hears.
+    PrimaryKeepsLapsedLinks,
+    /// A relay keeps its links to a primary that it no longer hears.
+    RelayKeepsLapsedLinks,
+    /// A primary that was frozen for longer than its relays wait runs the requests that they have left behind.
+    FrozenPrimaryRunsOldRequests,
+    /// Busy notices do not keep a contact up.
+    BusyCountsAsLapse,
 }
 
 base::mutant_switch!(Mutant);

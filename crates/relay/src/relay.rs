@@ -1,10 +1,12 @@
 //! All relayed sessions of a server, and when each of them connects, moves or ends.
 
 use crate::api::{
-    Action, Arrival, Counts, Event, HostPort, Origin, Place, QUESTIONS, SessionId, Settings, Usage, View,
+    Action, Arrival, CONTACT, Counts, Event, HostPort, Origin, Place, QUESTIONS, SessionId, Settings, Usage, View,
 };
+use crate::carried::ScriptTexts;
+use crate::contact::Contact;
 use crate::handshake::Outcome;
-use crate::introduction::Answer;
+use crate::introduction::{Answer, Support};
 use crate::mutants::{Mutant, breaks, is_any_broken};
 use crate::reads::{Data, LocalReads, Position, ReadCounts};
 use crate::requests::Requests;
@@ -52,6 +54,10 @@ pub struct Relay {
     failure: String,
     warned_ms: Option<i64>,
     reads: LocalReads,
+    contact: Contact,
+    scripts: ScriptTexts,
+    /// How many links the sessions have opened.
+    links: u64,
     counts: Counts,
     actions: VecDeque<Action>,
     /// The events since a debug build last checked the invariants.
@@ -73,13 +79,13 @@ impl Relay {
     /// When [`Relay::tick`] is due.
     #[inline]
     pub fn wake_ms(&self) -> Option<i64> {
-        self.wake_ms
+        self.wake_ms.into_iter().chain(self.contact.wake_ms()).min()
     }
 
     /// Whether the relay holds no session and no link.
     #[inline]
     pub fn is_empty(&self) -> bool {
-        self.counts.sessions == 0 && self.reads.is_idle()
+        self.counts.sessions == 0 && self.reads.is_idle() && self.contact.is_idle()
     }
 
     /// Whether the relay holds a session.
@@ -103,6 +109,10 @@ impl Relay {
         for (id, session) in self.sessions.iter().enumerate() {
             let Some(session) = session else { continue };
             session.check_invariants();
+            if let Phase::Framed(link) = &session.phase {
+                let is_watched = self.contact.primary().is_some_and(|(_, run_id)| run_id == link.run_id);
+                assert!(!link.is_tied || is_watched || link.leave_ms.is_some(), "a tied link has its contact");
+            }
             let deadline_ms = session.deadline_ms();
             assert_eq!(self.pending.contains(&id), deadline_ms.is_some(), "the sessions with a deadline are pending");
             if let Some(deadline_ms) = deadline_ms {
@@ -120,6 +130,8 @@ impl Relay {
             let is_opening = self.has(id) && matches!(self.get(id).phase, Phase::Opening { .. });
             assert!(is_opening, "the session that tries the route is opening a link");
         }
+        let scripts: usize = self.sessions.iter().flatten().map(|session| session.token.scripts.len()).sum();
+        assert_eq!(self.scripts.uses(), scripts, "a text is kept for as long as a session has its script");
         self.reads.check_invariants();
     }
 
@@ -182,15 +194,89 @@ impl Relay {
         self.reads.gate_mut().note_stream(start, end, keys);
     }
 
-    /// Whether there is something to send over the link [`QUESTIONS`].
+    // The links without a client.
+
+    /// Whether there is something to send over the link [`QUESTIONS`] or [`CONTACT`].
     #[inline]
-    pub fn has_questions(&self) -> bool {
-        self.reads.has_questions()
+    pub fn has_output(&self, id: SessionId) -> bool {
+        if id == CONTACT { self.contact.has_output() } else { self.reads.has_questions() }
     }
 
-    /// Appends the pending output of the question link to `out`.
-    pub fn take_questions(&mut self, out: &mut Vec<u8>) {
-        self.reads.take_questions(out);
+    /// Appends the pending output of the link [`QUESTIONS`] or [`CONTACT`] to `out`.
+    pub fn take_output(&mut self, id: SessionId, out: &mut Vec<u8>) {
+        if id == CONTACT { self.contact.take_output(out) } else { self.reads.take_questions(out) }
+    }
+
+    // The contact with the primary.
+
+    /// The primary that gets the notices of this server while it is busy.
+    pub fn contacted_primary(&self) -> Option<&HostPort> {
+        self.contact.primary().map(|(target, _)| target)
+    }
+
+    /// The server with this run ID has sent a busy notice.
+    pub fn hear_busy(&mut self, now_ms: i64, run_id: &str) {
+        if self.contact.primary().is_some_and(|(_, primary)| primary == run_id) && !breaks(Mutant::BusyCountsAsLapse) {
+            self.contact.hear(now_ms);
+        }
+    }
+
+    /// This server's replication link has brought bytes.
+    pub fn hear_replication(&mut self, now_ms: i64) {
+        if let Place::Via(source) = &self.view.place {
+            self.contact.hear_replication(now_ms, source);
+        }
+    }
+
+    fn check_contact(&mut self, now_ms: i64) {
+        if self.contact.wake_ms().is_some_and(|at_ms| now_ms >= at_ms) {
+            let is_used = self.sessions.iter().flatten().any(|session| session.is_tied());
+            let has_lapsed = self.contact.check(now_ms, is_used, &self.settings, &mut self.actions);
+            if has_lapsed && !breaks(Mutant::RelayKeepsLapsedLinks) {
+                self.lapse(now_ms);
+            }
+        }
+    }
+
+    /// Drops all tied links. The sessions that are at rest wait for a primary, and the others are closed.
+    fn lapse(&mut self, now_ms: i64) {
+        self.contact.end_term(now_ms, &mut self.actions);
+        let target = self.contacted_primary().cloned();
+        if let Some((route, target)) = self.route.as_mut().zip(target.as_ref()) {
+            route.doubt(now_ms, target);
+        }
+        let mut links = 0;
+        for id in 0..self.sessions.len() {
+            let Some(session) = &mut self.sessions[id] else { continue };
+            session.excuse_lost_link();
+            if !session.is_tied() {
+                continue;
+            }
+            links += 1;
+            self.actions.push_back(Action::Abort(id));
+            if session.leave_at_rest(false) {
+                self.wait(now_ms, id);
+            } else {
+                self.cut(now_ms, id, "the contact with its primary has lapsed");
+            }
+        }
+        self.actions.extend(target.filter(|_| links > 0).map(|target| Action::Lapse(target, links)));
+    }
+
+    /// A primary has tied a link. The links that are still tied to an earlier primary have no contact any more, so they must leave.
+    fn note_tie(&mut self, now_ms: i64, target: &HostPort, run_id: &str) {
+        if !self.contact.note_tie(now_ms, (target, run_id), &self.settings, &mut self.actions) {
+            return;
+        }
+        for id in 0..self.sessions.len() {
+            if let Some(Phase::Framed(link)) = self.sessions[id].as_ref().map(|session| &session.phase)
+                && link.is_tied
+                && link.leave_ms.is_none()
+                && link.run_id != run_id
+            {
+                self.leave_soon(now_ms, id);
+            }
+        }
     }
 
     // What the driver asks of a session.
@@ -260,7 +346,10 @@ impl Relay {
     // Events.
 
     /// Takes a session over.
-    pub fn add(&mut self, now_ms: i64, id: SessionId, arrival: Arrival) {
+    pub fn add(&mut self, now_ms: i64, id: SessionId, mut arrival: Arrival) {
+        for script in &mut arrival.token.scripts {
+            self.scripts.share(script);
+        }
         if self.sessions.len() <= id {
             self.sessions.resize_with(id + 1, || None);
         }
@@ -270,10 +359,14 @@ impl Relay {
         self.check_after_event();
     }
 
-    /// Handles an event of a session, or of the link [`QUESTIONS`].
+    /// Handles an event of a session, or of the link [`QUESTIONS`] or [`CONTACT`].
     pub fn handle(&mut self, now_ms: i64, id: SessionId, event: Event) {
         if id == QUESTIONS {
             self.reads.handle(now_ms, event, &mut self.actions);
+        } else if id == CONTACT {
+            if self.contact.handle(now_ms, event, &mut self.actions) {
+                self.lapse(now_ms);
+            }
         } else {
             self.handle_session(now_ms, id, event);
         }
@@ -299,7 +392,13 @@ impl Relay {
                     self.opened(now_ms, id, outcome);
                 }
             }
-            (Event::FromPrimary(bytes), Phase::Framed(_)) => self.read(now_ms, id, bytes),
+            (Event::FromPrimary(bytes), Phase::Framed(link)) => {
+                // A link that is leaving may lead to a former primary.
+                if link.is_tied && link.leave_ms.is_none() {
+                    self.contact.hear(now_ms);
+                }
+                self.read(now_ms, id, bytes);
+            }
             (Event::FromPrimary(bytes), Phase::Plain) => session.replies.extend_from_slice(bytes),
             (Event::LinkLost(why), Phase::Opening { .. }) => {
                 self.opened(now_ms, id, Outcome::Answered(Answer::Later(why.into())));
@@ -341,6 +440,8 @@ impl Relay {
             let Some(session) = &mut self.sessions[id] else { continue };
             match &mut session.phase {
                 Phase::Fresh if is_here => self.begin(now_ms, id),
+                // The new primary may have taken this subscriber already, and have published to it. Another link would miss that.
+                Phase::Opening { is_connected: true, .. } if !is_here && !session.token.subscriptions.is_empty() => {}
                 // Give up the handshake: its target may never answer.
                 Phase::Opening { deadline_ms, .. } if has_turned || has_new_history => {
                     let deadline_ms = *deadline_ms;
@@ -348,7 +449,8 @@ impl Relay {
                 }
                 // The server follows the same primary, perhaps by way of another replica now.
                 Phase::Framed(link) if self.view.is_linked && link.history == self.view.history => {
-                    if link.leave_ms.take().is_some() {
+                    let has_contact = self.contact.primary().is_some_and(|(_, run_id)| run_id == link.run_id);
+                    if (has_contact || !link.is_tied) && link.leave_ms.take().is_some() {
                         self.pending.remove(&id);
                         self.actions.push_back(Action::Poll(id));
                     }
@@ -356,9 +458,7 @@ impl Relay {
                 Phase::Framed(link) if link.leave_ms.is_none() && Some(&link.target) != followed.as_ref() => {
                     let is_former = has_turned && Some(&link.target) == former.as_ref();
                     if is_here || is_former || has_new_history && link.history != self.view.history {
-                        link.leave_ms = Some(now_ms + REPORT_MS);
-                        self.pending.insert(id);
-                        self.read(now_ms, id, &[]);
+                        self.leave_soon(now_ms, id);
                     }
                 }
                 // A primary without relay support shows a change of its role only by dropping its replicas.
@@ -372,6 +472,7 @@ impl Relay {
 
     /// Lets waiting sessions try to connect, and ends the waits that have timed out.
     pub fn tick(&mut self, now_ms: i64) {
+        self.check_contact(now_ms);
         self.wake_ms = None;
         for id in self.pending.clone() {
             let session = self.get(id);
@@ -418,10 +519,21 @@ impl Relay {
         self.actions.push_back(Action::Poll(id));
     }
 
+    /// Forwards no more requests. The session moves at once if it is at rest, and otherwise waits for its primary's report.
+    fn leave_soon(&mut self, now_ms: i64, id: SessionId) {
+        let Phase::Framed(link) = &mut self.get_mut(id).phase else { unreachable!("the session has a primary") };
+        link.leave_ms = Some(now_ms + REPORT_MS);
+        self.pending.insert(id);
+        self.wake_by(now_ms + REPORT_MS);
+        self.read(now_ms, id, &[]);
+    }
+
     fn remove(&mut self, now_ms: i64, id: SessionId) -> Box<Session> {
         self.enter(now_ms, id, Phase::Closing);
         self.counts.sessions -= 1;
-        self.sessions[id].take().expect("the session is there")
+        let session = self.sessions[id].take().expect("the session is there");
+        self.scripts.release(&session.token.scripts);
+        session
     }
 
     fn begin(&mut self, now_ms: i64, id: SessionId) {
@@ -458,7 +570,10 @@ impl Relay {
             }
             (Phase::Waiting(_), Place::Via(_), Some(route)) => match route.admit(now_ms, id) {
                 Some(target) => {
-                    session.open(&self.settings, target.clone(), self.view.group.clone());
+                    let quorum = self.view.group.clone().map(|group| (group, self.contact.tie(&self.settings)));
+                    self.links += 1;
+                    session.token.link_number = self.links;
+                    session.open(&self.settings, target.clone(), quorum);
                     self.actions.push_back(Action::Connect(id, target));
                 }
                 None => {
@@ -499,7 +614,8 @@ impl Relay {
             Outcome::Answered(Answer::Relaying { group: None, history, .. }) => *history != self.view.history,
             Outcome::Plain { .. } => true,
             Outcome::Full
-            | Outcome::Answered(Answer::Follows(_) | Answer::Later(_) | Answer::Denied(_) | Answer::Gone(_)) => false,
+            | Outcome::Answered(Answer::Follows(_) | Answer::Later(_) | Answer::Denied(_) | Answer::Gone(_))
+            | Outcome::Answered(Answer::NeedsScripts(_) | Answer::Lapsed) => false,
         }
     }
 
@@ -512,19 +628,42 @@ impl Relay {
             unreachable!("only a handshake has an outcome");
         };
         let (deadline_ms, target, rest) = (*deadline_ms, target.clone(), core::mem::take(&mut handshake.input));
+        let is_of_term = handshake.term() == Some(self.contact.term());
         let route = self.route.as_mut().expect("a link is opened along a route");
-        let is_primary = !matches!(outcome, Outcome::Full | Outcome::Answered(Answer::Follows(_) | Answer::Later(_)));
+        let is_primary = !matches!(
+            outcome,
+            Outcome::Full | Outcome::Answered(Answer::Follows(_) | Answer::Later(_) | Answer::Lapsed)
+        );
         let frees_others = is_primary && route.confirm(&target);
         if is_primary {
             self.failure.clear();
         }
         match outcome {
-            Outcome::Answered(Answer::Relaying { run_id, history, .. }) => {
+            Outcome::Answered(Answer::Relaying { support: Support::Basic, .. }) if session.carries_something() => {
+                self.cut(now_ms, id, "the new primary cannot restore its scripts or subscriptions");
+            }
+            // The term has ended since the introduction, so the primary is about to close this link.
+            Outcome::Answered(Answer::Relaying { support: Support::Tied, .. }) if !is_of_term => {
+                self.enter(now_ms, id, Phase::Waiting(deadline_ms));
+                self.try_link(now_ms, id);
+            }
+            Outcome::Answered(Answer::Relaying { run_id, history, support, .. }) => {
                 self.counts.moved += u64::from(session.origin == Origin::Moved);
-                session.accept(target, run_id, history);
+                session.accept(target.clone(), run_id.clone(), history, support == Support::Tied);
                 self.pending.remove(&id);
+                if support == Support::Tied {
+                    self.note_tie(now_ms, &target, &run_id);
+                }
                 self.read(now_ms, id, &rest);
             }
+            Outcome::Answered(Answer::Lapsed) => {
+                route.fail(now_ms, id, &target);
+                self.enter(now_ms, id, Phase::Waiting(deadline_ms));
+                if is_of_term {
+                    self.lapse(now_ms);
+                }
+            }
+            Outcome::Answered(Answer::NeedsScripts(_)) => self.cut(now_ms, id, "the primary refuses its scripts"),
             Outcome::Plain { is_open } => match session.origin {
                 Origin::Moved => self.cut(now_ms, id, "the new primary cannot continue a session"),
                 Origin::Certified => self.close(now_ms, id, Some(CERTIFIED)),
@@ -574,7 +713,7 @@ impl Relay {
 
     fn read(&mut self, now_ms: i64, id: SessionId, bytes: &[u8]) {
         let session = self.sessions[id].as_mut().expect("the session is there");
-        let news = session.read(bytes);
+        let news = session.read(bytes, &mut self.scripts);
         let Phase::Framed(link) = &session.phase else { unreachable!("frames follow the handshake") };
         match news {
             News::Nothing if link.leave_ms.is_none() => {}
@@ -635,35 +774,4 @@ fn named((host, port): &HostPort) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::api::SessionToken;
-
-    /// A relay whose only session is opening a link.
-    fn opening() -> Relay {
-        let mut relay = Relay::default();
-        relay.configure(Settings { timeout_ms: 1000, ..Settings::default() });
-        relay.set_view(0, View { place: Place::Via(("primary".into(), 1)), ..View::default() });
-        let (address, token, requests) =
-            ("client".into(), SessionToken { state: Vec::new(), written: 0 }, b"PING\r\n".to_vec());
-        relay.add(0, 0, Arrival { address, is_local: true, origin: Origin::New, token, requests, replies: Vec::new() });
-        relay.check_invariants();
-        relay
-    }
-
-    #[test]
-    #[should_panic(expected = "the relay wakes by each deadline")]
-    fn a_lost_timer_is_noticed() {
-        let mut relay = opening();
-        relay.wake_ms = None;
-        relay.check_invariants();
-    }
-
-    #[test]
-    #[should_panic(expected = "the session that tries the route is opening a link")]
-    fn an_attempt_without_a_link_is_noticed() {
-        let mut relay = opening();
-        relay.get_mut(0).phase = Phase::Waiting(1000);
-        relay.check_invariants();
-    }
-}
+mod tests;

@@ -7,6 +7,8 @@
 //! ```
 
 use crate::api::{Arrival, HostPort, Origin, SessionToken, Settings, Usage};
+use crate::carried::{CARRIED_BYTES_MAX, SCRIPTS_MAX, Script, ScriptTexts, Subscription};
+use crate::contact::Tie;
 use crate::frames::{Frame, NoFrame, Progress, Reader};
 use crate::handshake::{GREETING, Handshake};
 use crate::introduction::Introduction;
@@ -28,6 +30,10 @@ pub struct Link {
     pub history: String,
     /// Set when the group has a new primary. No more requests are forwarded, and the session waits for the `M` frame until this time.
     pub leave_ms: Option<i64>,
+    /// The link lasts only as long as the contact with the primary.
+    pub is_tied: bool,
+    /// The size of the subscriptions that have arrived for the coming move.
+    subscription_bytes: usize,
     reader: Reader,
     progress: Progress,
 }
@@ -170,24 +176,44 @@ impl Session {
         }
     }
 
-    pub fn open(&mut self, settings: &Settings, target: HostPort, group: Option<String>) {
+    pub fn open(&mut self, settings: &Settings, target: HostPort, quorum: Option<(String, Tie)>) {
         let Phase::Waiting(deadline_ms) = self.phase else { unreachable!("only a waiting session gets a link") };
+        let (group, tie) = quorum.unzip();
         let introduction = Introduction {
             address: self.address.clone(),
             token: self.token.clone(),
             lost: self.lost.clone(),
             group,
             group_name: settings.group_name.clone(),
+            carries: true,
+            tie,
         };
-        let handshake = Box::new(Handshake::new(settings, &introduction));
+        let handshake = Box::new(Handshake::new(settings, introduction));
         self.phase = Phase::Opening { deadline_ms, target, handshake, is_connected: false };
     }
 
-    pub fn accept(&mut self, target: HostPort, run_id: String, history: String) {
-        let progress = Progress { executed: 0, written: self.token.written, is_at_rest: true };
-        self.phase =
-            Phase::Framed(Link { target, run_id, history, leave_ms: None, reader: Reader::default(), progress });
+    pub fn accept(&mut self, target: HostPort, run_id: String, history: String, is_tied: bool) {
+        // From now on the subscriptions exist only on the primary, so they bind the session to it.
+        let is_at_rest = core::mem::take(&mut self.token.subscriptions).is_empty();
+        let (progress, reader) = (Progress { executed: 0, written: self.token.written, is_at_rest }, Reader::default());
+        let link = Link { target, run_id, history, leave_ms: None, is_tied, subscription_bytes: 0, reader, progress };
+        self.phase = Phase::Framed(link);
         (self.origin, self.lost) = (Origin::Moved, None);
+    }
+
+    /// Whether the session relies on something that a primary of an earlier release would drop.
+    pub fn carries_something(&self) -> bool {
+        !self.token.scripts.is_empty() || !self.token.subscriptions.is_empty()
+    }
+
+    #[inline]
+    pub fn is_tied(&self) -> bool {
+        matches!(&self.phase, Phase::Framed(link) if link.is_tied)
+    }
+
+    /// The contact with the primary has lapsed, which explains a link that the primary has closed.
+    pub fn excuse_lost_link(&mut self) {
+        self.lost = None;
     }
 
     pub fn has_requests(&self) -> bool {
@@ -240,7 +266,7 @@ impl Session {
     }
 
     /// Parses and applies frames from the primary.
-    pub fn read(&mut self, mut bytes: &[u8]) -> News {
+    pub fn read(&mut self, mut bytes: &[u8], texts: &mut ScriptTexts) -> News {
         let Phase::Framed(link) = &mut self.phase else { unreachable!("frames follow the handshake") };
         while !bytes.is_empty() {
             let (progress, replay) = match link.reader.read(&mut bytes, &mut self.replies) {
@@ -248,6 +274,24 @@ impl Session {
                 Ok(Some(Frame::State(state))) => {
                     self.standing = Standing::of(&state);
                     (self.token.state, self.reader.state) = (state, None);
+                    continue;
+                }
+                Ok(Some(Frame::Script(script))) => {
+                    if !add_script(&mut self.token.scripts, script, texts) {
+                        return News::Cut("the primary has reported more scripts than a relay keeps");
+                    }
+                    continue;
+                }
+                Ok(Some(Frame::NoScripts)) => {
+                    texts.release(&core::mem::take(&mut self.token.scripts));
+                    continue;
+                }
+                Ok(Some(Frame::Subscription(subscription))) => {
+                    link.subscription_bytes += Subscription::size_of(&subscription.name);
+                    if link.subscription_bytes > CARRIED_BYTES_MAX {
+                        return News::Cut("the primary has reported more subscriptions than a relay keeps");
+                    }
+                    self.token.subscriptions.push(subscription);
                     continue;
                 }
                 Ok(Some(Frame::Replies(progress))) => (progress, None),
@@ -274,4 +318,19 @@ impl Session {
         self.lost = (is_at_rest && is_lost).then(|| run_id.clone());
         is_at_rest && self.requests.rewind(progress.executed, Vec::new())
     }
+}
+
+/// Adds a script to those of a session, or notes that it is now kept. Returns false if the session has too many.
+fn add_script(scripts: &mut Vec<Script>, mut script: Script, texts: &mut ScriptTexts) -> bool {
+    if let Some(known) = scripts.iter_mut().find(|known| known.sha == script.sha) {
+        known.is_kept |= script.is_kept;
+        return true;
+    }
+    let bytes = scripts.iter().map(Script::text_len).sum::<usize>() + script.text_len();
+    if scripts.len() == SCRIPTS_MAX || bytes > CARRIED_BYTES_MAX {
+        return false;
+    }
+    texts.share(&mut script);
+    scripts.push(script);
+    true
 }

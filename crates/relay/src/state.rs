@@ -61,19 +61,21 @@ pub struct State {
     pub history: Vec<u8>,
     /// The mark in the `SCAN` cursors that the session has been given, or 0. The next primary must use a different mark.
     pub cursor_mark: u8,
+    /// The session's `CLIENT ID`, or 0 if it has run on no primary that lets IDs move.
+    pub id: u64,
 }
 
 impl State {
     /// Encodes the state. The result may be longer than [`STATE_BYTES_MAX`].
     pub fn encode(&self) -> Vec<u8> {
-        let (db, cursor_mark) = (self.db.to_string(), self.cursor_mark.to_string());
+        let (db, cursor_mark, id) = (self.db.to_string(), self.cursor_mark.to_string(), self.id.to_string());
         let mut fields = Vec::<(&str, &[u8])>::new();
         match &self.login {
             Login::Anonymous => {}
             Login::Password { user, password } => fields.extend([("user", &user[..]), ("password", password)]),
             Login::Certificate(user) => fields.push(("certified", user)),
         }
-        let others: [(&str, &[u8]); 9] = [
+        let others: [(&str, &[u8]); 10] = [
             ("admitted", if self.is_admitted { b"1" } else { b"" }),
             ("db", db.as_bytes()),
             ("protocol", if self.is_resp3 { b"3" } else { b"2" }),
@@ -83,6 +85,7 @@ impl State {
             ("switches", &self.switches),
             ("history", &self.history),
             ("cursor-mark", cursor_mark.as_bytes()),
+            ("id", id.as_bytes()),
         ];
         fields.extend(others.into_iter().filter(|(_, value)| !value.is_empty()));
         let words: Vec<&[u8]> = fields.into_iter().flat_map(|(name, value)| [name.as_bytes(), value]).collect();
@@ -116,6 +119,7 @@ impl State {
                 b"switches" => state.switches = value,
                 b"history" => state.history = value,
                 b"cursor-mark" => state.cursor_mark = parse_i64(&value)?.try_into().ok()?,
+                b"id" => state.id = parse_i64(&value)?.try_into().ok()?,
                 _ => {}
             }
         }

@@ -29,13 +29,14 @@ fn settings() -> Settings {
         user: "replicator".into(),
         password: "secret".into(),
         is_protected: true,
-        group_name: None,
-        reads_locally: false,
+        run_id: "relay".into(),
+        address: (String::new(), 1),
+        ..Settings::default()
     }
 }
 
 fn arrival(origin: Origin, requests: &[u8]) -> Arrival {
-    let token = SessionToken { state: State::default().encode(), written: 0 };
+    let token = SessionToken { state: State::default().encode(), ..SessionToken::default() };
     Arrival {
         address: "192.0.2.1:1".into(),
         is_local: false,
@@ -116,7 +117,7 @@ impl World {
                     let server = (0..3).find(|server| address(*server) == to).unwrap();
                     assert!(self.clients[id].link.replace(Link { server, ..Link::default() }).is_none());
                 }
-                Action::Avoid(_) => {}
+                Action::Avoid(_) | Action::Abort(_) | Action::Lapse(..) => {}
                 Action::Disconnect(id) => self.clients[id].link = None,
                 Action::RunHere { id, requests, replies, .. } => {
                     self.clients[id].replies.extend(replies);
@@ -198,7 +199,13 @@ impl World {
             match self.follows[link.server] {
                 _ if is_primary && lost == Some(run_id.clone()) => Answer::Gone("closed".into()).encode(&mut out),
                 _ if is_primary => {
-                    Answer::Relaying { run_id, history: self.epoch.to_string(), group: None }.encode(&mut out);
+                    Answer::Relaying {
+                        run_id,
+                        history: self.epoch.to_string(),
+                        group: None,
+                        support: Support::Carried,
+                    }
+                    .encode(&mut out);
                     link.session =
                         Some((Framer::new(link.received, out.buf.len()), State::decode(&token.state).unwrap()));
                 }
@@ -221,12 +228,13 @@ impl World {
         framer.note_executed(link.received - link.input.len() as u64);
         if is_primary {
             if !out.buf.is_empty() {
-                framer.frame(out.parts_mut(), Some(&state.encode()), 0, link.blocked.is_none());
+                framer.frame(out.parts_mut(), &[Note::State(&state.encode())], 0, link.blocked.is_none());
             }
             link.session = Some((framer, state));
         } else {
             let replay = link.blocked.map(|number| format!("{number}\n")).unwrap_or_default();
-            framer.finish(&mut out, &state.encode(), 0, replay.as_bytes());
+            let token = SessionToken { state: state.encode(), ..SessionToken::default() };
+            framer.finish(&mut out, &token, false, replay.as_bytes());
             link.has_reported = true;
         }
         link.down.extend(out.buf);
@@ -440,13 +448,13 @@ fn a_session_with_more_waiting_than_is_kept_is_closed_and_not_resumed_in_the_mid
     for (is_admitted, len, moves) in [cases(true, KEPT_BYTES_MAX), cases(false, crate::BUFFER_BYTES)].concat() {
         let mut relay = answered(Origin::New, ACCEPTED);
         let (mut first, state) = (resp::Out::default(), State { is_admitted, ..State::default() });
-        Framer::new(0, 0).frame(first.parts_mut(), Some(&state.encode()), 0, true);
+        Framer::new(0, 0).frame(first.parts_mut(), &[Note::State(&state.encode())], 0, true);
         relay.handle(0, 0, Event::FromPrimary(&first.buf));
         relay.handle(0, 0, Event::FromClient(&vec![b'x'; len]));
         assert!(!relay.wants_input(0).0);
         forwarded(&mut relay);
         let mut report = resp::Out::default();
-        Framer::new(0, 0).finish(&mut report, b"", 0, b"");
+        Framer::new(0, 0).finish(&mut report, &SessionToken::default(), false, b"");
         relay.handle(0, 0, Event::FromPrimary(&report.buf));
         assert_eq!(relay.is_closing(0), !moves);
     }

@@ -100,6 +100,7 @@ impl EventLoop {
             self.engine.set_clocks(clock::unix_us(), clock::steady_ms());
             let now_ms = self.engine.steady_ms();
             round::begin(&mut self, now_ms);
+            self.services.relay.begin_round(&mut self.engine);
             self.read(&mut events);
             let measured = self.execute();
             self.end_round();
@@ -254,6 +255,7 @@ impl EventLoop {
         if self.engine.conditions().any(Conditions::PAUSED) {
             self.engine.pause_changed();
         }
+        self.engine.tick_subscribers();
         let has_sentinel_subscriber = self.engine.pubsub().channels.contains_key(gate::HELLO_CHANNEL);
         round::tick(self, has_sentinel_subscriber);
         self.services.note_history(&self.engine);

@@ -234,6 +234,7 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
     let (mut run_id, mut entropy) = ([0; 20], [0; 20]);
     fill_random(&mut run_id);
     fill_random(&mut entropy);
+    let run_id = repl::ReplicationId::from_random(run_id).to_string();
     let mut engine = Engine::new(config, word(4), clock::stopwatch_ns);
     engine.set_clocks(clock::unix_us(), clock::steady_ms());
     if !engine.config().aclfile.get().is_empty() {
@@ -253,7 +254,7 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
         membership: Membership::new(entropy, engine.config()),
         replication: Replication::new(&engine, threads.map(WorkerEvent::Replication), freer.clone()),
         quorum: Quorum::new(engine.config(), threads.map(WorkerEvent::Quorum)),
-        relay: crate::drivers::relay::Relay::new(threads.map(WorkerEvent::Relay)),
+        relay: crate::drivers::relay::Relay::new(threads.map(WorkerEvent::Relay), run_id.clone()),
         persistence: Persistence::new(&engine, &threads.map(WorkerEvent::Persistence), &freer),
         sockets: Sockets::default(),
         encryption: Encryption::new(threads.map(WorkerEvent::Tls)),
@@ -269,7 +270,7 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
         facts: Facts {
             started_ms: engine.steady_ms(),
             startup_memory: keyspace::memory::used_memory(),
-            run_id: repl::ReplicationId::from_random(run_id).to_string(),
+            run_id,
             backend: net.backend(),
             executable: std::env::current_exe().map_or(String::new(), |p| p.display().to_string()),
             program,

@@ -84,7 +84,7 @@ impl World {
             address: "192.0.2.9:1".into(),
             is_local: true,
             origin: Origin::New,
-            token: SessionToken { state: State::default().encode(), written: 0 },
+            token: SessionToken { state: State::default().encode(), ..SessionToken::default() },
             requests: WRITE.into(),
             replies: Vec::new(),
         };
@@ -98,7 +98,12 @@ impl World {
                 Action::Connect(id, (_, port)) => _ = self.links.insert(id, (port, false)),
                 Action::Disconnect(id) => _ = self.links.remove(&id),
                 Action::RunHere { .. } => unreachable!("the relay's server never leads"),
-                Action::Avoid(_) | Action::Poll(_) | Action::Warn(_) | Action::Note(_) => {}
+                Action::Avoid(_)
+                | Action::Abort(_)
+                | Action::Lapse(..)
+                | Action::Poll(_)
+                | Action::Warn(_)
+                | Action::Note(_) => {}
             }
         }
     }

@@ -5,6 +5,7 @@
 //! rounds with new groups for so long.
 
 mod faults;
+mod lost_relays;
 mod site;
 
 use super::net::ip;

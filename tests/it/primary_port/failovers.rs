@@ -70,7 +70,7 @@ fn writers_ride_through_the_failovers_of_sentinels() {
 }
 
 /// Three voters, and the `primary-port` of each.
-fn voters(reads: &str) -> (Voters, [u16; 3]) {
+pub(super) fn voters(reads: &str) -> (Voters, [u16; 3]) {
     let (ones, mut voters) = ([(); 3].map(|()| free_port()), Voters(Vec::new()));
     for one in ones {
         let port = one.to_string();
@@ -194,13 +194,26 @@ fn a_scan_misses_nothing_across_a_handover() {
 #[test]
 fn a_session_with_state_that_cannot_move_is_closed() {
     let nodes = group(2, &[]);
-    let states: [&[&str]; 5] =
-        [&["WATCH", "k"], &["MULTI"], &["SUBSCRIBE", "news"], &["CLIENT", "TRACKING", "on"], &["MONITOR"]];
+    let states: [&[&str]; 6] = [
+        &["WATCH", "k"],
+        &["MULTI"],
+        &["SUBSCRIBE", "news", "__redis__:invalidate"],
+        &["CLIENT", "TRACKING", "on"],
+        &["MONITOR"],
+        &["SCRIPT", "DEBUG", "yes"],
+    ];
     let mut sessions = Vec::new();
     for (node, words) in nodes.iter().flat_map(|node| states.map(|words| (node, words))) {
         sessions.push(node.session());
         assert!(!matches!(sessions.last_mut().unwrap().call(words), Value::Error(_)));
     }
+    for node in &nodes {
+        let mut silent = node.session();
+        silent.send(&["CLIENT", "REPLY", "OFF"]);
+        silent.send(&["INCR", "silent"]);
+        sessions.push(silent);
+    }
+    wait_until(PATIENCE, || nodes[0].text(&["GET", "silent"]) == "3");
     // This one has left such a state behind.
     let mut free = nodes[2].session();
     free.ok(&["WATCH", "k"]);

@@ -2,12 +2,15 @@
 
 mod backups;
 mod big_reads;
+mod contact;
 mod failovers;
 mod io_threads;
 mod local_reads;
 mod relaying;
+mod reliance;
 mod rights;
 mod stuck;
+mod subscribers;
 
 use crate::support::{Client, PATIENCE, Server, free_port, ours, wait_until};
 

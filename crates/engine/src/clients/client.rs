@@ -210,7 +210,7 @@ pub enum Class {
 /// One connection.
 #[derive(Debug)]
 pub struct Client {
-    /// Unique for the life of the process; rises with each connection.
+    /// Unique for the life of the process; rises with each connection. Sessions have a range of their own, and keep their IDs when they move.
     pub id: u64,
     /// The peer, `ip:port` or `path:0`.
     pub addr: String,

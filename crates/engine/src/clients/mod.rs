@@ -8,9 +8,11 @@ pub mod blocking;
 mod client;
 pub mod long_values;
 pub mod memory;
+pub(crate) mod moving_subscribers;
 pub mod pause;
 pub mod pubsub;
 pub mod relayed;
+mod relied_scripts;
 pub mod sessions;
 pub mod tracking;
 pub mod transaction;
@@ -110,6 +112,13 @@ impl Clients {
         key
     }
 
+    /// Gives a client an ID that no client has.
+    fn renumber(&mut self, key: ClientKey, id: u64) {
+        let former = std::mem::replace(&mut self[key].id, id);
+        self.by_id.remove(&former);
+        assert!(self.by_id.insert(id, key).is_none(), "the ID is free");
+    }
+
     /// Takes a client out of the table.
     pub fn remove(&mut self, key: ClientKey) -> Option<Box<Client>> {
         let client = self.slab.try_remove(key.0 as usize)?;
@@ -145,17 +154,17 @@ impl Clients {
         self.slab.is_empty()
     }
 
-    /// All clients, oldest first.
+    /// All clients by their IDs: oldest first, and sessions after the others.
     pub fn iter(&self) -> impl Iterator<Item = (ClientKey, &Client)> {
         self.by_id.values().map(|&key| (key, &*self.slab[key.0 as usize]))
     }
 
-    /// The clients with a higher id than `id`, oldest first.
+    /// The clients with a higher ID than `id`, in the order of [`Clients::iter`].
     pub fn newer_than(&self, id: u64) -> impl Iterator<Item = (ClientKey, &Client)> {
         self.by_id.range(id + 1..).map(|(_, &key)| (key, &*self.slab[key.0 as usize]))
     }
 
-    /// The keys of all clients, oldest first.
+    /// The keys of all clients, in the order of [`Clients::iter`].
     pub fn keys(&self) -> Vec<ClientKey> {
         self.by_id.values().copied().collect()
     }

@@ -8,6 +8,7 @@ use crate::store::Store;
 use base::glob::glob_matches;
 use indexmap::{IndexMap, IndexSet};
 use options::notify::Classes;
+use relay::{CARRIED_BYTES_MAX, ITEM_BYTES_MAX, Subscription, SubscriptionKind};
 use resp::{Out, Protocol};
 
 type Names = IndexSet<Box<[u8]>>;
@@ -25,23 +26,14 @@ pub struct Subscriptions {
 }
 
 /// Which of the three name spaces.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
-    /// `SUBSCRIBE`.
-    Channel,
-    /// `PSUBSCRIBE`.
-    Pattern,
-    /// `SSUBSCRIBE`.
-    Shard,
-}
+pub type Kind = SubscriptionKind;
 
-impl Kind {
-    fn words(self) -> (&'static [u8], &'static [u8]) {
-        match self {
-            Kind::Channel => (b"subscribe", b"unsubscribe"),
-            Kind::Pattern => (b"psubscribe", b"punsubscribe"),
-            Kind::Shard => (b"ssubscribe", b"sunsubscribe"),
-        }
+/// The commands that begin and end a subscription of this kind.
+pub(crate) fn commands_of(kind: Kind) -> (&'static [u8], &'static [u8]) {
+    match kind {
+        Kind::Channel => (b"subscribe", b"unsubscribe"),
+        Kind::Pattern => (b"psubscribe", b"punsubscribe"),
+        Kind::Shard => (b"ssubscribe", b"sunsubscribe"),
     }
 }
 
@@ -62,6 +54,24 @@ impl Subscriptions {
     /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.channels.is_empty() && self.patterns.is_empty() && self.shard.is_empty()
+    }
+
+    fn iter(&self) -> impl Iterator<Item = (Kind, &[u8])> {
+        let kinds = [(Kind::Channel, &self.channels), (Kind::Pattern, &self.patterns), (Kind::Shard, &self.shard)];
+        kinds.into_iter().flat_map(|(kind, names)| names.iter().map(move |name| (kind, &**name)))
+    }
+
+    /// Whether a session can take these subscriptions to the next primary. Invalidations cannot move: the next primary tracks no key, and a
+    /// client flushes its cache only when their connection closes.
+    pub(crate) fn can_move(&self) -> bool {
+        !self.channels.contains(crate::clients::tracking::CHANNEL)
+            && self.iter().all(|(_, name)| name.len() <= ITEM_BYTES_MAX)
+            && self.iter().map(|(_, name)| Subscription::size_of(name)).sum::<usize>() <= CARRIED_BYTES_MAX
+    }
+
+    /// The subscriptions, as a session takes them along.
+    pub(crate) fn to_list(&self) -> Vec<Subscription> {
+        self.iter().map(|(kind, name)| Subscription { kind, name: name.to_vec() }).collect()
     }
 
     /// The number that a confirmation of `kind` reports: shard channels are counted apart.
@@ -115,14 +125,19 @@ impl PubSub {
 
     /// Subscribes the running client and confirms it.
     pub fn subscribe(&mut self, clients: &mut Clients, out: &mut Out, kind: Kind, name: &[u8]) {
+        self.add(clients, kind, name);
+        let count = clients.client().subscriptions.count(kind);
+        confirm(confirmations(clients, out), commands_of(kind).0, Some(name), count);
+    }
+
+    /// Subscribes the running client without telling it.
+    pub(crate) fn add(&mut self, clients: &mut Clients, kind: Kind, name: &[u8]) {
         let key = clients.current;
         let client = &mut clients[key];
         if client.subscriptions.of(kind).insert(name.into()) {
             self.of(kind).entry(name.into()).or_default().insert(key);
         }
         client.flags.set(ClientFlags::PUBSUB, true);
-        let count = client.subscriptions.count(kind);
-        confirm(confirmations(clients, out), kind.words().0, Some(name), count);
     }
 
     /// Unsubscribes the running client from `name` and confirms it.
@@ -136,7 +151,7 @@ impl PubSub {
         if client.subscriptions.is_empty() {
             client.flags.set(ClientFlags::PUBSUB, false);
         }
-        confirm(confirmations(clients, out), kind.words().1, Some(name), count);
+        confirm(confirmations(clients, out), commands_of(kind).1, Some(name), count);
     }
 
     /// Unsubscribes the running client from all of a kind; confirms each, or once where there was none.
@@ -145,7 +160,7 @@ impl PubSub {
         let names: Vec<Box<[u8]>> = clients[key].subscriptions.of(kind).iter().cloned().collect();
         if names.is_empty() {
             let count = clients[key].subscriptions.count(kind);
-            confirm(confirmations(clients, out), kind.words().1, None, count);
+            confirm(confirmations(clients, out), commands_of(kind).1, None, count);
         }
         for name in names {
             self.unsubscribe(clients, out, kind, &name);
@@ -171,7 +186,7 @@ impl PubSub {
             client.subscriptions.shard.swap_remove(channel);
             client.flags.set(ClientFlags::PUBSUB, !client.subscriptions.is_empty());
             let count = client.subscriptions.count(Kind::Shard);
-            confirm(clients.messages_of(out, key), Kind::Shard.words().1, Some(channel), count);
+            confirm(clients.messages_of(out, key), commands_of(Kind::Shard).1, Some(channel), count);
         }
     }
 
@@ -193,6 +208,7 @@ impl PubSub {
 
     /// Delivers a message, and returns the number of clients that got it.
     pub fn publish(&self, clients: &mut Clients, out: &mut Out, channel: &[u8], payload: &[u8]) -> usize {
+        clients.sessions.subscribers.note_message(channel, false);
         let mut receivers = 0;
         if let Some(to) = self.channels.get(channel) {
             receivers += to.len();
@@ -213,6 +229,7 @@ impl PubSub {
         channel: &[u8],
         payload: &[u8],
     ) -> Option<(usize, usize)> {
+        clients.sessions.subscribers.note_message(channel, true);
         let to = self.shard.get(channel)?;
         Some((to.len(), deliver(clients, out, to, &[b"smessage", channel, payload])))
     }

@@ -5,10 +5,13 @@
 //! ```
 
 use crate::clients::action::Action;
+use crate::clients::moving_subscribers::MovingSubscribers;
 use crate::clients::relayed::RelayedClients;
+use crate::clients::relied_scripts::{News, ReliedScripts};
 use crate::clients::{Class, Client, ClientFlags, ClientKey, Clients};
 use crate::error::Error;
-use relay::{Framer, Login, NO_EVICT_SWITCH, Origin, STATE_BYTES_MAX, SessionToken, State};
+use crate::scripts::{Scripts, Sha};
+use relay::{Framer, Login, NO_EVICT_SWITCH, Note, Origin, STATE_BYTES_MAX, SessionToken, State, Subscription};
 use resp::{Inserts, Protocol};
 use std::fmt;
 
@@ -27,6 +30,14 @@ pub const FOR_CLIENTS_ONLY: Error =
     Error::fixed("ERR This is a primary-port. Replicas and sentinels have to use the ordinary port");
 /// The marks of cursors are 1 to this. With them a cursor has 53 bits, which a double still holds.
 const CURSOR_MARKS: u8 = 127;
+/// Each process numbers its sessions from a random multiple of 2^32 below this many, so that a session's ID is free on the next primary.
+/// The IDs have at most 52 bits.
+const ID_RANGES: u64 = (1 << 20) - 2;
+
+/// Whether a client ID is one that a server gives to a session. The ordinary clients never reach that range.
+pub(crate) fn is_session_id(id: u64) -> bool {
+    (1 << 32..1 << 53).contains(&id)
+}
 
 /// What all sessions of a server share.
 #[derive(Debug)]
@@ -39,12 +50,22 @@ pub struct Sessions {
     cursor_mark: u8,
     /// The operator has been told of a sentinel on `primary-port`.
     has_warned: bool,
+    /// The last client ID that a new session has got.
+    last_id: u64,
+    pub(crate) subscribers: MovingSubscribers,
 }
 
 impl Sessions {
     pub(crate) fn new(seed: u64) -> Self {
-        let cursor_mark = base::rng::Rng::new(seed).below(CURSOR_MARKS.into()) as u8 + 1;
-        Self { moving: Vec::new(), relayed: RelayedClients::default(), cursor_mark, has_warned: false }
+        let mut rng = base::rng::Rng::new(seed);
+        Self {
+            moving: Vec::new(),
+            relayed: RelayedClients::default(),
+            cursor_mark: rng.below(CURSOR_MARKS.into()) as u8 + 1,
+            has_warned: false,
+            last_id: (rng.below(ID_RANGES) + 1) << 32,
+            subscribers: MovingSubscribers::default(),
+        }
     }
 }
 
@@ -62,13 +83,24 @@ pub struct Session {
     replay: Vec<u8>,
     /// It is there if the session is relayed.
     framer: Option<Framer>,
+    /// See [`SessionToken::link_number`].
+    link_number: u64,
+    /// Whoever takes the session to the next primary carries scripts and subscriptions. A relay of an earlier release does not.
+    is_carried: bool,
+    scripts: ReliedScripts,
+    /// The subscriptions that it had when it began to move.
+    subscriptions: Vec<Subscription>,
+    /// It relies on something that cannot move, and that its client's flags do not show.
+    is_pinned: bool,
 }
 
 /// A session that leaves this server.
 #[derive(Debug)]
 pub struct Leaving {
-    /// What the next primary needs.
+    /// What the next primary needs. For a relayed session it has only the scripts that the relay has not been told of.
     pub token: SessionToken,
+    /// The token's scripts replace those that the relay has been told of.
+    pub drops_scripts: bool,
     /// Whether it has run here.
     pub origin: Origin,
     /// A request to run again before the unread input.
@@ -90,6 +122,16 @@ pub enum Unfit {
     Unvouched,
     /// Its database does not exist here.
     Database,
+    /// Another client has its ID.
+    Id,
+    /// A later link of the same session has arrived first.
+    Superseded,
+    /// One of its scripts cannot be cached here.
+    Script,
+    /// Its user may not have one of its subscriptions here.
+    Subscription,
+    /// It may have missed a message for one of its subscriptions.
+    MissedMessage,
 }
 
 impl fmt::Display for Unfit {
@@ -102,14 +144,34 @@ impl fmt::Display for Unfit {
                 "A certificate names the user, and the primary believes that only of a masteruser who may run ACL SETUSER"
             }
             Self::Database => "The primary lacks the session's database",
+            Self::Id => "Another client of the primary has the session's ID",
+            Self::Superseded => "A later link of the session has arrived",
+            Self::Script => "The primary cannot cache a script that the session relies on",
+            Self::Subscription => "The session's user may not have its subscriptions on the primary",
+            Self::MissedMessage => "The session may have missed a message",
         })
     }
 }
 
 impl Session {
     fn new(state: State, origin: Origin) -> Box<Self> {
-        let switches = ClientFlags::default();
-        Box::new(Self { state, encoded: None, switches, origin, replay: Vec::new(), framer: None })
+        Box::new(Self {
+            state,
+            encoded: None,
+            switches: ClientFlags::default(),
+            origin,
+            replay: Vec::new(),
+            framer: None,
+            link_number: 0,
+            is_carried: true,
+            scripts: ReliedScripts::default(),
+            subscriptions: Vec::new(),
+            is_pinned: false,
+        })
+    }
+
+    fn is_bound(&self) -> bool {
+        self.is_pinned || !self.scripts.can_move()
     }
 
     /// The session has become another user.
@@ -146,11 +208,25 @@ impl Session {
 
 /// Whether a client has state that means nothing on another server, or is being closed.
 pub(crate) fn is_bound(client: &Client) -> bool {
+    client.flags.any(ClientFlags::PUBSUB) || is_bound_besides_subscriptions(client)
+}
+
+/// Whether a client is a subscriber that a planned failover can move.
+pub(crate) fn is_movable_subscriber(client: &Client) -> bool {
+    client.flags.any(ClientFlags::PUBSUB)
+        && client.session.as_ref().is_some_and(|session| session.is_carried)
+        && !is_bound_besides_subscriptions(client)
+        && client.subscriptions.can_move()
+}
+
+fn is_bound_besides_subscriptions(client: &Client) -> bool {
     let transaction = ClientFlags::MULTI | ClientFlags::DIRTY_CAS;
-    let listening = ClientFlags::PUBSUB | ClientFlags::TRACKING | ClientFlags::MONITOR;
+    let listening = ClientFlags::TRACKING | ClientFlags::MONITOR;
     let silent = ClientFlags::REPLY_OFF | ClientFlags::REPLY_SKIP | ClientFlags::REPLY_SKIP_NEXT;
     let others = ClientFlags::DEBUGS | ClientFlags::DEBUGGING | ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY;
-    client.flags.any(transaction | listening | silent | others) || !client.watched.is_empty()
+    client.flags.any(transaction | listening | silent | others)
+        || !client.watched.is_empty()
+        || client.session.as_ref().is_some_and(|session| session.is_bound())
 }
 
 impl Client {
@@ -159,19 +235,31 @@ impl Client {
         self.session.as_ref().is_some_and(|session| session.framer.is_some())
     }
 
+    /// See [`SessionToken::link_number`]. It is 0 once the session has left.
+    pub(crate) fn link_number(&self) -> u64 {
+        self.session.as_ref().map_or(0, |session| session.link_number)
+    }
+
     /// Turns output that is about to leave into frames, if a relay reads it. `executed` counts the bytes of the connection that have run,
     /// where that is known, and `is_all` says that no output stays behind.
     #[inline(never)]
     pub fn frame(&mut self, output: (&mut Vec<u8>, &mut Inserts), executed: Option<u64>, is_all: bool) {
         let Some(mut session) = self.session.take_if(|session| session.framer.is_some()) else { return };
         let mut framer = session.framer.take().expect("it was just seen");
-        let has_changed = framer.has_begun_after(output.0.len()) && session.refresh(self);
+        let has_begun = framer.has_begun_after(output.0.len());
+        let has_changed = has_begun && session.refresh(self);
         if let Some(bytes) = executed {
             framer.note_executed(bytes);
         }
         let waits = self.flags.any(ClientFlags::BLOCKED | ClientFlags::MOVING);
-        let is_at_rest = is_all && executed.is_some() && !waits && !is_bound(self) && session.encoded().is_some();
-        framer.frame(output, session.encoded().filter(|_| has_changed), self.write_offset, is_at_rest);
+        let can_move = !is_bound(self) && !session.is_bound() && session.encoded().is_some();
+        let is_at_rest = is_all && executed.is_some() && !waits && can_move;
+        let news = if has_begun { session.scripts.take_news() } else { News::default() };
+        let mut notes = Vec::new();
+        notes.extend(session.encoded().filter(|_| has_changed).map(Note::State));
+        notes.extend(news.drops_earlier.then_some(Note::NoScripts));
+        notes.extend(news.added.iter().map(Note::Script));
+        framer.frame(output, &notes, self.write_offset, is_at_rest);
         session.framer = Some(framer);
         self.session = Some(session);
     }
@@ -182,7 +270,8 @@ impl Clients {
     /// session moves at once. `certified` is the user that its certificate has made it.
     pub fn begin_session(&mut self, key: ClientKey, history: Option<&str>, certified: Option<&str>) {
         let login = certified.map_or(Login::Anonymous, |name| Login::Certificate(name.into()));
-        let state = State { login, history: history.unwrap_or_default().into(), ..State::default() };
+        let id = if history.is_some() { self.number_session(key) } else { 0 };
+        let state = State { login, history: history.unwrap_or_default().into(), id, ..State::default() };
         let origin = match (history, certified) {
             (Some(_), _) => Origin::Moved,
             (None, Some(_)) => Origin::Certified,
@@ -192,6 +281,57 @@ impl Clients {
         if history.is_none() {
             self[key].flags.set(ClientFlags::MOVING, true);
             self.sessions.moving.push(key);
+        }
+    }
+
+    /// Gives a client the next free ID of this server's sessions, and returns it.
+    fn number_session(&mut self, key: ClientKey) -> u64 {
+        self.sessions.last_id += 1;
+        while self.key_of(self.sessions.last_id).is_some() {
+            self.sessions.last_id += 1;
+        }
+        self.renumber(key, self.sessions.last_id);
+        self.sessions.last_id
+    }
+
+    /// The running client may call this script by its SHA-1 from now on. Ignored unless the client is a session.
+    #[inline]
+    pub(crate) fn note_script(&mut self, sha: &Sha, scripts: &Scripts) {
+        let Some(session) = self.caller_mut().and_then(|client| client.session.as_mut()) else { return };
+        if session.is_carried {
+            session.scripts.add(sha, scripts);
+        } else {
+            session.is_pinned |= scripts.get(sha).is_some();
+        }
+    }
+
+    /// The script cache was flushed. No session may bring the scripts back in a failover.
+    pub(crate) fn forget_scripts(&mut self) {
+        for key in self.keys() {
+            if self[key].session.as_mut().is_some_and(|session| session.scripts.clear()) {
+                self.prompt_frame(key);
+            }
+        }
+    }
+
+    /// Keeps a session from moving. Ignored for other clients.
+    pub(crate) fn pin_session(&mut self, key: ClientKey) {
+        if self[key].session.as_mut().is_some_and(|session| !std::mem::replace(&mut session.is_pinned, true)) {
+            self.prompt_frame(key);
+        }
+    }
+
+    /// Another client has changed what a session's relay needs to know. After a crash the relay acts on the last frame, so an idle session
+    /// gets a frame now.
+    fn prompt_frame(&mut self, key: ClientKey) {
+        let is_running = key == self.current;
+        let Client { session, out, flags, write_offset, .. } = &mut self[key];
+        let gets_frame = is_running || !out.buf.is_empty() || flags.any(ClientFlags::BLOCKED | ClientFlags::MOVING);
+        if let Some(framer) = session.as_mut().and_then(|session| session.framer.as_mut())
+            && !gets_frame
+        {
+            framer.prompt(&mut out.buf, *write_offset);
+            self.note_output(key);
         }
     }
 
@@ -227,26 +367,34 @@ impl Clients {
         self.sessions.cursor_mark
     }
 
-    /// The running client is a session whose relay has just been answered. All output after `answer_end` is framed.
-    pub fn begin_frames(&mut self, answer_end: usize) {
+    /// The running client is a session whose relay has just been answered. All output after `answer_end` is framed. `carries` says
+    /// whether that relay carries scripts and subscriptions.
+    pub fn begin_frames(&mut self, answer_end: usize, carries: bool) {
         let client = &mut self.slab[self.current.0 as usize];
         let framer = Framer::new(client.traffic.received_bytes, answer_end);
-        client.session.as_mut().expect("the session has been restored").framer = Some(framer);
+        let session = client.session.as_mut().expect("the session has been restored");
+        (session.framer, session.is_carried) = (Some(framer), carries);
+        if carries {
+            session.scripts.begin_reports();
+        }
     }
 
     /// Ends a moving session here, and returns what continues it. A session that cannot move is closed instead.
-    pub fn take_session(&mut self, key: ClientKey) -> Option<Leaving> {
+    pub(crate) fn take_session(&mut self, key: ClientKey, scripts: &Scripts) -> Option<Leaving> {
         let client = &mut self[key];
         let mut session = client.session.take()?;
         session.refresh(client);
         client.flags.set(ClientFlags::MOVING | ClientFlags::POSTPONED, false);
-        let Some(state) = session.encoded().filter(|_| !is_bound(client)).map(<[u8]>::to_vec) else {
+        let Some(state) = session.encoded().filter(|_| !is_bound(client) && !session.is_bound()).map(<[u8]>::to_vec)
+        else {
             client.session = Some(session);
             self.close_after_reply(key);
             return None;
         };
-        let Session { origin, replay, framer, .. } = *session;
-        Some(Leaving { token: SessionToken { state, written: client.write_offset }, origin, replay, framer })
+        let Session { origin, replay, framer, scripts: relied, subscriptions, .. } = *session;
+        let News { drops_earlier, added } = relied.into_news(scripts);
+        let token = SessionToken { state, written: client.write_offset, scripts: added, subscriptions, link_number: 0 };
+        Some(Leaving { token, drops_scripts: drops_earlier, origin, replay, framer })
     }
 
     /// `close-clients-on-demotion`: clients of the ordinary ports are to find the new primary. The one whose command has changed the role
@@ -264,8 +412,17 @@ impl Clients {
         }
     }
 
-    /// Gives a client the state of a session, whose last write ended at `written`. The caller has checked it, and logged the client in.
-    pub(crate) fn adopt_session(&mut self, key: ClientKey, state: State, written: u64) {
+    /// Gives a client the state of a session. The caller has checked the state, logged the client in and cached the token's scripts. A client
+    /// that has the session's ID loses it.
+    pub(crate) fn adopt_session(&mut self, key: ClientKey, mut state: State, token: &SessionToken, scripts: &Scripts) {
+        if state.id == 0 {
+            state.id = self.number_session(key);
+        } else {
+            if let Some(holder) = self.key_of(state.id) {
+                self.number_session(holder);
+            }
+            self.renumber(key, state.id);
+        }
         let client = &mut self.slab[key.0 as usize];
         for (letter, flag) in SWITCHES {
             client.flags.set(flag, state.switches.contains(&letter));
@@ -275,18 +432,27 @@ impl Clients {
         client.lib_name = state.lib_name[..].into();
         client.lib_version = state.lib_version[..].into();
         client.db = state.db;
-        client.write_offset = written;
+        client.write_offset = token.written;
         if state.cursor_mark == self.sessions.cursor_mark {
             self.sessions.cursor_mark = state.cursor_mark % CURSOR_MARKS + 1;
         }
-        client.session = Some(Session::new(State { cursor_mark: 0, ..state }, Origin::Moved));
+        let mut session = Session::new(State { cursor_mark: 0, ..state }, Origin::Moved);
+        session.link_number = token.link_number;
+        session.scripts = ReliedScripts::restored(&token.scripts, scripts);
+        client.session = Some(session);
     }
 
     /// A session runs nothing more here, and waits to be taken to the next primary, which runs `replay` first.
-    pub(crate) fn begin_moving(&mut self, key: ClientKey, history: &str, replay: Vec<u8>) {
+    pub(crate) fn begin_moving(
+        &mut self,
+        key: ClientKey,
+        history: &str,
+        replay: Vec<u8>,
+        subscriptions: Vec<Subscription>,
+    ) {
         self[key].flags.set(ClientFlags::MOVING, true);
         let session = self[key].session.as_mut().expect("only sessions move");
-        session.replay = replay;
+        (session.replay, session.subscriptions) = (replay, subscriptions);
         session.state.history = history.into();
         session.encoded = None;
         self.sessions.moving.push(key);

@@ -24,7 +24,7 @@ use spec::Flags;
 use std::collections::BTreeSet;
 
 /// The channel of redirected messages.
-const CHANNEL: &[u8] = b"__redis__:invalidate";
+pub(crate) const CHANNEL: &[u8] = b"__redis__:invalidate";
 
 /// Which keys a tracking client hears of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

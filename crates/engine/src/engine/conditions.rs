@@ -51,6 +51,8 @@ conditions! {
     SLOT_STATS = 20;
     /// A thread works on the value of a key, whose writers wait.
     HELD_KEYS = 21;
+    /// We have just taken the role over, and publishing waits for the subscribers of the former primary.
+    AWAITS_SUBSCRIBERS = 22;
 }
 
 impl Conditions {

@@ -30,7 +30,9 @@ impl Engine {
     /// A transaction or script that began before the pause may keep writing.
     pub(crate) fn freeze_while_paused(&mut self) {
         let may_still_write = !self.store.frozen && self.store.propagation.is_in_transaction();
-        let is_closed = self.pause.holds_writes(self.clock.steady_ms) || self.conditions.any(Conditions::NO_STORAGE);
+        let is_closed = self.pause.holds_writes(self.clock.steady_ms)
+            || self.conditions.any(Conditions::NO_STORAGE)
+            || self.conditions.any(Conditions::AWAITS_SUBSCRIBERS) && self.publishes_events();
         self.store.frozen = is_closed && !may_still_write;
     }
 }

@@ -113,7 +113,16 @@ impl Engine {
     }
 
     fn client_may_run(&self, client: ClientKey, words: &[&str]) -> bool {
-        let request = Kept::of_words(words.iter().map(|word| word.as_bytes()));
+        self.client_may_send(client, words.iter().map(|word| word.as_bytes()))
+    }
+
+    /// Like [`Engine::may_run`], for any client and for words that need not be text.
+    pub(crate) fn client_may_send<'a>(
+        &self,
+        client: ClientKey,
+        words: impl ExactSizeIterator<Item = &'a [u8]>,
+    ) -> bool {
+        let request = Kept::of_words(words);
         let args = request.args();
         self.table.resolve(&args).is_ok_and(|command| self.check_rights(client, &Request::new(command, &args)).is_ok())
     }

@@ -1,23 +1,49 @@
-//! The steps of a [session](crate::clients::sessions) that need more than its client: logging in again, and leaving a blocking command.
+//! The steps of a [session](crate::clients::sessions) that need more than its client: its login, its scripts, its subscriptions, and
+//! leaving a blocking command.
 
-use super::Engine;
 use super::commands::connection::check_name;
-use crate::clients::Client;
-use crate::clients::sessions::{Unfit, is_bound};
+use super::{Action, Conditions, Engine};
+use crate::clients::moving_subscribers::ANNOUNCEMENT;
+use crate::clients::pause::Holder;
+use crate::clients::pubsub::commands_of;
+use crate::clients::sessions::{Leaving, Unfit, is_bound, is_movable_subscriber, is_session_id};
+use crate::clients::{Client, ClientKey};
 use crate::engine::ClientFlags;
-use relay::{Login, REPLAY_BYTES_MAX, State};
+use crate::scripts::sha_of;
+use crate::table::Command;
+use crate::table::request::RequestFlags;
+use options::notify::Classes;
+use relay::{Login, REPLAY_BYTES_MAX, Script, SessionToken, State, Subscription};
 use resp::Protocol;
+use spec::Flags;
+use std::cmp::Ordering;
 
 impl Engine {
-    /// Makes the running client the session that has this state, whoever it was before. `may_vouch` says whether whoever brings the state
-    /// is believed that a certificate names the user.
+    /// Makes the running client the session that has this state and this token, whoever it was before. The client has the session's address.
+    /// `may_vouch` says whether whoever brings the state is believed that a certificate names the user.
     ///
     /// # Errors
     /// If the session does not fit this server. The client may have lost its login then.
-    pub fn restore_session(&mut self, state: State, written: u64, may_vouch: bool) -> Result<(), Unfit> {
+    pub fn restore_session(&mut self, mut state: State, token: &SessionToken, may_vouch: bool) -> Result<(), Unfit> {
         let key = self.clients.current;
         if [&state.name, &state.lib_name, &state.lib_version].iter().any(|name| check_name(name).is_err()) {
             return Err(Unfit::Malformed);
+        }
+        if state.id != 0 && !is_session_id(state.id) {
+            return Err(Unfit::Malformed);
+        }
+        // A client with the session's ID and address is another link of the same session. The relay has given one of the two up.
+        let mut earlier_link = self.clients.key_of(state.id);
+        if let Some(other) = earlier_link {
+            if self.clients[other].addr != self.clients[key].addr {
+                return Err(Unfit::Id);
+            }
+            match self.clients[other].link_number().cmp(&token.link_number) {
+                Ordering::Less => {}
+                Ordering::Greater => return Err(Unfit::Superseded),
+                // A relay of an earlier release does not number its links, so either may be the one that it has kept.
+                Ordering::Equal => (state.id, earlier_link) = (0, None),
+            }
         }
         if state.db >= self.store.keyspace.databases() {
             return Err(Unfit::Database);
@@ -32,18 +58,60 @@ impl Engine {
         if !is_known {
             return Err(Unfit::Login);
         }
+        let may_subscribe = |Subscription { kind, name }: &Subscription| {
+            self.client_may_send(key, [commands_of(*kind).0, name].into_iter())
+        };
+        if !token.subscriptions.iter().all(may_subscribe) {
+            return Err(Unfit::Subscription);
+        }
+        if !token.scripts.iter().all(|script| self.restore_script(script)) {
+            return Err(Unfit::Script);
+        }
+        for Subscription { kind, name } in &token.subscriptions {
+            self.pubsub.add(&mut self.clients, *kind, name);
+        }
+        if let Some(other) = earlier_link {
+            self.close(other);
+        }
         self.store.db = state.db;
         self.out.protocol = if state.is_resp3 { Protocol::V3 } else { Protocol::V2 };
-        self.clients.adopt_session(key, state, written);
+        self.clients.adopt_session(key, state, token, &self.scripts);
         self.store.no_touch = self.clients.caller_has(ClientFlags::NO_TOUCH);
         Ok(())
+    }
+
+    /// Caches a script of an arriving session, and returns whether that has worked.
+    fn restore_script(&mut self, script: &Script) -> bool {
+        let text: &[u8] = match &script.text {
+            // The text is not looked at.
+            Some(_) | None if self.scripts.get(&script.sha).is_some() => &[],
+            // A suspended script has the interpreter.
+            Some(text) if sha_of(text) == script.sha && !self.script_suspended() => text,
+            Some(_) | None => return false,
+        };
+        self.scripts.restore_script(self.script_terms(), &script.sha, text, script.is_kept)
+    }
+
+    /// Ends a moving session here, and returns what continues it. A session that cannot move is closed instead.
+    pub fn take_session(&mut self, key: ClientKey) -> Option<Leaving> {
+        self.clients.take_session(key, &self.scripts)
     }
 
     /// This server has given up the role of primary, which it had under this replication ID. No session runs another request here.
     pub fn move_sessions(&mut self, history: &str) {
         let runs = |client: &Client| client.session.is_some() && !client.flags.any(ClientFlags::MOVING);
         let keys: Vec<_> = self.clients.iter().filter(|(_, client)| runs(client)).map(|(key, _)| key).collect();
+        let is_planned = self.status.hands_over || self.pause.is_held_by(Holder::Sentinel, self.clock.steady_ms);
+        let moves_subscribers = is_planned && self.clients.sessions.subscribers.is_announced();
+        let mut subscribers = 0;
         for key in keys {
+            let mut subscriptions = Vec::new();
+            if moves_subscribers && self.moves_as_subscriber(&self.clients[key]) {
+                // As a replica this server would deliver the next primary's messages too.
+                subscriptions = self.clients[key].subscriptions.to_list();
+                self.forget_subscriptions(key);
+                subscribers += 1;
+            }
             if is_bound(&self.clients[key]) && !self.clients[key].flags.any(ClientFlags::BLOCKED) {
                 self.clients.close_after_reply(key);
                 continue;
@@ -61,7 +129,86 @@ impl Engine {
                 self.blocking.forget(&mut self.store, key);
                 self.clients[key].flags.set(ClientFlags::BLOCKED, false);
             }
-            self.clients.begin_moving(key, history, replay);
+            self.clients.begin_moving(key, history, replay, subscriptions);
         }
+        // The subscribers come back if this server takes its role back.
+        self.clients.sessions.subscribers.announce(self.clock.steady_ms, subscribers);
+    }
+
+    // Subscribers in a planned failover.
+
+    /// The clients of a stopping server's own port are about to lose their connections, so the next primary must not wait for them.
+    fn moves_as_subscriber(&self, client: &Client) -> bool {
+        is_movable_subscriber(client) && (client.is_relay_link() || !self.status.is_stopping)
+    }
+
+    /// A planned failover begins: tells the replicas how many subscribers the next primary is to wait for.
+    pub(crate) fn announce_subscribers(&mut self) {
+        if self.store.is_replica {
+            return;
+        }
+        let count = self.clients.iter().filter(|(_, client)| self.moves_as_subscriber(client)).count();
+        // An announcement of 0 cancels that of a failover which was called off.
+        if count > 0 || self.clients.sessions.subscribers.is_announced() {
+            self.clients.sessions.subscribers.announce(self.clock.steady_ms, count);
+            // Like a message, the announcement goes into the stream although it changes no data.
+            let mut request = Vec::new();
+            resp::encode_command(&mut request, [&b"PING"[..], format!("{ANNOUNCEMENT}{count}").as_bytes()].into_iter());
+            self.store.fx.always();
+            self.propagate(self.store.propagation.selected().unwrap_or(0), &request);
+            // The successor must acknowledge this too, and would otherwise do so only within a second.
+            self.clients.actions.push_back(Action::AskReplicas);
+        }
+    }
+
+    /// The server's role has changed.
+    pub(super) fn expect_subscribers(&mut self) {
+        if self.store.is_replica {
+            self.clients.sessions.subscribers.demote();
+        } else {
+            self.clients.sessions.subscribers.promote(self.clock.steady_ms);
+        }
+        self.review_subscribers();
+    }
+
+    /// A session with these subscriptions has come from this server's predecessor. Returns whether it has missed no message.
+    pub fn admit_subscriber(&mut self, subscriptions: &[Subscription]) -> bool {
+        let has_missed_nothing = self.clients.sessions.subscribers.admit(self.clock.steady_ms, subscriptions);
+        self.review_subscribers();
+        has_missed_nothing
+    }
+
+    /// Ends the wait for subscribers when its time is up. Call it with each tick.
+    pub fn tick_subscribers(&mut self) {
+        if self.clients.sessions.subscribers.are_expected() || self.conditions.any(Conditions::AWAITS_SUBSCRIBERS) {
+            self.clients.sessions.subscribers.advance(self.clock.steady_ms);
+            self.review_subscribers();
+        }
+    }
+
+    fn review_subscribers(&mut self) {
+        let holds = self.clients.sessions.subscribers.hold_publishing();
+        if holds != self.conditions.any(Conditions::AWAITS_SUBSCRIBERS) {
+            self.conditions.set(Conditions::AWAITS_SUBSCRIBERS, holds);
+            self.freeze_while_paused();
+            if !holds {
+                self.clients.actions.push_back(Action::ResumePostponed);
+            }
+        }
+    }
+
+    /// Whether a change of the data can publish a keyspace event.
+    pub(super) fn publishes_events(&self) -> bool {
+        self.store.event_classes.any(Classes::KEYSPACE) || self.store.event_classes.any(Classes::KEYEVENT)
+    }
+
+    /// Whether a request has to wait, because it could publish a message before the former primary's subscribers are here.
+    #[inline]
+    pub(super) fn waits_for_subscribers(&self, command: &Command, request_flags: RequestFlags) -> bool {
+        // A script that declares its flags counts as a write, and so does a transaction with such a script.
+        let may_hide_message = || command.program.is_some() || command.flags.has(Flags::RUNS_QUEUED);
+        self.conditions.any(Conditions::AWAITS_SUBSCRIBERS)
+            && (request_flags.any.has(Flags::MAY_REPLICATE)
+                || request_flags.any.has(Flags::WRITE) && (may_hide_message() || self.publishes_events()))
     }
 }

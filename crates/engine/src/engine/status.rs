@@ -32,6 +32,10 @@ pub struct Status {
     pub quorum_voters: u8,
     /// The name of the commit quorum.
     pub quorum_group: Option<u64>,
+    /// The server is a primary that is handing its role over.
+    pub hands_over: bool,
+    /// The server has been told to stop.
+    pub is_stopping: bool,
     /// Connections named `sentinel-…` get an error for `PING`, so that sentinels replace a primary that cannot commit.
     pub fails_sentinel_pings: bool,
     /// Those of [`Conditions::OF_STATUS`] that hold.
@@ -57,6 +61,8 @@ impl Status {
             leads_quorum: false,
             quorum_voters: config.quorum_voters.get() as u8,
             quorum_group: config.quorum_group.0,
+            hands_over: false,
+            is_stopping: false,
             fails_sentinel_pings: false,
             conditions: Conditions::default(),
             disk_error: error::MISCONF,
@@ -100,7 +106,11 @@ impl Engine {
         }
         self.conditions.replace(Conditions::OF_STATUS, status.conditions);
         self.freeze_while_paused();
+        let begins_handover = status.hands_over && !self.status.hands_over;
         self.status = status;
+        if begins_handover {
+            self.announce_subscribers();
+        }
     }
 
     /// The server has another role or another primary. Clients that rely on the old one are sent away.
@@ -120,5 +130,8 @@ impl Engine {
         }
         self.stats.promotions += u64::from(was_replica && !status.is_replica);
         self.store.is_replica = status.is_replica;
+        if status.is_replica != was_replica {
+            self.expect_subscribers();
+        }
     }
 }

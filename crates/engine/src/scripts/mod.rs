@@ -23,13 +23,17 @@ use base::rng::Rng;
 use declared::Declared;
 use options::Config;
 use script::{CompileError, Function, Vm};
+use sha1::{Digest, Sha1};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The SHA-1 of a script's text.
-pub type Sha = [u8; 20];
+pub type Sha = relay::Sha;
 
 /// Scripts that came with EVAL and are kept; the one that was used longest ago goes first. Those of SCRIPT LOAD stay.
 const EVALS_MAX: usize = 500;
+/// Sessions that arrive from another primary may bring the number of such scripts up to this.
+const ARRIVED_EVALS_MAX: usize = 4 * EVALS_MAX;
 /// So many of them go when memory is short.
 const EVICTED_TOGETHER: usize = 16;
 /// Bytes of memory that an interpreter may use at least for what our primary has room for.
@@ -39,12 +43,20 @@ const MEMORY_MAX: usize = 512 << 20;
 #[derive(Debug)]
 pub struct Cached {
     /// Its text.
-    pub body: Box<[u8]>,
+    pub body: Arc<[u8]>,
     /// What it declares of itself.
     pub declared: Option<Declared>,
     function: Function,
     /// When it was used last, if it may be evicted.
     used: Option<u64>,
+}
+
+impl Cached {
+    /// Whether it came with `SCRIPT LOAD`, and so is never evicted.
+    #[inline]
+    pub fn is_kept(&self) -> bool {
+        self.used.is_none()
+    }
 }
 
 /// The limits under which code is compiled and run.
@@ -87,6 +99,11 @@ pub struct Scripts {
     pub discarded: Vec<Vm>,
     /// Seeds the interpreters.
     rng: Rng,
+}
+
+/// The SHA-1 of a script's text.
+pub fn sha_of(body: &[u8]) -> Sha {
+    Sha1::digest(body).into()
 }
 
 /// The bytes that forty hexadecimal digits stand for.
@@ -201,6 +218,17 @@ impl Scripts {
 
     /// Compiles a script if it is not cached. `keep` says that it must not be evicted.
     pub fn cache_script(&mut self, terms: Terms, sha: &Sha, body: &[u8], keep: bool) -> Result {
+        self.cache(terms, sha, body, keep, true)
+    }
+
+    /// Like [`Scripts::cache_script`], for a session that arrives. It evicts nothing, since the victim could be a script that another
+    /// session has just brought. Returns whether the script is cached.
+    pub(crate) fn restore_script(&mut self, terms: Terms, sha: &Sha, body: &[u8], keep: bool) -> bool {
+        let has_room = keep || self.by_use.len() < ARRIVED_EVALS_MAX || self.cache.contains_key(sha);
+        has_room && self.cache(terms, sha, body, keep, false).is_ok()
+    }
+
+    fn cache(&mut self, terms: Terms, sha: &Sha, body: &[u8], keep: bool, may_evict: bool) -> Result {
         if let Some(cached) = self.cache.get_mut(sha) {
             if keep && let Some(used) = cached.used.take() {
                 self.by_use.remove(&used);
@@ -210,12 +238,13 @@ impl Scripts {
         let (declared, code) = Declared::of_script(body)?;
         let mut vm = self.take_vm(terms, Kind::Scripts);
         let mut compiled = vm.compile(code);
-        while compiled == Err(CompileError::NoMemory) && self.evict(&mut vm, EVICTED_TOGETHER) {
+        while compiled == Err(CompileError::NoMemory) && may_evict && self.evict(&mut vm, EVICTED_TOGETHER) {
             vm.collect();
             compiled = vm.compile(code);
         }
-        if !keep && self.by_use.len() >= EVALS_MAX {
-            self.evict(&mut vm, 1);
+        if may_evict && !keep && self.by_use.len() >= EVALS_MAX {
+            // A cache that sessions have overfilled shrinks by one with each new script.
+            self.evict(&mut vm, if self.by_use.len() > EVALS_MAX { 2 } else { 1 });
         }
         self.give_vm(Kind::Scripts, vm);
         let function = compiled.map_err(|error| {

@@ -131,7 +131,7 @@ impl World {
             reads: 0,
         };
         for id in 0..sessions {
-            let token = SessionToken { state: State::default().encode(), written: 0 };
+            let token = SessionToken { state: State::default().encode(), ..SessionToken::default() };
             let (address, origin) = ("192.0.2.1:1".into(), Origin::Moved);
             world.relay.add(
                 0,
@@ -181,7 +181,7 @@ impl World {
     fn poll_session(&mut self, id: usize) {
         let link = self.links[id.min(self.clients.len())].as_mut();
         if id == QUESTIONS {
-            return link.into_iter().for_each(|link| self.relay.take_questions(&mut link.up));
+            return link.into_iter().for_each(|link| self.relay.take_output(QUESTIONS, &mut link.up));
         }
         self.relay.classify_requests(self.now_ms, id, &self.replica);
         if let Some(link) = link {
@@ -237,7 +237,7 @@ impl World {
         }
         if let Some(framer) = link.framer.as_mut().filter(|_| !out.buf.is_empty()) {
             framer.note_executed(link.executed);
-            framer.frame(out.parts_mut(), None, 0, true);
+            framer.frame(out.parts_mut(), &[], 0, true);
         }
         link.down.append(&mut out.buf);
     }

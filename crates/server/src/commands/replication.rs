@@ -224,6 +224,12 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if a.get(1).is_some_and(|option| is(option, relay::QUESTION)) {
         return super::relay::tell_offset(services, e, a);
     }
+    if a.get(1).is_some_and(|option| is(option, relay::CONTACT_OPTION)) {
+        return super::relay::open_contact(services, e, a);
+    }
+    if a.get(1).is_some_and(|option| is(option, relay::BUSY_OPTION)) {
+        return super::relay::hear_busy(services, e, a);
+    }
     // Recognize a recent Redis, which announces no version. It sends this option only from 8.8 on, and only if it loads without a disk.
     // Redis ignores the error that the loop below returns for the option.
     if a.iter_from(1).step_by(2).any(|option| is(option, "rdb-no-checksum")) {

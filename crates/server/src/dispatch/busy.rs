@@ -1,7 +1,7 @@
-//! Tells the other voters that the event loop is busy with a slow command. A thread does this, because the busy event loop cannot.
+//! Tells other servers that the event loop is busy with a slow command. A thread does this, because the busy event loop cannot.
 //!
 //! ```text
-//!   event loop ── the notice ─► rk-busy: is the loop in one round, and using the processor? ─► rk-notice, one for each voter
+//!   event loop ── the notice ─► rk-busy: is the loop in one round, and using the processor? ─► rk-notice, one for each server
 //! ```
 //! The watcher reads the count of rounds and the loop's CPU clock, so a command costs nothing extra. An event loop that waits for a
 //! disk or sleeps uses no processor time, and a frozen process runs no thread. Neither sends a notice.
@@ -9,7 +9,7 @@
 use super::Context;
 use crate::os::dialer::{self, Age};
 use crate::os::log::log;
-use crate::os::{process, worker};
+use crate::os::{clock, process, worker};
 use client::Connection;
 use member::HostPort;
 use member::quorum::BusyNotice;
@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, TrySendError, channel, sync_channel};
 use std::time::{Duration, Instant};
 use sys::scheduling::CpuClock;
@@ -42,11 +43,13 @@ struct Delivery {
     source: Option<IpAddr>,
 }
 
-/// The event loop's end of the thread `rk-busy`, which runs while the server is a voter.
+/// The event loop's end of a thread `rk-busy`, which runs while there is a notice. The commit quorum has one, and `primary-port` another.
 #[derive(Default)]
 pub struct Watcher {
     thread: Option<Sender<Delivery>>,
     is_failure_logged: bool,
+    /// When the thread last found a notice due, on the steady clock.
+    noticed_ms: Arc<AtomicI64>,
 }
 
 impl Watcher {
@@ -54,7 +57,7 @@ impl Watcher {
     pub fn set(&mut self, cx: &Context, notice: Option<BusyNotice>) {
         let Some(notice) = notice else { return self.thread = None };
         if self.thread.is_none() {
-            match start() {
+            match start(self.noticed_ms.clone()) {
                 Ok(thread) => self.thread = Some(thread),
                 Err(error) if !std::mem::replace(&mut self.is_failure_logged, true) => {
                     log!(Warning, "Commit quorum: a slow command may cause a failover, since {error}");
@@ -65,11 +68,16 @@ impl Watcher {
         // If the thread has ended, the next notice starts another.
         self.thread.take_if(|thread| thread.send(Delivery::new(cx, notice)).is_err());
     }
+
+    /// When the event loop was last found busy, on the steady clock.
+    pub fn noticed_ms(&self) -> i64 {
+        self.noticed_ms.load(Ordering::Relaxed)
+    }
 }
 
-fn start() -> io::Result<Sender<Delivery>> {
+fn start(noticed_ms: Arc<AtomicI64>) -> io::Result<Sender<Delivery>> {
     let (clock, (sender, deliveries)) = (CpuClock::of_this_thread()?, channel());
-    worker::run("rk-busy", move || watch(clock, &deliveries), || {})?;
+    worker::run("rk-busy", move || watch(clock, &deliveries, &noticed_ms), || {})?;
     Ok(sender)
 }
 
@@ -97,7 +105,7 @@ impl Detector {
     }
 }
 
-fn watch(clock: CpuClock, deliveries: &Receiver<Delivery>) {
+fn watch(cpu_clock: CpuClock, deliveries: &Receiver<Delivery>, noticed_ms: &AtomicI64) {
     let Ok(mut delivery) = deliveries.recv().map(Arc::new) else { return };
     let (mut detector, mut senders) = (Detector::default(), BTreeMap::new());
     loop {
@@ -107,7 +115,8 @@ fn watch(clock: CpuClock, deliveries: &Receiver<Delivery>) {
                 delivery = Arc::new(next);
             }
             Err(RecvTimeoutError::Timeout) => {
-                if clock.read().is_ok_and(|cpu_time| detector.sample(process::rounds(), cpu_time)) {
+                if cpu_clock.read().is_ok_and(|cpu_time| detector.sample(process::rounds(), cpu_time)) {
+                    noticed_ms.store(clock::steady_ms(), Ordering::Relaxed);
                     notify_all(&delivery, &mut senders);
                 }
             }

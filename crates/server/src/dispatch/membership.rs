@@ -236,6 +236,8 @@ impl Membership {
             leads_quorum: status.leads_quorum,
             quorum_voters: status.quorum_voters,
             quorum_group: status.quorum_group,
+            hands_over: status.role == Role::Primary && status.has(Reason::Handover),
+            is_stopping: self.stop_deadline_ms().is_some(),
             fails_sentinel_pings: status.fails_sentinel_pings,
             conditions,
             disk_error: if status.has(Reason::AofFailed) { self.aof_error() } else { error::MISCONF },

@@ -16,10 +16,17 @@ pub fn resume(
     may_vouch: bool,
 ) -> Result<(), Unfit> {
     let state = State::decode(&token.state).ok_or(Unfit::Malformed)?;
+    if !token.subscriptions.is_empty() {
+        // The engine knows only the messages since its own promotion, so the session must come straight from the primary before it.
+        let is_from_predecessor = membership.history().second_id.as_str().as_bytes() == state.history;
+        if !is_from_predecessor || !engine.admit_subscriber(&token.subscriptions) {
+            return Err(Unfit::MissedMessage);
+        }
+    }
     // Refuse the session if this server lacks its last write. The client would not see that write, although `WAIT` would confirm it.
     if token.written > 0 && !membership.holds(&state.history, token.written) {
         return Err(Unfit::LostWrite);
     }
     let state = State { history: membership.history().id.as_str().into(), ..state };
-    engine.restore_session(state, token.written, may_vouch)
+    engine.restore_session(state, token, may_vouch)
 }

@@ -401,6 +401,9 @@ fn pause(e: &mut Engine, a: &Args) -> Result {
     }
     let until_ms = e.clock.steady_ms.checked_add(ms).ok_or(error::TIMEOUT_NOT_INTEGER)?;
     let holder = if e.client().flags.any(ClientFlags::SENTINEL) { Holder::Sentinel } else { Holder::Client };
+    if holder == Holder::Sentinel && !e.pause.is_held_by(holder, e.clock.steady_ms) {
+        e.announce_subscribers();
+    }
     e.pause_begin(holder, until_ms, writes_only);
     e.out.ok();
     Ok(())
@@ -576,6 +579,10 @@ fn tracking(e: &mut Engine, a: &Args) -> Result {
     let options = TrackingOptions::parse(e, a)?;
     if on_off(&a[2])? {
         let interest = options.interest(e.client().tracking.as_deref())?;
+        // A library flushes its cache when the connection that gets the invalidations closes, so that connection must not move.
+        if let Some(receiver) = interest.redirect.and_then(|id| e.clients.key_of(id)) {
+            e.clients.pin_session(receiver);
+        }
         e.tracker().track(interest);
     } else {
         let key = e.clients.current;

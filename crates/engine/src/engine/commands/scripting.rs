@@ -10,11 +10,10 @@ use crate::engine::scripts::Program;
 use crate::engine::sharing::Deleted;
 use crate::error::{self, Error, Result, up_to_zero};
 use crate::rdb::VERSION_PLAIN;
-use crate::scripts::{RestorePolicy, Sha, library_name, parse_sha, sha_text};
+use crate::scripts::{RestorePolicy, library_name, parse_sha, sha_of, sha_text};
 use base::glob::glob_matches;
 use resp::Args;
 use script::Kind;
-use sha1::{Digest, Sha1};
 
 /// The handlers of this family.
 pub(in crate::engine) const COMMANDS: super::Family = &[
@@ -44,10 +43,6 @@ pub(in crate::engine) const COMMANDS: super::Family = &[
 
 const NO_LIBRARIES: &[&[u8]] = &[];
 
-fn sha_of(body: &[u8]) -> Sha {
-    Sha1::digest(body).into()
-}
-
 /// The number of keys, which the third argument tells.
 fn keys_of(a: &Args) -> Result<usize> {
     let keys = int(&a[2])?;
@@ -65,6 +60,7 @@ fn eval(e: &mut Engine, host: &mut dyn Host, a: &Args, read_only: bool) -> Resul
     let keys = keys_of(a)?;
     let sha = sha_of(&a[1]);
     e.scripts.cache_script(e.script_terms(), &sha, &a[1], false)?;
+    e.clients.note_script(&sha, &e.scripts);
     e.run_program(host, Program::Script(&sha), a, (3, keys), read_only)
 }
 
@@ -85,6 +81,7 @@ fn evalsha(e: &mut Engine, host: &mut dyn Host, a: &Args, read_only: bool) -> Re
     e.show_monitors(a);
     let sha = parse_sha(&a[1]).ok_or(error::NO_SCRIPT)?;
     let keys = keys_of(a)?;
+    e.clients.note_script(&sha, &e.scripts);
     e.run_program(host, Program::Script(&sha), a, (3, keys), read_only)
 }
 
@@ -103,6 +100,7 @@ fn fcall(e: &mut Engine, host: &mut dyn Host, a: &Args, read_only: bool) -> Resu
 fn script_load(e: &mut Engine, a: &Args) -> Result {
     let sha = sha_of(&a[2]);
     e.scripts.cache_script(e.script_terms(), &sha, &a[2], true)?;
+    e.clients.note_script(&sha, &e.scripts);
     e.out.bulk(sha_text(&sha).as_bytes());
     Ok(())
 }
@@ -128,8 +126,11 @@ fn script_debug(e: &mut Engine, a: &Args) -> Result {
 fn script_exists(e: &mut Engine, a: &Args) -> Result {
     e.out.array(a.len() - 2);
     for sha in a.iter_from(2) {
-        let there = parse_sha(sha).is_some_and(|sha| e.scripts.get(&sha).is_some());
-        e.out.int(i64::from(there));
+        let cached = parse_sha(sha).filter(|sha| e.scripts.get(sha).is_some());
+        if let Some(sha) = &cached {
+            e.clients.note_script(sha, &e.scripts);
+        }
+        e.out.int(i64::from(cached.is_some()));
     }
     Ok(())
 }
@@ -146,6 +147,7 @@ fn script_flush(e: &mut Engine, a: &Args) -> Result {
         return Err(Error::fixed("ERR SCRIPT FLUSH only support SYNC|ASYNC option"));
     }
     e.scripts.flush_scripts();
+    e.clients.forget_scripts();
     e.out.ok();
     Ok(())
 }

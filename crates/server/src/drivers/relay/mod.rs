@@ -6,6 +6,7 @@
 //!   another relay's session ── this server does not serve ──► a report to that relay
 //! ```
 
+mod contacts;
 mod data;
 mod limits;
 mod names;
@@ -18,16 +19,18 @@ use crate::io::{Conn, Connections, Peer, PeerEnd};
 use crate::listening::is_local;
 use crate::os::log::log;
 use crate::os::worker::LoopHandle;
+use contacts::Contacts;
 use data::ReplicaData;
 use engine::clients::relayed::Relayed;
 use engine::clients::sessions::Leaving;
 use engine::clients::{ClientFlags, ClientKey};
+use engine::engine::Engine;
 use limits::{Breach, Stalled};
 use names::Names;
 use net::{ConnId, DataSlot, SendFlags};
 use options::values::PrimaryPortReads;
 use outflow::Outflow;
-use relay::{Action, Arrival, Event, HostPort, Place, QUESTIONS, SessionId, SessionToken, Settings, View};
+use relay::{Action, Arrival, CONTACT, Event, HostPort, Place, QUESTIONS, SessionId, SessionToken, Settings, View};
 use repl::ReplicationId;
 use std::collections::VecDeque;
 use std::io;
@@ -95,6 +98,13 @@ pub struct Relay {
     sessions: Vec<Option<Sockets>>,
     /// The link on which local reads send their questions to the primary.
     questions: Link,
+    /// The link that keeps up the contact with the primary of a commit quorum.
+    contact: Link,
+    /// As a primary, the contacts with other relays.
+    pub contacts: Contacts,
+    run_id: String,
+    /// The bytes that replication had brought at the last round.
+    replicated_bytes: u64,
     /// The session of each link, by the link's index.
     owners: Vec<SessionId>,
     view_inputs: Option<ViewInputs>,
@@ -107,13 +117,17 @@ pub struct Relay {
 
 impl Relay {
     /// No session yet.
-    pub fn new(threads: LoopHandle<Resolved>) -> Self {
+    pub fn new(threads: LoopHandle<Resolved>, run_id: String) -> Self {
         let (core, names) = (relay::Relay::default(), Names::new(threads));
         Self {
             core,
             names,
             sessions: Vec::new(),
             questions: Link::None,
+            contact: Link::None,
+            contacts: Contacts::default(),
+            run_id,
+            replicated_bytes: 0,
             owners: Vec::new(),
             view_inputs: None,
             reported: VecDeque::new(),
@@ -137,10 +151,27 @@ impl Relay {
     /// When the next round is due.
     #[inline]
     pub fn wake_ms(&self) -> Option<i64> {
-        if self.core.is_empty() { None } else { self.core.wake_ms().into_iter().chain(self.core.reads_wake_ms()).min() }
+        if self.core.is_empty() {
+            return self.contacts.wake_ms();
+        }
+        [self.core.wake_ms(), self.core.reads_wake_ms(), self.contacts.wake_ms()].into_iter().flatten().min()
+    }
+
+    /// The server with this run ID is busy with a slow command. It may be this server's primary, or one of its relays.
+    pub fn hear_busy(&mut self, now_ms: i64, run_id: &str) {
+        self.core.hear_busy(now_ms, run_id);
+        self.contacts.hear_busy(now_ms, run_id);
     }
 
     // The steps of a round.
+
+    /// Before any input is read: closes the links of relays that have given this server up.
+    #[inline]
+    pub fn begin_round(&mut self, engine: &mut Engine) {
+        if !self.contacts.is_empty() {
+            self.contacts.begin_round(engine);
+        }
+    }
 
     /// Tells local reads that the batch has applied the replication stream from the offset `start` on, and has changed these keys.
     pub fn note_stream(&mut self, membership: &Membership, start: u64, keys: impl Iterator<Item = Option<u64>>) {
@@ -156,6 +187,14 @@ impl Relay {
         if !self.core.is_empty() || !cx.engine.sessions().moving.is_empty() {
             self.advance(cx);
         }
+        if !self.contacts.is_empty() {
+            self.contacts.check(cx);
+            self.update_notice(cx, false);
+        }
+    }
+
+    fn update_notice(&mut self, cx: &Context, renews: bool) {
+        self.contacts.update_notice(cx, &self.run_id, self.core.contacted_primary(), renews);
     }
 
     #[inline(never)]
@@ -167,6 +206,9 @@ impl Relay {
         let serves = cx.membership.serving_history().is_some();
         let (is_linked, history, group) = (member.is_linked(), member.history().id, cx.membership.group());
         let reads = cx.engine.config().primary_port_reads;
+        if std::mem::replace(&mut self.replicated_bytes, cx.engine.stats().repl_in) < cx.engine.stats().repl_in {
+            self.core.hear_replication(now_ms);
+        }
         let view_inputs = ViewInputs { serves, attempt: member.attempt(), is_linked, history, group, reads };
         if self.view_inputs.replace(view_inputs) != Some(view_inputs) {
             let place = if serves { Place::Here } else { member.primary().cloned().map_or(Place::Unknown, Place::Via) };
@@ -193,7 +235,7 @@ impl Relay {
             };
             if flags.any(ClientFlags::BLOCKED) || cx.membership.sendable(key.0).is_some() {
                 cx.engine.sessions_mut().moving.push(key);
-            } else if let Some(leaving) = cx.engine.clients_mut().take_session(key) {
+            } else if let Some(leaving) = cx.engine.take_session(key) {
                 self.take_over(cx, key, conn, leaving);
             }
         }
@@ -205,6 +247,7 @@ impl Relay {
 
     /// Applies the current options and the limits of clients, and closes the links that other relays have left open.
     pub fn each_second(&mut self, cx: &mut Context) {
+        self.update_notice(cx, true);
         if !self.core.is_empty() {
             self.configure(cx);
             self.close_stalled(cx);
@@ -227,6 +270,8 @@ impl Relay {
             password: login.password,
             is_protected: config.protected_mode,
             reads_locally: config.primary_port_reads == PrimaryPortReads::Local,
+            run_id: self.run_id.clone(),
+            address: (config.replica_announce_ip.get().to_owned(), crate::config::member::announced_port(config)),
         });
         self.core.note_user_removals(cx.engine.user_removals());
     }
@@ -324,12 +369,12 @@ impl Relay {
     // Between the engine and the relay.
 
     fn take_over(&mut self, cx: &mut Context, key: ClientKey, conn: ConnId, leaving: Leaving) {
-        let Leaving { token, origin, mut replay, framer } = leaving;
+        let Leaving { token, drops_scripts, origin, mut replay, framer } = leaving;
         let (now_ms, client) = (cx.engine.steady_ms(), &mut cx.engine.clients_mut()[key]);
         if let Some(mut framer) = framer {
             let Some(socket) = cx.connections.get_mut(conn) else { return };
             framer.note_executed(client.traffic.received_bytes - socket.input_len() as u64);
-            framer.finish(&mut client.out, &token.state, token.written, &replay);
+            framer.finish(&mut client.out, &token, drops_scripts, &replay);
             socket.old_output = client.out.buf.len();
             client.flags.set(ClientFlags::CLOSE_AFTER_REPLY, true);
             self.reported.push_back((conn, now_ms + LINGER_MS));
@@ -408,9 +453,13 @@ impl Relay {
         }
     }
 
-    /// The link of a session that still exists, or for `QUESTIONS` the link that local reads use.
+    /// The link of a session that still exists, or one of the two links without a client.
     fn link(&mut self, id: SessionId) -> Option<&mut Link> {
-        if id == QUESTIONS { Some(&mut self.questions) } else { Some(&mut self.sessions[id].as_mut()?.link) }
+        match id {
+            QUESTIONS => Some(&mut self.questions),
+            CONTACT => Some(&mut self.contact),
+            _ => Some(&mut self.sessions[id].as_mut()?.link),
+        }
     }
 
     fn set_link(&mut self, id: SessionId, link: Link) {
@@ -470,7 +519,7 @@ impl Relay {
     /// A name has been resolved.
     pub fn resolved(&mut self, cx: &mut Context, resolved: Resolved) {
         let target = self.names.resolved(cx.engine.steady_ms(), resolved);
-        for id in (0..self.sessions.len()).chain([QUESTIONS]) {
+        for id in (0..self.sessions.len()).chain([QUESTIONS, CONTACT]) {
             if matches!(self.link(id), Some(Link::Resolving(name)) if *name == target) {
                 self.connect(cx, id, target.clone());
                 self.run(cx);
@@ -490,7 +539,18 @@ impl Relay {
     fn run(&mut self, cx: &mut Context) {
         while let Some(action) = self.core.poll() {
             match action {
-                Action::Connect(id, target) => self.connect(cx, id, target),
+                Action::Connect(id, target) => {
+                    self.connect(cx, id, target);
+                    if id == CONTACT {
+                        // The first request of the session that has begun the contact may come back as a slow command in the stream.
+                        self.update_notice(cx, false);
+                    }
+                }
+                Action::Abort(id) => {
+                    if let Some(&mut Link::Open { conn, .. }) = self.link(id) {
+                        cx.connections.reset_if_unread(conn);
+                    }
+                }
                 Action::Avoid(id) => {
                     if let Some(Sockets { link: Link::Open { address, .. }, .. }) = self.sessions[id] {
                         self.names.failed(address);
@@ -502,6 +562,13 @@ impl Relay {
                     self.run_here(cx, id, address, &token, [requests, replies]);
                 }
                 Action::Warn(why) => log!(Warning, "primary-port closes clients, since it finds no primary: {why}"),
+                Action::Lapse((host, port), links) => {
+                    let host = base::text::as_word(&host);
+                    log!(
+                        Warning,
+                        "primary-port: the contact with the primary {host}:{port} has lapsed, so {links} links are dropped"
+                    );
+                }
                 Action::Note(text) => log!(Verbose, "primary-port closes {text}"),
             }
         }
@@ -557,13 +624,15 @@ impl Relay {
         self.run(cx);
     }
 
-    fn send_questions(&mut self, cx: &mut Context) {
-        let (Link::Open { conn: link, .. }, true) = (&self.questions, self.core.has_questions()) else { return };
-        match cx.connections.get_mut(*link).filter(|conn| !conn.is_sending()) {
+    /// Sends what waits for one of the links without a client.
+    fn send_own_output(&mut self, cx: &mut Context, id: SessionId) {
+        let has_output = self.core.has_output(id);
+        let (Some(&mut Link::Open { conn: link, .. }), true) = (self.link(id), has_output) else { return };
+        match cx.connections.get_mut(link).filter(|conn| !conn.is_sending()) {
             Some(conn) => {
-                let mut questions = conn.take_spare();
-                self.core.take_questions(&mut questions);
-                cx.connections.send(*link, questions, QUIETLY);
+                let mut output = conn.take_spare();
+                self.core.take_output(id, &mut output);
+                cx.connections.send(link, output, QUIETLY);
             }
             None => cx.connections.net_mut().want_completions(),
         }
@@ -571,8 +640,8 @@ impl Relay {
 
     /// Sends what waits on either side, and reads a side only while the other one keeps up.
     fn poll_session(&mut self, cx: &mut Context, id: SessionId) {
-        if id == QUESTIONS {
-            return self.send_questions(cx);
+        if id == QUESTIONS || id == CONTACT {
+            return self.send_own_output(cx, id);
         }
         let (core, connections) = (&mut self.core, &mut *cx.connections);
         let Some(sockets) = self.sessions[id].as_mut().filter(|_| core.has(id)) else { return };
