@@ -8,19 +8,20 @@
 //! ```
 //!
 //! A signature takes a millisecond, in which an event loop answers thousands of requests: so the caller runs each step of a handshake
-//! elsewhere. Meanwhile nothing is received, and what the caller sends waits.
+//! elsewhere. Meanwhile what the caller sends waits, and nothing is received. Only during the first step of an accepted connection does
+//! receiving go on: that step is the expensive one and may wait long, and it is not run for a peer that has given up.
 //!
 //! What OpenSSL wants to send on its own account while it reads, a new key for one, leaves with the caller's next bytes, as TLS allows: so
 //! nothing is ever sent of which the caller does not know.
 
-use crate::lent::{Lent, Shared, send_if_room};
+use crate::lent::{Lent, Shared, WeakShared, send_if_room};
 use crate::{Backend, ConnId, DataSlot, Detached, Event, ListenerId, Net, Outgoing, SendFlags};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
-use tls::{Acceptor, Connector, Peer, Read, Session};
+use tls::{Acceptor, Connector, Peer, Priority, Read, Session};
 
 /// The bit of [`DataSlot::index`] that names decrypted bytes.
 pub(crate) const PLAIN: u32 = 1 << 31;
@@ -28,19 +29,35 @@ pub(crate) const PLAIN: u32 = 1 << 31;
 const PLAIN_BYTES: usize = 16 << 10;
 /// Bytes of the caller's buffer that are encrypted at once.
 const PIECE_BYTES: usize = 256 << 10;
+/// Receiving pauses when more than this has arrived during a step of a handshake.
+const AWAY_BYTES_MAX: usize = 4 << 10;
 
 /// A step of a handshake, to be run on another thread. See [`Event::Handshake`].
 #[derive(Debug)]
 pub struct Handshake {
     conn: ConnId,
-    session: Shared,
+    session: WeakShared,
+    priority: Priority,
+    is_newcomer: bool,
     result: Result<bool, tls::Error>,
 }
 
 impl Handshake {
-    /// Does the work.
+    /// Does the work, unless the connection has been closed meanwhile.
     pub fn run(&mut self) {
-        self.result = self.session.lock().handshake();
+        if let Some(session) = self.session.upgrade() {
+            self.result = session.lock().handshake();
+        }
+    }
+
+    /// The class of its connection.
+    pub fn priority(&self) -> Priority {
+        self.priority
+    }
+
+    /// Whether it is the first step of an accepted connection, on which no work has been spent yet.
+    pub fn is_newcomer(&self) -> bool {
+        self.is_newcomer
     }
 }
 
@@ -84,6 +101,10 @@ struct Line {
     is_connecting: bool,
     /// The handshake has begun, so TCP has connected.
     has_begun: bool,
+    /// The latest step of the handshake is the first one of an accepted connection.
+    is_newcomer: bool,
+    /// `None` until the caller or the peer's first bytes have decided it.
+    priority: Option<Priority>,
     /// The caller wants data.
     receiving: bool,
     /// There may be bytes in the session that no event of the socket will tell of.
@@ -169,6 +190,8 @@ impl Layer {
             phase,
             is_connecting: false,
             has_begun: false,
+            is_newcomer: false,
+            priority: None,
             receiving: false,
             unread: false,
             is_last: false,
@@ -334,8 +357,21 @@ impl Net {
     ) -> io::Result<ConnId> {
         let conn = self.connect(addr, source)?;
         let session = Shared::new(Session::connect(connector));
-        self.secure.add(conn, session, Phase::Waiting).is_connecting = true;
+        let line = self.secure.add(conn, session, Phase::Waiting);
+        (line.is_connecting, line.priority) = (true, Some(connector.priority()));
         Ok(conn)
+    }
+
+    /// Sets the class of an accepted encrypted connection, whatever its peer asks for.
+    pub fn set_priority(&mut self, conn: ConnId, priority: Priority) {
+        if let Some(line) = self.secure.get(conn) {
+            line.priority = Some(priority);
+        }
+    }
+
+    /// The class of an encrypted connection, once it is known.
+    pub fn priority(&self, conn: ConnId) -> Option<Priority> {
+        self.secure.lines.get(conn.index())?.as_deref().filter(|line| line.id == conn)?.priority
     }
 
     /// Whether a connection of [`Net::connect_secure`] has reached its peer and still waits for the end of the TLS handshake.
@@ -600,9 +636,15 @@ impl Net {
                 };
                 let line = self.secure.get(conn).expect("looked up before");
                 match &mut line.phase {
-                    Phase::Away(came) => came.extend_from_slice(bytes),
+                    Phase::Away(came) => {
+                        came.extend_from_slice(bytes);
+                        if came.len() > AWAY_BYTES_MAX {
+                            self.backend_recv(conn, false);
+                        }
+                    }
                     Phase::Ended => {}
                     Phase::Waiting => {
+                        line.priority.get_or_insert_with(|| Priority::hinted_by(bytes));
                         line.session.lock().feed(bytes);
                         self.give_handshake(conn, events);
                     }
@@ -617,7 +659,8 @@ impl Net {
                 if line.is_connecting {
                     let why = "the connection was closed during the TLS handshake";
                     self.secure.end(conn, io::Error::new(io::ErrorKind::UnexpectedEof, why), events);
-                } else if matches!(line.phase, Phase::Away(_)) {
+                } else if matches!(line.phase, Phase::Away(_)) && !line.is_newcomer {
+                    // The step may end the handshake, and requests may follow it.
                     line.is_last = true;
                 } else {
                     self.secure.end_input(conn, events);
@@ -647,9 +690,12 @@ impl Net {
     /// The next step of a handshake goes to the caller.
     fn give_handshake(&mut self, conn: ConnId, events: &mut Vec<Event>) {
         let Some(line) = self.secure.get(conn) else { return };
-        (line.phase, line.has_begun) = (Phase::Away(Vec::new()), true);
-        let session = line.session.clone();
-        self.backend_recv(conn, false);
-        events.push(Event::Handshake(Handshake { conn, session, result: Ok(false) }));
+        let is_newcomer = !line.has_begun && !line.is_connecting;
+        (line.phase, line.has_begun, line.is_newcomer) = (Phase::Away(Vec::new()), true, is_newcomer);
+        let (session, priority) = (line.session.downgrade(), line.priority.unwrap_or(Priority::Ordinary));
+        if !is_newcomer {
+            self.backend_recv(conn, false);
+        }
+        events.push(Event::Handshake(Handshake { conn, session, priority, is_newcomer, result: Ok(false) }));
     }
 }

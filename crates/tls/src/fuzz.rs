@@ -6,7 +6,7 @@
 //! ```
 
 use crate::trial::Trial;
-use crate::{Acceptor, Authority, Connector, Identity, Read, Session, Settings, Verify};
+use crate::{Acceptor, Authority, Connector, Identity, Priority, Read, Session, Settings, Verify};
 use std::sync::OnceLock;
 
 /// Both sides, with certificates of their own.
@@ -44,6 +44,7 @@ fn sides() -> &'static (Acceptor, Connector) {
 /// The entry of the fuzz target `tls`.
 pub fn fuzz_session(data: &[u8]) {
     let [how, number, rest @ ..] = data else { return };
+    Priority::hinted_by(rest);
     let (acceptor, connector) = sides();
     let (mut ours, mut peer) = (Session::accept(acceptor), Session::connect(connector));
     if how & 1 == 1 {

@@ -22,6 +22,7 @@
 mod client;
 #[cfg(any(test, feature = "fuzz"))]
 mod fuzz;
+mod priority;
 mod session;
 mod settings;
 pub mod trial;
@@ -29,6 +30,7 @@ pub mod trial;
 pub use client::{ClientSettings, Stream};
 #[cfg(any(test, feature = "fuzz"))]
 pub use fuzz::fuzz_session;
+pub use priority::Priority;
 pub use session::{Error, Peer, Read, Session};
 pub use settings::{
     Acceptor, Authority, Certificate, Connector, Identity, Protocols, Resumption, Settings, SettingsError, Validity,

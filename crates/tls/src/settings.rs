@@ -1,5 +1,6 @@
 //! What the options `tls-*` say, and what OpenSSL makes of it.
 
+use crate::priority::{Priority, send_hints};
 use crate::reason;
 use openssl::asn1::{Asn1Time, Asn1TimeRef};
 use openssl::dh::Dh;
@@ -257,6 +258,7 @@ pub struct Connector {
     pub(crate) context: SslContext,
     /// The name that the server is asked for (SNI).
     pub(crate) server_name: Option<String>,
+    priority: Priority,
 }
 
 impl Connector {
@@ -266,8 +268,20 @@ impl Connector {
         Self { server_name: server_name(host).map(str::to_owned), ..self }
     }
 
+    /// The same for connections of another class than [`Priority::Group`].
+    #[must_use]
+    pub fn with_priority(self, priority: Priority) -> Self {
+        Self { priority, ..self }
+    }
+
+    /// The class of its connections, at both ends.
+    pub fn priority(&self) -> Priority {
+        self.priority
+    }
+
     pub(crate) fn session(&self) -> Result<Ssl, openssl::error::ErrorStack> {
         let mut ssl = Ssl::new(&self.context)?;
+        self.priority.announce(&mut ssl);
         if let Some(name) = &self.server_name {
             ssl.set_hostname(name)?;
         }
@@ -336,7 +350,8 @@ impl Settings {
             load_identity(&mut context, &self.client_identity, ["tls-client-cert-file", "tls-client-key-file"])?;
         }
         context.set_verify(SslVerifyMode::PEER);
-        Ok(Connector { context: context.build(), server_name: None })
+        send_hints(&mut context).map_err(|error| rejected("tls-replication", "yes", &error))?;
+        Ok(Connector { context: context.build(), server_name: None, priority: Priority::Group })
     }
 
     /// All files that they name.

@@ -10,6 +10,7 @@ use engine::clients::{ClientFlags, ClientKey};
 use engine::engine::Engine;
 use net::ConnId;
 use options::values::TlsAuthClientsUser;
+use tls::Priority;
 
 const PROTECTED_MODE: &[u8] = b"-DENIED Redis is running in protected mode because protected mode is enabled and no password is set for the default user. In this mode connections are only accepted from the loopback interface. If you want to connect from external computers to Redis you may adopt one of the following solutions: 1) Just disable protected mode sending the command 'CONFIG SET protected-mode no' from the loopback interface by connecting to Redis from the same host the server is running, however MAKE SURE Redis is not publicly accessible from internet if you do so. Use CONFIG REWRITE to make this change permanent. 2) Alternatively you can just disable the protected mode by editing the Redis configuration file, and setting the protected mode option to 'no', and then restarting the server. 3) If you started the server manually just for testing, restart it with the '--protected-mode no' option. 4) Set up an authentication password for the default user. NOTE: You only need to do one of the above things in order for the server to start accepting connections from the outside.\r\n";
 
@@ -47,7 +48,9 @@ pub fn accepted(Context { engine, connections, membership, .. }: &mut Context, i
     match socket {
         Listening::Primary { is_secure } => {
             engine.clients_mut()[key].flags.set(ClientFlags::SESSION, true);
-            if !is_secure {
+            if is_secure {
+                connections.net_mut().set_priority(id, Priority::Crowd);
+            } else {
                 engine.clients_mut().begin_session(key, membership.serving_history(), None);
                 connections.net_mut().delegate(id);
             }

@@ -7,6 +7,7 @@
 //!
 //! An invalid change has no effect. Open connections keep the certificate that they started with.
 
+use super::handshakes;
 use crate::io::Connections;
 use crate::os::clock;
 use crate::os::log::log;
@@ -168,7 +169,7 @@ impl Encryption {
         self.acceptor.clone().filter(|_| config.tls_port.get() > 0)
     }
 
-    /// The connector for the link to the primary, if that link uses TLS.
+    /// The connector for the link to the primary, if that link uses TLS. Its links are of the class [`tls::Priority::Group`].
     pub fn connector(&self, config: &Config) -> Option<Connector> {
         self.connector.clone().filter(|_| config.tls_replication)
     }
@@ -209,10 +210,7 @@ impl Encryption {
         self.worker = Some(sender);
         let work = move |handle: &LoopHandle<_>| {
             let _registered = keyspace::memory::register_thread();
-            for mut handshake in steps {
-                handshake.run();
-                handle.send(WorkerEvent::Handshaken(handshake));
-            }
+            handshakes::run(&steps, |step| handle.send(WorkerEvent::Handshaken(step)));
         };
         worker::start("rk-tls", self.threads.clone(), work, |why| vec![WorkerEvent::HandshakesLost(why.to_owned())]);
     }

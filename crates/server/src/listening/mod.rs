@@ -1,6 +1,7 @@
 //! Where connections come in, and how they are encrypted.
 
 pub mod encryption;
+mod handshakes;
 pub mod sockets;
 
 use std::net::IpAddr;
