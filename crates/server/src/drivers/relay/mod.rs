@@ -11,6 +11,7 @@ mod data;
 mod limits;
 mod names;
 mod outflow;
+mod pacing;
 
 pub use names::Resolved;
 
@@ -30,12 +31,14 @@ use names::Names;
 use net::{ConnId, DataSlot, SendFlags};
 use options::values::PrimaryPortReads;
 use outflow::Outflow;
+use pacing::Pacing;
 use relay::{Action, Arrival, CONTACT, Event, HostPort, Place, QUESTIONS, SessionId, SessionToken, Settings, View};
 use repl::ReplicationId;
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
+use tls::Priority;
 
 /// How long another relay has to read its session's report, milliseconds. Closing first could reset the connection and lose the report.
 const LINGER_MS: i64 = 10_000;
@@ -48,9 +51,14 @@ const QUIETLY: SendFlags = SendFlags { quiet: true, more: false };
 #[derive(Debug)]
 enum Link {
     None,
+    /// It waits for the address, or for its turn in [`Pacing`].
     Resolving(HostPort),
     Connecting(ConnId, SocketAddr),
-    Open { conn: ConnId, address: SocketAddr, is_shut: bool },
+    Open {
+        conn: ConnId,
+        address: SocketAddr,
+        is_shut: bool,
+    },
 }
 
 /// The sockets of a session, whose id is the index of `client`.
@@ -95,6 +103,7 @@ struct ViewInputs {
 pub struct Relay {
     core: relay::Relay,
     names: Names,
+    pacing: Pacing,
     sessions: Vec<Option<Sockets>>,
     /// The link on which local reads send their questions to the primary.
     questions: Link,
@@ -122,6 +131,7 @@ impl Relay {
         Self {
             core,
             names,
+            pacing: Pacing::default(),
             sessions: Vec::new(),
             questions: Link::None,
             contact: Link::None,
@@ -239,6 +249,7 @@ impl Relay {
                 self.take_over(cx, key, conn, leaving);
             }
         }
+        self.connect_waiting(cx);
         if now_ms >= self.next_measure_ms {
             self.next_measure_ms = now_ms + MEASURE_EVERY_MS;
             self.memory_bytes = self.session_ids().map(|id| self.memory_of(cx.connections, id)).sum();
@@ -574,8 +585,23 @@ impl Relay {
         }
     }
 
+    /// Opens the links whose turn has come.
+    fn connect_waiting(&mut self, cx: &mut Context) {
+        while let Some(id) =
+            self.pacing.next_turn(|id| matches!(self.sessions[id], Some(Sockets { link: Link::Connecting(..), .. })))
+        {
+            if let Some(Link::Resolving(target)) = self.link(id) {
+                let target = target.clone();
+                self.connect(cx, id, target);
+                self.run(cx);
+            }
+        }
+    }
+
     fn connect(&mut self, cx: &mut Context, id: SessionId, target: HostPort) {
         let config = cx.engine.config();
+        // An ID beyond the sessions names one of the relay's own links.
+        let priority = if id < self.sessions.len() { Priority::Crowd } else { Priority::Group };
         if cx.connections.len() as i64 >= config.maxclients.get() {
             self.set_link(id, Link::None);
             return self.core.handle(cx.engine.steady_ms(), id, Event::NoRoom);
@@ -584,7 +610,10 @@ impl Relay {
             self.set_link(id, Link::Resolving(target));
             return;
         };
-        let connector = cx.encryption.connector(config).map(|all| all.for_host(&target.0));
+        if priority == Priority::Crowd && cx.membership.group().is_some() && !self.pacing.admit(id) {
+            return self.set_link(id, Link::Resolving(target));
+        }
+        let connector = cx.encryption.connector(config).map(|all| all.for_host(&target.0).with_priority(priority));
         let link = address.and_then(|address| {
             let conn = cx.connections.connect(Peer::Relay, address, config.bind_source_addr.0, connector.as_ref());
             conn.map(|conn| (conn, address)).inspect_err(|_| self.names.failed(address)).map_err(|e| e.to_string())
