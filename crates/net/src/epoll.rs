@@ -6,7 +6,7 @@
 //! A send is written at once; only what the socket does not take waits for it to become writable.
 //!
 //! Slots are taken from the start of the pool at each poll, so a few busy connections use the same few cached pages.
-//! Limits: `Limits::slots` events per poll, one slot per connection and poll, [`ACCEPTS_PER_POLL`] per listener and poll.
+//! Limits: `Limits::slots` events per poll, one slot per connection and poll; see [`sock::accept_waiting`] for listeners.
 
 use std::io::{self, IoSlice};
 use std::mem;
@@ -19,14 +19,11 @@ use memmap2::MmapMut;
 use rustix::event::Timespec;
 use rustix::event::epoll::{self, EventData, EventFlags};
 use rustix::io::Errno;
-use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags as MessageFlags, SocketFlags};
+use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags as MessageFlags};
 
 use crate::alarm::Alarm;
 use crate::slab::{Slab, TAG_SHIFT};
 use crate::{ACCEPT_REST, ConnId, DataSlot, Error, Event, Limits, ListenerId, Outgoing, SendFlags, Waker, sock};
-
-/// The most connections that one listener brings in per poll.
-const ACCEPTS_PER_POLL: usize = 1000;
 
 /// Marks the epoll data of a listener; that of a connection has no mark.
 const LISTENER: u64 = 1 << TAG_SHIFT;
@@ -439,30 +436,19 @@ impl Epoll {
     }
 
     fn accept(&mut self, key: u64, events: &mut Vec<Event>) {
-        for _ in 0..ACCEPTS_PER_POLL {
-            let Some(listener) = self.listeners.get_mut(key) else {
-                return;
-            };
-            match rustix::net::accept_with(&listener.fd, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK) {
-                Ok(fd) => {
-                    let conn = ConnId(self.adopt(Arc::new(fd)));
-                    events.push(Event::Accepted { listener: ListenerId(key), conn });
-                }
-                Err(Errno::AGAIN) => return,
-                Err(error) => {
-                    let error = io::Error::from(error);
-                    if crate::accept_is_transient(&error) {
-                        continue;
-                    }
-                    // Whatever it is, it will be the same at once: the listener leaves the set for a while.
-                    epoll::delete(&self.epoll, &listener.fd).expect("a watched listener is in the set");
-                    listener.watched = false;
-                    self.resting = Some(Instant::now() + ACCEPT_REST);
-                    events.push(Event::AcceptFailed { listener: ListenerId(key), error });
-                    return;
-                }
-            }
+        let Some(listener) = self.listeners.get_mut(key) else { return };
+        let (accepted, error) = sock::accept_waiting(&listener.fd);
+        if error.is_some() {
+            // Whatever it is, it will be the same at once: the listener leaves the set for a while.
+            epoll::delete(&self.epoll, &listener.fd).expect("a watched listener is in the set");
+            listener.watched = false;
+            self.resting = Some(Instant::now() + ACCEPT_REST);
         }
+        for fd in accepted {
+            let conn = ConnId(self.adopt(Arc::new(fd)));
+            events.push(Event::Accepted { listener: ListenerId(key), conn });
+        }
+        events.extend(error.map(|error| Event::AcceptFailed { listener: ListenerId(key), error }));
     }
 }
 

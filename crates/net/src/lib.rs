@@ -523,10 +523,3 @@ impl Net {
         }
     }
 }
-
-/// Whether this error of accepting only tells that one peer went away before it was accepted.
-fn accept_is_transient(error: &io::Error) -> bool {
-    use rustix::io::Errno;
-    let passing = [Errno::CONNABORTED, Errno::INTR, Errno::AGAIN, Errno::PROTO, Errno::PERM];
-    passing.iter().any(|e| error.raw_os_error() == Some(e.raw_os_error()))
-}

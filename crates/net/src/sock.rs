@@ -3,7 +3,7 @@
 use std::fs;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::Path;
 use std::time::Duration;
@@ -15,6 +15,11 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Probes without an answer after which a connection counts as dead; see [`set_keepalive`].
 const KEEPALIVE_PROBES: u32 = 3;
+/// The most connections that one listener brings in per poll.
+const ACCEPTS_PER_POLL: usize = 1000;
+/// A burst of connections leaves about so many descriptors free. The caller can refuse a connection only after the poll, and meanwhile
+/// another thread may have to open a file.
+const SPARED_FILES: u64 = 32;
 
 fn tcp_socket(addr: SocketAddr) -> io::Result<OwnedFd> {
     let family = if addr.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
@@ -55,6 +60,30 @@ pub fn listen_unix(path: &Path, perm: Option<u32>, backlog: i32) -> io::Result<O
     }
     rustix::net::listen(&fd, backlog)?;
     Ok(fd)
+}
+
+/// Accepts the connections that wait at a non-blocking listener, as many as one poll may bring: near the limit of open files only one.
+/// The error is one that would come again at once.
+pub(crate) fn accept_waiting(listener: &OwnedFd) -> (Vec<OwnedFd>, Option<io::Error>) {
+    let files_max = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    let mut accepted = Vec::new();
+    for _ in 0..ACCEPTS_PER_POLL {
+        match rustix::net::accept_with(listener, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK) {
+            Ok(fd) => {
+                // The kernel hands out the lowest free number, so all below it are in use.
+                let is_scarce = fd.as_raw_fd() as u64 + SPARED_FILES >= files_max;
+                accepted.push(fd);
+                if is_scarce {
+                    break;
+                }
+            }
+            Err(Errno::AGAIN) => break,
+            // Only this peer has gone away.
+            Err(Errno::CONNABORTED | Errno::INTR | Errno::PROTO | Errno::PERM) => {}
+            Err(error) => return (accepted, Some(error.into())),
+        }
+    }
+    (accepted, None)
 }
 
 /// A socket that is connecting or already connected to `addr`; it becomes writable when that has come to an end.

@@ -57,10 +57,37 @@ fn check(choice: Choice) {
     setrlimit(Resource::Nofile, before).unwrap();
 }
 
+/// The caller refuses every connection of a burst that is larger than the free descriptors.
+fn check_burst(choice: Choice) {
+    const CLIENTS: usize = 100;
+    let before = getrlimit(Resource::Nofile);
+    let mut net = Net::new(choice, Limits::default()).unwrap().0;
+    let fd = net::listen_tcp("127.0.0.1:0".parse().unwrap(), 128).unwrap();
+    let addr: SocketAddr = net::local_addr(&fd).unwrap().parse().unwrap();
+    let _clients: Vec<_> = (0..CLIENTS).map(|_| TcpStream::connect(addr).unwrap()).collect();
+    let free = std::os::fd::AsRawFd::as_raw_fd(&std::fs::File::open("/dev/null").unwrap());
+    setrlimit(Resource::Nofile, Rlimit { current: Some(free as u64 + 50), maximum: before.maximum }).unwrap();
+    net.listen(fd);
+    let (mut refused, mut events, start) = (0, Vec::new(), Instant::now());
+    while refused < CLIENTS {
+        assert!(start.elapsed() < PATIENCE, "{refused} refused");
+        net.poll(Some(Duration::from_secs(1)), &mut events).unwrap();
+        std::fs::File::open("/dev/null").expect("a burst leaves descriptors for files");
+        for event in events.drain(..) {
+            let Event::Accepted { conn, .. } = event else { panic!("unexpected {event:?}") };
+            net.close(conn);
+            refused += 1;
+        }
+    }
+    setrlimit(Resource::Nofile, before).unwrap();
+}
+
+/// One test, because the checks must not run at the same time.
 #[test]
-fn accepting_rests_and_goes_on() {
-    check(Choice::Epoll);
-    if std::env::var_os("NET_TEST_WITHOUT_IO_URING").is_none() {
-        check(Choice::IoUring);
+fn accepting_spares_the_last_descriptors_and_rests_without_any() {
+    let has_io_uring = std::env::var_os("NET_TEST_WITHOUT_IO_URING").is_none();
+    for choice in [Choice::Epoll].into_iter().chain(has_io_uring.then_some(Choice::IoUring)) {
+        check(choice);
+        check_burst(choice);
     }
 }

@@ -36,7 +36,6 @@ use io_uring::types::{CancelBuilder, Fd, SubmitArgs, Timespec};
 use io_uring::{IoUring, cqueue, opcode, squeue};
 use rustix::event::PollFlags;
 use rustix::io::Errno;
-use rustix::net::SocketFlags;
 
 use crate::alarm::Alarm;
 use crate::slab::{Slab, TAG_SHIFT};
@@ -208,6 +207,7 @@ impl Uring {
     }
 
     pub(crate) fn listen(&mut self, fd: OwnedFd) -> u64 {
+        rustix::io::ioctl_fionbio(&fd, true).expect("an open socket can be made non-blocking");
         let key = self.listeners.insert(Listener { fd, armed: false, closing: false });
         self.arm_accept(key);
         key
@@ -220,9 +220,9 @@ impl Uring {
         if !listener.armed && !listener.closing {
             listener.armed = true;
             self.outstanding += 1;
-            let flags = (SocketFlags::CLOEXEC | SocketFlags::NONBLOCK).bits() as i32;
-            let accept = opcode::AcceptMulti::new(Fd(listener.fd.as_raw_fd())).flags(flags);
-            self.push(accept.build().user_data(key | ACCEPT));
+            // A multishot accept would take the whole backlog, and with it the process's last descriptors.
+            let readable = opcode::PollAdd::new(Fd(listener.fd.as_raw_fd()), u32::from(PollFlags::IN.bits()));
+            self.push(readable.build().user_data(key | ACCEPT));
         }
     }
 
@@ -487,7 +487,7 @@ impl Uring {
         match completion.user_data & KIND_MASK {
             RECV => self.on_recv(key, completion, events),
             SEND => self.on_send(key, completion.result, events),
-            ACCEPT => self.on_accept(key, completion, events),
+            ACCEPT => self.on_accept(key, events),
             CONNECT => self.on_connect(key, events),
             WAKE => {
                 self.waker.reset();
@@ -610,37 +610,26 @@ impl Uring {
         }
     }
 
-    fn on_accept(&mut self, key: u64, completion: &Completion, events: &mut Vec<Event>) {
-        // A descriptor is taken over before anything else, so that it is closed if nobody wants it.
-        let accepted = setup::accepted(completion.result);
+    fn on_accept(&mut self, key: u64, events: &mut Vec<Event>) {
         let listener = self.listeners.get_mut(key).expect("a listener stays until its operation has completed");
-        let closing = listener.closing;
-        if !cqueue::more(completion.flags) {
-            listener.armed = false;
-            self.outstanding -= 1;
-        }
-        let armed = listener.armed;
-        if closing {
-            if !armed {
-                self.listeners.remove(key);
-            }
+        listener.armed = false;
+        self.outstanding -= 1;
+        if listener.closing {
+            self.listeners.remove(key);
             return;
         }
-        match accepted {
-            Ok(fd) => {
-                let conn = ConnId(self.adopt(Arc::new(fd)));
-                events.push(Event::Accepted { listener: ListenerId(key), conn });
-            }
-            Err(error) if crate::accept_is_transient(&error) => {}
-            Err(error) => {
+        let (accepted, error) = sock::accept_waiting(&listener.fd);
+        for fd in accepted {
+            let conn = ConnId(self.adopt(Arc::new(fd)));
+            events.push(Event::Accepted { listener: ListenerId(key), conn });
+        }
+        match error {
+            Some(error) => {
                 // Whatever it is, it will be the same at once: accepting rests for a while.
                 self.resting = Some(Instant::now() + ACCEPT_REST);
                 events.push(Event::AcceptFailed { listener: ListenerId(key), error });
-                return;
             }
-        }
-        if !armed {
-            self.arm_accept(key);
+            None => self.arm_accept(key),
         }
     }
 }
@@ -676,13 +665,10 @@ impl Drop for Uring {
             for completion in mem::take(&mut self.fetched) {
                 let kind = completion.user_data & KIND_MASK;
                 let done = match kind {
-                    RECV | ACCEPT => !cqueue::more(completion.flags),
-                    SEND | CONNECT => true,
+                    RECV => !cqueue::more(completion.flags),
+                    SEND | CONNECT | ACCEPT => true,
                     _ => false,
                 };
-                if kind == ACCEPT {
-                    drop(setup::accepted(completion.result));
-                }
                 self.outstanding -= usize::from(done);
                 self.no_longer_silent(completion.user_data);
             }

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::io;
-use std::os::fd::{FromRawFd, OwnedFd};
 
 use io_uring::IoUring;
 use rustix::io::Errno;
@@ -48,15 +47,6 @@ pub(super) fn register(ring: &IoUring, buffers: &RingBuffers, limits: Limits) ->
     // where it is not, because setting up fails, no operation has been submitted that could use it.
     let outcome = unsafe { ring.submitter().register_buf_ring_with_flags(buffers.ring_addr(), limits.slots, GROUP, 0) };
     outcome.map_err(failed("register a buffer ring"))
-}
-
-/// The descriptor of an accepted connection, out of the result of the operation.
-pub(super) fn accepted(result: i32) -> io::Result<OwnedFd> {
-    if result < 0 {
-        return Err(io::Error::from_raw_os_error(-result));
-    }
-    // SAFETY: a result of accept that is not negative is a new descriptor, which belongs to nobody else; each completion is taken once.
-    Ok(unsafe { OwnedFd::from_raw_fd(result) })
 }
 
 /// An error of this step, with the likely cause and the cure.

@@ -72,7 +72,7 @@ impl Conn {
     }
 }
 
-/// A listening socket and whether an accept is under way on it.
+/// A listening socket and whether the kernel is watching it for connections.
 pub(super) struct Listener {
     pub(super) fd: OwnedFd,
     pub(super) armed: bool,
