@@ -173,7 +173,7 @@ impl EventLoop {
                 net::Event::Accepted { listener, conn } => match self.services.sockets.kind(listener) {
                     Listening::Bus => self.in_cluster(|driver, cx| driver.accepted(cx, conn)),
                     kind @ (Listening::Tcp | Listening::Tls | Listening::Unix | Listening::Primary { .. }) => {
-                        accept::accepted(context!(self), conn, kind);
+                        accept::accepted(context!(self), &mut self.services.sockets.reserve, conn, kind);
                     }
                 },
                 net::Event::AcceptFailed { error, .. } => {

@@ -1,7 +1,9 @@
 //! A new connection becomes a client, unless a limit or protected mode refuses it.
 
 use super::context::Context;
+use crate::io::Connections;
 use crate::listening::is_local;
+use crate::listening::reserve::{Limits, Reserve};
 use crate::listening::sockets::Listening;
 use crate::os::log::log;
 use base::private::Private;
@@ -15,14 +17,23 @@ use tls::Priority;
 const PROTECTED_MODE: &[u8] = b"-DENIED Redis is running in protected mode because protected mode is enabled and no password is set for the default user. In this mode connections are only accepted from the loopback interface. If you want to connect from external computers to Redis you may adopt one of the following solutions: 1) Just disable protected mode sending the command 'CONFIG SET protected-mode no' from the loopback interface by connecting to Redis from the same host the server is running, however MAKE SURE Redis is not publicly accessible from internet if you do so. Use CONFIG REWRITE to make this change permanent. 2) Alternatively you can just disable the protected mode by editing the Redis configuration file, and setting the protected mode option to 'no', and then restarting the server. 3) If you started the server manually just for testing, restart it with the '--protected-mode no' option. 4) Set up an authentication password for the default user. NOTE: You only need to do one of the above things in order for the server to start accepting connections from the outside.\r\n";
 
 /// A connection has come in.
-pub fn accepted(Context { engine, connections, membership, .. }: &mut Context, id: ConnId, socket: Listening) {
+pub fn accepted(cx: &mut Context, reserve: &mut Reserve, id: ConnId, socket: Listening) {
+    let Context { engine, connections, membership, .. } = cx;
     let is_unix = socket == Listening::Unix;
     engine.stats_mut().connections += 1;
     let (mut addr, laddr) = connections.addresses(id);
     if is_unix {
         addr = format!("{}:0", as_word(engine.config().unixsocket.get()));
     }
-    if connections.len() as i64 >= engine.config().maxclients.get() {
+    let limits = Limits::of(engine.config(), membership.group().is_some());
+    let is_in_reserve = connections.len() >= limits.shared;
+    let is_refused = match socket {
+        Listening::Primary { .. } => is_in_reserve,
+        Listening::Tcp | Listening::Tls | Listening::Unix | Listening::Bus => {
+            connections.len() >= limits.all && !make_room(engine, connections, reserve)
+        }
+    };
+    if is_refused {
         engine.stats_mut().refused_connections += 1;
         return connections.refuse(id, b"-ERR max number of clients reached\r\n");
     }
@@ -45,6 +56,9 @@ pub fn accepted(Context { engine, connections, membership, .. }: &mut Context, i
     engine.clients_mut()[key].takes_shared = true;
     engine.become_default_user(key);
     connections.add_client(id, key.0);
+    if is_in_reserve {
+        reserve.add(engine, key);
+    }
     match socket {
         Listening::Primary { is_secure } => {
             engine.clients_mut()[key].flags.set(ClientFlags::SESSION, true);
@@ -58,6 +72,15 @@ pub fn accepted(Context { engine, connections, membership, .. }: &mut Context, i
         Listening::Tcp | Listening::Unix => connections.net_mut().delegate(id),
         Listening::Tls | Listening::Bus => {}
     }
+}
+
+/// Closes a connection of the reserve that has not logged in. Returns whether there was one.
+fn make_room(engine: &mut Engine, connections: &Connections, reserve: &mut Reserve) -> bool {
+    let Some(key) = reserve.take_stranger(engine, connections) else { return false };
+    log!(Verbose, "Closing {} before its login, since maxclients is reached", engine.clients()[key].addr);
+    engine.stats_mut().refused_connections += 1;
+    engine.close(key);
+    true
 }
 
 /// Whether protected mode refuses a client at this address.

@@ -2,6 +2,7 @@
 
 pub mod encryption;
 mod handshakes;
+pub mod reserve;
 pub mod sockets;
 
 use std::net::IpAddr;

@@ -12,6 +12,7 @@
 //! (`127.0.0.1` and `*`) can be opened only after the old one is closed. If that fails, the old one is reopened.
 
 use super::encryption::Encryption;
+use super::reserve::Reserve;
 use crate::config::cluster;
 use crate::io::Connections;
 use crate::os::log::log;
@@ -95,6 +96,8 @@ pub struct Sockets {
     listeners: Vec<Listener>,
     /// The port of the cluster bus. It does not follow a change of `port`, because other nodes have saved it.
     bus_port: Option<u16>,
+    /// The clients that the ordinary ports have accepted although the server was full.
+    pub reserve: Reserve,
 }
 
 impl Sockets {

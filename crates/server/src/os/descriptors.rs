@@ -1,7 +1,7 @@
 //! Divides the limit of open files, so that saving the data never fails for lack of a descriptor.
 //!
 //! ```text
-//!   | maxclients | admin port | the server's own files | leases ─► more, while the system raises the limit
+//!   | maxclients | a group's reserve | admin port | the server's own files | leases ─► more, while the system raises the limit
 //! ```
 //! Work whose amount depends on peers, such as full syncs, takes a [`Lease`] for each descriptor and waits if none is
 //! available.
@@ -15,6 +15,8 @@ const OWN_FILES: i64 = 64;
 const FILES_OF_IO_THREAD: i64 = 3;
 /// The part of [`OWN_FILES`] that is reserved for leases.
 const LEASES_RESERVED: i64 = 16;
+/// The connections that a member of a commit quorum keeps free of applications. Each other member needs about five, and a tool one or two.
+const GROUP_RESERVE: i64 = 64;
 
 /// How many connections the admin port serves at once.
 pub const ADMIN_CONNECTIONS_MAX: usize = 128;
@@ -27,6 +29,20 @@ pub fn reserved_files(config: &Config) -> i64 {
     let of_admin_port = ADMIN_CONNECTIONS_MAX + client::topology::SURVEY_CONNECTIONS_MAX;
     let of_threads = config.io_thread_count() as i64 * FILES_OF_IO_THREAD;
     OWN_FILES + of_threads + if config.admin_port.get() > 0 { of_admin_port as i64 } else { 0 }
+}
+
+/// How many connections the clients of `primary-port` cannot take. `is_member` says that the server is in a commit quorum, whatever its
+/// options are.
+pub fn group_reserve(config: &Config, is_member: bool) -> i64 {
+    let has_port = config.primary_port.get() > 0 || config.tls_primary_port.get() > 0;
+    if has_port && (is_member || config.quorum_voters.get() > 0) { GROUP_RESERVE } else { 0 }
+}
+
+/// Raises the limit of open files for so many connections, and returns how many of them it allows.
+pub fn room_for(config: &Config, connections: i64) -> i64 {
+    let reserved = reserved_files(config);
+    let granted = net::raise_nofile((connections + reserved) as u64);
+    connections.min(i64::try_from(granted).unwrap_or(i64::MAX) - reserved)
 }
 
 /// Makes sure that there are enough descriptors for `maxclients`.
@@ -59,8 +75,8 @@ impl Lease {
     pub fn take(config: &Config) -> Option<Self> {
         let beyond = LEASED.fetch_add(1, Ordering::Relaxed) + 1 - LEASES_RESERVED;
         let lease = Self(());
-        let wanted = config.maxclients.get().saturating_add(reserved_files(config) + beyond) as u64;
-        (beyond <= 0 || net::raise_nofile(wanted) >= wanted).then_some(lease)
+        let wanted = config.maxclients.get() + group_reserve(config, false) + beyond;
+        (beyond <= 0 || room_for(config, wanted) == wanted).then_some(lease)
     }
 }
 
