@@ -109,7 +109,7 @@ impl Handshake {
         let unexpected = |what: &str| Some(later(format!("{what} gets {}", shown(line))));
         self.step = match self.step {
             // Without a password NOAUTH is to be expected. After other errors the server closes the connection.
-            Step::Greeting if text.starts_with("ERR max") => return Some(Outcome::Full),
+            Step::Greeting | Step::Introduction if text.starts_with("ERR max") => return Some(Outcome::Full),
             Step::Greeting if text.starts_with("DENIED") || text.contains("primary-port") => {
                 return unexpected("the connection");
             }

@@ -14,6 +14,10 @@ use resp::Args;
 pub fn introduce(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     admit_relay(e, "relay")?;
     let introduction = Introduction::parse(&a.iter_from(1).collect::<Vec<_>>()).ok_or(error::SYNTAX)?;
+    if services.sockets.reserve.has(e.client().id) {
+        e.stats_mut().refused_connections += 1;
+        return Err(Error::fixed("ERR max number of clients reached"));
+    }
     services.membership.catch_up(e);
     let answer = admit(services, e, introduction);
     answer.encode(e.out());

@@ -18,6 +18,7 @@ pub use names::Resolved;
 use crate::dispatch::{self, Context, Membership, sessions};
 use crate::io::{Conn, Connections, Peer, PeerEnd};
 use crate::listening::is_local;
+use crate::listening::reserve::Limits;
 use crate::os::log::log;
 use crate::os::worker::LoopHandle;
 use contacts::Contacts;
@@ -602,7 +603,8 @@ impl Relay {
         let config = cx.engine.config();
         // An ID beyond the sessions names one of the relay's own links.
         let priority = if id < self.sessions.len() { Priority::Crowd } else { Priority::Group };
-        if cx.connections.len() as i64 >= config.maxclients.get() {
+        let limits = Limits::of(config, cx.membership.group().is_some());
+        if cx.connections.len() >= if priority == Priority::Crowd { limits.shared } else { limits.all } {
             self.set_link(id, Link::None);
             return self.core.handle(cx.engine.steady_ms(), id, Event::NoRoom);
         }
