@@ -18,6 +18,7 @@ mod compression;
 mod config_files;
 mod config_values;
 mod crashes;
+mod crowds;
 mod current_redis;
 mod cut_streams;
 mod debugger;

@@ -29,7 +29,7 @@ fn a_server_daemonizes_when_the_named_supervisor_has_not_started_it() {
 }
 
 /// Starts a prepared server after a shell command, which `before` runs.
-fn start_after(server: &Server, before: &[&str], setup: &str) -> Killed {
+pub fn start_after(server: &Server, before: &[&str], setup: &str) -> Killed {
     let (command, log) = (server.command(), std::fs::File::create(server.folder.file("log")).unwrap());
     let mut shell = Command::new(before[0]);
     shell.args(&before[1..]).args(["-c", &format!("{setup} && exec \"$@\""), "sh"]);
