@@ -19,6 +19,7 @@
 //! | a command that got an error changed nothing; histories are linearizable | the end of the run |
 
 use super::history::{End, History};
+use super::relays::RelayChecker;
 use super::revocations::Revocations;
 use super::slow_work::Cost;
 use super::standbys::Standbys;
@@ -80,6 +81,12 @@ pub struct Counts {
     pub local_reads: u64,
     /// Local reads whose replies have waited for a commit.
     pub held_reads: u64,
+    /// Replies that relays have passed to their clients.
+    pub relayed_replies: u64,
+    /// Times that a relay or a primary has dropped links because their contact had lapsed.
+    pub lapses: u64,
+    /// Sessions that have continued on the primary that had dropped them.
+    pub returned_sessions: u64,
     /// Writes that ran, and whose clients never learned the outcome.
     pub unknown_writes: u64,
     /// Runs in which the group had to serve again.
@@ -134,6 +141,9 @@ impl std::ops::AddAssign for Counts {
         self.reads += other.reads;
         self.local_reads += other.local_reads;
         self.held_reads += other.held_reads;
+        self.relayed_replies += other.relayed_replies;
+        self.lapses += other.lapses;
+        self.returned_sessions += other.returned_sessions;
         self.unknown_writes += other.unknown_writes;
         self.recoveries += other.recoveries;
         self.trials += other.trials;
@@ -212,6 +222,7 @@ struct Voter {
 /// The invariants of a commit quorum, judged from what all servers report.
 #[derive(Debug, Default)]
 pub struct Checker {
+    pub relays: RelayChecker,
     /// The calls that are slow work, by their numbers.
     pub costs: BTreeMap<u32, Cost>,
     pub now: Time,

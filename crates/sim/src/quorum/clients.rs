@@ -128,6 +128,7 @@ impl Client {
             | Parcel::AskRole
             | Parcel::Cluster(_)
             | Parcel::Local(_)
+            | Parcel::Relay(_)
             | Parcel::Call(_) => unreachable!("nobody sends a client {parcel:?}"),
         }
     }

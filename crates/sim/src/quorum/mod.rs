@@ -20,6 +20,7 @@
 //! | `world.rs`, `wire.rs` | who is told what happens; time and connections |
 //! | `machine.rs`, `store.rs` | what outlives a process; the keys and their commands |
 //! | `driver/` | the host of a server's `node::DataNode`: its clients, links, files and local reads |
+//! | `relays/` | `primary-port`: the links between relays and the primary must end with their contact |
 //! | `revocations.rs` | that an acknowledged deletion of a shared user is never undone |
 //! | `clients.rs`, `sentinels.rs` | the other processes |
 //! | `history.rs`, `check.rs` | linearizability, by `porcupine-rs`; the invariants that fail earlier |
@@ -38,6 +39,7 @@ mod machines;
 mod phases;
 pub(crate) mod plan;
 mod procedures;
+mod relays;
 mod revocations;
 mod sentinels;
 mod sites;
@@ -54,6 +56,7 @@ pub use faults::{Clocks, Fault, FaultKind, Loss, Moment, Target, Way};
 pub use phases::{NO_RECOVERY, SELF_FAILOVER_BOUND_MS, SENTINEL_BOUND_MS, run};
 pub use plan::{Persistence, Plan, Sentinels};
 pub use procedures::{RETIREMENT_FAILS, Retirement};
+pub use relays::{DEAD_RELAY_IS_SERVED, IDLE_CLIENT_IS_LOST, OLD_WRITE_RUNS, RELAY_HANGS, Relaying, SLOW_WORK_LAPSES};
 pub use sites::{SITES_FAIL, SiteTrial};
 pub use slow_work::{Cost, SLOW_WORK_FAILS, Trial};
 pub use store::Command;

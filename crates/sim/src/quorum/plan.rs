@@ -5,6 +5,7 @@ use super::driver::Order;
 use super::faults::{Fault, FaultKind, draw_faults};
 use super::machines;
 use super::procedures::{self, Retirement};
+use super::relays::Relaying;
 use super::sites::SiteTrial;
 use super::slow_work::{self, Trial};
 use super::zones::ZoneTrial;
@@ -117,6 +118,8 @@ pub struct Plan {
     pub clients: Vec<Habits>,
     /// Those of them whose reads replicas answer.
     pub local_readers: Vec<usize>,
+    /// Each server has a `primary-port` with clients of its own.
+    pub relaying: Option<Relaying>,
     /// Clients also change the shared users and options.
     pub shares: bool,
     /// What is wrong on purpose about those.
@@ -172,6 +175,7 @@ impl Plan {
             expires_one_in: 0,
             clients: Vec::new(),
             local_readers: Vec::new(),
+            relaying: None,
             shares: false,
             planted: None,
             faults: Vec::new(),

@@ -86,6 +86,8 @@ pub enum Parcel {
     Cluster(Note),
     /// It belongs to local reads.
     Local(LocalNote),
+    /// Bytes between a relay and a primary.
+    Relay(Vec<u8>),
 }
 
 /// What will happen.
@@ -249,6 +251,11 @@ impl Wire {
         self.ends[socket.0].moves != self.moves[self.node(socket)]
     }
 
+    /// All later sockets have this [number](Socket::number) or a higher one.
+    pub fn next_socket_number(&self) -> u64 {
+        self.ends.len() as u64
+    }
+
     /// The open ends of a node.
     pub fn sockets(&self, node: NodeId) -> Vec<Socket> {
         (0..self.ends.len()).map(Socket).filter(|socket| self.node(*socket) == node && self.is_open(*socket)).collect()
@@ -356,6 +363,15 @@ impl Wire {
     /// Closes an end. The other one hears of it after all that was sent before.
     pub fn close(&mut self, socket: Socket) {
         self.send(socket, Parcel::End);
+        self.abandon(socket);
+    }
+
+    /// Closes an end with a reset, which is sent once. What waits for a cut to heal never arrives.
+    pub fn abort(&mut self, socket: Socket) {
+        self.ends[socket.peer().0].stalled.clear();
+        if self.net.reaches(self.node(socket), self.node(socket.peer())) {
+            self.send(socket, Parcel::End);
+        }
         self.abandon(socket);
     }
 

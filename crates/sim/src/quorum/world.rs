@@ -269,6 +269,7 @@ impl World {
         machine.mend_disk();
         self.check.full_disks.remove(&s);
         (machine.runs, machine.is_off) = (machine.runs + 1, false);
+        self.check.relays.note_start(s, &self.wire);
         let cluster = ClusterIo::open(s, machine, &mut self.wire, &mut self.check.nodes);
         match machine.load(&self.plan, &mut self.check) {
             Ok(files) => {
@@ -423,6 +424,9 @@ impl World {
     /// # Errors
     /// What was wrong first.
     pub fn finish(&mut self) -> Result<Counts, Violation> {
+        if !self.check.relays.findings.is_empty() {
+            self.check.fail(Vec::from_iter(self.check.relays.findings.iter().copied()).join("; "));
+        }
         if self.check.violations.is_empty() {
             self.check.judge_histories();
         }

@@ -8,6 +8,7 @@ mod machines;
 mod mutants;
 mod operations;
 mod procedures;
+mod relays;
 mod scenarios;
 mod sites;
 mod slow_work;

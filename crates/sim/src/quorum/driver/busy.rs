@@ -29,6 +29,9 @@ impl Process {
             return;
         }
         wire.after(BusyNotice::PERIOD_MS, Happening::BusyCheck(s));
+        if let Some(relays) = &self.relays {
+            relays.send_notices(s, wire);
+        }
         let Some(BusyNotice { words, voters }) = &self.busy.notice else { return };
         for (host, _) in voters {
             let socket = wire.dial(s, host);
@@ -51,6 +54,8 @@ impl Driver<'_> {
             return false;
         }
         self.tell(|| format!("is BUSY for {ms} ms"));
+        let until_ms = self.machine.steady_ms(now + ms);
+        self.with_relays(|relays, _| relays.note_busy(until_ms));
         let (point, clocks) = (Point::BeforeCommit, Clocks::All);
         self.p.freeze = Some(Freeze { point, clocks, since: Some(now), until: now + ms, is_busy: true });
         // The server's thread needs two or three samples for the first notice.

@@ -10,6 +10,7 @@ mod cluster;
 mod follow;
 mod local_reads;
 mod orders;
+mod relaying;
 mod replies;
 mod script;
 mod sentinels;
@@ -19,6 +20,7 @@ use super::check::{Author, Checker};
 use super::faults::{Clocks, Loss, Moment};
 use super::machine::Machine;
 use super::plan::{Persistence, Plan};
+use super::relays::Relays;
 use super::slow_work::Cost;
 use super::standbys::UNIX_ORIGIN_MS;
 use super::store::{Parser, Store, record_in};
@@ -166,6 +168,7 @@ pub struct Process {
     /// The full syncs to standbys that wait for their commit, each with its first line.
     held_transfers: Vec<(repl::ReplicaId, String, Box<Snapshot>)>,
     local_reads: LocalReads,
+    relays: Option<Box<Relays>>,
     /// Those who have connected, by their slots.
     sessions: Vec<Option<Session>>,
     /// What the gate has not seen yet.
@@ -345,6 +348,9 @@ impl Process {
             peers: Vec::new(),
             held_transfers: Vec::new(),
             local_reads: LocalReads::default(),
+            relays: plan
+                .relaying
+                .map(|_| Relays::new(format!("{s}-{}", machine.runs), machine.announced_host(), now_ms).into()),
             sessions: Vec::new(),
             changes: Vec::new(),
             outbox: Vec::new(),
@@ -376,6 +382,7 @@ impl Driver<'_> {
             }
             self.p.now_ms = self.machine.steady_ms(self.wire.now);
             round::begin(self, self.p.now_ms);
+            self.with_relays(Relays::begin_round);
             if self.freezes_at(Point::BeforeBatch) {
                 return 0;
             }
@@ -395,8 +402,11 @@ impl Driver<'_> {
         let tick = Duration::from_millis((self.p.next_tick_ms - now.ms).max(0) as u64);
         let wait = self.p.member().next_deadline(now).map_or(tick, |wait| wait.min(tick));
         let wait = self.cluster_wakes_in_ms(now.ms).map_or(wait, |ms| wait.min(Duration::from_millis(ms)));
-        let reads_ms = self.p.local_reads.gate.deadline_ms().map(|at_ms| at_ms.saturating_sub(now.ms).max(0) as u64);
-        let wait = reads_ms.map_or(wait, |ms| wait.min(Duration::from_millis(ms)));
+        let relays_ms = self.p.relays.as_ref().and_then(|relays| relays.wake_ms());
+        let due_ms = self.p.local_reads.gate.deadline_ms().into_iter().chain(relays_ms).min();
+        let wait = due_ms
+            .map(|at_ms| at_ms.saturating_sub(now.ms).max(0) as u64)
+            .map_or(wait, |ms| wait.min(Duration::from_millis(ms)));
         let wait_ms = self.machine.world_ms(wait).min(self.script_ends_in_ms().unwrap_or(u64::MAX));
         if self.p.inbox.is_empty() && !self.can_resume() { wait_ms.max(1) } else { 0 }
     }
@@ -411,7 +421,13 @@ impl Driver<'_> {
         // Events of links and threads are handled as they are read. Commands, also those of the stream, form the batch.
         let mut batch = Vec::new();
         for input in inbox.drain(..) {
-            let Some(input) = self.hold_for_script(input) else { continue };
+            let input = match self.hold_for_script(input) {
+                Some(Input::Parcel(socket, parcel)) => {
+                    self.read_for_relays(socket, parcel).map(|rest| Input::Parcel(socket, rest))
+                }
+                other => other,
+            };
+            let Some(input) = input else { continue };
             match input {
                 Input::Start(start) => round::start(self, *start, Self::announce),
                 Input::Parcel(socket, parcel) if self.is_command(socket, &parcel) => {
@@ -756,6 +772,7 @@ impl RoundHost for Driver<'_> {
         if !self.plan.local_readers.is_empty() {
             self.advance_local_reads();
         }
+        self.with_relays(Relays::end_round);
         self.p.node.member_mut().feeder().trim();
     }
 

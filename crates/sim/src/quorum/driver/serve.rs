@@ -96,6 +96,7 @@ impl Driver<'_> {
             | Parcel::Reply(_)
             | Parcel::Role { .. }
             | Parcel::Answer(..)
+            | Parcel::Relay(_)
             | Parcel::Message => unreachable!("{parcel:?} is no command"),
         }
     }

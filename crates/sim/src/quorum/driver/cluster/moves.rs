@@ -164,6 +164,7 @@ impl Driver<'_> {
             | Parcel::Call(_)
             | Parcel::Answer(..)
             | Parcel::Local(_)
+            | Parcel::Relay(_)
             | Parcel::Message => unreachable!("no target sends {parcel:?}"),
         };
         self.streams().report_on(socket, event);

@@ -1,0 +1,260 @@
+//! `primary-port` in the world of commit quorum: each server runs a real [`relay::Relay`] and real [`relay::Contacts`].
+//!
+//! | file | job |
+//! |---|---|
+//! | `replica.rs` | the relay, with a worker, a writer and an idle client |
+//! | `primary.rs` | the links that a primary serves. Their requests change no data |
+//! | this file | the plans, what a process has heard of whom, and the findings |
+//!
+//! The checks use what has arrived at a process, and not what the contact makes of it. So they also judge a world without ties.
+
+mod primary;
+mod replica;
+
+use super::faults::{Clocks, Fault, FaultKind, Loss, Target, Way};
+use super::plan::{Plan, between, pick};
+use super::slow_work::Cost;
+use super::wire::{Parcel, Socket, Wire};
+use super::{Counts, Point};
+use crate::Time;
+use base::rng::Rng;
+use member::Member;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A primary keeps a link although it has heard nothing of the relay's process for more than 4 s.
+pub const DEAD_RELAY_IS_SERVED: &str = "a primary keeps the link of a relay that is gone";
+/// The same for a relay and its primary.
+pub const RELAY_HANGS: &str = "a relay keeps a link to a primary that is gone";
+/// A write starts long after its relay must have given it up.
+pub const OLD_WRITE_RUNS: &str = "a primary runs a write that was given up";
+/// Links are dropped although only slow work has happened.
+pub const SLOW_WORK_LAPSES: &str = "slow work ends a contact";
+/// A primary refuses a session at rest whose link it has closed in a lapse.
+pub const IDLE_CLIENT_IS_LOST: &str = "a lapse closes an idle client";
+
+/// The promise of the manual.
+const PROMISE_MS: i64 = 4000;
+/// The period with which a primary counts the bytes of its links.
+const CHECK_MS: i64 = 250;
+/// A longer gap between two rounds is a stall. After one, a server may take this long again to act.
+const STALL_MS: i64 = 600;
+
+/// What a world with relays is like.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Relaying {
+    /// Primaries tie the links. A primary of an earlier release does not.
+    pub has_ties: bool,
+    /// Until this time the plan has no fault but slow work.
+    pub undisturbed_until: Time,
+}
+
+impl Plan {
+    /// The same plan with relays, and with further faults that outlast a contact. Every fourth has slow work in place of all faults.
+    pub fn with_relays(mut self) -> Self {
+        let rng = &mut Rng::new(self.seed ^ 0x4E1A7);
+        let is_undisturbed = rng.below(4) == 0;
+        if is_undisturbed {
+            self.faults.clear();
+        }
+        let first_ms = self.heal_at;
+        for _ in 0..between(rng, 1, 3) {
+            let (at, ms) = (between(rng, 1500, first_ms), pick(rng, &[2800, 3100, 3600, 5000, 9000]));
+            let other = Target::Other(between(rng, 1, self.servers.len() as u64 - 1) as usize);
+            let (target, way) =
+                (pick(rng, &[Target::Primary, other]), pick(rng, &[Way::Both, Way::Both, Way::In, Way::Out]));
+            let big_write = FaultKind::CostlyWrite(Cost { bytes: 5 * ms as usize, ms: 0 });
+            let kinds: &[FaultKind] = match rng.below(if is_undisturbed { 2 } else { 8 }) {
+                0 => &[FaultKind::SlowRead],
+                1 => &[FaultKind::SlowLink(5), big_write],
+                2 | 3 => &[FaultKind::Isolate(0, way)],
+                4 => &[FaultKind::Cut(between(rng, 1, 2) as usize, way)],
+                5 | 6 => &[FaultKind::Crash(pick(rng, &[Loss::Power, Loss::Machine]))],
+                _ => &[FaultKind::Freeze(Point::BetweenRounds, Clocks::All)],
+            };
+            self.faults.extend(kinds.iter().map(|&kind| Fault { at, waits_for: None, ms, target, kind }));
+            self.heal_at = self.heal_at.max(at + ms);
+        }
+        self.relaying =
+            Some(Relaying { has_ties: true, undisturbed_until: if is_undisturbed { self.heal_at } else { 0 } });
+        self
+    }
+}
+
+/// A process: a server's number, and the number of its run.
+type ProcessId = (usize, usize);
+
+/// The process with the run ID `SERVER-RUN`.
+fn process_named(run_id: &str) -> ProcessId {
+    let (server, run) = run_id.split_once('-').expect("it is a run ID of this world");
+    (server.parse().expect("it is a number"), run.parse().expect("it is a number"))
+}
+
+/// What the relays' checks know of the whole world.
+#[derive(Debug, Default)]
+pub struct RelayChecker {
+    /// For each server, the number of the first socket of each of its runs.
+    first_sockets: BTreeMap<usize, Vec<u64>>,
+    /// The rules that were broken. A run continues after one, so that it can show the consequences too.
+    pub findings: BTreeSet<&'static str>,
+}
+
+impl RelayChecker {
+    /// A process of this server starts.
+    pub fn note_start(&mut self, s: usize, wire: &Wire) {
+        self.first_sockets.entry(s).or_default().push(wire.next_socket_number());
+    }
+
+    /// The process that ran at the other end of a socket when that was opened.
+    fn peer_of(&self, socket: Socket, wire: &Wire) -> ProcessId {
+        let node = wire.node(socket.peer());
+        let starts = self.first_sockets.get(&node).map_or(&[][..], Vec::as_slice);
+        (node, starts.partition_point(|first| *first <= socket.number()))
+    }
+}
+
+/// What a process has read from its sockets, by its own clock.
+#[derive(Debug, Default)]
+struct Hearing {
+    last_ms: BTreeMap<ProcessId, i64>,
+    /// For each socket's number, when its first parcel came and how many have come.
+    parcels: BTreeMap<u64, (i64, u64)>,
+    round_ms: i64,
+    /// The end of the last stall, by the process's clock and by the world's.
+    woke: (i64, Time),
+    /// The last stall was longer than the promise, and no slow command.
+    was_frozen: bool,
+    /// When the last slow command ends.
+    busy_ms: i64,
+}
+
+impl Hearing {
+    /// Whether a running process must have given this peer up.
+    fn has_lost(&self, peer: ProcessId, now_ms: i64) -> bool {
+        self.last_ms.get(&peer).is_some_and(|at_ms| now_ms - at_ms > PROMISE_MS) && now_ms - self.woke.0 > STALL_MS
+    }
+}
+
+/// What the two sides of a server can touch.
+pub struct Surroundings<'a> {
+    pub s: usize,
+    pub now_ms: i64,
+    pub plan: &'a Plan,
+    pub wire: &'a mut Wire,
+    pub checker: &'a mut RelayChecker,
+    pub counts: &'a mut Counts,
+    pub member: &'a Member,
+}
+
+impl Surroundings<'_> {
+    fn relaying(&self) -> Relaying {
+        self.plan.relaying.expect("the world has relays")
+    }
+
+    fn find(&mut self, what: &'static str) {
+        if self.checker.findings.insert(what) {
+            self.wire.tell(|| format!("server {}: WRONG: {what}", self.s));
+        }
+    }
+
+    /// This server has dropped links in a lapse.
+    fn note_lapse(&mut self) {
+        self.wire.tell(|| format!("server {}: a contact has LAPSED", self.s));
+        self.counts.lapses += 1;
+        if self.wire.now < self.relaying().undisturbed_until {
+            self.find(SLOW_WORK_LAPSES);
+        }
+    }
+}
+
+/// Both sides of one process.
+#[derive(Debug)]
+pub struct Relays {
+    run_id: String,
+    replica: replica::Replica,
+    primary: primary::Primary,
+    hearing: Hearing,
+}
+
+impl Relays {
+    /// `host` is the name that the server announces, if any.
+    pub fn new(run_id: String, host: String, now_ms: i64) -> Self {
+        Self {
+            replica: replica::Replica::new(run_id.clone(), host),
+            primary: primary::Primary::new(run_id.clone()),
+            hearing: Hearing { round_ms: now_ms, ..Hearing::default() },
+            run_id,
+        }
+    }
+
+    /// A round has read the clock.
+    pub fn begin_round(&mut self, around: &mut Surroundings) {
+        let (hearing, now_ms) = (&mut self.hearing, around.now_ms);
+        let last_ms = std::mem::replace(&mut hearing.round_ms, now_ms);
+        hearing.was_frozen = now_ms - last_ms.max(hearing.busy_ms) > PROMISE_MS;
+        if now_ms - last_ms > STALL_MS {
+            hearing.woke = (now_ms, around.wire.now);
+            // What the process has read after its last look at the clock may have arrived at any time during the stall.
+            for at_ms in hearing.last_ms.values_mut().filter(|at_ms| last_ms - **at_ms <= CHECK_MS) {
+                *at_ms = now_ms;
+            }
+        }
+        self.primary.begin_round(around, hearing.busy_ms);
+    }
+
+    /// The event loop runs a slow command until this time of its clock.
+    pub fn note_busy(&mut self, until_ms: i64) {
+        self.hearing.busy_ms = until_ms;
+    }
+
+    /// Notes any parcel that the process reads. `is_stream` says that it belongs to the server's replication link.
+    pub fn note_parcel(&mut self, around: &Surroundings, socket: Socket, is_stream: bool) {
+        self.hearing.last_ms.insert(around.checker.peer_of(socket, around.wire), around.now_ms);
+        self.hearing.parcels.entry(socket.number()).or_insert((around.now_ms, 0)).1 += 1;
+        if is_stream {
+            self.replica.core.hear_replication(around.now_ms);
+        }
+    }
+
+    /// Whether a parcel is for [`Relays::read`].
+    pub fn wants(&self, socket: Socket, parcel: &Parcel) -> bool {
+        matches!(parcel, Parcel::Relay(_)) || self.replica.owns(socket) || self.primary.owns(socket)
+    }
+
+    /// A connection that the server has accepted has turned out to be a relay's.
+    pub fn adopt(&mut self, socket: Socket) {
+        self.primary.adopt(socket);
+    }
+
+    pub fn read(&mut self, around: &mut Surroundings, socket: Socket, parcel: Parcel) {
+        if self.replica.owns(socket) {
+            self.replica.read(around, socket, parcel);
+        } else if let Some(run_id) = self.primary.read(around, &self.hearing, socket, parcel) {
+            self.replica.core.hear_busy(around.now_ms, &run_id);
+        }
+    }
+
+    pub fn end_round(&mut self, around: &mut Surroundings) {
+        self.replica.end_round(around, &self.hearing);
+        self.primary.end_round(around, &self.hearing);
+    }
+
+    /// When the next round is due, by the process's clock.
+    pub fn wake_ms(&self) -> Option<i64> {
+        self.replica.core.wake_ms().into_iter().chain(self.primary.contacts.wake_ms()).min()
+    }
+
+    /// The thread that watches the event loop of server `s` has found it busy.
+    pub fn send_notices(&self, s: usize, wire: &mut Wire) {
+        for (host, _) in self.primary.contacts.addresses().chain(self.replica.core.contacted_primary()) {
+            let socket = wire.dial(s, host);
+            wire.send(socket, Parcel::Relay(request(&["REPLCONF", relay::BUSY_OPTION, &self.run_id])));
+            wire.close(socket);
+        }
+    }
+}
+
+fn request(words: &[&str]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    resp::encode_command(&mut bytes, words.iter().map(|word| word.as_bytes()));
+    bytes
+}

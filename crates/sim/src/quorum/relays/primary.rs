@@ -1,0 +1,263 @@
+//! The links of relays that a server serves. It answers their handshakes as the real one does.
+
+use super::{DEAD_RELAY_IS_SERVED, Hearing, IDLE_CLIENT_IS_LOST, OLD_WRITE_RUNS, PROMISE_MS, Surroundings};
+use crate::Time;
+use crate::quorum::wire::{Parcel, Socket};
+use member::Member;
+use relay::{Answer, Contacts, Duty, Framer, HostPort, Introduction, SessionToken, Support, Tie, Traffic};
+use resp::{Out, Value};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The longest time that a parcel is under way without a cut: a queue, a lost packet, a retransmission and the way between two sites.
+const UNDER_WAY_MS: u64 = 3000;
+/// A worker gets a job in one of this many rounds.
+const JOB_ONE_IN: u64 = 50;
+
+#[derive(Debug)]
+struct Session {
+    framer: Framer,
+    address: String,
+    token: SessionToken,
+    began_at: Time,
+    is_blocked: bool,
+    /// Both servers were in a commit quorum when the link began, so the promise covers it.
+    is_covered: bool,
+}
+
+#[derive(Debug)]
+struct Link {
+    socket: Socket,
+    received: u64,
+    session: Option<Session>,
+}
+
+#[derive(Debug)]
+pub struct Primary {
+    run_id: String,
+    pub contacts: Contacts<Socket>,
+    /// By the numbers of their sockets.
+    links: BTreeMap<u64, Link>,
+    /// The addresses of the sessions whose last link was closed in a lapse.
+    dropped: BTreeSet<String>,
+}
+
+struct Received<'a> {
+    links: &'a BTreeMap<u64, Link>,
+    hearing: &'a Hearing,
+    member: &'a Member,
+}
+
+impl Traffic<Socket> for Received<'_> {
+    fn of_link(&self, socket: Socket) -> Option<u64> {
+        self.links.get(&socket.number()).map(|link| link.received)
+    }
+
+    fn of_replica(&self, (host, port): &HostPort, opened_ms: i64) -> Option<u64> {
+        let replicas = self.member.replicas();
+        let is_at = |id| replicas.contact(id).is_some_and(|contact| contact.ip() == host && contact.port == *port);
+        let (id, _) = replicas.iter().find(|(id, _)| is_at(*id))?;
+        let (first_ms, parcels) = *self.hearing.parcels.get(&id.number)?;
+        (first_ms <= opened_ms).then_some(parcels)
+    }
+}
+
+impl Primary {
+    pub fn new(run_id: String) -> Self {
+        Self { run_id, contacts: Contacts::default(), links: BTreeMap::new(), dropped: BTreeSet::new() }
+    }
+
+    pub fn owns(&self, socket: Socket) -> bool {
+        self.links.contains_key(&socket.number())
+    }
+
+    pub fn adopt(&mut self, socket: Socket) {
+        self.links.insert(socket.number(), Link { socket, received: 0, session: None });
+    }
+
+    pub fn begin_round(&mut self, around: &mut Surroundings, busy_ms: i64) {
+        self.contacts.begin_round(around.now_ms, busy_ms);
+        self.do_duties(around);
+    }
+
+    /// Runs the requests of a parcel. Returns the run ID of a busy notice, which the server's relay must hear of too.
+    pub fn read(
+        &mut self,
+        around: &mut Surroundings,
+        hearing: &Hearing,
+        socket: Socket,
+        parcel: Parcel,
+    ) -> Option<String> {
+        let Parcel::Relay(bytes) = parcel else {
+            self.links.remove(&socket.number());
+            return None;
+        };
+        // The parcel was waiting when this server closed the link.
+        let link = self.links.get_mut(&socket.number())?;
+        link.received += bytes.len() as u64;
+        let (mut out, mut rest, mut busy) = (Out::default(), bytes.strip_prefix(relay::BEAT).unwrap_or(&bytes), None);
+        while let Some((request, len)) = resp::parse_value(rest).expect("a relay sends whole requests") {
+            let words: Vec<&[u8]> = request.elements().iter().filter_map(Value::as_bytes).collect();
+            match words[..] {
+                [b"REPLCONF", b"relay", ..] => self.introduce(around, socket, &words[1..], &mut out),
+                [b"REPLCONF", b"relay-contact", tie, _, run_id] => {
+                    self.open_contact(around, socket, tie, run_id, &mut out)
+                }
+                [b"REPLCONF", b"relay-busy", run_id] => {
+                    let run_id = busy.insert(String::from_utf8_lossy(run_id).into_owned());
+                    self.contacts.hear_busy(around.now_ms, run_id);
+                }
+                [b"BRPOP"] => self.session(socket).is_blocked = true,
+                [b"WRITE", sent_at] => {
+                    // A write that no primary had got may wait for the next link.
+                    let sent_at: Time = str::from_utf8(sent_at).unwrap().parse().unwrap();
+                    let forwarded_at = sent_at.max(self.session(socket).began_at);
+                    // A slow command delays what waits in the socket, and no other write can overtake that meanwhile.
+                    let since = if hearing.was_frozen { forwarded_at } else { forwarded_at.max(hearing.woke.1) };
+                    if self.session(socket).is_covered && around.wire.now - since > PROMISE_MS as u64 + UNDER_WAY_MS {
+                        around.find(OLD_WRITE_RUNS);
+                    }
+                    out.ok();
+                }
+                _ => out.ok(),
+            }
+            rest = &rest[len..];
+        }
+        self.send(around, socket, out);
+        busy
+    }
+
+    fn session(&mut self, socket: Socket) -> &mut Session {
+        let link = self.links.get_mut(&socket.number()).expect("the link is open");
+        link.session.as_mut().expect("a relay forwards nothing before the handshake has ended")
+    }
+
+    fn send(&mut self, around: &mut Surroundings, socket: Socket, mut out: Out) {
+        let Some(link) = self.links.get_mut(&socket.number()).filter(|_| !out.buf.is_empty()) else { return };
+        if let Some(Session { framer, is_blocked, .. }) = &mut link.session {
+            framer.note_executed(link.received);
+            framer.frame(out.parts_mut(), &[], 0, !*is_blocked);
+        }
+        around.wire.send(socket, Parcel::Relay(out.buf));
+    }
+
+    /// Completes a tie, if this server ties links.
+    fn usable_tie(around: &Surroundings, socket: Socket, mut tie: Tie) -> Option<Tie> {
+        if tie.address.0.is_empty() {
+            tie.address.0 = around.wire.ip_at(socket.peer()).to_string();
+        }
+        (around.relaying().has_ties && around.member.group().is_some() && !around.member.is_replica()).then_some(tie)
+    }
+
+    fn admits(&mut self, around: &mut Surroundings, tie: &Tie) -> bool {
+        let is_admitted = self.contacts.admit(around.now_ms, tie).is_ok();
+        self.do_duties(around);
+        is_admitted
+    }
+
+    fn introduce(&mut self, around: &mut Surroundings, socket: Socket, words: &[&[u8]], out: &mut Out) {
+        let Introduction { address, token, lost, group, tie, .. } =
+            Introduction::parse(words).expect("it is well-formed");
+        let member = around.member;
+        if group.is_some() && group != member.group().map(|name| format!("{name:016x}")) {
+            return Answer::Later(relay::STRANGER.into()).encode(out);
+        }
+        if !member.status(around.now_ms).takes_sessions() {
+            return member.primary().cloned().map_or(Answer::Later("no primary".into()), Answer::Follows).encode(out);
+        }
+        let tie = tie.and_then(|tie| Self::usable_tie(around, socket, tie));
+        if tie.as_ref().is_some_and(|tie| !self.admits(around, tie)) {
+            return Answer::Lapsed.encode(out);
+        }
+        let was_dropped = self.dropped.remove(&address);
+        if lost.as_ref() == Some(&self.run_id) {
+            if was_dropped && tie.is_some() {
+                around.find(IDLE_CLIENT_IS_LOST);
+            }
+            return Answer::Gone("closed".into()).encode(out);
+        }
+        around.counts.returned_sessions += u64::from(was_dropped);
+        let (support, is_covered) = (if tie.is_some() { Support::Tied } else { Support::Carried }, group.is_some());
+        Answer::Relaying { run_id: self.run_id.clone(), history: member.history().id.to_string(), group, support }
+            .encode(out);
+        let link = self.links.get_mut(&socket.number()).expect("the link is open");
+        let framer = Framer::new(link.received, out.buf.len());
+        link.session =
+            Some(Session { framer, address, token, began_at: around.wire.now, is_blocked: false, is_covered });
+        if let Some(tie) = &tie {
+            self.contacts.add_session(tie, socket, link.received);
+        }
+    }
+
+    fn open_contact(&mut self, around: &mut Surroundings, socket: Socket, tie: &[u8], run_id: &[u8], out: &mut Out) {
+        if run_id != self.run_id.as_bytes() {
+            return Answer::Lapsed.encode(out);
+        }
+        let Some(tie) = Self::usable_tie(around, socket, Tie::parse(tie).expect("it is well-formed")) else {
+            return out.error(b"ERR no primary");
+        };
+        if self.admits(around, &tie) {
+            self.contacts.add_contact(&tie, socket, self.links[&socket.number()].received);
+            out.ok();
+        } else {
+            Answer::Lapsed.encode(out);
+        }
+    }
+
+    pub fn end_round(&mut self, around: &mut Surroundings, hearing: &Hearing) {
+        if around.member.is_replica() {
+            self.contacts.clear();
+            self.dropped.clear();
+            return self.hand_sessions_back(around);
+        }
+        self.contacts.check(around.now_ms, &Received { links: &self.links, hearing, member: around.member });
+        self.do_duties(around);
+        let sockets: Vec<Socket> =
+            self.links.values().filter(|link| link.session.is_some()).map(|link| link.socket).collect();
+        for socket in sockets {
+            let session = self.session(socket);
+            if session.is_covered && hearing.has_lost(around.checker.peer_of(socket, around.wire), around.now_ms) {
+                around.find(DEAD_RELAY_IS_SERVED);
+            }
+            if session.is_blocked && around.wire.rng.below(JOB_ONE_IN) == 0 {
+                session.is_blocked = false;
+                let mut job = Out::default();
+                job.ok();
+                self.send(around, socket, job);
+            }
+        }
+    }
+
+    fn hand_sessions_back(&mut self, around: &mut Surroundings) {
+        for (_, Link { socket, received, session }) in std::mem::take(&mut self.links) {
+            if let Some(Session { mut framer, token, is_blocked, .. }) = session {
+                let (mut out, replay) =
+                    (Out::default(), if is_blocked { super::request(&["BRPOP"]) } else { Vec::new() });
+                framer.note_executed(received);
+                framer.finish(&mut out, &token, false, &replay);
+                around.wire.send(socket, Parcel::Relay(out.buf));
+            }
+            around.wire.close(socket);
+        }
+    }
+
+    fn do_duties(&mut self, around: &mut Surroundings) {
+        while let Some(duty) = self.contacts.poll() {
+            match duty {
+                Duty::Beat(socket) => around.wire.send(socket, Parcel::Relay(relay::BEAT.into())),
+                Duty::Close { sessions, contacts, .. } => {
+                    let mut had_sessions = false;
+                    for socket in sessions.into_iter().chain(contacts) {
+                        if let Some(Link { session: Some(session), .. }) = self.links.remove(&socket.number()) {
+                            self.dropped.insert(session.address);
+                            had_sessions = true;
+                        }
+                        around.wire.close(socket);
+                    }
+                    if had_sessions {
+                        around.note_lapse();
+                    }
+                }
+            }
+        }
+    }
+}

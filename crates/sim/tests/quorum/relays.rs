@@ -1,0 +1,92 @@
+//! Groups whose servers relay clients. `RELAYS_SEEDS=n` runs n worlds, from seed `RELAYS_FIRST` on; `RELAYS_SEED=s` shows one.
+
+use relay::mutants::{Mutant, with};
+use sim::Violation;
+use sim::explore::{self, Explored, Outcome};
+use sim::quorum::{Counts, DEAD_RELAY_IS_SERVED, OLD_WRITE_RUNS, Plan, RELAY_HANGS, SLOW_WORK_LAPSES, run};
+
+const SEEDS: u64 = 60;
+/// How far the search for a fault goes.
+const SEEDS_MAX: u64 = 3000;
+
+#[derive(Clone, Debug)]
+struct RelayPlan(Plan);
+
+impl Explored for RelayPlan {
+    const TEST: &'static str = "quorum::relays";
+    const VARIABLES: &'static str = "RELAYS";
+    const SIMPLER: &'static [fn(&mut Self)] = &[];
+
+    fn from_seed(seed: u64) -> Self {
+        Self(Plan::from_seed(seed).with_relays())
+    }
+
+    fn seed(&self) -> u64 {
+        self.0.seed
+    }
+
+    fn run(&self, verbose: bool) -> Result<Outcome, Violation> {
+        Explored::run(&self.0, verbose)
+    }
+
+    fn faults(&self) -> usize {
+        self.0.faults()
+    }
+
+    fn leave_out(&mut self, fault: usize) {
+        self.0.leave_out(fault);
+    }
+}
+
+#[test]
+fn links_end_with_the_contact_of_their_servers() {
+    explore::seeds_must_hold::<RelayPlan>(SEEDS);
+}
+
+#[test]
+fn one_seed() {
+    explore::show_seed::<RelayPlan>();
+}
+
+/// A relay that served nobody would pass too.
+#[test]
+fn relays_serve_lapse_and_bring_idle_clients_back() {
+    let mut all = Counts::default();
+    for seed in 1..=30 {
+        all += run(&RelayPlan::from_seed(seed).0, false).expect("it holds").1;
+    }
+    assert!(all.relayed_replies >= 1000 && all.lapses >= 10 && all.returned_sessions >= 2, "{all:?}");
+}
+
+/// Some seed must give the finding when it is `spoiled`, and hold otherwise. The search begins with the seed that found it last.
+#[track_caller]
+fn assert_found(finding: &str, first: u64, spoiled: impl Fn(Plan) -> Result<(Outcome, Counts), Violation>) {
+    let plan = |seed| Plan::without_procedures(seed).with_relays();
+    let shows = |seed: &u64| spoiled(plan(*seed)).is_err_and(|found| found.what.contains(finding));
+    let seed = (first..first + SEEDS_MAX).find(shows).unwrap_or_else(|| panic!("no seed finds that {finding}"));
+    eprintln!("{finding}: seed {seed}");
+    assert!(run(&plan(seed), false).is_ok(), "seed {seed} fails anyway");
+}
+
+#[test]
+fn without_ties_dead_workers_are_served_clients_hang_and_old_writes_run() {
+    for (finding, first) in [(DEAD_RELAY_IS_SERVED, 4), (RELAY_HANGS, 4), (OLD_WRITE_RUNS, 244)] {
+        assert_found(finding, first, |mut plan| {
+            plan.relaying.as_mut().unwrap().has_ties = false;
+            run(&plan, false)
+        });
+    }
+}
+
+#[test]
+fn each_broken_rule_of_the_contact_is_found() {
+    let faults = [
+        (Mutant::PrimaryKeepsLapsedLinks, DEAD_RELAY_IS_SERVED, 4),
+        (Mutant::RelayKeepsLapsedLinks, RELAY_HANGS, 4),
+        (Mutant::FrozenPrimaryRunsOldRequests, OLD_WRITE_RUNS, 244),
+        (Mutant::BusyCountsAsLapse, SLOW_WORK_LAPSES, 6),
+    ];
+    for (fault, finding, first) in faults {
+        assert_found(finding, first, |plan| with(fault, || run(&plan, false)));
+    }
+}
