@@ -32,12 +32,17 @@ pub fn introduce(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
 pub fn open_contact(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     admit_relay(e, relay::CONTACT_OPTION)?;
     let tie = Tie::parse(&a[2]).filter(|_| a.len() >= 5).ok_or(error::SYNTAX)?;
+    // The process that had tied the links is gone, whatever the role of this one is.
+    if a[4] != *services.facts.run_id.as_bytes() {
+        Answer::Lapsed.encode(e.out());
+        return Ok(());
+    }
     let Some(tie) = usable_tie(services, e, tie) else {
         return Err(Error::fixed(
             "ERR This server is no primary of a commit quorum, or the user may not run REPLICAOF",
         ));
     };
-    if a[4] == *services.facts.run_id.as_bytes() && services.relay.contacts.admit(e, &tie).is_ok() {
+    if services.relay.contacts.admit(e, &tie).is_ok() {
         services.relay.contacts.add_contact(e, &tie);
         e.out().ok();
     } else {
