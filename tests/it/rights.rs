@@ -49,6 +49,10 @@ fn the_users_of_a_group_are_refused_nothing_that_their_jobs_take_and_all_that_en
     {
         assert!(!matches!(app.call(&line.split(' ').collect::<Vec<_>>()), resp::Value::Error(_)), "{line}");
     }
+    // BullMQ finds its workers by their names, and the caches of Rails, Django and Laravel are cleared with FLUSHDB.
+    assert!(app.text(&["CLIENT", "LIST"]).contains(" name=job "));
+    app.ok(&["FLUSHDB"]);
+    assert_eq!(app.call(&["DBSIZE"]).as_int(), Some(0));
     shop.run(&["group", "failover"]).expect(0, &[]);
     wait_until(PATIENCE, || shop.info(shop.primary(), "archive_lag_bytes") == "0");
     let (host, authority, password) = (shop.host(0), shop.admin_file("ca.crt"), shop.read("monitor.password"));
@@ -62,14 +66,14 @@ fn the_users_of_a_group_are_refused_nothing_that_their_jobs_take_and_all_that_en
         assert_eq!(denials(&mut shop.admin(machine)), BTreeSet::new());
     }
 
-    let dangers = "FLUSHALL,FLUSHDB,SWAPDB 0 1,CONFIG SET maxmemory 1,ACL SETUSER x on,ACL DELUSER app,SHUTDOWN,FAILOVER,MONITOR,\
-                   CLIENT KILL TYPE normal,CLIENT PAUSE 1,SCRIPT FLUSH,FUNCTION FLUSH,SHARED RESET maxmemory";
+    let dangers = "FLUSHALL,SWAPDB 0 1,CONFIG SET maxmemory 1,ACL SETUSER x on,ACL DELUSER app,SHUTDOWN,FAILOVER,MONITOR,\
+                   CLIENT KILL TYPE normal,CLIENT PAUSE 1,CLIENT UNBLOCK 1,SCRIPT FLUSH,FUNCTION FLUSH,SHARED RESET maxmemory";
     let (of_voters, of_copies) = ("REPLICAOF NO ONE,QUORUM STATUS", "PSYNC ? -1,SYNC,REPLCONF ACK 0");
     for (role, refused) in [
-        (Role::App, [of_voters, of_copies, "CONFIG GET port,ACL LIST,CLIENT LIST,SCRIPT DEBUG NO"]),
-        (Role::Monitor, [of_voters, of_copies, "GET k,SET k v,SUBSCRIBE news"]),
-        (Role::Archiver, [of_voters, "GET k,SET k v", "CONFIG GET port,ACL LIST"]),
-        (Role::Server, ["GET k,SET k v", "CONFIG GET port", "ACL LIST"]),
+        (Role::App, [of_voters, of_copies, "CONFIG GET port,ACL LIST,CLIENT NO-EVICT ON,SCRIPT DEBUG NO"]),
+        (Role::Monitor, [of_voters, of_copies, "FLUSHDB,GET k,SET k v,SUBSCRIBE news"]),
+        (Role::Archiver, [of_voters, "FLUSHDB,GET k,SET k v", "CONFIG GET port,ACL LIST"]),
+        (Role::Server, ["FLUSHDB,GET k,SET k v", "CONFIG GET port", "ACL LIST"]),
     ] {
         let mut client = shop.connect(shop.port(shop.primary()), role.user()).unwrap();
         for line in refused.into_iter().chain([dangers]).flat_map(|lines| lines.split(',')) {

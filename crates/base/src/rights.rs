@@ -39,7 +39,8 @@ impl Role {
             Self::Server => "+ping +info +psync +replconf +replicaof +quorum",
             Self::Admin => "allkeys allchannels allcommands",
             Self::App => {
-                "allkeys allchannels +@all -@admin -@dangerous +info +role +keys +sort +sort_ro -function -script|flush -script|debug"
+                "allkeys allchannels +@all -@admin -@dangerous +info +role +keys +sort +sort_ro +flushdb +client|list \
+                 -function -script|flush -script|debug"
             }
             Self::Archiver => "+ping +info +psync +replconf +cluster|nodes",
             Self::Monitor => {

@@ -28,5 +28,6 @@ module.exports = async ({ port, print }) => {
   await all;
   for (const id of Object.keys(seen).sort()) print(id, seen[id]);
   print(await queue.getJobCounts('completed', 'failed', 'waiting'));
+  print((await queue.getWorkers()).length);
   print((await queue.trimEvents(0)) > 0);
 };
