@@ -1,5 +1,6 @@
 //! Everything of a commit quorum that goes into a [`Member`](crate::Member) and comes out of it.
 
+use super::reach::Reach;
 use super::shard::ShardOrder;
 use super::spread::ZoneLoss;
 use super::storage::Holding;
@@ -476,6 +477,8 @@ pub struct Report {
     pub can_stand: bool,
     /// It is safe to restart another server: this server is in the committed list of voters, or that list does not need it.
     pub is_settled: bool,
+    /// Whether the server reaches a primary, or voters that can elect one.
+    pub reach: Reach,
     /// The size of the replies that wait, bytes.
     pub held_bytes: usize,
     /// The counters.

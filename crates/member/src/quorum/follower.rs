@@ -84,6 +84,12 @@ impl Follower {
         Some(self.present(cx)?.source??.id)
     }
 
+    /// Whether the link has reached a member that is not the primary.
+    pub fn follows_replica(&self, cx: &Context) -> bool {
+        let source = self.present(cx).and_then(|handshake| handshake.source.flatten());
+        cx.node.is_linked() && source.is_some_and(|source| source.role != PeerRole::Primary)
+    }
+
     /// Whether the primary is another product, which passes records on without keeping their rules.
     pub fn follows_stranger(&self, cx: &Context) -> bool {
         self.present(cx).is_some_and(|handshake| handshake.source == Some(None))
@@ -154,9 +160,7 @@ impl Follower {
         local: &LocalVoter,
         cx: &Context,
     ) -> bool {
-        let source = self.present(cx).and_then(|handshake| handshake.source.flatten());
-        let is_chained =
-            local.is_listed() && cx.node.is_linked() && source.is_some_and(|at| at.role != PeerRole::Primary);
+        let is_chained = local.is_listed() && self.follows_replica(cx);
         self.chained_ms = is_chained.then(|| self.chained_ms.unwrap_or(now_ms));
         let has_source = cx.node.is_linked() || cx.node.link().and_then(repl::Link::receiving).is_some();
         let has_old_address =

@@ -27,7 +27,7 @@ use super::upstream::{self, Upstream};
 use super::voter_file::Durability;
 use super::voters::Voters;
 use super::wire::{PeerState, Reply, Request, STATE_FORM};
-use super::{founding, report, requests, shard, standby};
+use super::{founding, reach, report, requests, shard, standby};
 use crate::api::{self, Now};
 use crate::clocks::{BootTime, FreshTime};
 use crate::commit::{CommitPoint, Held};
@@ -691,6 +691,7 @@ impl Quorum {
             standby::tick(now_ms, state, &mut self.role_state.local, cx);
             self.tick_follower(now, &state, is_awake, cx);
         }
+        reach::tick(now, &mut self.role_state, cx);
         self.returns.tick(now, &self.role_state, &self.voters, cx);
         self.mark_standbys(cx);
         if !self.role_state.is_bound() {

@@ -477,11 +477,15 @@ impl Leader {
         self.handover_ms.is_some_and(|began_ms| held.since_ms.is_none_or(|oldest_ms| oldest_ms > began_ms))
     }
 
+    /// Since when no majority has answered a probe, unless busy voters or a full link excuse that.
+    pub fn unanswered_since_ms(&self) -> Option<FreshTime> {
+        self.probes.overdue_since_ms().map(|since_ms| postponed(since_ms, self.busy.probe_ms))
+    }
+
     /// Since when the primary has made no progress, and why.
     pub fn stuck(&self) -> Option<(FreshTime, &'static str)> {
-        let probes = self.probes.overdue_since_ms().map(|since_ms| postponed(since_ms, self.busy.probe_ms));
         let stream = self.behind.map(|behind| postponed(behind.moved_ms, self.busy.stream_ms));
-        let probes = probes.map(|since_ms| (since_ms, "no majority answers its probes"));
+        let probes = self.unanswered_since_ms().map(|since_ms| (since_ms, "no majority answers its probes"));
         probes.into_iter().chain(stream.map(|since_ms| (since_ms, "no majority acknowledges its stream"))).min()
     }
 

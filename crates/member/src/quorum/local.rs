@@ -9,6 +9,7 @@ use super::hearsay::Hearsay;
 use super::identity::{Identity, is_forced_since};
 use super::known_commit::KnownCommit;
 use super::peers::{Contact, Peers};
+use super::reach::Absence;
 use super::record::{Id, Position, Voter, is_address};
 use super::seeds::Seeds;
 use super::standby::Standby;
@@ -41,6 +42,7 @@ pub struct LocalVoter {
     pub site: String,
     pub standby: Standby,
     pub hearsay: Hearsay,
+    pub absence: Absence,
     /// When the server began to serve.
     pub started_ms: FreshTime,
     pub silence: Silence,
@@ -69,6 +71,7 @@ impl LocalVoter {
             site: base::site::DEFAULT.into(),
             standby: Standby::default(),
             hearsay: Hearsay::default(),
+            absence: Absence::default(),
             started_ms: FreshTime::default(),
             silence: Silence::default(),
             aof_failed_ms: None,

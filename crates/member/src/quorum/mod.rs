@@ -18,6 +18,7 @@
 //! | `busy.rs` | the notices of a server that runs a slow command, and what they postpone |
 //! | `role.rs` | the changes between these roles |
 //! | `directory.rs` | where the other members are now, and which of them reach each other |
+//! | `reach.rs` | whether a member reaches a primary or an election, for the probes |
 //! | `seeds.rs` | how a server finds its group through the machines of the option `group` |
 //! | `force.rs`, `abandoned.rs` | what `FORCE` knows of the other members; the members that it has left behind |
 //! | `storage.rs` | the voters whose disks fail |
@@ -54,6 +55,7 @@ mod newcomer;
 mod peers;
 mod poll;
 mod probes;
+mod reach;
 mod record;
 mod removal;
 mod removed;
@@ -81,6 +83,7 @@ pub use api::{
 };
 pub use force::{Finding, Force, Sighting};
 pub(crate) use group::{Process, Quorum};
+pub use reach::Reach;
 pub use removal::RemovalError;
 pub use shard::{ShardOrder, ShardRole};
 pub use shortfall::Shortfall;

@@ -128,6 +128,11 @@ impl Peers {
         if let Contact::Answers(state) = peer.contact { Some(state) } else { None }
     }
 
+    /// The states of all peers whose last request for one was sent at `time_ms` or later.
+    pub fn states_since(&self, time_ms: FreshTime) -> impl Iterator<Item = PeerState> {
+        self.all.keys().filter_map(move |address| self.state_since(time_ms, address))
+    }
+
     /// Like `state_since`, but `None` if the link has closed since. A link closes at once when the peer's process ends.
     pub fn live_state_since(&self, time_ms: FreshTime, address: &HostPort) -> Option<PeerState> {
         self.state_since(time_ms, address).filter(|_| self.all[address].link.is_some())

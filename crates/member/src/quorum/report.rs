@@ -6,6 +6,7 @@ use super::election::Election;
 use super::follower::Follower;
 use super::leader::Leader;
 use super::local::LocalVoter;
+use super::reach;
 use super::record::{Record, Voter};
 use super::role::{Intent, Role, RoleState};
 use super::spread::ZoneLoss;
@@ -68,6 +69,7 @@ pub fn report(role_state: &RoleState, replicas: &Voters, now: Now, held_bytes: u
         is_record_committed: matches!(&role_state.role, Role::Leader(leader) if leader.is_settled()),
         can_stand: local.has_data(cx) && !local.is_abandoned() && !local.is_removed(),
         is_settled: progress.is_settled && (record.is_none() || local.identity.can_store()),
+        reach: reach::of(now, role_state, cx),
         held_bytes,
         counts: local.counts,
     }

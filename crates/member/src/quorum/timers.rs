@@ -80,6 +80,10 @@ pub enum Timer {
     VoterSearch,
     /// What another member has reported is forgotten after this long.
     Hint,
+    /// A member counts as reached for this long after it was asked for the state that it has answered with.
+    Recent,
+    /// A member counts as cut off when it has reached neither a primary nor an election for this long.
+    Cut,
     /// A handshake younger than this is left alone when a probe arrives: it may be with the probe's sender, under another host name.
     YoungHandshake,
     /// A voter that follows a replica while a primary probes it switches to that primary after this long.
@@ -150,6 +154,8 @@ impl Timer {
             Self::Survey => 1000,
             Self::VoterSearch => 300,
             Self::Hint => 3500,
+            Self::Recent => 1500,
+            Self::Cut => 3000,
             Self::YoungHandshake => 200,
             Self::Chained => 2000,
             Self::Stall => 250,
@@ -208,4 +214,7 @@ const _: () = {
     // A report of a healthy member is renewed before it is forgotten, and its link is never unused.
     assert!(Timer::Hint.outlasts(Timer::Survey, 3));
     assert!(Timer::UnusedLink.outlasts(Timer::Survey, 1));
+    // A member that answers each survey always counts as reached, and a link that is opened anew is no cut.
+    assert!(Timer::Recent.outlasts(Timer::Survey, 1));
+    assert!(Timer::Cut.outlasts(Timer::Answer, 1));
 };
