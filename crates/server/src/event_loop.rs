@@ -430,10 +430,12 @@ impl EventLoop {
                 }
             }
             StopAction::FlushAof => {
+                let _closing = self.admin.as_ref().map(AdminPort::closing);
                 round::flush_aof(self);
                 self.handle(Event::Stop(StopEvent::AofFlushed));
             }
             StopAction::Save => {
+                let _closing = self.admin.as_ref().map(AdminPort::closing);
                 let is_saved = persistence.saving.save_last(engine, membership);
                 self.handle(Event::Stop(StopEvent::Saved { is_saved }));
             }

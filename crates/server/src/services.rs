@@ -14,6 +14,7 @@ use crate::listening::sockets::Sockets;
 use crate::os::freer::Freer;
 use crate::os::worker::LoopHandle;
 use engine::engine::Engine;
+use member::quorum::Reach;
 use member::{Loading, Reason};
 
 /// The parts of the server that a command can use besides the engine.
@@ -134,6 +135,14 @@ pub enum NotReady {
     StaleLink,
     /// The server is or was the primary of a commit quorum, and cannot commit.
     NoQuorum,
+    /// The server is a member of a commit quorum that has lost the primary, as a majority of the voters has.
+    Election,
+    /// The server is a member of a commit quorum that reaches neither a primary nor an election.
+    CutOff,
+    /// The operator has removed the server from its commit quorum.
+    Removed,
+    /// The server has no `primary-port`.
+    NoPrimaryPort,
     /// The server is not yet in its quorum's committed list of voters, so restarting another voter could destroy the majority.
     NotListed,
     /// The cluster has slots and is down. A node that knows of no slots is ready, because the cluster is created through that node.
@@ -151,6 +160,10 @@ impl NotReady {
             Self::FullSync => "not ready: receiving a full sync\n",
             Self::Loading => "not ready: loading data\n",
             Self::NoQuorum => "not ready: no commit quorum\n",
+            Self::Election => "not ready: the voters are electing a primary\n",
+            Self::CutOff => "not ready: cut off from the commit quorum\n",
+            Self::Removed => "not ready: removed from the commit quorum\n",
+            Self::NoPrimaryPort => "not ready: primary-port is off\n",
             Self::NotListed => "not ready: not in the committed list of voters\n",
             Self::ClusterDown => "not ready: the cluster is down\n",
             Self::Busy => "not ready: a script keeps the server busy\n",
@@ -190,11 +203,31 @@ impl Services {
         self.obstacles(engine).next().map_or(Ok(()), Err)
     }
 
+    /// What `/readyz?for=clients` reports: whether a new client of `primary-port` will be served, now or after the running election.
+    pub fn readiness_for_clients(&self, engine: &Engine) -> Result<(), NotReady> {
+        let config = engine.config();
+        if config.primary_port.get() == 0 && config.tls_primary_port.get() == 0 {
+            return Err(NotReady::NoPrimaryPort);
+        }
+        let reach = self.membership.quorum_report(membership::now(engine)).reach;
+        let keeps_clients_out = |obstacle: &NotReady| match obstacle {
+            NotReady::Stopping | NotReady::AskingSentinels | NotReady::Loading => true,
+            NotReady::CutOff | NotReady::Removed | NotReady::NoPrimaryPort | NotReady::ClusterDown => true,
+            // Every election has these for a moment.
+            NotReady::NoQuorum | NotReady::StaleLink => reach == Reach::Unknown,
+            // A relay needs no data and no vote, and each machine leads to the same busy primary.
+            NotReady::FullSync | NotReady::BrokenStream | NotReady::NotListed | NotReady::Busy => false,
+            NotReady::Election => false,
+        };
+        self.obstacles(engine).find(keeps_clients_out).map_or(Ok(()), Err)
+    }
+
     /// All reasons why the process is not ready, the most telling first.
     pub fn obstacles(&self, engine: &Engine) -> impl Iterator<Item = NotReady> + use<> {
         let member = &self.membership;
         let status = member.status(engine.steady_ms());
         let core = self.membership.data_node().cluster();
+        let quorum = member.quorum_report(membership::now(engine));
         let reasons = [
             (member.stop_deadline_ms().is_some(), NotReady::Stopping),
             (member.is_asking_sentinels() || status.has(Reason::Fenced), NotReady::AskingSentinels),
@@ -203,7 +236,10 @@ impl Services {
             (status.has(Reason::Loading), NotReady::Loading),
             (status.has(Reason::NoQuorum), NotReady::NoQuorum),
             (member.is_replica() && !member.is_linked(), NotReady::StaleLink),
-            (!member.quorum_report(membership::now(engine)).is_settled, NotReady::NotListed),
+            (quorum.reach == Reach::Election, NotReady::Election),
+            (quorum.reach == Reach::CutOff, NotReady::CutOff),
+            (quorum.reach == Reach::Removed, NotReady::Removed),
+            (!quorum.is_settled, NotReady::NotListed),
             (core.is_some_and(|core| core.is_down() && core.summary().size > 0), NotReady::ClusterDown),
             (engine.busy().is_some(), NotReady::Busy),
         ];

@@ -37,6 +37,7 @@ use own::Knowledge;
 use probes::Probes;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use tokio::sync::{oneshot, watch};
 
@@ -48,7 +49,18 @@ pub struct AdminPort {
     access: watch::Sender<Access>,
     query_sender: QuerySender,
     queries: Receiver<Query>,
+    /// A [`Closing`] exists.
+    is_closing: Arc<AtomicBool>,
     has_thread: bool,
+}
+
+/// While this exists, the event loop writes its files for a stop, and the port fails the probes without asking it.
+pub struct Closing(Arc<AtomicBool>);
+
+impl Drop for Closing {
+    fn drop(&mut self) {
+        self.0.store(false, Ordering::Relaxed);
+    }
 }
 
 /// Sends queries to the event loop.
@@ -107,7 +119,15 @@ impl AdminPort {
         log!(Notice, "Serving metrics, probes and the live picture over {scheme} on port {port}");
         let (sender, queries) = channel();
         let (query_sender, access) = (QuerySender(sender, threads.waker()), watch::Sender::new(access));
-        let mut admin = Self { threads, query_sender, queries, sockets: sockets.into(), access, has_thread: false };
+        let mut admin = Self {
+            threads,
+            query_sender,
+            queries,
+            sockets: sockets.into(),
+            access,
+            is_closing: Arc::default(),
+            has_thread: false,
+        };
         admin.run_thread(config);
         Ok(Some(admin))
     }
@@ -124,10 +144,10 @@ impl AdminPort {
         }
         let (sockets, query_sender, access) =
             (self.sockets.clone(), self.query_sender.clone(), self.access.subscribe());
-        let nice = config.background_nice.get();
+        let (nice, is_closing) = (config.background_nice.get(), self.is_closing.clone());
         let work = move |handle: &LoopHandle<_>| {
             crate::os::process::lower_priority(nice);
-            let Err(error) = connections::serve(&sockets, pages::Pages::new(query_sender, access));
+            let Err(error) = connections::serve(&sockets, pages::Pages::new(query_sender, access, is_closing));
             handle.send(error.to_string());
         };
         worker::start("rk-admin", self.threads.clone(), work, |why| vec![why.to_owned()]);
@@ -137,6 +157,12 @@ impl AdminPort {
     pub fn thread_failed(&mut self, why: &str) {
         log!(Warning, "The admin port is unavailable: {why}. Retrying in a second.");
         self.has_thread = false;
+    }
+
+    /// Call this before a step of a stop that blocks the event loop.
+    pub fn closing(&self) -> Closing {
+        self.is_closing.store(true, Ordering::Relaxed);
+        Closing(self.is_closing.clone())
     }
 
     /// Answers the pending queries.

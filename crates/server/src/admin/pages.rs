@@ -5,13 +5,14 @@
 
 use super::files::POLICY;
 use super::picture::Picture;
-use super::probes::Probes;
+use super::probes::{Probes, Why};
 use super::route::{Request, Route, route};
 use super::{Access, Query, QuerySender};
 use crate::metrics::Scrape;
 use crate::metrics::prometheus::{Format, render};
 use crate::metrics::row::Snapshot;
 use crate::os::log::log;
+use crate::services::NotReady;
 use http_body_util::Full;
 use hyper::StatusCode;
 use hyper::body::Bytes;
@@ -21,7 +22,10 @@ use hyper::header::{HeaderName, HeaderValue, WWW_AUTHENTICATE, X_CONTENT_TYPE_OP
 use hyper::http::request::Parts;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -48,6 +52,7 @@ pub struct Visitor {
 pub struct Pages {
     query_sender: QuerySender,
     access: watch::Receiver<Access>,
+    is_closing: Arc<AtomicBool>,
     probes: Rc<Waiters<Probes>>,
     scrapes: Rc<Waiters<Rc<Scraped>>>,
     picture: Picture,
@@ -65,10 +70,11 @@ struct Scraped {
 
 impl Pages {
     /// Pages that query the event loop through `query_sender`.
-    pub(super) fn new(query_sender: QuerySender, access: watch::Receiver<Access>) -> Self {
+    pub(super) fn new(query_sender: QuerySender, access: watch::Receiver<Access>, is_closing: Arc<AtomicBool>) -> Self {
         Self {
             query_sender,
             access,
+            is_closing,
             probes: Rc::new(Waiters(RefCell::new(None))),
             scrapes: Rc::new(Waiters(RefCell::new(None))),
             picture: Picture::default(),
@@ -106,9 +112,10 @@ impl Pages {
                 with_header(Response::new(Full::new(page)), CONTENT_TYPE, format.content_type())
             }
             Route::Health => probe(self.probes().await.map(|_| Ok(())), "ok\n"),
-            Route::Readiness => probe(self.probes().await.map(Probes::ready), "ready\n"),
-            Route::Primary => probe(self.probes().await.map(Probes::primary), "primary\n"),
-            Route::Replica { max_lag_ms } => probe(self.probes().await.map(|all| all.replica(max_lag_ms)), "replica\n"),
+            Route::Readiness => probe(self.fitness(Probes::ready).await, "ready\n"),
+            Route::ReadinessForClients => probe(self.fitness(Probes::ready_for_clients).await, "ready\n"),
+            Route::Primary => probe(self.fitness(Probes::primary).await, "primary\n"),
+            Route::Replica { max_lag_ms } => probe(self.fitness(|all| all.replica(max_lag_ms)).await, "replica\n"),
             Route::File(file) => for_browser(file.text.into(), file.content_type),
             Route::Topology => match self.picture.get(&self.query_sender) {
                 Some(json) => for_browser(json, "application/json"),
@@ -116,7 +123,7 @@ impl Pages {
             },
             Route::WrongQuery => text(
                 StatusCode::BAD_REQUEST,
-                "/primary takes no parameter, and /replica only max_lag_ms with a whole number of milliseconds\n",
+                "/primary takes no parameter, /replica only max_lag_ms with a whole number of milliseconds, and /readyz for=clients\n",
             ),
             Route::UnknownPath => {
                 text(StatusCode::NOT_FOUND, "this port serves /, /metrics, /healthz, /readyz, /primary and /replica\n")
@@ -144,6 +151,17 @@ impl Pages {
     async fn probes(&self) -> Option<Probes> {
         let query_sender = self.query_sender.clone();
         self.probes.wait(async move || ask(&query_sender, Query::Probes).await).await
+    }
+
+    /// The outcome of a probe that sends clients here. The last save blocks the event loop, and the probe must not wait for that.
+    async fn fitness(&self, check: impl FnOnce(Probes) -> Result<(), Why>) -> Option<Result<(), Why>> {
+        let mut probes = pin!(self.probes());
+        while !self.is_closing.load(Ordering::Relaxed) {
+            if let Ok(probes) = timeout(QUERY_INTERVAL, probes.as_mut()).await {
+                return probes.map(check);
+            }
+        }
+        Some(Err(NotReady::Stopping.text()))
     }
 
     async fn metrics(&self, format: Format) -> Option<Bytes> {

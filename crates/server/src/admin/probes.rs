@@ -1,16 +1,17 @@
-//! What the probes answer: `/readyz` for orchestrators, `/primary` and `/replica` for load balancers.
+//! What the probes answer: `/readyz` for orchestrators; `/readyz?for=clients`, `/primary` and `/replica` for load balancers.
 
 use crate::services::{NotReady, Services};
 use engine::engine::Engine;
 use member::Reason;
 
 /// The line that tells why a probe fails.
-type Why = &'static str;
+pub type Why = &'static str;
 
 /// The answers to all probes at one moment.
 #[derive(Clone, Copy, Debug)]
 pub struct Probes {
     ready: Result<(), Why>,
+    ready_for_clients: Result<(), Why>,
     primary: Result<(), Why>,
     /// The age of the data, if it is known, on a replica that may serve clients. Otherwise why `/replica` fails.
     replica_lag_ms: Result<Option<u64>, Why>,
@@ -41,12 +42,22 @@ impl Probes {
             let doubt = doubts.into_iter().find(|(reason, _)| status.has(*reason)).map(|(_, why)| why);
             (obstacle.or(doubt).map_or(Ok(()), Err), Err("this is not a replica\n"))
         };
-        Self { ready: services.readiness(engine).map_err(NotReady::text), primary, replica_lag_ms }
+        Self {
+            ready: services.readiness(engine).map_err(NotReady::text),
+            ready_for_clients: services.readiness_for_clients(engine).map_err(NotReady::text),
+            primary,
+            replica_lag_ms,
+        }
     }
 
     /// `/readyz`.
     pub fn ready(self) -> Result<(), Why> {
         self.ready
+    }
+
+    /// `/readyz?for=clients`.
+    pub fn ready_for_clients(self) -> Result<(), Why> {
+        self.ready_for_clients
     }
 
     /// `/primary`.

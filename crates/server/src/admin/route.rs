@@ -55,11 +55,13 @@ pub enum Route {
     Health,
     /// `/readyz`.
     Readiness,
+    /// `/readyz?for=clients`.
+    ReadinessForClients,
     /// `/primary`.
     Primary,
     /// `/replica`.
     Replica { max_lag_ms: Option<u64> },
-    /// `/primary` or `/replica` with a parameter that it does not understand. If the parameter were ignored, a typo would turn a limit off.
+    /// A probe with a parameter that it does not understand. If the parameter were ignored, a typo would turn a limit off.
     WrongQuery,
     /// A file of the live picture.
     File(&'static File),
@@ -83,7 +85,7 @@ pub fn route(request: Request, token: Option<Token>) -> Route {
     match request.path {
         _ if !matches!(request.method, b"GET" | b"HEAD" | b"OPTIONS") => Route::WrongMethod,
         b"/healthz" => Route::Health,
-        b"/readyz" => Route::Readiness,
+        b"/readyz" => readiness(request.query),
         b"/primary" if request.query.is_empty() => Route::Primary,
         b"/primary" => Route::WrongQuery,
         b"/replica" if request.query.is_empty() => Route::Replica { max_lag_ms: None },
@@ -108,6 +110,15 @@ pub fn route(request: Request, token: Option<Token>) -> Route {
             Route::Metrics { wants_open_metrics: open_metrics > 0.0 && open_metrics >= quality(accept, "text/plain") }
         }
         path => FILES.iter().find(|file| file.path.as_bytes() == path).map_or(Route::UnknownPath, Route::File),
+    }
+}
+
+/// `/readyz` ignores all parameters but `for`, since orchestrators add their own, such as `verbose`.
+fn readiness(query: &[u8]) -> Route {
+    match query.split(|byte| *byte == b'&').find_map(|parameter| parameter.strip_prefix(b"for=")) {
+        None => Route::Readiness,
+        Some(b"clients") => Route::ReadinessForClients,
+        Some(_) => Route::WrongQuery,
     }
 }
 
@@ -176,6 +187,19 @@ mod tests {
         }
         assert_eq!(["/replica?lag=1", "/primary?max_lag_ms=1"].map(route), [Route::WrongQuery; 2]);
         assert_eq!(["/primary", "/metrics"].map(route), [Route::Primary, Route::WrongMethod]);
+    }
+
+    #[test]
+    fn readiness_ignores_other_parameters_but_not_a_mistyped_purpose() {
+        for (query, expected) in [
+            ("verbose", Route::Readiness),
+            ("for=clients", Route::ReadinessForClients),
+            ("verbose&for=clients", Route::ReadinessForClients),
+            ("for=client", Route::WrongQuery),
+            ("for=", Route::WrongQuery),
+        ] {
+            assert_eq!(fuzz_route(format!("OPTIONS\n/readyz?{query}").as_bytes()), expected, "{query}");
+        }
     }
 
     #[test]
