@@ -188,7 +188,7 @@ fn no_secret_is_overwritten_and_a_renewal_changes_only_the_certificates() {
     desk.run("init --renew --days 5000 --address db.group.test")
         .expect(0, &["renewed too", "The key of db3.group.test"]);
     let keys: Vec<String> = changes(&before, root).into_iter().filter(|name| !name.ends_with(".crt")).collect();
-    assert_eq!(keys, ["shop/admin/group.conf", "shop/db3.group.test/server.key"]);
+    assert_eq!(keys, ["shop/admin/group.conf", "shop/admin/haproxy.cfg", "shop/db3.group.test/server.key"]);
     if have("openssl") {
         let certificate = desk.folder.file("shop/db3.group.test/server.crt");
         assert!(is_accepted(&desk.hosts.file("old.crt"), &certificate, "-verify_hostname db.group.test"));

@@ -52,6 +52,7 @@ mod known_group;
 mod least_recently_modified;
 mod leaving;
 mod links;
+mod load_balancers;
 mod long_values;
 mod manuals;
 mod maxmemory;

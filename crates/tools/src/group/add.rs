@@ -67,7 +67,7 @@ pub fn run(remote: &mut Remote, hosts: &[String], zones: &[String], site: Option
     let notes = match &admin {
         Some(admin) => {
             warn_of_closed_ports(&new);
-            folders::record_machines(admin, |listed| {
+            folders::record_machines(admin, if is_standby { &new } else { &[] }, |listed| {
                 let unlisted: Vec<Machine> = new.iter().filter(|machine| !listed.contains(machine)).cloned().collect();
                 listed.extend(unlisted);
             })?

@@ -52,7 +52,7 @@ pub fn run(remote: &mut Remote, hosts: &[String], allows_unknown: bool) -> Resul
     })?;
     let view = voters::settle(remote, usize::min)?;
     let notes = match &remote.admin {
-        Some(admin) => folders::record_machines(admin, |listed| {
+        Some(admin) => folders::record_machines(admin, &[], |listed| {
             listed.retain(|machine| !leaving.contains(&view.announced(&address_of(machine))));
         })?,
         None => add::rewrite_files(remote, &view),

@@ -3,7 +3,7 @@
 //! ```text
 //!   shop/HOST/       rekindle.conf  ca.crt server.crt server.key  server.password admin.sha256 admin.token
 //!   shop/archiver/   group.conf     ca.crt                        archiver.password
-//!   shop/admin/      group.conf     ca.crt ca.key                 USER.password admin.token  app.url prometheus.yml
+//!   shop/admin/      group.conf     ca.crt ca.key                 USER.password admin.token  app.url prometheus.yml haproxy.cfg
 //! ```
 //!
 //! The operator may edit these files, so an update replaces single lines.
@@ -11,7 +11,7 @@
 use super::certificates::{self, Authority, Key};
 use super::files::{self, Entry, Folder};
 use super::zones::Zones;
-use super::{DAYS, machines};
+use super::{DAYS, balancer, machines};
 use crate::wording::list;
 use base::config_file::{Line, Text};
 use base::machine::files::{ADMIN_HASH, ADMIN_TOKEN, AUTHORITY, CERTIFICATE, KEY, SERVER_PASSWORD};
@@ -216,6 +216,7 @@ pub(super) fn of_new_group(group: &GroupFile, zones: Zones, root: &Path, days: u
         secret_file(&password_file(Role::Admin), &kit.admin_password),
         secret_file(ADMIN_TOKEN, &kit.admin_token),
     ];
+    admin.extend(group.address.as_ref().map(|_| balancer::file(group, &app_address(group))));
     let of_archiver = GroupFile { address: None, data_dir: None, ..group.clone() };
     let mut archiver = vec![Entry::public(GROUP_FILE, of_archiver.to_string())];
     for role in SHARED_ROLES {
@@ -317,6 +318,7 @@ pub(super) fn record_address(admin: &AdminFolder, group: &GroupFile, address: &s
     if admin.path().join(APP_URL).exists() {
         write_app_url(admin, group)?;
     }
+    balancer::record_address(admin.path(), group, &app_address(admin.file()), &app_address(group))?;
     set_line(admin.path(), GROUP_FILE, "address", address)
 }
 
@@ -358,7 +360,12 @@ fn set_group_line(folder: &Path, name: &str, group: &GroupFile) -> Result<(), St
 }
 
 /// Updates the list of machines in all files that have it. Returns what the operator has to pass on, as sentences.
-pub fn record_machines(admin: &AdminFolder, change: impl FnOnce(&mut Vec<Machine>)) -> Result<Vec<String>, String> {
+/// `standbys` are the new machines outside the active site.
+pub fn record_machines(
+    admin: &AdminFolder,
+    standbys: &[Machine],
+    change: impl FnOnce(&mut Vec<Machine>),
+) -> Result<Vec<String>, String> {
     let _lock = files::lock(admin.path());
     // Another command may have changed the list while this one waited.
     let admin = &AdminFolder::open(admin.path()).map_err(|error| error.to_string())?;
@@ -381,6 +388,10 @@ pub fn record_machines(admin: &AdminFolder, change: impl FnOnce(&mut Vec<Machine
         "The list of machines has changed in {}. Update their copies; no server needs a restart.",
         list(copies)
     )];
+    if balancer::record_machines(admin.path(), &admin.file().machines, &group.machines, standbys)? {
+        let path = admin.path().join(balancer::FILE);
+        notes.push(format!("{} has changed too. Update its copy, and reload HAProxy.", path.display()));
+    }
     if names_former_machine(admin, &group) {
         write_app_url(admin, &group)?;
         let path = admin.path().join(APP_URL);

@@ -6,9 +6,11 @@
 //! | `zones.rs` | `--zones` |
 //! | `certificates.rs` | the authority, and the certificates that it signs |
 //! | `folders.rs` | what each folder contains, and how `rekindle group` updates that |
+//! | `balancer.rs` | the configuration of HAProxy |
 //! | `files.rs` | writing files so that an interruption leaves no partial one |
 //! | `renew.rs` | `--renew` |
 
+mod balancer;
 mod certificates;
 mod files;
 pub(crate) mod folders;
@@ -19,6 +21,7 @@ pub(crate) mod zones;
 use crate::wording::{list, say, warn};
 use base::group_name::GroupName;
 use base::machine::Machine;
+use base::machine::files::AUTHORITY;
 use base::text::as_line;
 use client::admin_folder::{GroupFile, VARIABLE};
 use client::tool;
@@ -49,7 +52,8 @@ pub struct Options {
     /// Three or five machines, each as HOST or HOST:PORT. They must reach each other by these names.
     #[arg(value_name = "HOST", required_unless_present = "renew")]
     hosts: Vec<String>,
-    /// The load balancer or DNS name through which applications connect. It goes into the certificates and the application's URL.
+    /// The load balancer or DNS name through which applications connect. It goes into the certificates and the application's URL,
+    /// and the admin folder gets a configuration for HAProxy.
     #[arg(long, value_name = "NAME[:PORT]")]
     address: Option<String>,
     /// The zone of each host, in the same order, such as eu-1a,eu-1b,eu-1c. In three zones the group survives the loss of one.
@@ -187,6 +191,9 @@ fn next_steps(group: &GroupFile, root: &Path) -> String {
             folder.display()
         );
     }
+    if group.address.is_some() {
+        text += &format!("\n{}\n", how_to_balance(&admin, group));
+    }
     let secrets = if group.has_tls { "all passwords and the authority's key" } else { "all passwords" };
     text += &format!("\n{} has {secrets}. Back it up, and keep it off the servers.", admin.display());
     if group.address.is_none() && !group.machines.iter().all(machines::is_loopback) {
@@ -196,6 +203,15 @@ fn next_steps(group: &GroupFile, root: &Path) -> String {
         );
     }
     text
+}
+
+/// Tells the operator what the load balancer needs.
+fn how_to_balance(admin: &Path, group: &GroupFile) -> String {
+    let beside = if group.has_tls { format!(", with {AUTHORITY} beside it") } else { String::new() };
+    format!(
+        "HAProxy can use {}{beside}. Any other load balancer should check /readyz?for=clients on the monitoring port.",
+        admin.join(balancer::FILE).display()
+    )
 }
 
 /// Tells the operator how to start these machines from their folders below `root`.

@@ -66,6 +66,7 @@ pub fn run(name: Option<&str>, address: Option<String>, days: u32) -> Result<(),
             "Applications connect through {address}. Their URL is in {} once the group is founded.",
             admin.path().join(APP_URL).display()
         ));
+        notes.push(super::how_to_balance(admin.path(), &kit.group));
     }
     notes.iter().for_each(say);
     Ok(())
