@@ -22,7 +22,7 @@ const LIMIT: &str = "60";
 
 /// A language with its packages.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Language {
+pub enum Language {
     Js,
     Python,
 }
@@ -77,7 +77,7 @@ impl Language {
     }
 
     /// The folder with the packages; nothing where they cannot be had.
-    fn packages(self) -> Option<&'static Path> {
+    pub fn packages(self) -> Option<&'static Path> {
         static FOLDERS: [OnceLock<Option<PathBuf>>; 2] = [OnceLock::new(), OnceLock::new()];
         let folder = FOLDERS[usize::from(self == Self::Python)].get_or_init(|| {
             if !have(self.program()) || (self == Self::Js && !have("npm")) {

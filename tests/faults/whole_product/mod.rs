@@ -4,8 +4,11 @@
 //! A round takes each fault once, in a random order. `WHOLE_PRODUCT_SEED` chooses the first round, and `WHOLE_PRODUCT_SECONDS` repeats
 //! rounds with new groups for so long.
 
+mod applications;
+mod balancer;
 mod faults;
 mod lost_relays;
+mod probes;
 mod site;
 
 use super::net::ip;

@@ -67,19 +67,30 @@ pub struct Site {
 impl Site {
     /// Runs `rekindle init`, and starts nothing. `None` where this machine has no network namespaces.
     pub fn init() -> Option<Self> {
+        Self::init_with(&[])
+    }
+
+    /// The same with further flags of `init`.
+    pub fn init_with(flags: &[&str]) -> Option<Self> {
         let net = have("ip").then(|| Net::new(OPERATOR + 1))?;
         let net = net.map_err(|why| missing(&format!("network namespaces ({})", why.trim()))).ok()?;
         let members = Arc::new(Mutex::new((0..3).collect()));
         let site = Self { running: Arc::default(), archiver: None, members, net, folder: Folder::new() };
         let ([a, b, c], archive) = ([0, 1, 2].map(|host| ip(host).to_string()), site.archive());
-        let output = site.command(OPERATOR, &["init", "shop", &a, &b, &c, "--archive", &archive]).output().unwrap();
+        let output =
+            site.command(OPERATOR, &["init", "shop", &a, &b, &c, "--archive", &archive]).args(flags).output().unwrap();
         assert!(output.status.success(), "{output:?}");
         Some(site)
     }
 
     /// Also starts the servers, founds the group and starts the archiver.
     pub fn found() -> Option<Self> {
-        let mut site = Self::init()?;
+        Self::init().map(Self::start)
+    }
+
+    /// Starts the servers, founds the group and starts the archiver.
+    pub fn start(self) -> Self {
+        let mut site = self;
         let running = Arc::downgrade(&site.running);
         std::thread::spawn(move || supervise(&running));
         for host in 0..3 {
@@ -91,7 +102,12 @@ impl Site {
             site.logged(OPERATOR, &["archive", "run", "--spool", &site.folder.file("spool")], "archiver");
         site.archiver =
             Some(Killed(archiver.env("REKINDLE_GROUP", site.folder.file("shop/archiver")).spawn().unwrap()));
-        Some(site)
+        site
+    }
+
+    /// The folder in which `init` has run.
+    pub fn folder(&self) -> &Folder {
+        &self.folder
     }
 
     pub fn archive(&self) -> String {
@@ -167,6 +183,12 @@ impl Site {
         self.running.lock().unwrap().remove(&host);
     }
 
+    /// A loss of power: the machine ends without a word to its peers, until the network is healed.
+    pub fn lose(&self, host: usize) {
+        self.net.cut(&[host], &(0..=OPERATOR).filter(|other| *other != host).collect::<Vec<_>>());
+        self.switch_off(host);
+    }
+
     pub fn signal(&self, host: usize, name: &str) {
         let running = self.running.lock().unwrap();
         let pid = running[&host].process.0.id().to_string();
@@ -175,12 +197,12 @@ impl Site {
 
     // Connections.
 
-    fn secret(&self, name: &str) -> String {
+    pub fn secret(&self, name: &str) -> String {
         std::fs::read_to_string(self.folder.file(&format!("shop/admin/{name}"))).unwrap().trim().to_owned()
     }
 
     /// An application has only the authority's certificate.
-    fn trust(&self) -> tls::ClientSettings {
+    pub fn trust(&self) -> tls::ClientSettings {
         let authority = tls::Authority { file: self.folder.file("shop/admin/ca.crt"), folder: String::new() };
         tls::ClientSettings { authority, ..tls::ClientSettings::default() }
     }

@@ -1,0 +1,19 @@
+// What the programs of Node share. tests/faults/whole_product/applications.rs reads the lines.
+const { readFileSync } = require('node:fs');
+const { setTimeout } = require('node:timers/promises');
+const Redis = require('ioredis');
+
+const report = (error) => console.error(new Date().toISOString(), error.message);
+
+const connect = (options = {}) =>
+  new Redis(process.env.REDIS_URL, { tls: { ca: readFileSync(process.env.REDIS_CA) }, ...options }).on('error', report);
+
+async function produce(push) {
+  for (let number = 0; ; number++) {
+    const beganMs = Date.now();
+    await push(number).then(() => console.log(`pushed ${number} ${beganMs}`), report);
+    await setTimeout(100);
+  }
+}
+
+module.exports = { connect, produce, report };

@@ -1,0 +1,83 @@
+//! HAProxy with the configuration that `rekindle init --address` has written, unchanged.
+
+use super::site::{APP_PORT, CLIENT_HOSTS, Site, wait_for};
+use crate::faults::net::ip;
+use crate::support::shop::Running;
+use crate::support::{Client, have};
+use std::process::Command;
+
+/// The host of the load balancer.
+pub const BALANCER: usize = CLIENT_HOSTS[0];
+
+pub struct Balancer(Running);
+
+/// A running group whose applications connect through [`BALANCER`]. `None` where this machine lacks HAProxy or network namespaces.
+pub fn found() -> Option<Site> {
+    have("haproxy").then(|| Site::init_with(&["--address", &ip(BALANCER).to_string()]))?.map(Site::start)
+}
+
+impl Balancer {
+    pub fn start(site: &Site) -> Self {
+        let mut command = Command::new("ip");
+        command.args(["netns", "exec", &site.net.namespace(BALANCER), "haproxy", "-db", "-f"]);
+        let balancer = Self(Running::start(command.arg(site.folder().file("shop/admin/haproxy.cfg")), site.folder()));
+        wait_for("HAProxy's port", || site.net.connect(BALANCER, APP_PORT).ok());
+        balancer
+    }
+
+    /// Whether HAProxy sends clients to this machine, by its log. It begins with all machines up.
+    pub fn uses(&self, host: usize) -> bool {
+        let (log, prefix) = (self.0.printed(), format!("Server rekindle/{} is ", ip(host)));
+        log.rsplit_once(&prefix).is_none_or(|(_, rest)| rest.starts_with("UP"))
+    }
+}
+
+impl Drop for Balancer {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("--- HAProxy ---\n{}", self.0.printed());
+        }
+    }
+}
+
+/// An application's connection through the load balancer.
+fn connect(site: &Site) -> Client {
+    wait_for("a login", || site.log_in(BALANCER, APP_PORT, ("app", &site.secret("app.password"))).ok())
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn haproxy_closes_the_clients_of_a_lost_machine_and_no_others() {
+    let Some(site) = found() else { return };
+    let primary = site.settle();
+    let balancer = Balancer::start(&site);
+    // HAProxy chooses the machine with the fewest connections, so each gets some.
+    let mut clients: Vec<Client> = (0..6).map(|_| connect(&site)).collect();
+    for client in &mut clients {
+        assert_eq!(client.text(&["PING"]), "PONG");
+    }
+    let relayed_by = |host| {
+        let info = client::Info::of(&site.as_admin(host).unwrap().call(&["INFO", "clients"]));
+        info.get("relayed_clients").parse::<usize>().unwrap()
+    };
+    let relayed = relayed_by((primary + 1) % 3) + relayed_by((primary + 2) % 3);
+    assert!((1..clients.len()).contains(&relayed), "{relayed}");
+    site.lose(primary);
+    wait_for("HAProxy to notice the loss", || (!balancer.uses(primary)).then_some(()));
+    let is_closed = |client: &mut Client| match client.try_call(&["SET", "key", "value"]) {
+        Ok(reply) => {
+            assert_eq!(crate::support::client::text(&reply), "OK");
+            false
+        }
+        Err(error) => {
+            assert_ne!(error.kind(), std::io::ErrorKind::WouldBlock, "a client hangs");
+            true
+        }
+    };
+    wait_for("a successor", || site.primary());
+    assert_eq!(clients.iter_mut().map(is_closed).filter(|is_closed| !is_closed).count(), relayed);
+
+    site.net.heal();
+    site.switch_on(primary);
+    wait_for("HAProxy to use the machine again", || balancer.uses(primary).then_some(()));
+}
