@@ -260,7 +260,12 @@ impl CommitGate {
         for &client in &self.waiting {
             let pending = &self.pending[client as usize];
             if let (Some(first), Some(last)) = (pending.front(), pending.back()) {
-                assert!(first.output.start < last.output.end, "held output is in order, and not empty");
+                // A slow script takes its client's output back, which empties the ranges.
+                let is_taken_back = last.output.end == 0;
+                assert!(
+                    is_taken_back || first.output.start < last.output.end,
+                    "held output is in order, and not empty"
+                );
                 assert!(first.since_ns <= last.since_ns, "the first held output is the oldest");
             }
         }

@@ -1,8 +1,9 @@
 //! Slow, steady work deposes no primary.
 
 use super::Voters;
+use crate::support::client::text;
 use crate::support::throttle::Throttle;
-use crate::support::{Product, Server};
+use crate::support::{PATIENCE, Product, Server, wait_until};
 use resp::Value;
 
 /// Long enough for a loaded machine to run each server's timers.
@@ -85,4 +86,24 @@ fn a_primary_whose_event_loop_hangs_is_replaced() {
     let mut sleeper = group.0[0].client();
     sleeper.send(&["DEBUG", "SLEEP", "25"]);
     group.wait(|| group.0[1..].iter().any(|server| super::state(server) == "leading"));
+}
+
+#[test]
+fn a_slow_script_may_follow_a_reply_that_still_waits_for_its_commit() {
+    let group = Voters::start(&["--busy-reply-threshold", "1"]);
+    let (primary, mut client) = (&group.0[0], group.0[0].client());
+    let mut killer = primary.client();
+    for replica in &group.0[1..] {
+        replica.signal("STOP");
+    }
+    client.send(&["SET", "key", "value"]);
+    wait_until(PATIENCE, || primary.number("quorum_held_bytes") > 0);
+    client.send(&["EVAL", "while true do end", "0"]);
+    wait_until(PATIENCE, || primary.log().contains("Slow script detected"));
+    for replica in &group.0[1..] {
+        replica.signal("CONT");
+    }
+    killer.ok(&["SCRIPT", "KILL"]);
+    assert_eq!(text(&client.reply()), "OK");
+    assert!(text(&client.reply()).contains("Script killed"));
 }
