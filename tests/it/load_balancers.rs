@@ -3,9 +3,10 @@
 
 use super::monitoring::{get, monitored};
 use crate::support::shop::{Running, Shop};
-use crate::support::{PATIENCE, free_port, have, ours, wait_until};
+use crate::support::{Client, PATIENCE, free_port, have, ours, wait_until};
 use std::fs;
 use std::process::Command;
+use std::time::Instant;
 
 const FOR_CLIENTS: &str = "/readyz?for=clients";
 
@@ -56,6 +57,26 @@ fn a_machine_takes_no_clients_before_the_founding_while_it_saves_to_stop_and_whi
     wait_for_probe(&shop, replica, "not ready: loading data");
 }
 
+/// Runs longer and longer transactions of reads, until one has taken more time than a server needs to notice a cut.
+fn block_event_loop(client: &mut Client) {
+    const LIMIT_MS: u128 = 5000;
+    client.ok(&["SET", "text", &"x".repeat(2000)]);
+    let mut reads = 1;
+    loop {
+        client.ok(&["MULTI"]);
+        for _ in 0..reads {
+            client.call(&["LCS", "text", "text", "LEN"]);
+        }
+        let began = Instant::now();
+        assert_eq!(client.call(&["EXEC"]).elements().len() as u128, reads);
+        let took_ms = began.elapsed().as_millis();
+        if took_ms > LIMIT_MS {
+            return;
+        }
+        reads = (reads * LIMIT_MS * 5 / 4).div_ceil(took_ms.max(LIMIT_MS / 10));
+    }
+}
+
 #[test]
 fn a_busy_primary_is_no_cut_for_voters_spares_and_standbys() {
     let mut shop = Shop::steady(3, &["--no-tls"]);
@@ -66,21 +87,22 @@ fn a_busy_primary_is_no_cut_for_voters_spares_and_standbys() {
     for machine in &replicas {
         wait_for_probe(&shop, *machine, "ready");
     }
-    // The event loop stays in the script for longer than a server needs to notice a cut.
     let mut runner = shop.admin(primary);
-    runner.ok(&["CONFIG", "SET", "busy-reply-threshold", "6000"]);
-    runner.send(&["EVAL", "while true do end", "0"]);
-    wait_until(PATIENCE, || {
-        for machine in &replicas {
-            assert_eq!(probe(&shop, *machine, FOR_CLIENTS), (200, "ready\n".into()), "machine {machine}");
+    std::thread::scope(|scope| {
+        let work = scope.spawn(|| block_event_loop(&mut runner));
+        while !work.is_finished() {
+            for machine in &replicas {
+                assert_eq!(probe(&shop, *machine, FOR_CLIENTS), (200, "ready\n".into()), "machine {machine}");
+            }
+            for machine in [(primary + 1) % 3, standby] {
+                assert_eq!(probe(&shop, machine, "/readyz"), (200, "ready\n".into()), "machine {machine}");
+            }
         }
-        for machine in [(primary + 1) % 3, standby] {
-            assert_eq!(probe(&shop, machine, "/readyz"), (200, "ready\n".into()), "machine {machine}");
-        }
-        shop.log(primary).contains("Slow script detected")
     });
+    runner.ok(&["CONFIG", "SET", "busy-reply-threshold", "1"]);
+    runner.send(&["EVAL", "while true do end", "0"]);
+    wait_until(PATIENCE, || probe(&shop, primary, "/readyz").1 == "not ready: a script keeps the server busy\n");
     // A load balancer would close this machine's clients, and lead them to the same script.
-    assert_eq!(probe(&shop, primary, "/readyz").1, "not ready: a script keeps the server busy\n");
     assert_eq!(probe(&shop, primary, FOR_CLIENTS).0, 200);
 }
 

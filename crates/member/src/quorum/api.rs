@@ -199,7 +199,7 @@ pub enum Action {
 pub struct BusyNotice {
     /// The command.
     pub words: Vec<String>,
-    /// The voters that get the notice, over connections with the credentials and the encryption of the replication link.
+    /// The members that get the notice, over connections with the credentials and the encryption of the replication link.
     pub voters: Vec<HostPort>,
 }
 

@@ -6,6 +6,7 @@
 
 use super::api::{Action, BusyNotice};
 use super::local::LocalVoter;
+use super::reach;
 use super::timers::Timer;
 use super::wire::Request;
 use crate::api::{self, HostPort};
@@ -117,7 +118,7 @@ impl Notifier {
         self.role = (epoch, leads);
         let notice = local.affiliation.group().filter(|_| leads || local.is_listed()).map(|group| BusyNotice {
             words: Request::Busy { group, epoch, sender: local.id(), leads }.words(),
-            voters: receivers(local, cx),
+            voters: if leads { reach::followers(local, cx) } else { receivers(local, cx) },
         });
         let is_current = match (&self.given, &notice) {
             (Some((given, at_ms)), Some(notice)) => given == notice && now_ms - *at_ms < Timer::Survey.ms(),
