@@ -195,6 +195,14 @@ fn job_queues_and_socket_io_survive_each_kind_of_failover_behind_haproxy() {
     // By now the clients are spread over the machines.
     hand_over(&programs, (site.settle() + 1) % 3);
     survive(&site, &programs, "the loss of the primary", || site.lose(site.settle()));
+    for host in site.machines() {
+        let log = fs::read_to_string(site.folder().file(&format!("server-{host}.log"))).unwrap();
+        assert!(
+            !log.contains("BUG REPORT"),
+            "the server on {} has crashed, and its supervisor has hidden that",
+            ip(host)
+        );
+    }
     for program in &mut programs {
         for process in [&mut program.worker, &mut program.producer] {
             assert_eq!(process.child.0.try_wait().unwrap(), None, "a process of {} has ended", program.name);
