@@ -68,9 +68,11 @@ impl Drop for Process {
     fn drop(&mut self) {
         let _ = kill_process_group(Pid::from_child(&self.child.0), Signal::KILL);
         if std::thread::panicking() {
-            let errors = fs::read_to_string(&self.errors).unwrap_or_default();
-            let lines: Vec<&str> = errors.lines().collect();
-            eprintln!("--- {} ---\n{}", self.errors, lines[lines.len().saturating_sub(40)..].join("\n"));
+            for (path, count) in [(&self.output, 3), (&self.errors, 40)] {
+                let text = fs::read_to_string(path).unwrap_or_default();
+                let lines: Vec<&str> = text.lines().collect();
+                eprintln!("--- {path} ---\n{}", lines[lines.len().saturating_sub(count)..].join("\n"));
+            }
         }
     }
 }
