@@ -9,8 +9,6 @@ import sys
 import time
 
 from celery import Celery
-from kombu.exceptions import OperationalError
-from redis import RedisError
 
 URL = f"{os.environ['REDIS_URL']}?ssl_cert_reqs=required&ssl_ca_certs={os.environ['REDIS_CA']}"
 app = Celery("jobs", broker=URL, backend=URL)
@@ -32,7 +30,8 @@ def produce():
         try:
             note.apply_async((number,), ignore_result=True)
             say(f"pushed {number} {began_ms}")
-        except (OperationalError, RedisError) as error:
+        except Exception as error:
+            # A web server would fail this one request too. After a broken connection, kombu also raises AttributeError.
             print(f"{number}: {error!r}", file=sys.stderr)
         time.sleep(0.1)
 

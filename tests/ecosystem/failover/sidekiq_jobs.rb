@@ -21,7 +21,7 @@ unless Sidekiq.server?
     begin
       Note.perform_async(number)
       $stdout.write("pushed #{number} #{began_ms}\n")
-    rescue Redis::BaseError, SystemCallError, IOError, OpenSSL::SSL::SSLError => e
+    rescue StandardError => e
       warn "#{number}: #{e.inspect}"
     end
     sleep 0.1
