@@ -170,6 +170,8 @@ pub struct Traffic {
     pub sending_capacity: usize,
     /// Bytes that waited behind an unfinished send at the end of the last round.
     pub backed_up_bytes: usize,
+    /// Its requests wait for it to read replies, and it has read none between the server's last two checks.
+    pub ignores_replies: bool,
     /// The capacity of the buffer kept for the next send.
     pub spare_bytes: usize,
     /// All bytes received.

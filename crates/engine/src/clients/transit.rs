@@ -6,6 +6,7 @@
 //! |---|---|
 //! | unused capacity | never |
 //! | requests and replies that wait | once the client has stalled for [`STALL_MS`] |
+//! | requests that wait behind replies which the client does not read | also while it sends more: they could grow without end |
 //! | complete arguments of an unfinished request, queued transaction | at once, as in Redis |
 //! | messages that wait behind an unfinished send | at once: no flow control limits them |
 //! | long values that only replies still hold | once the client has stalled; while a key owns them they are data |
@@ -22,7 +23,7 @@ use crate::store::effects::allocated;
 use resp::Out;
 use slab::Slab;
 
-/// A client that has had no request run and no send finished for this long is holding its buffers.
+/// A client that has neither sent nor read anything for this long is holding its buffers.
 const STALL_MS: i64 = 1000;
 
 /// One client's part.
@@ -162,14 +163,15 @@ fn measure(client: &Client, replies: &Out, moment: Moment, counted_max: usize) -
     let waits_since_ms = (input + output > 0).then(|| before.waits_since_ms.unwrap_or(moment.steady_ms));
     let has_stalled =
         waits_since_ms.is_some_and(|since_ms| moment.steady_ms - since_ms.max(client.active_ms) >= STALL_MS);
+    let lasting_input = if traffic.ignores_replies { input } else { traffic.argument_bytes };
     let (held_input, held_output) = match client.class() {
         // The server leaves out the buffers of replicas together with the log that they read.
         Class::Replica => return Share::default(),
         Class::Primary => (0, 0),
         Class::Normal | Class::PubSub if !client.authenticated => (0, 0),
         Class::Normal | Class::PubSub if has_stalled => (input, output),
-        Class::Normal => (traffic.argument_bytes, 0),
-        Class::PubSub => (traffic.argument_bytes, traffic.backed_up_bytes),
+        Class::Normal => (lasting_input, 0),
+        Class::PubSub => (lasting_input, traffic.backed_up_bytes),
     };
     let query_buffer = traffic.query_capacity - traffic.values_capacity;
     let buffers = [query_buffer, replies.buf.capacity(), traffic.sending_capacity, traffic.spare_bytes];

@@ -217,6 +217,7 @@ pub fn each_second(cx: &mut Context, defragmenter: &mut Defragmenter) {
         Ok(folder) => cx.engine.config_mut().dir.0 = folder.display().to_string(),
         Err(_) => _ = std::env::set_current_dir(cx.engine.config().dir.get()),
     }
+    super::stuck::note_readers(cx);
     close_idle_clients(cx);
     super::stuck::close_stuck_clients(cx);
     // A client above its soft limit may get no more output, and then no send would check how long it has been above the limit.
@@ -249,11 +250,7 @@ fn close_idle_clients(cx: &mut Context) {
         .iter()
         .filter(|(_, client)| !client.flags.any(exempt) && now_ms - client.active_ms > limit_ms);
     for key in idle.map(|(key, _)| key).collect::<Vec<ClientKey>>() {
-        if cx.conn_of(key).is_some_and(|id| cx.connections.poll_peer_progress(id)) {
-            cx.engine.clients_mut()[key].active_ms = now_ms;
-        } else {
-            log!(Verbose, "Closing idle client");
-            cx.engine.close(key);
-        }
+        log!(Verbose, "Closing idle client");
+        cx.engine.close(key);
     }
 }

@@ -7,27 +7,8 @@ use engine::clients::tracking::{Interest, Mode};
 use engine::clients::{Class, Client, ClientFlags, ClientKey, OUTPUT_LIMIT_BYTES_MIN};
 use engine::engine::Engine;
 use net::ConnId;
-
-/// Bytes of unsent replies above which a client's further requests wait until the client has read some replies.
-const OUTPUT_PAUSE_BYTES: usize = 1 << 20;
-/// The pause threshold when `maxmemory-clients` is set. That limit may close the client first.
-const OUTPUT_PAUSE_BYTES_LIMITED: usize = 64 << 20;
-/// The pause threshold of a client that has not logged in. No client has a lower one.
-pub const OUTPUT_PAUSE_BYTES_MIN: usize = OUTPUT_LIMIT_BYTES_MIN;
-
-/// The bytes of unsent replies above which this client's further requests wait.
-#[inline]
-pub fn output_pause(engine: &Engine, conn: &Conn, is_authenticated: bool) -> usize {
-    if !is_authenticated {
-        OUTPUT_PAUSE_BYTES_MIN
-    } else if conn.ignores_output() {
-        usize::MAX
-    } else if engine.client_memory().is_limited() {
-        OUTPUT_PAUSE_BYTES_LIMITED
-    } else {
-        OUTPUT_PAUSE_BYTES
-    }
-}
+use options::Config;
+use options::values::OutputLimit;
 
 /// Closes a client that has not logged in, and keeps sending requests while it leaves its replies unread. Returns whether it did.
 pub fn close_unauthenticated_flood(cx: &mut Context, id: ConnId, wait: Wait) -> bool {
@@ -96,18 +77,26 @@ pub fn close_if_over_limit(cx: &mut Context, id: ConnId) -> bool {
     cx.connections.get(id).is_none()
 }
 
+/// The `client-output-buffer-limit` that applies to a client. The link to our primary has none.
+pub fn output_limit(config: &Config, client: &Client) -> Option<OutputLimit> {
+    let limits = &config.client_output_buffer_limit.0;
+    let unlimited = limits[0].hard_bytes == 0 && limits[0].soft_bytes == 0;
+    match client.class() {
+        Class::Normal if unlimited && hears_of_others(client) => Some(limits[2]),
+        Class::Normal => Some(limits[0]),
+        Class::Replica => Some(limits[1]),
+        Class::PubSub => Some(limits[2]),
+        Class::Primary => None,
+    }
+}
+
 /// Closes a client whose unread output exceeds the limit of its class.
 pub fn check_output(cx: &mut Context, id: ConnId) {
-    let (now_ms, limits) = (cx.engine.steady_ms(), cx.engine.config().client_output_buffer_limit.0);
-    let Some(client) = cx.key(id).and_then(|key| cx.engine.clients_mut().get_mut(key)) else { return };
-    let unlimited = limits[0].hard_bytes == 0 && limits[0].soft_bytes == 0;
-    let limit = match client.class() {
-        Class::Normal if unlimited && hears_of_others(client) => limits[2],
-        Class::Normal => limits[0],
-        Class::Replica => limits[1],
-        Class::PubSub => limits[2],
-        Class::Primary => return,
+    let (now_ms, Some(key)) = (cx.engine.steady_ms(), cx.key(id)) else { return };
+    let Some(limit) = cx.engine.clients().get(key).and_then(|client| output_limit(cx.engine.config(), client)) else {
+        return;
     };
+    let client = &mut cx.engine.clients_mut()[key];
     let bytes = client.output_bytes() as i64;
     let counts = client.class() == Class::Replica || bytes > OUTPUT_LIMIT_BYTES_MIN as i64;
     let hard = counts && limit.hard_bytes > 0 && bytes >= limit.hard_bytes;

@@ -12,6 +12,7 @@ pub mod gate;
 pub mod housekeeping;
 mod limits;
 pub mod membership;
+mod pacing;
 pub mod sessions;
 pub mod stuck;
 
@@ -32,6 +33,7 @@ use engine::engine::{Conditions, Engine, Flow};
 use keyspace::{End, Intents, KeyHash};
 use member::Event;
 use net::{ConnId, DataSlot};
+use pacing::Turn;
 use resp::{Args, Limits};
 use std::io;
 use std::ops::Range;
@@ -83,6 +85,10 @@ pub struct Dispatcher {
     late_replies: gate::LateReplies,
     /// Connections in [`Wait::Turn`] or [`Wait::Pause`], in the order in which they began to wait.
     postponed: Vec<ConnId>,
+    /// The length of the running client's replies before its part of the batch.
+    earlier_reply_bytes: usize,
+    /// The connections whose part of the batch was cut short because of their replies.
+    paced: Vec<ConnId>,
     /// Connections that ended while requests of theirs were still to run.
     leaving: Vec<(ConnId, Option<io::Error>)>,
     /// The connections that are being flushed. The list keeps its memory.
@@ -153,15 +159,21 @@ impl Dispatcher {
         let is_over_limit = slot.is_none() && limits::exceeds_input_limit(engine, conn);
         let Some(client) = engine.clients().get(key) else { return };
         if let Some(wait) = wait_of(engine, conn, client) {
-            if is_over_limit {
-                return close_for_input(cx, id);
-            }
             // No request of a closing client will run, so its full output is no reason to read far ahead.
             let is_closing = client.flags.any(ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY);
             let wait = if is_closing && wait == Wait::Output { Wait::Closing } else { wait };
             let is_authenticated = client.authenticated;
+            let is_paced = wait == Wait::Output && is_authenticated;
+            if is_over_limit && !is_paced {
+                return close_for_input(cx, id);
+            }
+            if newest.is_some() {
+                cx.engine.clients_mut()[key].active_ms = cx.engine.steady_ms();
+            }
             cx.connections.keep_input(id, slot, wait, is_authenticated);
-            if !is_authenticated && limits::close_unauthenticated_flood(cx, id, wait) {
+            if is_paced {
+                pacing::continue_or_wait(cx, id, key);
+            } else if !is_authenticated && limits::close_unauthenticated_flood(cx, id, wait) {
                 return;
             }
         } else {
@@ -177,8 +189,8 @@ impl Dispatcher {
             };
             let has_empty_line = cx.connections.parse(id, slot, limits, &mut self.batch, resolve);
             let input_bytes_max = engine.config().client_query_buffer_limit.get() as usize;
-            // The server's read-ahead is not the client's fault, so only a single oversized request closes the client here. The input that
-            // is left after the batch is checked then.
+            // The server's read-ahead is not the client's fault, so only a single oversized request closes the client here. An unfinished
+            // request is checked after the batch.
             if is_over_limit && self.longest_request(cx.connections) > input_bytes_max {
                 return close_for_input(cx, id);
             }
@@ -249,6 +261,7 @@ impl Dispatcher {
                     }
                     if let Some(key) = self.client_of(engine, connections, part) {
                         engine.begin(key);
+                        self.earlier_reply_bytes = engine.out().len();
                         open = Some(part);
                     }
                 }
@@ -313,9 +326,15 @@ impl Dispatcher {
             }
             let i = requests.start + offset;
             let (consumed, is_answered) = match flow {
-                Flow::Done if engine.out().len() < limits::OUTPUT_PAUSE_BYTES_MIN => continue,
-                Flow::Done if has_room_for_replies(engine, conn) => continue,
-                Flow::Done => (request.next, true),
+                Flow::Done if engine.out().len() < pacing::UNCHECKED_BYTES => continue,
+                Flow::Done => {
+                    let turn = Turn { earlier_reply_bytes: self.earlier_reply_bytes, request_bytes: request.next };
+                    if pacing::may_run_next(engine, conn, turn) {
+                        continue;
+                    }
+                    self.paced.push(part.conn);
+                    (request.next, true)
+                }
                 Flow::Blocked => (request.next, false),
                 Flow::Postponed => {
                     engine.client().flags.set(ClientFlags::POSTPONED, true);
@@ -343,6 +362,19 @@ impl Dispatcher {
             count_input(cx.engine, conn);
             limits::exceeds_input_limit(cx.engine, conn)
         });
+        if !self.paced.is_empty() {
+            self.pace(cx);
+        }
+    }
+
+    /// Decides when the connections in `paced` go on.
+    #[cold]
+    fn pace(&mut self, cx: &mut Context) {
+        for id in self.paced.drain(..) {
+            if let (Some(key), None) = (cx.key(id), cx.wait(id)) {
+                pacing::continue_or_wait(cx, id, key);
+            }
+        }
     }
 
     /// Gives postponed requests to the engine again. Those that must wait longer keep their order.
@@ -375,15 +407,13 @@ impl Dispatcher {
         }
     }
 
-    /// A connection has got the reply to its big read. As after any long reply, its next requests wait until the client has read it.
+    /// A connection has got the reply to its big read. As after any long reply, its next requests may wait until the client has read it.
     pub fn note_late_reply(&mut self, cx: &mut Context, id: ConnId) {
         if let Some(conn) = cx.connections.get_mut(id) {
             conn.new_replies += 1;
         }
-        if has_full_output(cx, id) {
-            cx.connections.await_output(id);
-        } else {
-            cx.connections.resume(id);
+        if let Some(key) = cx.key(id) {
+            pacing::continue_or_wait(cx, id, key);
         }
         self.late_replies.note(id);
         cx.connections.touch(id);
@@ -491,21 +521,6 @@ impl Dispatcher {
     }
 }
 
-/// Whether the running client's next request may run although replies wait. A request may have logged the client in or out.
-#[inline]
-fn has_room_for_replies(engine: &mut Engine, conn: &Conn) -> bool {
-    let is_authenticated = engine.client().authenticated;
-    engine.out().len() < limits::output_pause(engine, conn, is_authenticated)
-}
-
-/// Whether a connection's requests have to wait until its client has read some replies.
-#[cold]
-fn has_full_output(cx: &Context, id: ConnId) -> bool {
-    let Some(conn) = cx.connections.get(id) else { return false };
-    let Some(client) = key_of(conn).and_then(|key| cx.engine.clients().get(key)) else { return false };
-    client.out.len() >= limits::output_pause(cx.engine, conn, client.authenticated)
-}
-
 /// Whether a client has replies that the kernel has not taken yet.
 fn is_owed_replies(cx: &Context, id: ConnId) -> bool {
     let Some(conn) = cx.connections.get(id).filter(|conn| conn.peer == Peer::Client) else { return false };
@@ -518,8 +533,7 @@ fn is_owed_replies(cx: &Context, id: ConnId) -> bool {
 fn end_part(cx: &mut Context, part: &Part) {
     let now_ms = cx.engine.steady_ms();
     let id = part.conn;
-    let is_output_full = part.is_cut() && cx.wait(id).is_none() && has_full_output(cx, id);
-    let Some(conn) = cx.connections.retain_unexecuted(part, is_output_full) else { return };
+    let Some(conn) = cx.connections.retain_unexecuted(part) else { return };
     let (Some(key), is_over_limit) = (key_of(conn), limits::exceeds_input_limit(cx.engine, conn)) else { return };
     let has_script = part.is_cut() && cx.engine.client_of_script() == Some(key);
     let Some(client) = cx.engine.clients_mut().get_mut(key) else { return };
@@ -540,7 +554,8 @@ fn end_part(cx: &mut Context, part: &Part) {
         // The requests before the error may have changed the parser's limits, as `AUTH` does. So the next round parses the rest again.
         Some(_) if !part.is_cut() && !part.requests.is_empty() => cx.connections.resume(id),
         Some(error) if !part.is_cut() => protocol_error(cx, id, key, error),
-        None if is_over_limit => close_for_input(cx, id),
+        // Whole requests that the next round runs are the server's read-ahead, and not the client's fault.
+        None if is_over_limit && (!part.has_more() || cx.wait(id).is_some()) => close_for_input(cx, id),
         Some(_) | None => {}
     }
 }

@@ -13,6 +13,22 @@ use std::cmp::Reverse;
 /// A client is stuck when it has neither sent nor read anything for this long, milliseconds.
 pub const STUCK_MS: i64 = 10_000;
 
+/// Notes which clients have read some of a long reply, and which hold their own requests back by not reading. Called once a second.
+pub fn note_readers(cx: &mut Context) {
+    let now_ms = cx.engine.steady_ms();
+    let may_change = |client: &Client| client.traffic.sending_bytes > 0 || client.traffic.ignores_replies;
+    let clients = cx.engine.clients().iter().filter(|(_, client)| may_change(client));
+    for key in clients.map(|(key, _)| key).collect::<Vec<_>>() {
+        let Some(id) = cx.conn_of(key) else { continue };
+        let (has_read, wait) = (cx.connections.poll_peer_progress(id), cx.wait(id));
+        let client = &mut cx.engine.clients_mut()[key];
+        client.traffic.ignores_replies = !has_read && wait == Some(Wait::Output);
+        if has_read {
+            client.active_ms = now_ms;
+        }
+    }
+}
+
 /// Closes both kinds of stuck client. Called once a second.
 pub fn close_stuck_clients(cx: &mut Context) {
     close_unauthenticated(cx);
@@ -65,13 +81,13 @@ fn close_largest(cx: &mut Context) {
     }
 }
 
-/// Notes a client's progress, and returns whether its deadline has passed. The time does not run while the client waits for the server.
+/// Whether a client's deadline has passed. The time does not run while the client waits for the server.
 fn check_stuck(cx: &mut Context, key: ClientKey, id: ConnId) -> bool {
     let now_ms = cx.engine.steady_ms();
     if cx.wait(id).is_some_and(Wait::is_unanswered) || cx.membership.sendable(key.0).is_some() {
         return false;
     }
-    if cx.connections.poll_peer_progress(id) || cx.connections.net().handshake_turn(id) == Some(HandshakeTurn::Ours) {
+    if cx.connections.net().handshake_turn(id) == Some(HandshakeTurn::Ours) {
         cx.engine.clients_mut()[key].active_ms = now_ms;
     }
     now_ms - cx.engine.clients()[key].active_ms >= STUCK_MS

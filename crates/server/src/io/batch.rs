@@ -65,6 +65,11 @@ impl Part {
         self.cut.is_some()
     }
 
+    /// Whether whole requests may follow those that ran.
+    pub fn has_more(&self) -> bool {
+        self.more || self.is_cut()
+    }
+
     /// How many requests to parse for the connection's next part; `limit` was the number for this part. Requests after a cut are parsed
     /// again. The limit therefore follows the number that actually ran, which keeps the cost linear for a deep pipeline of long replies or
     /// of blocking commands.

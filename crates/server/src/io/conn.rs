@@ -65,17 +65,6 @@ impl Wait {
     }
 }
 
-/// Whether unsent output holds a connection's requests back.
-#[derive(Debug, PartialEq, Eq, Clone, Copy)]
-pub(super) enum OutputState {
-    /// Requests run, until there is too much unsent output.
-    Small,
-    /// Requests wait for the output to drain: [`Wait::Output`].
-    Full,
-    /// Requests run until the input is used up, because the client seems to write its whole pipeline before it reads.
-    Ignored,
-}
-
 /// One connection.
 #[derive(Debug)]
 pub struct Conn {
@@ -97,7 +86,7 @@ pub struct Conn {
     pub encoder: Option<Box<StreamEncoder>>,
     /// The length of the buffer that is being sent, if a send is under way.
     pub(super) sending: Option<usize>,
-    /// The bytes that the peer had not yet taken when the client was last checked for being idle.
+    /// The bytes that the peer had not yet taken when its progress was last checked.
     pub(super) unsent_bytes: usize,
     /// The last send was a large one.
     pub(super) sent_much: bool,
@@ -105,7 +94,8 @@ pub struct Conn {
     pub(super) spare: Vec<u8>,
     /// The socket is not being read.
     pub(super) is_paused: bool,
-    pub(super) output_state: OutputState,
+    /// Its requests wait for the output to drain: [`Wait::Output`].
+    pub(super) is_output_full: bool,
     /// Close it when everything has been sent.
     pub(super) closes_when_sent: bool,
     /// It is on the list of connections to flush.
@@ -146,13 +136,7 @@ impl Conn {
     /// Whether its requests wait for its output to drain.
     #[inline]
     pub fn is_output_full(&self) -> bool {
-        self.output_state == OutputState::Full
-    }
-
-    /// Whether its requests run however much output there is.
-    #[inline]
-    pub fn ignores_output(&self) -> bool {
-        self.output_state == OutputState::Ignored
+        self.is_output_full
     }
 
     /// Whether something has to happen when its output has been sent.
@@ -258,7 +242,7 @@ impl Table {
             sent_much: false,
             spare: Vec::new(),
             is_paused: false,
-            output_state: OutputState::Small,
+            is_output_full: false,
             closes_when_sent: false,
             is_touched: false,
             in_batch: false,

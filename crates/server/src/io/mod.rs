@@ -22,7 +22,7 @@ pub use gather::Rules;
 pub use values::Value;
 
 use base::text::as_word;
-use conn::{OutputState, Table};
+use conn::Table;
 use input::KEPT_BYTES_MAX;
 use net::{ConnId, DataSlot, Detached, Event, Lent, Net, Outgoing, SendFlags};
 use resp::{Args, Limits};
@@ -32,8 +32,7 @@ use std::time::Duration;
 
 /// Input above which a connection is no longer read while it waits, or while whole requests are left for the next round.
 const INPUT_PAUSE_BYTES: usize = 1 << 20;
-/// Input above which the requests of a client whose output is full no longer wait. Many clients send a whole pipeline before they read the
-/// first reply; they must not wait for us while we wait for them.
+/// Input above which a connection is no longer read while its command is blocked, or its script is suspended.
 const INPUT_HELD_BYTES: usize = 256 << 20;
 /// The most input that is buffered for a connection that has not logged in. The longest request that such a connection may send fits.
 pub const UNAUTHENTICATED_INPUT_BYTES: usize = 256 << 10;
@@ -205,7 +204,7 @@ impl Connections {
         self.table.unbind(id);
         let Some(conn) = self.table.get_mut(id) else { return Vec::new() };
         conn.reset_parser();
-        (conn.peer, conn.output_state) = (peer, OutputState::Small);
+        (conn.peer, conn.is_output_full) = (peer, false);
         (conn.old_output, conn.new_replies) = (0, 0);
         std::mem::take(&mut conn.input).to_vec()
     }
@@ -342,14 +341,12 @@ impl Connections {
         }
         let input_max = match wait {
             _ if !is_authenticated => UNAUTHENTICATED_INPUT_BYTES,
-            Wait::Output | Wait::Blocked | Wait::Script => INPUT_HELD_BYTES,
+            // Many clients write a whole pipeline before they read. They must not wait for us while we wait for them.
+            Wait::Output => usize::MAX,
+            Wait::Blocked | Wait::Script => INPUT_HELD_BYTES,
             Wait::Worker | Wait::Turn | Wait::Pause | Wait::Closing => INPUT_PAUSE_BYTES,
         };
-        if conn.input_len() <= input_max {
-        } else if wait == Wait::Output && is_authenticated {
-            conn.output_state = OutputState::Ignored;
-            self.resume(id);
-        } else if !std::mem::replace(&mut conn.is_paused, true) {
+        if conn.input_len() > input_max && !std::mem::replace(&mut conn.is_paused, true) {
             self.net.pause(id);
         }
     }
@@ -385,9 +382,9 @@ impl Connections {
         }
     }
 
-    /// After a batch: keeps the bytes of a part that did not run. With `is_output_full` its requests wait until the output has drained.
+    /// After a batch: keeps the bytes of a part that did not run.
     #[inline]
-    pub fn retain_unexecuted(&mut self, part: &Part, is_output_full: bool) -> Option<&mut Conn> {
+    pub fn retain_unexecuted(&mut self, part: &Part) -> Option<&mut Conn> {
         let id = part.conn;
         let conn = self.table.get_mut(id)?;
         conn.in_batch = false;
@@ -401,13 +398,7 @@ impl Connections {
         if let Some(bytes) = part.slot.map(|slot| self.net.data(slot)).filter(|bytes| part.consumed < bytes.len()) {
             conn.input.extend_towards(conn.parser.bytes_wanted(), &bytes[part.consumed..]);
         }
-        if is_output_full {
-            conn.output_state = OutputState::Full;
-        } else if conn.ignores_output() && conn.input.is_empty() {
-            conn.output_state = OutputState::Small;
-        }
-        // Pause reading when requests arrive faster than the rounds run them. Keep reading an unfinished request, and also a client whose
-        // output is full: that client may write its whole pipeline before it reads.
+        // Pause reading when requests arrive faster than the rounds run them. Keep reading an unfinished request.
         if part.more && !part.is_cut() {
             if !self.resumed.contains(&id) {
                 self.resumed.push(id);
@@ -415,7 +406,7 @@ impl Connections {
             if conn.input.len() > INPUT_PAUSE_BYTES && !std::mem::replace(&mut conn.is_paused, true) {
                 self.net.pause(id);
             }
-        } else if conn.is_paused && (conn.is_output_full() || !part.is_cut()) {
+        } else if conn.is_paused && !part.is_cut() {
             conn.is_paused = false;
             if !conn.is_decoder_full() {
                 self.net.recv(id);
@@ -442,9 +433,7 @@ impl Connections {
     /// A connection's wait is over: what it has sent meanwhile runs in the next round.
     pub fn resume(&mut self, id: ConnId) {
         let Some(conn) = self.table.get_mut(id) else { return };
-        if conn.is_output_full() {
-            conn.output_state = OutputState::Small;
-        }
+        conn.is_output_full = false;
         // With more input than `INPUT_PAUSE_BYTES`, the round that runs the input resumes reading.
         if conn.is_paused && !conn.is_sending() && conn.input.len() <= INPUT_PAUSE_BYTES {
             conn.is_paused = false;
@@ -457,11 +446,20 @@ impl Connections {
         }
     }
 
-    /// A client's wait is over, but its requests wait until its output has drained. The socket is read meanwhile, because the client may
+    /// A client's requests run in the next round, although its replies may wait. Unlike [`Connections::resume`], this also reads on during
+    /// a send, because the client may write its whole pipeline before it reads.
+    pub fn continue_input(&mut self, id: ConnId) {
+        if let Some(conn) = self.table.get(id) {
+            self.set_reading(id, conn.input.len() <= INPUT_PAUSE_BYTES);
+            self.resume(id);
+        }
+    }
+
+    /// A client's requests wait until its output has drained. The socket is read meanwhile, because the client may
     /// write its whole pipeline before it reads.
     pub fn await_output(&mut self, id: ConnId) {
         if let Some(conn) = self.table.get_mut(id) {
-            conn.output_state = OutputState::Full;
+            conn.is_output_full = true;
             self.set_reading(id, true);
         }
     }
