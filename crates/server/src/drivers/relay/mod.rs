@@ -481,6 +481,10 @@ impl Relay {
     /// Bytes have come from either side.
     pub fn received(&mut self, cx: &mut Context, conn: ConnId, slot: DataSlot) {
         let Some((id, is_client)) = self.session_of(cx, conn) else { return };
+        // A client may write a whole pipeline before it reads.
+        if is_client && let Some(sockets) = &mut self.sessions[id] {
+            sockets.progress_ms = cx.engine.steady_ms();
+        }
         let bytes = cx.connections.net().data(slot);
         let event = if is_client { Event::FromClient(bytes) } else { Event::FromPrimary(bytes) };
         self.core.handle(cx.engine.steady_ms(), id, event);
