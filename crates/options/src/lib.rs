@@ -8,6 +8,7 @@
 
 mod access;
 mod addresses;
+pub mod backlog;
 mod cluster;
 mod facts;
 mod file;
@@ -173,6 +174,8 @@ pub struct Config {
     included: BTreeMap<&'static str, String>,
     /// Options that `group` has set, with the value that it gave.
     implied: BTreeMap<&'static str, String>,
+    /// Whether `repl-backlog-size` follows `maxmemory`, because `group` is given and that option is not.
+    is_backlog_implied: bool,
     /// The file the settings came from, as an absolute path.
     pub file: Option<String>,
     /// Options that a file or the command line has set, by name, with the last line that did.
@@ -244,6 +247,7 @@ impl Config {
     /// Copies an option's value, and the state that belongs to it, from `from`.
     pub fn take(&mut self, option: &'static OptionSpec, from: &Self) {
         option.copy(from, self);
+        self.is_backlog_implied &= option.name != backlog::OPTION;
         // The new value supersedes the unsupported one in the file.
         self.ignored.retain(|ask| ask.option != Some(option.name));
     }

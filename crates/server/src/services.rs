@@ -193,9 +193,8 @@ impl Services {
             + self.mode.cluster_mut().map_or(0, cluster::Driver::exempt_bytes)
             + self.relay.memory_bytes()
             + batch_bytes;
-        let backlog_bytes = engine.config().repl_backlog_size.get() as usize;
-        let overhead_bytes = self.facts.startup_memory + self.membership.log().memory_bytes().min(backlog_bytes);
-        engine.set_server_memory(uncounted_bytes, overhead_bytes);
+        let backlog_bytes = self.membership.log().memory_bytes().min(engine.config().repl_backlog_size.get() as usize);
+        engine.set_server_memory(uncounted_bytes, self.facts.startup_memory, backlog_bytes);
     }
 
     /// What `/readyz` reports.

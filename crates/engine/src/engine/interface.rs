@@ -266,11 +266,11 @@ impl Engine {
     // The server's own memory.
 
     /// Reports the server's memory at the end of a round: the bytes that `maxmemory` does not count, such as what slow replicas have not
-    /// read yet, and the bytes that it counts but no eviction frees, such as the replication backlog.
+    /// read yet, and the bytes that it counts but no eviction frees: those of the empty server and of the replication backlog.
     #[inline]
-    pub fn set_server_memory(&mut self, uncounted_bytes: usize, overhead_bytes: usize) {
+    pub fn set_server_memory(&mut self, uncounted_bytes: usize, startup_bytes: usize, backlog_bytes: usize) {
         self.memory.uncounted_bytes = uncounted_bytes;
-        self.memory.overhead_bytes = overhead_bytes;
+        (self.memory.startup_bytes, self.memory.backlog_bytes) = (startup_bytes, backlog_bytes);
     }
 
     /// The server has allocated more that `maxmemory` does not count.

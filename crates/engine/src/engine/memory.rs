@@ -4,10 +4,12 @@
 //! read, the parsed batch, the buffers of saves and full syncs, and those of clients that keep up ([`crate::clients::transit`]). Otherwise the `DEL`
 //! of each evicted key would evict the next one.
 
+use crate::clients::action::Action;
 use crate::clients::transit::Moment;
 use crate::clients::{Class, ClientKey};
 use crate::engine::Engine;
 use crate::store::eviction::Victims;
+use options::backlog::crowds_out_keys;
 use options::values::MaxMemoryPolicy::*;
 
 /// So many bytes of the buffers count all the same: under light load `used_memory` then stays below `maxmemory`, as monitors expect.
@@ -30,11 +32,22 @@ fn time_limit_ns(tenacity: i64) -> u64 {
 pub(super) struct Memory {
     /// Memory that `maxmemory` does not count: what slow replicas have not read yet, and the parsed batch.
     pub uncounted_bytes: usize,
-    /// Memory that `maxmemory` counts and no eviction frees: that of the empty server, and the replication backlog.
-    pub overhead_bytes: usize,
+    /// The memory of the empty server.
+    pub startup_bytes: usize,
+    /// The part of the replication log that is the backlog.
+    pub backlog_bytes: usize,
+    /// The `repl-backlog-size` and the `maxmemory` of the last warning about them, while they are in force.
+    warned_of: Option<(u64, u64)>,
     /// Memory that another thread is about to free.
     pub freeing_bytes: usize,
     victims: Victims,
+}
+
+impl Memory {
+    /// Memory that `maxmemory` counts and no eviction frees.
+    pub fn overhead_bytes(&self) -> usize {
+        self.startup_bytes + self.backlog_bytes
+    }
 }
 
 /// The result of eviction.
@@ -49,6 +62,22 @@ pub enum Room {
 }
 
 impl Engine {
+    /// Fits the backlog to `maxmemory`, and warns if it leaves little room for keys.
+    pub(super) fn apply_backlog(&mut self) {
+        self.config.fit_backlog();
+        let (backlog, maxmemory) = (self.config.repl_backlog_size.get() as u64, self.config.maxmemory.get() as u64);
+        // The log shrinks only at the end of the round, and no key may be evicted for it until then.
+        let surplus_bytes = self.memory.backlog_bytes.saturating_sub(backlog as usize);
+        self.memory.backlog_bytes -= surplus_bytes;
+        self.memory.uncounted_bytes += surplus_bytes;
+        let crowding = crowds_out_keys(backlog, maxmemory).then_some((backlog, maxmemory));
+        if std::mem::replace(&mut self.memory.warned_of, crowding) != crowding && crowding.is_some() {
+            self.clients.actions.push_back(Action::Warn(format!(
+                "WARNING: repl-backlog-size ({backlog} bytes) counts for maxmemory ({maxmemory} bytes), and leaves little room for keys. Lower repl-backlog-size, or raise maxmemory."
+            )));
+        }
+    }
+
     /// Whether the server may remove keys and hash fields unasked, by eviction or active expiry. Both are writes.
     pub fn may_remove_keys(&self) -> bool {
         !self.pause.holds_writes(self.clock.steady_ms)

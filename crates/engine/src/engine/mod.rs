@@ -90,9 +90,6 @@ pub enum Flow {
     Dropped,
 }
 
-/// The replication log keeps at least so much, as in Redis.
-const BACKLOG_BYTES_MIN: i64 = 16 << 10;
-
 /// The data, the clients, and everything else that commands work on. Only administrative commands see all of it.
 pub struct Engine {
     store: Store,
@@ -176,8 +173,7 @@ impl Engine {
 
     fn apply_options(&mut self) {
         self.conditions.set(Conditions::MEMORY, self.config.maxmemory.get() > 0);
-        // Raise a smaller backlog to the minimum, and report the raised value.
-        self.config.repl_backlog_size.0 = self.config.repl_backlog_size.get().max(BACKLOG_BYTES_MIN);
+        self.apply_backlog();
         self.stats.apply_config(&self.config);
         self.store.apply_config(&self.config);
         self.apply_slot_stats();

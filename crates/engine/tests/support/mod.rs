@@ -194,7 +194,7 @@ impl Server {
     pub fn take_stream(&mut self) -> Vec<u8> {
         let mut stream = Vec::new();
         self.engine.take_effects(|bytes| stream.extend_from_slice(bytes));
-        self.engine.set_server_memory(0, 0);
+        self.engine.set_server_memory(0, 0, 0);
         stream
     }
 

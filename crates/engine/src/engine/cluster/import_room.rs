@@ -165,7 +165,7 @@ impl Engine {
         }
         let own = self.own_data();
         let mut room =
-            limit.saturating_sub(self.memory.overhead_bytes + own.bytes - own.evictable_bytes / 100 * percent);
+            limit.saturating_sub(self.memory.overhead_bytes() + own.bytes - own.evictable_bytes / 100 * percent);
         for (_, other) in self.cluster.moves.room.sizes.iter().filter(|(other, _)| **other != id) {
             room = room.saturating_sub(other.needed());
         }
@@ -192,7 +192,7 @@ impl Engine {
             return own;
         }
         let imported: usize = self.cluster.moves.room.sizes.values().map(|size| size.taken).sum();
-        let bytes = self.memory_to_come().saturating_sub(self.memory.overhead_bytes + imported);
+        let bytes = self.memory_to_come().saturating_sub(self.memory.overhead_bytes() + imported);
         let (keyspace, rng) = (&self.store.keyspace, &mut self.rng);
         let evictable_bytes = match self.config.maxmemory_policy {
             NoEviction => 0,

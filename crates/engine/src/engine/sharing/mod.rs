@@ -46,7 +46,7 @@ pub struct Sharing {
     /// The entries that this server should follow and cannot, each with the reason.
     unapplied: BTreeMap<Key, String>,
     /// For each option that the table overrides, the value that the server has by itself.
-    own_values: BTreeMap<&'static str, String>,
+    own_values: BTreeMap<&'static str, settings::OwnValue>,
     /// Users that have stopped being local on this primary, and that it has not shared yet.
     adopted: Vec<String>,
     /// Entries of kinds that this primary does not share, which it has yet to withdraw.

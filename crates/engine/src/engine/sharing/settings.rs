@@ -20,6 +20,29 @@ pub struct SharedSettings {
     disowned: Vec<Key>,
 }
 
+/// What an option would be on this server, if the group did not share it.
+#[derive(Clone, Debug)]
+pub(super) enum OwnValue {
+    /// This value, as `CONFIG GET` shows it.
+    Fixed(String),
+    /// The backlog that `group` implies, which follows `maxmemory`.
+    ImpliedBacklog,
+}
+
+impl OwnValue {
+    fn of(config: &Config, option: &OptionSpec) -> Self {
+        if config.follows_maxmemory(option) { Self::ImpliedBacklog } else { Self::Fixed(option.show(config)) }
+    }
+
+    fn restore(&self, config: &mut Config, option: &'static OptionSpec) -> std::result::Result<(), String> {
+        match self {
+            Self::Fixed(value) => set(config, option, value.as_bytes())?,
+            Self::ImpliedBacklog => config.imply_backlog(),
+        }
+        Ok(())
+    }
+}
+
 /// The entry that a change of this option changes.
 fn entry_of(option: &OptionSpec) -> Option<Key> {
     if option.hook == Hook::Password {
@@ -120,7 +143,7 @@ impl Engine {
         for (name, own) in &self.sharing.own_values {
             if let Some(option) = options::find(name.as_bytes()) {
                 // A value that conflicts with a later change of another option stays as it is in force.
-                _ = set(&mut config, option, own.as_bytes());
+                _ = own.restore(&mut config, option);
             }
         }
         config
@@ -173,7 +196,7 @@ impl Engine {
     }
 
     fn override_option(&mut self, option: &'static OptionSpec, value: &[u8]) -> std::result::Result<(), String> {
-        let before = option.show(&self.config);
+        let (own, before) = (OwnValue::of(&self.config, option), option.show(&self.config));
         set(&mut self.config, option, value)?;
         let (name, after) = (option.name, option.show(&self.config));
         if after != before && !self.sharing.own_values.contains_key(name) {
@@ -181,14 +204,15 @@ impl Engine {
                 "{name} is {after:?}, as the group shares it. That wins over this server's own {before:?}; SHARED RESET {name} on the primary gives it back"
             )));
         }
-        self.sharing.own_values.entry(name).or_insert(before);
+        self.sharing.own_values.entry(name).or_insert(own);
         self.defer(Action::SettingChanged(option.hook));
         Ok(())
     }
 
     fn restore_option(&mut self, option: &'static OptionSpec) -> std::result::Result<(), String> {
         let Some(own) = self.sharing.own_values.remove(option.name) else { return Ok(()) };
-        set(&mut self.config, option, own.as_bytes())?;
+        own.restore(&mut self.config, option)?;
+        let own = option.show(&self.config);
         self.defer(Action::Notice(format!(
             "{} is no longer shared, and is this server's own {own:?} again",
             option.name

@@ -16,6 +16,7 @@ pub(super) fn examine(facts: &Facts, found: &mut Findings) {
         persistence(facts, server, found);
         kept_copies(server, found);
         memory(server, found);
+        backlog(server, found);
         access(facts, server, found);
     }
     for at in facts.topology.with_role(Role::Sentinel) {
@@ -112,6 +113,20 @@ fn memory(server: Server, found: &mut Findings) {
             &reason,
             &format!("Keep maxmemory and the data below {}, or add memory.", size(safe)),
         );
+    }
+}
+
+fn backlog(server: Server, found: &mut Findings) {
+    let (backlog, limit) = (server.report.count("repl_backlog_size"), server.report.count("maxmemory"));
+    if options::backlog::crowds_out_keys(backlog, limit) {
+        let reason = format!(
+            "The backlog of {} counts for the maxmemory of {}, and leaves little room for keys.",
+            size(backlog),
+            size(limit)
+        );
+        let cure =
+            "Lower repl-backlog-size, or raise maxmemory. With repl-backlog-disk, replicas resume from the disk.";
+        found.add(Warning, "backlog-too-large", &[server.at], &reason, cure);
     }
 }
 
