@@ -50,12 +50,12 @@ impl BusyWorkers {
         Self { _clients: clients }
     }
 
-    /// Sends a big read, and waits until it is admitted.
+    /// Sends a big read, and waits until the server has taken it. It has its snapshot then, unless a write has followed the workers' reads.
     #[track_caller]
     pub fn queue(&self, server: &Server, client: &mut Client, words: &[&str]) {
-        let before = server.number("big_reads");
+        let before = server.number("big_read_clients");
         client.send(words);
-        wait_until(PATIENCE, || server.number("big_reads") > before);
+        wait_until(PATIENCE, || server.number("big_read_clients") > before);
     }
 }
 
@@ -83,6 +83,29 @@ fn others_are_served_during_a_read_whose_reply_is_that_of_its_admission() {
         wait_for_readers(&server, 0);
         assert_eq!(server.number("big_reads_cancelled"), WORKERS_MAX as i64);
     });
+}
+
+#[test]
+fn reads_that_wait_for_a_worker_hold_no_copies_of_the_data() {
+    const DATA_BYTES: i64 = 2 << 20;
+    let server = ours(&LOW_THRESHOLD);
+    let replace_data = || {
+        let script = "for i = 1, 2048 do redis.call('SET', i, string.rep('x', 1024)) end return 1";
+        assert_eq!(server.int(&["EVAL", script, "0"]), 1);
+    };
+    replace_data();
+    let (busy, mut readers) = (BusyWorkers::of(&server), [(); 12].map(|()| server.client()));
+    let before = server.number("used_memory");
+    for reader in &mut readers {
+        busy.queue(&server, reader, &["KEYS", "*"]);
+        replace_data();
+    }
+    // The first reader has come before any write, and holds that moment.
+    wait_until(PATIENCE, || server.number("used_memory") < before + 2 * DATA_BYTES);
+    drop(busy);
+    for reader in &mut readers {
+        assert_eq!(texts(&reader.reply()).len(), 2048);
+    }
 }
 
 #[test]
@@ -201,7 +224,7 @@ fn in_a_quorum_a_big_reply_waits_for_the_writes_that_it_shows_and_for_no_later_o
     busy.queue(primary, &mut late, &["LRANGE", "list", "0", "-1"]);
     drop(busy);
     assert_eq!(texts(&early.reply()).len(), 200);
-    wait_for_readers(primary, 0);
+    group.wait(|| primary.text(&["INFO", "commandstats"]).contains("cmdstat_lrange:calls=2,"));
     assert!(primary.number("quorum_commit_offset") <= offset);
     let socket = late.writer();
     socket.set_nonblocking(true).unwrap();

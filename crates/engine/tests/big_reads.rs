@@ -3,8 +3,8 @@
 use crate::support::{START_MS, Server, words};
 use engine::clients::ClientKey;
 use engine::clients::big_reads::WAITING_MAX;
-use engine::engine::Flow;
 use engine::engine::big_reads::{BigRead, Finish, Limit, Unanswered};
+use engine::engine::{Action, Flow};
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use spec::Flags;
@@ -103,9 +103,10 @@ fn fill(server: &mut Server, digit: u8, count: usize) {
     }
 }
 
+/// An engine that always has a free worker.
 fn with_workers(threshold: i64) -> Server {
     let mut server = Server::new();
-    server.engine.enable_big_reads();
+    server.engine.enable_big_reads(usize::MAX);
     server.configure(|config| config.big_read_threshold.0 = threshold);
     server
 }
@@ -262,6 +263,57 @@ fn beyond_the_queue_a_read_runs_on_the_event_loop() {
         admit(&mut server, client, "SINTERCARD 1 s0");
     }
     server.check(&[("SINTERCARD 1 s0", "8")]);
+}
+
+/// An engine whose only worker has a read, and whose data has changed since.
+fn with_busy_worker() -> (Server, BigRead) {
+    let mut server = with_workers(3);
+    server.engine.enable_big_reads(1);
+    for digit in 0..6 {
+        fill(&mut server, digit, 8);
+    }
+    let client = server.client();
+    let read = admit(&mut server, client, "KEYS *");
+    server.run("SET changed 1");
+    (server, read)
+}
+
+#[test]
+fn after_a_write_a_big_read_waits_for_a_free_worker_without_a_snapshot_or_an_effect() {
+    for line in READS.iter().map(|shape| shape.replace('#', "0")).chain(["SUNION s0 missing".into()]) {
+        let ((mut server, first), mut model) = (with_busy_worker(), with_busy_worker().0);
+        model.engine.enable_big_reads(usize::MAX);
+        let is_big = model.send(model.first, &words(&line)) == Flow::Blocked;
+        effects(&mut server);
+        let before = effects(&mut server);
+        assert_eq!(
+            server.send(server.first, &words(&line)),
+            if is_big { Flow::Postponed } else { Flow::Done },
+            "{line}"
+        );
+        if !is_big {
+            assert_eq!(server.take_output(server.first), model.take_output(model.first), "{line}");
+            assert_eq!(server.engine.store().stats.hits, model.engine.store().stats.hits, "{line}");
+            continue;
+        }
+        assert_eq!(effects(&mut server), before, "{line}");
+        assert_eq!(
+            (server.engine.store().keyspace.snapshots_alive(), server.engine.clients().awaiting_workers()),
+            (1, 2)
+        );
+        work(&mut server, first);
+        assert!(server.engine.actions().iter().any(|action| matches!(action, Action::ResumePostponed)));
+        // The reads that have waited share one moment.
+        for client in [server.first, server.client()] {
+            admit(&mut server, client, &line);
+        }
+    }
+}
+
+#[test]
+fn a_small_read_does_not_wait_for_a_busy_worker() {
+    let (mut server, _read) = with_busy_worker();
+    server.check(&[("LRANGE l0 0 1", r#"["0", "1"]"#), ("SINTERCARD 2 s0 s1 LIMIT 2", "2"), ("HGETALL missing", "[]")]);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use crate::clients::{Client, ClientFlags, ClientKey, Clients, Kept};
 use crate::table::Command;
 use resp::Out;
 use spec::Flags;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -67,9 +67,15 @@ impl Drop for Waiting {
 pub(crate) struct BigReads {
     /// A read of more elements is big.
     threshold: usize,
+    /// A handler offers its work above this many elements: the threshold, or 0 while a read is being measured.
+    offered_above: usize,
+    /// While a read is being measured, the elements that it would visit.
+    measured: Option<usize>,
     /// The running handler has left its work to a worker.
     is_handed_over: bool,
     pub waiting: BTreeMap<ClientKey, Waiting>,
+    /// The clients whose big read is postponed until a worker is free. They hold no snapshot.
+    pub postponed: BTreeSet<ClientKey>,
     /// On a worker, the signal of the read that runs.
     pub cancel: Cancel,
 }
@@ -77,7 +83,15 @@ pub(crate) struct BigReads {
 impl Default for BigReads {
     /// No read is big.
     fn default() -> Self {
-        Self { threshold: usize::MAX, is_handed_over: false, waiting: BTreeMap::new(), cancel: Cancel::default() }
+        Self {
+            threshold: usize::MAX,
+            offered_above: usize::MAX,
+            measured: None,
+            is_handed_over: false,
+            waiting: BTreeMap::new(),
+            postponed: BTreeSet::new(),
+            cancel: Cancel::default(),
+        }
     }
 }
 
@@ -85,6 +99,7 @@ impl BigReads {
     /// Takes `big-read-threshold`.
     pub fn set_threshold(&mut self, elements: usize) {
         self.threshold = if elements == 0 { usize::MAX } else { elements };
+        self.offered_above = self.threshold;
     }
 
     /// The most elements of a read that is not big.
@@ -114,15 +129,30 @@ impl Clients {
     /// Whether the running command, which would visit so many elements, is left to a worker.
     #[inline(always)]
     pub(crate) fn hands_over(&mut self, elements: usize) -> bool {
-        elements > self.big_reads.threshold && self.try_handover()
+        elements > self.big_reads.offered_above && self.try_handover(elements)
+    }
+
+    /// Whether the running client's read would be left to a worker. `handler` stops before its work, so that a small read is not done twice.
+    pub(crate) fn would_hand_over(&mut self, handler: impl FnOnce(&mut Self)) -> bool {
+        if self.origin.is_nested() || self.awaiting_workers() >= WAITING_MAX || !self.caller().is_some_and(can_wait) {
+            return false;
+        }
+        (self.big_reads.offered_above, self.big_reads.measured) = (0, Some(0));
+        handler(self);
+        self.big_reads.offered_above = self.big_reads.threshold;
+        self.big_reads.measured.take().is_some_and(|elements| elements > self.big_reads.threshold)
     }
 
     #[cold]
-    fn try_handover(&mut self) -> bool {
+    fn try_handover(&mut self, elements: usize) -> bool {
+        if let Some(measured) = &mut self.big_reads.measured {
+            *measured = elements;
+            return true;
+        }
         if !self.running.is_some_and(|command| command.flags.has(Flags::BIG_READ)) || self.origin.is_nested() {
             return false;
         }
-        let is_full = self.big_reads.waiting.len() >= WAITING_MAX;
+        let is_full = self.awaiting_workers() >= WAITING_MAX;
         match self.caller_mut() {
             Some(client) if is_full || !can_wait(client) => return false,
             Some(client) => client.flags.set(ClientFlags::BLOCKED, true),
@@ -141,6 +171,6 @@ impl Clients {
 
     /// How many clients wait for a worker.
     pub fn awaiting_workers(&self) -> usize {
-        self.big_reads.waiting.len()
+        self.big_reads.waiting.len() + self.big_reads.postponed.len()
     }
 }

@@ -6,9 +6,12 @@
 //! ```
 //! The first run of the handler has all effects of a read: expiry, hits and misses, accesses, tracking and errors. The second has none,
 //! and gives the reply of the first one's moment. The client is blocked meanwhile, so its replies keep their order.
+//!
+//! Each moment that a snapshot holds can cost a copy of the data. So while all workers are busy, a read joins their queue only if nothing
+//! was written since the last snapshot. Otherwise it is postponed before it has any effect, and is admitted anew when a worker is free.
 
-use super::Engine;
 use super::handlers::Run;
+use super::{Conditions, Engine};
 use crate::clients::action::Action;
 use crate::clients::big_reads::{Cancel, Waiting};
 use crate::clients::{ClientFlags, ClientKey, Clients, Kept};
@@ -21,6 +24,7 @@ use base::rng::Rng;
 use keyspace::{Frozen, Limits};
 use options::Config;
 use resp::{Args, Out, Protocol};
+use spec::Flags;
 
 /// `Out` leaves a string out if it and this many bytes for its header do not fit.
 const HEADER_BYTES_MAX: usize = 32;
@@ -138,8 +142,10 @@ impl BigRead {
 /// The engine's side of the workers.
 #[derive(Debug, Default)]
 pub(super) struct Workers {
-    /// Whoever drives the engine runs big reads.
-    exist: bool,
+    /// How many big reads run at once. With 0, whoever drives the engine runs none.
+    count: usize,
+    /// The count of changes when the last snapshot was taken.
+    changes_at_snapshot: u64,
     /// The reads that the server has not taken yet.
     admitted: Vec<BigRead>,
     last_number: u64,
@@ -149,14 +155,14 @@ pub(super) struct Workers {
 }
 
 impl Engine {
-    /// From now on big reads are left to the caller, who takes them with [`Engine::take_big_reads`].
-    pub fn enable_big_reads(&mut self) {
-        self.workers.exist = true;
+    /// From now on big reads are left to the caller, who takes them with [`Engine::take_big_reads`] and runs so many at once.
+    pub fn enable_big_reads(&mut self, workers: usize) {
+        self.workers.count = workers;
         self.apply_big_read_threshold();
     }
 
     pub(super) fn apply_big_read_threshold(&mut self) {
-        if self.workers.exist {
+        if self.workers.count > 0 {
             self.clients.big_reads.set_threshold(self.config.big_read_threshold.get() as usize);
         }
     }
@@ -172,10 +178,49 @@ impl Engine {
         std::mem::take(&mut self.workers.admitted)
     }
 
-    fn task(&self, command: &'static Command, request: Kept, protocol: Protocol, cancel: Cancel) -> Task {
+    fn handler_of_big_read(&self, command: &Command) -> fn(&mut ReadCall, &Args) -> error::Result {
         let Run::Data(Handler::Read(handler)) = self.handlers[usize::from(command.index)] else {
             unreachable!("a big read cannot change the data");
         };
+        handler
+    }
+
+    /// While all workers are busy: whether a request is a big read that would hold a further moment of the data, and so has to wait.
+    pub(super) fn postpones_big_read(&mut self, request: &Request) -> bool {
+        let &Request { command, args, .. } = request;
+        if !command.flags.has(Flags::BIG_READ) {
+            return false;
+        }
+        let key = self.clients.current;
+        self.clients.big_reads.postponed.remove(&key);
+        if self.stats.dirty == self.workers.changes_at_snapshot {
+            return false;
+        }
+        let (handler, mut out) = (self.handler_of_big_read(command), Out::new(self.out.protocol));
+        let is_big = self.clients.would_hand_over(|clients| {
+            // A request with an error is not big, and gets that error when it runs.
+            _ = self
+                .store
+                .peek(|data| handler(&mut Call::new(data, &mut out, &self.config, &mut self.rng, clients), args));
+        });
+        if is_big {
+            self.clients.big_reads.postponed.insert(key);
+        }
+        is_big
+    }
+
+    /// Notes whether a worker is free. If so, the postponed reads try again, all at one moment of the data.
+    fn note_waiting_reads(&mut self) {
+        let reads = &mut self.clients.big_reads;
+        let is_busy = reads.waiting.len() >= self.workers.count;
+        self.conditions.set(Conditions::BUSY_WORKERS, is_busy);
+        if !is_busy && !std::mem::take(&mut reads.postponed).is_empty() {
+            self.clients.actions.push_back(Action::ResumePostponed);
+        }
+    }
+
+    fn task(&self, command: &'static Command, request: Kept, protocol: Protocol, cancel: Cancel) -> Task {
+        let handler = self.handler_of_big_read(command);
         let (now_ms, limits, config) = (self.store.now_ms, self.store.limits, self.config.clone());
         Task { command, handler, request, protocol, now_ms, limits, config, cancel }
     }
@@ -200,6 +245,8 @@ impl Engine {
         later.buf.append(&mut self.clients.deferred.buf);
         let waiting = Waiting { number: id.number, command, request, admission_ns, cancel, sent_ahead: None, later };
         self.clients.big_reads.waiting.insert(id.client, waiting);
+        self.workers.changes_at_snapshot = self.stats.dirty;
+        self.note_waiting_reads();
         self.stats.big_reads += 1;
         self.clock.restart_tick();
     }
@@ -286,6 +333,7 @@ impl Engine {
 
     /// Stops the read that a client waits for, if any. The client gets no reply to it, so it must be gone or ask another server.
     pub fn cancel_big_read(&mut self, key: ClientKey) {
+        self.clients.big_reads.postponed.remove(&key);
         if let Some(waiting) = self.end_wait_for_worker(key) {
             self.stats.command_ran(waiting.command.index, waiting.admission_ns, false);
             self.stats.big_reads_cancelled += 1;
@@ -298,6 +346,7 @@ impl Engine {
         let flags = &mut self.clients[key].flags;
         flags.set(ClientFlags::BLOCKED, false);
         flags.end_request();
+        self.note_waiting_reads();
         Some(waiting)
     }
 }

@@ -53,6 +53,8 @@ conditions! {
     HELD_KEYS = 21;
     /// We have just taken the role over, and publishing waits for the subscribers of the former primary.
     AWAITS_SUBSCRIBERS = 22;
+    /// No worker is free for a further big read.
+    BUSY_WORKERS = 23;
 }
 
 impl Conditions {

@@ -455,6 +455,9 @@ impl Engine {
         match admission::decide(command.spec.name, command.flags, request_flags, &now) {
             Verdict::Run if self.waits_for_decoding(request) => Some(Flow::Postponed),
             Verdict::Run if self.waits_for_subscribers(command, request_flags) => Some(Flow::Postponed),
+            Verdict::Run if conditions.any(Conditions::BUSY_WORKERS) && self.postpones_big_read(request) => {
+                Some(Flow::Postponed)
+            }
             Verdict::Run if self.cluster.moves.is_active() => self.admit_in_move(request, request_flags),
             Verdict::Run => None,
             Verdict::Refuse(error) => Some(self.refuse(Some(command), error)),

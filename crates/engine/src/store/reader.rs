@@ -3,6 +3,7 @@
 use super::{KeyKind, Lookup, Store};
 use crate::error::Result;
 use keyspace::{EntryRef, List, LiveHash, Set, StrRef, Stream, Value, ZSet};
+use options::notify::Classes;
 
 /// Access to the store that cannot change the data. Its lookups still count, note accesses, and remove what has expired.
 ///
@@ -72,5 +73,16 @@ impl<'a> Reader<'a> {
     /// See [`Store::discard_value`].
     pub fn discard_value(&mut self, value: Value) {
         self.0.discard_value(value);
+    }
+}
+
+impl Store {
+    /// Runs a read whose lookups leave no trace: they are not counted, note no access, remove nothing and cause no event.
+    pub(crate) fn peek<T>(&mut self, read: impl FnOnce(Reader) -> T) -> T {
+        let before = (self.frozen, self.no_touch, self.event_classes, self.stats.hits, self.stats.misses);
+        (self.frozen, self.no_touch, self.event_classes) = (true, true, Classes::default());
+        let result = read(Reader::new(self));
+        (self.frozen, self.no_touch, self.event_classes, self.stats.hits, self.stats.misses) = before;
+        result
     }
 }

@@ -83,9 +83,10 @@ pub struct BigReads {
 impl BigReads {
     /// Has the engine leave its big reads to workers: one for each core that the event loop leaves free, and at least one.
     pub fn new(engine: &mut Engine, threads: LoopHandle<WorkerEvent>, freer: Freer) -> Self {
-        engine.enable_big_reads();
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let workers = (0..(cores - 1).clamp(1, WORKERS_MAX)).map(|_| Worker::default()).collect();
+        let count = (cores - 1).clamp(1, WORKERS_MAX);
+        engine.enable_big_reads(count);
+        let workers = (0..count).map(|_| Worker::default()).collect();
         Self { workers, queue: VecDeque::new(), done: Vec::new(), threads, freer }
     }
 
