@@ -7,6 +7,7 @@
 //! | unused capacity | never |
 //! | requests and replies that wait | once the client has stalled for [`STALL_MS`] |
 //! | requests that wait behind replies which the client does not read | also while it sends more: they could grow without end |
+//! | requests that the server has postponed | never |
 //! | complete arguments of an unfinished request, queued transaction | at once, as in Redis |
 //! | messages that wait behind an unfinished send | at once: no flow control limits them |
 //! | long values that only replies still hold | once the client has stalled; while a key owns them they are data |
@@ -18,7 +19,7 @@
 //!
 //! Whoever resizes a client's buffers only lists the client. [`Transit::measure_listed`] measures the listed ones before a decision.
 
-use crate::clients::{Class, Client, ClientKey};
+use crate::clients::{Class, Client, ClientFlags, ClientKey};
 use crate::store::effects::allocated;
 use resp::Out;
 use slab::Slab;
@@ -169,6 +170,8 @@ fn measure(client: &Client, replies: &Out, moment: Moment, counted_max: usize) -
         Class::Replica => return Share::default(),
         Class::Primary => (0, 0),
         Class::Normal | Class::PubSub if !client.authenticated => (0, 0),
+        // The server has made this client wait, and bounds what it reads ahead meanwhile.
+        Class::Normal | Class::PubSub if has_stalled && client.flags.any(ClientFlags::POSTPONED) => (0, output),
         Class::Normal | Class::PubSub if has_stalled => (input, output),
         Class::Normal => (lasting_input, 0),
         Class::PubSub => (lasting_input, traffic.backed_up_bytes),
