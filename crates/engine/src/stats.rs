@@ -450,6 +450,19 @@ impl Stats {
     ) {
         let event = if command.flags.has(spec::Flags::FAST) { "fast-command" } else { "command" };
         self.latency_event(event, at_s, took_ns / 1_000_000);
+        self.log_if_slow(command, args, took_ns, at_s, clients, config);
+    }
+
+    /// Enters a command into the slow log, if it has taken long enough.
+    pub(crate) fn log_if_slow(
+        &mut self,
+        command: &Command,
+        args: &Args,
+        took_ns: u64,
+        at_s: i64,
+        clients: &Clients,
+        config: &Config,
+    ) {
         if took_ns < self.slow_log_ns || command.flags.has(spec::Flags::SKIP_SLOWLOG) || self.slow_max == 0 {
             return;
         }

@@ -355,13 +355,14 @@ fn a_reply_is_not_built_beyond_a_limit_that_closes_its_client() {
 }
 
 #[test]
-fn the_slow_log_has_the_time_of_the_worker() {
+fn the_slow_log_has_the_time_of_the_worker_and_the_latency_events_do_not() {
     let mut server = with_workers(3);
+    server.configure(|config| config.latency_monitor_threshold.0 = 1);
     fill(&mut server, 0, 8);
     let client = server.first;
     let mut read = admit(&mut server, client, "HGETALL h0");
     server.engine.finish_big_read(read.id(), read.run(), 25_000_000);
     server.take_output(client);
     let entry = format!(r#"[[0, {}, 25000, ["HGETALL", "h0"], "127.0.0.1:1", ""]]"#, START_MS / 1000);
-    server.check(&[("SLOWLOG GET", &entry)]);
+    server.check(&[("SLOWLOG GET", &entry), ("LATENCY LATEST", "[]")]);
 }

@@ -325,9 +325,10 @@ impl Engine {
     fn count_big_read(&mut self, waiting: &Waiting, took_ns: u64, failed: bool, reply_bytes: usize) {
         let (command, args) = (waiting.command, waiting.request.args());
         self.stats.command_ran(command.index, took_ns, failed);
-        if took_ns >= self.stats.slow_ns {
-            self.stats.command_was_slow(command, &args, took_ns, self.store.now_ms / 1000, &self.clients, &self.config);
-        }
+        // Latency events are pauses of the server, and only the admission has paused it.
+        let at_s = self.store.now_ms / 1000;
+        self.stats.latency_event("command", at_s, waiting.admission_ns / 1_000_000);
+        self.stats.log_if_slow(command, &args, took_ns, at_s, &self.clients, &self.config);
         self.count_late_reply_for_slot(command, &args, took_ns, reply_bytes);
     }
 
