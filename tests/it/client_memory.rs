@@ -139,6 +139,21 @@ fn tracking_tells_of_expiry_and_flushes_over_the_wire() {
 }
 
 #[test]
+fn the_table_of_tracked_keys_shrinks_in_the_background() {
+    let server = ours(&[]);
+    let [mut stays, mut leaves] = [(); 2].map(|()| server.client());
+    stays.ok(&["CLIENT", "TRACKING", "ON"]);
+    leaves.ok(&["CLIENT", "TRACKING", "ON"]);
+    for _ in 0..50 {
+        assert!(call_with_new_names(&mut leaves, "MGET"));
+    }
+    server.ok(&["CONFIG", "SET", "tracking-table-max-keys", "100"]);
+    wait_until(PATIENCE, || server.number("tracking_total_keys") == 100);
+    drop(leaves);
+    wait_until(PATIENCE, || server.number("tracking_total_items") == 0);
+}
+
+#[test]
 fn evicting_large_values_stops_at_the_limit() {
     let server = ours(&["--maxmemory-policy", "allkeys-lru", "--save", ""]);
     let value = "v".repeat(200_000);

@@ -199,6 +199,42 @@ fn the_table_keeps_to_its_limit_and_tells_whom_it_forgets() {
 }
 
 #[test]
+fn a_lowered_limit_is_reached_in_portions_and_reads_add_nothing_meanwhile() {
+    const KEYS: usize = 5000;
+    let (mut server, reader, _) = tracking("");
+    for i in 0..KEYS {
+        server.send(reader, &["GET", &format!("k{i}")]);
+    }
+    server.configure(|c| c.tracking_table_max_keys.0 = 10);
+    let left = server.engine.store().tracking.keys();
+    server.send(reader, &["MGET", "a", "b", "c"]);
+    assert!((KEYS / 2..=left).contains(&server.engine.store().tracking.keys()));
+    while server.engine.limit_tracked_keys(100) {}
+    let told = server.shown_replies(reader).iter().filter(|line| line.contains("invalidate")).count();
+    assert_eq!((told, server.engine.store().tracking.keys()), (KEYS + 3 - 10, 10));
+}
+
+#[test]
+fn the_table_forgets_clients_that_have_left_while_its_keys_change() {
+    let (mut server, reader, writer) = tracking("");
+    let leavers = [server.client(), server.client()];
+    for leaver in leavers {
+        server.run_as(leaver, "CLIENT TRACKING ON");
+        for i in 0..100 {
+            server.send(leaver, &["MGET", &format!("shared{i}"), &format!("theirs{i}")]);
+            server.send(reader, &["GET", &format!("shared{i}")]);
+        }
+    }
+    for (leaver, written) in leavers.into_iter().zip(["shared0", "shared99"]) {
+        server.engine.remove_client(leaver);
+        assert!(server.engine.forget_departed_readers(50));
+        server.send(writer, &["SET", written, "1"]);
+    }
+    while server.engine.forget_departed_readers(50) {}
+    assert_eq!((server.engine.store().tracking.keys(), server.engine.store().tracking.items), (98, 98));
+}
+
+#[test]
 fn leaving_and_resetting_end_tracking() {
     let (mut server, _, writer) = tracking("BCAST");
     assert_eq!(server.engine.store().tracking.clients, 1);

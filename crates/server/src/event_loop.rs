@@ -272,6 +272,7 @@ impl EventLoop {
         self.timers.expire_and_evict(&mut self.engine, membership.is_starting());
         persistence.saving.tick(&mut self.engine, membership);
         self.timers.defragment(&mut self.engine, defragmenter);
+        self.timers.tidy_tracking(&mut self.engine);
         housekeeping::expire_stream_state(&mut self.engine);
         crate::config::update_sharing(&mut self.engine);
         // A stream that has expired or was evicted wakes its blocked consumers.

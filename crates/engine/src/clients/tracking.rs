@@ -11,7 +11,7 @@
 //! follows that command's reply.
 //!
 //! The [table](crate::store::tracking) holds at most `tracking-table-max-keys` keys. Then a random one gives way, and its readers are
-//! told that it changed.
+//! told that it changed. After the limit was lowered, the timers remove the surplus in portions.
 
 use crate::clients::{ClientFlags, ClientKey, Clients};
 use crate::store::Store;
@@ -119,6 +119,8 @@ impl Tracker<'_> {
         if tracking.clients == 0 {
             tracking.forget_readers();
             self.store.set_tracked(false);
+        } else if interest.mode != Mode::Broadcast {
+            tracking.note_departure();
         }
     }
 
@@ -162,12 +164,20 @@ impl Tracker<'_> {
         }
     }
 
-    /// Forgets the keys beyond `max`, unless that is 0, and tells their readers.
-    pub(crate) fn limit_keys(&mut self, max: usize, rng: &mut Rng) {
-        while max > 0 && self.store.tracking.keys() > max {
-            let Some((key, ids)) = self.store.tracking.forget_random(rng) else { return };
+    /// Forgets up to `budget` of the keys beyond `max`, unless that is 0, and tells their readers. Returns whether too many keys remain.
+    pub(crate) fn limit_keys(&mut self, max: usize, budget: usize, rng: &mut Rng) -> bool {
+        let surplus = if max == 0 { 0 } else { self.store.tracking.keys().saturating_sub(max) };
+        for _ in 0..surplus.min(budget) {
+            let (key, ids) = self.store.tracking.forget_random(rng).expect("the table has more keys than its limit");
             self.tell_readers(&key, &ids, false);
         }
+        surplus > budget
+    }
+
+    /// Looks for readers that no longer track among about `budget` of them, and forgets those. Returns whether more are to be checked.
+    pub(crate) fn forget_departed(&mut self, budget: usize) -> bool {
+        let clients = &*self.clients;
+        self.store.tracking.sweep(budget, |id| clients.key_of(id).is_some_and(|key| clients[key].tracking.is_some()))
     }
 
     /// Tells who has read what the step that ends here has changed.

@@ -127,6 +127,8 @@ pub struct Engine {
 
 /// The minimum interval between warnings about HTTP clients.
 const HTTP_WARNING_PERIOD_MS: i64 = 60_000;
+/// How many keys a lowered `tracking-table-max-keys` removes at once: one or two milliseconds of work.
+const TRACKED_KEYS_AT_ONCE: usize = 1000;
 
 impl Engine {
     /// An engine with empty databases.
@@ -178,7 +180,7 @@ impl Engine {
         self.store.apply_config(&self.config);
         self.apply_slot_stats();
         self.apply_big_read_threshold();
-        self.limit_tracked_keys();
+        self.limit_tracked_keys(TRACKED_KEYS_AT_ONCE);
         if self.clients.apply_memory_limits(&self.config) {
             self.count_all_client_memory();
         }
@@ -563,7 +565,8 @@ impl Engine {
                 self.end_reply_skip(reply_start);
             }
             if self.tracker().after_tracked(request) {
-                self.limit_tracked_keys();
+                // The request has added at most one key for each of its arguments.
+                self.limit_tracked_keys(args.len());
             }
             if self.clients.big_reads.take_handover() {
                 self.admit_big_read(request);
@@ -751,10 +754,15 @@ impl Engine {
         Tracker { store: &mut self.store, clients: &mut self.clients, out: &mut self.out }
     }
 
-    /// Applies `tracking-table-max-keys`.
-    fn limit_tracked_keys(&mut self) {
+    /// Forgets up to `budget` of the keys beyond `tracking-table-max-keys`. Returns whether too many keys remain.
+    pub fn limit_tracked_keys(&mut self, budget: usize) -> bool {
         let mut tracker = Tracker { store: &mut self.store, clients: &mut self.clients, out: &mut self.out };
-        tracker.limit_keys(self.config.tracking_table_max_keys.get() as usize, &mut self.rng);
+        tracker.limit_keys(self.config.tracking_table_max_keys.get() as usize, budget, &mut self.rng)
+    }
+
+    /// Checks about `budget` readers of tracked keys, and forgets those that no longer track. Returns whether more are to be checked.
+    pub fn forget_departed_readers(&mut self, budget: usize) -> bool {
+        self.tracker().forget_departed(budget)
     }
 
     /// At the end of a batch, sends each client in broadcast mode one invalidation for each prefix.

@@ -1,6 +1,7 @@
 //! Which clients have read which keys, or listen to which prefixes, for client-side caching.
 //!
-//! Readers are remembered by client ID, which is never given twice, so a client that leaves need not be looked for in the table.
+//! Readers are remembered by client ID, which is never given twice, so the table may name clients that have left. A sweep in the
+//! background removes them.
 //! Databases are not told apart, as in Redis.
 
 use super::ClientKey;
@@ -31,6 +32,10 @@ pub struct Tracking {
     /// How many pairs of a key and a reader there are.
     pub items: usize,
     readers: Readers,
+    /// The keys below this index are still to be swept. The sweep goes downwards, because a removal moves the last key into the gap.
+    unswept: usize,
+    /// A client has stopped tracking since the last sweep began.
+    needs_sweep: bool,
     prefixes: BTreeMap<Box<[u8]>, Prefix>,
     /// Those of them with keys changed in this batch.
     changed_prefixes: BTreeSet<Box<[u8]>>,
@@ -92,6 +97,31 @@ impl Tracking {
         if !self.readers.is_empty() {
             self.discarded.push(std::mem::take(&mut self.readers));
         }
+    }
+
+    /// A client no longer tracks, and the table may still name it.
+    pub(crate) fn note_departure(&mut self) {
+        self.needs_sweep = true;
+    }
+
+    /// Checks about `budget` pairs of a key and a reader, and forgets those whose reader is not `wanted`. Returns whether more are to check.
+    pub(crate) fn sweep(&mut self, mut budget: usize, wanted: impl Fn(u64) -> bool) -> bool {
+        if self.unswept == 0 && std::mem::take(&mut self.needs_sweep) {
+            self.unswept = self.readers.len();
+        }
+        self.unswept = self.unswept.min(self.readers.len());
+        while self.unswept > 0 && budget > 0 {
+            self.unswept -= 1;
+            let ids = &mut self.readers[self.unswept];
+            let before = ids.len();
+            ids.retain(|id| wanted(*id));
+            self.items -= before - ids.len();
+            budget = budget.saturating_sub(before);
+            if ids.is_empty() {
+                self.readers.swap_remove_index(self.unswept);
+            }
+        }
+        self.unswept > 0 || self.needs_sweep
     }
 
     /// Forgets a random key, and returns it with its readers.

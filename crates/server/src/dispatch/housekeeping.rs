@@ -19,6 +19,10 @@ const EVICTION_TICK_MS: i64 = 1;
 const EXPIRE_NS: u64 = 1_000_000;
 /// How many keys are removed between two reads of the clock.
 const EXPIRE_PORTION: usize = 32;
+/// The time that one tick spends on the table of tracked keys, in nanoseconds.
+const TRACKING_NS: u64 = 1_000_000;
+/// How many entries of that table are handled between two reads of the clock.
+const TRACKING_PORTION: usize = 128;
 /// How many expired tokens of streams one tick forgets: a few milliseconds of work.
 const TOKENS_PER_TICK: usize = 20_000;
 
@@ -71,6 +75,19 @@ impl Timers {
         if engine.conditions().any(Conditions::MEMORY) && engine.evict() == Room::Later {
             self.next_ms = now_ms + EVICTION_TICK_MS;
         }
+    }
+
+    /// Removes the surplus keys from the table of tracked keys, and then the clients that have left, for a bounded time.
+    pub fn tidy_tracking(&mut self, engine: &mut Engine) {
+        let began_ns = monotonic_ns();
+        let has_time = || monotonic_ns() - began_ns < TRACKING_NS;
+        while engine.limit_tracked_keys(TRACKING_PORTION) {
+            if !has_time() {
+                self.next_ms = self.next_ms.min(engine.steady_ms() + BUSY_TICK_MS);
+                return;
+            }
+        }
+        while engine.forget_departed_readers(TRACKING_PORTION) && has_time() {}
     }
 
     /// Runs a slice of active defragmentation.
