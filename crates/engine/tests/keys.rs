@@ -401,3 +401,15 @@ fn the_table_of_lcs_takes_no_more_than_proto_max_bulk_len() {
         ("LCS a a LEN", "-ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len"),
     ]);
 }
+
+#[test]
+fn the_notes_of_a_writable_replica_follow_their_keys_and_end_with_its_promotion() {
+    let mut server = Server::new();
+    server.change_status(|status| status.is_replica = true);
+    server.check(&[("SET brief v PX 10", "+OK"), ("SET lasting v EX 1000", "+OK"), ("SWAPDB 0 1", "+OK")]);
+    server.pass(20);
+    server.engine.store_mut().expire_own(10);
+    assert_eq!((server.engine.store().keyspace.db(1).len(), server.engine.store().own_expiring[&1].len()), (1, 1));
+    server.change_status(|status| status.is_replica = false);
+    assert!(server.engine.store().own_expiring.is_empty());
+}

@@ -276,6 +276,7 @@ fn swapdb(e: &mut WriteCall, a: &Args) -> Result {
         e.store.touch_all_watchers(first, Some(second));
         e.store.touch_all_watchers(second, Some(first));
         e.store.keyspace.swap(first, second);
+        e.store.swap_own_expiring(first, second);
         e.store.signal_all(first);
         e.store.signal_all(second);
     }
@@ -300,7 +301,7 @@ pub(crate) fn empty(e: &mut WriteCall, databases: std::ops::Range<usize>) {
     for db in databases {
         e.store.touch_all_watchers(db, None);
         let n = e.store.keyspace.db_mut(db).flush();
-        e.store.own_expiring.remove(&db);
+        e.store.forget_own_expiring(db..=db);
         e.store.fx.changed(n as u64);
     }
 }

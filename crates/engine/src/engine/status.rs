@@ -128,7 +128,11 @@ impl Engine {
         if status.is_replica != was_replica {
             self.dismiss_sentinels();
         }
-        self.stats.promotions += u64::from(was_replica && !status.is_replica);
+        if was_replica && !status.is_replica {
+            self.stats.promotions += 1;
+            // A primary expires all its keys anyway.
+            self.store.forget_own_expiring(..);
+        }
         self.store.is_replica = status.is_replica;
         if status.is_replica != was_replica {
             self.expect_subscribers();

@@ -6,6 +6,7 @@
 use super::Store;
 use keyspace::{Entry, EntryRef, Expiry};
 use options::notify::Classes;
+use std::ops::RangeBounds;
 
 impl Store {
     /// Removes `key` if its time is up, for a command that may write it. A replica that takes writes does so too:
@@ -102,6 +103,22 @@ impl Store {
                 self.own_expiring.entry(db).or_default().set(key, b"", Expiry::At(at));
             }
         }
+    }
+
+    /// Forgets what [`Store::remember_own_expiring`] has noted in these databases. The notes may be many, so another thread frees them.
+    pub(crate) fn forget_own_expiring(&mut self, databases: impl RangeBounds<usize>) {
+        let noted: Vec<usize> = self.own_expiring.range(databases).map(|(db, _)| *db).collect();
+        for db in noted {
+            let mut names = self.own_expiring.remove(&db).expect("the database has notes");
+            names.flush();
+            self.keyspace.db_mut(db).add_trash(names.take_trash());
+        }
+    }
+
+    /// Lets those notes follow their keys when two databases are exchanged.
+    pub(crate) fn swap_own_expiring(&mut self, first: usize, second: usize) {
+        let moved = [(second, self.own_expiring.remove(&first)), (first, self.own_expiring.remove(&second))];
+        self.own_expiring.extend(moved.into_iter().filter_map(|(db, names)| Some((db, names?))));
     }
 
     /// On a replica, removes up to `budget` keys that its own clients gave a time that has come; how many times had come.

@@ -140,7 +140,7 @@ impl Store {
         let databases = self.keyspace.databases();
         (0..databases).for_each(|db| self.touch_all_watchers(db, None));
         self.keyspace.replace(data);
-        self.own_expiring.clear();
+        self.forget_own_expiring(..);
         for db in 0..databases {
             self.touch_all_watchers(db, None);
             self.signal_all(db);
