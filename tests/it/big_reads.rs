@@ -142,7 +142,8 @@ fn the_writes_behind_a_cancelled_read_still_run() {
 
 #[test]
 fn a_client_that_does_not_read_gets_no_further_big_reply_built() {
-    let server = ours(&LOW_THRESHOLD);
+    // One reply exceeds the client's budget.
+    let server = ours(&[&LOW_THRESHOLD[..], &["--maxmemory", "256mb"]].concat());
     fill_list(&server, 20_000, 1000);
     let mut client = server.client();
     client.raw(&encoded(&[b"LRANGE", b"list", b"0", b"-1"]).repeat(3)).unwrap();

@@ -151,6 +151,18 @@ pub struct Watched {
     pub was_there: bool,
 }
 
+/// Whether a client reads the replies that are being sent to it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Intake {
+    /// It has read none, and none of its requests waits for that.
+    #[default]
+    Idle,
+    /// It has read some.
+    Reading,
+    /// It has read none, and so holds its own requests back.
+    Clogged,
+}
+
 /// Where the bytes of a connection stand; kept up by the server for `CLIENT LIST` and limits.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Traffic {
@@ -170,8 +182,8 @@ pub struct Traffic {
     pub sending_capacity: usize,
     /// Bytes that waited behind an unfinished send at the end of the last round.
     pub backed_up_bytes: usize,
-    /// Its requests wait for it to read replies, and it has read none between the server's last two checks.
-    pub ignores_replies: bool,
+    /// What it has done about a long send between the server's last two checks.
+    pub intake: Intake,
     /// The capacity of the buffer kept for the next send.
     pub spare_bytes: usize,
     /// All bytes received.

@@ -20,7 +20,7 @@ pub mod transit;
 
 pub use crate::store::ClientKey;
 pub use crate::table::request::Kept;
-pub use client::{Class, Client, ClientFlags, OUTPUT_LIMIT_BYTES_MIN, Traffic, Watched};
+pub use client::{Class, Client, ClientFlags, Intake, OUTPUT_LIMIT_BYTES_MIN, Traffic, Watched};
 
 use crate::table::Command;
 use action::Action;

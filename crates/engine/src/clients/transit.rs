@@ -19,7 +19,7 @@
 //!
 //! Whoever resizes a client's buffers only lists the client. [`Transit::measure_listed`] measures the listed ones before a decision.
 
-use crate::clients::{Class, Client, ClientFlags, ClientKey};
+use crate::clients::{Class, Client, ClientFlags, ClientKey, Intake};
 use crate::store::effects::allocated;
 use resp::Out;
 use slab::Slab;
@@ -162,9 +162,10 @@ fn measure(client: &Client, replies: &Out, moment: Moment, counted_max: usize) -
     let from_eviction = (before.from_eviction + caused).min(output);
     let input = traffic.argument_bytes + traffic.query_bytes;
     let waits_since_ms = (input + output > 0).then(|| before.waits_since_ms.unwrap_or(moment.steady_ms));
-    let has_stalled =
-        waits_since_ms.is_some_and(|since_ms| moment.steady_ms - since_ms.max(client.active_ms) >= STALL_MS);
-    let lasting_input = if traffic.ignores_replies { input } else { traffic.argument_bytes };
+    // Reading is checked only once a second, so a reader may look inactive for a little longer than that.
+    let has_stalled = traffic.intake != Intake::Reading
+        && waits_since_ms.is_some_and(|since_ms| moment.steady_ms - since_ms.max(client.active_ms) >= STALL_MS);
+    let lasting_input = if traffic.intake == Intake::Clogged { input } else { traffic.argument_bytes };
     let (held_input, held_output) = match client.class() {
         // The server leaves out the buffers of replicas together with the log that they read.
         Class::Replica => return Share::default(),

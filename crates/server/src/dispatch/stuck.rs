@@ -6,7 +6,7 @@
 use super::context::Context;
 use crate::io::Wait;
 use crate::os::log::log;
-use engine::clients::{Client, ClientFlags, ClientKey};
+use engine::clients::{Client, ClientFlags, ClientKey, Intake};
 use net::{ConnId, HandshakeTurn};
 use std::cmp::Reverse;
 
@@ -16,15 +16,16 @@ pub const STUCK_MS: i64 = 10_000;
 /// Notes which clients have read some of a long reply, and which hold their own requests back by not reading. Called once a second.
 pub fn note_readers(cx: &mut Context) {
     let now_ms = cx.engine.steady_ms();
-    let may_change = |client: &Client| client.traffic.sending_bytes > 0 || client.traffic.ignores_replies;
+    let may_change = |client: &Client| client.traffic.sending_bytes > 0 || client.traffic.intake != Intake::Idle;
     let clients = cx.engine.clients().iter().filter(|(_, client)| may_change(client));
     for key in clients.map(|(key, _)| key).collect::<Vec<_>>() {
         let Some(id) = cx.conn_of(key) else { continue };
         let (has_read, wait) = (cx.connections.poll_peer_progress(id), cx.wait(id));
         let client = &mut cx.engine.clients_mut()[key];
-        client.traffic.ignores_replies = !has_read && wait == Some(Wait::Output);
         if has_read {
-            client.active_ms = now_ms;
+            (client.traffic.intake, client.active_ms) = (Intake::Reading, now_ms);
+        } else {
+            client.traffic.intake = if wait == Some(Wait::Output) { Intake::Clogged } else { Intake::Idle };
         }
     }
 }
