@@ -9,7 +9,7 @@
 //! | requests that wait behind replies which the client does not read | also while it sends more: they could grow without end |
 //! | requests that the server has postponed | never |
 //! | complete arguments of an unfinished request, queued transaction | at once, as in Redis |
-//! | messages that wait behind an unfinished send | at once: no flow control limits them |
+//! | messages that wait behind an unfinished send | at once, since no flow control limits them; but until subscribers stall, only the longest of their queues |
 //! | long values that only replies still hold | once the client has stalled; while a key owns them they are data |
 //! | events and invalidations that eviction itself caused | never: evicting for them would cause more |
 //! | anything, before the client has logged in | never: the server bounds it, and a stranger must not cost keys |
@@ -23,6 +23,7 @@ use crate::clients::{Class, Client, ClientFlags, ClientKey, Intake};
 use crate::store::effects::allocated;
 use resp::Out;
 use slab::Slab;
+use std::collections::BTreeMap;
 
 /// A client that has neither sent nor read anything for this long is holding its buffers.
 const STALL_MS: i64 = 1000;
@@ -36,6 +37,8 @@ pub struct Share {
     held: usize,
     /// Those of them that count.
     counted: usize,
+    /// The bytes of messages that wait for a subscriber which has not stalled. They are part of `held` and of `exempt`.
+    queued: usize,
     /// The long values in its replies, once for each mention.
     shared: Shared,
     /// Its waiting output when it was last measured, bytes.
@@ -63,6 +66,30 @@ struct Shared {
     stalled: usize,
 }
 
+/// The queues of the subscribers that have not stalled. They mostly hold copies of the same messages, so only the longest counts.
+#[derive(Debug, Default)]
+struct Queues {
+    /// How many queues have each length above 0.
+    by_length: BTreeMap<usize, usize>,
+    longest: usize,
+}
+
+impl Queues {
+    #[cold]
+    fn resize(&mut self, old: usize, new: usize) {
+        if let Some(count) = self.by_length.get_mut(&old) {
+            *count -= 1;
+            if *count == 0 {
+                self.by_length.remove(&old);
+            }
+        }
+        if new > 0 {
+            *self.by_length.entry(new).or_default() += 1;
+        }
+        self.longest = self.by_length.last_key_value().map_or(0, |(bytes, _)| *bytes);
+    }
+}
+
 /// What the clients are measured against.
 #[derive(Clone, Copy)]
 pub(crate) struct Moment<'a> {
@@ -80,6 +107,7 @@ pub struct Transit {
     held: usize,
     counted: usize,
     shared: Shared,
+    queues: Queues,
     /// The most bytes that count.
     counted_max: usize,
     listed: Vec<ClientKey>,
@@ -100,8 +128,8 @@ impl Transit {
     #[inline]
     pub fn exempt(&self, only_lent: usize) -> usize {
         let stalled_values = self.stalled_values(only_lent);
-        let beyond_max = (self.counted + stalled_values).saturating_sub(self.counted_max);
-        self.exempt + only_lent - stalled_values + beyond_max
+        let beyond_max = (self.counted + self.queues.longest + stalled_values).saturating_sub(self.counted_max);
+        self.exempt - self.queues.longest + only_lent - stalled_values + beyond_max
     }
 
     /// By how many bytes the clients hold more than counts at most.
@@ -131,7 +159,7 @@ impl Transit {
 
     /// Takes a client out of the sum.
     pub(crate) fn forget(&mut self, client: &mut Client) {
-        let gone = Share { exempt: 0, held: 0, counted: 0, shared: Shared::default(), ..client.transit };
+        let gone = Share { exempt: 0, held: 0, counted: 0, queued: 0, shared: Shared::default(), ..client.transit };
         self.replace(&mut client.transit, gone);
     }
 
@@ -141,6 +169,9 @@ impl Transit {
         self.counted = self.counted + new.counted - old.counted;
         self.shared.moving = self.shared.moving + new.shared.moving - old.shared.moving;
         self.shared.stalled = self.shared.stalled + new.shared.stalled - old.shared.stalled;
+        if new.queued != old.queued {
+            self.queues.resize(old.queued, new.queued);
+        }
         *old = new;
     }
 
@@ -181,12 +212,24 @@ fn measure(client: &Client, replies: &Out, moment: Moment, counted_max: usize) -
     let buffers = [query_buffer, replies.buf.capacity(), traffic.sending_capacity, traffic.spare_bytes];
     let capacity = buffers.into_iter().map(allocated).sum::<usize>() + traffic.values_capacity;
     let held = capacity.min(held_input + held_output.saturating_sub(from_eviction));
-    let counted = if held > counted_max { 0 } else { held };
+    let chargeable = if held > counted_max { 0 } else { held };
+    let queued = if has_stalled { 0 } else { chargeable.saturating_sub(held_input) };
+    let counted = chargeable - queued;
     let shared_bytes = allocated(replies.shared_len() + traffic.sending_shared_bytes);
     let shared = if has_stalled {
         Shared { moving: 0, stalled: shared_bytes }
     } else {
         Shared { moving: shared_bytes, stalled: 0 }
     };
-    Share { exempt: capacity - counted, held, counted, shared, output, from_eviction, waits_since_ms, is_listed: false }
+    Share {
+        exempt: capacity - counted,
+        held,
+        counted,
+        queued,
+        shared,
+        output,
+        from_eviction,
+        waits_since_ms,
+        is_listed: false,
+    }
 }
