@@ -154,7 +154,7 @@ fn shards_are_compared_by_their_digests_and_by_the_users_that_they_began_with() 
 #[test]
 fn a_single_server_has_the_findings_of_the_table() {
     let open = "user0:user|default|on|nopass|~*|+@all";
-    let cases: [(&str, &[&str]); 16] = [
+    let cases: [(&str, &[&str]); 19] = [
         ("tls_server_cert_serial:02 tls_server_cert_expires_in_seconds:0", &["critical certificate-expiring"]),
         ("tls_ca_cert_serial:01 tls_ca_cert_expires_in_seconds:1209599", &["warning certificate-expiring"]),
         ("tls_client_cert_serial:03 tls_client_cert_expires_in_seconds:1209600", &[]),
