@@ -156,6 +156,25 @@ fn append_only_files_are_exchanged_with_both_kinds_of_base() {
 }
 
 #[test]
+fn a_trim_with_delref_acknowledges_only_the_entries_that_it_removes_itself() {
+    let Some(redis) = newest("redis-server") else { return };
+    let servers = [Server::start(redis, &[]), ours(&[])];
+    for trim in ["XTRIM s MAXLEN 0 DELREF", "XTRIM s MINID ~ 4 DELREF", "XADD s DELREF MAXLEN 1 5 f v"] {
+        for deleted in 1..=3 {
+            let script = format!(
+                "DEL s ; XADD s 1 f v ; XADD s 2 f v ; XADD s 3 f v ; XADD s 4 f v ; XGROUP CREATE s g 0
+                XREADGROUP GROUP g ann STREAMS s > ; XDEL s {deleted} ; {trim}"
+            );
+            let [theirs, ours] = servers.each_ref().map(|server| {
+                write(server, &script, "");
+                run(server, "XPENDING s g")
+            });
+            assert_eq!(ours, theirs, "{trim} after XDEL of {deleted}");
+        }
+    }
+}
+
+#[test]
 fn payloads_of_keys_and_functions_are_exchanged() {
     for pair in pairs() {
         let [source, target] = pair.map(|product| Server::start(product, &[]));

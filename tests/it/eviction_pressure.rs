@@ -260,3 +260,9 @@ fn a_replaced_value_that_a_stalled_client_holds_counts() {
     pipe(&server, &set);
     wait_until(PATIENCE, || server.number("evicted_keys") * key_bytes > 7 << 20);
 }
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn pipelines_of_millions_of_requests_cost_no_more_keys_than_on_valkey() {
+    crate::it::ordinary_load::compare_with_valkey(5);
+}
