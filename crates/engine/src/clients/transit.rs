@@ -9,7 +9,7 @@
 //! | requests that wait behind replies which the client does not read | also while it sends more: they could grow without end |
 //! | requests that the server has postponed | never |
 //! | complete arguments of an unfinished request, queued transaction | at once, as in Redis |
-//! | messages that wait behind an unfinished send | at once, since no flow control limits them; but until subscribers stall, only the longest of their queues |
+//! | messages that wait behind an unfinished send | at once, since no flow control limits them; but only the longest queue of all subscribers |
 //! | long values that only replies still hold | once the client has stalled; while a key owns them they are data |
 //! | events and invalidations that eviction itself caused | never: evicting for them would cause more |
 //! | anything, before the client has logged in | never: the server bounds it, and a stranger must not cost keys |
@@ -37,7 +37,7 @@ pub struct Share {
     held: usize,
     /// Those of them that count.
     counted: usize,
-    /// The bytes of messages that wait for a subscriber which has not stalled. They are part of `held` and of `exempt`.
+    /// The bytes of messages that wait for a subscriber. They are part of `held` and of `exempt`.
     queued: usize,
     /// The long values in its replies, once for each mention.
     shared: Shared,
@@ -66,7 +66,7 @@ struct Shared {
     stalled: usize,
 }
 
-/// The queues of the subscribers that have not stalled. They mostly hold copies of the same messages, so only the longest counts.
+/// The queues of the subscribers. They mostly hold copies of the same messages, so only the longest counts.
 #[derive(Debug, Default)]
 struct Queues {
     /// How many queues have each length above 0.
@@ -213,7 +213,7 @@ fn measure(client: &Client, replies: &Out, moment: Moment, counted_max: usize) -
     let capacity = buffers.into_iter().map(allocated).sum::<usize>() + traffic.values_capacity;
     let held = capacity.min(held_input + held_output.saturating_sub(from_eviction));
     let chargeable = if held > counted_max { 0 } else { held };
-    let queued = if has_stalled { 0 } else { chargeable.saturating_sub(held_input) };
+    let queued = if client.class() == Class::PubSub { chargeable.saturating_sub(held_input) } else { 0 };
     let counted = chargeable - queued;
     let shared_bytes = allocated(replies.shared_len() + traffic.sending_shared_bytes);
     let shared = if has_stalled {
