@@ -1,6 +1,7 @@
 //! `maxmemory` in both directions: keys are evicted for data, and not for what only passes through the server's buffers; and whatever those
 //! buffers hold, the data stays within the limit.
 
+use crate::it::ordinary_load::{Entrance, compare_with_valkey};
 use crate::support::certificates::Certificates;
 use crate::support::client::encoded;
 use crate::support::data::Random;
@@ -264,5 +265,5 @@ fn a_replaced_value_that_a_stalled_client_holds_counts() {
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn pipelines_of_millions_of_requests_cost_no_more_keys_than_on_valkey() {
-    crate::it::ordinary_load::compare_with_valkey(5);
+    compare_with_valkey(5, &[Entrance::Primary, Entrance::Replica]);
 }

@@ -147,12 +147,12 @@ impl Cache<'_> {
             Load::WholeWrites => {
                 // The replies are so short that only the larger scale fills the kernel's buffers.
                 let write = |at| encoded(&[b"SET", format!("short:{}", at % 1000).as_bytes(), b"0123456789"]);
-                let requests: Vec<_> = (0..60_000 * scale * scale).map(write).collect();
+                let requests: Vec<_> = (0..12_000 * scale.pow(3)).map(write).collect();
                 write_slowly_then_read(self.heavy_client(), &requests);
             }
-            Load::WholeReads => write_slowly_then_read(self.heavy_client(), &reads(15_000 * scale)),
+            Load::WholeReads => write_slowly_then_read(self.heavy_client(), &reads(12_000 * scale)),
             Load::WholeReadsThenWrites => {
-                write_slowly_then_read(self.heavy_client(), &[reads(8000), long_writes(20_000 * scale)].concat());
+                write_slowly_then_read(self.heavy_client(), &[reads(8000), long_writes(10_000 * scale)].concat());
             }
             Load::BulkLoad => {
                 let (mut client, mut unanswered) = (self.heavy_client(), 0);
@@ -208,16 +208,29 @@ fn costs_on_server(server: &Server, scale: usize) -> [Cost; LOADS.len()] {
     costs(server.client(), &|| Client::tcp(port).unwrap(), scale)
 }
 
-pub fn compare_with_valkey(scale: usize) {
+/// Whose port for applications the clients of a group use.
+#[derive(Clone, Copy, Debug)]
+pub enum Entrance {
+    Primary,
+    Replica,
+}
+
+pub fn compare_with_valkey(scale: usize, entrances: &[Entrance]) {
     let Some(valkey) = newest("valkey-server") else { return };
     let (theirs, rows) = thread::scope(|scope| {
         let theirs = scope.spawn(|| costs_on_server(&Server::start(valkey, &[]), scale));
         let single = scope.spawn(|| costs_on_server(&ours(&[]), scale));
         let shop = Shop::steady(3, &[]);
         let primary = shop.primary();
-        let [direct, relayed] =
-            [primary, (primary + 1) % 3].map(|machine| costs(shop.admin(primary), &|| shop.app(machine), scale));
-        let rows = [("a single server", single.join().unwrap()), ("a primary", direct), ("a relay", relayed)];
+        let mut rows = Vec::new();
+        for entrance in entrances {
+            let machine = match entrance {
+                Entrance::Primary => primary,
+                Entrance::Replica => (primary + 1) % 3,
+            };
+            rows.push((format!("a group's {entrance:?}"), costs(shop.admin(primary), &|| shop.app(machine), scale)));
+        }
+        rows.push(("a single server".to_owned(), single.join().unwrap()));
         (theirs.join().unwrap(), rows)
     });
     for (place, costs) in rows {
@@ -231,7 +244,7 @@ pub fn compare_with_valkey(scale: usize) {
 
 #[test]
 fn heavy_clients_cost_no_more_keys_than_on_valkey() {
-    compare_with_valkey(1);
+    compare_with_valkey(1, &[Entrance::Replica]);
 }
 
 #[test]

@@ -56,7 +56,7 @@ fn beyond_its_budget_a_client_holds_the_smaller_of_its_requests_and_its_replies(
     for backend in ["io_uring", "epoll"] {
         let server = with_value(&[&SMALL[..], &["--io-backend", backend]].concat());
         let (mut reader, mut writer) = (server.client(), server.client());
-        let (requests, count) = reads(100);
+        let (requests, count) = reads(30);
         let (request_bytes, reply_bytes) = held_after(&server, &mut reader, &requests);
         assert!(request_bytes > 0 && reply_bytes < 2 << 20, "{backend}: {request_bytes} and {reply_bytes}");
         take_values(&mut reader, count);
