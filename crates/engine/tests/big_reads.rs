@@ -265,10 +265,10 @@ fn beyond_the_queue_a_read_runs_on_the_event_loop() {
     server.check(&[("SINTERCARD 1 s0", "8")]);
 }
 
-/// An engine whose only worker has a read, and whose data has changed since.
-fn with_busy_worker() -> (Server, BigRead) {
+/// An engine with so many workers, of which one has a read. The data has changed since.
+fn with_one_busy(workers: usize) -> (Server, BigRead) {
     let mut server = with_workers(3);
-    server.engine.enable_big_reads(1);
+    server.engine.enable_big_reads(workers);
     for digit in 0..6 {
         fill(&mut server, digit, 8);
     }
@@ -281,8 +281,7 @@ fn with_busy_worker() -> (Server, BigRead) {
 #[test]
 fn after_a_write_a_big_read_waits_for_a_free_worker_without_a_snapshot_or_an_effect() {
     for line in READS.iter().map(|shape| shape.replace('#', "0")).chain(["SUNION s0 missing".into()]) {
-        let ((mut server, first), mut model) = (with_busy_worker(), with_busy_worker().0);
-        model.engine.enable_big_reads(usize::MAX);
+        let ((mut server, first), mut model) = (with_one_busy(1), with_one_busy(2).0);
         let is_big = model.send(model.first, &words(&line)) == Flow::Blocked;
         effects(&mut server);
         let before = effects(&mut server);
@@ -312,7 +311,7 @@ fn after_a_write_a_big_read_waits_for_a_free_worker_without_a_snapshot_or_an_eff
 
 #[test]
 fn a_small_read_does_not_wait_for_a_busy_worker() {
-    let (mut server, _read) = with_busy_worker();
+    let (mut server, _read) = with_one_busy(1);
     server.check(&[("LRANGE l0 0 1", r#"["0", "1"]"#), ("SINTERCARD 2 s0 s1 LIMIT 2", "2"), ("HGETALL missing", "[]")]);
 }
 
