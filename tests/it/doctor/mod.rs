@@ -19,7 +19,7 @@ const PASSWORD: &str = "s3cret-of-servers";
 fn healthy(host: usize) -> Vec<String> {
     let options = format!(
         "--bind 127.0.0.1 {} --replica-announce-ip 127.0.0.{host} --requirepass {PASSWORD} --masterauth {PASSWORD} \
-         --appendonly yes --appendfsync no --maxmemory 64mb --repl-backlog-size 32mb",
+         --appendonly yes --appendfsync no --maxmemory 128mb --repl-backlog-size 32mb",
         if host == 1 { String::new() } else { format!("127.0.0.{host}") }
     );
     options.split_whitespace().map(String::from).collect()

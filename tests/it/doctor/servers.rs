@@ -39,7 +39,7 @@ const CASES: [Case; 17] = [
     (
         &[],
         |both| both.iter().for_each(|server| send(server, "CONFIG SET maxmemory 1")),
-        &["critical memory-full", "warning memory-full"],
+        &["critical memory-full", "warning memory-full", "warning backlog-too-large"],
     ),
     (&["--maxmemory", "1000000gb"], |_| (), &["warning memory-headroom"]),
     (&["--maxmemory", "0"], |_| (), &["note no-memory-limit"]),
