@@ -89,6 +89,26 @@ fn what_the_server_holds_back_or_runs_ahead_takes_no_client_to_a_limit() {
 }
 
 #[test]
+fn a_pipeline_goes_on_if_reading_was_paused_at_the_end_of_a_blocking_command() {
+    // The server stops reading a postponed client at the last of so many bytes.
+    const PAUSING_BYTES: usize = (1 << 20) + 1;
+    let (server, (requests, count)) = (with_value(&[]), reads(40));
+    let mut client = server.client();
+    held_after(&server, &mut client, &requests);
+    let write_and_block = |key_bytes: usize| {
+        [encoded(&[b"SET", b"first", b"1"]), encoded(&[b"BLPOP", &vec![b'k'; key_bytes], b"0.01"])].concat()
+    };
+    let framing_bytes = write_and_block(1_000_000).len() - 1_000_000;
+    server.ok(&["CLIENT", "PAUSE", "600000", "WRITE"]);
+    client.raw(&write_and_block(PAUSING_BYTES - framing_bytes)).unwrap();
+    wait_until(PATIENCE, || server.text(&["CLIENT", "LIST"]).contains(&format!(" qbuf={PAUSING_BYTES} ")));
+    server.ok(&["CLIENT", "UNPAUSE"]);
+    client.send(&["SET", "last", "1"]);
+    wait_until(PATIENCE, || server.int(&["EXISTS", "last"]) == 1);
+    take_values(&mut client, count);
+}
+
+#[test]
 fn a_client_that_is_still_sending_is_not_idle_on_any_port() {
     let ports = [free_port(), free_port()].map(|port| port.to_string());
     let options = |port| [&SMALL[..], &["--timeout", "2", "--primary-port", port]].concat();

@@ -434,8 +434,10 @@ impl Connections {
     pub fn resume(&mut self, id: ConnId) {
         let Some(conn) = self.table.get_mut(id) else { return };
         conn.is_output_full = false;
-        // With more input than `INPUT_PAUSE_BYTES`, the round that runs the input resumes reading.
-        if conn.is_paused && !conn.is_sending() && conn.input.len() <= INPUT_PAUSE_BYTES {
+        // During a send, and with more input than `INPUT_PAUSE_BYTES`, the round that runs the input resumes reading. Without input no
+        // such round comes, and the send may not end before the client has written the rest of its pipeline.
+        let is_left_to_round = conn.is_sending() && !conn.input.is_empty() || conn.input.len() > INPUT_PAUSE_BYTES;
+        if conn.is_paused && !is_left_to_round {
             conn.is_paused = false;
             if !conn.is_decoder_full() {
                 self.net.recv(id);
@@ -446,7 +448,7 @@ impl Connections {
         }
     }
 
-    /// A client's requests run in the next round, although its replies may wait. Unlike [`Connections::resume`], this also reads on during
+    /// A client's requests run in the next round, although its replies may wait. Unlike [`Connections::resume`], this reads on at once during
     /// a send, because the client may write its whole pipeline before it reads.
     pub fn continue_input(&mut self, id: ConnId) {
         if let Some(conn) = self.table.get(id) {
