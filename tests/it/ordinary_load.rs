@@ -26,8 +26,8 @@ enum Load {
     WholeReads,
     /// The same with `GET`s whose replies fill the kernel's buffers, and then long `SET`s.
     WholeReadsThenWrites,
-    /// New keys, with a window of unanswered requests.
-    BulkLoad,
+    /// A bulk load, with a window of unanswered requests.
+    NewKeys,
     /// Clients in `KEYS`, beside one that replaces the working keys.
     BigReaders,
     /// Subscribers that read a tenth of the messages while those are published.
@@ -38,7 +38,7 @@ const LOADS: [Load; 6] = [
     Load::WholeWrites,
     Load::WholeReads,
     Load::WholeReadsThenWrites,
-    Load::BulkLoad,
+    Load::NewKeys,
     Load::BigReaders,
     Load::SlowSubscribers,
 ];
@@ -154,7 +154,7 @@ impl Cache<'_> {
             Load::WholeReadsThenWrites => {
                 write_slowly_then_read(self.heavy_client(), &[reads(8000), long_writes(10_000 * scale)].concat());
             }
-            Load::BulkLoad => {
+            Load::NewKeys => {
                 let (mut client, mut unanswered) = (self.heavy_client(), 0);
                 for window in additions(new_prefix, 6000 * scale).chunks(1000) {
                     client.raw(&window.concat()).unwrap();

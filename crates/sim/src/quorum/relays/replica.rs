@@ -60,7 +60,20 @@ impl Replica {
                 self.links.remove(&id);
                 self.core.handle(around.now_ms, id, Event::LinkLost("it has ended"));
             }
-            other => unreachable!("no primary sends a relay {other:?}"),
+            Parcel::Syn
+            | Parcel::Bytes(_)
+            | Parcel::Ack { .. }
+            | Parcel::Snapshot(_)
+            | Parcel::Peer(_)
+            | Parcel::Command(_)
+            | Parcel::Reply(_)
+            | Parcel::AskRole
+            | Parcel::Role { .. }
+            | Parcel::Call(_)
+            | Parcel::Answer(..)
+            | Parcel::Message
+            | Parcel::Cluster(_)
+            | Parcel::Local(_) => unreachable!("no primary sends a relay {parcel:?}"),
         }
         self.run_actions(around);
     }
