@@ -8,8 +8,9 @@
 //! The link has the rights of the replication user until the primary confirms that it has dropped them. So no byte of the client leaves
 //! before the handshake has ended.
 
-use crate::api::Settings;
+use crate::api::{Settings, View};
 use crate::introduction::{Answer, Introduction};
+use crate::mutants::{Mutant, breaks};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -32,6 +33,25 @@ pub enum Outcome {
         /// Its default user needs no password.
         is_open: bool,
     },
+}
+
+impl Outcome {
+    /// Whether a server that would take a session is outside this server's commit quorum.
+    pub fn is_stranger(&self, view: &View) -> bool {
+        if breaks(Mutant::TrustsAddress) {
+            return false;
+        }
+        let Some(own) = &view.group else { return false };
+        match self {
+            Self::Answered(Answer::Relaying { group: Some(group), .. }) => group != own,
+            // A primary of an earlier release names no quorum. Compare its replication ID, which the replication link has checked.
+            Self::Answered(Answer::Relaying { group: None, history, .. }) => *history != view.history,
+            Self::Plain { .. } => true,
+            Self::Full
+            | Self::Answered(Answer::Follows(_) | Answer::Later(_) | Answer::Denied(_) | Answer::Gone(_))
+            | Self::Answered(Answer::NeedsScripts(_) | Answer::Lapsed) => false,
+        }
+    }
 }
 
 /// The requests whose replies are awaited, in their order.

@@ -602,25 +602,8 @@ impl Relay {
         }
     }
 
-    /// Whether a server that would take a session is outside this server's commit quorum.
-    fn is_stranger(&self, outcome: &Outcome) -> bool {
-        if breaks(Mutant::TrustsAddress) {
-            return false;
-        }
-        let Some(own) = &self.view.group else { return false };
-        match outcome {
-            Outcome::Answered(Answer::Relaying { group: Some(group), .. }) => group != own,
-            // A primary of an earlier release names no quorum. Compare its replication ID, which the replication link has checked.
-            Outcome::Answered(Answer::Relaying { group: None, history, .. }) => *history != self.view.history,
-            Outcome::Plain { .. } => true,
-            Outcome::Full
-            | Outcome::Answered(Answer::Follows(_) | Answer::Later(_) | Answer::Denied(_) | Answer::Gone(_))
-            | Outcome::Answered(Answer::NeedsScripts(_) | Answer::Lapsed) => false,
-        }
-    }
-
     fn opened(&mut self, now_ms: i64, id: SessionId, mut outcome: Outcome) {
-        if self.is_stranger(&outcome) {
+        if outcome.is_stranger(&self.view) {
             outcome = Outcome::Answered(Answer::Later(STRANGER.into()));
         }
         let session = self.sessions[id].as_mut().expect("the session is there");
