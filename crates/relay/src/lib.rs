@@ -33,6 +33,7 @@ mod session;
 mod state;
 #[cfg(test)]
 mod tests;
+mod unreported;
 
 pub use api::{
     Action, Arrival, CONTACT, Counts, Event, HostPort, Origin, Place, QUESTIONS, SessionId, SessionToken, Settings,

@@ -548,6 +548,9 @@ impl Relay {
         if self.get(id).has_ended {
             return self.close(now_ms, id, None);
         }
+        if self.get(id).may_have_unreported_scripts() {
+            return self.cut(now_ms, id, "its former primary runs a release that cannot move its scripts");
+        }
         self.enter(now_ms, id, Phase::Waiting(now_ms + self.settings.timeout_ms));
         self.try_link(now_ms, id);
     }
@@ -632,7 +635,7 @@ impl Relay {
             }
             Outcome::Answered(Answer::Relaying { run_id, history, support, .. }) => {
                 self.counts.moved += u64::from(session.origin == Origin::Moved);
-                session.accept(target.clone(), run_id.clone(), history, support == Support::Tied);
+                session.accept(target.clone(), run_id.clone(), history, support);
                 self.pending.remove(&id);
                 if support == Support::Tied {
                     self.note_tie(now_ms, &target, &run_id);

@@ -11,10 +11,11 @@ use crate::carried::{CARRIED_BYTES_MAX, SCRIPTS_MAX, Script, ScriptTexts, Subscr
 use crate::contact::Tie;
 use crate::frames::{Frame, NoFrame, Progress, Reader};
 use crate::handshake::{GREETING, Handshake};
-use crate::introduction::Introduction;
+use crate::introduction::{Introduction, Support};
 use crate::reads;
 use crate::requests::{KEPT_BYTES_MAX, Requests};
 use crate::state::{NO_EVICT_SWITCH, State};
+use crate::unreported::ScriptWatch;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -34,6 +35,8 @@ pub struct Link {
     pub is_tied: bool,
     /// The size of the subscriptions that have arrived for the coming move.
     subscription_bytes: usize,
+    /// Only if the primary does not report the session's scripts.
+    script_watch: Option<ScriptWatch>,
     reader: Reader,
     progress: Progress,
 }
@@ -192,11 +195,22 @@ impl Session {
         self.phase = Phase::Opening { deadline_ms, target, handshake, is_connected: false };
     }
 
-    pub fn accept(&mut self, target: HostPort, run_id: String, history: String, is_tied: bool) {
+    pub fn accept(&mut self, target: HostPort, run_id: String, history: String, support: Support) {
         // From now on the subscriptions exist only on the primary, so they bind the session to it.
         let is_at_rest = core::mem::take(&mut self.token.subscriptions).is_empty();
         let (progress, reader) = (Progress { executed: 0, written: self.token.written, is_at_rest }, Reader::default());
-        let link = Link { target, run_id, history, leave_ms: None, is_tied, subscription_bytes: 0, reader, progress };
+        let (is_tied, script_watch) = (support == Support::Tied, (support == Support::Basic).then(ScriptWatch::new));
+        let link = Link {
+            target,
+            run_id,
+            history,
+            leave_ms: None,
+            is_tied,
+            subscription_bytes: 0,
+            script_watch,
+            reader,
+            progress,
+        };
         self.phase = Phase::Framed(link);
         (self.origin, self.lost) = (Origin::Moved, None);
     }
@@ -204,6 +218,11 @@ impl Session {
     /// Whether the session relies on something that a primary of an earlier release would drop.
     pub fn carries_something(&self) -> bool {
         !self.token.scripts.is_empty() || !self.token.subscriptions.is_empty()
+    }
+
+    /// Whether the session may rely on scripts that its primary, of an earlier release, has not reported.
+    pub fn may_have_unreported_scripts(&self) -> bool {
+        matches!(&self.phase, Phase::Framed(Link { script_watch: Some(watch), .. }) if watch.has_found())
     }
 
     #[inline]
@@ -251,9 +270,13 @@ impl Session {
     pub fn forward(&mut self, out: &mut Vec<u8>) {
         match &mut self.phase {
             Phase::Opening { handshake, is_connected: true, .. } => out.append(&mut handshake.output),
-            Phase::Framed(Link { leave_ms: None, .. }) if self.reader.is_relaying() => {
+            Phase::Framed(Link { leave_ms: None, script_watch, .. }) if self.reader.is_relaying() => {
                 let kept_max = if self.standing.is_logged_in { KEPT_BYTES_MAX } else { BUFFER_BYTES };
+                let start = out.len();
                 self.requests.forward(out, kept_max);
+                if let Some(watch) = script_watch {
+                    watch.read(&out[start..]);
+                }
             }
             Phase::Plain => self.requests.forward(out, 0),
             Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } | Phase::Framed(_) | Phase::Closing => {}

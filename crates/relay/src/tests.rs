@@ -461,6 +461,37 @@ fn a_session_with_more_waiting_than_is_kept_is_closed_and_not_resumed_in_the_mid
 }
 
 #[test]
+fn a_session_that_has_sent_a_script_to_an_earlier_release_is_closed_and_not_moved() {
+    for (request, moves) in [
+        ("*3\r\n$4\r\neval\r\n$8\r\nreturn 1\r\n$1\r\n0\r\n", false),
+        ("*3\r\n$10\r\nEVALSHA_RO\r\n$1\r\na\r\n$1\r\n0\r\n", false),
+        ("Script load 'return 1'\r\n", false),
+        ("*3\r\n$3\r\nSET\r\n$11\r\ndescription\r\n$9\r\nretrieval\r\n", true),
+    ] {
+        for (cut, is_planned) in (0..request.len()).flat_map(|cut| [(cut, true), (cut, false)]) {
+            let mut relay = answered(Origin::New, ACCEPTED);
+            let mut executed = forwarded(&mut relay).len();
+            for part in [&request[..cut], &request[cut..]] {
+                relay.handle(0, 0, Event::FromClient(part.as_bytes()));
+                executed += forwarded(&mut relay).len();
+            }
+            let (mut framer, mut report) = (Framer::new(0, 0), Out::default());
+            framer.note_executed(executed as u64);
+            if is_planned {
+                framer.finish(&mut report, &SessionToken::default(), false, b"");
+                relay.handle(0, 0, Event::FromPrimary(&report.buf));
+            } else {
+                report.ok();
+                framer.frame(report.parts_mut(), &[], 0, true);
+                relay.handle(0, 0, Event::FromPrimary(&report.buf));
+                relay.handle(0, 0, Event::LinkLost("reset"));
+            }
+            assert_eq!(relay.is_closing(0), !moves, "{request:?} cut at {cut}, planned: {is_planned}");
+        }
+    }
+}
+
+#[test]
 fn a_replica_that_follows_its_own_machine_is_not_taken_to_mean_ours() {
     let mut relay = answered(Origin::New, b"+OK\r\n+OK\r\n*0\r\n-FOLLOWS 127.0.0.1 7\r\n");
     assert!(actions(&mut relay).contains(&Action::Connect(0, ("server-1".into(), 7))));
