@@ -23,6 +23,8 @@ use alloc::vec::Vec;
 const REPORT_MS: i64 = 1000;
 /// How long the requests of a half-closed client wait for a link. The client may have given up, and be retrying elsewhere.
 const ENDED_MS: i64 = 1000;
+/// How long a stop waits for the replies to the requests that have been forwarded.
+const STOP_MS: i64 = 2000;
 /// The least time between two warnings.
 const WARN_MS: i64 = 10_000;
 /// A debug build checks about this many sessions per event on average, so that many sessions do not make it slow.
@@ -58,6 +60,8 @@ pub struct Relay {
     scripts: ScriptTexts,
     /// How many links the sessions have opened.
     links: u64,
+    /// Set while the server stops: until when it waits for the sessions to end.
+    stop_ms: Option<i64>,
     counts: Counts,
     actions: VecDeque<Action>,
     /// The events since a debug build last checked the invariants.
@@ -470,6 +474,29 @@ impl Relay {
         self.tick(now_ms);
     }
 
+    /// The server is about to stop. No further request leaves, and each session ends after the replies to those that have: a reply to
+    /// `BRPOP` is the only copy of its element. Returns the time until which the server should wait for the sessions to end.
+    pub fn stop(&mut self, now_ms: i64) -> i64 {
+        let deadline_ms = *self.stop_ms.get_or_insert(now_ms + STOP_MS);
+        for id in 0..self.sessions.len() {
+            let Some(session) = &mut self.sessions[id] else { continue };
+            match session.phase {
+                Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } => self.close(now_ms, id, None),
+                Phase::Framed(_) | Phase::Plain => {
+                    session.stop_forwarding();
+                    self.actions.push_back(Action::Poll(id));
+                }
+                Phase::Closing => {}
+            }
+        }
+        deadline_ms
+    }
+
+    /// The server does not stop after all, so new sessions get links again.
+    pub fn cancel_stop(&mut self) {
+        self.stop_ms = None;
+    }
+
     /// Lets waiting sessions try to connect, and ends the waits that have timed out.
     pub fn tick(&mut self, now_ms: i64) {
         self.check_contact(now_ms);
@@ -538,6 +565,7 @@ impl Relay {
 
     fn begin(&mut self, now_ms: i64, id: SessionId) {
         match self.get(id).is_relay() {
+            _ if self.stop_ms.is_some() => self.close(now_ms, id, None),
             Some(true) => self.close(now_ms, id, Some(LOOP)),
             None if self.view.place != Place::Here => {}
             Some(false) | None => self.wait(now_ms, id),

@@ -98,6 +98,8 @@ pub struct Session {
     pub origin: Origin,
     /// The client sends nothing more.
     pub has_ended: bool,
+    /// The server stops, so no further request leaves.
+    is_stopped: bool,
     pub requests: Requests,
     pub replies: Vec<u8>,
     pub token: SessionToken,
@@ -117,6 +119,7 @@ impl Session {
             is_local,
             origin,
             has_ended: false,
+            is_stopped: false,
             requests,
             replies,
             standing: Standing::of(&token.state),
@@ -239,7 +242,7 @@ impl Session {
         match &self.phase {
             Phase::Opening { handshake, is_connected, .. } => *is_connected && !handshake.output.is_empty(),
             Phase::Framed(Link { leave_ms: None, .. }) | Phase::Plain => {
-                self.requests.unforwarded_len() > 0 && self.reader.is_relaying()
+                self.requests.unforwarded_len() > 0 && self.reader.is_relaying() && !self.is_stopped
             }
             Phase::Fresh | Phase::Waiting(_) | Phase::Framed(_) | Phase::Closing => false,
         }
@@ -269,6 +272,7 @@ impl Session {
     /// Appends what is to be sent over the link.
     pub fn forward(&mut self, out: &mut Vec<u8>) {
         match &mut self.phase {
+            _ if self.is_stopped => {}
             Phase::Opening { handshake, is_connected: true, .. } => out.append(&mut handshake.output),
             Phase::Framed(Link { leave_ms: None, script_watch, .. }) if self.reader.is_relaying() => {
                 let kept_max = if self.standing.is_logged_in { KEPT_BYTES_MAX } else { BUFFER_BYTES };
@@ -283,9 +287,16 @@ impl Session {
         }
     }
 
-    /// Whether the client has half-closed its connection, and all its requests have been forwarded.
+    /// Treats the client as if it had half-closed its connection after the requests that have been forwarded.
+    pub fn stop_forwarding(&mut self) {
+        (self.has_ended, self.is_stopped) = (true, true);
+    }
+
+    /// Whether the client has half-closed its connection, and no request is left to forward.
     pub fn is_drained(&self) -> bool {
-        self.has_ended && self.requests.unforwarded_len() == 0 && matches!(self.phase, Phase::Framed(_) | Phase::Plain)
+        self.has_ended
+            && (self.requests.unforwarded_len() == 0 || self.is_stopped)
+            && matches!(self.phase, Phase::Framed(_) | Phase::Plain)
     }
 
     /// Parses and applies frames from the primary.

@@ -64,6 +64,8 @@ struct Link {
     session: Option<(Framer, State)>,
     blocked: Option<usize>,
     has_reported: bool,
+    /// The relay has shut its sending side down.
+    is_shut: bool,
 }
 
 #[derive(Default)]
@@ -166,6 +168,7 @@ impl World {
                 let mut bytes = vec![];
                 relay.take_requests(id, &mut bytes);
                 link.up.extend(bytes);
+                link.is_shut |= relay.is_drained(id);
             }
             (16..28, Some(link)) => {
                 relay.handle(now_ms, id, Event::FromPrimary(&some_of(&mut self.rng, &mut link.down)))
@@ -237,6 +240,8 @@ impl World {
             framer.finish(&mut out, &token, false, replay.as_bytes());
             link.has_reported = true;
         }
+        // At the end of its input a server gives a blocked request up, and closes the link after the replies.
+        link.is_dead = link.is_shut && link.up.is_empty();
         link.down.extend(out.buf);
     }
 
@@ -318,6 +323,38 @@ fn handovers_close_nobody_and_run_each_request_once() {
 fn crashes_close_some_sessions_and_run_no_request_twice() {
     let closed: usize = (0..200).map(|seed| World::run(seed, true)).sum();
     assert!((1..200 * SESSIONS).contains(&closed), "{closed}");
+}
+
+#[test]
+fn a_relay_that_stops_delivers_the_reply_to_each_request_that_has_run() {
+    for seed in 0..300 {
+        let mut world = World::new(seed);
+        world.steps(3000);
+        if seed % 2 == 0 {
+            world.change_primary(2, false);
+            world.steps(500);
+        }
+        let deadline_ms = world.relay.stop(world.now_ms);
+        world.run_actions();
+        while world.relay.has_sessions() {
+            assert!(world.now_ms < deadline_ms, "seed {seed}: a session is stuck");
+            world.step();
+        }
+        for client in &world.clients {
+            let replies = client.replies.iter().filter(|byte| **byte == b'\n').count();
+            assert_eq!(replies, client.executed.len(), "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn a_new_client_gets_no_link_until_the_stop_is_cancelled() {
+    let mut relay = answered(Origin::New, ACCEPTED);
+    relay.stop(0);
+    relay.add(0, 1, arrival(Origin::New, b"PING\r\n"));
+    relay.cancel_stop();
+    relay.add(0, 2, arrival(Origin::New, b"PING\r\n"));
+    assert!(relay.is_closing(1) && actions(&mut relay).contains(&Action::Connect(2, address(1))));
 }
 
 /// A relay with one session, whose link to server 1 is open and has got these answers.

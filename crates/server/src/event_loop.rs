@@ -420,6 +420,10 @@ impl EventLoop {
     // Routing of actions.
 
     fn run_stop_action(&mut self, action: StopAction) {
+        // The files are closed only after the relayed clients have their last replies. The next tick asks again.
+        if action == StopAction::CancelSave && !self.services.relay.stop(context!(self)) {
+            return;
+        }
         let (engine, Services { persistence, membership, mode, .. }) = (&mut self.engine, &mut self.services);
         match action {
             // Nobody would tell a script that waits in the debugger to continue.

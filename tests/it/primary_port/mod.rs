@@ -9,6 +9,7 @@ mod local_reads;
 mod relaying;
 mod reliance;
 mod rights;
+mod stopping;
 mod stuck;
 mod subscribers;
 

@@ -174,6 +174,15 @@ impl Relay {
         self.contacts.hear_busy(now_ms, run_id);
     }
 
+    /// Ends the sessions before the server stops, and returns whether they have their last replies. The caller repeats the call until then.
+    pub fn stop(&mut self, cx: &mut Context) -> bool {
+        let deadline_ms = self.core.stop(cx.engine.steady_ms());
+        self.run(cx);
+        // After a handover, some of this server's own clients may still be on their way to the relay.
+        let is_over = !self.core.has_sessions() && cx.engine.sessions().moving.is_empty();
+        is_over || cx.engine.steady_ms() >= deadline_ms
+    }
+
     // The steps of a round.
 
     /// Before any input is read: closes the links of relays that have given this server up.
@@ -214,6 +223,9 @@ impl Relay {
             self.close(cx, id);
         }
         let (now_ms, member) = (cx.engine.steady_ms(), &*cx.membership);
+        if member.stop_deadline_ms().is_none() {
+            self.core.cancel_stop();
+        }
         let serves = cx.membership.serving_history().is_some();
         let (is_linked, history, group) = (member.is_linked(), member.history().id, cx.membership.group());
         let reads = cx.engine.config().primary_port_reads;
