@@ -144,3 +144,26 @@ fn a_client_that_is_still_sending_is_not_idle_on_any_port() {
         }
     }
 }
+
+#[test]
+fn a_client_that_reads_slowly_behind_a_relay_is_not_idle() {
+    let ports = [free_port(), free_port()].map(|port| port.to_string());
+    let options = |port| [&SMALL[..], &["--primary-port", port]].concat();
+    let (primary, replica) = (with_value(&options(&ports[0])), ours(&options(&ports[1])));
+    replica.follow(&primary);
+    replica.wait_for_link();
+    let ((requests, mut count), mut reader) = (reads(40), Client::tcp(ports[1].parse().unwrap()).unwrap());
+    reader.raw(&requests).unwrap();
+    take_values(&mut reader, 1);
+    count -= 1;
+    primary.ok(&["CONFIG", "SET", "timeout", "1"]);
+    for _ in 0..3 {
+        let mut idle = primary.client();
+        idle.ok(&["CLIENT", "SETNAME", "idle"]);
+        wait_until(PATIENCE, || !primary.text(&["CLIENT", "LIST"]).contains("name=idle"));
+        take_values(&mut reader, 10);
+        count -= 10;
+    }
+    primary.ok(&["CONFIG", "SET", "timeout", "0"]);
+    take_values(&mut reader, count);
+}

@@ -23,6 +23,9 @@ const EXPIRE_PORTION: usize = 32;
 const TRACKING_NS: u64 = 1_000_000;
 /// How many entries of that table are handled between two reads of the clock.
 const TRACKING_PORTION: usize = 128;
+/// How much longer than `timeout` a relayed client with unsent replies may seem idle. The buffers on its way hide that it reads slowly.
+/// Its relay sees that, and applies `timeout` too.
+const RELAY_BUFFERS_MS: i64 = 300_000;
 /// How many expired tokens of streams one tick forgets: a few milliseconds of work.
 const TOKENS_PER_TICK: usize = 20_000;
 
@@ -267,7 +270,16 @@ fn close_idle_clients(cx: &mut Context) {
         .iter()
         .filter(|(_, client)| !client.flags.any(exempt) && now_ms - client.active_ms > limit_ms);
     for key in idle.map(|(key, _)| key).collect::<Vec<ClientKey>>() {
-        log!(Verbose, "Closing idle client");
-        cx.engine.close(key);
+        let has_read = cx.conn_of(key).is_some_and(|id| cx.connections.poll_peer_progress(id));
+        let client = &mut cx.engine.clients_mut()[key];
+        let may_read_at_relay = client.is_relay_link()
+            && client.traffic.sending_bytes > 0
+            && now_ms - client.active_ms <= limit_ms + RELAY_BUFFERS_MS;
+        if has_read {
+            client.active_ms = now_ms;
+        } else if !may_read_at_relay {
+            log!(Verbose, "Closing idle client");
+            cx.engine.close(key);
+        }
     }
 }
