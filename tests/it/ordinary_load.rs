@@ -26,6 +26,8 @@ enum Load {
     WholeReads,
     /// The same with `GET`s whose replies fill the kernel's buffers, and then long `SET`s.
     WholeReadsThenWrites,
+    /// Several clients whose pipelines alternate between reading a very long value and writing, so that both sides of them wait.
+    MixedPipelines,
     /// A bulk load, with a window of unanswered requests.
     NewKeys,
     /// Clients in `KEYS`, beside one that replaces the working keys.
@@ -34,10 +36,11 @@ enum Load {
     SlowSubscribers,
 }
 
-const LOADS: [Load; 6] = [
+const LOADS: [Load; 7] = [
     Load::WholeWrites,
     Load::WholeReads,
     Load::WholeReadsThenWrites,
+    Load::MixedPipelines,
     Load::NewKeys,
     Load::BigReaders,
     Load::SlowSubscribers,
@@ -153,6 +156,17 @@ impl Cache<'_> {
             Load::WholeReads => write_slowly_then_read(self.heavy_client(), &reads(12_000 * scale)),
             Load::WholeReadsThenWrites => {
                 write_slowly_then_read(self.heavy_client(), &[reads(8000), long_writes(10_000 * scale)].concat());
+            }
+            Load::MixedPipelines => {
+                let pair = [encoded(&[b"GET", b"long"]), encoded(&[b"SET", b"written", &vec![b'w'; 40_000]])];
+                let requests: Vec<_> = pair.iter().cycle().take(160 * scale).cloned().collect();
+                self.heavy_client().ok(&["SET", "long", &"l".repeat(200_000)]);
+                thread::scope(|scope| {
+                    for _ in 0..3 {
+                        let (client, requests) = (self.heavy_client(), &requests);
+                        scope.spawn(move || write_slowly_then_read(client, requests));
+                    }
+                });
             }
             Load::NewKeys => {
                 let (mut client, mut unanswered) = (self.heavy_client(), 0);

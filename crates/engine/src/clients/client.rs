@@ -159,8 +159,8 @@ pub enum Intake {
     Idle,
     /// It has read some.
     Reading,
-    /// It has read none, and so holds its own requests back.
-    Clogged,
+    /// It has read none since this time, and so holds its own requests back.
+    Clogged(i64),
 }
 
 /// Where the bytes of a connection stand; kept up by the server for `CLIENT LIST` and limits.

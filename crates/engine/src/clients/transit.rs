@@ -6,7 +6,7 @@
 //! |---|---|
 //! | unused capacity | never |
 //! | requests and replies that wait | once the client has stalled for [`STALL_MS`] |
-//! | requests that wait behind replies which the client does not read | also while it sends more: they could grow without end |
+//! | requests that wait behind replies which the client does not read | after [`CLOGGED_MS`] also while it sends more: they could grow without end |
 //! | requests that the server has postponed | never |
 //! | complete arguments of an unfinished request, queued transaction | at once, as in Redis |
 //! | messages that wait behind an unfinished send | at once, since no flow control limits them; but only the longest queue of all subscribers |
@@ -27,6 +27,8 @@ use std::collections::BTreeMap;
 
 /// A client that has neither sent nor read anything for this long is holding its buffers.
 const STALL_MS: i64 = 1000;
+/// A client that sends for this long without reading is not just writing a pipeline.
+const CLOGGED_MS: i64 = 10_000;
 
 /// One client's part.
 #[derive(Clone, Copy, Debug, Default)]
@@ -196,7 +198,8 @@ fn measure(client: &Client, replies: &Out, moment: Moment, counted_max: usize) -
     // Reading is checked only once a second, so a reader may look inactive for a little longer than that.
     let has_stalled = traffic.intake != Intake::Reading
         && waits_since_ms.is_some_and(|since_ms| moment.steady_ms - since_ms.max(client.active_ms) >= STALL_MS);
-    let lasting_input = if traffic.intake == Intake::Clogged { input } else { traffic.argument_bytes };
+    let is_clogged = matches!(traffic.intake, Intake::Clogged(since_ms) if moment.steady_ms - since_ms >= CLOGGED_MS);
+    let lasting_input = if is_clogged { input } else { traffic.argument_bytes };
     let (held_input, held_output) = match client.class() {
         // The server leaves out the buffers of replicas together with the log that they read.
         Class::Replica => return Share::default(),

@@ -24,8 +24,10 @@ pub fn note_readers(cx: &mut Context) {
         let client = &mut cx.engine.clients_mut()[key];
         if has_read {
             (client.traffic.intake, client.active_ms) = (Intake::Reading, now_ms);
-        } else {
-            client.traffic.intake = if wait == Some(Wait::Output) { Intake::Clogged } else { Intake::Idle };
+        } else if wait != Some(Wait::Output) {
+            client.traffic.intake = Intake::Idle;
+        } else if !matches!(client.traffic.intake, Intake::Clogged(_)) {
+            client.traffic.intake = Intake::Clogged(now_ms);
         }
     }
 }
