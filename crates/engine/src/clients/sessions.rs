@@ -114,7 +114,7 @@ pub struct Leaving {
 pub enum Unfit {
     /// Its state is not one that a server makes.
     Malformed,
-    /// The data lacks its last write.
+    /// The data lacks its last write, or that write was made more than one failover ago.
     LostWrite,
     /// Its user or password is not valid here.
     Login,
@@ -138,7 +138,7 @@ impl fmt::Display for Unfit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Malformed => "The session's state is malformed",
-            Self::LostWrite => "The primary lacks the session's last write",
+            Self::LostWrite => "The primary cannot confirm that it has the session's last write",
             Self::Login => "The session's user or password is not valid on the primary",
             Self::Unvouched => {
                 "A certificate names the user, and the primary believes that only of a masteruser who may run ACL SETUSER"
