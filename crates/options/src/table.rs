@@ -536,8 +536,8 @@ options! {
     proto_max_bulk_len: Bytes<MB, { i64::MAX }> = Bytes(512 * MB), "proto-max-bulk-len", Live, Works(Clients), marks [Shared];
     /// How far a replica that keeps reading may lag while the log is on the disk, and how much of the stream rewrites keep for `repl-backlog-disk`.
     repl_backlog_disk_size: Bytes<1, { i64::MAX }> = Bytes(1024 * MB), "repl-backlog-disk-size", Live, Works(Replication), marks [Own];
-    /// How much of the replication stream is kept in memory, so that a replica can resume without a full sync. Values below 16kb count as 16kb.
-    /// With `group`, the default follows `maxmemory`.
+    /// How much of the replication stream is kept in memory, so that a replica can resume without a full sync. Values below 16kb count as 16kb,
+    /// and with `group` the default follows `maxmemory`.
     repl_backlog_size: Bytes<1, { i64::MAX }> = Bytes(MB), "repl-backlog-size", Live, Works(Replication), marks [Shared];
     /// How much of the stream a replica buffers during a full sync on two connections.
     replica_full_sync_buffer_limit: Size = Bytes(0), "replica-full-sync-buffer-limit", Live, NoEffect(OneChannel);
