@@ -89,7 +89,7 @@ fn what_the_server_holds_back_or_runs_ahead_takes_no_client_to_a_limit() {
 }
 
 #[test]
-fn a_pipeline_goes_on_if_reading_was_paused_at_the_end_of_a_blocking_command() {
+fn a_pipeline_continues_if_reading_was_paused_at_the_end_of_a_blocking_command() {
     // The server stops reading a postponed client at the last of so many bytes.
     const PAUSING_BYTES: usize = (1 << 20) + 1;
     let (server, (requests, count)) = (with_value(&[]), reads(40));

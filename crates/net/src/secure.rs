@@ -9,7 +9,7 @@
 //!
 //! A signature takes a millisecond, in which an event loop answers thousands of requests: so the caller runs each step of a handshake
 //! elsewhere. Meanwhile what the caller sends waits, and nothing is received. Only during the first step of an accepted connection does
-//! receiving go on: that step is the expensive one and may wait long, and it is not run for a peer that has given up.
+//! receiving continue: that step is the expensive one and may wait long, and it is not run for a peer that has given up.
 //!
 //! What OpenSSL wants to send on its own account while it reads, a new key for one, leaves with the caller's next bytes, as TLS allows: so
 //! nothing is ever sent of which the caller does not know.

@@ -367,7 +367,7 @@ impl Dispatcher {
         }
     }
 
-    /// Decides when the connections in `paced` go on.
+    /// Decides when the connections in `paced` continue.
     #[cold]
     fn pace(&mut self, cx: &mut Context) {
         for id in self.paced.drain(..) {
