@@ -29,9 +29,11 @@ struct Announcement {
     at_ms: i64,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 struct Wait {
-    missing: usize,
+    expected: usize,
+    /// The client IDs of those that have arrived. A subscriber arrives twice if its relay has given the first link up.
+    arrived: BTreeSet<u64>,
     /// The promotion, or the last arrival.
     progress_ms: i64,
 }
@@ -71,7 +73,7 @@ impl MovingSubscribers {
         let announcement = self.announcement.take().filter(|announcement| now_ms - announcement.at_ms <= ANNOUNCED_MS);
         self.promotion = announcement.map(|Announcement { subscribers, .. }| Promotion {
             at_ms: now_ms,
-            wait: Some(Wait { missing: subscribers, progress_ms: now_ms }),
+            wait: Some(Wait { expected: subscribers, arrived: BTreeSet::new(), progress_ms: now_ms }),
             channels: BTreeSet::new(),
             shard_channels: BTreeSet::new(),
             bytes: 0,
@@ -101,13 +103,14 @@ impl MovingSubscribers {
         }
     }
 
-    /// A subscriber of the former primary has arrived. Returns whether it has missed no message.
-    pub fn admit(&mut self, now_ms: i64, subscriptions: &[Subscription]) -> bool {
+    /// The former primary's subscriber with this client ID has arrived. Returns whether it has missed no message.
+    pub fn admit(&mut self, now_ms: i64, id: u64, subscriptions: &[Subscription]) -> bool {
         let Some(promotion) = &mut self.promotion else { return false };
         if let Some(wait) = &mut promotion.wait {
-            *wait = Wait { missing: wait.missing - 1, progress_ms: now_ms };
+            wait.arrived.insert(id);
+            wait.progress_ms = now_ms;
         }
-        promotion.wait.take_if(|wait| wait.missing == 0);
+        promotion.wait.take_if(|wait| wait.arrived.len() == wait.expected);
         let has_missed = |Subscription { kind, name }: &Subscription| match kind {
             SubscriptionKind::Channel => promotion.channels.contains(&name[..]),
             SubscriptionKind::Pattern => promotion.channels.iter().any(|channel| glob_matches(name, channel, false)),
@@ -171,7 +174,7 @@ mod tests {
             (Shard, "news", true),
         ];
         for (kind, name, continues) in cases {
-            assert_eq!(moving.admit(1, &one(kind, name)), continues, "{kind:?} {name}");
+            assert_eq!(moving.admit(1, 1, &one(kind, name)), continues, "{kind:?} {name}");
         }
     }
 
@@ -188,16 +191,23 @@ mod tests {
             flooded.note_message(number.to_string().as_bytes(), false);
         }
         for mut moving in [unplanned, called_off, late, flooded] {
-            assert!(!moving.hold_publishing() && !moving.admit(1, &one(Channel, "quiet")), "{moving:?}");
+            assert!(!moving.hold_publishing() && !moving.admit(1, 1, &one(Channel, "quiet")), "{moving:?}");
         }
+    }
+
+    #[test]
+    fn a_subscriber_that_arrives_over_two_links_counts_once() {
+        let mut moving = promoted(2);
+        assert!(moving.admit(1, 7, &one(Channel, "a")) && moving.admit(2, 7, &one(Channel, "a")));
+        assert!(moving.hold_publishing());
     }
 
     #[test]
     fn publishing_waits_while_subscribers_keep_arriving_but_not_for_ever() {
         let mut all_arrive = promoted(2);
-        all_arrive.admit(1, &one(Channel, "a"));
+        all_arrive.admit(1, 1, &one(Channel, "a"));
         assert!(all_arrive.hold_publishing());
-        all_arrive.admit(2, &one(Channel, "a"));
+        all_arrive.admit(2, 2, &one(Channel, "a"));
         assert!(!all_arrive.hold_publishing());
 
         for (pause_ms, ends_ms) in [(WAIT_MS + 1, WAIT_MS), (WAIT_MS - 1, WAIT_MS_MAX)] {
@@ -205,7 +215,7 @@ mod tests {
             for now_ms in 1..=ends_ms {
                 assert!(moving.hold_publishing(), "{now_ms}");
                 if now_ms % pause_ms == 0 {
-                    moving.admit(now_ms, &one(Channel, "a"));
+                    moving.admit(now_ms, now_ms as u64, &one(Channel, "a"));
                 }
                 moving.advance(now_ms);
             }

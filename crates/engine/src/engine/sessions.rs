@@ -171,9 +171,10 @@ impl Engine {
         self.review_subscribers();
     }
 
-    /// A session with these subscriptions has come from this server's predecessor. Returns whether it has missed no message.
-    pub fn admit_subscriber(&mut self, subscriptions: &[Subscription]) -> bool {
-        let has_missed_nothing = self.clients.sessions.subscribers.admit(self.clock.steady_ms, subscriptions);
+    /// The session with this client ID and these subscriptions has come from this server's predecessor. Returns whether it has missed
+    /// no message.
+    pub fn admit_subscriber(&mut self, id: u64, subscriptions: &[Subscription]) -> bool {
+        let has_missed_nothing = self.clients.sessions.subscribers.admit(self.clock.steady_ms, id, subscriptions);
         self.review_subscribers();
         has_missed_nothing
     }

@@ -19,7 +19,7 @@ pub fn resume(
     if !token.subscriptions.is_empty() {
         // The engine knows only the messages since its own promotion, so the session must come straight from the primary before it.
         let is_from_predecessor = membership.history().second_id.as_str().as_bytes() == state.history;
-        if !is_from_predecessor || !engine.admit_subscriber(&token.subscriptions) {
+        if !is_from_predecessor || !engine.admit_subscriber(state.id, &token.subscriptions) {
             return Err(Unfit::MissedMessage);
         }
     }
