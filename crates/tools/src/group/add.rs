@@ -5,6 +5,7 @@ use super::remote::{Pace, Pending, Remote, Step};
 use super::state::{State, name};
 use super::view::{View, group_id, site_of};
 use super::voters;
+use crate::init::folders::Site;
 use crate::init::zones::Zones;
 use crate::init::{self, folders, machines};
 use crate::wording::{count, list, progress, say, warn};
@@ -45,7 +46,7 @@ pub fn run(remote: &mut Remote, hosts: &[String], zones: &[String], site: Option
             warn("the group has zones, and none is given here. Repeat this with --zones before you start the servers");
         }
         match &admin {
-            Some(admin) => prepare(admin, &others, &new, &silent, &zones, (&site, is_standby))?,
+            Some(admin) => prepare(admin, &others, &new, &silent, &zones, &Site { name: site.clone(), is_standby })?,
             None => say(format_args!(
                 "Start a server without data on {}, with the options of the other servers{}.",
                 list(&silent),
@@ -208,11 +209,10 @@ fn prepare(
     new: &[Machine],
     silent: &[Machine],
     zones: &Zones,
-    (site, is_standby): (&str, bool),
+    site: &Site,
 ) -> Result<(), String> {
     let running: Vec<Machine> = others.iter().chain(new).filter(|machine| !silent.contains(machine)).cloned().collect();
-    folders::prepare(admin, &running, silent, zones)?;
-    folders::set_site(admin, silent, site, is_standby)?;
+    folders::prepare(admin, &running, silent, zones, site)?;
     let root = folders::root_of(admin);
     let paths = silent.iter().map(|machine| root.join(folders::name_of(machine)).display().to_string());
     say(format_args!("Prepared {}.\n   {}", list(paths), init::how_to_start(&root, silent)));

@@ -78,13 +78,22 @@ fn secret_file(name: &str, secret: &str) -> Entry {
     Entry::secret(name, format!("{secret}\n"))
 }
 
+/// The site of machines that join a group.
+#[derive(Clone, Debug)]
+pub struct Site {
+    pub name: String,
+    /// Another site is the active one.
+    pub is_standby: bool,
+}
+
 /// All that goes into the folders of a group's machines.
 pub(super) struct Kit {
     pub group: GroupFile,
     /// `None` without TLS.
     pub authority: Option<Authority>,
-    /// The zones of a new group's machines.
+    /// The zones and the site of the machines that get a folder.
     zones: Zones,
+    site: Option<Site>,
     root: PathBuf,
     server_password: String,
     admin_password: String,
@@ -99,6 +108,7 @@ impl Kit {
             group: admin.file().clone(),
             authority: admin.file().has_tls.then(|| read_authority(admin)).transpose()?,
             zones: Zones::default(),
+            site: None,
             root: root_of(admin),
             server_password: secret(SERVER_PASSWORD)?,
             admin_password: secret(&password_file(Role::Admin))?,
@@ -132,6 +142,22 @@ impl Kit {
         Ok(entries)
     }
 
+    /// The options that say where a machine stands.
+    fn location_of(&self, machine: &Machine) -> Vec<(&str, &str)> {
+        let mut options = Vec::from_iter(self.zones.get(machine).map(|zone| (ZONE, zone)));
+        if let Some(Site { name, is_standby }) = &self.site {
+            // Earlier releases refuse the option, so the default is left out.
+            if name != base::site::DEFAULT {
+                options.push(("site", name));
+            }
+            // A standby's first full sync comes before the shared settings.
+            if *is_standby {
+                options.push(("repl-compression", "sites"));
+            }
+        }
+        options
+    }
+
     fn server_file(&self, machine: &Machine) -> Result<String, String> {
         let (group, folder) = (&self.group, name_of(machine));
         let is_local = machines::is_loopback(machine);
@@ -148,8 +174,8 @@ impl Kit {
         if !group.has_tls {
             text += "group-tls no\n";
         }
-        if let Some(zone) = self.zones.get(machine) {
-            text += &format!("{ZONE} {zone}\n");
+        for (keyword, value) in self.location_of(machine) {
+            text += &format!("{keyword} {}\n", as_word(value));
         }
         text += &format!("dir {}\n", as_word(&dir));
         if is_local {
@@ -200,6 +226,7 @@ pub(super) fn of_new_group(group: &GroupFile, zones: Zones, root: &Path, days: u
         group: group.clone(),
         authority: group.has_tls.then(|| Authority::generate(&group.name, days)).transpose()?,
         zones,
+        site: None,
         root: root.to_owned(),
         server_password: new_secret()?,
         admin_password: new_secret()?,
@@ -322,34 +349,27 @@ pub(super) fn record_address(admin: &AdminFolder, group: &GroupFile, address: &s
     set_line(admin.path(), GROUP_FILE, "address", address)
 }
 
-/// Writes the folders of machines that are to join the `others`.
-pub fn prepare(admin: &AdminFolder, others: &[Machine], new: &[Machine], zones: &Zones) -> Result<(), String> {
+/// Writes the folders of machines that are to join the `others`. A new folder appears complete, because its server may start at once.
+pub fn prepare(
+    admin: &AdminFolder,
+    others: &[Machine],
+    new: &[Machine],
+    zones: &Zones,
+    site: &Site,
+) -> Result<(), String> {
     let _lock = files::lock(admin.path());
-    let mut kit = Kit::read(admin)?;
+    let mut kit = Kit { zones: zones.clone(), site: Some(site.clone()), ..Kit::read(admin)? };
     kit.group.machines = others.iter().chain(new).cloned().collect();
+    let folder_of = |machine: &Machine| kit.root.join(name_of(machine));
+    let prepared_earlier: Vec<&Machine> = new.iter().filter(|machine| folder_of(machine).exists()).collect();
     kit.write(new, DAYS, DAYS_LEFT_MIN)?;
-    for machine in new {
-        let folder = kit.root.join(name_of(machine));
+    for machine in prepared_earlier {
+        let folder = folder_of(machine);
         set_group_line(&folder, SERVER_FILE, &kit.group)?;
-        if let Some(zone) = zones.get(machine) {
-            set_line(&folder, SERVER_FILE, ZONE, zone)?;
-        }
-    }
-    Ok(())
-}
-
-/// Writes the site into the files of these machines. A standby's first full sync comes before the shared settings, so its file asks for compression.
-pub fn set_site(admin: &AdminFolder, machines: &[Machine], site: &str, is_standby: bool) -> Result<(), String> {
-    let _lock = files::lock(admin.path());
-    for folder in machines.iter().map(|machine| root_of(admin).join(name_of(machine))) {
-        if site == base::site::DEFAULT {
-            // A file from an earlier command may name another site. Earlier releases refuse the option, so it is not added.
-            change_lines(&folder, SERVER_FILE, |line| (line.keyword(0) == b"site").then(|| format!("site {site}")))?;
-        } else {
-            set_line(&folder, SERVER_FILE, "site", site)?;
-        }
-        if is_standby {
-            set_line(&folder, SERVER_FILE, "repl-compression", "sites")?;
+        // The earlier command may have named another site.
+        change_lines(&folder, SERVER_FILE, |line| (line.keyword(0) == b"site").then(|| format!("site {}", site.name)))?;
+        for (keyword, value) in kit.location_of(machine) {
+            set_line(&folder, SERVER_FILE, keyword, value)?;
         }
     }
     Ok(())
@@ -418,4 +438,26 @@ fn names_former_machine(admin: &AdminFolder, group: &GroupFile) -> bool {
 pub fn has_expired(admin: &AdminFolder, machine: &Machine) -> bool {
     let path = root_of(admin).join(name_of(machine)).join(CERTIFICATE);
     files::read(&path).ok().flatten().is_some_and(|pem| !certificates::lasts(&pem, 0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_version_of_a_server_s_file_has_its_zone_and_site() {
+        let machines: Vec<Machine> = vec!["db4".parse().unwrap()];
+        let kit = Kit {
+            group: GroupFile::new("shop".into(), machines.clone()),
+            authority: None,
+            zones: Zones::of(&machines, &["east".into()]).unwrap(),
+            site: Some(Site { name: "far".into(), is_standby: true }),
+            root: PathBuf::new(),
+            server_password: String::new(),
+            admin_password: String::new(),
+            admin_token: String::new(),
+        };
+        let text = kit.server_file(&machines[0]).unwrap();
+        assert!(text.contains("\navailability-zone east\nsite far\nrepl-compression sites\n"), "{text}");
+    }
 }
