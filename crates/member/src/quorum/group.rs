@@ -7,14 +7,13 @@ use super::api::{Action, CommandError, Event, Introduction, PeerAnswer, PeerErro
 use super::busy::Notifier;
 use super::complaints::Complaints;
 use super::departure::Departure;
-use super::election::{Election, ElectionInputs};
-use super::follower::Follower;
+use super::election::ElectionInputs;
 use super::force::{self, Force, Sighting};
 use super::identity::Found;
 use super::known_commit::KnownCommit;
 use super::newcomer::Newcomer;
 use super::peers::Exchange;
-use super::record::{Id, Position, Record};
+use super::record::{Id, Position};
 use super::removal::{self, RemovalError};
 use super::returns::Returns;
 use super::role::{Intent, Role, RoleState};
@@ -27,7 +26,7 @@ use super::upstream::{self, Upstream};
 use super::voter_file::Durability;
 use super::voters::Voters;
 use super::wire::{PeerState, Reply, Request, STATE_FORM};
-use super::{founding, reach, report, requests, shard, standby};
+use super::{founding, reach, report, requests, shard, standby, startup};
 use crate::api::{self, Now};
 use crate::clocks::{BootTime, FreshTime};
 use crate::commit::{CommitPoint, Held};
@@ -253,68 +252,15 @@ impl Quorum {
             data = Some((group, position));
             self.role_state.local.known_commit =
                 KnownCommit::recall(&std::mem::take(&mut self.commit_note), group, position);
-            self.restore_record(record, offset, cx);
+            startup::restore_record(record, offset, &mut self.role_state, cx);
         }
         if !cx.settings.quorum.is_exact && cx.node.is_replica() {
             self.role_state.local.affiliation = Affiliation::Outside;
         }
         match self.role_state.local.affiliation.group() {
-            Some(group) => self.rejoin(now, group, Found { data, is_replayed }, cx),
-            None => self.explain_wait(cx),
+            Some(group) => startup::rejoin(now, group, Found { data, is_replayed }, &mut self.role_state, cx),
+            None => startup::explain_wait(&self.role_state, cx),
         }
-    }
-
-    /// Rule 1: adopts the record in the loaded data, which ends at `offset`.
-    fn restore_record(&mut self, record: Record, offset: u64, cx: &Context) {
-        let local = &mut self.role_state.local;
-        if local.affiliation.group() != Some(record.group) {
-            local.identity.forget_epochs();
-            local.abandoned = Default::default();
-        }
-        local.affiliation = if record.is_closing() {
-            Affiliation::Closed(record)
-        } else if cx.settings.quorum.is_exact {
-            local.identity.observe_primary(record.epoch);
-            self.role_state.size = record.size;
-            Affiliation::member(record, offset)
-        } else {
-            Affiliation::Joining { group: record.group, peers: Vec::new() }
-        };
-    }
-
-    /// Rule 3: a member starts as a follower, under its old id if it has lost nothing.
-    fn rejoin(&mut self, now: Now, group: Id, found: Found, cx: &mut Context) {
-        let resumed = self.role_state.local.identity.resume(found);
-        let id = self.role_state.local.id();
-        match resumed {
-            Ok(()) => cx.notice(format!("Commit quorum: resuming in the group {group} as {id}")),
-            Err(why) => {
-                cx.warn(format!("Commit quorum: rejoining the group {group} with the new id {id}, since {why}"))
-            }
-        }
-        cx.node.set_elective(true);
-        if !cx.node.is_replica() {
-            cx.node.resign(now.ms, None);
-            self.role_state.role = Role::Follower(Follower::deposed(), Election::default());
-            // Close the clients, because during loading the server has told them that it is the primary.
-            cx.push(api::Action::Quorum(Action::CloseClients));
-        }
-    }
-
-    /// Logs why a primary outside any group serves no data.
-    fn explain_wait(&self, cx: &mut Context) {
-        if self.role_state.intent != Intent::AwaitGroup || cx.node.is_replica() {
-            return;
-        }
-        cx.notice(if self.role_state.size > 0 && self.role_state.local.seeds.are_given() {
-            "Commit quorum: this server serves no data until it has found its group on the other machines. For a new group, run `rekindle group found`"
-        } else if self.role_state.size > 0 && !cx.settings.quorum.bootstraps {
-            "Commit quorum: this server serves no data until it has joined a group, or QUORUM FOUND has made it found one"
-        } else if self.role_state.size > 0 {
-            "Commit quorum: this server serves no data until it has founded a group or has joined one"
-        } else {
-            "Commit quorum: the voter file is damaged or another server's, so this server serves no data until it has joined a group. CONFIG SET quorum-voters 0 removes the file"
-        });
     }
 
     pub fn serve(&mut self, now: Now, is_empty: bool) {

@@ -28,7 +28,7 @@
 //! | `removal.rs`, `removed.rs` | the commands that take a machine out of the group; the record's list of such machines |
 //! | `shard.rs` | what a cluster asks of the group of one of its shards |
 //! | `peers.rs`, `requests.rs`, `newcomer.rs` | the links to other members; what they ask of this one; a replica's introduction |
-//! | `group.rs`, `report.rs` | the start, events and the steps of a round; what `INFO` shows |
+//! | `group.rs`, `startup.rs`, `report.rs` | events and the steps of a round; the start; what `INFO` shows |
 
 mod abandoned;
 mod affiliation;
@@ -69,6 +69,7 @@ mod shortfall;
 mod sites;
 mod spread;
 mod standby;
+mod startup;
 mod storage;
 mod switch;
 mod timers;
