@@ -6,9 +6,11 @@
 //!            └──────────── stretch ────────────┴──────── stretch ─────────┘
 //! ```
 //! The index has one entry for about 256 KiB of file. Reading a stretch keeps the bytes that its marks cover and drops the rest.
+//! Each entry has the checksum of the file before it, so that every mark in it can be verified.
 
 use crate::record::{self, Checksum, MARK_END_BYTES, Record};
 use persist::disk::{Disk, Handle, Mode};
+use repl::mutants::{Mutant, breaks};
 use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
@@ -16,12 +18,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// A stretch grows until it has this many bytes.
-const STRETCH_BYTES: u64 = 256 << 10;
+pub(crate) const STRETCH_BYTES: u64 = 256 << 10;
 
 #[derive(Debug)]
 pub(crate) struct Stretch {
     path: Arc<Path>,
     bytes: Range<u64>,
+    /// The checksum of the file before `bytes`.
+    before: Checksum,
     offsets: Range<u64>,
 }
 
@@ -36,14 +40,13 @@ impl Stretch {
     fn extract(&self, bytes: &[u8]) -> Option<Vec<u8>> {
         let (mut stream, mut spans, mut at) = (Vec::with_capacity(bytes.len()), Vec::new(), 0);
         // Each mark's checksum continues that of the one before.
-        let mut summed: Option<(Checksum, usize)> = None;
+        let mut summed = (self.before, 0);
         while let Some((record, len)) = record::parse(&bytes[at..], &mut spans).ok()? {
             if let Record::Mark(Some((mark, expected))) = record {
                 let end = at + len - MARK_END_BYTES;
-                if let Some((mut checksum, start)) = summed.replace((expected, end)) {
-                    checksum.add(&bytes[start..end]);
-                    (checksum == expected).then_some(())?;
-                }
+                let (mut checksum, start) = std::mem::replace(&mut summed, (expected, end));
+                checksum.add(&bytes[start..end]);
+                (checksum == expected || start == 0 && breaks(Mutant::QuorumServesUncheckedBytes)).then_some(())?;
                 stream.extend_from_slice(&bytes[at.checked_sub(mark.len as usize)?..at]);
                 (stream.len() <= at && self.offsets.start + stream.len() as u64 == mark.offset).then_some(())?;
             }
@@ -63,8 +66,9 @@ pub struct Archive {
 }
 
 impl Archive {
-    /// These `bytes` of a file hold these `offsets` and their mark. After a gap the index starts again.
-    pub(crate) fn add(&mut self, path: &Path, bytes: Range<u64>, offsets: Range<u64>) {
+    /// These `bytes` of a file hold these `offsets` and their mark, and the file has the checksum `before` up to them. After a gap the
+    /// index starts again.
+    pub(crate) fn add(&mut self, path: &Path, bytes: Range<u64>, before: Checksum, offsets: Range<u64>) {
         if self.stretches.back().is_some_and(|last| last.offsets.end != offsets.start) {
             self.clear();
         }
@@ -75,7 +79,7 @@ impl Archive {
             }
             last => {
                 let path = last.map_or_else(|| path.into(), |last| last.path.clone());
-                self.stretches.push_back(Stretch { path, bytes, offsets });
+                self.stretches.push_back(Stretch { path, bytes, before, offsets });
             }
         }
     }

@@ -57,8 +57,12 @@ impl Replay for Commands {
     }
 }
 
+pub(crate) fn file_of(bytes: &[u8]) -> Handle {
+    Arc::new(ReadOnlyFile(bytes.to_vec()))
+}
+
 pub(crate) fn read_bytes(bytes: &[u8]) -> Result<(Scan, Commands), AofError> {
-    let file: Handle = Arc::new(ReadOnlyFile(bytes.to_vec()));
+    let file = file_of(bytes);
     let (mut commands, mut archive) = (Commands::default(), Archive::default());
     let scan = read_file(&file, "file".as_ref(), &mut commands, &mut archive)?;
     for stretch in archive.stretches() {

@@ -37,6 +37,6 @@ pub use error::{AofError, Damage, Operation};
 pub use group_commit::GroupCommit;
 pub use manifest::{Entry, Manifest, ManifestFault};
 pub use reader::{End, Preamble, Refusal, Replay, Scan, has_preamble, read_file};
-pub use record::{Position, timestamp};
+pub use record::{Position, crc32c, timestamp};
 pub use recovery::{Cut, Found, Opened, RecoverOptions, create, cut, open_listed, recover};
 pub use writer::Aof;

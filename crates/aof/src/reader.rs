@@ -3,7 +3,7 @@
 //! Commands reach the caller in batches, so that it can prefetch their keys. The reader looks ahead for a transaction's `EXEC` before it
 //! passes on the first command, so the caller never sees half a transaction. The buffer grows only with bytes that are in the file.
 
-use crate::archive::Archive;
+use crate::archive::{Archive, STRETCH_BYTES};
 use crate::error::{AofError, Damage, Operation};
 use crate::record::{self, Checksum, MARK_END_BYTES, Mark, Position, Record, unexpected};
 use persist::RdbError;
@@ -147,6 +147,7 @@ pub fn read_file(file: &Handle, path: &Path, replay: &mut dyn Replay, archive: &
         db: 0,
         id: None,
         segment: None,
+        anchor: (start, Checksum::default()),
         transaction: 0..0,
         batch: Vec::new(),
         spans: Vec::new(),
@@ -200,6 +201,8 @@ struct Reader<'a> {
     id: Option<ReplicationId>,
     /// Where the commands after the last mark start, if that mark was valid, and how much of the file is whole before them.
     segment: Option<(u64, u64)>,
+    /// The end of the last valid mark, or else the start of the commands, and the checksum of the file up to there.
+    anchor: (u64, Checksum),
     /// The place in the file of the last transaction.
     transaction: Range<u64>,
     /// The commands to replay next: their bytes in the buffer, and their part of `spans`.
@@ -259,8 +262,10 @@ impl Reader<'_> {
                 Record::Mark(None) => self.discard_marks(),
                 Record::Mark(Some((mark, expected))) => {
                     self.scan.checksum.add(&bytes[summed..at + len - MARK_END_BYTES]);
-                    summed = at + len - MARK_END_BYTES;
-                    self.take_mark(mark, expected, place..place + len as u64)?;
+                    let actual = self.scan.checksum;
+                    summed = at + len;
+                    self.scan.checksum.add(&bytes[summed - MARK_END_BYTES..summed]);
+                    self.take_mark(mark, (expected, actual), place..place + len as u64)?;
                 }
             }
             at += len;
@@ -308,12 +313,17 @@ impl Reader<'_> {
         Ok(())
     }
 
-    fn take_mark(&mut self, mark: Mark, expected: Checksum, place: Range<u64>) -> Result<(), AofError> {
+    fn take_mark(
+        &mut self,
+        mark: Mark,
+        (expected, actual): (Checksum, Checksum),
+        place: Range<u64>,
+    ) -> Result<(), AofError> {
         let start = place.start.checked_sub(mark.len);
-        let is_valid = self.scan.checksum == expected;
+        let is_valid = actual == expected;
         // Removing or adding commands by hand changes the length. The same length with other contents is corruption.
         if let Some((offset, intact)) = self.segment.filter(|(at, _)| !is_valid && mark.len > 0 && Some(*at) == start) {
-            let damage = Damage::Checksum { expected: expected.0, got: self.scan.checksum.0 };
+            let damage = Damage::Checksum { expected: expected.0, got: actual.0 };
             return Err(AofError::Damaged { path: self.path.to_owned(), offset, intact, damage });
         }
         let (true, Some(start), Some(id)) = (is_valid, start, mark.id.or(self.id)) else {
@@ -322,12 +332,18 @@ impl Reader<'_> {
         };
         self.id = Some(id);
         self.replay.mark();
-        self.segment = Some((place.end, self.intact_before(place.end)));
+        let follows_mark = self.segment.replace((place.end, self.intact_before(place.end))).is_some();
         self.scan.trail = Trail::Known(Position { id, offset: mark.offset }, self.db);
         if !self.transaction.contains(&place.start) {
             self.scan.last_mark = LastMark::EndsAt(place.end);
         }
-        self.archive.add(self.path, start..place.end, mark.offset - mark.len..mark.offset);
+        // A stretch must begin where the checksum is known. Before the first mark that can be gigabytes away.
+        let (anchor, before) = std::mem::replace(&mut self.anchor, (place.end, self.scan.checksum));
+        if follows_mark || start.saturating_sub(anchor) <= STRETCH_BYTES {
+            self.archive.add(self.path, anchor..place.end, before, mark.offset - mark.len..mark.offset);
+        } else {
+            self.archive.add(self.path, place.end..place.end, self.scan.checksum, mark.offset..mark.offset);
+        }
         Ok(())
     }
 
@@ -442,6 +458,21 @@ mod tests {
             let mut bytes = file(&lines);
             bytes[at] ^= 1 << bit;
             assert!(read_bytes(&bytes).is_err(), "byte {at}, bit {bit}");
+        }
+    }
+
+    #[test]
+    fn no_bit_that_flips_after_loading_leaves_the_index() {
+        let bytes = file(&["SET first 0123456789", "@", "SET other 0123456789", "@"]);
+        let (open, mut archive) = (crate::fuzz::file_of, Archive::default());
+        read_file(&open(&bytes), "file".as_ref(), &mut Commands::default(), &mut archive).unwrap();
+        let stretch = archive.stretches().next().unwrap();
+        let stream = file(&["SET first 0123456789", "SET other 0123456789"]);
+        assert_eq!(stretch.read(&open(&bytes)).unwrap(), stream);
+        for (at, bit) in (0..bytes.len()).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
+            let mut damaged = bytes.clone();
+            damaged[at] ^= 1 << bit;
+            assert!(stretch.read(&open(&damaged)).ok().is_none_or(|read| read == stream), "byte {at}, bit {bit}");
         }
     }
 

@@ -46,6 +46,13 @@ impl Checksum {
     }
 }
 
+/// The CRC-32C of some bytes.
+pub fn crc32c(bytes: &[u8]) -> u32 {
+    let mut checksum = Checksum::default();
+    checksum.add(bytes);
+    checksum.0
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Mark {
     pub offset: u64,

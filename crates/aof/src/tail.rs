@@ -44,8 +44,8 @@ pub(crate) struct Tail {
     path: PathBuf,
     end: End,
     buffer: Vec<u8>,
-    /// The bytes and offsets of the segments in the append that is under way.
-    segments: Vec<(Range<u64>, Range<u64>)>,
+    /// The segments in the append that is under way: the bytes of each, the checksum before them, and its offsets.
+    segments: Vec<(Range<u64>, Checksum, Range<u64>)>,
 }
 
 impl Tail {
@@ -81,8 +81,8 @@ impl Tail {
             let error = if self.file.truncate(before.len).is_ok() { error } else { io::Error::other(error) };
             return Err(Operation::Write.on(&self.path)(error));
         }
-        for (bytes, offsets) in self.segments.drain(..) {
-            archive.add(&self.path, bytes, offsets);
+        for (bytes, before, offsets) in self.segments.drain(..) {
+            archive.add(&self.path, bytes, before, offsets);
         }
         if batch.id.is_none() && before.marked.is_some() {
             archive.clear();
@@ -112,6 +112,10 @@ impl Tail {
 
     fn segment(&mut self, batch: &Batch, offsets: Range<u64>) -> io::Result<()> {
         let start = self.end.len + self.buffer.len() as u64;
+        let mut before = self.end.checksum;
+        if !self.buffer.is_empty() {
+            before.add(&self.buffer);
+        }
         let mut at = offsets.start;
         while at < offsets.end {
             let block = batch.log.read(at);
@@ -125,7 +129,7 @@ impl Tail {
             let id = batch.id.filter(|id| previous.is_none_or(|previous| previous.id != *id));
             Mark { offset: offsets.end, len: offsets.end - offsets.start, id }
                 .encode(self.end.checksum, &mut self.buffer);
-            self.segments.push((start..self.end.len + self.buffer.len() as u64, offsets));
+            self.segments.push((start..self.end.len + self.buffer.len() as u64, before, offsets));
         } else if previous.is_some() {
             self.push(NO_POSITION)?;
         }

@@ -302,6 +302,22 @@ pub enum Mutant {
     QuorumCommitsBeforeOwnSync,
     /// A voter under `always` acknowledges what it has written, and not synced.
     QuorumAcksBeforeSync,
+    /// The first append of each stretch leaves the append-only file unchecked.
+    QuorumServesUncheckedBytes,
+    /// The vote of a server that has cut its file counts like any other.
+    QuorumDoubtCountsInFull,
+    /// A server that has set its files aside votes for any candidate.
+    QuorumIgnoresLastMark,
+    /// A voter acknowledges in an epoch that its voter file lacks.
+    QuorumAcksUnstoredEpoch,
+    /// No timer grows on slow disks.
+    QuorumFixedTimers,
+    /// A voter whose sync never ends counts as storing.
+    QuorumHungDiskCounts,
+    /// A voter gives up its ID as soon as its disk is full.
+    QuorumFullDiskCostsId,
+    /// A voter with a full disk keeps its ID although it acknowledges a record from memory.
+    QuorumKeepsIdWithoutRecord,
 }
 
 base::mutant_switch!(Mutant);

@@ -12,7 +12,8 @@
 //! ```
 //!
 //! The file is unlinked as soon as it is open, so it disappears when it is closed. A thread does the writing. Reads are
-//! for recently written data, so they come from the page cache.
+//! for recently written data, so they usually come from the page cache. Each block is verified against a
+//! checksum in memory.
 //!
 //! Limits: disk space that the slowest replica has passed is freed at once if the file system supports that, and
 //! otherwise when that replica reaches the end of the file. The file takes at most half of the room that the disk has
@@ -26,10 +27,11 @@ use persist::disk::Handle;
 use repl::Log;
 use std::collections::VecDeque;
 use std::io;
+use std::ops::Range;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Bytes beyond the backlog that stay in memory.
 const SLACK_BYTES: u64 = 512 << 10;
@@ -44,6 +46,14 @@ struct Progress {
     /// Bytes at the start of the file whose disk space has been freed.
     freed: AtomicU64,
     failed: AtomicBool,
+    /// The log's positions in each block of the file that is still needed, and the block's checksum.
+    checksums: Mutex<VecDeque<(Range<u64>, u32)>>,
+}
+
+impl Progress {
+    fn checksums(&self) -> MutexGuard<'_, VecDeque<(Range<u64>, u32)>> {
+        self.checksums.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 #[derive(Debug)]
@@ -90,6 +100,7 @@ impl Open {
             written: AtomicU64::new(base),
             freed: AtomicU64::new(0),
             failed: AtomicBool::new(false),
+            checksums: Mutex::default(),
         });
         let (blocks, receiver) = sync_channel::<(u64, Arc<Vec<u8>>)>(QUEUE_BLOCKS);
         let (there, target) = (progress.clone(), file.clone());
@@ -104,6 +115,8 @@ impl Open {
                     return;
                 }
                 let end = position + block.len() as u64;
+                let checksum = aof::crc32c(&block);
+                there.checksums().push_back((position..end, checksum));
                 drop(block);
                 there.written.store(end, Ordering::Release);
             }
@@ -210,7 +223,13 @@ impl Spill {
             self.open = None;
         }
         if let Some(open) = &mut self.open {
-            let passed = log.first().saturating_sub(open.base);
+            let mut checksums = open.progress.checksums();
+            while checksums.front().is_some_and(|(block, _)| block.end <= log.first()) {
+                checksums.pop_front();
+            }
+            let first_needed = checksums.front().map_or(log.first(), |(block, _)| block.start.min(log.first()));
+            drop(checksums);
+            let passed = first_needed.saturating_sub(open.base);
             if passed >= open.discarded + FREED_BYTES {
                 // If the file system cannot punch holes, the file keeps growing until it is closed.
                 if open.file.discard(passed).is_ok() {
@@ -224,11 +243,28 @@ impl Spill {
     /// Appends `len` bytes of the log from `position` on to `buf`; all of them are on the disk.
     ///
     /// # Errors
-    /// If the file cannot be read. The replica then has to start over.
+    /// If the file cannot be read, or is damaged. The replica then has to start over.
     pub fn read(&self, position: u64, len: usize, buf: &mut Vec<u8>) -> io::Result<()> {
         let open = self.open.as_ref().ok_or_else(|| io::Error::other("the log's file is gone"))?;
-        let start = buf.len();
-        buf.resize(start + len, 0);
-        open.file.read_exact_at(&mut buf[start..], position - open.base)
+        let (end, mut block) = (position + len as u64, Vec::new());
+        let mut at = position;
+        while at < end {
+            let (positions, checksum) = {
+                let checksums = open.progress.checksums();
+                let found = checksums.get(checksums.partition_point(|(block, _)| block.end <= at));
+                let found = found.filter(|(block, _)| block.contains(&at)).cloned();
+                found.ok_or_else(|| io::Error::other(format!("the log's file lacks offset {at}")))?
+            };
+            block.resize((positions.end - positions.start) as usize, 0);
+            open.file.read_exact_at(&mut block, positions.start - open.base)?;
+            if aof::crc32c(&block) != checksum {
+                let text = format!("the log's file is damaged after offset {}", positions.start);
+                return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+            }
+            let until = positions.end.min(end);
+            buf.extend_from_slice(&block[(at - positions.start) as usize..(until - positions.start) as usize]);
+            at = until;
+        }
+        Ok(())
     }
 }
