@@ -110,8 +110,11 @@ fn subscribers_get_each_message_once_through_the_failovers_of_sentinels_and_a_st
     publish_through(&ports, &MESSAGES[..1], 2, |round| {
         let (old, words) = (sentinel.primary_port(), ["SENTINEL", "FAILOVER", NAME, "COORDINATED"]);
         wait_until(PATIENCE, || sentinel.text(&words[..3 + round]) == "OK");
-        sentinel.wait_for_switch_from(old);
+        let new = sentinel.wait_for_switch_from(old).to_string();
+        // A sentinel names the new primary while it still redirects the replicas, and until then starts no other failover.
+        wait_until(PATIENCE, || sentinel.primary("port") == new && sentinel.primary("flags") == "master");
     });
+    sentinel.wait_to_know(2, 0);
     let (primary, replicas): (Vec<_>, Vec<_>) = nodes.iter().partition(|node| node.port == sentinel.primary_port());
     wait_until(PATIENCE, || replicas.iter().all(|node| node.info("master_port") == primary[0].port.to_string()));
     for replica in &replicas {
