@@ -5,6 +5,7 @@ pub mod certificates;
 pub mod client;
 pub mod cutter;
 pub mod data;
+pub mod faulty_disk;
 pub mod impostor;
 pub mod long_link;
 mod ports;

@@ -2,6 +2,7 @@
 //!
 //! The machines are numbered from 0. All are on 127.0.0.1, each with three ports of its own.
 
+use super::faulty_disk::FaultyDisk;
 use super::waiting::{Ending, SILENCE_LIMIT};
 use super::{Client, Folder, Killed, PATIENCE, client, free_range, holds_within, program};
 use std::fs;
@@ -71,6 +72,8 @@ pub struct Shop {
     ports: Vec<u16>,
     /// Further options for each server that is started.
     pub options: Vec<String>,
+    /// The disks of the first machines, if they can fail.
+    pub disks: Vec<FaultyDisk>,
     /// The folder in which `init` has run.
     pub folder: Folder,
 }
@@ -79,7 +82,13 @@ impl Shop {
     /// Runs `rekindle init` for so many machines, with these flags. No server is started.
     #[track_caller]
     pub fn init(machines: usize, flags: &[&str]) -> Self {
-        let mut shop = Self { servers: Vec::new(), ports: Vec::new(), options: Vec::new(), folder: Folder::new() };
+        let mut shop = Self {
+            servers: Vec::new(),
+            ports: Vec::new(),
+            options: Vec::new(),
+            disks: Vec::new(),
+            folder: Folder::new(),
+        };
         let hosts: Vec<String> = (0..machines).map(|_| shop.reserve().1).collect();
         Running::start(shop.command(&["init", "shop"]).args(hosts).args(flags), &shop.folder).finish().expect(0, &[]);
         shop
@@ -163,6 +172,7 @@ impl Shop {
     pub fn launch(&mut self, machine: usize) {
         let log = fs::OpenOptions::new().create(true).append(true).open(self.log_file(machine)).unwrap();
         let mut command = self.command(&["server", &self.file(machine, "rekindle.conf")]);
+        command.envs(self.disks.get(machine).map(FaultyDisk::env).unwrap_or_default());
         command.args(&self.options).stdout(log.try_clone().unwrap()).stderr(log);
         self.servers[machine] = Some(Killed(command.spawn().unwrap()));
     }

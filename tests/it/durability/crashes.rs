@@ -86,7 +86,7 @@ fn killed_primaries_and_replicas_keep_their_promises_and_resume() {
 #[test]
 fn a_power_loss_keeps_what_the_policy_promises() {
     for (policy, rounds) in [("always", rounds()), ("everysec", rounds().div_ceil(40))] {
-        let (disk, mut server) = FaultyDisk::start(&["--appendfsync", policy]);
+        let (disk, mut server) = on_faulty_disk(&["--appendfsync", policy]);
         for round in 0..rounds {
             let acknowledged = load_until(&mut server, 50 + round * 37 % 200, |server| {
                 server.text(&["BGREWRITEAOF"]);
@@ -94,7 +94,7 @@ fn a_power_loss_keeps_what_the_policy_promises() {
                 wait_until(PATIENCE, || server.number("aof_fsyncs") >= syncs);
                 server.kill();
             });
-            disk.lose_power(&server);
+            disk.lose_power(&aof_dir(&server));
             server.restart();
             assert_eq!(broken_promises(&server, policy, &acknowledged), 0, "{policy}, round {round}");
         }
@@ -104,13 +104,13 @@ fn a_power_loss_keeps_what_the_policy_promises() {
 #[test]
 fn the_power_loss_test_notices_a_missing_sync_or_an_early_reply() {
     for (policy, fault) in [("always", "skip-sync"), ("always", "skip-directory-sync"), ("no", "none")] {
-        let (disk, mut server) = FaultyDisk::start(&["--appendfsync", policy]);
+        let (disk, mut server) = on_faulty_disk(&["--appendfsync", policy]);
         disk.set(fault, true);
         if fault == "skip-directory-sync" {
             rewrite(&server);
         }
         let acknowledged = load_until(&mut server, 20, Server::kill);
-        disk.lose_power(&server);
+        disk.lose_power(&aof_dir(&server));
         server.restart();
         assert_ne!(broken_promises(&server, "always", &acknowledged), 0, "{fault}");
     }

@@ -12,7 +12,7 @@ fn has_reply(client: &Client) -> bool {
 #[test]
 fn nothing_that_depends_on_an_unsynced_write_leaves_the_server() {
     for backend in ["auto", "epoll"] {
-        let (disk, server) = FaultyDisk::start(&["--appendfsync", "always", "--io-backend", backend]);
+        let (disk, server) = on_faulty_disk(&["--appendfsync", "always", "--io-backend", backend]);
         let replica = replica_of(&server, &[]);
         server.ok(&["SET", "other", "1"]);
         disk.set("hang", true);
@@ -60,7 +60,7 @@ fn nothing_that_depends_on_an_unsynced_write_leaves_the_server() {
 
 #[test]
 fn under_everysec_writers_wait_once_the_disk_is_two_seconds_behind() {
-    let (disk, server) = FaultyDisk::start(&[]);
+    let (disk, server) = on_faulty_disk(&[]);
     disk.set("hang", true);
     server.ok(&["SET", "first", "1"]);
     wait_until(PATIENCE, || server.number("aof_delayed_fsync") == 1);
@@ -75,7 +75,7 @@ fn under_everysec_writers_wait_once_the_disk_is_two_seconds_behind() {
 #[test]
 fn writers_hear_of_each_disk_fault_until_the_server_has_recovered() {
     for policy in ["always", "everysec"] {
-        let (disk, mut server) = FaultyDisk::start(&["--appendfsync", policy, "--latency-monitor-threshold", "100"]);
+        let (disk, mut server) = on_faulty_disk(&["--appendfsync", policy, "--latency-monitor-threshold", "100"]);
         for (fault, reason) in [
             ("full", "No space left"),
             ("io-error", "Input/output"),
@@ -103,7 +103,7 @@ fn writers_hear_of_each_disk_fault_until_the_server_has_recovered() {
             assert_eq!(last_file(&server) == file, fault == "full", "only a full disk is retried on the same file");
             server.call(&["WAITAOF", "1", "0", "0"]);
             server.kill();
-            disk.lose_power(&server);
+            disk.lose_power(&aof_dir(&server));
             server.restart();
             let values = server.call(&["MGET", "before", "during", "after"]);
             assert_eq!(values, Value::Array(vec![bulk(fault); 3]), "{policy}, {fault}: {answers:?}");
@@ -113,7 +113,7 @@ fn writers_hear_of_each_disk_fault_until_the_server_has_recovered() {
 
 #[test]
 fn failed_rewrites_and_saves_leave_the_old_files_working() {
-    let (disk, mut server) = FaultyDisk::start(&["--save", "3600 1"]);
+    let (disk, mut server) = on_faulty_disk(&["--save", "3600 1"]);
     server.ok(&["SET", "k", "v"]);
     server.ok(&["SAVE"]);
     let saved = fs::read(server.folder.file("dump.rdb")).unwrap();
@@ -201,7 +201,7 @@ fn syncs_pause_during_a_save_on_request() {
 
 #[test]
 fn big_files_are_synced_in_steps_on_request() {
-    let (disk, server) = FaultyDisk::start(&["--rdbcompression", "no", "--appendfsync", "no"]);
+    let (disk, server) = on_faulty_disk(&["--rdbcompression", "no", "--appendfsync", "no"]);
     server.ok(&["DEBUG", "POPULATE", "170", "key", "100000"]);
     let syncs = || std::fs::metadata(disk.0.file("syncs")).unwrap().len();
     for (option, command) in [("aof-rewrite-incremental-fsync", "BGREWRITEAOF"), ("rdb-save-incremental-fsync", "SAVE")]
@@ -220,7 +220,7 @@ fn big_files_are_synced_in_steps_on_request() {
 
 #[test]
 fn a_refused_reply_leaves_nothing_of_its_long_value() {
-    let (disk, server) = FaultyDisk::start(&["--appendfsync", "always"]);
+    let (disk, server) = on_faulty_disk(&["--appendfsync", "always"]);
     let (mut client, value) = (server.client(), "v".repeat(300_000));
     client.ok(&["SET", "long", &value]);
     disk.set("io-error", true);
@@ -232,7 +232,7 @@ fn a_refused_reply_leaves_nothing_of_its_long_value() {
 fn a_client_whose_several_replies_are_refused_is_closed() {
     for (request, is_closed) in [("SET a 1\r\n", false), ("SET a 1\r\nGET a\r\n", true), ("UNSUBSCRIBE a b\r\n", true)]
     {
-        let (disk, server) = FaultyDisk::start(&["--appendfsync", "always"]);
+        let (disk, server) = on_faulty_disk(&["--appendfsync", "always"]);
         let [mut client, mut subscriber, mut writer] = [(); 3].map(|()| server.client());
         subscriber.call(&["SUBSCRIBE", "news"]);
         assert!(client.answers() && writer.answers());
@@ -257,7 +257,7 @@ fn a_client_whose_several_replies_are_refused_is_closed() {
 fn in_a_quorum_only_members_get_a_write_that_the_primary_has_not_synced() {
     const VOTER: [&str; 6] = ["--appendfsync", "always", "--quorum-voters", "3", "--quorum-timeout", "60000"];
     let Some(stranger) = crate::support::redis(&[]) else { return };
-    let (disk, primary) = FaultyDisk::start(&VOTER);
+    let (disk, primary) = on_faulty_disk(&VOTER);
     let members = [replica_of(&primary, &VOTER), replica_of(&primary, &VOTER)];
     wait_until(PATIENCE, || primary.number("quorum_voters_up") == 3 && primary.text(&["SET", "first", "1"]) == "OK");
     stranger.follow(&primary);

@@ -8,9 +8,9 @@ mod resuming;
 mod shared_entries;
 mod tools;
 
+use crate::support::faulty_disk::FaultyDisk;
 use crate::support::{Folder, PATIENCE, Product, Server, ours, wait_until};
 use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -64,42 +64,10 @@ fn refusal(server: &mut Server, options: &[&str]) -> String {
     server.log().split_off(before)
 }
 
-/// The disk of a server that runs with `shim.c`.
-struct FaultyDisk(Folder);
-
-impl FaultyDisk {
-    fn start(options: &[&str]) -> (Self, Server) {
-        let (folder, source) = (Folder::new(), concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/durability/shim.c"));
-        assert!(
-            Command::new("cc")
-                .args(["-shared", "-fPIC", "-o", &folder.file("shim.so"), source])
-                .status()
-                .unwrap()
-                .success()
-        );
-        let mut server = Server::prepare(Product::Ours, &[&ON[..], options].concat());
-        server.env = vec![("LD_PRELOAD", folder.file("shim.so")), ("FAULTS", folder.file(""))];
-        server.restart();
-        (Self(folder), server)
-    }
-
-    fn set(&self, fault: &str, is_on: bool) {
-        if is_on { fs::write(self.0.file(fault), "") } else { fs::remove_file(self.0.file(fault)) }.unwrap();
-    }
-
-    fn wait_for_hanging_sync(&self) {
-        wait_until(PATIENCE, || self.0.path().join("hanging").exists());
-    }
-
-    /// Drops every name and byte that a killed server had not synced.
-    fn lose_power(&self, server: &Server) {
-        fs::remove_dir_all(aof_dir(server)).unwrap();
-        fs::create_dir(aof_dir(server)).unwrap();
-        for entry in fs::read_dir(self.0.file("names")).unwrap().map(Result::unwrap) {
-            let synced = fs::metadata(self.0.file(&format!("len.{}", entry.metadata().unwrap().ino())))
-                .map_or(0, |record| record.len());
-            fs::File::options().write(true).open(entry.path()).unwrap().set_len(synced).unwrap();
-            fs::hard_link(entry.path(), aof_dir(server).join(entry.file_name())).unwrap();
-        }
-    }
+/// Starts one of ours with `appendonly yes` on a disk that can fail.
+fn on_faulty_disk(options: &[&str]) -> (FaultyDisk, Server) {
+    let (disk, mut server) = (FaultyDisk::new(), Server::prepare(Product::Ours, &[&ON[..], options].concat()));
+    server.env = disk.env();
+    server.restart();
+    (disk, server)
 }

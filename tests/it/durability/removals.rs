@@ -15,7 +15,7 @@ fn a_read_waits_for_the_sync_of_its_keys_expiry_or_eviction() {
     ] {
         let case = format!("{write}, {cause}");
         let options = ["--appendfsync", "always", "--maxmemory", "20mb", "--maxmemory-policy", "volatile-random"];
-        let (disk, server) = FaultyDisk::start(&options);
+        let (disk, server) = on_faulty_disk(&options);
         let send = |request: &str| {
             let mut client = server.client();
             let request = request.replace("12MB", &"x".repeat(12 << 20));

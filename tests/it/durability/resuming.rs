@@ -37,7 +37,7 @@ fn both_sides_resume_after_a_stop_or_a_kill_in_the_database_that_was_selected() 
 
 #[test]
 fn a_replica_with_more_than_the_primary_recovered_copies_anew() {
-    let (disk, mut primary) = FaultyDisk::start(&["--appendfsync", "always"]);
+    let (disk, mut primary) = on_faulty_disk(&["--appendfsync", "always"]);
     let mut replica = replica_of(&primary, &[]);
     primary.ok(&["SET", "kept", "1"]);
     primary.ok(&["CONFIG", "SET", "appendfsync", "no"]);
@@ -45,7 +45,7 @@ fn a_replica_with_more_than_the_primary_recovered_copies_anew() {
     replica.wait_for_offset_of(&primary);
     replica.kill();
     primary.kill();
-    disk.lose_power(&primary);
+    disk.lose_power(&aof_dir(&primary));
     primary.restart();
     fill(&primary, 20, 1);
     replica.restart();

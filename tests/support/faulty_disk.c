@@ -20,6 +20,12 @@ __attribute__((constructor)) static void start(void) { faults = openat(AT_FDCWD,
 
 static int on(const char *fault) { return faccessat(faults, fault, F_OK, 0) == 0; }
 
+/* The size of the file `slow` is the time of a sync, in milliseconds. */
+static void dawdle(void) {
+    struct stat slow;
+    if (fstatat(faults, "slow", &slow, 0) == 0) usleep(slow.st_size * 1000);
+}
+
 static int fail(int error) {
     errno = error;
     return -1;
@@ -53,6 +59,7 @@ int fdatasync(int fd) {
     struct stat before;
     char name[64];
     fstat(fd, &before);
+    dawdle();
     if (on("hang")) record("hanging", 0);
     while (on("hang")) usleep(1000);
     if (on("failed-sync")) return fail(EIO);
@@ -67,6 +74,7 @@ int fdatasync(int fd) {
 int fsync(int fd) {
     static int count;
     char name[64];
+    dawdle();
     if (on("skip-directory-sync")) return 0;
     if (faccessat(fd, "appendonly.aof.lock", F_OK, 0) != 0) return syscall(SYS_fsync, fd);
     snprintf(name, sizeof name, "names.%d.%d", getpid(), count++);
