@@ -277,3 +277,24 @@ fn switching_the_aof_off_cancels_a_rewrite_that_has_not_begun() {
     wait_for_rewrite(&server);
     assert_eq!(server.number("aof_rewrites"), 0);
 }
+
+#[test]
+fn a_start_removes_the_file_of_an_interrupted_full_sync() {
+    let primary = appending(&["--rdb-key-save-delay", "100000", "--repl-diskless-sync-delay", "0"]);
+    primary.ok(&["DEBUG", "POPULATE", "1000"]);
+    let mut replica = appending(&["--repl-diskless-load", "disabled"]);
+    // An empty replica needs no file.
+    replica.ok(&["SET", "old", "v"]);
+    replica.ok(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()]);
+    let folder = replica.folder.path().to_owned();
+    let has_leftover = || {
+        let mut names = fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+        names.any(|name| name.starts_with("temp-") && name.ends_with(".rdb"))
+    };
+    wait_until(PATIENCE, has_leftover);
+    // Another server in the same folder leaves the file of a running transfer alone.
+    let neighbour = ours(&["--dir", folder.to_str().unwrap(), "--dbfilename", "other.rdb"]);
+    assert!(has_leftover() && !neighbour.log().contains("left behind"));
+    crash(&mut replica);
+    assert!(!has_leftover(), "{}", replica.log());
+}

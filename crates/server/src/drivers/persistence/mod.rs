@@ -8,6 +8,7 @@ pub mod saving;
 use crate::dispatch::Membership;
 use crate::dispatch::dataset::data_path;
 use crate::os::freer::Freer;
+use crate::os::log::log;
 use crate::os::worker::LoopHandle;
 use appending::Appending;
 use datafiles::disk::RealDisk;
@@ -42,6 +43,13 @@ pub fn find_data(engine: &Engine) -> Option<PathBuf> {
     [data_path(engine), aof.manifest(), aof.single_file()].into_iter().find(|path| RealDisk.stat(path).is_ok())
 }
 
+/// Removes the temporary snapshots of runs that have crashed.
+fn remove_leftovers(engine: &Engine) {
+    for path in datafiles::leftovers::remove_all(engine.config().dir.get().as_ref(), &engine.config().dbfilename.0) {
+        log!(Notice, "Removed {}, which an interrupted save or full sync had left behind", path.display());
+    }
+}
+
 /// The I/O of the data files.
 pub struct Persistence {
     /// Loading at startup.
@@ -64,6 +72,9 @@ impl Persistence {
 
     /// Begins to load the data files at startup, if there are any. See [`aof::RecoverOptions::cuts_to_mark`].
     pub fn begin_load(&mut self, engine: &mut Engine, membership: &mut Membership, cuts_to_mark: bool) {
+        if !engine.config().sentinel {
+            remove_leftovers(engine);
+        }
         self.loading.begin(engine, membership, &self.appending.directory, cuts_to_mark);
     }
 

@@ -330,6 +330,7 @@ fn save_snapshot(snapshot: Snapshot, options: &SaveOptions, path: &Path, tempora
     }
     let replacement =
         files::Replacement::begin(path, temporary.to_owned()).map_err(|e| format!("{}: {e}", temporary.display()))?;
+    let _lock = datafiles::leftovers::protect(temporary);
     write_snapshot(
         snapshot,
         &mut BackgroundFile(Appender::new(replacement.file().clone(), options.syncs_incrementally)),

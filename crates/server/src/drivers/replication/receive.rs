@@ -286,6 +286,7 @@ struct TemporaryFile {
     file: Appender,
     path: PathBuf,
     handed_over: bool,
+    _lock: Option<persist::disk::Handle>,
 }
 
 impl TemporaryFile {
@@ -295,7 +296,12 @@ impl TemporaryFile {
         let file = RealDisk.open(&path, Mode::CreatePrivate).map_err(|e| {
             format!("Opening the temp file needed for MASTER <-> REPLICA synchronization, {}: {e}", path.display())
         })?;
-        Ok(Self { file: Appender::new(file, true), path, handed_over: false })
+        Ok(Self {
+            file: Appender::new(file, true),
+            _lock: datafiles::leftovers::protect(&path),
+            path,
+            handed_over: false,
+        })
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {

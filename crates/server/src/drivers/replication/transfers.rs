@@ -445,8 +445,7 @@ fn send_file(
     sending: &dyn Fn(),
 ) -> Result<(), TransferError> {
     let text = |error: std::io::Error| TransferError::Failed(format!("temporary file {}: {error}", path.display()));
-    write_file(snapshot, options, path).map_err(TransferError::NoFile)?;
-    let file = RealDisk.open(path, Mode::Read).map_err(text)?;
+    let file = write_file(snapshot, options, path).map_err(TransferError::NoFile)?;
     let len = file.stat().map_err(text)?.len;
     let mut file = Cursor::new(file);
     sending();
@@ -461,8 +460,9 @@ fn send_file(
     }
 }
 
-/// Writes a snapshot to a new file that only its owner may read.
-fn write_file(snapshot: Snapshot, options: &SaveOptions, path: &Path) -> Result<(), String> {
+/// Writes a snapshot to a new file that only its owner may read, and returns the file.
+fn write_file(snapshot: Snapshot, options: &SaveOptions, path: &Path) -> Result<persist::disk::Handle, String> {
     let file = RealDisk.open(path, Mode::CreatePrivate).map_err(|e| format!("{}: {e}", path.display()))?;
-    write_snapshot(snapshot, &mut BackgroundFile(Appender::new(file, options.syncs_incrementally)), options)
+    write_snapshot(snapshot, &mut BackgroundFile(Appender::new(file.clone(), options.syncs_incrementally)), options)?;
+    Ok(file)
 }
