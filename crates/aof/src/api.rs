@@ -1,7 +1,8 @@
 //! Everything that goes into [`Aof`](crate::Aof) and comes out of it.
 
 use crate::error::AofError;
-use crate::record::Position;
+use crate::record::{Checksum, Position};
+use crate::scrub::Scrub;
 use crate::tail::Tail;
 use persist::disk::Handle;
 use std::path::PathBuf;
@@ -96,6 +97,8 @@ pub enum Action {
     },
     /// Drop the snapshot, or stop writing it.
     CancelBase,
+    /// Run this slowly on a thread of its own, and report to [`Aof::scrub_ended`](crate::Aof::scrub_ended).
+    Scrub(Scrub),
     /// Drop these handles off the event loop: the last close of a large unlinked file is slow.
     Close(Vec<Handle>),
     /// Write a line to the log.
@@ -118,6 +121,10 @@ pub(crate) enum Work {
     Sync,
     /// Check that the files are still in the directory, and that the incremental one still has this many bytes.
     Verify(u64),
+    /// List the files for a scrub. The incremental one has this length and checksum.
+    PlanScrub(u64, Checksum),
+    /// Remove the stored [`Doubt`](crate::Doubt).
+    EndDoubt,
     /// Create the files of a rewrite.
     Prepare {
         increment: Increment,
@@ -169,6 +176,7 @@ impl Outcome {
 pub(crate) enum Done {
     Nothing,
     Synced,
+    Planned(Scrub),
     Prepared { base: Handle, tail: Option<Tail> },
     Installed { base_bytes: u64, cleanup: Result<(), AofError> },
 }

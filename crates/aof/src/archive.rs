@@ -46,7 +46,7 @@ impl Stretch {
                 let end = at + len - MARK_END_BYTES;
                 let (mut checksum, start) = std::mem::replace(&mut summed, (expected, end));
                 checksum.add(&bytes[start..end]);
-                (checksum == expected || start == 0 && breaks(Mutant::QuorumServesUncheckedBytes)).then_some(())?;
+                (checksum == expected || breaks(Mutant::QuorumServesUncheckedBytes)).then_some(())?;
                 stream.extend_from_slice(&bytes[at.checked_sub(mark.len as usize)?..at]);
                 (stream.len() <= at && self.offsets.start + stream.len() as u64 == mark.offset).then_some(())?;
             }

@@ -8,9 +8,11 @@
 //! a file that it no longer needs is removed.
 
 use crate::api::{Done, Increment, Job, Keep, Outcome, Work};
+use crate::doubt;
 use crate::error::{AofError, Operation};
 use crate::manifest::{Entry, Manifest};
 use crate::record::{Checksum, Position};
+use crate::scrub::Scrub;
 use crate::tail::Tail;
 use persist::disk::{Disk, Handle, Mode, found, parent};
 use repl::mutants::{Mutant, breaks};
@@ -163,6 +165,15 @@ impl Directory {
         Ok(())
     }
 
+    /// Forgets the manifest, so that the next [`Directory::attach`] reads the directory again. Returns the lock.
+    pub(crate) fn detach(&mut self) -> Result<Handle, AofError> {
+        (self.manifest, self.increment) = (Manifest::default(), None);
+        match self.lock.take() {
+            Some(lock) => Ok(lock),
+            None => self.location.lock(self.disk(), self.requires_lock),
+        }
+    }
+
     /// Replaces the manifest with a copy of itself. Where the rename is refused, no rewrite could ever commit. Other errors may pass, and
     /// do not count: a server whose disk is full still serves its data.
     fn check_replaceable(&self) -> Result<(), AofError> {
@@ -181,6 +192,8 @@ impl Directory {
         let result = match job.0 {
             Work::Sync => self.sync_increment().map(|()| Done::Synced),
             Work::Verify(len) => self.verify().and_then(|()| self.verify_lengths(len)).map(|()| Done::Nothing),
+            Work::PlanScrub(len, checksum) => Ok(Done::Planned(Scrub::of(self, len, checksum))),
+            Work::EndDoubt => doubt::remove(self).map(|()| Done::Nothing),
             Work::Prepare { increment, rdb, position } => {
                 self.prepare(increment, rdb, position).map(|(base, tail)| Done::Prepared { base, tail })
             }

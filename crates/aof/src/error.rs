@@ -53,6 +53,8 @@ pub enum Damage {
         /// The checksum of the bytes.
         got: u32,
     },
+    /// The file as a whole does not match its checksum.
+    Changed,
     /// The RDB part cannot be loaded.
     Preamble(Box<RdbError>),
     /// A command is well-formed, but this server cannot run it.
@@ -114,6 +116,11 @@ impl AofError {
         matches!(self, Self::Disk { error, .. } if matches!(error.kind(), StorageFull | QuotaExceeded))
     }
 
+    /// Whether an append has found no space. It has left the file as it was.
+    pub(crate) fn is_append_without_space(&self) -> bool {
+        matches!(self, Self::Disk { operation: Operation::Write, .. }) && self.is_disk_full()
+    }
+
     /// Whether bytes that were written earlier may be missing from the disk.
     pub(crate) fn loses_data(&self) -> bool {
         matches!(self, Self::Disk { operation: Operation::Sync, .. } | Self::Gone(_) | Self::Thread)
@@ -170,6 +177,7 @@ impl fmt::Display for AofError {
                         f,
                         "Bad file format {place}: expected checksum {expected:08x}, got {got:08x} (if you edited the file, delete the next #POS line)"
                     ),
+                    Damage::Changed => write!(f, "{} does not match its checksum", path.display()),
                     Damage::Preamble(error) => write!(f, "Error reading the RDB base file {} {error}", path.display()),
                     Damage::Refused(Refusal::UnknownCommand(name)) => {
                         write!(f, "Unknown command '{}' {place}", name.escape_ascii())

@@ -1,4 +1,4 @@
-//! The entry point of the fuzz target `aof`: any bytes as a manifest, and as a file of commands and annotations.
+//! The entry point of the fuzz target `aof`: any bytes as a manifest, as a doubt, and as a file of commands and annotations.
 
 use crate::record::{self, Checksum, Record};
 use crate::{AofError, Archive, End, Manifest, ManifestFault, Preamble, Refusal, Replay, Scan, read_file};
@@ -98,7 +98,11 @@ pub fn fuzz_aof(data: &[u8]) {
         },
         Err((_, fault)) => assert!(!fault.to_string().is_empty()),
     }
+    let doubt = crate::Doubt::from_file(data);
+    assert!(doubt == crate::Doubt::END || doubt.to_file().as_bytes() == data);
     for bytes in [data, &with_valid_marks(data)] {
+        let last = crate::damage::last_whole_append(&file_of(bytes)).expect("the bytes are in memory");
+        assert!(last.is_none_or(|last| bytes[..last.end as usize].ends_with(b"\r\n")));
         let (intact, commands) = match read_bytes(bytes) {
             Ok((scan, commands)) => (scan.intact, Some(commands)),
             Err(AofError::Damaged { intact, .. }) => (intact, None),

@@ -16,7 +16,9 @@
 
 mod api;
 mod archive;
+mod damage;
 mod directory;
+mod doubt;
 mod error;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
@@ -27,16 +29,20 @@ mod record;
 mod recovery;
 mod retention;
 mod rewrite;
+mod scrub;
 mod tail;
 mod writer;
 
 pub use api::{Action, CommitSeq, Context, Fsync, Job, Outcome, Settings, Stats, Verdict};
 pub use archive::Archive;
+pub use damage::{Claim, ClaimedEnd, is_damage, is_damaged_rdb, last_good_mark, set_aside};
 pub use directory::{Directory, Location};
+pub use doubt::Doubt;
 pub use error::{AofError, Damage, Operation};
 pub use group_commit::GroupCommit;
 pub use manifest::{Entry, Manifest, ManifestFault};
 pub use reader::{End, Preamble, Refusal, Replay, Scan, has_preamble, read_file};
 pub use record::{Position, crc32c, timestamp};
 pub use recovery::{Cut, Found, Opened, RecoverOptions, create, cut, open_listed, recover};
+pub use scrub::Scrub;
 pub use writer::Aof;

@@ -71,6 +71,8 @@ pub enum ManifestFault {
     OutOfOrder(String),
     /// This file's type is not `b`, `i` or `h`.
     UnknownType(String),
+    /// The manifest of a member of a commit quorum leaves a file out, or its files do not join.
+    Gap,
 }
 
 impl fmt::Display for ManifestFault {
@@ -86,6 +88,7 @@ impl fmt::Display for ManifestFault {
             Self::SecondBase(name) => write!(f, "Found duplicate base file information: {name:?}"),
             Self::OutOfOrder(name) => write!(f, "Found a non-monotonic sequence number: {name:?}"),
             Self::UnknownType(name) => write!(f, "Unknown AOF file type: {name:?}"),
+            Self::Gap => f.write_str("The listed files do not hold the whole history of this voter"),
         }
     }
 }

@@ -5,7 +5,7 @@
 
 use crate::archive::{Archive, STRETCH_BYTES};
 use crate::error::{AofError, Damage, Operation};
-use crate::record::{self, Checksum, MARK_END_BYTES, Mark, Position, Record, unexpected};
+use crate::record::{self, Checksum, MARK_END_BYTES, Mark, NO_POSITION, Position, Record, unexpected};
 use persist::RdbError;
 use persist::disk::{Cursor, Handle};
 use repl::ReplicationId;
@@ -54,6 +54,8 @@ pub trait Replay {
     }
     /// A valid position mark was read: Rekindle copied the following commands from a replication stream.
     fn mark(&mut self) {}
+    /// The first `len` bytes of the file end in a valid position mark, outside any transaction.
+    fn marked_up_to(&mut self, _len: u64) {}
     /// The replica that wrote the file has skipped one of the following writes, because it failed.
     fn skips(&mut self) {}
     /// The reader has passed this many more bytes of commands.
@@ -88,8 +90,10 @@ pub(crate) enum LastMark {
     Absent,
     /// It is valid, lies in no transaction, and ends at this byte.
     EndsAt(u64),
-    /// It is invalid or gives the position up, so the commands after it are not the rest of an interrupted append.
+    /// It gives the position up, so the commands after it are not the rest of an interrupted append.
     Void,
+    /// It is malformed, or does not match the bytes before it.
+    Invalid,
 }
 
 /// The result of reading a file.
@@ -259,7 +263,8 @@ impl Reader<'_> {
                         *start += len as u64;
                     }
                 }
-                Record::Mark(None) => self.discard_marks(),
+                Record::Mark(None) if bytes[at..at + len] == *NO_POSITION => self.discard_marks(LastMark::Void),
+                Record::Mark(None) => self.discard_marks(LastMark::Invalid),
                 Record::Mark(Some((mark, expected))) => {
                     self.scan.checksum.add(&bytes[summed..at + len - MARK_END_BYTES]);
                     let actual = self.scan.checksum;
@@ -327,7 +332,7 @@ impl Reader<'_> {
             return Err(AofError::Damaged { path: self.path.to_owned(), offset, intact, damage });
         }
         let (true, Some(start), Some(id)) = (is_valid, start, mark.id.or(self.id)) else {
-            self.discard_marks();
+            self.discard_marks(LastMark::Invalid);
             return Ok(());
         };
         self.id = Some(id);
@@ -336,6 +341,7 @@ impl Reader<'_> {
         self.scan.trail = Trail::Known(Position { id, offset: mark.offset }, self.db);
         if !self.transaction.contains(&place.start) {
             self.scan.last_mark = LastMark::EndsAt(place.end);
+            self.replay.marked_up_to(place.end);
         }
         // A stretch must begin where the checksum is known. Before the first mark that can be gigabytes away.
         let (anchor, before) = std::mem::replace(&mut self.anchor, (place.end, self.scan.checksum));
@@ -353,11 +359,11 @@ impl Reader<'_> {
         }
     }
 
-    fn discard_marks(&mut self) {
+    fn discard_marks(&mut self, last_mark: LastMark) {
         self.scan.trail = Trail::Unknown;
         self.id = None;
         self.segment = None;
-        self.scan.last_mark = LastMark::Void;
+        self.scan.last_mark = last_mark;
         self.archive.clear();
     }
 

@@ -7,14 +7,16 @@
 
 use crate::api::Increment;
 use crate::archive::Archive;
+use crate::damage::{self, Claim, ClaimedEnd, Marks};
 use crate::directory::Directory;
+use crate::doubt::{self, Doubt};
 use crate::error::{AofError, Damage, Operation};
 use crate::manifest::{Entry, Manifest};
-use crate::reader::{End, LastMark, Preamble, Refusal, Replay, Trail, has_preamble, read_file};
+use crate::reader::{End, LastMark, Replay, Trail, has_preamble, read_file};
 use crate::record::{Position, unexpected};
 use crate::tail::Tail;
+use persist::SinkError;
 use persist::disk::{Appender, Cursor, Disk, Handle, Mode, parent};
-use persist::{RdbError, SinkError};
 use repl::mutants::{Mutant, breaks};
 use std::path::{Path, PathBuf};
 
@@ -23,9 +25,9 @@ use std::path::{Path, PathBuf};
 pub struct RecoverOptions {
     /// `aof-load-truncated`.
     pub cuts_torn_end: bool,
-    /// Cut off what follows the last position mark, so that the data keeps a position, whatever `cuts_torn_end` says. This is for
-    /// files that a voter wrote last: it has acknowledged none of that, while a server without replicas writes no marks at all.
-    pub cuts_to_mark: bool,
+    /// The last run was a member of a commit quorum, so the marks are verified before any command runs. Under [`ClaimedEnd::LastMark`], what
+    /// follows the last good mark is cut off, whatever `cuts_torn_end` says, so that the data keeps a position.
+    pub claim: Option<Claim>,
     /// `repl-backlog-size`, bytes.
     pub backlog_bytes: u64,
     /// `repl-backlog-disk`: index the history files too.
@@ -43,7 +45,7 @@ pub struct Cut {
     pub bytes: u64,
     /// The file that holds those bytes now.
     pub copy: PathBuf,
-    /// [`RecoverOptions::cuts_to_mark`] asked for the cut, so it may have removed whole commands.
+    /// [`RecoverOptions::claim`] asked for the cut, so it may have removed whole commands.
     pub is_to_mark: bool,
 }
 
@@ -56,6 +58,8 @@ pub struct Opened {
     pub backlog: Vec<u8>,
     /// The torn end that was removed.
     pub cut: Option<Cut>,
+    /// What the data may lack of all that a voter has acknowledged.
+    pub doubt: Doubt,
     pub(crate) tail: Tail,
     pub(crate) archive: Archive,
     /// The size of the files before the tail, bytes.
@@ -179,6 +183,10 @@ pub fn recover(
     options: RecoverOptions,
     replay: &mut dyn Replay,
 ) -> Result<Opened, AofError> {
+    if let Some(claim) = options.claim {
+        damage::check_manifest(directory, claim)?;
+    }
+    let cuts_to_mark = options.claim.is_some_and(|claim| claim.end == ClaimedEnd::LastMark);
     let manifest = directory.manifest().clone();
     let files = open_listed(directory.disk(), &directory.location().dir, &manifest)?;
     let mut archive = if options.reads_history { index_history(directory) } else { Archive::default() };
@@ -190,8 +198,13 @@ pub fn recover(
     for (index, (entry, (path, file))) in manifest.files().zip(&files).enumerate() {
         let is_base = manifest.base.as_ref() == Some(entry);
         is_disjointed |= !is_base && entry.position.is_some() && entry.position != joint;
-        if options.cuts_to_mark && !is_base && index + 1 == files.len() && !is_disjointed {
-            torn = cut_to_mark(directory.disk(), path, file, position.is_some())?;
+        if is_disjointed && options.claim.is_some_and(|claim| claim.end != ClaimedEnd::Unknown) {
+            return Err(damage::gap_in_manifest(directory));
+        }
+        if cuts_to_mark && !is_base && index + 1 == files.len() {
+            torn = cut_to_mark(directory, path, file, position.is_some())?;
+        } else if options.claim.is_some() && !is_base {
+            Marks::default().verify(file, path)?;
         }
         let scan = read_file(file, path, replay, &mut archive)?;
         if scan.end != End::Whole {
@@ -210,8 +223,7 @@ pub fn recover(
             joint = scan.preamble.map_or(entry.position, |preamble| preamble.position);
             // The crash may have come before the first mark of the next file was written.
             let is_all_snapshot = scan.preamble.is_none_or(|preamble| preamble.len == scan.intact);
-            position =
-                joint.zip(replay.base_db()).filter(|_| options.cuts_to_mark && is_all_snapshot && torn.is_none());
+            position = joint.zip(replay.base_db()).filter(|_| cuts_to_mark && is_all_snapshot && torn.is_none());
         } else {
             match scan.trail {
                 Trail::Unchanged => {}
@@ -250,11 +262,16 @@ pub fn recover(
     if position.is_none() {
         archive.clear();
     }
+    let stored_offset = options.claim.filter(|_| cuts_to_mark).map_or(0, |claim| claim.stored_offset);
+    if position.is_some_and(|(at, _)| at.offset < stored_offset) {
+        doubt::add(directory, Doubt::END)?;
+    }
     let backlog = read_backlog(directory.disk(), &mut archive, options.backlog_bytes).unwrap_or_default();
     Ok(Opened {
         position,
         backlog,
         cut: torn,
+        doubt: doubt::read(directory)?,
         closed_bytes: bytes - tail.len(),
         base_bytes,
         tail,
@@ -263,32 +280,28 @@ pub fn recover(
     })
 }
 
-/// Reads a file for its marks alone.
-struct Skip;
-
-impl Replay for Skip {
-    fn preamble(&mut self, _: Cursor) -> Result<Preamble, Box<RdbError>> {
-        Ok(Preamble { len: 0, position: None })
-    }
-
-    fn commands(&mut self, _: usize, _: &[resp::Args]) -> Result<(), (usize, Refusal)> {
-        Ok(())
-    }
-}
-
-/// Cuts off what an interrupted append has left after the last mark. `has_start`: the files before this one prove a position.
-fn cut_to_mark(disk: &dyn Disk, path: &Path, file: &Handle, has_start: bool) -> Result<Option<Cut>, AofError> {
-    if has_preamble(file) {
-        return Ok(None);
-    }
-    let scan = read_file(file, path, &mut Skip, &mut Archive::default())?;
-    let len = match scan.last_mark {
-        LastMark::EndsAt(len) => len,
-        LastMark::Absent if has_start => 0,
-        LastMark::Absent | LastMark::Void => return Ok(None),
+/// Cuts off what an interrupted or damaged append has left after the last mark, and stores that the end is in doubt. `has_start`: the files
+/// before this one prove a position.
+fn cut_to_mark(directory: &Directory, path: &Path, file: &Handle, has_start: bool) -> Result<Option<Cut>, AofError> {
+    let mut marks = Marks::default();
+    let verdict = marks.verify(file, path);
+    let good_len = marks.end.or(has_start.then_some(0));
+    let len = match (verdict, good_len) {
+        (Ok(scan), Some(len)) if scan.last_mark != LastMark::Void && (len < scan.intact || scan.end != End::Whole) => {
+            len
+        }
+        (Ok(_), _) => return Ok(None),
+        (Err(error @ AofError::Damaged { .. }), Some(len)) => {
+            let last = damage::last_whole_append(file).map_err(Operation::Read.on(path))?;
+            if last.is_some_and(|last| last.end > len) {
+                return Err(error);
+            }
+            len
+        }
+        (Err(error), _) => return Err(error),
     };
-    let has_rest = len < scan.intact || scan.end != End::Whole;
-    has_rest.then(|| cut(disk, path, len).map(|cut| Cut { is_to_mark: true, ..cut })).transpose()
+    doubt::add(directory, Doubt::END)?;
+    Ok(Some(Cut { is_to_mark: true, ..cut(directory.disk(), path, len)? }))
 }
 
 fn read_backlog(disk: &dyn Disk, archive: &mut Archive, bytes: u64) -> Option<Vec<u8>> {
@@ -311,7 +324,7 @@ fn index_history(directory: &Directory) -> Archive {
             .disk()
             .open(&path, Mode::Read)
             .ok()
-            .and_then(|file| read_file(&file, &path, &mut Skip, &mut archive).ok());
+            .and_then(|file| read_file(&file, &path, &mut Marks::default(), &mut archive).ok());
         if !scan.is_some_and(|scan| matches!(scan.trail, Trail::Known(end, _) if Some(end) == pair[1].position)) {
             archive.clear();
         }
@@ -335,6 +348,7 @@ pub fn create(
         position: None,
         backlog: Vec::new(),
         cut: None,
+        doubt: doubt::read(directory)?,
         tail,
         archive: Archive::default(),
         closed_bytes,

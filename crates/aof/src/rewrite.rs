@@ -53,6 +53,10 @@ pub(crate) struct Rewrites {
 }
 
 impl Rewrites {
+    pub(crate) fn number(&self) -> u64 {
+        self.number
+    }
+
     pub(crate) fn is_running(&self) -> bool {
         self.stage.is_some()
     }

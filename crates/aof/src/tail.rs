@@ -61,6 +61,10 @@ impl Tail {
         self.end.len
     }
 
+    pub(crate) fn checksum(&self) -> Checksum {
+        self.end.checksum
+    }
+
     pub(crate) fn marked(&self) -> Option<Position> {
         self.end.marked
     }

@@ -18,6 +18,7 @@ use crate::record::Position;
 use crate::recovery::Opened;
 use crate::retention::Retention;
 use crate::rewrite::Rewrites;
+use crate::scrub::Schedule;
 use crate::tail::{Batch, Tail};
 use repl::mutants::{Mutant, breaks};
 use repl::{AofReader, Level, Node};
@@ -32,6 +33,10 @@ const UNSYNCED_MS_MAX: i64 = 2000;
 const RETRY_MS: i64 = 100;
 /// A replica's stream continues while its disk is full. Beyond this many unwritten bytes it waits for a new base instead.
 const UNWRITTEN_BYTES_MAX: u64 = 64 << 20;
+/// A member's disk hangs when one job has run for this long, milliseconds. The longest job has nine syncs.
+const HANG_MS: i64 = 10_000;
+/// A longer time between two rounds was spent in a slow command, while the job's outcome may have been waiting.
+const ROUND_MS_MAX: i64 = 1000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum State {
@@ -53,12 +58,26 @@ pub(crate) struct Point {
 /// The job that is running.
 #[derive(Clone, Copy, Debug)]
 struct Running {
+    /// How long the server has waited for it, and when that was last counted.
+    waited_ms: i64,
+    counted_ms: i64,
+    /// It has run for [`HANG_MS`].
+    hangs: bool,
     /// What is durable if the job syncs.
     covers: Point,
     /// When the first change arrived that the job does not cover.
     uncovered_since_ms: Option<i64>,
     /// The files that it works on were given up meanwhile.
     is_stale: bool,
+}
+
+/// What the directory has of a [`Doubt`](crate::Doubt).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum StoredDoubt {
+    #[default]
+    Absent,
+    Needed,
+    Outdated,
 }
 
 /// The append-only file of a running server.
@@ -78,6 +97,10 @@ pub struct Aof {
     /// Files may be waiting for removal, or the directory for its release.
     pub(crate) needs_cleanup: bool,
     running: Option<Running>,
+    /// The synced offset of the listed files, while they fail only for lack of space.
+    full_at: Option<u64>,
+    doubt: StoredDoubt,
+    scrubs: Schedule,
     /// Unwritten commands that are not in the stream, each with the offset where it ran.
     local: Vec<(u64, Vec<u8>)>,
     /// [`Node::gaps`] at the last call.
@@ -102,7 +125,7 @@ pub struct Aof {
 impl Aof {
     /// Continues the files that the server loaded at startup. `node` has restored their position already.
     pub fn resume(opened: Opened, settings: Settings, node: &mut Node, context: &Context) -> Self {
-        let Opened { mut tail, archive, closed_bytes, base_bytes, is_disjointed, .. } = opened;
+        let Opened { mut tail, archive, closed_bytes, base_bytes, is_disjointed, doubt, .. } = opened;
         node.set_aof_reader(Some(AofReader::default()));
         tail.select_first(context.stream_db);
         let point = Point { seq: CommitSeq::default(), offset: node.offset() };
@@ -115,6 +138,7 @@ impl Aof {
             closed_bytes,
             stats,
             needs_cleanup: true,
+            doubt: if doubt.is_none() { StoredDoubt::Absent } else { StoredDoubt::Needed },
             gaps: node.gaps(),
             seen: point,
             written: point,
@@ -172,8 +196,10 @@ impl Aof {
         let has_gap = std::mem::replace(&mut self.gaps, node.gaps()) != node.gaps();
         if self.state != State::Off && (has_gap || node.lineage().is_missing() && self.follows_log()) {
             self.refuse_waiting();
+            self.full_at = None;
             self.start_over();
         }
+        self.watch_job(context);
         if !self.follows_log() {
             self.skip_to_end();
         }
@@ -183,13 +209,20 @@ impl Aof {
             self.append(node, context, false);
         }
         if self.state != State::Off && !self.settings.enabled && (!self.is_healthy() || self.synced == self.seen) {
-            self.failure = None;
+            (self.failure, self.full_at) = (None, None);
             self.enter(State::Off);
         }
         if self.running.is_none()
             && let Some(work) = self.next_job(node, context)
         {
-            self.running = Some(Running { covers: self.written, uncovered_since_ms: None, is_stale: false });
+            self.running = Some(Running {
+                waited_ms: 0,
+                counted_ms: context.now_ms,
+                hangs: false,
+                covers: self.written,
+                uncovered_since_ms: None,
+                is_stale: false,
+            });
             self.actions.push_back(Action::Run(Job(work)));
         }
         self.release_replies(context);
@@ -207,10 +240,13 @@ impl Aof {
         if !outcome.removed.is_empty() {
             self.actions.push_back(Action::Close(outcome.removed));
         }
-        if running.is_stale {
-            return;
+        if running.hangs {
+            self.log(Level::Notice, format!("The disk answers again, after {} ms", running.waited_ms));
         }
         match outcome.result {
+            // A scrub of files that were given up still has to end.
+            Ok(Done::Planned(scrub)) => return self.actions.push_back(Action::Scrub(scrub)),
+            _ if running.is_stale => return,
             Ok(Done::Nothing) => return,
             Ok(Done::Synced) => self.stats.fsyncs += 1,
             Ok(Done::Prepared { base, tail }) => self.prepared(base, tail),
@@ -225,6 +261,45 @@ impl Aof {
         self.synced = running.covers;
         self.unsynced_since_ms = running.uncovered_since_ms;
         self.release_replies(context);
+    }
+
+    fn watch_job(&mut self, context: &Context) {
+        let Some(running) = &mut self.running else { return };
+        running.waited_ms += (context.now_ms - running.counted_ms).clamp(0, ROUND_MS_MAX);
+        running.counted_ms = context.now_ms;
+        if running.waited_ms >= HANG_MS
+            && !running.hangs
+            && self.retention.is_in_quorum
+            && !breaks(Mutant::QuorumHungDiskCounts)
+        {
+            running.hangs = true;
+            let text =
+                format!("The disk has not answered for {HANG_MS} ms, so this server counts for no write until it does");
+            self.log(Level::Warning, text);
+        }
+    }
+
+    /// Takes the result of [`Action::Scrub`], and returns whether the present files are damaged. A rewrite then replaces them.
+    pub fn scrub_ended(&mut self, result: Result<(), AofError>, context: &Context) -> bool {
+        let is_current = self.scrubs.end(context.now_ms, self.rewrites.number()) && self.state == State::On;
+        let Some(error) = result.err().filter(|_| is_current) else { return false };
+        let text = format!("The append only file is damaged, and is rewritten from memory. Check the disk: {error}");
+        self.log(Level::Warning, text);
+        self.request_rewrite();
+        true
+    }
+
+    /// A reader has met damage, so the next scrub does not wait for its time.
+    pub fn scrub_soon(&mut self) {
+        self.scrubs.hurry();
+    }
+
+    /// The files lack nothing that the server has acknowledged, so a stored [`Doubt`](crate::Doubt) is removed.
+    #[inline]
+    pub fn end_doubt(&mut self) {
+        if self.doubt == StoredDoubt::Needed {
+            self.doubt = StoredDoubt::Outdated;
+        }
     }
 
     /// Whether a job's error makes the current files unusable. A failed sync does, because the kernel may have dropped the pages.
@@ -284,6 +359,17 @@ impl Aof {
     /// Whether the files are complete and take writes.
     pub fn is_healthy(&self) -> bool {
         self.state == State::On && self.failure.is_none()
+    }
+
+    /// Whether the disk of a member of a commit quorum has stopped answering.
+    #[inline]
+    pub fn hangs(&self) -> bool {
+        self.running.is_some_and(|running| running.hangs)
+    }
+
+    /// The offset that a restart would find, if nothing but a lack of space keeps the files from growing.
+    pub fn offset_on_full_disk(&self, node: &Node) -> Option<u64> {
+        self.full_at.filter(|_| self.gaps == node.gaps())
     }
 
     /// Why writes must be refused.
@@ -368,7 +454,16 @@ impl Aof {
         if self.state != State::On {
             return None;
         }
+        if self.doubt == StoredDoubt::Outdated {
+            self.doubt = StoredDoubt::Absent;
+            return Some(Work::EndDoubt);
+        }
         if context.now_ms >= self.next_verify_ms {
+            if let Some(tail) = self.tail.as_ref().filter(|_| self.retention.is_in_quorum && !self.is_rewriting())
+                && self.scrubs.begin(context.now_ms, self.rewrites.number())
+            {
+                return Some(Work::PlanScrub(tail.len(), tail.checksum()));
+            }
             self.next_verify_ms = context.now_ms + PERIOD_MS;
             return Some(Work::Verify(self.tail.as_ref().map_or(0, Tail::len)));
         }
@@ -528,6 +623,8 @@ impl Aof {
     }
 
     fn fail(&mut self, error: AofError) {
+        let lacks_only_space = error.is_append_without_space() && (self.failure.is_none() || self.full_at.is_some());
+        self.full_at = lacks_only_space.then_some(self.synced.offset);
         if self.failure.is_none() {
             self.log(
                 Level::Warning,
@@ -539,6 +636,7 @@ impl Aof {
     }
 
     pub(crate) fn end_failure(&mut self) {
+        self.full_at = None;
         if self.failure.take().is_some() {
             self.log(Level::Notice, "AOF write error looks solved, Redis can write again.".into());
         }

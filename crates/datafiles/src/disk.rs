@@ -4,10 +4,11 @@
 //! permissions, the log file, the pid file and the kernel's files under `/proc`.
 
 use persist::disk::{Contents, Disk, File, Handle, Mode, Stat, found};
-use rustix::fs::{Access, FallocateFlags, StatVfsMountFlags};
+use rustix::fs::{Access, Advice, FallocateFlags, StatVfsMountFlags};
 use std::ffi::OsString;
 use std::fs::{self, OpenOptions, Permissions};
 use std::io::{self, Read, Write};
+use std::num::NonZeroU64;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::Path;
 use std::sync::Arc;
@@ -52,6 +53,11 @@ impl File for RealFile {
 
     fn discard(&self, len: u64) -> io::Result<()> {
         Ok(rustix::fs::fallocate(&self.0, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, 0, len)?)
+    }
+
+    fn uncache(&self, bytes: std::ops::Range<u64>) {
+        // This is only advice, and a read from the cache is still right.
+        _ = rustix::fs::fadvise(&self.0, bytes.start, NonZeroU64::new(bytes.end - bytes.start), Advice::DontNeed);
     }
 
     fn stat(&self) -> io::Result<Stat> {

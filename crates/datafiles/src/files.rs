@@ -162,6 +162,17 @@ fn rename_over(new: &Path, old: &Path, contents: Contents) -> io::Result<()> {
     RealDisk.rename(new, old)
 }
 
+/// Durably renames a file to the first free name `PATH.aside-N`, and returns that name.
+///
+/// # Errors
+/// The operating system's error.
+pub fn set_aside(path: &Path) -> io::Result<PathBuf> {
+    let mut names = (1u64..).map(|number| PathBuf::from(format!("{}.aside-{number}", path.display())));
+    let name = names.find(|name| RealDisk.stat(name).is_err()).expect("a directory is finite");
+    RealDisk.rename(path, &name)?;
+    RealDisk.sync_dir(parent(path)).map(|()| name)
+}
+
 /// Writes a text file atomically. It is on disk when this returns.
 ///
 /// # Errors

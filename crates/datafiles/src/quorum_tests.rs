@@ -2,7 +2,7 @@
 
 use crate::disk::RealDisk;
 use crate::replay::{Base, Rebuild, load_rdb};
-use aof::{Directory, Location, RecoverOptions};
+use aof::{Claim, ClaimedEnd, Directory, Location, RecoverOptions};
 use engine::engine::replay::Replayer;
 use engine::rdb::{LoadOptions, Position};
 use options::Config;
@@ -71,7 +71,8 @@ fn a_base_before_an_increment_without_marks_gives_a_voter_its_position_and_recor
             let mut directory = Directory::new(Arc::new(RealDisk), Location { dir: folder.clone(), stem: "a".into() });
             directory.find().unwrap();
             let mut rebuild = Rebuild::new(&Config::default(), 3000, &|_| {});
-            let options = RecoverOptions { cuts_torn_end: false, cuts_to_mark, backlog_bytes: 0, reads_history: false };
+            let claim = cuts_to_mark.then_some(Claim { end: ClaimedEnd::LastMark, ..Claim::default() });
+            let options = RecoverOptions { cuts_torn_end: false, claim, backlog_bytes: 0, reads_history: false };
             let opened = aof::recover(&mut directory, options, &mut rebuild).unwrap();
             let record = rebuild.replayer.record().unwrap().to_owned();
             let position = opened.position.map(|(at, db)| (at.offset, db));

@@ -6,6 +6,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+/// A longer file was not written by this program.
+pub const FILE_BYTES_MAX: u64 = 1 << 14;
+
 /// The voter file of the server on this port. Several servers may share a folder.
 pub fn path(dir: &Path, port: u16) -> PathBuf {
     dir.join(format!("quorum-{port}.voter"))
@@ -16,13 +19,16 @@ fn is_voter_file(name: &str) -> bool {
     port.is_some_and(|port| port.parse::<u16>().is_ok())
 }
 
-/// Durably removes the voter files of all ports from a folder, and returns their paths. An empty path is the working directory.
+fn folder_of(dir: &Path) -> &Path {
+    if dir.as_os_str().is_empty() { Path::new(".") } else { dir }
+}
+
+/// The voter files of all ports in a folder. An empty path is the working directory.
 ///
 /// # Errors
-/// If the folder exists and cannot be read or synced, or a file cannot be removed.
-pub fn remove_all(dir: &Path) -> io::Result<Vec<PathBuf>> {
-    let folder = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
-    let entries = match std::fs::read_dir(folder) {
+/// If the folder exists and cannot be read.
+pub fn find_all(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let entries = match std::fs::read_dir(folder_of(dir)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,
     };
@@ -32,9 +38,18 @@ pub fn remove_all(dir: &Path) -> io::Result<Vec<PathBuf>> {
         paths.extend(name.to_str().filter(|name| is_voter_file(name)).map(|name| dir.join(name)));
     }
     paths.sort();
+    Ok(paths)
+}
+
+/// Durably removes those files, and returns their paths.
+///
+/// # Errors
+/// If the folder exists and cannot be read or synced, or a file cannot be removed.
+pub fn remove_all(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let paths = find_all(dir)?;
     paths.iter().try_for_each(std::fs::remove_file)?;
     if !paths.is_empty() {
-        std::fs::File::open(folder)?.sync_all()?;
+        std::fs::File::open(folder_of(dir))?.sync_all()?;
     }
     Ok(paths)
 }

@@ -112,6 +112,8 @@ pub struct Loaded {
     pub has_snapshot_keys: bool,
     /// The data came from the append-only file.
     pub is_replayed: bool,
+    /// The files were damaged, and have been set aside.
+    pub was_damaged: bool,
     /// The last record of a commit quorum in the data.
     pub quorum_record: Option<String>,
 }
@@ -229,6 +231,8 @@ pub enum Event {
     },
     /// The base of the rewrite with this number has been written.
     BaseWritten(u64, Result<(), persist::SinkError>),
+    /// An [`aof::Action::Scrub`] has ended.
+    Scrubbed(Result<(), aof::AofError>),
     /// The free space on the append-only file's disk beyond what a rewrite needs, in bytes.
     DiskRoom(u64),
     /// `BGREWRITEAOF`.

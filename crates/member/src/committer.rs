@@ -5,7 +5,7 @@ use crate::clocks::BootTime;
 use crate::commit::{CommitGate, CommitPoint, Gate, ReplyBarrier};
 use crate::context::Context;
 use crate::quorum::{Process, Quorum};
-use aof::{Aof, CommitSeq, GroupCommit, Outcome};
+use aof::{Aof, AofError, CommitSeq, GroupCommit, Outcome};
 
 /// The commit gate and the append-only file, which together decide when a reply may leave.
 #[derive(Debug, Default)]
@@ -75,6 +75,9 @@ impl Committer {
     pub fn advance_quorum(&mut self, now: Now, quorum: &mut Quorum, is_stopping: bool, cx: &mut Context) {
         self.give_up_if_due(quorum, cx);
         quorum.count(now, &self.aof, cx);
+        if quorum.role_state.local.doubt.get().is_none() {
+            self.aof.end_doubt();
+        }
         self.gate.release(now.ns, &self.aof, quorum.role_state.commit_point(), cx);
         quorum.advance(now, Process { aof: &self.aof, held: self.gate.held(), is_stopping }, cx);
         self.give_up_if_due(quorum, cx);
@@ -95,7 +98,7 @@ impl Committer {
     pub fn job_done(
         &mut self,
         now: Now,
-        commit_point: CommitPoint,
+        quorum: &mut Quorum,
         cx: &mut Context,
         outcome: Outcome,
         sync_ns: Option<u64>,
@@ -103,8 +106,15 @@ impl Committer {
         self.aof.job_done(outcome, &aof_context(now, cx, false));
         if let Some(sync_ns) = sync_ns {
             self.group_commit.synced(now.ns, sync_ns, self.gate.waiting());
+            quorum.role_state.local.patience.note_sync((sync_ns / 1_000_000) as i64);
         }
-        self.gate.release(now.ns, &self.aof, commit_point, cx);
+        self.gate.release(now.ns, &self.aof, quorum.role_state.commit_point(), cx);
+    }
+
+    pub fn scrub_ended(&mut self, now: Now, quorum: &mut Quorum, cx: &Context, result: Result<(), AofError>) {
+        if self.aof.scrub_ended(result, &aof_context(now, cx, false)) {
+            quorum.role_state.local.counts.damages += 1;
+        }
     }
 
     /// Appends what is due and starts the next job.

@@ -184,12 +184,11 @@ impl Member {
             }
             Event::FlushAof => committer.set_flushing(true),
             Event::AofFlushed => committer.set_flushing(false),
-            Event::JobDone { outcome, sync_ns } => {
-                committer.job_done(now, quorum.role_state.commit_point(), cx, outcome, sync_ns)
-            }
+            Event::JobDone { outcome, sync_ns } => committer.job_done(now, quorum, cx, outcome, sync_ns),
             Event::BaseWritten(rewrite, result) => {
                 committer.aof.base_written(rewrite, result, &aof_context(now, cx, false));
             }
+            Event::Scrubbed(result) => committer.scrub_ended(now, quorum, cx, result),
             Event::DiskRoom(spare_bytes) => committer.aof.note_disk_room(spare_bytes),
             Event::Rewrite => committer.aof.request_rewrite(),
             Event::ResetStats => {
@@ -689,10 +688,10 @@ impl Member {
     }
 
     /// Installs the data once the role is known and the files are read. This server, or its replicas, can resume from the files' position.
-    fn install(&mut self, now: Now, Loaded { position, aof, has_snapshot_keys, is_replayed, quorum_record }: Loaded) {
+    fn install(&mut self, now: Now, files: Loaded) {
         let started_as_primary = self.restart.started_as_primary(&self.cx);
-        let offset = position.map(|(_, offset)| offset).filter(|offset| *offset <= repl::OFFSET_MAX);
-        self.quorum.loaded(now, quorum_record.as_deref(), offset, is_replayed, &mut self.cx);
+        self.quorum.loaded(now, &files, &mut self.cx);
+        let Loaded { position, aof, has_snapshot_keys, is_replayed, .. } = files;
         self.restart.note_files(&self.cx, is_replayed, position.is_some());
         if let Some((id, offset)) = position {
             self.cx.node.restore_with_backlog(id, offset, aof.as_ref().map_or(&[], |opened| &opened.backlog));

@@ -88,6 +88,9 @@ pub trait File: Debug + Send + Sync {
     /// The free bytes on the file's disk.
     fn space(&self) -> io::Result<u64>;
 
+    /// Asks that the next read of these bytes come from the disk, and not from a cache.
+    fn uncache(&self, _bytes: core::ops::Range<u64>) {}
+
     /// Fills `buffer` from byte `at` on, or fails if the file ends earlier.
     fn read_exact_at(&self, buffer: &mut [u8], at: u64) -> io::Result<()> {
         let mut filled = 0;

@@ -302,7 +302,7 @@ pub enum Mutant {
     QuorumCommitsBeforeOwnSync,
     /// A voter under `always` acknowledges what it has written, and not synced.
     QuorumAcksBeforeSync,
-    /// The first append of each stretch leaves the append-only file unchecked.
+    /// Bytes leave the append-only file unchecked.
     QuorumServesUncheckedBytes,
     /// The vote of a server that has cut its file counts like any other.
     QuorumDoubtCountsInFull,

@@ -116,14 +116,14 @@ impl EventLoop {
     fn start(&mut self) {
         self.engine.set_clocks(clock::unix_us(), clock::steady_ms());
         let quorum = self.services.quorum.file.recall(self.engine.config());
-        let cuts_to_mark = quorum.may_cut_to_mark();
+        let claim = quorum.claim();
         let start = member::Start { quorum, ..discovery::recall(&self.engine) };
         round::start(self, start, |this| {
             this.in_cluster(|driver, cx| driver.host(cx.engine, cx.membership).update_routes());
             this.services.membership.announce(&mut this.engine);
         });
         round::input(self, |Self { engine, services, .. }| {
-            services.persistence.begin_load(engine, &mut services.membership, cuts_to_mark);
+            services.persistence.begin_load(engine, &mut services.membership, claim);
         });
     }
 

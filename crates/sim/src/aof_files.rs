@@ -1,10 +1,11 @@
 //! A server's append-only file on its simulated disk, and the threads that work on it.
 
 use crate::disk::SimDisk;
-use aof::{Action, Directory, Job, Location, Outcome};
+use aof::{Action, Directory, Job, Location, Manifest, Outcome};
 use base::rng::Rng;
 use persist::SinkError;
 use persist::disk::Handle;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 /// A server's simulated disk, and the pending work on its append-only file.
@@ -19,6 +20,10 @@ pub struct AofFiles {
     pub snapshot: Option<Vec<u8>>,
     /// The rewrite whose base a thread is about to write, and its file.
     pub base: Option<(u64, Handle)>,
+}
+
+fn location() -> Location {
+    Location { dir: "aof".into(), stem: "a".into() }
 }
 
 /// Fills the file of a base.
@@ -39,14 +44,14 @@ impl AofFiles {
             Action::Snapshot { .. } => self.snapshot = Some(base()),
             Action::WriteBase { rewrite, file } => self.base = Some((rewrite, file)),
             Action::CancelBase => (self.snapshot, self.base) = (None, None),
-            Action::Close(_) | Action::Log(..) => {}
+            Action::Scrub(_) | Action::Close(_) | Action::Log(..) => {}
         }
     }
 
     /// The directory of a process that starts.
     pub fn attach(&mut self) -> &mut Directory {
-        let location = Location { dir: "aof".into(), stem: "a".into() };
-        self.directory.insert(Directory::new(Arc::new(self.disk.clone()), location))
+        self.directory = None;
+        self.directory.insert(Directory::new(Arc::new(self.disk.clone()), location()))
     }
 
     /// Runs the job that is due, and says whether it was a sync.
@@ -65,6 +70,14 @@ impl AofFiles {
     pub fn write_base(&mut self) -> Option<(u64, Result<(), SinkError>)> {
         let ((rewrite, file), commands) = (self.base.take()?, self.snapshot.take()?);
         Some((rewrite, write_base(&file, &commands)))
+    }
+
+    /// The manifest, and then the incremental files that it lists.
+    pub fn paths(&self) -> Vec<PathBuf> {
+        let location = location();
+        let Ok(manifest) = Manifest::read(&self.disk, &location.manifest()) else { return Vec::new() };
+        let increments = manifest.increments.iter().map(|entry| location.dir.join(&entry.name));
+        [location.manifest()].into_iter().chain(increments).collect()
     }
 
     /// The process has ended, and the page cache survives.

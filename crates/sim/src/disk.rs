@@ -34,6 +34,18 @@ struct Inode {
     durable: Arc<Vec<u8>>,
     has_failed_sync: bool,
     modified: u64,
+    /// The bytes in which a bit has flipped, each with that bit.
+    flips: Vec<(usize, u8)>,
+}
+
+impl Inode {
+    fn flip(&mut self, at: usize, bit: u8) {
+        for bytes in [&mut self.cached, &mut self.durable] {
+            if let Some(byte) = Arc::make_mut(bytes).get_mut(at) {
+                *byte ^= bit;
+            }
+        }
+    }
 }
 
 type Names = BTreeMap<OsString, usize>;
@@ -99,6 +111,7 @@ impl Image {
                 inode.durable = kept.into();
             }
             inode.cached = inode.durable.clone();
+            inode.flips.retain(|(at, _)| inode.durable.get(*at).is_some());
         }
         self.after_kill()
     }
@@ -108,6 +121,7 @@ impl Image {
 struct State {
     image: Image,
     fault: Fault,
+    syncs: u64,
     images: Option<Vec<Image>>,
     locks: BTreeMap<usize, Weak<dyn File>>,
 }
@@ -167,6 +181,35 @@ impl SimDisk {
         self.state().fault = fault;
     }
 
+    /// How many syncs of files and directories this process has asked for.
+    pub fn syncs(&self) -> u64 {
+        self.state().syncs
+    }
+
+    /// Flips a random bit of a file, and returns its byte.
+    pub fn flip_bit(&self, path: &Path, rng: &mut Rng) -> Option<usize> {
+        let mut state = self.state();
+        let inode = state.find(path).ok()?;
+        let inode = Some(&mut state.image.inodes[inode]).filter(|inode| !inode.cached.is_empty())?;
+        // The first and the last append have rules of their own.
+        let len = inode.cached.len();
+        let places = [0..len.min(60), len.saturating_sub(60)..len, 0..len][rng.below(3) as usize].clone();
+        let (at, bit) = (places.start + rng.below(places.len() as u64) as usize, 1 << rng.below(8));
+        inode.flip(at, bit);
+        inode.flips.push((at, bit));
+        Some(at)
+    }
+
+    /// A copy of the disk as it was written, if a bit has flipped in a file that still has a name.
+    pub fn without_flips(&self) -> Option<Self> {
+        let mut image = self.image();
+        image.names.values().any(|inode| !image.inodes[*inode].flips.is_empty()).then_some(())?;
+        for inode in &mut image.inodes {
+            std::mem::take(&mut inode.flips).into_iter().for_each(|(at, bit)| inode.flip(at, bit));
+        }
+        Some(image.resume())
+    }
+
     /// Its state now.
     pub fn image(&self) -> Image {
         self.state().image.clone()
@@ -210,11 +253,14 @@ impl File for SimFile {
     }
 
     fn truncate(&self, len: u64) -> io::Result<()> {
-        self.edit(|cached| cached.resize(len as usize, 0))
+        self.edit(|cached| cached.resize(len as usize, 0))?;
+        self.0.state().image.inodes[self.1].flips.retain(|(at, _)| (*at as u64) < len);
+        Ok(())
     }
 
     fn sync(&self) -> io::Result<()> {
         let mut state = self.0.state();
+        state.syncs += 1;
         let result = state.change(|image| {
             let inode = &mut image.inodes[self.1];
             if !inode.has_failed_sync {
@@ -279,6 +325,7 @@ impl Disk for SimDisk {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
+        self.state().syncs += 1;
         self.state().change(|image| {
             for change in image.unsynced.extract_if(.., |change| parent(change[0].0.as_ref()) == path) {
                 relink(Arc::make_mut(&mut image.durable_names), &change);

@@ -1,7 +1,8 @@
-//! A voter's append-only file keeps its position through any crash: `RecoverOptions::cuts_to_mark`.
+//! A voter's append-only file keeps its position through any crash: `RecoverOptions::claim`. It notices any flipped bit.
 
 use aof::{
-    Action, Aof, Context, Directory, Fsync, Location, Opened, Preamble, RecoverOptions, Refusal, Replay, Settings,
+    Action, Aof, Claim, ClaimedEnd, Context, Directory, Doubt, Fsync, Location, Opened, Preamble, RecoverOptions,
+    Refusal, Replay, Settings,
 };
 use base::rng::Rng;
 use persist::RdbError;
@@ -15,6 +16,9 @@ use std::sync::Arc;
 
 /// The offset of the empty data set.
 const START: u64 = 100;
+const CLAIM: Claim = Claim { end: ClaimedEnd::LastMark, epoch: 3, stored_offset: 0 };
+const OPTIONS: RecoverOptions =
+    RecoverOptions { cuts_torn_end: false, claim: Some(CLAIM), backlog_bytes: 0, reads_history: false };
 
 /// The data is the bytes of all commands but `MULTI` and `EXEC`.
 #[derive(Default)]
@@ -42,9 +46,8 @@ fn directory(disk: &SimDisk) -> Directory {
 }
 
 fn recover(disk: &SimDisk) -> (Opened, Vec<u8>) {
-    let options = RecoverOptions { cuts_torn_end: false, cuts_to_mark: true, backlog_bytes: 0, reads_history: false };
     let mut data = Data::default();
-    (aof::recover(&mut directory(disk), options, &mut data).unwrap(), data.0)
+    (aof::recover(&mut directory(disk), OPTIONS, &mut data).unwrap(), data.0)
 }
 
 fn read(disk: &SimDisk, path: &Path) -> Vec<u8> {
@@ -101,7 +104,7 @@ impl Voter {
                     file.write_at(&self.snapshot, 0).unwrap();
                     self.aof.base_written(rewrite, Ok(()), &context);
                 }
-                Action::CancelBase | Action::Close(_) | Action::Log(..) => {}
+                Action::CancelBase | Action::Scrub(_) | Action::Close(_) | Action::Log(..) => {}
             }
         }
     }
@@ -144,6 +147,8 @@ fn a_file_that_ends_at_any_byte_goes_back_to_its_last_whole_append() {
             crashed.open(&path, Mode::Create).unwrap().write_at(&bytes, 0).unwrap();
             let (kept, expected) = *appends.iter().rfind(|(end, _)| *end <= len).unwrap();
             let (offset, opened) = voter.offset_after(&crashed);
+            assert_eq!(opened.doubt.may_lack_end, kept < bytes.len());
+            assert_eq!(recover(&crashed.image().after_kill()).0.doubt, opened.doubt, "the doubt outlasts the cut");
             let copy = opened.cut.map_or(Vec::new(), |cut| read(&crashed, &cut.copy));
             assert_eq!((offset, &read(&crashed, &path)[..], &copy[..]), (expected, &bytes[..kept], &bytes[kept..]));
         }
@@ -176,12 +181,92 @@ fn a_synced_offset_is_recovered_with_a_position_after_any_power_loss() {
 
 #[test]
 fn writes_after_the_position_was_given_up_are_not_cut_off() {
-    for mark in ["#POS:none\r\n", "#POS:900 0 00000000\r\n"] {
-        let voter = Voter::new(false);
-        let (crashed, path, write) = (voter.disk.image().after_kill(), voter.last_file(), "*1\r\n$1\r\nW\r\n");
-        let end = read(&crashed, &path).len() as u64;
-        crashed.open(&path, Mode::Write).unwrap().write_at(format!("{mark}{write}").as_bytes(), end).unwrap();
-        let (opened, data) = recover(&crashed);
-        assert!(opened.position.is_none() && opened.cut.is_none() && data == write.as_bytes(), "{mark}");
+    let voter = Voter::new(false);
+    let (crashed, path, write) = (voter.disk.image().after_kill(), voter.last_file(), "*1\r\n$1\r\nW\r\n");
+    let end = read(&crashed, &path).len() as u64;
+    crashed.open(&path, Mode::Write).unwrap().write_at(format!("#POS:none\r\n{write}").as_bytes(), end).unwrap();
+    let (opened, data) = recover(&crashed);
+    assert!(opened.position.is_none() && opened.cut.is_none() && data == write.as_bytes());
+}
+
+/// A voter with three appends in a file that follows a rewrite.
+fn voter_with_appends() -> Voter {
+    let mut voter = Voter::new(false);
+    voter.write(1);
+    voter.aof.request_rewrite();
+    for commands in [1, 2, 1] {
+        voter.sync_all();
+        voter.write(commands);
+    }
+    voter.sync_all();
+    voter
+}
+
+/// Starts on a disk as a member does. Returns the data and its offset, unless the files are set aside, and the doubt.
+fn start(disk: &SimDisk) -> (Option<(u64, Vec<u8>)>, Doubt) {
+    let mut directory = Directory::new(Arc::new(disk.clone()), Location { dir: "aof".into(), stem: "a".into() });
+    let mut data = Data::default();
+    let recovered = match directory.find() {
+        Ok(Some(_)) => aof::recover(&mut directory, OPTIONS, &mut data).map(Some),
+        Ok(None) => Ok(None),
+        Err(error) => Err(error),
+    };
+    match recovered {
+        Ok(Some(opened)) => return (opened.position.map(|(at, _)| (at.offset, data.0)), opened.doubt),
+        Ok(None) => {}
+        Err(error) => {
+            assert!(aof::is_damage(&directory, &error), "{error}");
+            aof::set_aside(&mut directory, CLAIM, &error).unwrap();
+            assert_eq!(directory.find().unwrap(), None);
+        }
+    }
+    (None, aof::create(&mut directory, false, |_| Ok(())).unwrap().doubt)
+}
+
+#[test]
+fn after_any_flipped_bit_the_data_is_right_and_what_it_lacks_is_in_doubt() {
+    let voter = voter_with_appends();
+    let (end, mut outcomes) = (voter.node.offset(), std::collections::BTreeSet::new());
+    for path in [voter.last_file(), "aof/a.manifest".into()] {
+        let whole = read(&voter.disk, &path);
+        for (at, bit) in (0..whole.len()).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
+            let disk = voter.disk.image().after_kill();
+            disk.open(&path, Mode::Write).unwrap().write_at(&[whole[at] ^ 1 << bit], at as u64).unwrap();
+            let ((data, doubt), place) = (start(&disk), format!("{}, byte {at}, bit {bit}", path.display()));
+            match &data {
+                Some((offset, data)) => {
+                    let (_, len) = voter.versions.iter().find(|(at, _)| at == offset).expect(&place);
+                    assert!(*data == voter.data[..*len] && (*offset == end || doubt == Doubt::END), "{place}");
+                }
+                None => assert!(
+                    doubt.last_mark == Some((3, end)) || doubt.last_mark.is_some() && doubt.may_lack_end,
+                    "{place}"
+                ),
+            }
+            outcomes.insert((data.is_some(), doubt.may_lack_end));
+        }
+    }
+    assert_eq!(outcomes.len(), 4, "{outcomes:?}");
+}
+
+#[test]
+fn a_power_loss_while_files_are_cut_or_set_aside_loses_no_doubt() {
+    let voter = voter_with_appends();
+    let (path, end, mut rng) = (voter.last_file(), voter.node.offset(), Rng::new(1));
+    let len = read(&voter.disk, &path).len() as u64;
+    for at in [90, len - 30] {
+        let disk = voter.disk.image().after_kill();
+        let file = disk.open(&path, Mode::Write).unwrap();
+        file.write_at(b"?", at).and_then(|()| file.sync()).unwrap();
+        disk.take_images();
+        start(&disk);
+        for image in disk.take_images().into_iter().flat_map(|image| vec![image; 4]) {
+            let (data, doubt) = start(&image.after_power_loss(&mut rng));
+            assert_eq!(
+                (data.is_some(), doubt.last_mark),
+                if at == 90 { (false, Some((3, end))) } else { (true, None) }
+            );
+            assert!(at == 90 || doubt.may_lack_end);
+        }
     }
 }

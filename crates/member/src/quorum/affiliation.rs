@@ -64,6 +64,16 @@ impl Affiliation {
         if let Self::Closed(record) = self { Some(record) } else { self.record() }
     }
 
+    /// The epoch of the last record, and an offset at or after its end. A closing record binds nobody, so both count as 0 for it.
+    #[inline]
+    pub fn last_record_at(&self) -> Option<Position> {
+        match self {
+            Self::Member { record, record_end, .. } => Some(Position { epoch: record.epoch, offset: *record_end }),
+            Self::Closed(_) => Some(Position::default()),
+            Self::Outside | Self::Joining { .. } => None,
+        }
+    }
+
     /// Where the data stands in its group, if that is known.
     pub fn position(&self, node: &Node) -> Option<Position> {
         let is_known = node.lineage().has_backlog();

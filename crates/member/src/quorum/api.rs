@@ -1,12 +1,15 @@
 //! Everything of a commit quorum that goes into a [`Member`](crate::Member) and comes out of it.
 
+use super::known_commit::parse_note;
 use super::reach::Reach;
+use super::record::Position;
 use super::shard::ShardOrder;
 use super::spread::ZoneLoss;
 use super::storage::Holding;
 use super::timers::Timer;
 use super::voter_file::{Durability, VoterFile};
 use crate::api::HostPort;
+use aof::{Claim, ClaimedEnd, Doubt};
 use repl::ReplicaId;
 use std::fmt;
 
@@ -85,10 +88,23 @@ pub struct Start {
 }
 
 impl Start {
-    /// Whether the append-only file may be truncated to its last position mark. That holds if the last run was a voter that ended without a
-    /// clean stop, and acknowledged nothing after that mark. After any other run, the bytes after the mark may be another server's writes.
-    pub fn may_cut_to_mark(&self) -> bool {
-        self.own_voter_file().is_some_and(|file| matches!(file.durability, Durability::Boot(_) | Durability::Synced))
+    /// What the last run has said about its data files, if it was a member. Only a voter that ended without a clean stop has acknowledged
+    /// nothing after the last position mark. After any other run, the bytes after that mark may be another server's writes.
+    pub fn claim(&self) -> Option<Claim> {
+        let Some(file) = self.own_voter_file() else {
+            // A damaged voter file still shows that the server was a member.
+            let is_damaged = |bytes: &Vec<u8>| !bytes.is_empty() && VoterFile::parse(bytes).is_none();
+            return self.voter_file.as_ref().is_some_and(is_damaged).then(Claim::default);
+        };
+        let noted = parse_note(&self.commit_note).filter(|(group, _)| *group == file.group).map(|(_, at)| at);
+        let Position { epoch: noted_epoch, offset: stored_offset } = noted.unwrap_or_default();
+        let (end, epoch) = match file.durability {
+            Durability::Nothing => (ClaimedEnd::Unknown, 0),
+            // The voter file of an earlier release can lack an epoch that the server has followed without promising it.
+            Durability::Boot(_) | Durability::Synced => (ClaimedEnd::LastMark, file.promised.max(noted_epoch)),
+            Durability::Stopped(at) => (ClaimedEnd::Offset(at.offset), at.epoch),
+        };
+        Some(Claim { end, epoch, stored_offset })
     }
 
     /// The voter file, if it is whole and this server's.
@@ -144,6 +160,8 @@ pub enum Event {
     },
     /// The cluster asks for something.
     Shard(ShardOrder),
+    /// A scrub has found that the voter file does not match its checksum.
+    DamagedVoterFile,
     /// [`Action::Store`] or [`PeerAnswer::AfterStore`] is done.
     Stored {
         /// The change is on the disk.
@@ -394,6 +412,8 @@ pub struct Counts {
     pub elections_won: u64,
     /// How often this server could not commit within `quorum-timeout`.
     pub timeouts: u64,
+    /// How often this server has found its files damaged.
+    pub damages: u64,
 }
 
 /// A standby site as the primary sees it.
@@ -473,6 +493,10 @@ pub struct Report {
     pub removed: Vec<HostPort>,
     /// On the primary, whether its last record is committed.
     pub is_record_committed: bool,
+    /// What this server's files may lack of all that it has acknowledged.
+    pub doubt: Doubt,
+    /// This server's disk has stopped answering.
+    pub disk_hangs: bool,
     /// `REPLICAOF NO ONE` would make this server a candidate.
     pub can_stand: bool,
     /// It is safe to restart another server: this server is in the committed list of voters, or that list does not need it.

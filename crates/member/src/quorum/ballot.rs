@@ -1,5 +1,6 @@
 //! A candidate's attempt at one epoch: it collects promises, fetches what it lacks, and wins (rules 7 to 9).
 
+use super::doubt;
 use super::local::LocalVoter;
 use super::record::{Id, Position, Record};
 use super::timers::Timer;
@@ -61,11 +62,12 @@ impl Fetch {
 #[derive(Debug)]
 pub struct Ballot {
     pub epoch: u64,
+    began_ms: FreshTime,
     /// The record that was current when the candidacy began.
     first: Record,
     /// The addresses that have been asked, and when.
     asked: BTreeMap<HostPort, FreshTime>,
-    promises: BTreeMap<HostPort, (Id, Position)>,
+    promises: BTreeMap<HostPort, PeerState>,
     /// The addresses that have shown a sign of life during this candidacy.
     alive: Vec<HostPort>,
     not_before_ms: FreshTime,
@@ -98,9 +100,10 @@ fn covers(own: Position, voter: Position) -> bool {
 
 impl Ballot {
     /// Begins a candidacy for `epoch`, which the server has promised to itself.
-    pub fn new(epoch: u64, first: Record, alive: Vec<HostPort>, local: &LocalVoter) -> Self {
+    pub fn new(now_ms: FreshTime, epoch: u64, first: Record, alive: Vec<HostPort>, local: &LocalVoter) -> Self {
         Self {
             epoch,
+            began_ms: now_ms,
             first,
             asked: BTreeMap::new(),
             promises: BTreeMap::new(),
@@ -115,10 +118,10 @@ impl Ballot {
     pub fn hear(&mut self, now_ms: FreshTime, address: HostPort, request: &Request, reply: Reply) {
         let is_ours = matches!(request, Request::Elect { epoch, .. } if *epoch == self.epoch);
         match reply {
-            Reply::Promise(PeerState { id, position: Some(position), silent_ms, .. }) if is_ours => {
-                let left_ms = Timer::LeaseWait.ms() - silent_ms.min(Timer::LeaseWait.ms() as u64) as i64;
+            Reply::Promise(state) if is_ours && state.can_promise() => {
+                let left_ms = Timer::LeaseWait.ms() - state.silent_ms.min(Timer::LeaseWait.ms() as u64) as i64;
                 self.not_before_ms = self.not_before_ms.max(now_ms + left_ms);
-                self.promises.insert(address, (id, position));
+                self.promises.insert(address, state);
             }
             Reply::Promise(_) | Reply::Refused(_) if is_ours => {
                 self.promises.remove(&address);
@@ -153,6 +156,9 @@ impl Ballot {
         if !local.identity.is_promise_safe() {
             return (!local.identity.is_storing()).then_some(Outcome::Lost("its voter file cannot be written"));
         }
+        if self.asked.is_empty() {
+            local.patience.note_own_promise(now_ms - self.began_ms);
+        }
         self.request_promises(now_ms, record.group, local, cx);
 
         let is_stalled = self.fetch.as_mut().is_some_and(|fetch| fetch.check_stalled(now_ms, cx));
@@ -160,9 +166,10 @@ impl Ballot {
             return (is_stalled || self.fetch.is_none()).then_some(Outcome::Lost("its data has no position"));
         };
         let furthest = self.furthest_ahead_of(position);
-        match self.tally(&record, local.id(), position) {
+        match self.tally(&record, local, position) {
             Tally::Covered => {
                 if !self.waits_before_winning(now_ms, furthest.is_some(), local) {
+                    local.patience.note_win(now_ms - self.began_ms);
                     return Some(Outcome::Won { not_before_ms: self.not_before_ms });
                 }
             }
@@ -220,8 +227,8 @@ impl Ballot {
 
     /// The voter with the most data, if it has more than the candidate.
     fn furthest_ahead_of(&self, position: Position) -> Option<HostPort> {
-        let ahead = self.promises.iter().filter(|(_, (_, at))| !covers(position, *at));
-        ahead.max_by_key(|(_, (_, at))| *at).map(|(address, _)| address.clone())
+        let ahead = self.promises.iter().filter(|(_, state)| state.position.is_some_and(|at| !covers(position, at)));
+        ahead.max_by_key(|(_, state)| state.position).map(|(address, _)| address.clone())
     }
 
     /// Rule 9: the record whose list of voters decides the majority. A fetch may bring a newer record, and the newest one counts.
@@ -232,13 +239,22 @@ impl Ballot {
         latest
     }
 
-    /// Rule 9: counts the promises.
-    fn tally(&self, record: &Record, own_id: Id, position: Position) -> Tally {
+    /// Rules 9, 51 and 52: whether the promises would elect this server if its data had this position.
+    fn elects(&self, list: &Record, local: &LocalVoter, position: Position, counts: impl Fn(Position) -> bool) -> bool {
+        doubt::elects(list, |id| {
+            let promise = self.promises.values().find(|state| state.id == id && state.position.is_none_or(&counts));
+            let doubt = if id == local.id() { Some(local.doubt.get()) } else { promise.map(|state| state.doubt) };
+            doubt.filter(|doubt| doubt::allows(*doubt, position))
+        })
+    }
+
+    /// Counts the promises.
+    fn tally(&self, record: &Record, local: &LocalVoter, position: Position) -> Tally {
         let list = self.counted_list(record);
-        let promises_of = |id: Id| self.promises.values().filter(move |(voter, _)| *voter == id);
-        if list.has_majority(|id| id == own_id || promises_of(id).any(|(_, at)| covers(position, *at))) {
+        let furthest = self.promises.values().filter_map(|state| state.position).fold(position, Position::max);
+        if self.elects(list, local, position, |at| covers(position, at)) {
             Tally::Covered
-        } else if list.has_majority(|id| id == own_id || promises_of(id).next().is_some()) {
+        } else if self.elects(list, local, furthest, |_| true) {
             Tally::Behind
         } else {
             Tally::NoMajority
@@ -257,8 +273,9 @@ impl Ballot {
         self.asked.keys().filter(|address| self.awaits_promise(address, local)).any(|address| {
             // A near voter that has lost its disk refuses every candidate, long before a distant promise can arrive.
             let is_alive = self.alive.contains(address) && !breaks(Mutant::QuorumRefusalHurriesDistantVoter);
-            let patience = if is_alive { Timer::Poll } else { Timer::AfterRefusal };
-            self.refused_ms.is_none_or(|at_ms| now_ms - at_ms < patience.ms())
+            let patience_ms =
+                if is_alive { Timer::Poll.ms() + local.patience.for_promise_ms() } else { Timer::AfterRefusal.ms() };
+            self.refused_ms.is_none_or(|at_ms| now_ms - at_ms < patience_ms)
         })
     }
 

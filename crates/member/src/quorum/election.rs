@@ -204,7 +204,7 @@ impl Election {
         } else if self.order.is_some() || cx.node.primary().is_none() || !local.is_listed() {
             Some(self.next_ms)
         } else {
-            (after_ms > 0).then(|| self.next_ms.max(local.silence.reaches_at(after_ms)))
+            (after_ms > 0).then(|| self.next_ms.max(local.silence.reaches_at(after_ms + local.patience.for_probe_ms())))
         }
     }
 
@@ -340,6 +340,7 @@ impl Election {
             }
             Outcome::Lost(why) => {
                 cx.notice(format!("Commit quorum: epoch {epoch} is not won, since {why}"));
+                local.patience.note_failure();
                 self.abort_candidacy(at.round, cx);
                 self.next_ms = at.now_ms + Timer::PollPause.ms() + local.random_ms(4 * Timer::PollPause.ms());
                 None
@@ -450,7 +451,8 @@ impl Election {
         if !local.identity.is_promise_safe() {
             local.store(cx, local.file(local.identity.durability()));
         }
-        self.phase = Phase::Candidate(Box::new(Ballot::new(epoch, record, poll.addresses(), local)), former_primary);
+        self.phase =
+            Phase::Candidate(Box::new(Ballot::new(at.now_ms, epoch, record, poll.addresses(), local)), former_primary);
         self.deferrals = 0;
     }
 
@@ -627,6 +629,12 @@ fn obstacle(poll: &Poll, is_ordered: bool, local: &LocalVoter, cx: &Context) -> 
     if local.is_abandoned() {
         return Some(
             "FORCE has founded the group again without this server's data. Point this server at the new primary with REPLICAOF. If there is none, run FORCE again",
+        );
+    }
+    let has_doubt = !local.doubt.get().is_none() || poll.states().any(|state| !state.doubt.is_none());
+    if has_doubt && (!local.has_data(cx) || !poll.has_majority(local, |_| true)) {
+        return Some(
+            "the files of a voter were torn or damaged, and the other voters that answer are too few to show what it has acknowledged. Start the missing voters. If they are lost for good, REPLICAOF NO ONE FORCE founds the group again",
         );
     }
     if !local.has_data(cx) || !poll.has_majority(local, |_| true) {

@@ -241,9 +241,13 @@ impl Quorum {
         has_file
     }
 
-    /// Called when the files are read, before the node restores their position. The data ends at `offset`, and `text` is its last record.
-    pub fn loaded(&mut self, now: Now, text: Option<&str>, offset: Option<u64>, is_replayed: bool, cx: &mut Context) {
-        let local = &self.role_state.local;
+    /// Called when the files are read, before the node restores their position.
+    pub fn loaded(&mut self, now: Now, files: &api::Loaded, cx: &mut Context) {
+        self.role_state.local.counts.damages += u64::from(files.was_damaged);
+        let (local, text) = (&self.role_state.local, files.quorum_record.as_deref());
+        let offset = files.position.map(|(_, offset)| offset).filter(|offset| *offset <= repl::OFFSET_MAX);
+        let (is_replayed, doubt) =
+            (files.is_replayed, files.aof.as_ref().map(|opened| opened.doubt).unwrap_or_default());
         let record =
             text.and_then(|text| upstream::read_record(text, "the data file", local, &mut self.complaints, cx));
         let mut data = None;
@@ -258,7 +262,7 @@ impl Quorum {
             self.role_state.local.affiliation = Affiliation::Outside;
         }
         match self.role_state.local.affiliation.group() {
-            Some(group) => startup::rejoin(now, group, Found { data, is_replayed }, &mut self.role_state, cx),
+            Some(group) => startup::rejoin(now, group, Found { data, is_replayed, doubt }, &mut self.role_state, cx),
             None => startup::explain_wait(&self.role_state, cx),
         }
     }
@@ -277,8 +281,10 @@ impl Quorum {
         self.role_state.note_commit(cx);
         let local = &mut self.role_state.local;
         local.store_commit_note(true, cx);
+        // A restart from a snapshot would not find the stored doubt.
         if is_clean
             && was_running
+            && local.doubt.get().is_none()
             && local.affiliation.is_bound()
             && let Some(position) = local.position(cx)
         {
@@ -317,6 +323,11 @@ impl Quorum {
             }
             Event::Closed { link, why } => self.role_state.local.peers.closed(cx, link, &why),
             Event::Shard(order) => shard::carry_out(&mut self.role_state, now, order, cx),
+            Event::DamagedVoterFile => {
+                cx.warn("Commit quorum: the voter file is damaged, and is written again. Check the disk");
+                self.role_state.local.identity.note_damaged_file();
+                self.role_state.local.counts.damages += 1;
+            }
             Event::Stored { is_stored } => {
                 if self.role_state.local.identity.end_store(now_ms, is_stored) && self.life == Life::Running {
                     self.role_state.local.store(cx, None);
@@ -397,7 +408,7 @@ impl Quorum {
         if let Role::Follower(follower, _) = &mut self.role_state.role {
             follower.introduced(&state, cx);
         }
-        state.to_string()
+        state.without_doubt().to_string()
     }
 
     /// Judges the primary's answer to the introduction, if it has come.
@@ -436,7 +447,7 @@ impl Quorum {
         }
         let newcomer = Newcomer { client, state, from };
         newcomer.admit(now, &mut self.role_state, &mut self.voters, &mut self.complaints, cx)?;
-        Ok(self.role_state.peer_state(now.fresh(), cx).to_string())
+        Ok(self.role_state.peer_state(now.fresh(), cx).without_doubt().to_string())
     }
 
     /// Whether this client is the candidate that has this server's promise (rule 9).
@@ -517,12 +528,12 @@ impl Quorum {
         }
         local.affiliation.raise_floor(&cx.node);
         let has_position = local.position(cx).is_some();
-        let is_stale = has_position && local.identity.is_durability_stale(aof, &cx.settings.aof);
+        let is_stale = has_position && local.identity.is_file_stale(aof, &cx.settings.aof);
         if local.affiliation.is_bound() && (is_stale || local.identity.lacks_file(now_ms)) {
             local.store_changes(now_ms, aof, cx);
         }
         let is_counted = has_position && (cx.node.is_linked() || matches!(self.role_state.role, Role::Leader(_)));
-        let holding = is_counted.then(|| local.identity.acknowledge(aof, &cx.settings.aof, &cx.node)).flatten();
+        let holding = is_counted.then(|| local.acknowledge(aof, cx)).flatten();
         match &mut self.role_state.role {
             Role::Leader(leader) => leader.count(now_ms, holding, local, cx),
             Role::Follower(follower, _) => follower.acknowledge(holding, local, cx),
@@ -625,7 +636,7 @@ impl Quorum {
         }
         // Outside a group no round notes the time, so the server never counts as awake.
         if is_awake || !local.affiliation.is_bound() {
-            local.peers.tick(now_ms, cx);
+            local.peers.tick(now_ms, local.patience.for_promise_ms(), cx);
         }
         local.observe_aof(now_ms, aof);
         local.refused_ms.take_if(|at_ms| now_ms - *at_ms >= Timer::Refused.ms());
@@ -711,8 +722,8 @@ impl Quorum {
             && record.voters.iter().any(|voter| record.is_outside(voter))
             && !breaks(Mutant::QuorumHurriesOtherSite);
         let limit_ms = if awaits_other_site { after_ms.max(Timer::HolderStart.ms()) } else { after_ms };
-        let stuck =
-            leader.stuck().into_iter().chain(failed).min().filter(|&(since_ms, _)| now_ms - since_ms >= limit_ms);
+        let stuck = leader.stuck_despite_slow_disks(local.patience).into_iter().chain(failed).min();
+        let stuck = stuck.filter(|&(since_ms, _)| now_ms - since_ms >= limit_ms);
         if let Some((_, why)) = stuck.filter(|_| after_ms > 0 && is_awake && !leader.is_founding()) {
             return self.role_state.step_down(now, &format!("for quorum-failover-after {why}"), None, cx);
         }

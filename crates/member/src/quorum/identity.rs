@@ -11,7 +11,7 @@ use super::timers::Timer;
 use super::voter_file::{self, Durability, VoterFile};
 use crate::api::HostPort;
 use crate::clocks::FreshTime;
-use aof::{Aof, Fsync};
+use aof::{Aof, Doubt, Fsync};
 use repl::Node;
 use repl::mutants::{Mutant, breaks};
 
@@ -32,6 +32,8 @@ pub struct Found {
     pub data: Option<(Id, Position)>,
     /// The data came from the append-only file.
     pub is_replayed: bool,
+    /// What the files say that they may lack.
+    pub doubt: Doubt,
 }
 
 /// The latest epoch that the server can no longer promise, and the candidate that got the promise, if that is known.
@@ -69,10 +71,14 @@ pub struct Identity {
     with_primary: u64,
     /// The highest offset that the server has acknowledged in its current data.
     acknowledged: u64,
+    /// The highest such offset that it has also stored.
+    stored: u64,
     /// A full sync has replaced the data, and the append-only file may not have the new data yet.
     awaits_base: bool,
     /// The append-only file has failed, and is not complete again.
     has_failed: bool,
+    /// The disk has stopped answering.
+    hangs: bool,
     disk: OnDisk,
 }
 
@@ -93,8 +99,10 @@ impl Identity {
             promise: Promise::default(),
             with_primary: 0,
             acknowledged: 0,
+            stored: 0,
             awaits_base: false,
             has_failed: false,
+            hangs: false,
             disk,
         }
     }
@@ -114,22 +122,28 @@ impl Identity {
 
     /// Takes over the ID in the voter file if the file's durability holds for the loaded data. Otherwise returns why the server has a new
     /// ID.
-    pub fn resume(&mut self, Found { data, is_replayed }: Found) -> Result<(), &'static str> {
+    pub fn resume(&mut self, found: Found) -> Result<(), &'static str> {
         let file = self.disk.known.as_ref().ok_or("the voter file is damaged or another server's")?;
         let file = file.as_ref().ok_or("there is no voter file")?;
-        let position = data.filter(|(group, _)| *group == file.group).map(|(_, position)| position);
-        if let Some(doubt) = self.doubt(file.durability, position, is_replayed) {
-            return Err(doubt);
+        let position = found.data.filter(|(group, _)| *group == file.group).map(|(_, position)| position);
+        if let Some(why) = self.why_data_may_lack(file.durability, position, found) {
+            return Err(why);
         }
         self.id = file.id;
         self.acknowledged = position.map_or(0, |at| at.offset);
+        self.stored = self.acknowledged;
         self.disk.durability = file.durability;
         self.disk.promised = file.promised;
         Ok(())
     }
 
-    /// Rule 3: why the loaded data may lack something that the last run has acknowledged.
-    fn doubt(&self, durability: Durability, position: Option<Position>, is_replayed: bool) -> Option<&'static str> {
+    /// Rule 3: why the loaded data may lack something that the last run has acknowledged, beyond what the stored doubt says.
+    fn why_data_may_lack(
+        &self,
+        durability: Durability,
+        position: Option<Position>,
+        found: Found,
+    ) -> Option<&'static str> {
         if breaks(Mutant::QuorumAmnesiacKeepsId) {
             return None;
         }
@@ -137,15 +151,19 @@ impl Identity {
             Durability::Nothing => {
                 Some("the last run had no complete append-only file, and did not save when it stopped")
             }
+            Durability::Boot(id) if !self.is_same_boot(id) => {
+                Some("the machine has restarted, and appendfsync was not always")
+            }
+            // Rule 52.
+            Durability::Boot(_) | Durability::Synced | Durability::Stopped(_) if found.doubt.last_mark.is_some() => {
+                None
+            }
             Durability::Boot(_) | Durability::Synced | Durability::Stopped(_) if position.is_none() => {
                 Some("the data files do not hold the group's data")
             }
             Durability::Stopped(at) if position != Some(at) => Some("the data files are not those of the last stop"),
-            Durability::Boot(_) | Durability::Synced if !is_replayed => {
+            Durability::Boot(_) | Durability::Synced if !found.is_replayed => {
                 Some("the data is not from the append-only file")
-            }
-            Durability::Boot(id) if !self.is_same_boot(id) => {
-                Some("the machine has restarted, and appendfsync was not always")
             }
             Durability::Stopped(_) | Durability::Boot(_) | Durability::Synced => None,
         }
@@ -162,7 +180,7 @@ impl Identity {
     /// Gives the server a new ID, because it no longer has what it has acknowledged. Unless it `keeps_group`, the epochs start over too.
     pub fn renew(&mut self, id: Id, keeps_group: bool) {
         self.id = id;
-        self.acknowledged = 0;
+        (self.acknowledged, self.stored) = (0, 0);
         self.disk.durability = Durability::Nothing;
         if !keeps_group {
             self.forget_epochs();
@@ -249,6 +267,15 @@ impl Identity {
             || self.disk.promised >= self.promise.epoch
     }
 
+    /// Rule 52: whether the voter file has this epoch, or no restart would keep the ID. If the data files are damaged, only the voter file
+    /// tells in which epochs the server may have acknowledged.
+    #[inline]
+    fn has_stored_epoch(&self, epoch: u64) -> bool {
+        self.disk.durability == Durability::Nothing
+            || self.disk.promised >= epoch.min(self.highest_epoch)
+            || breaks(Mutant::QuorumAcksUnstoredEpoch)
+    }
+
     // Durability.
 
     /// The strongest durability that the append-only file supports.
@@ -261,21 +288,57 @@ impl Identity {
         }
     }
 
-    /// Returns how much of the data the server may acknowledge now, and counts that much as acknowledged.
-    pub fn acknowledge(&mut self, aof: &Aof, settings: &aof::Settings, node: &Node) -> Option<Holding> {
+    /// Returns how much of the data the server may acknowledge now, and counts that much as acknowledged. `record` has the epoch and the end
+    /// of the last record.
+    pub fn acknowledge(
+        &mut self,
+        aof: &Aof,
+        settings: &aof::Settings,
+        node: &Node,
+        record: Position,
+    ) -> Option<Holding> {
         self.awaits_base = self.is_writing_base(aof, settings, node);
         self.has_failed = settings.enabled && !aof.is_healthy() && (self.has_failed || is_failing(aof));
-        if self.withholds_acknowledgements() {
+        self.hangs = aof.hangs();
+        if self.withholds_acknowledgements() || !self.has_stored_epoch(record.epoch) {
             return None;
         }
-        let offset = self.durable_offset(aof, settings, node)?;
+        let is_full = self.has_failed && self.lacks_only_space(aof, settings, node, record);
+        let offset = if is_full { node.offset() } else { self.durable_offset(aof, settings, node)? };
         self.acknowledged = self.acknowledged.max(offset);
-        Some(Holding { offset, is_stored: !self.has_failed })
+        let is_stored = !self.has_failed && !self.hangs;
+        if is_stored {
+            self.stored = self.stored.max(offset);
+        }
+        Some(Holding { offset, is_stored })
+    }
+
+    /// The offset up to which the server has acknowledged its current data as stored.
+    pub fn stored(&self) -> u64 {
+        self.stored
+    }
+
+    pub fn disk_hangs(&self) -> bool {
+        self.hangs
+    }
+
+    pub fn awaits_base(&self) -> bool {
+        self.awaits_base
+    }
+
+    /// Rule 34: whether the server keeps its durability on a full disk. Its files have every record, and no reply rests on the other bytes
+    /// that it only holds. `record` has the end of the last record.
+    pub fn lacks_only_space(&self, aof: &Aof, settings: &aof::Settings, node: &Node, record: Position) -> bool {
+        let has_record = |offset| offset >= record.offset || breaks(Mutant::QuorumKeepsIdWithoutRecord);
+        self.disk.durability == Durability::Synced
+            && settings.enabled
+            && aof.offset_on_full_disk(node).is_some_and(has_record)
+            && !breaks(Mutant::QuorumFullDiskCostsId)
     }
 
     /// Rule 34: whether the server can store what it receives as durably as its options require.
     pub fn can_store(&self) -> bool {
-        !self.has_failed && !self.awaits_base
+        !self.has_failed && !self.hangs && !self.awaits_base
     }
 
     /// Rule 4: the data of a full sync does not count before the append-only file has it.
@@ -310,7 +373,7 @@ impl Identity {
 
     /// A full sync has replaced the data with later data of the same group.
     pub fn data_replaced(&mut self) {
-        self.acknowledged = 0;
+        (self.acknowledged, self.stored) = (0, 0);
         self.awaits_base = true;
     }
 
@@ -350,9 +413,10 @@ impl Identity {
         }
     }
 
-    /// Whether the voter file's durability differs from what the append-only file supports. This is cheap enough for each round.
-    pub fn is_durability_stale(&self, aof: &Aof, settings: &aof::Settings) -> bool {
-        self.possible_durability(aof, settings) != self.disk.durability
+    /// Whether the voter file lacks the epoch of the last primary, or its durability differs from what the append-only file supports. This
+    /// is cheap enough for each round.
+    pub fn is_file_stale(&self, aof: &Aof, settings: &aof::Settings) -> bool {
+        self.possible_durability(aof, settings) != self.disk.durability || !self.has_stored_epoch(self.with_primary)
     }
 
     // The voter file.
@@ -368,6 +432,11 @@ impl Identity {
         matches!(self.disk.known, Some(None)) && now_ms >= self.disk.retry_ms
     }
 
+    /// The voter file is not as it was written, so it is written again.
+    pub fn note_damaged_file(&mut self) {
+        self.disk.known = None;
+    }
+
     pub fn is_storing(&self) -> bool {
         self.disk.storing.is_some()
     }
@@ -376,8 +445,8 @@ impl Identity {
         self.disk.durability
     }
 
-    /// Whether the voter file must be replaced by `wanted` now. An epoch that the server has merely seen needs no write, because the data
-    /// holds the epochs that matter. The epoch of a `FORCE` is an exception: without it, an abandoned voter would take writes again after a
+    /// Whether the voter file must be replaced by `wanted` now. An epoch that has no known primary needs no write unless it is promised.
+    /// The epoch of a `FORCE` is an exception: without it, an abandoned voter would take writes again after a
     /// restart.
     pub fn must_store(&self, now_ms: FreshTime, wanted: &Option<VoterFile>) -> bool {
         let is_same = |known: &Option<VoterFile>| match (known, wanted) {
@@ -387,7 +456,9 @@ impl Identity {
             }
             (known, wanted) => known.is_none() && wanted.is_none(),
         };
-        let is_current = self.disk.known.as_ref().is_some_and(is_same) && self.is_promise_safe();
+        let is_current = self.disk.known.as_ref().is_some_and(is_same)
+            && self.is_promise_safe()
+            && self.has_stored_epoch(self.with_primary);
         !is_current && self.disk.storing.is_none() && now_ms >= self.disk.retry_ms
     }
 

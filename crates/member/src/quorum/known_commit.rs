@@ -6,25 +6,27 @@
 //! ```text
 //!   <group> <epoch> <offset>
 //! ```
-//! A missing, old or damaged note only means that the member knows less.
+//! A missing, old or damaged note only means that the member knows less. The note names no more than the member has stored, so a note beyond
+//! the data shows that the files have lost their end (rule 51).
 
 use super::record::{Id, Position, parse_number};
 
 /// A note is padded to this length, so that it can be overwritten in place.
 const NOTE_BYTES: usize = 64;
 
-/// The last position that is known to be committed, and whether the note has it.
+/// The last position that is known to be committed, and the offset in the note.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct KnownCommit {
     position: Option<Position>,
-    is_noted: bool,
+    noted: u64,
 }
 
 impl KnownCommit {
     /// Reads the commit note of the last run. The note counts only for data of its own group; the data ends at `data`.
     pub fn recall(note: &[u8], group: Id, data: Position) -> Self {
         let position = parse_note(note).filter(|(noted, at)| *noted == group && at.epoch <= data.epoch);
-        Self { position: position.map(|(_, at)| Position { offset: at.offset.min(data.offset), ..at }), is_noted: true }
+        let position = position.map(|(_, at)| Position { offset: at.offset.min(data.offset), ..at });
+        Self { position, noted: position.map_or(0, |at| at.offset) }
     }
 
     pub fn offset(self) -> Option<u64> {
@@ -35,13 +37,15 @@ impl KnownCommit {
     pub fn raise(&mut self, data: Position, commit: u64) {
         let offset = commit.min(data.offset);
         if offset > self.offset().unwrap_or(0) {
-            *self = Self { position: Some(Position { offset, ..data }), is_noted: false };
+            self.position = Some(Position { offset, ..data });
         }
     }
 
-    /// The text of the note, if it has to change.
-    pub fn take_note(&mut self, group: Id) -> Option<String> {
-        let Position { epoch, offset } = self.position.filter(|_| !std::mem::replace(&mut self.is_noted, true))?;
+    /// The text of the note, if it has to change. The member has stored its data up to `stored`.
+    pub fn take_note(&mut self, group: Id, stored: u64) -> Option<String> {
+        let Position { epoch, offset } = self.position?;
+        let offset = Some(offset.min(stored)).filter(|offset| *offset > self.noted)?;
+        self.noted = offset;
         Some(format!("{:<1$}\n", format!("{group} {epoch} {offset}"), NOTE_BYTES - 1))
     }
 }
@@ -67,8 +71,9 @@ mod tests {
     fn a_note_counts_only_for_data_of_its_group_and_epoch() {
         let mut known = KnownCommit::default();
         known.raise(Position { epoch: 3, offset: 500 }, 400);
-        let note = known.take_note(Id(7)).unwrap();
-        assert_eq!(known.take_note(Id(7)), None);
+        assert!(known.take_note(Id(7), 350).unwrap().contains(" 3 350 "), "a note names only what is stored");
+        let note = known.take_note(Id(7), 500).unwrap();
+        assert_eq!(known.take_note(Id(7), 500), None);
         let recall = |note: &str, group, epoch, offset| {
             KnownCommit::recall(note.as_bytes(), Id(group), Position { epoch, offset }).offset()
         };

@@ -4,8 +4,9 @@ use super::affiliation::Affiliation;
 use super::busy::postponed;
 use super::holders::Holders;
 use super::local::LocalVoter;
+use super::patience::{DiskTimes, Patience};
 use super::probes::Probes;
-use super::record::{Id, Record};
+use super::record::{Id, Position, Record};
 use super::storage::{Holding, Storage};
 use super::timers::Timer;
 use crate::clocks::{BootTime, FreshTime};
@@ -92,6 +93,7 @@ pub struct Leader {
     pub probes: Probes,
     pub holders: Holders,
     behind: Option<Behind>,
+    commit_times: DiskTimes,
     /// When the stream last brought a voter closer to the awaited offset. A full sync does not count here: no reply should wait for one.
     streamed_ms: FreshTime,
     /// The primary has timed out. It serves again when this offset is committed and this probe is confirmed.
@@ -127,6 +129,7 @@ impl Leader {
             probes: Probes::default(),
             holders: Holders::default(),
             behind: None,
+            commit_times: DiskTimes::default(),
             streamed_ms: now_ms,
             stall: None,
             is_overdue: false,
@@ -135,9 +138,11 @@ impl Leader {
             committed_ownership: 0,
             handover_ms: None,
         };
-        local.identity.observe_primary(record.epoch);
+        let epoch = record.epoch;
+        local.identity.observe_primary(epoch);
         leader.append(now_ms, record, local, cx);
         leader.first_end = leader.record_end;
+        local.doubt.aim_at(Position { epoch, offset: leader.first_end });
         cx.changes_end = 0;
         leader
     }
@@ -178,6 +183,12 @@ impl Leader {
 
     pub fn commit(&self) -> Option<u64> {
         self.commit
+    }
+
+    /// Rule 34: the part of the commit that outlasts a restart of voters with full disks. Other servers are told only of this part.
+    #[inline]
+    pub fn stored_commit(&self) -> Option<u64> {
+        self.commit.map(|_| self.stored_commit)
     }
 
     /// Whether the last record is committed.
@@ -448,6 +459,9 @@ impl Leader {
     fn watch_progress(&mut self, now_ms: FreshTime, end: u64, cx: &mut Context) {
         let commit = self.commit.unwrap_or(0);
         if self.behind.is_none_or(|behind| commit >= behind.target) {
+            if let Some(behind) = self.behind {
+                self.commit_times.note(now_ms - behind.began_ms);
+            }
             self.behind = (commit < end).then_some(Behind { target: end, began_ms: now_ms, moved_ms: now_ms });
         }
         let commit_point = CommitPoint { offset: commit, ..self.commit_point() };
@@ -466,7 +480,7 @@ impl Leader {
         local: &mut LocalVoter,
         cx: &mut Context,
     ) {
-        self.probes.advance(now_ms, boot_ms, held.probe, self.commit.unwrap_or(0), local, cx);
+        self.probes.advance(now_ms, boot_ms, held.probe, self.stored_commit, local, cx);
     }
 
     /// Whether a `FAILOVER` is waiting, and all replies from before it have been sent. Stepping down earlier would close the clients of
@@ -483,9 +497,22 @@ impl Leader {
     }
 
     /// Since when the primary has made no progress, and why.
-    pub fn stuck(&self) -> Option<(FreshTime, &'static str)> {
-        let stream = self.behind.map(|behind| postponed(behind.moved_ms, self.busy.stream_ms));
-        let probes = self.unanswered_since_ms().map(|since_ms| (since_ms, "no majority answers its probes"));
+    fn stuck(&self) -> Option<(FreshTime, &'static str)> {
+        self.stuck_after(0, 0)
+    }
+
+    /// Rule 53: the same, less the time that slow disks explain.
+    pub fn stuck_despite_slow_disks(&self, patience: Patience) -> Option<(FreshTime, &'static str)> {
+        match self.commit {
+            Some(_) => self.stuck_after(self.commit_times.for_store_ms(), self.commit_times.for_rewrite_ms()),
+            None => self.stuck_after(patience.for_first_commit_ms(), patience.for_first_commit_ms()),
+        }
+    }
+
+    fn stuck_after(&self, probes_ms: i64, stream_ms: i64) -> Option<(FreshTime, &'static str)> {
+        let stream = self.behind.map(|behind| postponed(behind.moved_ms, self.busy.stream_ms) + stream_ms);
+        let probes =
+            self.unanswered_since_ms().map(|since_ms| (since_ms + probes_ms, "no majority answers its probes"));
         probes.into_iter().chain(stream.map(|since_ms| (since_ms, "no majority acknowledges its stream"))).min()
     }
 

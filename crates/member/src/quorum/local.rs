@@ -5,14 +5,17 @@ use super::affiliation::Affiliation;
 use super::api::{Action, Counts};
 use super::busy::Silence;
 use super::directory::{Directory, Survey};
+use super::doubt::OwnDoubt;
 use super::hearsay::Hearsay;
 use super::identity::{Identity, is_forced_since};
 use super::known_commit::KnownCommit;
+use super::patience::Patience;
 use super::peers::{Contact, Peers};
 use super::reach::Absence;
 use super::record::{Id, Position, Voter, is_address};
 use super::seeds::Seeds;
 use super::standby::Standby;
+use super::storage::Holding;
 use super::timers::Timer;
 use super::voter_file::{Durability, VoterFile};
 use super::wire::{PeerRole, PeerState, Request, SEEN_HOST};
@@ -33,6 +36,8 @@ pub struct LocalVoter {
     pub seeds: Seeds,
     pub abandoned: Abandoned,
     pub known_commit: KnownCommit,
+    pub doubt: OwnDoubt,
+    pub patience: Patience,
     pub counts: Counts,
     /// The announced address. Its host may be empty.
     pub announced: HostPort,
@@ -46,7 +51,7 @@ pub struct LocalVoter {
     /// When the server began to serve.
     pub started_ms: FreshTime,
     pub silence: Silence,
-    /// Since when the server's append-only file has been failing.
+    /// Since when the server's append-only file has been failing, or its disk has hung.
     pub aof_failed_ms: Option<FreshTime>,
     /// When a member last refused this server as removed, unless a handshake has succeeded since or [`Timer::Refused`] has passed.
     pub refused_ms: Option<FreshTime>,
@@ -65,6 +70,8 @@ impl LocalVoter {
             seeds: Seeds::default(),
             abandoned: Abandoned::default(),
             known_commit: KnownCommit::default(),
+            doubt: OwnDoubt::default(),
+            patience: Patience::default(),
             counts: Counts::default(),
             announced: (String::new(), 0),
             zone: String::new(),
@@ -235,7 +242,8 @@ impl LocalVoter {
 
     /// Tracks since when the append-only file has been failing.
     pub fn observe_aof(&mut self, now_ms: FreshTime, aof: &Aof) {
-        self.aof_failed_ms = if aof.failure().is_some() { self.aof_failed_ms.or(Some(now_ms)) } else { None };
+        self.aof_failed_ms =
+            if aof.failure().is_some() || aof.hangs() { self.aof_failed_ms.or(Some(now_ms)) } else { None };
     }
 
     /// Tells the other members where this one is, and asks them where the voters are (rule 25).
@@ -278,6 +286,7 @@ impl LocalVoter {
             // A primary without its append-only file refuses writes.
             priority: if self.aof_failed_ms.is_some() { 0 } else { settings.priority },
             silent_ms: self.silence.ms(now_ms),
+            doubt: self.doubt.get(),
         }
     }
 
@@ -287,9 +296,30 @@ impl LocalVoter {
         Some(self.identity.file(durability, self.affiliation.group()?, self.affiliation.addresses(), abandoned))
     }
 
+    /// Rule 4: how much the server acknowledges now. That may end its doubt.
+    #[inline]
+    pub fn acknowledge(&mut self, aof: &Aof, cx: &mut Context) -> Option<Holding> {
+        let last_record = self.affiliation.last_record_at()?;
+        let holding = self.identity.acknowledge(aof, &cx.settings.aof, &cx.node, last_record)?;
+        if !self.doubt.get().is_none() && self.doubt.settle(holding, last_record.epoch, last_record.offset) {
+            cx.notice("Commit quorum: this server has caught up, and its vote counts in full again");
+        }
+        Some(holding)
+    }
+
+    /// Whether the durability in the voter file stays true although the append-only file is incomplete.
+    fn keeps_durability(&self, aof: &Aof, cx: &Context) -> bool {
+        let (settings, last_record) = (&cx.settings.aof, self.affiliation.last_record_at());
+        // Rule 52: the stored doubt covers all that the server has acknowledged.
+        let awaits_copy = self.doubt.get().last_mark.is_some() && (!self.has_data(cx) || self.identity.awaits_base());
+        self.identity.keeps_durability(aof, settings, &cx.node)
+            || last_record.is_some_and(|record| self.identity.lacks_only_space(aof, settings, &cx.node, record))
+            || awaits_copy
+    }
+
     /// Brings the voter file up to date.
     pub fn store_changes(&mut self, now_ms: FreshTime, aof: &Aof, cx: &mut Context) {
-        let durability = if self.identity.keeps_durability(aof, &cx.settings.aof, &cx.node) {
+        let durability = if self.keeps_durability(aof, cx) {
             self.identity.durability()
         } else if self.has_data(cx) {
             self.identity.target_durability(aof, &cx.settings.aof, &cx.node)
@@ -305,7 +335,7 @@ impl LocalVoter {
     /// Brings the commit note up to date, if a restart would find any data.
     pub fn store_commit_note(&mut self, at_once: bool, cx: &mut Context) {
         let group = self.affiliation.group().filter(|_| cx.settings.aof.enabled || cx.settings.has_save_points);
-        if let Some(text) = group.and_then(|group| self.known_commit.take_note(group)) {
+        if let Some(text) = group.and_then(|group| self.known_commit.take_note(group, self.identity.stored())) {
             cx.push(api::Action::Quorum(Action::NoteCommit { text, at_once }));
         }
     }

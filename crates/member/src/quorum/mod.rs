@@ -21,7 +21,7 @@
 //! | `reach.rs` | whether a member reaches a primary or an election, for the probes |
 //! | `seeds.rs` | how a server finds its group through the machines of the option `group` |
 //! | `force.rs`, `abandoned.rs` | what `FORCE` knows of the other members; the members that it has left behind |
-//! | `storage.rs` | the voters whose disks fail |
+//! | `storage.rs`, `doubt.rs`, `patience.rs` | the voters whose disks fail; those whose files are damaged; the timers on slow disks |
 //! | `known_commit.rs` | how much of its data a member knows to be committed |
 //! | `founding.rs`, `shortfall.rs` | the first record of a group; what a founding still lacks |
 //! | `departure.rs` | a voter that lets a spare replace it before it stops |
@@ -38,6 +38,7 @@ mod busy;
 mod complaints;
 mod departure;
 mod directory;
+mod doubt;
 mod election;
 mod follower;
 mod force;
@@ -52,6 +53,7 @@ mod known_commit;
 mod leader;
 mod local;
 mod newcomer;
+mod patience;
 mod peers;
 mod poll;
 mod probes;

@@ -253,12 +253,14 @@ impl Peers {
         }
     }
 
-    /// Closes the links that are silent or unused.
-    pub fn tick(&mut self, now_ms: FreshTime, cx: &mut Context) {
+    /// Closes the links that are silent or unused. A peer that was asked for a promise has `promise_ms` more, since it has to store it.
+    pub fn tick(&mut self, now_ms: FreshTime, promise_ms: i64, cx: &mut Context) {
         self.all.retain(|address, peer| {
             let is_unused = now_ms - peer.used_ms > Timer::UnusedLink.ms();
-            if peer.open.front().is_some_and(|&(_, sent_ms)| now_ms - sent_ms > Timer::Answer.ms()) {
-                peer.report(cx, address, &format!("has not answered for {} ms", Timer::Answer.ms()));
+            let owes_promise = peer.open.iter().any(|(request, _)| matches!(request, Request::Elect { .. }));
+            let limit_ms = Timer::Answer.ms() + if owes_promise { promise_ms } else { 0 };
+            if peer.open.front().is_some_and(|&(_, sent_ms)| now_ms - sent_ms > limit_ms) {
+                peer.report(cx, address, &format!("has not answered for {limit_ms} ms"));
                 peer.close(cx);
             } else if is_unused {
                 peer.close(cx);

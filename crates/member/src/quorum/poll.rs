@@ -1,5 +1,6 @@
 //! A poll asks the voters for their states and changes nothing on them. It is Raft's pre-vote, and also finds the primary (rule 7).
 
+use super::doubt;
 use super::local::LocalVoter;
 use super::peers::Contact;
 use super::record::{Id, Position};
@@ -14,6 +15,7 @@ use std::collections::BTreeMap;
 #[derive(Debug)]
 pub struct Poll {
     began_ms: FreshTime,
+    own_position: Option<Position>,
     asked: Vec<HostPort>,
     answers: BTreeMap<HostPort, PeerState>,
     /// When a majority had answered.
@@ -23,7 +25,7 @@ pub struct Poll {
 impl Poll {
     pub fn begin(now_ms: FreshTime, mut asked: Vec<HostPort>, local: &mut LocalVoter, cx: &mut Context) -> Self {
         asked.retain(|address| local.peers.ask(now_ms, cx, address, Request::Status));
-        Self { began_ms: now_ms, asked, answers: BTreeMap::new(), majority_ms: None }
+        Self { began_ms: now_ms, own_position: local.position(cx), asked, answers: BTreeMap::new(), majority_ms: None }
     }
 
     /// Records a voter's answer, unless its request was sent before this poll began.
@@ -92,10 +94,16 @@ impl Poll {
         ended.max_by_key(|(_, state)| state.position).map(|(address, _)| address.clone())
     }
 
-    /// Whether a majority of the voters has the group's data and a state that satisfies `holds`. This server always counts.
+    /// Whether the voters whose states satisfy `holds` could elect this server. This server always counts as one of them.
     pub fn has_majority(&self, local: &LocalVoter, holds: impl Fn(&PeerState) -> bool) -> bool {
-        let counts =
-            |id| id == local.id() || self.state_of(id).is_some_and(|state| state.position.is_some() && holds(state));
-        local.affiliation.record().is_some_and(|record| record.has_majority(counts))
+        let furthest = self.furthest().map(|(position, _)| position).max(self.own_position).unwrap_or_default();
+        let vote = |id| {
+            let doubt = match self.state_of(id) {
+                _ if id == local.id() => Some(local.doubt.get()),
+                state => state.filter(|state| state.can_promise() && holds(state)).map(|state| state.doubt),
+            };
+            doubt.filter(|doubt| doubt::allows(*doubt, furthest))
+        };
+        local.affiliation.record().is_some_and(|record| doubt::elects(record, vote))
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! It is derived from the messages that the other rules exchange, and no other rule reads it.
 
+use super::doubt;
 use super::follower::Follower;
 use super::local::LocalVoter;
 use super::record::is_address;
@@ -122,10 +123,12 @@ fn can_elect(now_ms: FreshTime, local: &LocalVoter, cx: &Context) -> bool {
     let electors: Vec<PeerState> = recent_states(now_ms, local)
         .filter(has_lost_primary)
         .chain([own])
-        .filter(|state| state.position.is_some() && record.lists(state.id))
+        .filter(|state| state.can_promise() && record.lists(state.id))
         .collect();
-    record.has_majority(|id| electors.iter().any(|state| state.id == id))
-        && electors.iter().any(|state| state.priority > 0)
+    let furthest = electors.iter().filter_map(|state| state.position).max().unwrap_or_default();
+    let vote = |id| electors.iter().find(|state| state.id == id && doubt::allows(state.doubt, furthest));
+    doubt::elects(record, |id| vote(id).map(|state| state.doubt))
+        && electors.iter().any(|state| state.priority > 0 && state.position.is_some())
 }
 
 /// The states of the members that have answered the last survey or poll.

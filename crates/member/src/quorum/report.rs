@@ -67,8 +67,12 @@ pub fn report(role_state: &RoleState, replicas: &Voters, now: Now, held_bytes: u
         abandoned: local.abandoned.addresses().to_vec(),
         removed: record.map_or(Vec::new(), |record| record.removed.addresses()),
         is_record_committed: matches!(&role_state.role, Role::Leader(leader) if leader.is_settled()),
+        doubt: local.doubt.get(),
+        disk_hangs: local.identity.disk_hangs(),
         can_stand: local.has_data(cx) && !local.is_abandoned() && !local.is_removed(),
-        is_settled: progress.is_settled && (record.is_none() || local.identity.can_store()),
+        is_settled: progress.is_settled
+            && (record.is_none() || local.identity.can_store())
+            && local.doubt.get().is_none(),
         reach: reach::of(now, role_state, cx),
         held_bytes,
         counts: local.counts,

@@ -70,7 +70,9 @@ pub fn serve(
             let source = assign_source(now, report, role_state, voters, cx)?;
             let state = role_state.peer_state(now.fresh(), cx);
             Ok(line(match (source, &role_state.role) {
-                (Some(source), Role::Leader(leader)) => Reply::Source(state, source, leader.commit().unwrap_or(0)),
+                (Some(source), Role::Leader(leader)) => {
+                    Reply::Source(state, source, leader.stored_commit().unwrap_or(0))
+                }
                 (Some(_) | None, _) => Reply::Refused(state),
             }))
         }

@@ -134,7 +134,7 @@ impl RoleState {
     pub fn note_commit(&mut self, cx: &Context) {
         let Some(data) = self.local.position(cx).filter(|_| self.is_bound()) else { return };
         let commit = match &self.role {
-            Role::Leader(leader) => leader.commit().unwrap_or(0),
+            Role::Leader(leader) => leader.stored_commit().unwrap_or(0),
             Role::Follower(follower, _) => follower.commit_in(data.epoch),
         };
         self.local.known_commit.raise(data, commit);
@@ -208,6 +208,10 @@ impl RoleState {
         let highest = self.local.identity.highest_epoch();
         if !self.local.is_distant(state.id) || self.local.hearsay.confirm(state.id, state.promised, highest) {
             self.observe_epoch(now, state.promised, &format!("the server {}", state.id), cx);
+        }
+        let leads = |at: &Position| state.role == PeerRole::Primary && at.epoch >= self.local.identity.highest_epoch();
+        if let Some(position) = state.position.filter(leads) {
+            self.local.doubt.aim_at(position);
         }
     }
 
@@ -287,6 +291,10 @@ impl RoleState {
         let Some(record) = self.local.affiliation.record().filter(|_| self.leads()).cloned() else { return };
         cx.warn(format!("Commit quorum: no longer leading epoch {}, since {why}", record.epoch));
         self.note_commit(cx);
+        match self.committed() {
+            repl::Committed::Unknown => self.local.patience.note_failure(),
+            repl::Committed::UpTo(_) | repl::Committed::All => self.local.patience.note_commit(),
+        }
         self.stepped_down_ms = now.fresh();
         let mut election = Election::default();
         election.cancel(self.stepped_down_ms + Timer::PrimaryAlive.ms().max(cx.settings.quorum.failover_after_ms));
@@ -355,6 +363,7 @@ impl RoleState {
         self.local.directory = Default::default();
         self.local.abandoned = Default::default();
         self.local.known_commit = Default::default();
+        self.local.doubt = Default::default();
         self.founding = Founding::ByOption;
         cx.node.set_elective(false);
     }
@@ -406,7 +415,8 @@ impl RoleState {
         // A primary that is stepping down promises nothing until its script has ended, because its final position is not known yet.
         let is_new = self.local.identity.candidate() != Some(candidate) || self.local.identity.highest_epoch() != epoch;
         let Role::Follower(_, election) = &mut self.role else { return None };
-        if !self.local.has_data(cx) || !cx.node.is_replica() || !self.local.identity.grant_promise(epoch, candidate) {
+        let can_promise = self.local.has_data(cx) || self.local.doubt.get().last_mark.is_some();
+        if !can_promise || !cx.node.is_replica() || !self.local.identity.grant_promise(epoch, candidate) {
             return None;
         }
         if is_new {
@@ -440,6 +450,9 @@ impl RoleState {
         self.local.identity.observe_primary(epoch);
         self.local.silence.note_probe(now.fresh());
         follower.note_commit(epoch, commit);
+        if commit > 0 {
+            self.local.patience.note_commit();
+        }
         election.observe_primary(epoch, cx);
         if self.local.is_standby() && !election.is_candidate() {
             // Rule 43: a probe does not take a member from its holder.
@@ -577,7 +590,7 @@ impl RoleState {
     #[inline]
     pub fn committed(&self) -> repl::Committed {
         match &self.role {
-            Role::Leader(leader) => leader.commit().map_or(repl::Committed::Unknown, repl::Committed::UpTo),
+            Role::Leader(leader) => leader.stored_commit().map_or(repl::Committed::Unknown, repl::Committed::UpTo),
             Role::Follower(..) if self.is_bound() || self.intent == Intent::AwaitGroup => repl::Committed::Unknown,
             Role::Follower(..) => repl::Committed::All,
         }

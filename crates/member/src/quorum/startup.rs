@@ -2,13 +2,15 @@
 
 use super::affiliation::Affiliation;
 use super::api::Action;
+use super::doubt::OwnDoubt;
 use super::election::Election;
 use super::follower::Follower;
 use super::identity::Found;
-use super::record::{Id, Record};
+use super::record::{Id, Position, Record};
 use super::role::{Intent, Role, RoleState};
 use crate::api::{self, Now};
 use crate::context::Context;
+use aof::Doubt;
 
 /// Rule 1: adopts the record in the loaded data, which ends at `offset`.
 pub fn restore_record(record: Record, offset: u64, role_state: &mut RoleState, cx: &Context) {
@@ -33,7 +35,11 @@ pub fn rejoin(now: Now, group: Id, found: Found, role_state: &mut RoleState, cx:
     let resumed = role_state.local.identity.resume(found);
     let id = role_state.local.id();
     match resumed {
-        Ok(()) => cx.notice(format!("Commit quorum: resuming in the group {group} as {id}")),
+        Ok(()) => {
+            cx.notice(format!("Commit quorum: resuming in the group {group} as {id}"));
+            role_state.local.doubt = OwnDoubt::new(found.doubt);
+            explain_doubt(found.doubt, cx);
+        }
         Err(why) => cx.warn(format!("Commit quorum: rejoining the group {group} with the new id {id}, since {why}")),
     }
     cx.node.set_elective(true);
@@ -42,6 +48,20 @@ pub fn rejoin(now: Now, group: Id, found: Found, role_state: &mut RoleState, cx:
         role_state.role = Role::Follower(Follower::deposed(), Election::default());
         // Close the clients, because during loading the server has told them that it is the primary.
         cx.push(api::Action::Quorum(Action::CloseClients));
+    }
+}
+
+fn explain_doubt(doubt: Doubt, cx: &mut Context) {
+    if let Some((epoch, offset)) = doubt.last_mark {
+        cx.warn(format!(
+            "Commit quorum: this server's files were damaged. Until it has copied the data from its group, it votes only for a server that has reached {}",
+            Position { epoch, offset }
+        ));
+    }
+    if doubt.may_lack_end {
+        cx.warn(
+            "Commit quorum: this server's files may lack writes that it has acknowledged. Until it has caught up with a primary, an election that counts it needs one vote more than a majority",
+        );
     }
 }
 

@@ -39,6 +39,16 @@ pub enum Timer {
     /// How long a `FAILOVER` counts as under way after the step-down.
     Handover,
 
+    // Slow disks.
+    /// What a failed candidacy adds to the waits of the next one. It doubles with each further failure.
+    Backoff,
+    /// The most that slow disks add to the wait for a promise or a probe.
+    SlowPromise,
+    /// The most that they add to a primary's wait for a commit.
+    SlowCommit,
+    /// Syncs and commits that are faster than this add nothing.
+    FastCommit,
+
     // Zones and priorities.
     /// A spare replaces a running voter only after it has been connected for this long.
     Steady,
@@ -136,6 +146,10 @@ impl Timer {
             Self::SourceCheck => 300,
             Self::FetchStall => 2500,
             Self::Handover => 2 * Self::PrimaryAlive.ms(),
+            Self::Backoff => 500,
+            Self::SlowPromise => 3000,
+            Self::SlowCommit => 8000,
+            Self::FastCommit => 100,
             Self::Steady => 5000,
             Self::ReturnWait => 1000,
             Self::ReturnLasts => 600_000,

@@ -12,13 +12,16 @@
 //!   QUORUM STANDBY <site> <host> <port> <complete until> <state>   +SOURCE <source> <commit> <state> | +REFUSED <state>
 //!
 //!   <source> active | holder | wait | <id>@<host>:<port>
-//!   <state>  <group|-> <id> <promised> <epoch> <offset> <role> <votes> <priority> <ms since last probe>
+//!   <state>  <group|-> <id> <promised> <epoch> <offset> <role> <votes> <priority> <ms since last probe> [<doubt>]
 //! ```
 //! A server whose data has no position names the epoch 0. The host `-` stands for the address that the request comes from.
+//!
+//! An earlier release cannot read a state with a doubt, and so never counts such a vote. A server leaves its doubt out where it asks for data.
 
 use super::api::PeerError;
 use super::record::{Id, Position, VOTERS_MAX, Voter, parse_host_port, parse_number};
 use crate::api::HostPort;
+use aof::Doubt;
 use std::fmt;
 
 /// The form of a state, for errors.
@@ -56,11 +59,13 @@ pub struct PeerState {
     pub priority: u32,
     /// Milliseconds since the server last heard from a primary, or since it started. In a promise only probes count.
     pub silent_ms: u64,
+    pub doubt: Doubt,
 }
 
 impl PeerState {
     pub fn parse(text: &[u8]) -> Option<Self> {
-        let words: Vec<&str> = str::from_utf8(text).ok()?.splitn(10, ' ').collect();
+        let mut words: Vec<&str> = str::from_utf8(text).ok()?.splitn(10, ' ').collect();
+        let doubt = if words.len() == 10 { Doubt::parse(words.pop()?)? } else { Doubt::default() };
         let [group, id, promised, epoch, offset, role, votes, priority, silent_ms] = words[..] else { return None };
         let position = Position { epoch: parse_number(epoch)?, offset: parse_number(offset)? };
         Some(Self {
@@ -72,7 +77,18 @@ impl PeerState {
             votes: parse_number(votes).filter(|votes| *votes <= 1)? == 1,
             priority: u32::try_from(parse_number(priority)?).ok()?,
             silent_ms: parse_number(silent_ms)?,
+            doubt,
         })
+    }
+
+    /// The state for a handshake or a standby's report, which an earlier release must be able to read.
+    pub fn without_doubt(self) -> Self {
+        Self { doubt: Doubt::default(), ..self }
+    }
+
+    /// Whether the server can promise: it has data, or knows the last mark of the data that it had.
+    pub fn can_promise(&self) -> bool {
+        self.position.is_some() || self.doubt.last_mark.is_some()
     }
 
     /// The server's group, unless that group has ended.
@@ -87,7 +103,8 @@ impl fmt::Display for PeerState {
         let Position { epoch, offset } = self.position.unwrap_or_default();
         let (group, votes) = (self.group.map_or("-".into(), |group| group.to_string()), u8::from(self.votes));
         let role = ROLES.iter().find(|(role, _)| *role == self.role).expect("each role has a name").1;
-        write!(f, "{group} {id} {promised} {epoch} {offset} {role} {votes} {priority} {silent_ms}")
+        write!(f, "{group} {id} {promised} {epoch} {offset} {role} {votes} {priority} {silent_ms}")?;
+        if self.doubt.is_none() { Ok(()) } else { write!(f, " {}", self.doubt) }
     }
 }
 
@@ -215,7 +232,11 @@ impl Request {
             }
             Self::Leave { group, sender } => format!("QUORUM LEAVE {group} {sender}"),
             Self::Standby(StandbyReport { site, address: (host, port), complete_until_ms, state }) => {
-                format!("QUORUM STANDBY {site} {host} {port} {} {state}", complete_until_ms.unwrap_or(0))
+                format!(
+                    "QUORUM STANDBY {site} {host} {port} {} {}",
+                    complete_until_ms.unwrap_or(0),
+                    state.without_doubt()
+                )
             }
             Self::Busy { group, epoch, sender, leads } => {
                 format!("QUORUM BUSY {group} {epoch} {sender} {}", if *leads { "primary" } else { "follower" })

@@ -122,7 +122,7 @@ pub fn run_seed(seed: u64, counts: &mut Counts) -> Result<(), Violation> {
     };
     let options = RecoverOptions {
         cuts_torn_end: true,
-        cuts_to_mark: false,
+        claim: None,
         backlog_bytes: rng.below(100),
         reads_history: settings.archive_bytes > 0,
     };

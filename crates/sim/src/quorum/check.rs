@@ -12,7 +12,7 @@
 //! | a removed machine wins no epoch and becomes no voter | every record |
 //! | no group is founded by a server that has met one | `REPLCONF quorum`, and the record |
 //! | an id gives an epoch to one candidate, and is silent for earlier epochs afterwards | `PROMISE`, `ACK`, `ALIVE` |
-//! | an id never reports less than it has acknowledged, nor more than it has | `ACK`, `PROMISE`, and each start |
+//! | an id never reports less than it has acknowledged, unless its disk is bad, nor more than it has | `ACK`, `PROMISE`, and each start |
 //! | a full sync erases no write without a kept copy or an operator's word, unless its group never answered it | every full sync |
 //! | an acknowledged deletion of a user is never undone (`revocations.rs`) | every answer |
 //! | a standby has only committed data, and all that was answered before the time that it names (`standbys.rs`) | every batch that it runs |
@@ -29,6 +29,7 @@ use crate::replication::Tree;
 use crate::shards::check::NodeChecker;
 use crate::sharing::Tables;
 use crate::{Time, Violation};
+use member::quorum::Holding;
 use std::collections::BTreeMap;
 
 /// Only `FORCE` raises the epoch by more than this.
@@ -47,6 +48,16 @@ pub struct Counts {
     pub retirements: u64,
     /// Healthy groups that had to elect a primary beside a full disk.
     pub full_disk_trials: u64,
+    /// Healthy groups that had to serve on slow disks, or to notice a disk that hangs.
+    pub disk_trials: u64,
+    /// Starts with the end of the files in doubt.
+    pub doubts: u64,
+    /// Starts that have set damaged files aside.
+    pub set_aside: u64,
+    /// Scrubs that have found damage.
+    pub scrubbed_damages: u64,
+    /// Pieces of the stream that replicas got from the append-only files.
+    pub reads_from_files: u64,
     /// Healthy groups that had to survive the loss of a zone.
     pub lost_zones: u64,
     /// Healthy groups whose primary had to settle while the preferred server kept restarting.
@@ -124,6 +135,11 @@ impl std::ops::AddAssign for Counts {
         self.abandoned_returns += other.abandoned_returns;
         self.retirements += other.retirements;
         self.full_disk_trials += other.full_disk_trials;
+        self.disk_trials += other.disk_trials;
+        self.doubts += other.doubts;
+        self.set_aside += other.set_aside;
+        self.scrubbed_damages += other.scrubbed_damages;
+        self.reads_from_files += other.reads_from_files;
         self.lost_zones += other.lost_zones;
         self.settled_returns += other.settled_returns;
         self.switches += other.switches;
@@ -297,7 +313,11 @@ impl Checker {
 
     /// The number of a record that some primary has appended.
     pub fn record_named(&self, text: &str) -> usize {
-        self.records.iter().rposition(|record| record.text == text).expect("a primary has appended it")
+        self.find_record(text).expect("a primary has appended it")
+    }
+
+    pub fn find_record(&self, text: &str) -> Option<usize> {
+        self.records.iter().rposition(|record| record.text == text)
     }
 
     /// The group of this data, unless that is closed.
@@ -557,21 +577,28 @@ impl Checker {
     }
 
     /// An id answers a probe of this epoch, or acknowledges an offset for it.
-    pub fn supports(&mut self, store: &Store, id: u64, epoch: u64, offset: Option<u64>) {
+    pub fn supports(&mut self, store: &Store, id: u64, epoch: u64, holding: Option<Holding>) {
         // An offset before the first record of its epoch commits nothing. Neither does one in the stream of an earlier primary, to
         // which the later epoch is only the news that it is deposed.
         let (group, has_epoch) = (self.group_of(store), self.position(store, 0).0 >= epoch);
-        let counts = |offset: &u64| {
-            has_epoch
-                && self.records.iter().rev().any(|r| (Some(r.group), r.epoch) == (group, epoch) && r.end <= *offset)
-        };
-        let position = offset.filter(counts).map(|offset| (epoch, offset));
+        let position = holding.filter(|_| has_epoch).and_then(|Holding { offset, is_stored }| {
+            let records = self.records.iter().filter(|r| (Some(r.group), r.epoch) == (group, epoch) && r.end <= offset);
+            // Of what a voter only holds, it must keep the records.
+            records.map(|record| (epoch, if is_stored { offset } else { record.end })).max()
+        });
         let Some(voter) = self.voter(store, id) else { return };
         voter.acknowledged = voter.acknowledged.max(position.unwrap_or_default());
         let promised = voter.promise.0;
         if epoch < promised {
             self.fail(format!("{id:016x} supports epoch {epoch} after it has promised epoch {promised}"));
         }
+    }
+
+    pub fn forget_acknowledged(&mut self, id: u64) {
+        self.voters
+            .iter_mut()
+            .filter(|((_, other), _)| *other == id)
+            .for_each(|(_, voter)| voter.acknowledged = (0, 0));
     }
 
     /// A server has started with this id, and its data ends at this offset.

@@ -2,6 +2,7 @@
 //!
 //! The deep faults of a consensus protocol need a second blow at the right time, so a fault may wait for a [`Moment`] and strike there.
 
+use super::bad_disks::DamagedFile;
 use super::driver::{Input, Order, Point};
 use super::plan::{Plan, SERVERS_MAX, Sentinels, between, pick};
 use super::slow_work::Cost;
@@ -42,6 +43,8 @@ pub enum Target {
     Primary,
     /// The server so many places after that one.
     Other(usize),
+    /// This server.
+    Server(usize),
     /// The server that has reached the fault's moment.
     Cause,
 }
@@ -106,6 +109,14 @@ pub enum FaultKind {
     UnwritableNodeFile,
     /// Each job of its disk takes this many milliseconds.
     SlowDisk(u64),
+    /// Each sync of its disk takes this many milliseconds, also those of its voter file.
+    SlowSyncs(u64),
+    /// No sync of its disk ends.
+    HungDisk,
+    /// A bit flips in this file.
+    FlippedBit(DamagedFile),
+    /// It loses power, and its last file loses up to so many bytes that were synced.
+    LostEnd(u64),
     /// It crashes, and starts again when the fault ends.
     Crash(Loss),
     /// The same just before or after it next stores its voter file.
@@ -249,6 +260,7 @@ impl World {
         let server = match target {
             Target::Primary => primary,
             Target::Other(places) => (primary + places) % self.servers.len(),
+            Target::Server(s) => s,
             Target::Cause => cause.unwrap_or(primary),
         };
         self.strike(server, kind, ms.min(self.plan.heal_at - self.wire.now));
@@ -317,6 +329,16 @@ impl World {
             FaultKind::SlowDisk(job_ms) => {
                 server.machine.slow_job_ms = Some(job_ms);
                 self.wire.after(ms, Happening::Mend(Mend::Disk(s)));
+            }
+            FaultKind::SlowSyncs(sync_ms) => {
+                server.machine.slow_sync_ms = Some(sync_ms);
+                self.wire.after(ms, Happening::Mend(Mend::Disk(s)));
+            }
+            FaultKind::HungDisk => server.machine.hangs_until = self.wire.now + ms,
+            FaultKind::FlippedBit(file) => self.flip_bit(s, file),
+            FaultKind::LostEnd(bytes) => {
+                self.crash(s, Loss::Power, ms);
+                self.lose_end(s, bytes);
             }
             FaultKind::Crash(loss) => self.crash(s, loss, ms),
             FaultKind::CrashAtStore(loss) => {

@@ -7,10 +7,10 @@ use super::plan::{Persistence, Plan, ServerPlan};
 use super::store::{Command, Store, record_in};
 use crate::aof_files::AofFiles;
 use crate::{Time, disk, sharing};
-use aof::{AofError, Preamble, RecoverOptions, Refusal, Replay};
+use aof::{AofError, Claim, Preamble, RecoverOptions, Refusal, Replay};
 use base::rng::Rng;
-use member::Loaded;
 use member::files::{SnapshotHeader, Source, choose};
+use member::{Loaded, quorum};
 use persist::disk::Cursor;
 use std::convert::Infallible;
 use std::time::{Duration, UNIX_EPOCH};
@@ -38,6 +38,11 @@ pub struct Machine {
     /// The process has tried to change its voter file and could not, or has had no time for it.
     pub is_claim_stuck: bool,
     pub slow_job_ms: Option<u64>,
+    /// How long each sync takes while the disk is slow, and until when the disk hangs. Both also stall a change of the voter file.
+    pub slow_sync_ms: Option<u64>,
+    pub hangs_until: Time,
+    /// Its files may have lost data that it has acknowledged.
+    pub has_bad_disk: bool,
     /// Each save of `nodes.conf` fails.
     pub refuses_node_file: bool,
     /// Counts the starts of its kernel.
@@ -73,8 +78,10 @@ impl Replay for Rebuild<'_> {
             } else if let Some(number) = sharing::number_in(args) {
                 store.version = check.tree.after(store.version, number);
             } else if let Some(text) = record_in(args) {
-                let record = check.record_named(text);
-                store.take_record(&mut check.tree, record);
+                match check.find_record(text) {
+                    Some(record) => store.take_record(&mut check.tree, record),
+                    None => check.fail(format!("a damaged record is replayed: {text}")),
+                }
             } else if let Some((command, number)) = Command::decode(args) {
                 store.run(&mut check.tree, command, number);
             }
@@ -100,6 +107,9 @@ impl Machine {
             disk_fault: disk::Fault::None,
             is_claim_stuck: false,
             slow_job_ms: None,
+            slow_sync_ms: None,
+            hangs_until: 0,
+            has_bad_disk: false,
             refuses_node_file: false,
             boots: 0,
             runs: 0,
@@ -169,7 +179,7 @@ impl Machine {
 
     pub fn mend_disk(&mut self) {
         self.set_disk_fault(disk::Fault::None);
-        self.slow_job_ms = None;
+        (self.slow_job_ms, self.slow_sync_ms, self.hangs_until) = (None, None, 0);
         self.refuses_node_file = false;
     }
 
@@ -230,8 +240,45 @@ impl Machine {
         self.is_retired |= loss == Loss::Machine;
     }
 
-    /// Reads the files of a start.
-    pub fn load(&mut self, plan: &Plan, check: &mut Checker) -> Result<(Store, Loaded), AofError> {
+    /// What the member learns at the start of server `s`, apart from its seeds.
+    pub fn recall(&self, s: usize) -> quorum::Start {
+        quorum::Start {
+            voters: self.voters,
+            commit_note: self.commit_note.clone().into_bytes(),
+            voter_file: self.voter_file.clone().map(String::into_bytes),
+            group: self.group.clone(),
+            site: self.site(),
+            owner: format!("files-{s}"),
+            boot_id: Some(format!("boot-{}", self.boots)),
+            ..quorum::Start::default()
+        }
+    }
+
+    /// Reads the files of a start. A member sets damaged ones aside.
+    pub fn load(&mut self, s: usize, plan: &Plan, check: &mut Checker) -> Result<(Store, Loaded), AofError> {
+        let claim = self.recall(s).claim();
+        let (error, claim) = match (self.read_files(claim, plan, check), claim) {
+            (Err(error), Some(claim)) if self.has_bad_disk => (error, claim),
+            (files, _) => return files,
+        };
+        let directory = self.aof.attach();
+        _ = directory.attach();
+        if !aof::is_damage(directory, &error) {
+            return Err(error);
+        }
+        aof::set_aside(directory, claim, &error)?;
+        self.rdb = None;
+        check.counts.set_aside += 1;
+        let (store, loaded) = self.read_files(Some(claim), plan, check)?;
+        Ok((store, Loaded { was_damaged: true, ..loaded }))
+    }
+
+    fn read_files(
+        &mut self,
+        claim: Option<Claim>,
+        plan: &Plan,
+        check: &mut Checker,
+    ) -> Result<(Store, Loaded), AofError> {
         let mut snapshot = self.rdb.map_or(Snapshot::EMPTY, |(snapshot, _)| snapshot);
         let mut loaded = Loaded::default();
         if matches!(self.options.persistence, Persistence::Aof(_)) {
@@ -241,8 +288,8 @@ impl Machine {
             let Ok(source) = choose(directory.find()?, modified, || Ok::<_, Infallible>(self.rdb));
             loaded.is_replayed = source == Source::Aof;
             loaded.aof = Some(if loaded.is_replayed {
-                let (backlog_bytes, cuts_to_mark) = (plan.backlog_bytes, self.voter_file.is_some());
-                let options = RecoverOptions { cuts_torn_end: true, backlog_bytes, reads_history: false, cuts_to_mark };
+                let (backlog_bytes, reads_history) = (plan.backlog_bytes, plan.resumes_from_files);
+                let options = RecoverOptions { cuts_torn_end: true, backlog_bytes, reads_history, claim };
                 let mut rebuild = Rebuild(check, Store::EMPTY);
                 let opened = aof::recover(directory, options, &mut rebuild)?;
                 snapshot = Snapshot { store: rebuild.1, position: opened.position.map(|(at, _)| (at.id, at.offset)) };

@@ -15,6 +15,7 @@
 //! | `plan.rs`, `faults.rs` | what a seed means; what each fault does |
 //! | `slow_work.rs` | big writes on slow links and slow commands, as faults and as a last trial of the healed group |
 //! | `procedures.rs` | `FORCE` with a majority that returns, and the retirement of voters |
+//! | `bad_disks.rs` | flipped bits, lost ends, slow syncs and hangs |
 //! | `zones.rs` | zones with delays between them, the loss of one, and the return to a preferred server |
 //! | `sites.rs`, `standbys.rs` | a standby site behind a slow link, switches and disasters; what a standby's data must be |
 //! | `world.rs`, `wire.rs` | who is told what happens; time and connections |
@@ -29,6 +30,7 @@
 //!
 //! Limits: there are no transactions or evictions, only the world of shards has scripts, socket buffers never fill, and a round takes no time unless it is frozen or has a slow command.
 
+mod bad_disks;
 pub(crate) mod check;
 mod clients;
 pub(crate) mod driver;
@@ -50,6 +52,7 @@ pub(crate) mod wire;
 pub(crate) mod world;
 mod zones;
 
+pub use bad_disks::{DamagedFile, DiskTrial, HUNG_DISK_COUNTS, SLOW_DISKS_FAIL};
 pub use check::Counts;
 pub use driver::{Order, Point};
 pub use faults::{Clocks, Fault, FaultKind, Loss, Moment, Target, Way};

@@ -44,7 +44,11 @@ impl World {
         let kept = |id: &String| members.iter().find(|(_, own)| own == id).map(|(s, _)| *s);
         records().filter(|record| record.epoch == latest).all(|record| {
             let kept: Vec<usize> = record.voters.iter().filter_map(|(id, _)| kept(id)).collect();
-            kept.len() > record.voters.len() / 2 && kept.iter().any(|s| self.servers[*s].machine.options.priority > 0)
+            // A vote in doubt needs one more than a majority. Those of servers without data are not relied on here.
+            let is_sure = |s: &&usize| self.report(**s).is_none_or(|report| report.doubt.is_none());
+            let (sure, majority) = (kept.iter().filter(is_sure).count(), record.voters.len() / 2 + 1);
+            let has_votes = sure >= majority || kept.len() > majority || kept.len() == record.voters.len();
+            has_votes && kept.iter().any(|s| self.servers[*s].machine.options.priority > 0)
         })
     }
 
@@ -197,6 +201,9 @@ impl World {
         if self.plan.tries_full_disk && self.is_calm() {
             self.try_full_disk();
         }
+        if let Some(trial) = self.plan.disk_trial.filter(|_| self.is_calm()) {
+            self.try_disks(trial);
+        }
         if let Some(trial) = self.plan.zone_trial {
             self.try_zones(trial);
         }
@@ -272,6 +279,7 @@ impl Explored for Plan {
         |plan| plan.trial = None,
         |plan| plan.retirement = None,
         |plan| plan.tries_full_disk = false,
+        |plan| plan.disk_trial = None,
         |plan| plan.zone_trial = None,
         |plan| plan.site_trial = None,
         |plan| plan.delay_ms = (1, 1),

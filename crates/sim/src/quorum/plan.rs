@@ -1,5 +1,6 @@
 //! What a seed means: the servers, their options, the clients and the faults, all drawn before the run.
 
+use super::bad_disks::DiskTrial;
 use super::clients::Habits;
 use super::driver::Order;
 use super::faults::{Fault, FaultKind, draw_faults};
@@ -134,6 +135,12 @@ pub struct Plan {
     pub retirement: Option<Retirement>,
     /// At the very end its primary dies while a voter's disk is full.
     pub tries_full_disk: bool,
+    /// `repl-backlog-disk`.
+    pub resumes_from_files: bool,
+    /// The append-only files are rewritten when they have grown.
+    pub rewrites_by_size: bool,
+    /// What its disks do at the very end, in place of a full one.
+    pub disk_trial: Option<DiskTrial>,
     /// What a group with zones must survive in place of those trials.
     pub zone_trial: Option<ZoneTrial>,
     /// The same for a group with a standby site.
@@ -183,6 +190,9 @@ impl Plan {
             trial: None,
             retirement: None,
             tries_full_disk: false,
+            resumes_from_files: false,
+            rewrites_by_size: true,
+            disk_trial: None,
             zone_trial: None,
             site_trial: None,
         }
@@ -191,10 +201,11 @@ impl Plan {
     /// The plan of a seed.
     pub fn from_seed(seed: u64) -> Self {
         let plan = Self::in_one_site(seed);
-        if Rng::new(seed ^ 0x517E5).below(16) == 0 { plan.with_sites() } else { plan }
+        let plan = if Rng::new(seed ^ 0x517E5).below(16) == 0 { plan.with_sites() } else { plan };
+        if Rng::new(seed ^ 0xBAD_D15C).below(3) == 0 { plan.with_bad_disk() } else { plan }
     }
 
-    /// The same without a standby site.
+    /// The same without a standby site or a bad disk.
     pub fn in_one_site(seed: u64) -> Self {
         let mut plan = Self::without_procedures(seed);
         procedures::mix_in(&mut Rng::new(seed ^ 0xF0_4CE), &mut plan);

@@ -271,7 +271,12 @@ impl World {
         (machine.runs, machine.is_off) = (machine.runs + 1, false);
         self.check.relays.note_start(s, &self.wire);
         let cluster = ClusterIo::open(s, machine, &mut self.wire, &mut self.check.nodes);
-        match machine.load(&self.plan, &mut self.check) {
+        // Without a voter file a server does not know that it has a group, and exits like a single one. The operator empties its disk.
+        if machine.voter_file.is_none() && machine.aof.disk.without_flips().is_some() {
+            machine.lose(Loss::Disk, &mut self.wire.rng);
+            machine.is_off = false;
+        }
+        match machine.load(s, &self.plan, &mut self.check) {
             Ok(files) => {
                 *process = Some(Box::new(Process::new(s, &self.plan, &mut self.wire, machine, files, cluster)))
             }
@@ -359,6 +364,17 @@ impl World {
         let machine = &mut self.servers[s].machine;
         (machine.aof.disk, machine.voter_file, machine.commit_note) = (backup.0.resume(), backup.1, backup.2);
         self.check.judges_only_erasure = true;
+    }
+
+    /// Gives a stopped server the files back that it had when it stopped.
+    pub fn put_back(&mut self, s: usize, backup: &Backup) {
+        let machine = &mut self.servers[s].machine;
+        (machine.aof.disk, machine.voter_file) = (backup.0.clone().resume(), backup.1.clone());
+    }
+
+    /// The text of a server's voter file.
+    pub fn voter_file(&self, s: usize) -> Option<String> {
+        self.servers[s].machine.voter_file.clone()
     }
 
     /// A copy of a stopped server's files.

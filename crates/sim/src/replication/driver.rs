@@ -207,7 +207,7 @@ impl World {
             aof::Action::Run(_) => self.plan_inside(server, self.plan.sync_ms, Inside::Job),
             aof::Action::WriteBase { .. } => self.plan_inside(server, self.plan.save_ms, Inside::Base),
             aof::Action::Log(_, text) => self.tell(|| format!("server {server}: {text}")),
-            aof::Action::Snapshot { .. } | aof::Action::CancelBase | aof::Action::Close(_) => {}
+            aof::Action::Snapshot { .. } | aof::Action::CancelBase | aof::Action::Scrub(_) | aof::Action::Close(_) => {}
         }
         let Server { aof, data, table, .. } = &mut self.servers[server];
         aof.accept(action, || super::files::base_of(*data, *table, &self.tables));

@@ -1,7 +1,7 @@
 //! The worlds can fail: whichever rule is broken, a scenario or a seed shows it.
 
 use super::stage::Verdict;
-use super::{addresses, disks, last_resorts, machines, operations, scenarios, sites, slow_work, zones};
+use super::{addresses, bad_disks, disks, last_resorts, machines, operations, scenarios, sites, slow_work, zones};
 use repl::mutants::{self, Mutant};
 use sim::quorum::{NO_RECOVERY, Plan, run};
 
@@ -14,7 +14,7 @@ const BY_SEED: &[(Mutant, u64)] = &[
     (Mutant::QuorumAmnesiacKeepsId, 11),
     (Mutant::QuorumAcksOldEpoch, 2),
     (Mutant::QuorumReplyBeforeMajority, 1),
-    (Mutant::QuorumCommitsInheritedTail, 729),
+    (Mutant::QuorumCommitsInheritedTail, 1013),
     (Mutant::QuorumPromisesTwice, 62),
     (Mutant::QuorumForgetsPromise, 494),
     (Mutant::QuorumWinsWithoutCatchUp, 37),
@@ -34,7 +34,7 @@ const BY_SEED: &[(Mutant, u64)] = &[
     (Mutant::QuorumIgnoresBusyVoter, 5),
     (Mutant::QuorumTakesCongestionForSilence, 47),
     (Mutant::QuorumStepsDownUnderCongestion, 38),
-    (Mutant::GateIgnoresRemovals, 1),
+    (Mutant::GateIgnoresRemovals, 5),
     (Mutant::GateLetsReadsPass, 1),
 ];
 
@@ -45,6 +45,14 @@ const BY_PROCEDURE: &[(Mutant, u64)] = &[
     (Mutant::QuorumDropsRunningVoter, 29),
     (Mutant::QuorumRepliesFromMemory, 22),
     (Mutant::QuorumFetchStopsAtFullDisk, 52),
+];
+
+/// The same for the rules about bad disks.
+const BY_BAD_DISK: &[(Mutant, u64)] = &[
+    (Mutant::QuorumServesUncheckedBytes, 1),
+    (Mutant::QuorumDoubtCountsInFull, 1),
+    (Mutant::QuorumFixedTimers, 1),
+    (Mutant::QuorumHungDiskCounts, 1),
 ];
 
 /// A rule, the scenario that needs it, and words of the violation.
@@ -190,6 +198,22 @@ const BY_SCENARIO: &[Directed] = &[
         disks::a_primary_whose_sync_hangs_makes_way_although_its_members_have_the_write,
         "keeps its role",
     ),
+    (
+        Mutant::QuorumIgnoresLastMark,
+        bad_disks::a_voter_with_damaged_files_elects_nobody_that_lacks_its_last_mark,
+        "without what was answered",
+    ),
+    (
+        Mutant::QuorumAcksUnstoredEpoch,
+        bad_disks::the_last_mark_of_damaged_files_counts_in_the_epoch_that_the_voter_has_followed,
+        "earlier epoch",
+    ),
+    (Mutant::QuorumFullDiskCostsId, bad_disks::voters_whose_disks_fill_together_keep_their_ids, "needs FORCE"),
+    (
+        Mutant::QuorumKeepsIdWithoutRecord,
+        bad_disks::a_full_voter_gives_up_its_id_for_a_record_that_it_cannot_store,
+        "is back at",
+    ),
     (Mutant::QuorumLeavesForNobody, disks::reads_continue_when_all_disks_are_full, "nobody serves"),
     (
         Mutant::QuorumFetchIgnoresArrivingBytes,
@@ -241,6 +265,11 @@ fn random_worlds_find_broken_rules() {
     search(BY_PROCEDURE, Plan::in_one_site);
 }
 
+#[test]
+fn worlds_with_a_bad_disk_find_broken_rules() {
+    search(BY_BAD_DISK, |seed| Plan::without_procedures(seed).with_bad_disk());
+}
+
 fn search(rules: &[(Mutant, u64)], plan_of: fn(u64) -> Plan) {
     for &(rule, first) in rules {
         let find = |seed| {
@@ -268,8 +297,12 @@ fn scenarios_find_broken_rules() {
 #[test]
 fn no_broken_rule_is_left_out() {
     let all = include_str!("../../../repl/src/mutants.rs").lines().filter_map(|line| line.trim().strip_suffix(','));
-    let rules =
-        BY_SEED.iter().chain(BY_PROCEDURE).map(|(rule, _)| rule).chain(BY_SCENARIO.iter().map(|(rule, ..)| rule));
+    let rules = BY_SEED
+        .iter()
+        .chain(BY_PROCEDURE)
+        .chain(BY_BAD_DISK)
+        .map(|(rule, _)| rule)
+        .chain(BY_SCENARIO.iter().map(|(rule, ..)| rule));
     let mut found: Vec<String> =
         rules.map(|rule| format!("{rule:?}")).filter(|name| name.starts_with("Quorum")).collect();
     let mut all: Vec<&str> = all.filter(|name| name.starts_with("Quorum")).collect();

@@ -160,6 +160,8 @@ pub fn a_voter_that_cannot_weaken_its_claim_acknowledges_nothing() -> Verdict {
     stage.split(&[0], &[2]);
     stage.strike(1, FaultKind::Disk(disk::Fault::ReadOnly), FOR_EVER);
     let write = stage.send(0, Command::Set(1))?;
+    // A record commits with what the voters only hold.
+    stage.order(0, Order::SetVoters(5));
     stage.run_for(300);
     let answer = stage.answer(write);
     stage.restart(1, Loss::Process);

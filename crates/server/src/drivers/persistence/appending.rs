@@ -3,6 +3,7 @@
 //! ```text
 //!   event loop   appends to the file ─► Job ─► rk-aof: syncs, the manifest ─► Outcome ─► the commit gate releases replies
 //!                takes a snapshot ───────────► rk-rewrite: the new base ────► WorkerEvent::BaseWritten
+//!                in a commit quorum ─────────► rk-scrub: reads the files ───► WorkerEvent::Scrubbed
 //! ```
 
 use super::WorkerEvent;
@@ -12,21 +13,25 @@ use crate::os::freer::{Freer, Size};
 use crate::os::log::{self, log};
 use crate::os::process;
 use crate::os::worker::{self, LoopHandle};
-use aof::{Action, Directory, Job, Location, Outcome};
-use datafiles::disk::RealDisk;
+use aof::{Action, Directory, Job, Location, Outcome, Scrub};
+use datafiles::disk::{self, RealDisk};
 use datafiles::replay::Base;
 use engine::engine::Engine;
 use member::Event;
+use member::quorum::StoredVoter;
 use options::Config;
 use options::values::AppendFsync;
 use persist::SinkError;
-use persist::disk::Handle;
+use persist::disk::{Disk, Handle, Mode};
 use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// The event loop runs an fsync itself only while fsyncs take less than this many nanoseconds, because new connections wait meanwhile.
 const INLINE_SYNC_NS_MAX: u64 = 10_000_000;
+
+/// How fast a scrub reads.
+const SCRUB_BYTES_PER_S: f64 = (4 << 20) as f64;
 
 /// The directory of the append-only file, shared between the threads that work on it.
 #[derive(Clone)]
@@ -174,6 +179,7 @@ impl Appending {
                 self.cancel.cancel();
                 self.freer.free(self.base.take(), Size::default());
             }
+            Action::Scrub(scrub) => self.scrub(engine.config(), scrub),
             Action::Close(files) => self.freer.free(files, Size::default()),
             Action::Log(level, text) => log::write(level.into(), &text),
         }
@@ -205,6 +211,24 @@ impl Appending {
         });
         // If the thread is gone, the channel of outcomes reports that.
         let _ = jobs.send(job);
+    }
+
+    fn scrub(&self, config: &Config, scrub: Scrub) {
+        let voter_file = datafiles::voter::path(config.dir.get().as_ref(), config.any_port());
+        let work = move |handle: &LoopHandle<_>| {
+            let _registered = keyspace::memory::register_thread();
+            if let Ok(file) = RealDisk.open(&voter_file, Mode::Read) {
+                file.uncache(0..datafiles::voter::FILE_BYTES_MAX);
+            }
+            let bytes = disk::read_regular(&voter_file, datafiles::voter::FILE_BYTES_MAX);
+            if bytes.is_ok_and(|bytes| StoredVoter::parse(&bytes).is_none()) {
+                handle.send(WorkerEvent::DamagedVoterFile);
+            }
+            let pace = |bytes| std::thread::sleep(Duration::from_secs_f64(bytes as f64 / SCRUB_BYTES_PER_S));
+            handle.send(WorkerEvent::Scrubbed(scrub.run(&RealDisk, pace)));
+        };
+        // A scrub that cannot run finds nothing, and the next one tries again.
+        worker::start("rk-scrub", self.threads.clone(), work, |_: &str| vec![WorkerEvent::Scrubbed(Ok(()))]);
     }
 
     fn write_base(&mut self, engine: &mut Engine, rewrite: u64, file: Handle) {

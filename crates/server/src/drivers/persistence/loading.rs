@@ -5,6 +5,7 @@
 //!   appendonly yes ─┬─► the append-only file ────────────────────────────────┼─► the role is known ─► serve
 //!                   └─► there is none: the RDB file becomes its first base ──┘
 //! ```
+//! A member of a commit quorum sets damaged files aside and starts without data, since its group has a copy. Any other server exits.
 
 use super::WorkerEvent;
 use super::appending::{self, SharedDirectory};
@@ -13,7 +14,7 @@ use crate::dispatch::Membership;
 use crate::dispatch::dataset::{self, data_path};
 use crate::os::log::log;
 use crate::os::worker::{self, LoopHandle};
-use aof::{AofError, Archive, Cut, Damage, End, Manifest, Opened, RecoverOptions};
+use aof::{AofError, Archive, Claim, Cut, Damage, End, Manifest, Opened, RecoverOptions};
 use datafiles::disk::RealDisk;
 use datafiles::files;
 use datafiles::replay::{self, Base, Rebuild};
@@ -63,13 +64,16 @@ impl Progress {
 }
 
 /// The data that the server starts with.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct StartData {
-    loaded: Loaded,
+    /// The data, unless there is no file.
+    loaded: Option<Loaded>,
     /// The append-only file, if `appendonly` is on.
     opened: Option<Opened>,
     /// The data was replayed from the append-only file.
     is_replayed: bool,
+    /// The files were damaged, and have been set aside.
+    was_damaged: bool,
 }
 
 /// Why data cannot be loaded.
@@ -144,7 +148,7 @@ fn load_aof(
     rdb: &Path,
     options: &LoadOptions,
     progress: &Progress,
-    cuts_to_mark: bool,
+    claim: Option<Claim>,
 ) -> Result<StartData, LoadError> {
     let (began, mut directory, add) = (Instant::now(), directory.lock(), |bytes| progress.add(bytes));
     let mut rebuild = Rebuild::new(config, options.now_ms, &add);
@@ -167,10 +171,10 @@ fn load_aof(
         let backlog_bytes = config.repl_backlog_size.get() as u64;
         let options = RecoverOptions {
             cuts_torn_end: config.aof_load_truncated,
-            cuts_to_mark,
+            claim,
             backlog_bytes,
             reads_history: match config.repl_backlog_disk {
-                BacklogDisk::Auto => config.quorum_voters.get() > 0 || cuts_to_mark,
+                BacklogDisk::Auto => config.quorum_voters.get() > 0 || claim.is_some(),
                 BacklogDisk::Yes => true,
                 BacklogDisk::No => false,
             },
@@ -198,8 +202,8 @@ fn load_aof(
     let opened = opened.map_err(LoadError::Aof)?;
     if let Some(Cut { path, len, bytes, copy, is_to_mark: true }) = &opened.cut {
         log!(
-            Notice,
-            "The AOF {} is cut back to its last position, at offset {len}. This voter had not acknowledged the {bytes} bytes after it, which are kept in {}",
+            Warning,
+            "The AOF {} is cut back to its last position, at offset {len}. The {bytes} bytes after it are torn or damaged, and are kept in {}",
             path.display(),
             copy.display()
         );
@@ -221,7 +225,47 @@ fn load_aof(
     if is_replayed {
         log!(Notice, "DB loaded from append only file: {:.3} seconds", began.elapsed().as_secs_f64());
     }
-    Ok(StartData { loaded, opened: Some(opened), is_replayed })
+    Ok(StartData { loaded: Some(loaded), opened: Some(opened), is_replayed, was_damaged: false })
+}
+
+/// Sets a member's files aside if the error shows that they are damaged. Otherwise, or if they cannot be moved, returns the error.
+fn set_aside(directory: &SharedDirectory, rdb: &Path, claim: Claim, error: LoadError) -> Result<(), LoadError> {
+    let mut directory = directory.lock();
+    let is_damage = match &error {
+        LoadError::Aof(error) => aof::is_damage(&directory, error),
+        LoadError::Rdb(_) => aof::is_damaged_rdb(&RealDisk, rdb),
+        LoadError::Unreadable(..) | LoadError::Thread(_) => false,
+    };
+    if !is_damage {
+        return Err(error);
+    }
+    let mut move_all = || -> Result<Vec<PathBuf>, String> {
+        let mut places = Vec::new();
+        // Beside a damaged append-only file the snapshot may be intact, but it is old, and the next save would overwrite it.
+        if !is_missing(rdb) {
+            places.push(files::set_aside(rdb).map_err(|error| format!("{}: {error}", rdb.display()))?);
+        }
+        if let LoadError::Aof(error) = &error {
+            places.insert(0, aof::set_aside(&mut directory, claim, error).map_err(|error| error.to_string())?);
+        }
+        Ok(places)
+    };
+    match move_all() {
+        Ok(places) => {
+            let places: Vec<String> = places.iter().map(|place| place.display().to_string()).collect();
+            log!(Warning, "Commit quorum: the data files are damaged. {error}");
+            log!(
+                Warning,
+                "Commit quorum: the files are set aside in {}, and this server copies the data from its group. Check the disk, and delete them once the group is healthy",
+                places.join(" and ")
+            );
+            Ok(())
+        }
+        Err(why) => {
+            log!(Warning, "Commit quorum: the damaged files cannot be set aside: {why}");
+            Err(error)
+        }
+    }
 }
 
 /// The state of loading at startup.
@@ -248,7 +292,7 @@ impl Loading {
         engine: &mut Engine,
         membership: &mut Membership,
         directory: &SharedDirectory,
-        cuts_to_mark: bool,
+        claim: Option<Claim>,
     ) {
         let (path, appends) = (data_path(engine), engine.config().appendonly);
         if engine.config().sentinel || !appends && is_missing(&path) {
@@ -265,14 +309,18 @@ impl Loading {
         let (running, ended) = std::sync::mpsc::channel::<()>();
         let work = move |handle: &LoopHandle<_>| {
             let (_registered, _running) = (keyspace::memory::register_thread(), running);
-            let data = if appends {
-                load_aof(&directory, &config, &path, &options, &progress, cuts_to_mark)
-            } else {
-                load_rdb(&path, &options, &progress).map(|loaded| StartData {
-                    loaded,
-                    opened: None,
-                    is_replayed: false,
-                })
+            let load = || {
+                if appends {
+                    return load_aof(&directory, &config, &path, &options, &progress, claim);
+                }
+                let loaded = (!is_missing(&path)).then(|| load_rdb(&path, &options, &progress)).transpose()?;
+                Ok(StartData { loaded, ..StartData::default() })
+            };
+            let data = match (load(), claim) {
+                (Err(error), Some(claim)) => set_aside(&directory, &path, claim, error)
+                    .and_then(|()| load())
+                    .map(|data| StartData { was_damaged: true, ..data }),
+                (data, _) => data,
             };
             handle.send(WorkerEvent::Loaded(data.map(Box::new)));
         };
@@ -285,7 +333,11 @@ impl Loading {
 
     /// Reports the loaded files to the member, and holds the data until the member decides to install it.
     pub(super) fn loaded(&mut self, engine: &mut Engine, membership: &mut Membership, data: StartData) {
-        let StartData { loaded, opened, is_replayed } = data;
+        let StartData { loaded, opened, is_replayed, was_damaged } = data;
+        let Some(loaded) = loaded else {
+            return membership
+                .handle(engine, Event::Loaded(Box::new(member::Loaded { was_damaged, ..Default::default() })));
+        };
         let position = loaded.replication.as_ref().and_then(|Position { id, offset, db, .. }| {
             let id = repl::ReplicationId::parse(id.as_bytes())?;
             membership.restore_stream_db(*db);
@@ -302,6 +354,7 @@ impl Loading {
                 aof: opened,
                 has_snapshot_keys,
                 is_replayed,
+                was_damaged,
                 quorum_record: record,
             })),
         );

@@ -35,6 +35,10 @@ pub enum WorkerEvent {
     },
     /// The base of the rewrite with this number has been written and synced.
     BaseWritten(u64, Result<(), persist::SinkError>),
+    /// A scrub of the append-only file has ended.
+    Scrubbed(Result<(), aof::AofError>),
+    /// That scrub has also found the voter file damaged.
+    DamagedVoterFile,
 }
 
 /// A file that the start would load data from, if there is one.
@@ -70,12 +74,12 @@ impl Persistence {
         }
     }
 
-    /// Begins to load the data files at startup, if there are any. See [`aof::RecoverOptions::cuts_to_mark`].
-    pub fn begin_load(&mut self, engine: &mut Engine, membership: &mut Membership, cuts_to_mark: bool) {
+    /// Begins to load the data files at startup, if there are any. See [`aof::RecoverOptions::claim`].
+    pub fn begin_load(&mut self, engine: &mut Engine, membership: &mut Membership, claim: Option<aof::Claim>) {
         if !engine.config().sentinel {
             remove_leftovers(engine);
         }
-        self.loading.begin(engine, membership, &self.appending.directory, cuts_to_mark);
+        self.loading.begin(engine, membership, &self.appending.directory, claim);
     }
 
     /// Gives the data that was loaded at startup to the engine.
@@ -98,6 +102,10 @@ impl Persistence {
                 self.saving.ended(engine, membership, number, error, took_ms)
             }
             WorkerEvent::BaseWritten(rewrite, result) => membership.handle(engine, Event::BaseWritten(rewrite, result)),
+            WorkerEvent::Scrubbed(result) => membership.handle(engine, Event::Scrubbed(result)),
+            WorkerEvent::DamagedVoterFile => {
+                membership.handle(engine, Event::Quorum(member::quorum::Event::DamagedVoterFile))
+            }
         }
         ControlFlow::Continue(())
     }

@@ -7,14 +7,12 @@
 use super::commit_note::CommitNote;
 use crate::os::log::log;
 use datafiles::disk::{self, RealDisk};
+use datafiles::voter::FILE_BYTES_MAX;
 use member::quorum::{Start, StoredVoter};
 use options::Config;
 use persist::disk::{Disk, Handle, found, parent};
 use std::io;
 use std::path::{Path, PathBuf};
-
-/// A longer file was not written by this program.
-const FILE_BYTES_MAX: u64 = 1 << 14;
 
 /// Reads and writes the voter file.
 pub struct VoterFile {

@@ -30,6 +30,11 @@ pub(super) fn quorum(Source { e, .. }: Source, report: Report, out: &mut Snapsho
     }
     // `voters_up` alone does not identify a primary, because it is 0 while every voter's disk is full.
     let is_primary = report.voters_up > 0 || report.lacks_storage;
+    let doubt = match report.doubt {
+        aof::Doubt { last_mark: Some(_), .. } => "files",
+        aof::Doubt { may_lack_end: true, .. } => "end",
+        aof::Doubt { .. } => "none",
+    };
     rows!(out,
         "quorum_group" => report.group;
         "quorum_id" => report.id;
@@ -48,6 +53,11 @@ pub(super) fn quorum(Source { e, .. }: Source, report: Report, out: &mut Snapsho
         "quorum_abandoned" => report.abandoned.len(),
             Gauge "rekindle_quorum_abandoned": "Members that FORCE has left behind, which this server keeps calling.";
         "quorum_can_stand" => report.can_stand;
+        "quorum_doubt" => doubt;
+        "quorum_disk_hangs" => report.disk_hangs,
+            Gauge "rekindle_quorum_disk_hangs": "1 while this server's disk has not answered for ten seconds.";
+        "quorum_damages" => report.counts.damages,
+            Counter "rekindle_quorum_damages_total": "Times that this server has found its files damaged.";
         "quorum_elections" => report.counts.elections,
             Counter "rekindle_quorum_elections_total": "Epochs that this server has stood for.";
         "quorum_elections_won" => report.counts.elections_won,

@@ -275,7 +275,7 @@ impl Driver<'_> {
         let (holding, epoch) = self.p.member().acknowledgement();
         self.p.outbox.push((socket, Parcel::Ack { holding, epoch, priority: self.machine.options.priority, received }));
         if let Some(epoch) = epoch.filter(|_| !self.has_crashed()) {
-            self.check.supports(&self.p.store, self.id(), epoch, Some(holding.offset));
+            self.check.supports(&self.p.store, self.id(), epoch, Some(holding));
         }
     }
 }

@@ -7,6 +7,7 @@
 
 mod busy;
 mod cluster;
+mod files;
 mod follow;
 mod local_reads;
 mod orders;
@@ -243,8 +244,9 @@ fn settings(plan: &Plan, machine: &Machine) -> member::Settings {
         aof: aof::Settings {
             enabled: fsync.is_some(),
             fsync: fsync.unwrap_or_default(),
-            rewrite_percent: 100,
+            rewrite_percent: if plan.rewrites_by_size { 100 } else { 0 },
             rewrite_min_bytes: 6000,
+            archive_bytes: if plan.resumes_from_files { 1 << 20 } else { 0 },
             ..aof::Settings::default()
         },
         quorum: quorum::Settings {
@@ -302,17 +304,7 @@ impl Process {
                 .as_ref()
                 .and_then(read)
                 .map_or_else(Default::default, member::Recalled::Known),
-            quorum: quorum::Start {
-                voters: machine.voters,
-                commit_note: machine.commit_note.clone().into_bytes(),
-                voter_file: machine.voter_file.clone().map(String::into_bytes),
-                group: machine.group.clone(),
-                site: machine.site(),
-                seeds: seeds.map(|seed| (address(seed), PORT)).collect(),
-                owner: format!("files-{s}"),
-                former_owners: Vec::new(),
-                boot_id: Some(format!("boot-{}", machine.boots)),
-            },
+            quorum: quorum::Start { seeds: seeds.map(|seed| (address(seed), PORT)).collect(), ..machine.recall(s) },
         };
         let (load_ms, input) = (files.position.map_or(0, |_| plan.snapshot_ms), Event::Loaded(Box::new(files)));
         wire.after(load_ms + 1, Happening::Report { server: s, run: machine.runs, input: Input::Member(input.into()) });
@@ -608,54 +600,6 @@ impl Driver<'_> {
             quorum::Action::NotifyWhenBusy(notice) => self.p.set_busy_notice(notice),
         }
     }
-
-    fn store_voter_file(&mut self, text: Option<String>) {
-        let crash = self.p.crashes_at_store.take();
-        let is_skipped = self.has_crashed() || crash.is_some() && self.wire.rng.below(2) == 0;
-        self.tell(|| format!("stores {text:?}"));
-        let is_stored = is_skipped || self.machine.store_voter_file(text, &mut self.wire.rng);
-        if let Some((loss, down_ms)) = crash {
-            self.p.exit = Some(Exit { loss, down_ms, disk: Some(self.machine.aof.disk.image()) });
-        }
-        self.handle(Event::Quorum(quorum::Event::Stored { is_stored }));
-    }
-
-    fn work_on_aof(&mut self, action: aof::Action) {
-        match action {
-            aof::Action::Run(job) => {
-                self.machine.aof.job = Some(job);
-                self.later(self.machine.slow_job_ms.unwrap_or(self.plan.sync_ms), Input::JobDone);
-            }
-            aof::Action::Snapshot { position, .. } => {
-                let snapshot = self.snapshot();
-                if position.is_some_and(|at| Some((at.id, at.offset)) != snapshot.position) {
-                    self.check.fail(format!("server {} has moved on before the snapshot of its rewrite", self.s));
-                }
-                let snapshot = Snapshot { position: position.and(snapshot.position), ..snapshot };
-                self.machine.aof.snapshot = Some(snapshot.base(self.check));
-            }
-            aof::Action::WriteBase { rewrite, file } => {
-                self.machine.aof.base = Some((rewrite, file));
-                self.later(self.plan.snapshot_ms, Input::BaseWritten);
-            }
-            aof::Action::CancelBase => (self.machine.aof.snapshot, self.machine.aof.base) = (None, None),
-            aof::Action::Close(_) => {}
-            aof::Action::Log(_, text) => self.tell(|| text),
-        }
-    }
-
-    fn write_base(&mut self) {
-        if let Some((rewrite, result)) = self.machine.aof.write_base() {
-            self.handle(Event::BaseWritten(rewrite, result));
-        }
-    }
-
-    /// Runs the job of the append-only file that is due, if any.
-    fn run_job(&mut self) -> bool {
-        let Some((outcome, is_sync)) = self.machine.aof.run_job() else { return false };
-        self.handle(Event::JobDone { outcome, sync_ns: is_sync.then_some(self.plan.sync_ms * 1_000_000) });
-        true
-    }
 }
 
 impl Host for Driver<'_> {
@@ -711,6 +655,7 @@ impl RoundHost for Driver<'_> {
                 self.replace_data(self.p.loaded);
                 let offset = self.p.member().offset();
                 self.handle(Event::Installed { is_empty: self.p.loaded.is_empty() });
+                self.excuse_bad_disk();
                 self.check.starts(&self.p.loaded, self.id(), offset);
             }
             Action::StoreSentinels { known, at_once } => {

@@ -270,7 +270,11 @@ impl Driver<'_> {
                 let (mut bytes, most) = (Vec::new(), if self.wire.rng.below(8) == 0 { 50 } else { usize::MAX });
                 match self.p.node.member_mut().feeder().feed(replica, may_flush, most, &mut bytes) {
                     Feed::Nothing | Feed::Flush => break,
-                    Feed::Stored { .. } => unreachable!("this world keeps the log in memory"),
+                    Feed::Stored { position, len } => match self.read_from_files(replica, position, len) {
+                        Some(bytes) if !self.has_crashed() => self.wire.send_stream(socket, &bytes),
+                        Some(_) => {}
+                        None => break self.close_replica(replica),
+                    },
                     Feed::Bytes { more, .. } => {
                         if !self.has_crashed() {
                             self.wire.send_stream(socket, &bytes);

@@ -1,0 +1,227 @@
+//! The damaged files of a member of a commit quorum: finding the damage, and setting the files aside.
+//!
+//! | the last incremental file | at a start |
+//! |---|---|
+//! | ends in a torn or damaged append | it is cut back to its last mark, and the end is in doubt |
+//! | has a whole append after the damage, or another file is damaged | all files are set aside, and their last mark is remembered |
+
+use crate::archive::Archive;
+use crate::directory::Directory;
+use crate::doubt::{self, Doubt};
+use crate::error::{AofError, Damage, Operation};
+use crate::manifest::{Manifest, ManifestFault};
+use crate::reader::{LastMark, Preamble, Refusal, Replay, Scan, read_file};
+use crate::record::{self, Checksum, MARK_END_BYTES, Record, unexpected};
+use crate::scrub::Scrub;
+use persist::RdbError;
+use persist::disk::{Cursor, Handle, Mode};
+use std::io::{self, BufRead, BufReader, Read};
+use std::path::{Path, PathBuf};
+
+/// The error number of a sector that cannot be read.
+const EIO: i32 = 5;
+/// A longer line is read in pieces.
+const LINE_BYTES_MAX: u64 = 64 << 10;
+
+/// Where a member's files end, according to its voter file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ClaimedEnd {
+    /// The voter file guarantees nothing.
+    #[default]
+    Unknown,
+    /// The last mark covers all that the voter has acknowledged.
+    LastMark,
+    /// The voter has stopped at this offset.
+    Offset(u64),
+}
+
+/// What the last run of a member has said about its files.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Claim {
+    /// Where they end.
+    pub end: ClaimedEnd,
+    /// The voter has acknowledged nothing in a later epoch.
+    pub epoch: u64,
+    /// The files have held at least this offset.
+    pub stored_offset: u64,
+}
+
+/// Reads a file for its marks alone.
+#[derive(Default)]
+pub(crate) struct Marks {
+    /// The end of the last valid mark so far.
+    pub end: Option<u64>,
+}
+
+impl Replay for Marks {
+    fn preamble(&mut self, _: Cursor) -> Result<Preamble, Box<RdbError>> {
+        Ok(Preamble { len: 0, position: None })
+    }
+
+    fn commands(&mut self, _: usize, _: &[resp::Args]) -> Result<(), (usize, Refusal)> {
+        Ok(())
+    }
+
+    fn marked_up_to(&mut self, len: u64) {
+        self.end = Some(len);
+    }
+}
+
+impl Marks {
+    /// Verifies a file of commands. Unlike a single server, a member takes a last mark that does not match for damage, and not for an edit.
+    pub(crate) fn verify(&mut self, file: &Handle, path: &Path) -> Result<Scan, AofError> {
+        let scan = read_file(file, path, self, &mut Archive::default())?;
+        if scan.last_mark == LastMark::Invalid {
+            let (intact, damage) =
+                (self.end.unwrap_or(0), unexpected("a position mark with the right checksum", b"#POS"));
+            return Err(AofError::Damaged { path: path.to_owned(), offset: intact, intact, damage });
+        }
+        Ok(scan)
+    }
+}
+
+/// The end of the last valid position mark before the first damage in a file of commands.
+pub fn last_good_mark(file: &Handle, path: &Path) -> Option<u64> {
+    let mut marks = Marks::default();
+    // The damage is expected.
+    _ = marks.verify(file, path);
+    marks.end
+}
+
+/// An append whose bytes match the checksums of the marks before and after it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WholeAppend {
+    /// The replication offset in its mark.
+    pub offset: u64,
+    /// Where it ends in the file.
+    pub end: u64,
+}
+
+/// Finds the last whole append, whatever lies before it. It goes by lines, since a damaged length would mislead the parser.
+pub(crate) fn last_whole_append(file: &Handle) -> io::Result<Option<WholeAppend>> {
+    let mut reader = BufReader::new(Cursor::new(file.clone()));
+    let (mut line, mut end, mut checksum, mut last) = (Vec::new(), 0, Checksum::default(), None);
+    while reader.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line)? > 0 {
+        end += line.len() as u64;
+        let mut rest = &line[..];
+        if line.starts_with(b"#POS:")
+            && let Ok(Some((Record::Mark(Some((mark, stated))), _))) = record::parse(&line, &mut Vec::new())
+        {
+            let covered;
+            (covered, rest) = line.split_at(line.len() - MARK_END_BYTES);
+            checksum.add(covered);
+            if std::mem::replace(&mut checksum, stated) == stated {
+                last = Some(WholeAppend { offset: mark.offset, end });
+            }
+        }
+        checksum.add(rest);
+        line.clear();
+    }
+    Ok(last)
+}
+
+/// A manifest has no checksum, and one flipped bit can hide a file from it.
+pub(crate) fn check_manifest(directory: &Directory, claim: Claim) -> Result<(), AofError> {
+    let Manifest { base, increments, history, .. } = directory.manifest();
+    let has_later_file = match increments.last() {
+        Some(last) => history.iter().any(|entry| entry.is_increment() && entry.seq > last.seq),
+        None => claim.end == ClaimedEnd::LastMark,
+    };
+    if base.is_none() || has_later_file { Err(gap_in_manifest(directory)) } else { Ok(()) }
+}
+
+pub(crate) fn gap_in_manifest(directory: &Directory) -> AofError {
+    AofError::Manifest { path: directory.location().manifest(), line: 1, fault: ManifestFault::Gap }
+}
+
+pub(crate) fn is_bad_sector(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(EIO)
+}
+
+/// Whether an error of loading shows that the files are not as they were written. Other errors leave them in place, since other options or
+/// another release may load them.
+pub fn is_damage(directory: &Directory, error: &AofError) -> bool {
+    match error {
+        AofError::Damaged { path, damage: Damage::Preamble(_), .. } => {
+            path.extension().is_some_and(|extension| extension == "rdb") && is_damaged_rdb(directory.disk(), path)
+        }
+        AofError::Damaged { damage, .. } => !matches!(damage, Damage::Refused(_)),
+        AofError::Manifest { .. } | AofError::Unlisted(_) => true,
+        AofError::Disk { operation: Operation::Open, path, error } => {
+            let is_listed = directory.manifest().files().any(|entry| directory.path(entry) == *path);
+            is_listed && error.kind() == io::ErrorKind::NotFound
+        }
+        AofError::Disk { operation, error, .. } => *operation == Operation::Read && is_bad_sector(error),
+        AofError::Locked(_)
+        | AofError::NoLocks(..)
+        | AofError::Gone(_)
+        | AofError::Mounted(_)
+        | AofError::Base(_)
+        | AofError::Thread => false,
+    }
+}
+
+/// Whether a file that holds nothing but RDB data fails its checksum.
+pub fn is_damaged_rdb(disk: &dyn persist::Disk, path: &Path) -> bool {
+    Scrub::of_rdb(path.to_owned()).run(disk, |_| {}).is_err()
+}
+
+/// Moves the files, whose loading has ended in `error`, into a new folder of the directory, and returns that folder. The doubt is stored
+/// first, and the manifest moves last, so an interrupted call is repeated by the next start.
+///
+/// # Errors
+/// Those of the disk.
+pub fn set_aside(directory: &mut Directory, claim: Claim, error: &AofError) -> Result<PathBuf, AofError> {
+    let _lock = directory.detach()?;
+    let (disk, location) = (directory.disk(), directory.location());
+    let names = disk.list(&location.dir).map_err(Operation::Read.on(&location.dir))?;
+    let mut names: Vec<String> = names.into_iter().filter_map(|name| name.into_string().ok()).collect();
+    names.retain(|name| location.owns(name) || *name == location.stem);
+    let doubt = match claim.end {
+        ClaimedEnd::Unknown => Doubt::default(),
+        ClaimedEnd::Offset(offset) => Doubt { may_lack_end: false, last_mark: Some((claim.epoch, offset)) },
+        ClaimedEnd::LastMark => {
+            let is_file_missing =
+                matches!(error, AofError::Unlisted(_) | AofError::Disk { operation: Operation::Open, .. });
+            let (offset, is_sure) = last_offset(directory, &names);
+            let may_lack_end = is_file_missing || !is_sure || offset < claim.stored_offset;
+            Doubt { may_lack_end, last_mark: Some((claim.epoch, offset.max(claim.stored_offset))) }
+        }
+    };
+    doubt::add(directory, doubt)?;
+    if directory.exists(&location.manifest())? {
+        names.push(format!("{}.manifest", location.stem));
+    }
+    let mut folders = (1u64..).map(|number| location.dir.join(format!("damaged-{number}")));
+    let is_free = |folder: &PathBuf| names.iter().all(|name| disk.stat(&folder.join(name)).is_err());
+    let folder = folders.find(is_free).expect("a directory is finite");
+    disk.create_dir(&folder).map_err(Operation::Open.on(&folder))?;
+    directory.sync_dir(&location.dir)?;
+    for name in &names {
+        let path = location.dir.join(name);
+        disk.rename(&path, &folder.join(name)).map_err(Operation::Rename.on(&path))?;
+        directory.sync_dir(&folder)?;
+    }
+    directory.sync_dir(&location.dir)?;
+    Ok(folder)
+}
+
+/// The highest offset in the marks of the newest incremental files, and whether those files end in whole appends. The manifest may be
+/// what is damaged, so the names decide. The newest file can be a leftover of a rewrite, so the one before it counts too.
+fn last_offset(directory: &Directory, names: &[String]) -> (u64, bool) {
+    let number = |name: &String| name.strip_suffix(".incr.aof")?.rsplit_once('.')?.1.parse::<u64>().ok();
+    let mut increments: Vec<&String> = names.iter().filter(|name| number(name).is_some()).collect();
+    increments.sort_by_key(|name| number(name));
+    let (mut offset, mut is_sure) = (None, true);
+    for name in increments.into_iter().rev().take(2) {
+        let scan = |file: Handle| Ok((last_whole_append(&file)?, file.stat()?.len));
+        match directory.disk().open(&directory.location().dir.join(name), Mode::Read).and_then(scan) {
+            Ok((last, len)) => {
+                offset = offset.max(last.map(|last| last.offset));
+                is_sure &= last.map_or(0, |last| last.end) == len;
+            }
+            Err(_) => is_sure = false,
+        }
+    }
+    (offset.unwrap_or(0), is_sure && offset.is_some())
+}
