@@ -104,6 +104,12 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_file_of_a_released_build_is_read() {
+        let bytes = include_bytes!("../../../tests/fixtures/released/31c3f379/appendonly.aof.doubt");
+        assert_eq!(Doubt::from_file(bytes), Doubt { may_lack_end: false, last_mark: Some((7, 9120)) });
+    }
+
+    #[test]
     fn a_flipped_bit_leaves_the_end_in_doubt() {
         let bytes = Doubt { may_lack_end: false, last_mark: Some((7, 9120)) }.to_file().into_bytes();
         for (at, bit) in (0..bytes.len()).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
