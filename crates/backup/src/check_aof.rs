@@ -42,6 +42,8 @@ struct Part<'a> {
     file: &'a Handle,
     is_first: bool,
     is_last: bool,
+    /// A member of a commit quorum has written it.
+    is_of_member: bool,
 }
 
 /// Runs the command with these arguments.
@@ -75,7 +77,9 @@ pub fn main(args: &[String]) -> ExitCode {
             if rebuild.until_s.is_some_and(|until_s| rebuild.base_s > Some(until_s)) {
                 return Err(ToolError::TooEarly);
             }
-            let part = Part { label, path, file, is_first: index == 0, is_last: index + 1 == files.len() };
+            let is_of_member = rebuild.replayer.record().is_some() || is_beside_voter_file(path);
+            let part =
+                Part { label, path, file, is_first: index == 0, is_last: index + 1 == files.len(), is_of_member };
             if !bar.suspend(|| judge(&part, scan, options))? {
                 return Ok(false);
             }
@@ -110,6 +114,13 @@ fn judge(part: &Part, scan: Result<aof::Scan, AofError>, options: &Options) -> R
             (intact, End::Torn)
         }
         Err(error) => return Err(error.into()),
+    };
+    // Only data that ends in a mark has a position, and a member without one would not find its group again.
+    let keeps_position = part.is_of_member && end == End::Torn && !part.is_first;
+    let intact = if keeps_position {
+        aof::last_good_mark(part.file, part.path).map_or(intact, |mark| mark.min(intact))
+    } else {
+        intact
     };
     if aof::has_preamble(part.file) {
         println!("RDB preamble is OK, proceeding with AOF tail...");
@@ -156,6 +167,10 @@ fn judge(part: &Part, scan: Result<aof::Scan, AofError>, options: &Options) -> R
         cut.copy.display()
     );
     Ok(true)
+}
+
+fn is_beside_voter_file(file: &Path) -> bool {
+    data_dir_of(file).is_ok_and(|dir| datafiles::voter::find_all(&dir).is_ok_and(|files| !files.is_empty()))
 }
 
 /// The server's `dir`. It holds a single file itself, and the files of a manifest in a folder of their own.
