@@ -3,6 +3,7 @@
 //! The line `founded ID` in the admin folder is written last. Without it a repeated command finishes the job, and with it the command refuses,
 //! so that it never brings a deleted user back.
 
+use super::interrupted::{Resumption, is_copy_of};
 use super::remote::{self, Pace, Pending, Remote, Step};
 use super::state::{State, expired, name};
 use super::view::{View, group_id, site_of};
@@ -31,7 +32,11 @@ pub fn run(patience: Duration) -> Result<(), String> {
         remote.require(&format!("Nothing was changed. {REPEAT}"), |remote, view| check(remote, &admin, view))?;
     warn_of_closed_ports(&admin.file().machines);
     let mut pace = Pace::default();
-    let id = remote.wait(REPEAT, |remote, view| advance(remote, view, &first, &mut pace))?;
+    let mut resumption = Resumption::default();
+    let id = remote.wait(REPEAT, |remote, view| match resumption.advance(remote, view)? {
+        Ok(()) => advance(remote, view, &first, &mut pace),
+        Err(pending) => Ok(Err(pending)),
+    })?;
     remote.wait(REPEAT, |remote, view| create_users(remote, view, &users))?;
     folders::record_founding(&admin, &id)?;
     say(format_args!(
@@ -102,7 +107,11 @@ fn choose_first(view: &View) -> Result<Address, String> {
     let has_keys = |address: &&Address| {
         view.node(address).is_some_and(|node| node.report.as_ref().is_ok_and(|report| report.keys() > 0))
     };
-    let with_keys: Vec<&Address> = view.listed.iter().filter(is_alone).filter(has_keys).collect();
+    let mut with_keys: Vec<&Address> = view.listed.iter().filter(is_alone).filter(has_keys).collect();
+    // An interrupted founding may have copied the keys already.
+    if let Some(&first) = with_keys.first() {
+        with_keys.retain(|address| *address == first || !is_copy_of(view, address, first));
+    }
     if with_keys.len() > 1 && view.id.is_none() {
         return Err(format!(
             "{} have keys already, and a group can begin with the data of only one. Nothing was changed.\n\

@@ -14,6 +14,7 @@
 mod add;
 mod failover;
 mod found;
+mod interrupted;
 mod recover;
 mod remote;
 mod remove;
