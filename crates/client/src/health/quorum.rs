@@ -88,8 +88,14 @@ pub(super) fn missing_primaries(topology: &Topology, found: &mut Findings) {
 /// Reports a commit quorum that was never founded. All `servers` wait for it, and none has its data.
 fn not_founded(topology: &Topology, servers: &[Server], found: &mut Findings) {
     let founders = servers.iter().filter(|server| server.field("quorum_state") == "founding");
-    let Some(founder) = founders.max_by_key(|server| topology.replicas_of(server.at).len()) else { return };
     let nodes: Vec<usize> = servers.iter().map(|server| server.at).collect();
+    if servers.iter().any(|server| server.field("quorum_doubt") == "files") {
+        let reason = "No server that answers has the data of the commit quorum, so it serves no data.";
+        let cure = "Start the machines that are down. If all have damaged files, restore the archive, \
+            or repair the files that one server has set aside: docs/reference/quorum.md has the steps under Bad disks.";
+        return found.add(Critical, "quorum-lost", &nodes, reason, cure).summarize("No server has the data");
+    }
+    let Some(founder) = founders.max_by_key(|server| topology.replicas_of(server.at).len()) else { return };
     let (name, wanted) = (machine_name(founder.node), founder.report.count("quorum_voters_wanted"));
     let lacking = wanted.saturating_sub(1 + topology.replicas_of(founder.at).len() as u64);
     let cure = if nodes.iter().any(|at| found.has(&["rights-missing"], *at)) {
@@ -124,7 +130,10 @@ fn lost(topology: &Topology, members: &[Server], found: &mut Findings) {
     let missing: Vec<usize> = voters.iter().copied().filter(is_missing).collect();
     let (running, name) = ((voters.len() - missing.len()) as u64, machine_name(furthest.node));
     let mut reason = "No server of the commit quorum leads it, so it serves no data.".to_owned();
-    let cure = if 2 * running > listed {
+    let is_in_doubt = |at: &usize| !missing.contains(at) && topology.nodes[*at].field("quorum_doubt") == "end";
+    let in_doubt: Vec<usize> = voters.iter().copied().filter(is_in_doubt).collect();
+    let (sure, majority) = (running - in_doubt.len() as u64, listed / 2 + 1);
+    let cure = if sure >= majority || running > majority || running == listed && listed > 0 {
         reason += &format!(" A majority of the voters is running: {running} of {listed}.");
         if nodes.iter().any(|at| found.has(&["rights-missing"], *at)) {
             "Grant the missing rights.".to_owned()
@@ -136,6 +145,12 @@ fn lost(topology: &Topology, members: &[Server], found: &mut Findings) {
         }
     } else {
         reason += &format!(" Only {running} of {listed} voters are running with their data.");
+        if !in_doubt.is_empty() {
+            let torn = names(topology, &in_doubt);
+            reason += &format!(
+                " The files of {torn} may have lost their end, so an election needs one voter more than a majority."
+            );
+        }
         let last_resort = if topology.is_cluster() {
             format!("REPLICAOF NO ONE FORCE on {name}")
         } else {

@@ -14,6 +14,7 @@ const EXPIRY_WARNING_S: u64 = 14 * 86_400;
 pub(super) fn examine(topology: &Topology, found: &mut Findings) {
     for server in servers(topology) {
         persistence(server, found);
+        disk(server, found);
         writes(server, found);
         archive(server, found);
     }
@@ -40,6 +41,25 @@ fn persistence(server: Server, found: &mut Findings) {
             let summary = if obstacle(server) == Some("MISCONF") { "Writes fail: MISCONF" } else { "A disk fails" };
             found.add(Critical, "persistence-failing", &[server.at], &reason, cure).summarize(summary);
         }
+    }
+}
+
+fn disk(server: Server, found: &mut Findings) {
+    let at = &[server.at];
+    if server.field("quorum_disk_hangs") == "1" {
+        let reason = "The disk has not answered for ten seconds, so the server counts for no write.";
+        let cure = "Repair the disk, or replace the machine. A spare takes over its vote.";
+        found.add(Warning, "disk-hangs", at, reason, cure).summarize("A disk hangs");
+    }
+    if server.field("quorum_doubt") == "files" {
+        let reason = "The server has set its damaged files aside, and has not copied the data from its group yet.";
+        let cure = "Its log names the files. It copies the data by itself from a member that has it.";
+        found.add(Warning, "files-damaged", at, reason, cure).summarize("Files were damaged");
+    } else if server.report.count("quorum_damages") > 0 {
+        let reason = "The server has found its files damaged, and has replaced them. Its disk may be failing.";
+        let cure = "Check the disk, and delete the files that the log names as set aside, if any. \
+            Then run CONFIG RESETSTAT on the server, which ends this warning.";
+        found.add(Warning, "files-damaged", at, reason, cure).summarize("Files were damaged");
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::remote::{Pending, Remote, Step};
 use super::state::name;
-use super::view::{View, number};
+use super::view::{View, Voter, number};
 use crate::wording::{count, list, progress, say};
 use base::text::as_line;
 use client::listing::Address;
@@ -146,7 +146,10 @@ fn diagnose(remote: &Remote, view: &View, survivor: &Address) -> Result<Step<Dia
             ))),
         });
     }
-    if has_majority {
+    // A voter whose files were torn or damaged may be unable to elect, although it runs under its ID.
+    let is_sure =
+        |voter: &&Voter| voter.is_running && ["", "none"].contains(&view.field(&voter.address, "quorum_doubt"));
+    if 2 * voters.iter().filter(is_sure).count() > voters.len() {
         return Ok(Err(Pending::new(format!(
             "a majority of the voters is running ({}), and can elect a primary without any loss. \
              If it does not, rekindle doctor says why. To give one of them up, stop it first",

@@ -246,7 +246,7 @@ impl View {
             let offset = number(node, "slave_repl_offset");
             let is_member = group_id(node) == self.id.as_deref() && node.field("quorum_state") == "following";
             let is_current = offset >= self.first_commit && link.lag_ms.is_some_and(|lag_ms| lag_ms <= LAG_MS_MAX);
-            let can_store = node.field("aof_last_write_status") != "err";
+            let can_store = node.field("aof_last_write_status") != "err" && node.field("quorum_disk_hangs") != "1";
             match (is_member && can_store, is_current) {
                 (true, true) if self.leader.is_some() => State::Ready,
                 (true, _) => State::Behind(offset),
