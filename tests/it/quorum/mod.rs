@@ -1,6 +1,7 @@
 //! The commit quorum with real processes on one machine. Partitions are in `tests/faults`.
 
 mod addresses;
+mod bad_disks;
 mod disks;
 mod founding;
 mod identity;
