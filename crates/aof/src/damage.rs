@@ -33,6 +33,14 @@ pub enum ClaimedEnd {
     LastMark,
     /// The voter has stopped at this offset.
     Offset(u64),
+    /// The voter file is damaged. Only a position can then lead the server back to its group, so data without one counts as damaged too.
+    Forgotten,
+}
+
+impl ClaimedEnd {
+    pub(crate) fn cuts_to_mark(self) -> bool {
+        matches!(self, Self::LastMark | Self::Forgotten)
+    }
 }
 
 /// What the last run of a member has said about its files.
@@ -178,7 +186,7 @@ pub fn set_aside(directory: &mut Directory, claim: Claim, error: &AofError) -> R
     let mut names: Vec<String> = names.into_iter().filter_map(|name| name.into_string().ok()).collect();
     names.retain(|name| location.owns(name) || *name == location.stem);
     let doubt = match claim.end {
-        ClaimedEnd::Unknown => Doubt::default(),
+        ClaimedEnd::Unknown | ClaimedEnd::Forgotten => Doubt::default(),
         ClaimedEnd::Offset(offset) => Doubt { may_lack_end: false, last_mark: Some((claim.epoch, offset)) },
         ClaimedEnd::LastMark => {
             let is_file_missing =

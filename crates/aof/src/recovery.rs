@@ -186,7 +186,7 @@ pub fn recover(
     if let Some(claim) = options.claim {
         damage::check_manifest(directory, claim)?;
     }
-    let cuts_to_mark = options.claim.is_some_and(|claim| claim.end == ClaimedEnd::LastMark);
+    let cuts_to_mark = options.claim.is_some_and(|claim| claim.end.cuts_to_mark());
     let manifest = directory.manifest().clone();
     let files = open_listed(directory.disk(), &directory.location().dir, &manifest)?;
     let mut archive = if options.reads_history { index_history(directory) } else { Archive::default() };
@@ -260,6 +260,9 @@ pub fn recover(
     };
     let position = position.filter(|_| !is_disjointed);
     if position.is_none() {
+        if options.claim.is_some_and(|claim| claim.end == ClaimedEnd::Forgotten) {
+            return Err(damage::gap_in_manifest(directory));
+        }
         archive.clear();
     }
     let stored_offset = options.claim.filter(|_| cuts_to_mark).map_or(0, |claim| claim.stored_offset);

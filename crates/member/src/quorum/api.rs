@@ -94,7 +94,8 @@ impl Start {
         let Some(file) = self.own_voter_file() else {
             // A damaged voter file still shows that the server was a member.
             let is_damaged = |bytes: &Vec<u8>| !bytes.is_empty() && VoterFile::parse(bytes).is_none();
-            return self.voter_file.as_ref().is_some_and(is_damaged).then(Claim::default);
+            let claim = Claim { end: ClaimedEnd::Forgotten, ..Claim::default() };
+            return self.voter_file.as_ref().is_some_and(is_damaged).then_some(claim);
         };
         let noted = parse_note(&self.commit_note).filter(|(group, _)| *group == file.group).map(|(_, at)| at);
         let Position { epoch: noted_epoch, offset: stored_offset } = noted.unwrap_or_default();

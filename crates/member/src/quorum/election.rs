@@ -276,9 +276,18 @@ impl Election {
         match self.order.map(|ordered| ordered.order) {
             Some(Order::Command | Order::Verdict | Order::Handover(_)) => 0,
             Some(Order::Force(_)) => Timer::Poll.ms(),
-            None if self.awaits_better_voter(local, cx) || self.awaits_primary(local, cx) => Timer::Distant.ms(),
-            None => Timer::Stragglers.ms(),
+            None if self.awaits_better_voter(local, cx) || self.awaits_primary(local, cx) => {
+                Timer::Distant.ms() + self.rival_wait_ms(local)
+            }
+            None => Timer::Stragglers.ms() + self.rival_wait_ms(local),
         }
+    }
+
+    /// Rule 53: how long a voter that has not answered may be storing a promise. Without this wait, all voters would campaign at once.
+    fn rival_wait_ms(&self, local: &LocalVoter) -> i64 {
+        let is_rival = |state: &PeerState| state.role != PeerRole::Primary && may_campaign(state);
+        let awaits_rival = matches!(&self.phase, Phase::Polling(poll) if poll.awaits(local, is_rival));
+        if awaits_rival { local.patience.for_answer_ms() } else { 0 }
     }
 
     /// Rule 40: whether this server looks for the primary, and the poll shows that there is one but lacks its answer.

@@ -636,7 +636,7 @@ impl Quorum {
         }
         // Outside a group no round notes the time, so the server never counts as awake.
         if is_awake || !local.affiliation.is_bound() {
-            local.peers.tick(now_ms, local.patience.for_promise_ms(), cx);
+            local.peers.tick(now_ms, local.patience, cx);
         }
         local.observe_aof(now_ms, aof);
         local.refused_ms.take_if(|at_ms| now_ms - *at_ms >= Timer::Refused.ms());

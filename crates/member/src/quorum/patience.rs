@@ -57,6 +57,13 @@ impl Patience {
         self.syncs.for_store_ms()
     }
 
+    /// How much longer a server waits for another's state. A rival that is storing its own promise cannot say that it is a candidate.
+    pub fn for_answer_ms(self) -> i64 {
+        let is_measured = self.failures > 0 && self.promise_ms >= Timer::FastCommit.ms();
+        let by_promise_ms = if is_measured { capped(self.promise_ms * 3 / 2, Timer::SlowPromise) } else { 0 };
+        self.syncs.for_store_ms().max(by_promise_ms)
+    }
+
     /// How much longer a candidate waits for a promise.
     pub fn for_promise_ms(self) -> i64 {
         capped(2 * self.promise_ms + self.backoff_ms(), Timer::SlowPromise)

@@ -1,6 +1,7 @@
 //! A member's own connections to other members: which are open, and which requests wait for an answer.
 
 use super::api::Action;
+use super::patience::Patience;
 use super::record::{Id, Voter, is_address};
 use super::timers::Timer;
 use super::wire::{PeerState, Reply, Request};
@@ -253,12 +254,13 @@ impl Peers {
         }
     }
 
-    /// Closes the links that are silent or unused. A peer that was asked for a promise has `promise_ms` more, since it has to store it.
-    pub fn tick(&mut self, now_ms: FreshTime, promise_ms: i64, cx: &mut Context) {
+    /// Closes the links that are silent or unused.
+    pub fn tick(&mut self, now_ms: FreshTime, patience: Patience, cx: &mut Context) {
         self.all.retain(|address, peer| {
             let is_unused = now_ms - peer.used_ms > Timer::UnusedLink.ms();
             let owes_promise = peer.open.iter().any(|(request, _)| matches!(request, Request::Elect { .. }));
-            let limit_ms = Timer::Answer.ms() + if owes_promise { promise_ms } else { 0 };
+            let limit_ms =
+                Timer::Answer.ms() + if owes_promise { patience.for_promise_ms() } else { patience.for_answer_ms() };
             if peer.open.front().is_some_and(|&(_, sent_ms)| now_ms - sent_ms > limit_ms) {
                 peer.report(cx, address, &format!("has not answered for {limit_ms} ms"));
                 peer.close(cx);

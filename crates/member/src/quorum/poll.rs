@@ -42,7 +42,7 @@ impl Poll {
         }
         let is_open = |address: &HostPort| local.peers.awaits(address, |request| *request == Request::Status);
         self.majority_ms.is_some_and(|since_ms| now_ms - since_ms >= patience_ms)
-            || now_ms - self.began_ms >= Timer::Poll.ms()
+            || now_ms - self.began_ms >= Timer::Poll.ms() + local.patience.for_answer_ms()
             || !self.asked.iter().any(is_open)
     }
 

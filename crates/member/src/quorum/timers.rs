@@ -42,7 +42,7 @@ pub enum Timer {
     // Slow disks.
     /// What a failed candidacy adds to the waits of the next one. It doubles with each further failure.
     Backoff,
-    /// The most that slow disks add to the wait for a promise or a probe.
+    /// The most that slow disks add to the wait for an answer or a probe.
     SlowPromise,
     /// The most that they add to a primary's wait for a commit.
     SlowCommit,

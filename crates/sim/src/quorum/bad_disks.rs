@@ -128,6 +128,7 @@ impl World {
                 let mut bytes = std::mem::take(text).into_bytes();
                 let at = rng.below(bytes.len() as u64) as usize;
                 bytes[at] ^= 1 << rng.below(7);
+                machine.has_bad_disk = true;
                 return *text = String::from_utf8(bytes).expect("seven bits stay ASCII");
             }
             (DamagedFile::Manifest, Some(_)) if !paths.is_empty() => &paths[0],
@@ -167,15 +168,16 @@ impl World {
                 && self.report(*s).is_some_and(|report| report.is_voter)
         };
         let servers: Vec<usize> = self.processes().map(|(s, _)| s).collect();
-        let is_fit =
-            self.report(primary).is_some_and(|report| report.voters_up >= 3 && report.voters_up == report.voters.len());
         let Some(voter) = servers.iter().copied().find(is_successor) else { return };
-        if !is_fit || !servers.iter().copied().all(syncs_always) {
+        if !self.has_all_voters(primary) || !servers.iter().copied().all(syncs_always) {
             return;
         }
         self.lurking.clear();
         self.plan.heal_at = Time::MAX;
-        self.plan.clients.iter_mut().for_each(|habits| habits.patience_ms = 6000);
+        // Many commands change nothing, and one that waits for slow disks must not keep its client from the next.
+        for habits in &mut self.plan.clients {
+            (habits.patience_ms, habits.window) = (6000, habits.window.max(4));
+        }
         self.check.counts.disk_trials += 1;
         match trial {
             DiskTrial::SlowRewrite(sync_ms) => self.try_slow_disks(trial, sync_ms, FaultKind::Order(Order::Rewrite)),
@@ -183,6 +185,11 @@ impl World {
             DiskTrial::Hang => self.try_hung_disk(primary, voter),
             DiskTrial::ReadBack => self.try_reading_back(primary, voter),
         }
+    }
+
+    fn has_all_voters(&self, primary: usize) -> bool {
+        let Some(report) = self.report(primary) else { return false };
+        report.is_record_committed && report.voters_up >= 3 && report.voters_up == report.voters.len()
     }
 
     fn try_slow_disks(&mut self, trial: DiskTrial, sync_ms: u64, blow: FaultKind) {
@@ -197,7 +204,8 @@ impl World {
         // The first slow sync may already depose the primary.
         self.expect_writes(trial);
         self.run_for(2000);
-        if let Some(primary) = self.leader() {
+        // That election may have begun a change of the voters, in which the list is too short to lose one.
+        if let Some(primary) = self.leader().filter(|primary| self.has_all_voters(*primary)) {
             self.strike(primary, blow, FOR_EVER);
         }
         self.expect_writes(trial);

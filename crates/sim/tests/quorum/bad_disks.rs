@@ -121,6 +121,16 @@ pub fn the_last_mark_of_damaged_files_counts_in_the_epoch_that_the_voter_has_fol
 }
 
 #[test]
+fn a_voter_with_a_damaged_voter_file_and_a_torn_end_finds_its_group() -> Verdict {
+    let mut stage = Stage::new(plan(3).with_seeds())?;
+    let value = (0..5).try_fold(0, |_, _| stage.write(0, 1))?;
+    stage.strike(1, FaultKind::FlippedBit(DamagedFile::Voter), 0);
+    stage.strike(1, FaultKind::LostEnd(30), 100);
+    stage.wait(|world| world.is(1, State::Following))?;
+    expect_whole_group(stage, value)
+}
+
+#[test]
 fn a_running_member_repairs_each_kind_of_file() -> Verdict {
     for file in [DamagedFile::Increment, DamagedFile::Voter] {
         let mut stage = Stage::new(plan(3))?;
@@ -192,6 +202,18 @@ fn writes_resume_on_slow_disks() -> Verdict {
     for trial in [500, 700].into_iter().flat_map(|ms| [DiskTrial::SlowRewrite(ms), DiskTrial::SlowFailover(ms)]) {
         let mut stage = Stage::new(Plan { clients: Plan::from_seed(1).clients, ..plan(3) })?;
         stage.try_disks(trial);
+        assert_eq!(stage.finish()?.disk_trials, 1);
+    }
+    Ok(())
+}
+
+/// The first slow sync deposes the primary, and each candidate is silent while it stores its own promise.
+#[test]
+fn five_voters_on_slow_disks_do_not_split_their_votes_for_ever() -> Verdict {
+    for seed in 1..10 {
+        let plan = Plan { failover_after_ms: 500, clients: Plan::from_seed(1).clients, ..Plan::quiet(5, 5, ALWAYS) };
+        let mut stage = Stage::new(Plan { seed, timeout_ms: 5000, ..plan })?;
+        stage.try_disks(DiskTrial::SlowFailover(700));
         assert_eq!(stage.finish()?.disk_trials, 1);
     }
     Ok(())

@@ -49,10 +49,10 @@ const BY_PROCEDURE: &[(Mutant, u64)] = &[
 
 /// The same for the rules about bad disks.
 const BY_BAD_DISK: &[(Mutant, u64)] = &[
-    (Mutant::QuorumServesUncheckedBytes, 1),
-    (Mutant::QuorumDoubtCountsInFull, 1),
+    (Mutant::QuorumServesUncheckedBytes, 114),
+    (Mutant::QuorumDoubtCountsInFull, 106),
     (Mutant::QuorumFixedTimers, 1),
-    (Mutant::QuorumHungDiskCounts, 1),
+    (Mutant::QuorumHungDiskCounts, 5),
 ];
 
 /// A rule, the scenario that needs it, and words of the violation.
