@@ -30,11 +30,14 @@ pub fn mark_requests_without_data(
         for at in part.requests.clone() {
             let request = &batch.requests[at];
             let uses_data = |command: &engine::table::Command| command.flags.any(Flags::USES_DATA | Flags::RUNS_QUEUED);
-            if request.command.is_none()
-                && let Ok(command) = engine.resolve(&batch.args(bytes, request))
-                && !uses_data(command)
-            {
-                batch.hashes[at] = if command.flags.has(Flags::SHOWS_USERS) { SHOWS_USERS } else { NO_DATA };
+            if request.command.is_some() {
+                continue;
+            }
+            match engine.resolve(&batch.args(bytes, request)) {
+                Ok(command) if uses_data(command) => {}
+                Ok(command) if command.flags.has(Flags::SHOWS_USERS) => batch.hashes[at] = SHOWS_USERS,
+                // Libraries try unknown commands when they connect, and that error must not wait for a commit.
+                Ok(_) | Err(_) => batch.hashes[at] = NO_DATA,
             }
         }
     }
