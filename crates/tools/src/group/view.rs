@@ -78,10 +78,17 @@ impl View {
         self.topology.nodes.iter().filter(|node| self.id.is_some() && group_id(node) == self.id.as_deref())
     }
 
-    /// The primary, if it can commit. A primary that has lost its majority still reports `leading` for a few seconds.
+    /// The primary, if it can commit a record. A primary that has lost its majority still reports `leading` for a few seconds.
     pub fn primary(&self) -> Option<&Node> {
         let leader = &self.topology.nodes[self.leader?];
-        (2 * number(leader, "quorum_voters_up") > number(leader, "quorum_voters")).then_some(leader)
+        // `quorum_voters_up` leaves out the voters with full disks, which still commit records.
+        let is_full_voter = |node: &&Node| {
+            let is_linked = node.address == leader.address || node.field("master_link_status") == "up";
+            is_linked && node.field("quorum_is_voter") == "1" && node.field("aof_last_write_status") == "err"
+        };
+        let full =
+            if leader.field("quorum_can_store") == "0" { self.members().filter(is_full_voter).count() } else { 0 };
+        (2 * (number(leader, "quorum_voters_up") + full as u64) > number(leader, "quorum_voters")).then_some(leader)
     }
 
     pub fn is_primary(&self, address: &Address) -> bool {

@@ -77,7 +77,9 @@ fn is_complete(view: &View, size: usize, machines: &[Address]) -> Step<()> {
 
 /// Whether the primary does not count a voter yet that has caught up. It counts one only after that voter has stored the data.
 pub fn is_unheard(view: &View) -> bool {
-    let ready = view.voters().iter().filter(|voter| voter.is_ready).count() as u64;
+    // A primary with a full disk is ready, and does not count itself.
+    let can_store = |address: &Address| view.field(address, "aof_last_write_status") != "err";
+    let ready = view.voters().iter().filter(|voter| voter.is_ready && can_store(&voter.address)).count() as u64;
     view.primary().is_none_or(|primary| number(primary, "quorum_voters_up") < ready)
 }
 
