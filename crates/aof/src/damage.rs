@@ -88,12 +88,11 @@ impl Marks {
     }
 }
 
-/// The end of the last valid position mark before the first damage in a file of commands.
-pub fn last_good_mark(file: &Handle, path: &Path) -> Option<u64> {
+/// Verifies a member's incremental file as its start does. Returns the length up to the last valid mark before any damage, and that damage.
+pub fn verify_marks(file: &Handle, path: &Path) -> (u64, Option<AofError>) {
     let mut marks = Marks::default();
-    // The damage is expected.
-    _ = marks.verify(file, path);
-    marks.end
+    let damage = marks.verify(file, path).err();
+    (marks.end.unwrap_or(0), damage)
 }
 
 /// An append whose bytes match the checksums of the marks before and after it.

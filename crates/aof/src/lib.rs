@@ -35,7 +35,7 @@ mod writer;
 
 pub use api::{Action, CommitSeq, Context, Fsync, Job, Outcome, Settings, Stats, Verdict};
 pub use archive::Archive;
-pub use damage::{Claim, ClaimedEnd, is_damage, is_damaged_rdb, last_good_mark, set_aside};
+pub use damage::{Claim, ClaimedEnd, is_damage, is_damaged_rdb, set_aside, verify_marks};
 pub use directory::{Directory, Location};
 pub use doubt::Doubt;
 pub use error::{AofError, Damage, Operation};

@@ -46,6 +46,10 @@ pub trait Replay {
     fn base_db(&self) -> Option<usize> {
         None
     }
+    /// Whether the data so far has the record of a commit quorum.
+    fn has_record(&self) -> bool {
+        false
+    }
     /// Runs commands in database `db`. `MULTI`, `EXEC` and `SELECT` are left out. An error carries the index of its command.
     fn commands(&mut self, db: usize, commands: &[Args]) -> Result<(), (usize, Refusal)>;
     /// The following commands ran at this Unix second. Returning false stops the reader before them.

@@ -205,6 +205,9 @@ pub fn recover(
             torn = cut_to_mark(directory, path, file, position.is_some())?;
         } else if options.claim.is_some() && !is_base {
             Marks::default().verify(file, path)?;
+        } else if options.claim.is_some() && entry.name.ends_with(".base.rdb") && !has_preamble(file) {
+            // An empty file would pass for a base of no commands.
+            return Err(AofError::Damaged { path: path.clone(), offset: 0, intact: 0, damage: Damage::Changed });
         }
         let scan = read_file(file, path, replay, &mut archive)?;
         if scan.end != End::Whole {
@@ -223,7 +226,8 @@ pub fn recover(
             joint = scan.preamble.map_or(entry.position, |preamble| preamble.position);
             // The crash may have come before the first mark of the next file was written.
             let is_all_snapshot = scan.preamble.is_none_or(|preamble| preamble.len == scan.intact);
-            position = joint.zip(replay.base_db()).filter(|_| cuts_to_mark && is_all_snapshot && torn.is_none());
+            let is_of_member = cuts_to_mark || replay.has_record();
+            position = joint.zip(replay.base_db()).filter(|_| is_of_member && is_all_snapshot && torn.is_none());
         } else {
             match scan.trail {
                 Trail::Unchanged => {}

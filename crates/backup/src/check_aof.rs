@@ -102,6 +102,10 @@ pub fn main(args: &[String]) -> ExitCode {
 /// Reports on one file and truncates it if asked to. Returns whether it is valid afterwards.
 fn judge(part: &Part, scan: Result<aof::Scan, AofError>, options: &Options) -> Result<bool, ToolError> {
     let name = part.path.file_name().unwrap_or_default().display();
+    let (marked, damage) =
+        if part.is_of_member && !part.is_first { Some(aof::verify_marks(part.file, part.path)) } else { None }.unzip();
+    // A member takes a last mark that does not match for damage, and not for an edit.
+    let scan = scan.and_then(|scan| damage.flatten().filter(|_| scan.end == End::Whole).map_or(Ok(scan), Err));
     let (intact, end) = match scan {
         Ok(scan) => (scan.intact, scan.end),
         // RDB data cannot be truncated.
@@ -116,12 +120,7 @@ fn judge(part: &Part, scan: Result<aof::Scan, AofError>, options: &Options) -> R
         Err(error) => return Err(error.into()),
     };
     // Only data that ends in a mark has a position, and a member without one would not find its group again.
-    let keeps_position = part.is_of_member && end == End::Torn && !part.is_first;
-    let intact = if keeps_position {
-        aof::last_good_mark(part.file, part.path).map_or(intact, |mark| mark.min(intact))
-    } else {
-        intact
-    };
+    let intact = marked.filter(|_| end == End::Torn).map_or(intact, |marked| marked.min(intact));
     if aof::has_preamble(part.file) {
         println!("RDB preamble is OK, proceeding with AOF tail...");
     }

@@ -59,6 +59,7 @@ fn a_base_before_an_increment_without_marks_gives_a_voter_its_position_and_recor
     for (is_rdb, base) in [(true, "a.1.base.rdb"), (false, "a.1.base.aof")] {
         for (increment, cuts_to_mark, expected) in [
             (&b""[..], true, (Some((500, 3)), RECORD, 1)),
+            (&b""[..], false, (Some((500, 3)), RECORD, 1)),
             (&unmarked, true, (Some((500, 3)), RECORD, 1)),
             (&unmarked, false, (None, later, 0)),
         ] {

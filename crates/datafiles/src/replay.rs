@@ -99,6 +99,10 @@ impl aof::Replay for Rebuild<'_> {
         self.base_db
     }
 
+    fn has_record(&self) -> bool {
+        self.replayer.record().is_some()
+    }
+
     fn commands(&mut self, db: usize, commands: &[Args]) -> Result<(), (usize, Refusal)> {
         // A base of commands has no PING but the shared table and the deviation at its start, and the quorum's record at its end.
         let starts = [shared::MAGIC, engine::store::deviation::PREFIX.as_bytes()];

@@ -112,7 +112,7 @@ pub struct Loaded {
     pub has_snapshot_keys: bool,
     /// The data came from the append-only file.
     pub is_replayed: bool,
-    /// The files were damaged, and have been set aside.
+    /// The voter file was damaged, or the data files were and have been set aside.
     pub was_damaged: bool,
     /// The last record of a commit quorum in the data.
     pub quorum_record: Option<String>,

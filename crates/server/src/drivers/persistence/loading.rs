@@ -14,7 +14,7 @@ use crate::dispatch::Membership;
 use crate::dispatch::dataset::{self, data_path};
 use crate::os::log::log;
 use crate::os::worker::{self, LoopHandle};
-use aof::{AofError, Archive, Claim, Cut, Damage, End, Manifest, Opened, RecoverOptions};
+use aof::{AofError, Archive, Claim, ClaimedEnd, Cut, Damage, End, Manifest, Opened, RecoverOptions};
 use datafiles::disk::RealDisk;
 use datafiles::files;
 use datafiles::replay::{self, Base, Rebuild};
@@ -72,7 +72,7 @@ pub struct StartData {
     opened: Option<Opened>,
     /// The data was replayed from the append-only file.
     is_replayed: bool,
-    /// The files were damaged, and have been set aside.
+    /// The voter file was damaged, or the data files were and have been set aside.
     was_damaged: bool,
 }
 
@@ -256,7 +256,7 @@ fn set_aside(directory: &SharedDirectory, rdb: &Path, claim: Claim, error: LoadE
             log!(Warning, "Commit quorum: the data files are damaged. {error}");
             log!(
                 Warning,
-                "Commit quorum: the files are set aside in {}, and this server copies the data from its group. Check the disk, and delete them once the group is healthy",
+                "Commit quorum: the files need no repair while another member has the data. They are set aside in {}, and this server copies the data from its group. Check the disk, and delete them once the group is healthy",
                 places.join(" and ")
             );
             Ok(())
@@ -320,7 +320,8 @@ impl Loading {
                 (Err(error), Some(claim)) => set_aside(&directory, &path, claim, error)
                     .and_then(|()| load())
                     .map(|data| StartData { was_damaged: true, ..data }),
-                (data, _) => data,
+                (Ok(data), Some(claim)) => Ok(StartData { was_damaged: claim.end == ClaimedEnd::Forgotten, ..data }),
+                (data, None) => data,
             };
             handle.send(WorkerEvent::Loaded(data.map(Box::new)));
         };
