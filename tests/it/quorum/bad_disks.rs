@@ -180,22 +180,74 @@ fn voters_with_damaged_files_copy_the_data_from_the_one_good_copy() {
     wait_for_warning(&shop, "files-damaged");
 }
 
-#[test]
-fn a_voter_whose_file_check_aof_has_cut_follows_its_group() {
-    let mut shop = Shop::steady(3, &[]);
-    wait_for_disks(&shop, &ALL);
-    let [primary, fixed, _] = roles(&shop);
-    ["first-value", "second-value"].into_iter().for_each(|value| write(&shop, primary, "k", value));
-    wait_for_disks(&shop, &ALL);
-    shop.kill(fixed);
-    flip(&last_file(&shop, fixed), "first-value");
-    let (manifest, answer) = (aof_dir(&shop, fixed).join("appendonly.aof.manifest"), shop.folder.file("answer"));
+fn fix_with_check_aof(shop: &Shop, machine: usize) {
+    let answer = shop.folder.file("answer");
     fs::write(&answer, "y\n").unwrap();
-    let mut check = shop.command(&["check-aof", "--fix", manifest.to_str().unwrap()]);
+    let mut check = shop.command(&["check-aof", "--fix", aof_dir(shop, machine).to_str().unwrap()]);
     Running::start(check.stdin(fs::File::open(answer).unwrap()), &shop.folder).finish().expect(0, &["truncated"]);
-    shop.start(&[fixed]);
-    wait_for_copies(&shop, &[fixed], "k", "second-value");
-    assert_eq!(shop.info(fixed, "quorum_state"), "following");
+}
+
+/// Puts all the data so far into a machine's base.
+fn rewrite(shop: &Shop, machine: usize) {
+    wait_for_disks(shop, &ALL);
+    let old = listed_files(shop, machine).remove(0);
+    shop.admin(machine).call(&["BGREWRITEAOF"]);
+    wait_until(PATIENCE, || listed_files(shop, machine)[0] != old);
+}
+
+fn overwrite(path: &Path, at: usize) {
+    fs::File::options().write(true).open(path).unwrap().write_all_at(b"?", at as u64).unwrap();
+}
+
+fn damage_first_mark(path: &Path) {
+    let mark = fs::read(path).unwrap().windows(5).position(|window| window == b"#POS:").unwrap();
+    overwrite(path, mark + 30);
+}
+
+#[test]
+fn a_voter_follows_its_group_after_any_damage_with_or_without_check_aof() {
+    let damages: [fn(&Path); 3] = [|path| flip(path, "first-value"), |path| overwrite(path, 1), damage_first_mark];
+    let mut shop = Shop::steady(3, &[]);
+    let [primary, damaged, _] = roles(&shop);
+    for (damage, is_fixed) in damages.into_iter().flat_map(|damage| [(damage, true), (damage, false)]) {
+        write(&shop, primary, "k", "in-the-base");
+        rewrite(&shop, damaged);
+        ["first-value", "second-value"].into_iter().for_each(|value| write(&shop, primary, "k", value));
+        wait_for_disks(&shop, &ALL);
+        shop.kill(damaged);
+        damage(&last_file(&shop, damaged));
+        if is_fixed {
+            fix_with_check_aof(&shop, damaged);
+        }
+        shop.start(&[damaged]);
+        wait_for_copies(&shop, &[damaged], "k", "second-value");
+        wait_until(PATIENCE, || shop.info(damaged, "quorum_is_voter") == "1");
+    }
+}
+
+#[test]
+fn the_steps_of_the_manual_keep_the_base_when_all_members_are_damaged() {
+    let mut shop = Shop::founded(3, &[]);
+    write(&shop, 0, "k", "in-the-base");
+    rewrite(&shop, 0);
+    write(&shop, 0, "k", "after-the-damage");
+    wait_for_disks(&shop, &ALL);
+    ALL.into_iter().for_each(|machine| shop.kill(machine));
+    damage_first_mark(&last_file(&shop, 0));
+    (1..3).for_each(|machine| fs::write(&listed_files(&shop, machine)[0], "").unwrap());
+    shop.start(&ALL);
+    assert_eq!(ALL.map(|machine| shop.info(machine, "quorum_doubt")), ["files"; 3]);
+    let aside = aof_dir(&shop, 0).join("damaged-1");
+    shop.run(&["check-aof", aside.to_str().unwrap()]).expect(1, &["diff="]);
+    shop.kill(0);
+    for entry in fs::read_dir(aside).unwrap().map(Result::unwrap) {
+        fs::rename(entry.path(), aof_dir(&shop, 0).join(entry.file_name())).unwrap();
+    }
+    fix_with_check_aof(&shop, 0);
+    shop.start(&[0]);
+    shop.run(&["group", "recover", &shop.host(0), "--yes"]).expect(0, &[]);
+    write(&shop, 0, "later", "v");
+    wait_for_copies(&shop, &ALL, "k", "in-the-base");
 }
 
 #[test]
@@ -275,12 +327,35 @@ fn voters_whose_disks_fill_together_keep_their_ids_through_a_kill() {
     shop.disks.iter().for_each(|disk| disk.set("full", true));
     assert_ne!(ask(&shop, primary, &["SET", "unstored", "v"]).as_deref(), Some("OK"));
     wait_until(PATIENCE, || ask(&shop, primary, &["GET", "k"]).is_some_and(|value| value == "v"));
+    // redis-py sends this when it connects.
+    assert!(
+        ask(&shop, primary, &["CLIENT", "MAINT_NOTIFICATIONS", "ON"]).is_some_and(|reply| reply.starts_with("ERR"))
+    );
     ALL.into_iter().for_each(|machine| shop.kill(machine));
     shop.disks.iter().for_each(|disk| disk.set("full", false));
     shop.options.clear();
     shop.start(&ALL);
     wait_for_copies(&shop, &ALL, "k", "v");
     assert_eq!(ids(&shop), before);
+}
+
+#[test]
+fn a_machine_is_added_while_all_disks_are_full() {
+    let mut shop = on_faulty_disks();
+    shop.options = ["--quorum-failover-after", "20000"].map(String::from).into();
+    shop.found();
+    write(&shop, 0, "k", "v");
+    wait_for_disks(&shop, &ALL);
+    let primary = shop.primary();
+    shop.disks.iter().for_each(|disk| disk.set("full", true));
+    assert_ne!(ask(&shop, primary, &["SET", "unstored", "v"]).as_deref(), Some("OK"));
+    let (new, host) = shop.reserve();
+    let adding = shop.spawn(&["group", "add", &host]);
+    adding.wait_for("Prepared");
+    shop.start(&[new]);
+    adding.finish().expect(0, &["has caught up"]);
+    wait_for_copies(&shop, &[new], "k", "v");
+    wait_until(PATIENCE, || shop.info(new, "quorum_is_voter") == "1");
 }
 
 /// Cuts the power of all machines once `is_time` holds during `group found`, and repeats the command.

@@ -23,7 +23,9 @@ pub(super) fn examine(topology: &Topology, found: &mut Findings) {
     }
     for tree in topology.trees() {
         let nodes: Vec<usize> = tree.iter().map(|(at, _)| *at).collect();
-        if topology.nodes[nodes[0]].link.is_some() {
+        // The members of a commit quorum often follow each other until an election, and `quorum-lost` says what that needs.
+        let is_member = |at: &usize| topology.nodes[*at].field("quorum_can_stand") == "1";
+        if topology.nodes[nodes[0]].link.is_some() && !nodes.iter().all(is_member) {
             let reason = "These replicas follow each other in a circle, so none of them takes writes.";
             let cure = "Send REPLICAOF NO ONE to the one with the right data.";
             found.add(Critical, "no-primary", &nodes, reason, cure).summarize("No primary");

@@ -640,8 +640,13 @@ fn obstacle(poll: &Poll, is_ordered: bool, local: &LocalVoter, cx: &Context) -> 
             "FORCE has founded the group again without this server's data. Point this server at the new primary with REPLICAOF. If there is none, run FORCE again",
         );
     }
+    if !local.has_data(cx) && local.doubt.get().last_mark.is_some() {
+        return Some(
+            "no member that answers has the group's data. Start the missing ones. If all have damaged files, docs/reference/quorum.md has the steps under Bad disks",
+        );
+    }
     let has_doubt = !local.doubt.get().is_none() || poll.states().any(|state| !state.doubt.is_none());
-    if has_doubt && (!local.has_data(cx) || !poll.has_majority(local, |_| true)) {
+    if has_doubt && local.has_data(cx) && !poll.has_majority(local, |_| true) {
         return Some(
             "the files of a voter were torn or damaged, and the other voters that answer are too few to show what it has acknowledged. Start the missing voters. If they are lost for good, REPLICAOF NO ONE FORCE founds the group again",
         );

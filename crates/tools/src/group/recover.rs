@@ -201,7 +201,10 @@ fn diagnose(remote: &Remote, view: &View, survivor: &Address) -> Result<Step<Dia
             }
             silent.push(name(&address));
         }
-        findings.push(format!("{} {}", name(&address), as_line(finding)));
+        let has_files = view.field(&address, "quorum_doubt") == "files";
+        let note =
+            if has_files { ". Its damaged files stay set aside, and rekindle check-aof may repair them" } else { "" };
+        findings.push(format!("{} {}{note}", name(&address), as_line(finding)));
     }
     let site = view.site(survivor);
     let servers = view.machines_in(site).iter().filter(|address| view.state(address).is_running()).count();
