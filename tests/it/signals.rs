@@ -199,3 +199,14 @@ fn a_file_that_may_not_grow_fails_the_save_and_not_the_server() {
     assert!(answer.starts_with("ERR") && alive == "PONG", "{answer}");
     assert!(left.iter().all(|name| name == "log"), "{left:?}");
 }
+
+#[test]
+fn the_limit_of_a_file_is_logged_once_since_the_log_may_be_that_file() {
+    let server = ours(&[]);
+    for round in 1..=3 {
+        server.signal("XFSZ");
+        server.signal("USR1");
+        wait_until(PATIENCE, || server.log().matches("Received SIGUSR1").count() == round);
+    }
+    assert_eq!(server.log().matches("Received SIGXFSZ").count(), 1);
+}

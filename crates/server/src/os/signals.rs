@@ -71,7 +71,12 @@ pub fn name_of_stop(signal: i32) -> &'static str {
 /// Starts the thread that handles signals. It sends the signals that stop the server to `handle`.
 pub fn watch(mut signals: Signals, handle: LoopHandle<i32>) -> Result<(), String> {
     let body = move || {
+        let mut has_met_file_limit = false;
         for signal in signals.forever() {
+            // If the log is the file at its limit, each line about this signal raises it again.
+            if signal == SIGXFSZ && std::mem::replace(&mut has_met_file_limit, true) {
+                continue;
+            }
             if signal == SIGALRM {
                 crate::os::crash::show_stacks("Received SIGALRM");
                 continue;
