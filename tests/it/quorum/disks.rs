@@ -95,7 +95,8 @@ fn no_write_is_acknowledged_while_the_disks_of_a_majority_are_full() {
         group.wait(|| group.0[0].call(&["GET", "short-lived"]) == resp::Value::Null);
         let mut reader = group.0[0].client();
         reader.send(&["GET", "unstored"]);
-        assert!(!holds_within(Duration::from_millis(300), || reader.answers()), "the read shows an unstored write");
+        let has_reply = || rustix::io::ioctl_fionread(reader.writer()).unwrap() > 0;
+        assert!(!holds_within(Duration::from_millis(300), has_reply), "the read shows an unstored write");
 
         group.0[full].iter().for_each(|server| set_disk_full(server, false));
         assert_eq!(text(&reader.reply()), "v");
