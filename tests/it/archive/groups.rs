@@ -5,7 +5,7 @@ use crate::it::cluster::nodes::{self, Nodes, ok};
 use crate::it::quorum::Voters;
 use crate::support::data::assert_same;
 use crate::support::sentinel::Group;
-use crate::support::{PATIENCE, Product, Server, ours, products, wait_until};
+use crate::support::{PATIENCE, Product, Server, holds_within, ours, products, wait_until};
 use std::time::Duration;
 
 /// Writes until the archiver has begun so many more bases. Its rounds of retention come as often.
@@ -223,7 +223,7 @@ fn two_clusters_in_one_archive_are_told_apart() {
 fn the_last_copy_stays_while_a_server_that_was_down_for_longer_than_the_retention_is_empty() {
     let mut server = ours(&["--save", ""]);
     server.ok(&["SET", "key", "1"]);
-    let mut archive = Archive::of(&server, &["--keep", "1s", "--merge-every", "1s", "--base-every", "1s"]);
+    let mut archive = Archive::of(&server, &["--keep", "3s", "--merge-every", "1s", "--base-every", "1s"]);
     let (only_base, chain) = (archive.objects("base").remove(0), server.info("master_replid"));
     server.kill();
     wait_until_time(now_ms() + 4000);
@@ -249,17 +249,19 @@ fn a_cluster_keeps_its_last_moment_while_a_shard_that_has_lost_its_keys_is_empty
     ok(&nodes[0], "CLUSTER ADDSLOTSRANGE 0 16383");
     wait_until(PATIENCE, || nodes::run(&nodes[0], "SET key 1") == "OK");
     let mut archive = Archive::new();
-    archive.start(&nodes.address(0), &["--keep", "1s", "--merge-every", "1s"]);
+    // Only the next survey tells the archiver that the shard is empty, so the retention must be longer than that takes.
+    archive.start(&nodes.address(0), &["--keep", "4s", "--merge-every", "1s"]);
     wait_until(PATIENCE, || archive.tool("restore", &["--dry-run"]).0 == 0);
     nodes.all[0].kill();
-    wait_until_time(now_ms() + 3000);
+    wait_until_time(now_ms() + 5000);
     nodes.all[0].restart();
     let lost_ms = now_ms();
-    wait_until(PATIENCE, || {
+    let is_held = holds_within(PATIENCE, || {
         std::thread::sleep(Duration::from_millis(100));
         nodes::run(&nodes[0], "FLUSHALL");
-        now_ms() > lost_ms + 4000 && archive.log().matches("a shard may have lost its data").count() >= 4
+        now_ms() > lost_ms + 8000 && archive.log().matches("a shard may have lost its data").count() >= 7
     });
+    assert!(is_held, "{}{}", archive.log(), archive.tool("archive list", &[]).1);
     archive.stop();
     let warning = archive.ok("restore", &["--dry-run"]);
     let moment = warning.split("--to ").nth(1).expect(&warning).split(' ').next().unwrap();
