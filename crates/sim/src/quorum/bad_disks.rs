@@ -49,7 +49,7 @@ pub enum DiskTrial {
 impl Plan {
     /// The same plan with one bad disk. Most of these groups sync each write, as those of `init` do.
     pub fn with_bad_disk(mut self) -> Self {
-        let rng = &mut Rng::new(self.seed ^ 0xD15C_BAD);
+        let rng = &mut Rng::new(self.seed ^ 0x0D15_CBAD);
         let always = Persistence::Aof(aof::Fsync::Always);
         let (count, is_like_init) = (self.servers.len(), rng.below(4) > 0);
         let bad = pick(rng, &[0, 1, count - 1]);
