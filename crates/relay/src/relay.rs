@@ -436,6 +436,9 @@ impl Relay {
         let is_here = self.view.place == Place::Here;
         let (has_turned, has_new_history) = (followed != former, self.view.history != old.history);
         let has_lost_link = old.is_linked && !self.view.is_linked;
+        if has_lost_link {
+            self.contact.note_lost_stream();
+        }
         if has_turned || has_new_history {
             self.route = followed.clone().map(Route::new);
             self.reads.forget_primary(now_ms, &mut self.sessions, &mut self.actions);

@@ -30,6 +30,8 @@ struct Primary {
     silence: Silence,
     /// The primary has tied a link to the present term.
     has_ties: bool,
+    /// The replication link has ended since the primary was last heard. A new one may lead to another process at the same address.
+    has_lost_stream: bool,
     link: Option<Link>,
     next_check_ms: i64,
     /// When a session last had a tied link.
@@ -80,7 +82,7 @@ impl Contact {
         if let Some(primary) = self.primary.as_mut().filter(|primary| primary.run_id == run_id) {
             (primary.has_ties, primary.used_ms) = (true, now_ms);
             primary.target.clone_from(target);
-            primary.silence.hear(now_ms);
+            self.hear(now_ms);
             return false;
         }
         self.close_link(actions);
@@ -89,6 +91,7 @@ impl Contact {
             run_id: run_id.into(),
             silence: Silence::new(now_ms),
             has_ties: true,
+            has_lost_stream: false,
             link: None,
             next_check_ms: now_ms + BEAT_MS,
             used_ms: now_ms,
@@ -102,12 +105,22 @@ impl Contact {
     pub fn hear(&mut self, now_ms: i64) {
         if let Some(primary) = &mut self.primary {
             primary.silence.hear(now_ms);
+            primary.has_lost_stream = false;
+        }
+    }
+
+    /// This server's replication link has ended.
+    pub fn note_lost_stream(&mut self) {
+        if let Some(primary) = &mut self.primary {
+            primary.has_lost_stream = true;
         }
     }
 
     /// The replication stream has brought bytes from this server.
     pub fn hear_replication(&mut self, now_ms: i64, source: &HostPort) {
-        if let Some(primary) = self.primary.as_mut().filter(|primary| primary.target == *source) {
+        if let Some(primary) =
+            self.primary.as_mut().filter(|primary| primary.target == *source && !primary.has_lost_stream)
+        {
             primary.silence.hear_replication(now_ms);
         }
     }

@@ -90,3 +90,9 @@ fn each_broken_rule_of_the_contact_is_found() {
         assert_found(finding, first, |plan| with(fault, || run(&plan, false)));
     }
 }
+
+/// The primary's machine restarts as a replica, and the relay's server replicates from that new process.
+#[test]
+fn the_stream_of_a_later_process_keeps_no_contact_with_the_earlier_one() {
+    sim::quorum::run(&Plan::from_seed(159).with_relays(), false).unwrap();
+}

@@ -12,6 +12,8 @@ const WORKER: SessionId = 0;
 const WRITER: SessionId = 1;
 /// It sends one `PING`.
 const IDLER: SessionId = 2;
+/// A relay that wakes from a stall and finds a new primary waits a second for the last replies of the old one.
+const LEAVE_MS: i64 = 1300;
 /// The pause between two writes, and between two rounds of new connections.
 const PAUSE_MS: i64 = 300;
 
@@ -99,7 +101,8 @@ impl Replica {
         for id in [WORKER, WRITER, IDLER, CONTACT] {
             self.poll(around, id);
         }
-        if self.links.values().filter_map(|link| link.covered_by).any(|primary| hearing.has_lost(primary, now_ms)) {
+        let mut primaries = self.links.values().filter_map(|link| link.covered_by);
+        if now_ms - hearing.woke.0 > LEAVE_MS && primaries.any(|primary| hearing.has_lost(primary, now_ms)) {
             around.find(RELAY_HANGS);
         }
     }
