@@ -207,8 +207,9 @@ impl<L: Copy> Term<L> {
             }
             true
         });
-        // A replication link that is younger than the relay's last word may belong to the next process at that address.
-        let replicated = traffic.of_replica(&self.address, self.silence.heard_ms);
+        // A replication link that is younger than the relay's last word may belong to the next process at that address. That word can
+        // have arrived just after the check before the one that counted it.
+        let replicated = traffic.of_replica(&self.address, self.silence.heard_ms - BEAT_MS);
         if core::mem::replace(&mut self.replicated, replicated).is_some_and(|before| Some(before) < replicated) {
             self.silence.hear_replication(now_ms);
         }
