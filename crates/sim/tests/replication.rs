@@ -53,6 +53,16 @@ const MUTANTS: [Mutant; 39] = [
     Mutant::SnapshotBeatsAof,
 ];
 
+/// The rules that few worlds find, each with the seed that found it last. That seed is tried first.
+const LATE_SEEDS: [(Mutant, u64); 6] = [
+    (Mutant::AofReplyBeforeSync, 396),
+    (Mutant::SilentReplicaStays, 1252),
+    (Mutant::DenySuccessor, 1780),
+    (Mutant::RestartedTakesRole, 1975),
+    (Mutant::TakeAnyRole, 1227),
+    (Mutant::CutTransactionStays, 5726),
+];
+
 #[test]
 fn random_worlds_hold() {
     explore::seeds_must_hold::<Plan>(SEEDS);
@@ -76,7 +86,8 @@ fn each_broken_rule_is_found() {
         let broken = |seed| mutants::with(rule, || run(&Plan::from_seed(seed), false).err());
         let holds = |seed| run(&Plan::from_seed(seed), false).is_ok();
         let found = |seed| broken(seed).filter(|_| holds(seed)).map(|violation| (seed, violation.what));
-        (1..=SEEDS_FOR_A_MUTANT).find_map(found)
+        let last_seed = LATE_SEEDS.iter().find(|(late, _)| *late == rule).map(|(_, seed)| *seed);
+        last_seed.into_iter().chain(1..=SEEDS_FOR_A_MUTANT).find_map(found)
     };
     let (left, missed) = (Mutex::new(MUTANTS.to_vec()), Mutex::new(Vec::new()));
     std::thread::scope(|scope| {
