@@ -27,6 +27,11 @@ impl Group {
     }
 }
 
+/// The number of voters that suits so many machines: five if there are that many, and otherwise three. Further machines are spares.
+pub fn voters_for(machines: usize) -> usize {
+    if machines >= 5 { 5 } else { 3 }
+}
+
 fn parse_machine(word: &str) -> Result<Machine, String> {
     word.parse().map_err(|error| format!("'{}' is no machine: {error}", word.escape_debug()))
 }
@@ -138,10 +143,10 @@ impl Config {
         if !self.group.is_set() {
             return;
         }
-        let (name, voters) = (self.group.name, if self.group.seeds.len() >= 5 { "5" } else { "3" });
+        let (name, voters) = (self.group.name, voters_for(self.group.seeds.len()).to_string());
         for (option, value) in [
             ("group-name", name.get()),
-            ("quorum-voters", voters),
+            ("quorum-voters", &voters),
             ("quorum-bootstrap", "no"),
             ("quorum-failover-after", "1000"),
             ("appendonly", "yes"),

@@ -30,7 +30,7 @@ pub mod values;
 pub use cluster::{ClusterConflict, databases_option};
 pub use facts::{Form, Hook, Mark, NoEffect, Support, Topic};
 pub use file::{FileError, Include, Place, RelativeDir, SentinelLine, Source, rewrite, rewrite_role, rewrite_users};
-pub use group::Secrets;
+pub use group::{Secrets, voters_for};
 pub use quorum::QuorumConflict;
 pub use renames::Renames;
 pub use table::{OPTIONS, Options};

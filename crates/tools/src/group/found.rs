@@ -190,7 +190,7 @@ fn choose_size(remote: &Remote, view: &View, first: &Address) -> Result<Step<()>
     if mates == view.listed.len() {
         return Ok(Ok(()));
     }
-    Ok(remote.send(founder, "config|set", &["quorum-voters", &voters::wanted(mates).to_string()])?.map(drop))
+    Ok(remote.send(founder, "config|set", &["quorum-voters", &options::voters_for(mates).to_string()])?.map(drop))
 }
 
 /// Why the first primary does not lead yet.

@@ -5,14 +5,10 @@ use super::state::name;
 use super::view::{View, number};
 use crate::wording::{count, list, progress, say, warn};
 use client::listing::Address;
+use options::voters_for;
 use std::time::{Duration, Instant};
 
 const REPORTS_WAIT: Duration = Duration::from_secs(4);
-
-/// Five voters if there are that many machines, and otherwise three. Further machines are spares.
-pub fn wanted(machines: usize) -> usize {
-    if machines >= 5 { 5 } else { 3 }
-}
 
 /// Sets `quorum-voters` to what `choose` makes of its present value and the number that suits the machines. Then waits until the primary
 /// has no further change to make.
@@ -32,7 +28,7 @@ pub fn settle(remote: &mut Remote, choose: fn(usize, usize) -> usize) -> Result<
         };
         // A machine that is down and does not vote could not fill a new place in the list, so it is no reason to grow.
         let usable = machines.iter().filter(|address| view.votes(address) || view.state(address).is_running()).count();
-        let size = choose(present, wanted(machines.len())).min(present.max(wanted(usable)));
+        let size = choose(present, voters_for(machines.len())).min(present.max(voters_for(usable)));
         if size != present {
             if pace.take_turn() {
                 match remote.send(primary, "config|set", &["quorum-voters", &size.to_string()])? {

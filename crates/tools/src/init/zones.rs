@@ -34,7 +34,7 @@ impl Zones {
 
     /// A warning if these are all machines of a group, and the loss of one zone would stop it.
     pub fn warning(&self) -> Option<String> {
-        let voters = self.0.len().min(5);
+        let voters = options::voters_for(self.0.len());
         self.0.iter().find_map(|(_, zone)| {
             let inside: Vec<&Machine> = self.0.iter().filter(|(_, own)| own == zone).map(|(at, _)| at).collect();
             (2 * (self.0.len() - inside.len()) < voters).then(|| {
