@@ -115,7 +115,11 @@ impl Client {
         socket.set_nodelay(true).unwrap();
         socket.set_read_timeout(Some(limit)).unwrap();
         socket.set_write_timeout(Some(limit)).unwrap();
-        Ok(Self { socket: Socket::Tls(Box::new(settings.connect(socket)?)), input: Vec::new(), at: 0 })
+        Ok(Self {
+            socket: Socket::Tls(Box::new(settings.connect(socket).map_err(|error| error.to_string())?)),
+            input: Vec::new(),
+            at: 0,
+        })
     }
 
     /// Connects to a Unix socket.

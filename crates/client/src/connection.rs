@@ -1,6 +1,7 @@
 //! A blocking client connection, for the tools that come with the server.
 
 use crate::uri::Target;
+use crate::{Cause, Unreached, reason};
 use resp::Value;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
@@ -117,8 +118,10 @@ impl Connection {
     /// Connects over TCP, trying each address of the host in turn. Without a timeout the system decides how long to
     /// try.
     pub fn tcp_with(host: &str, port: u16, timeout: Option<Duration>, prefer: Prefer) -> io::Result<Self> {
-        let mut last = io::Error::new(io::ErrorKind::NotFound, format!("{host} has no address"));
-        let mut addresses: Vec<SocketAddr> = (host, port).to_socket_addrs()?.collect();
+        let unresolved = |why: String| Unreached::new(Cause::Unresolved, why).into_io(io::ErrorKind::NotFound);
+        let mut last = unresolved(format!("{host} has no address"));
+        let found = (host, port).to_socket_addrs().map_err(|error| unresolved(reason(&error)))?;
+        let mut addresses: Vec<SocketAddr> = found.collect();
         prefer.sort(&mut addresses);
         for addr in addresses {
             match Self::to_address(addr, timeout) {
@@ -154,21 +157,25 @@ impl Connection {
 
     /// Connects to a target as [`Connection::tcp_with`] does, with the error as `redis-cli` words it.
     pub fn target_with(target: &Target, timeout: Option<Duration>, prefer: Prefer) -> Result<Self, String> {
-        let connected = match &target.socket {
-            Some(path) => Self::unix(path),
-            None => Self::tcp_with(&target.host, target.port, timeout, prefer),
+        Self::open(target, timeout, prefer)
+            .map_err(|why| format!("Could not connect to Redis at {}: {why}", target.shown()))
+    }
+
+    /// Connects to a target as [`Connection::tcp_with`] does.
+    pub(crate) fn open(target: &Target, timeout: Option<Duration>, prefer: Prefer) -> Result<Self, Unreached> {
+        let mut connection = match &target.socket {
+            Some(path) => Self::unix(path)?,
+            None => Self::tcp_with(&target.host, target.port, timeout, prefer)?,
         };
-        let failed = |why: String| format!("Could not connect to Redis at {}: {why}", target.shown());
-        let mut connection = connected.map_err(|e| failed(reason(&e)))?;
         if let (true, Socket::Tcp(stream)) = (target.is_secure, &connection.socket) {
-            let stream = stream.try_clone().map_err(|e| failed(reason(&e)))?;
-            stream.set_read_timeout(timeout).map_err(|e| failed(reason(&e)))?;
+            let stream = stream.try_clone()?;
+            stream.set_read_timeout(timeout)?;
             let mut settings = target.tls.clone();
             if settings.server_name.is_empty() {
                 settings.server_name = tls::server_name(&target.host).unwrap_or_default().to_owned();
             }
-            let stream = settings.connect(stream).map_err(failed)?;
-            stream.socket().set_read_timeout(None).map_err(|e| failed(reason(&e)))?;
+            let stream = settings.connect(stream)?;
+            stream.socket().set_read_timeout(None)?;
             connection.socket = Socket::Tls(Box::new(stream));
         }
         connection.may_need_tls = matches!(connection.socket, Socket::Tcp(_));
@@ -217,7 +224,7 @@ impl Connection {
     /// Upgrades the connection to TLS, if it is a TCP connection.
     pub fn secure(self, connector: &tls::Connector) -> io::Result<Self> {
         let Socket::Tcp(stream) = self.socket else { return Ok(self) };
-        let stream = connector.open(stream).map_err(io::Error::other)?;
+        let stream = connector.open(stream).map_err(|error| Unreached::from(error).into_io(io::ErrorKind::Other))?;
         Ok(Self { socket: Socket::Tls(Box::new(stream)), ..self })
     }
 
@@ -277,7 +284,8 @@ impl Connection {
             Err(error) if error.kind() == io::ErrorKind::ConnectionReset => error,
             Err(error) => return Err(error),
         };
-        Err(io::Error::new(error.kind(), format!("{} (if this port speaks TLS, add --tls)", reason(&error))))
+        let text = format!("{} (if this port speaks TLS, add --tls)", reason(&error));
+        Err(Unreached::new(Cause::Tls, text).into_io(error.kind()))
     }
 
     /// Puts back bytes that were read too early. The next read returns them first.
@@ -368,15 +376,6 @@ impl Read for Connection {
 
 pub(crate) fn closed() -> io::Error {
     io::Error::new(io::ErrorKind::UnexpectedEof, "Server closed the connection")
-}
-
-/// An I/O error in the system's words, without the error number.
-pub fn reason(error: &io::Error) -> String {
-    if error.kind() == io::ErrorKind::TimedOut {
-        return "Connection timed out".into();
-    }
-    let text = error.to_string();
-    text.split(" (os error").next().unwrap_or("").to_owned()
 }
 
 #[cfg(test)]

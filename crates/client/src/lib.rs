@@ -20,11 +20,13 @@ pub mod reply;
 mod session;
 pub mod tool;
 pub mod topology;
+mod unreached;
 pub mod uri;
 
 pub use admin_folder::AdminFolder;
-pub use connection::{Connection, Pipeline, Prefer, reason};
+pub use connection::{Connection, Pipeline, Prefer};
 pub use info::Info;
 pub use known_group::{KnownGroup, has_group};
 pub use link::{Endpoint, Link};
 pub use session::{Admission, Failure, Login, Patience, Refusal, Session};
+pub use unreached::{Cause, Unreached, reason};

@@ -3,7 +3,7 @@
 use crate::reply::{self, Page, Redirection};
 use crate::topology::{Answer, Report};
 use crate::uri::Target;
-use crate::{Connection, Info, Pipeline, reason};
+use crate::{Connection, Info, Pipeline, Prefer, Unreached};
 use resp::Value;
 use std::time::{Duration, Instant};
 use std::{fmt, io};
@@ -102,7 +102,7 @@ impl fmt::Display for Refusal {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
     /// The connection failed or timed out, for this reason.
-    Unreachable(String),
+    Unreachable(Unreached),
     /// The server demands a password, and none was offered.
     NeedsLogin,
     /// The server has refused every password that was offered.
@@ -117,9 +117,7 @@ pub enum Failure {
 
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
-        // A socket's timeout is reported as `WouldBlock`.
-        let error = if error.kind() == io::ErrorKind::WouldBlock { io::ErrorKind::TimedOut.into() } else { error };
-        Self::Unreachable(reason(&error))
+        Self::Unreachable(error.into())
     }
 }
 
@@ -132,7 +130,7 @@ impl From<Refusal> for Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Unreachable(why) => f.write_str(why),
+            Self::Unreachable(why) => why.fmt(f),
             Self::NeedsLogin => f.write_str("it demands a password"),
             Self::LoginRefused => f.write_str("it refuses the user or the password"),
             Self::Refused(refusal) => refusal.fmt(f),
@@ -194,9 +192,8 @@ impl Session {
         if timeout.is_zero() {
             return Err(io::Error::from(io::ErrorKind::TimedOut).into());
         }
-        let mut connection = Connection::target(target, timeout).map_err(|text| {
-            Failure::Unreachable(text.split_once(": ").map_or(text.as_str(), |(_, why)| why).to_owned())
-        })?;
+        let mut connection =
+            Connection::open(target, Some(timeout), Prefer::default()).map_err(Failure::Unreachable)?;
         connection.set_timeout(timeout)?;
         if let Some(connector) = connector {
             connection = connection.secure(&connector.for_host(&target.host))?;

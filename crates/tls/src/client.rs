@@ -1,12 +1,54 @@
 //! An encrypted connection of a tool: a blocking socket with TLS on it.
 
 use crate::reason;
-use crate::session::failure;
+use crate::session::{Error, failure};
 use crate::settings::{
     Authority, Connector, Identity, SettingsError, load_authority, load_ciphers, load_identity, new_context,
 };
 use openssl::ssl::{Ssl, SslContext, SslStream, SslVerifyMode};
+use std::fmt;
 use std::io::{self, Read, Write};
+
+/// Why a blocking handshake has failed.
+#[derive(Debug)]
+pub enum HandshakeError {
+    /// Our own settings cannot be used; in words.
+    Settings(String),
+    /// The other side has not answered in time.
+    TimedOut,
+    /// The socket has failed.
+    Io(io::Error),
+    /// The other side does not agree, or its certificate is not accepted.
+    Refused(Error, Option<Distrust>),
+}
+
+/// Why the other side's certificate is not accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Distrust {
+    /// The certificate has expired.
+    Expired,
+    /// The certificate is not valid yet, so one of the two clocks is wrong.
+    NotYetValid,
+    /// Any other reason, such as another authority.
+    Other,
+}
+
+impl fmt::Display for HandshakeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Settings(why) => f.write_str(why),
+            Self::TimedOut => f.write_str("the TLS handshake timed out (does this port speak TLS?)"),
+            Self::Io(error) => write!(f, "{error} during the TLS handshake"),
+            Self::Refused(error, _) => error.fmt(f),
+        }
+    }
+}
+
+impl std::error::Error for HandshakeError {}
+
+fn unusable(error: openssl::error::ErrorStack) -> HandshakeError {
+    HandshakeError::Settings(reason(&error))
+}
 
 /// What the options `--tls`, `--cacert`, … of a tool say.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -55,12 +97,12 @@ impl ClientSettings {
     /// Encrypts a socket, which must block until the handshake is over.
     ///
     /// # Errors
-    /// The settings cannot be used, or the other side does not agree; in words.
-    pub fn connect<S: Read + Write>(&self, socket: S) -> Result<Stream<S>, String> {
-        let context = self.context().map_err(|error| error.to_string())?;
-        let mut ssl = Ssl::new(&context).map_err(|error| reason(&error))?;
+    /// The settings cannot be used, or the other side does not agree.
+    pub fn connect<S: Read + Write>(&self, socket: S) -> Result<Stream<S>, HandshakeError> {
+        let context = self.context().map_err(|error| HandshakeError::Settings(error.to_string()))?;
+        let mut ssl = Ssl::new(&context).map_err(unusable)?;
         if !self.server_name.is_empty() {
-            ssl.set_hostname(&self.server_name).map_err(|error| reason(&error))?;
+            ssl.set_hostname(&self.server_name).map_err(unusable)?;
         }
         shake(ssl, socket)
     }
@@ -70,24 +112,29 @@ impl Connector {
     /// Encrypts a socket, which must block until the handshake is over.
     ///
     /// # Errors
-    /// The other side does not agree; in words.
-    pub fn open<S: Read + Write>(&self, socket: S) -> Result<Stream<S>, String> {
-        shake(self.session().map_err(|error| reason(&error))?, socket)
+    /// The other side does not agree.
+    pub fn open<S: Read + Write>(&self, socket: S) -> Result<Stream<S>, HandshakeError> {
+        shake(self.session().map_err(unusable)?, socket)
     }
 }
 
-fn shake<S: Read + Write>(ssl: Ssl, socket: S) -> Result<Stream<S>, String> {
-    let mut stream = SslStream::new(ssl, socket).map_err(|error| reason(&error))?;
-    match stream.connect() {
-        Ok(()) => Ok(Stream(stream)),
-        Err(error) => Err(match error.io_error() {
-            Some(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                "the TLS handshake timed out (does this port speak TLS?)".to_owned()
-            }
-            Some(error) => format!("{error} during the TLS handshake"),
-            None => failure(stream.ssl(), &error).to_string(),
-        }),
-    }
+fn shake<S: Read + Write>(ssl: Ssl, socket: S) -> Result<Stream<S>, HandshakeError> {
+    let mut stream = SslStream::new(ssl, socket).map_err(unusable)?;
+    let Err(error) = stream.connect() else { return Ok(Stream(stream)) };
+    Err(match error.into_io_error() {
+        Ok(error) if error.kind() == io::ErrorKind::WouldBlock => HandshakeError::TimedOut,
+        Ok(error) => HandshakeError::Io(error),
+        Err(error) => {
+            let error = failure(stream.ssl(), &error);
+            let distrust =
+                matches!(error, Error::Certificate(_)).then(|| match stream.ssl().verify_result().as_raw() {
+                    openssl_sys::X509_V_ERR_CERT_HAS_EXPIRED => Distrust::Expired,
+                    openssl_sys::X509_V_ERR_CERT_NOT_YET_VALID => Distrust::NotYetValid,
+                    _ => Distrust::Other,
+                });
+            HandshakeError::Refused(error, distrust)
+        }
+    })
 }
 
 /// An encrypted socket.

@@ -27,7 +27,7 @@ mod session;
 mod settings;
 pub mod trial;
 
-pub use client::{ClientSettings, Stream};
+pub use client::{ClientSettings, Distrust, HandshakeError, Stream};
 #[cfg(any(test, feature = "fuzz"))]
 pub use fuzz::fuzz_session;
 pub use priority::Priority;

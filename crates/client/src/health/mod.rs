@@ -17,7 +17,7 @@ mod sites;
 
 pub use cluster::slot_ranges;
 pub use findings::{Finding, Findings, Severity};
-pub use nodes::{Cause, login_cure, report_unexamined};
+pub use nodes::{login_cure, report_unexamined};
 pub use replication::LAG_S;
 pub use sentinels::needed_sentinels;
 pub use server::archive_lag_in_words;

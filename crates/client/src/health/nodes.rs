@@ -2,10 +2,11 @@
 
 use super::Severity::{Critical, Warning};
 use super::{Findings, counted, machine_name, servers};
-use crate::Failure;
 use crate::admin_folder::address_of;
 use crate::topology::{NODES_MAX, Node, Role, Standing, Topology};
+use crate::{Cause, Failure, Unreached};
 use base::machine::Machine;
+use tls::Distrust;
 
 /// Whether a node is known to be down. A node that nobody has asked is down if a sentinel says so.
 pub(super) fn is_down(topology: &Topology, at: usize) -> bool {
@@ -51,7 +52,7 @@ pub(super) fn failures(topology: &Topology, found: &mut Findings) {
 fn unreachable(topology: &Topology, at: usize, failure: &Failure, down: &[usize], found: &mut Findings) {
     let node = &topology.nodes[at];
     let kind = if node.role == Role::Unknown { "server" } else { node.role.name() };
-    let why = if let Failure::Unreachable(why) = failure { why } else { "a sentinel finds it down" };
+    let why = if let Failure::Unreachable(why) = failure { why } else { &Unreached::from("a sentinel finds it down") };
     let is_managed = servers(topology).any(|server| server.is_managed());
     let if_gone = if (node.is_voter || is_managed) && node.is_server() && !topology.is_cluster() {
         format!(
@@ -62,12 +63,12 @@ fn unreachable(topology: &Topology, at: usize, failure: &Failure, down: &[usize]
     } else {
         "If it is gone for good, make the others forget it.".to_owned()
     };
-    let (reason, cure) = match Cause::of(why) {
-        Cause::Expired => (
+    let (reason, cure) = match why.cause {
+        Cause::Distrusted(Distrust::Expired) => (
             format!("The {kind} cannot be examined, because its certificate has expired: {why}."),
             format!("Renew the certificate. {RENEWAL}"),
         ),
-        Cause::Untrusted => (
+        Cause::Distrusted(Distrust::NotYetValid | Distrust::Other) => (
             format!("The {kind} cannot be examined, because its certificate is not trusted: {why}."),
             "Check that the machine has this group's files, that its clock is right, and that the tool has the group's ca.crt.".to_owned(),
         ),
@@ -79,7 +80,7 @@ fn unreachable(topology: &Topology, at: usize, failure: &Failure, down: &[usize]
             format!("The {kind} does not answer: {why}. It is not running, or its port is closed."),
             format!("Start it, or open port {}. {if_gone}", node.address.port),
         ),
-        Cause::Silent => (
+        Cause::Tls | Cause::Silent => (
             format!("The {kind} does not answer: {why}."),
             format!(
                 "Start it, or check the network, the firewall for port {} and the address that it announces. {if_gone}",
@@ -107,38 +108,6 @@ fn unreachable(topology: &Topology, at: usize, failure: &Failure, down: &[usize]
 /// How to renew the certificates of a group that `rekindle init` has made.
 pub(super) const RENEWAL: &str =
     "In a group from rekindle init, run rekindle init --renew, and copy the new server.crt to the machine.";
-
-/// Why a connection has failed, as far as the words of the system and of OpenSSL tell.
-#[derive(Clone, Copy, Debug)]
-pub enum Cause {
-    /// The server's certificate has expired.
-    Expired,
-    /// The server's certificate is not accepted for another reason.
-    Untrusted,
-    /// The host name has no address.
-    Unresolved,
-    /// The port refuses connections.
-    Closed,
-    /// Anything else, such as a timeout.
-    Silent,
-}
-
-impl Cause {
-    /// The cause of a [`Failure::Unreachable`] with this text.
-    pub fn of(why: &str) -> Self {
-        if why.contains("certificate has expired") {
-            Self::Expired
-        } else if why.contains("certificate") && !why.contains("alert") {
-            Self::Untrusted
-        } else if why.contains("failed to lookup address") || why.contains("has no address") {
-            Self::Unresolved
-        } else if why.contains("Connection refused") {
-            Self::Closed
-        } else {
-            Self::Silent
-        }
-    }
-}
 
 /// Reports the servers that run from a folder that was written for another machine. A second name for the same machine is no fault.
 /// So a server is reported only if it answers at a listed voter's address, or if another server answers on the folder's machine.

@@ -2,8 +2,9 @@
 //! has real servers.
 
 use super::*;
-use crate::Failure;
 use crate::topology::fuzz::discover;
+use crate::{Cause, Failure, Unreached};
+use tls::Distrust;
 
 const LIST: &str = "group_name:shop quorum_group:g quorum_voters:3 quorum_voters_wanted:3 quorum_is_voter:1 \
     quorum_voter0:host=a,port=1 quorum_voter1:host=b,port=1 quorum_voter2:host=c,port=1";
@@ -148,15 +149,15 @@ fn a_folder_on_the_wrong_machine_is_told_from_another_name_of_the_right_one() {
 
 #[test]
 fn a_machine_that_does_not_answer_is_named_with_the_cause() {
-    for (why, reason, command) in [
-        ("Connection refused", "its port is closed", "open port 1"),
-        ("Connection timed out", "does not answer", "rekindle group remove c:1"),
-        ("failed to lookup address information: Name or service not known", "The name c does not resolve", "DNS"),
-        ("certificate verify failed: certificate has expired", "its certificate has expired", "rekindle init --renew"),
-        ("unable to get local issuer certificate", "is not trusted", "ca.crt"),
+    for (cause, reason, command) in [
+        (Cause::Closed, "its port is closed", "open port 1"),
+        (Cause::Silent, "does not answer", "rekindle group remove c:1"),
+        (Cause::Unresolved, "The name c does not resolve", "DNS"),
+        (Cause::Distrusted(Distrust::Expired), "its certificate has expired", "rekindle init --renew"),
+        (Cause::Distrusted(Distrust::Other), "is not trusted", "ca.crt"),
     ] {
         let mut nodes = group(["", "", "-"]);
-        nodes.nodes[2].report = Err(Failure::Unreachable(why.into()));
+        nodes.nodes[2].report = Err(Failure::Unreachable(Unreached::new(cause, "its words")));
         let finding = &Health::of(&nodes).findings[0];
         assert!(
             finding.nodes == [2] && finding.reason.contains(reason) && finding.cure.contains(command),

@@ -2,10 +2,10 @@
 
 use base::machine::Machine;
 use base::text::as_line;
-use client::Failure;
-use client::health::Cause;
 use client::listing::Address;
 use client::tool::size;
+use client::{Cause, Failure};
+use tls::Distrust;
 
 /// A machine as the operator writes it: without the default port.
 pub fn name(address: &Address) -> String {
@@ -95,19 +95,21 @@ pub fn cause(address: &Address, failure: &Failure) -> String {
             return format!("{machine} cannot be asked: {failure}");
         }
     };
-    match Cause::of(why) {
+    match why.cause {
         Cause::Unresolved => {
             format!("the name {} does not resolve here. Check its spelling, and DNS or /etc/hosts", as_line(host))
         }
         Cause::Closed => format!(
             "{machine} refuses connections on port {port}: its server is not running, or a firewall closes the port"
         ),
-        Cause::Expired => expired(&machine),
-        Cause::Untrusted if why.contains("not yet valid") => {
+        Cause::Distrusted(Distrust::Expired) => expired(&machine),
+        Cause::Distrusted(Distrust::NotYetValid) => {
             format!("the certificate of {machine} is not valid yet. Check the clock of this machine")
         }
-        Cause::Untrusted => format!("the certificate of {machine} is from another authority. {other_init}"),
-        Cause::Silent if why.contains("TLS") => format!("{machine} cannot be asked: {why}"),
+        Cause::Distrusted(Distrust::Other) => {
+            format!("the certificate of {machine} is from another authority. {other_init}")
+        }
+        Cause::Tls => format!("{machine} cannot be asked: {why}"),
         Cause::Silent => format!(
             "{machine} does not answer on port {port} ({why}): it is off or frozen, or a firewall closes the port"
         ),

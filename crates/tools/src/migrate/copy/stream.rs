@@ -115,7 +115,7 @@ impl Stream {
         };
         let snapshot = feed::read_line(&mut connection)?.as_deref().and_then(Snapshot::parse);
         let snapshot = snapshot.ok_or_else(|| Refusal::new("psync", b"no snapshot follows FULLRESYNC"))?;
-        snapshot.copy(&mut connection, &mut io::sink()).map_err(Failure::Unreachable)?;
+        snapshot.copy(&mut connection, &mut io::sink()).map_err(|why| Failure::Unreachable(why.as_str().into()))?;
         connection.set_read_timeout(Some(ACK_PERIOD))?;
         let (progress, events) = (Arc::new(Mutex::new(Ok(offset))), events.clone());
         let stream = Self(progress.clone());
