@@ -25,13 +25,38 @@ impl Info {
     }
 
     /// Sets a field that was learned in another way.
-    pub fn insert(&mut self, field: String, value: String) {
+    pub(crate) fn insert(&mut self, field: String, value: String) {
         self.0.insert(field, value);
     }
 
     /// A numeric field's value, or 0 if it is missing.
     pub fn number(&self, field: &str) -> i64 {
         self.get(field).parse().unwrap_or(0)
+    }
+
+    /// A field that counts something, or 0.
+    pub fn count(&self, field: &str) -> u64 {
+        self.get(field).parse().unwrap_or(0)
+    }
+
+    /// A field's value, unless it is missing or empty.
+    pub(crate) fn text(&self, field: &str) -> Option<String> {
+        self.0.get(field).filter(|value| !value.is_empty()).cloned()
+    }
+
+    /// A field that is 0 or 1, unless it is missing.
+    pub(crate) fn flag(&self, field: &str) -> Option<bool> {
+        ["0", "1"].contains(&self.get(field)).then(|| self.is_on(field))
+    }
+
+    pub(crate) fn is_on(&self, field: &str) -> bool {
+        self.get(field) == "1"
+    }
+
+    /// The sum of one part, such as `keys`, over all databases.
+    pub(crate) fn sum_of_databases(&self, part: &str) -> u64 {
+        let counts = self.numbered("db").map(|(_, field)| self.part(field, part).parse().unwrap_or(0));
+        counts.fold(0, u64::saturating_add)
     }
 
     /// One of the values in a field of the form `name=value,name=value`.

@@ -4,8 +4,9 @@
 
 use crate::admin_folder::{VARIABLE, address_of};
 use crate::listing::Address;
+use crate::server::{QuorumState, Server};
 use crate::uri::Target;
-use crate::{AdminFolder, Endpoint, Failure, Info, Link, Login, group};
+use crate::{AdminFolder, Endpoint, Failure, Link, Login, group};
 use base::rights::Role;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
@@ -117,16 +118,16 @@ impl KnownGroup {
         while let Some(left) = deadline.checked_duration_since(Instant::now())
             && let Ok((at, answer)) = news.recv_timeout(left)
         {
-            answers[at] = answer;
+            answers[at] = answer.map(|info| Server::of(&info));
             match group::elected(&answers) {
                 group::Election::Won(at) => return Ok(&machines[at]),
                 group::Election::Open => {}
                 group::Election::Hopeless => break,
             }
         }
-        let state = |answer: &Result<Info, Failure>| match answer {
-            Ok(info) if info.get("quorum_state") == "founding" => "it waits for rekindle group found".to_owned(),
-            Ok(info) => format!("its quorum_state is {:.40}", base::text::as_word(info.get("quorum_state"))),
+        let state = |answer: &Result<Server, Failure>| match answer.as_ref().map(Server::quorum_state) {
+            Ok(Some(QuorumState::Founding)) => "it waits for rekindle group found".to_owned(),
+            Ok(state) => format!("its quorum_state is {}", state.map_or("off", QuorumState::name)),
             Err(failure) => failure.to_string(),
         };
         let states = machines

@@ -1,7 +1,8 @@
 //! A blocking client for the tools, and for the few places where the server is a client itself.
 //!
 //! The tools talk to a server through a [`Session`], which a [`Link`] opens again after a failure. Below it is [`Connection`], the bare
-//! socket, for code that must control every byte. [`topology`] discovers a group, [`group`] judges it, and [`feed`] reads a replica's stream.
+//! socket, for code that must control every byte. [`server`] parses what one server says, and [`topology`] discovers the others. [`group`]
+//! says what they are together, [`health`] gives the verdict, and [`feed`] reads a replica's stream.
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
@@ -17,6 +18,7 @@ mod link;
 pub mod listing;
 pub mod mutants;
 pub mod reply;
+pub mod server;
 mod session;
 pub mod tool;
 pub mod topology;

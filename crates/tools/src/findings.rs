@@ -73,9 +73,9 @@ pub fn json(topology: &Topology, health: &Health, findings: &[Finding], own: (&s
 }
 
 /// Writes to the standard output. A reader that has left, such as `head`, does not change the exit status.
-pub fn print(text: &[u8]) -> Result<(), String> {
+pub fn print(text: &[u8]) -> io::Result<()> {
     match io::stdout().write_all(text) {
-        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(format!("cannot print: {error}")),
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
         Ok(()) | Err(_) => Ok(()),
     }
 }

@@ -62,7 +62,8 @@ impl Watch {
         let verdict = self.identity.judge_and_learn(&mut topology, given);
         if let Some(at) = verdict.primaries.first() {
             let node = &topology.nodes[*at];
-            self.chosen = Some((node.asked_at.clone(), ReplicationId::parse(node.field("master_replid").as_bytes())));
+            self.chosen =
+                Some((node.asked_at.clone(), ReplicationId::parse(node.info().get("master_replid").as_bytes())));
         }
         self.seeds = self.identity.seeds(&topology, &verdict);
         self.note.group = self.identity.to_string();

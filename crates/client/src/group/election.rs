@@ -1,6 +1,7 @@
 //! Which machine of a known list is the primary, decided as soon as enough machines have answered.
 
-use crate::{Failure, Info};
+use crate::Failure;
+use crate::server::{QuorumState, Role, Server};
 
 /// What the answers so far show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,22 +15,22 @@ pub enum Election {
 }
 
 /// Judges the latest `INFO replication` of each machine. [`Failure::NotAsked`] stands for a machine that has not answered or failed yet.
-pub fn elected(answers: &[Result<Info, Failure>]) -> Election {
-    let infos = || answers.iter().enumerate().filter_map(|(at, answer)| Some((at, answer.as_ref().ok()?)));
+pub fn elected(answers: &[Result<Server, Failure>]) -> Election {
+    let servers = || answers.iter().enumerate().filter_map(|(at, answer)| Some((at, answer.as_ref().ok()?)));
     let is_complete = !answers.iter().any(|answer| matches!(answer, Err(Failure::NotAsked)));
     // A leader that was replaced does not know it at once, but every majority has a machine with the later epoch.
-    if !is_complete && infos().count() * 2 <= answers.len() {
+    if !is_complete && servers().count() * 2 <= answers.len() {
         return Election::Open;
     }
-    let latest = infos().map(|(_, info)| info.number("quorum_epoch")).max();
-    if let Some((at, _)) = infos().find(|(_, info)| info.led_epoch() == latest) {
+    let latest = servers().filter_map(|(_, server)| Some(server.quorum.as_ref()?.epoch)).max();
+    if let Some((at, _)) = servers().find(|(_, server)| latest.is_some() && server.led_epoch() == latest) {
         return Election::Won(at);
     }
-    let are_all = |states: &[&str]| is_complete && infos().all(|(_, info)| states.contains(&info.get("quorum_state")));
-    match infos().filter(|(_, info)| info.is_primary()).collect::<Vec<_>>()[..] {
+    let are_all = |state| is_complete && servers().all(|(_, server)| server.quorum_state() == state);
+    match servers().filter(|(_, server)| server.role == Role::Primary).collect::<Vec<_>>()[..] {
         // The operator has switched the commit quorum off.
-        [(at, _)] if are_all(&["", "off"]) => Election::Won(at),
-        _ if are_all(&["founding"]) => Election::Hopeless,
+        [(at, _)] if are_all(None) => Election::Won(at),
+        _ if are_all(Some(QuorumState::Founding)) => Election::Hopeless,
         _ => Election::Open,
     }
 }
@@ -57,7 +58,9 @@ mod tests {
             let answer = |machine: &str| match machine.split_once('/') {
                 Some((state, epoch)) => {
                     let role = if state == "following" { "slave" } else { "master" };
-                    Ok(Info::parse(&format!("role:{role}\nquorum_state:{state}\nquorum_epoch:{epoch}")))
+                    Ok(Server::of(&crate::Info::parse(&format!(
+                        "role:{role}\nquorum_state:{state}\nquorum_epoch:{epoch}"
+                    ))))
                 }
                 None if machine == "?" => Err(Failure::NotAsked),
                 None => Err(Failure::Unreachable(machine.into())),

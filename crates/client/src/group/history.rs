@@ -40,11 +40,6 @@ impl Info {
     pub fn is_clustered(&self) -> bool {
         self.get("cluster_enabled") == "1"
     }
-
-    /// The epoch that the server leads in a commit quorum. Of several leaders, the one with the highest epoch is the primary.
-    pub fn led_epoch(&self) -> Option<i64> {
-        (self.get("quorum_state") == "leading").then(|| self.number("quorum_epoch"))
-    }
 }
 
 impl<'a> History<'a> {

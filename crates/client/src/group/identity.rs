@@ -15,7 +15,7 @@ use super::most_common;
 use crate::Failure;
 use crate::listing::Address;
 use crate::mutants::{Mutant, breaks};
-use crate::topology::{ClusterView, Node, Question, Standing, Topology};
+use crate::topology::{ClusterView, Node, Question, Role, Standing, Topology};
 use base::text::as_line;
 use std::fmt;
 
@@ -91,7 +91,7 @@ fn word(text: &str) -> Option<&str> {
 }
 
 fn is_primary(node: &Node) -> bool {
-    node.info().is_primary()
+    node.server().is_some_and(|server| server.role == Role::Primary)
 }
 
 fn is_stranger(node: &Node) -> bool {
@@ -102,10 +102,13 @@ fn cluster_view(node: &Node) -> Option<&ClusterView> {
     node.report.as_ref().ok()?.cluster.as_deref()
 }
 
-/// The ID of a server's commit quorum. A voter that has not joined yet shows a dash. In a cluster each shard has its own commit quorum, so
-/// the ID does not identify the group.
+/// The ID of a server's commit quorum. In a cluster each shard has its own commit quorum, so the ID does not identify the group.
 fn group_id(node: &Node) -> Option<&str> {
-    word(node.field("quorum_group")).filter(|id| *id != "-" && cluster_view(node).is_none())
+    word(node.server()?.group_id()?).filter(|_| cluster_view(node).is_none())
+}
+
+fn group_name(node: &Node) -> Option<&str> {
+    word(node.server()?.group_name.as_deref()?)
 }
 
 /// A server's replication IDs that can be stored, the older one first.
@@ -148,6 +151,11 @@ fn remember<T: PartialEq + Clone>(known: &mut Vec<T>, present: &[T], former_max:
 }
 
 impl Identity {
+    /// A group of which only the ID of its commit quorum is known.
+    pub(super) fn of_quorum(id: &str) -> Self {
+        Self { id: word(id).map(str::to_owned), ..Self::default() }
+    }
+
     /// Whether nothing is known yet. A blank identity adopts the first group that it meets.
     pub fn is_blank(&self) -> bool {
         self.histories.is_empty() && self.node_ids.is_empty() && self.id.is_none() && self.name.is_none()
@@ -220,7 +228,7 @@ impl Identity {
 
     fn judge(&self, node: &Node) -> Result<Evidence, Objection> {
         let ids = self.id.as_deref().zip(group_id(node));
-        let names = self.name.as_deref().zip(word(node.field("group_name")));
+        let names = self.name.as_deref().zip(group_name(node));
         let node_id = cluster_view(node).map(|view| &view.myself.id);
         if let Some((_, other)) = ids.filter(|(own, other)| own != other) {
             Err(Objection::OtherId(other.to_owned()))
@@ -289,7 +297,7 @@ impl Identity {
     /// successor.
     fn choose_primary(&self, topology: &Topology, given: Option<&Address>) -> Option<usize> {
         let nodes = &topology.nodes;
-        let epoch = |at: &usize| nodes[*at].info().led_epoch();
+        let epoch = |at: &usize| nodes[*at].server()?.led_epoch();
         let leaders = (0..nodes.len()).filter(|at| epoch(at).is_some());
         let leader = if self.is_blank() || breaks(Mutant::StrangersAreMembers) {
             leaders.max_by_key(epoch)
@@ -318,8 +326,8 @@ impl Identity {
             return successor.or(in_place);
         }
         // The group has had several failovers since the last survey. A lone primary at another member's old address could be anybody's.
-        let mut replicas =
-            (0..nodes.len()).filter(|at| nodes[*at].field("role") == "slave" && self.remembers(&nodes[*at]));
+        let mut replicas = (0..nodes.len())
+            .filter(|at| nodes[*at].report.is_ok() && nodes[*at].role == Role::Replica && self.remembers(&nodes[*at]));
         given.and_then(above).or_else(|| replicas.find_map(|at| root(topology, at)))
     }
 
@@ -329,7 +337,7 @@ impl Identity {
         let nodes = &topology.nodes;
         let chosen = || primaries.iter().map(|at| &nodes[*at]);
         self.id = chosen().find_map(group_id).map(str::to_owned).or(self.id.take());
-        self.name = chosen().find_map(|node| word(node.field("group_name"))).map(str::to_owned).or(self.name.take());
+        self.name = chosen().find_map(group_name).map(str::to_owned).or(self.name.take());
         self.watched_as = topology.name.as_deref().and_then(word).map(str::to_owned).or(self.watched_as.take());
         remember(
             &mut self.histories,

@@ -35,7 +35,7 @@ fn survey(nodes: &[(u16, &str)]) -> Topology {
             } else {
                 format!("{own}\n{} 0-16383", line(owner, "master"))
             };
-            answer.report.info.insert("cluster_enabled".into(), "1".into());
+            answer.report.amend("cluster_enabled".into(), "1".into());
             answer.add_cluster(&bulk(lines), &Value::Null);
         }
         crawl.add_seed(Question { address: address(*port), standing: Standing::Member });

@@ -64,7 +64,7 @@ pub struct Primary {
 impl Primary {
     /// The ID of its process.
     pub fn run_id(&self) -> &str {
-        self.report.info.get("run_id")
+        &self.report.server.run_id
     }
 
     /// The addresses that may lead to this primary.

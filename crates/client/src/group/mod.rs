@@ -2,6 +2,8 @@
 //!
 //! | question | answer |
 //! |---|---|
+//! | Who leads a commit quorum, can it commit, what does it survive, and what is each machine doing? | [`Picture`] |
+//! | Which commit quorum does the operator mean, from one look to the next? | [`Tracker`] |
 //! | Which servers belong to the group that was met before, and which is the primary to follow? | [`Identity`] |
 //! | Which servers may take writes now? | [`Layout`] |
 //! | Which machine of an admin folder is the primary, if some are silent? | [`elected`] |
@@ -11,8 +13,14 @@ mod election;
 mod history;
 mod identity;
 mod layout;
+mod picture;
+mod stage;
+mod tracker;
 
 pub use election::{Election, elected};
 pub use history::History;
 pub use identity::{Identity, Objection, Verdict};
 pub use layout::{Layout, Primary, Unsettled, covers_slots_once, most_common, slot_owners};
+pub use picture::{Picture, Presence, Voter};
+pub use stage::Stage;
+pub use tracker::{Named, SeveralGroups, Tracker};

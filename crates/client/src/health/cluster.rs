@@ -1,7 +1,7 @@
 //! Whether a cluster serves all of its slots.
 
 use super::Severity::Critical;
-use super::{Findings, counted, servers};
+use super::{Findings, counted};
 use crate::topology::Topology;
 use base::slots::{SLOTS, Slot, SlotSet};
 
@@ -23,7 +23,8 @@ pub(super) fn lost_shards(count: usize) -> String {
 }
 
 pub(super) fn examine(topology: &Topology, found: &mut Findings) {
-    if !servers(topology).any(|server| server.report.cluster.is_some()) {
+    let view = |at: usize| topology.nodes[at].report.as_ref().ok()?.cluster.as_deref();
+    if !topology.servers().any(|seen| view(seen.at).is_some()) {
         return;
     }
     let lost: Vec<_> = topology.shards.iter().filter(|shard| shard.is_failed || shard.primary.is_none()).collect();
@@ -44,9 +45,9 @@ pub(super) fn examine(topology: &Topology, found: &mut Findings) {
         let cure = "Run rekindle cli --cluster fix HOST:PORT";
         found.add(Critical, "slots-uncovered", &[], &reason, cure).summarize("Slots without an owner");
     }
-    for server in servers(topology).filter(|server| server.report.cluster.as_ref().is_some_and(|view| view.is_down)) {
+    for seen in topology.servers().filter(|seen| view(seen.at).is_some_and(|view| view.is_down)) {
         let reason = "The node finds the cluster down, and serves no keys.";
         let cure = "Give every slot a running primary, and check that this node reaches a majority of the primaries on the bus.";
-        found.add(Critical, "cluster-down", &[server.at], reason, cure).summarize("The cluster is down");
+        found.add(Critical, "cluster-down", &[seen.at], reason, cure).summarize("The cluster is down");
     }
 }

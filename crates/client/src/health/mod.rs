@@ -23,7 +23,10 @@ pub use sentinels::needed_sentinels;
 pub use server::archive_lag_in_words;
 pub use sites::DisasterCost;
 
-use crate::topology::{ArchiveLag, Drift, Node, Report, Topology};
+use crate::group::Picture;
+use crate::listing::Address;
+use crate::server::ArchiveLag;
+use crate::topology::{Drift, Node, Topology};
 use base::machine::Machine;
 use std::collections::BTreeMap;
 
@@ -92,14 +95,14 @@ impl Health {
     /// Judges a group, with `drifts` (differences in shared users and options) that the caller has confirmed by asking twice.
     pub fn with_drifts(topology: &Topology, drifts: &[(usize, Drift)]) -> Self {
         // Causes come before their effects, because the first finding of the highest severity gives the summary.
-        let mut found = Findings::default();
+        let (groups, mut found) = (Picture::all_in(topology), Findings::default());
         nodes::misplaced_folders(topology, &mut found);
         quorum::missing_rights(topology, &mut found);
-        quorum::missing_primaries(topology, &mut found);
+        quorum::missing_primaries(topology, &groups, &mut found);
         cluster::examine(topology, &mut found);
         nodes::failures(topology, &mut found);
-        let survivable_losses = quorum::primaries(topology, &mut found);
-        let disaster_cost = sites::examine(topology, &mut found);
+        groups.iter().for_each(|group| quorum::examine_leader(group, &mut found));
+        let disaster_cost = groups.iter().find_map(|group| sites::examine(group, &mut found));
         replication::examine(topology, &mut found);
         server::examine(topology, &mut found);
         sentinels::examine(topology, &mut found);
@@ -113,16 +116,16 @@ impl Health {
             None if findings.is_empty() => (Level::Healthy, "Healthy".into()),
             None => (Level::PartlyKnown, "Partly known".into()),
         };
-        let group_name = servers(topology).map(|server| server.field("group_name")).find(|name| !name.is_empty());
+        let group_name = topology.servers().find_map(|seen| seen.server.group_name.as_deref());
         Self {
             name: topology.name.as_deref().or(group_name).map(|name| format!("{name:.100}")),
             level,
             summary,
-            survivable_losses,
-            archive: servers(topology).filter_map(|server| server.report.archive_lag()).max_by_key(|lag| lag.ms),
+            survivable_losses: groups.iter().filter_map(Picture::survivable_losses).min(),
+            archive: topology.servers().filter_map(|seen| seen.server.archive).max_by_key(|lag| lag.ms),
             disaster_cost,
             findings,
-            survives_zone_loss: quorum::survives_zone_loss(topology),
+            survives_zone_loss: quorum::survives_zone_loss(&groups),
             is_cluster: topology.is_cluster(),
         }
     }
@@ -160,50 +163,28 @@ impl Health {
     }
 }
 
-/// A server that has answered.
-#[derive(Clone, Copy)]
-struct Server<'a> {
-    /// The server's index in the topology.
-    at: usize,
-    node: &'a Node,
-    report: &'a Report,
-}
-
-impl<'a> Server<'a> {
-    fn field(self, name: &str) -> &'a str {
-        self.report.info.get(name)
-    }
-
-    /// Whether the server is in a commit quorum, or waits to found or join one.
-    fn wants_quorum(self) -> bool {
-        !matches!(self.field("quorum_state"), "" | "off")
-    }
-
-    /// Whether the server has the option `group`, and so is managed with `rekindle init` and `rekindle group`.
-    fn is_managed(self) -> bool {
-        !self.field("group_machine").is_empty()
-    }
-}
-
-fn server(topology: &Topology, at: usize) -> Option<Server<'_>> {
-    let node = Some(&topology.nodes[at]).filter(|node| node.is_server())?;
-    Some(Server { at, node, report: node.report.as_ref().ok()? })
-}
-
-fn servers(topology: &Topology) -> impl Iterator<Item = Server<'_>> {
-    (0..topology.nodes.len()).filter_map(|at| server(topology, at))
-}
-
-/// A node's address in the form that the commands of `rekindle group` accept: without the default port.
+/// A node's address in the form that the commands of `rekindle group` accept.
 pub fn machine_name(node: &Node) -> String {
-    let machine = Machine::new(&node.address.host, node.address.port);
-    machine.map_or_else(|_| node.address.bracketed(), |machine| machine.to_string())
+    name_of(&node.address)
+}
+
+/// An address as the operator writes it: without the default port.
+pub fn name_of(address: &Address) -> String {
+    match Machine::new(&address.host, address.port) {
+        Ok(machine) => machine.to_string(),
+        Err(_) => base::text::as_line(&address.bracketed()).into_owned(),
+    }
+}
+
+/// Whether a server has the option `group`, so that the group is managed with `rekindle init` and `rekindle group`.
+fn is_managed(topology: &Topology) -> bool {
+    topology.servers().any(|seen| seen.server.machine.is_some())
 }
 
 /// The command that adds a machine to this group.
 fn add_command(topology: &Topology) -> String {
-    let has_zones = servers(topology).any(|server| !server.field("availability_zone").is_empty());
-    let site = if servers(topology).any(|server| !server.field("site").is_empty()) { " --site SITE" } else { "" };
+    let has_zones = topology.servers().any(|seen| seen.server.zone.is_some());
+    let site = if topology.servers().any(|seen| seen.server.site.is_some()) { " --site SITE" } else { "" };
     format!("rekindle group add NEW-HOST{site}{}", if has_zones { " --zones ZONE" } else { "" })
 }
 

@@ -1,33 +1,15 @@
 //! Nodes that do not answer or could not be examined, and servers that run from another machine's folder.
 
 use super::Severity::{Critical, Warning};
-use super::{Findings, counted, machine_name, servers};
+use super::{Findings, counted, machine_name};
 use crate::admin_folder::address_of;
 use crate::topology::{NODES_MAX, Node, Role, Standing, Topology};
 use crate::{Cause, Failure, Unreached};
 use base::machine::Machine;
 use tls::Distrust;
 
-/// Whether a node is known to be down. A node that nobody has asked is down if a sentinel says so.
-pub(super) fn is_down(topology: &Topology, at: usize) -> bool {
-    let node = &topology.nodes[at];
-    match &node.report {
-        // A replica acknowledges once a second.
-        // If its primary has just had an acknowledgement, the replica is running although it is unreachable.
-        Err(Failure::Unreachable(_)) => node.link.and_then(|link| link.silent_s).is_none_or(|silent_s| silent_s > 1),
-        Err(Failure::NotAsked | Failure::Stranger) => {
-            let mut watches = topology.nodes.iter().filter_map(|other| other.report.as_ref().ok()?.watch.as_ref());
-            watches.any(|watch| {
-                let mut peers = watch.replicas.iter().chain(&watch.sentinels).chain([&watch.primary]);
-                peers.any(|peer| peer.is_down && (peer.address == node.address || node.aliases.contains(&peer.address)))
-            })
-        }
-        Ok(_) | Err(Failure::NeedsLogin | Failure::LoginRefused | Failure::Refused(_)) => false,
-    }
-}
-
 pub(super) fn failures(topology: &Topology, found: &mut Findings) {
-    let down: Vec<usize> = (0..topology.nodes.len()).filter(|at| is_down(topology, *at)).collect();
+    let down: Vec<usize> = (0..topology.nodes.len()).filter(|at| topology.is_down(*at)).collect();
     for (at, node) in topology.nodes.iter().enumerate() {
         match &node.report {
             Ok(_) => {}
@@ -53,8 +35,7 @@ fn unreachable(topology: &Topology, at: usize, failure: &Failure, down: &[usize]
     let node = &topology.nodes[at];
     let kind = if node.role == Role::Unknown { "server" } else { node.role.name() };
     let why = if let Failure::Unreachable(why) = failure { why } else { &Unreached::from("a sentinel finds it down") };
-    let is_managed = servers(topology).any(|server| server.is_managed());
-    let if_gone = if (node.is_voter || is_managed) && node.is_server() && !topology.is_cluster() {
+    let if_gone = if (node.is_voter || super::is_managed(topology)) && node.is_server() && !topology.is_cluster() {
         format!(
             "If it is gone for good, run {}, then rekindle group remove {}",
             super::add_command(topology),
@@ -96,7 +77,7 @@ fn unreachable(topology: &Topology, at: usize, failure: &Failure, down: &[usize]
         "No node answers".to_owned()
     } else if is_needed && lost_shards > 0 {
         super::cluster::lost_shards(lost_shards)
-    } else if is_needed && !servers(topology).any(|server| server.node.role == Role::Primary) {
+    } else if is_needed && !topology.servers().any(|seen| seen.node.role == Role::Primary) {
         "No primary".to_owned()
     } else {
         format!("{} down", counted(down.len() as u64, "node", "nodes"))
@@ -112,21 +93,21 @@ pub(super) const RENEWAL: &str =
 /// Reports the servers that run from a folder that was written for another machine. A second name for the same machine is no fault.
 /// So a server is reported only if it answers at a listed voter's address, or if another server answers on the folder's machine.
 pub(super) fn misplaced_folders(topology: &Topology, found: &mut Findings) {
-    for server in servers(topology) {
-        let Ok(machine) = server.field("group_machine").parse::<Machine>() else { continue };
+    for seen in topology.servers() {
+        let Some(machine) = seen.server.machine.as_ref().and_then(|text| text.parse::<Machine>().ok()) else {
+            continue;
+        };
         let rightful = topology.find(&address_of(&machine));
-        if rightful == Some(server.at) {
+        if rightful == Some(seen.at) {
             continue;
         }
-        let is_listed = servers(topology)
-            .any(|other| other.report.voters().iter().any(|voter| topology.find(voter) == Some(server.at)));
+        let mut voters = topology.members().flat_map(|other| &other.quorum.voters);
+        let is_listed = voters.any(|voter| topology.find(&voter.address) == Some(seen.at));
         if is_listed || rightful.is_some_and(|at| topology.nodes[at].report.is_ok()) {
-            let name = machine_name(server.node);
+            let name = machine_name(seen.node);
             let reason = format!("The server on {name} runs from the folder that was written for {machine}.");
             let cure = format!("Stop the server on {name}, copy that machine's own folder to it, and start it again.");
-            found
-                .add(Critical, "wrong-machine", &[server.at], &reason, &cure)
-                .summarize("A folder on the wrong machine");
+            found.add(Critical, "wrong-machine", &[seen.at], &reason, &cure).summarize("A folder on the wrong machine");
         }
     }
 }

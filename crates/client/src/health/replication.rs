@@ -1,21 +1,18 @@
 //! Primaries and the links of their replicas.
 
 use super::Severity::{Critical, Warning};
-use super::nodes::is_down;
-use super::{Findings, Server, counted, machine_name, servers};
+use super::{Findings, counted, machine_name};
+use crate::server::Writes;
 use crate::tool::size;
-use crate::topology::{Link, LinkState, Role, Topology};
+use crate::topology::{Link, LinkState, Role, Seen, Topology};
 
 /// A replica counts as lagging once its data is this many seconds old.
 pub const LAG_S: u64 = 10;
 
 pub(super) fn examine(topology: &Topology, found: &mut Findings) {
-    // A server that waits for its commit quorum has the role of a primary, but takes no writes.
-    let waits = |server: Server| {
-        matches!(server.field("quorum_state"), "founding" | "no-quorum") && server.field("group_writes") != "ok"
-    };
-    let is_primary = |server: &Server| server.node.role == Role::Primary && !waits(*server);
-    let primaries: Vec<usize> = servers(topology).filter(is_primary).map(|server| server.at).collect();
+    let waits = |seen: &Seen| seen.server.waits_for_quorum() && seen.server.writes != Writes::Accepted;
+    let is_primary = |seen: &Seen| seen.node.role == Role::Primary && !waits(seen);
+    let primaries: Vec<usize> = topology.servers().filter(is_primary).map(|seen| seen.at).collect();
     if primaries.len() > 1 && !topology.is_cluster() {
         let reason = "Several servers of the group are primaries. All writes but those to one of them will be lost.";
         let cure = "Unless a failover is running, choose the one with the right data, and send the others REPLICAOF.";
@@ -24,7 +21,7 @@ pub(super) fn examine(topology: &Topology, found: &mut Findings) {
     for tree in topology.trees() {
         let nodes: Vec<usize> = tree.iter().map(|(at, _)| *at).collect();
         // The members of a commit quorum often follow each other until an election, and `quorum-lost` says what that needs.
-        let is_member = |at: &usize| topology.nodes[*at].field("quorum_can_stand") == "1";
+        let is_member = |at: &usize| topology.nodes[*at].quorum().is_some_and(|quorum| quorum.can_stand);
         if topology.nodes[nodes[0]].link.is_some() && !nodes.iter().all(is_member) {
             let reason = "These replicas follow each other in a circle, so none of them takes writes.";
             let cure = "Send REPLICAOF NO ONE to the one with the right data.";
@@ -36,7 +33,7 @@ pub(super) fn examine(topology: &Topology, found: &mut Findings) {
         let node = &topology.nodes[*at];
         match node.link.map(|link| link.state) {
             Some(LinkState::Up) => false,
-            Some(LinkState::Syncing) => !is_down(topology, *at),
+            Some(LinkState::Syncing) => !topology.is_down(*at),
             Some(LinkState::Down) | None => node.report.is_ok(),
         }
     };
@@ -44,8 +41,8 @@ pub(super) fn examine(topology: &Topology, found: &mut Findings) {
     for &at in &unlinked {
         link_down(topology, at, unlinked.len(), found);
     }
-    for server in servers(topology) {
-        lag(topology, server, found);
+    for seen in topology.servers() {
+        lag(topology, seen, found);
     }
 }
 
@@ -58,34 +55,35 @@ fn link_down(topology: &Topology, at: usize, count: usize, found: &mut Findings)
         let cure = "Wait. If full syncs repeat, read the cause in the logs of both servers.";
         return found.add(Warning, "link-down", &[at], &reason, cure).summarize(summary);
     }
-    let is_removed = |server: Server| server.report.removed().iter().any(|address| topology.find(address) == Some(at));
-    if servers(topology).any(is_removed) {
+    let mut removed = topology.members().flat_map(|member| &member.quorum.removed);
+    if removed.any(|address| topology.find(address) == Some(at)) {
         let reason = "The machine was removed from the group, so the primary refuses it.";
         let cure = format!("Switch it off, or run rekindle group add {}", machine_name(&topology.nodes[at]));
         return found.add(Warning, "quorum-not-joined", &[at], reason, &cure).summarize("A removed machine still runs");
     }
     let reason = format!("The replica has no link to {primary}, so its data grows stale.");
-    let cure = if link.is_none_or(|link| is_down(topology, link.primary)) {
+    let cure = if link.is_none_or(|link| topology.is_down(link.primary)) {
         "The replica connects again when the group has a primary."
     } else {
         "Read the cause in the replica's log. Check masterauth, masteruser, tls-replication and the network."
     };
-    let severity = if super::server(topology, at).is_some_and(Server::is_standby) { Warning } else { Critical };
+    let is_standby = topology.nodes[at].quorum().is_some_and(|quorum| quorum.sites.is_standby);
+    let severity = if is_standby { Warning } else { Critical };
     found.add(severity, "link-down", &[at], &reason, cure).summarize(summary);
 }
 
-fn lag(topology: &Topology, server: Server, found: &mut Findings) {
-    let Some(link @ Link { state: LinkState::Up, .. }) = server.node.link else { return };
+fn lag(topology: &Topology, seen: Seen, found: &mut Findings) {
+    let Some(link @ Link { state: LinkState::Up, .. }) = seen.node.link else { return };
     let age_s = link.lag_ms.map(|ms| ms / 1000).max(link.silent_s).unwrap_or(0);
     if age_s >= LAG_S {
         let (bytes, primary) = (size(link.lag_bytes.unwrap_or(0)), topology.nodes[link.primary].address.bracketed());
-        let effect = if server.wants_quorum() {
+        let effect = if seen.server.quorum.is_some() {
             "A failover to it would have to fetch those writes first"
         } else {
             "A failover to it would lose those writes"
         };
         let reason = format!("The replica is {bytes} and {age_s} s behind {primary}. {effect}.");
         let cure = "Check its CPU, its disk, its SLOWLOG and the network.";
-        found.add(Warning, "replica-lagging", &[server.at], &reason, cure).summarize("A replica lags");
+        found.add(Warning, "replica-lagging", &[seen.at], &reason, cure).summarize("A replica lags");
     }
 }

@@ -1,7 +1,7 @@
 //! Whether the sentinels could replace the primary now, and send clients to the right server.
 
+use super::Findings;
 use super::Severity::{Critical, Warning};
-use super::{Findings, server};
 use crate::topology::{Role, Topology, Watch};
 
 /// How many of `all` sentinels a failover needs: the quorum to find the primary down, and a majority to elect a leader.
@@ -13,7 +13,7 @@ pub(super) fn examine(topology: &Topology, found: &mut Findings) {
     let mut primaries = Vec::new();
     for at in topology.with_role(Role::Sentinel) {
         let Ok(report) = &topology.nodes[at].report else { continue };
-        if report.info.get("sentinel_tilt") == "1" {
+        if report.server.is_in_tilt {
             let reason = "The sentinel distrusts its clock (TILT), and does not act meanwhile.";
             let cure = "Check its machine for stalls and for jumps of the clock.";
             found.add(Warning, "sentinel-tilt", &[at], reason, cure).summarize("A sentinel is in TILT");
@@ -43,7 +43,7 @@ fn majority(at: usize, watch: &Watch, found: &mut Findings) {
 
 /// Compares a sentinel's view of the servers with their own answers.
 fn servers(topology: &Topology, sentinel: usize, watch: &Watch, found: &mut Findings) {
-    let answering = |address| topology.find(address).and_then(|at| server(topology, at));
+    let answering = |address| topology.find(address).and_then(|at| topology.server(at));
     let Some(primary) = answering(&watch.primary.address) else { return };
     let (at, address) = (&[sentinel], primary.node.address.bracketed());
     if primary.node.role == Role::Replica {

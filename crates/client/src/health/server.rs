@@ -1,10 +1,11 @@
 //! One node alone: whether it takes and stores writes, its archive, and its certificates.
 
+use super::Findings;
 use super::Severity::{Critical, Warning};
 use super::nodes::RENEWAL;
-use super::{Findings, Server, servers};
+use crate::server::{ArchiveLag, Doubt, QuorumState};
 use crate::tool::size;
-use crate::topology::{ArchiveLag, Role, Topology};
+use crate::topology::{Role, Seen, Topology};
 
 /// How long a new base may be overdue before that is reported. The alert `RekindleArchiveBaseOverdue` has the same limit.
 const BASE_OVERDUE_MS_MAX: u64 = 7_200_000;
@@ -12,11 +13,11 @@ const BASE_OVERDUE_MS_MAX: u64 = 7_200_000;
 const EXPIRY_WARNING_S: u64 = 14 * 86_400;
 
 pub(super) fn examine(topology: &Topology, found: &mut Findings) {
-    for server in servers(topology) {
-        persistence(server, found);
-        disk(server, found);
-        writes(server, found);
-        archive(server, found);
+    for seen in topology.servers() {
+        persistence(seen, found);
+        disk(seen, found);
+        writes(seen, found);
+        archive(seen, found);
     }
     for at in 0..topology.nodes.len() {
         certificates(topology, at, found);
@@ -24,38 +25,40 @@ pub(super) fn examine(topology: &Topology, found: &mut Findings) {
 }
 
 /// The error code that a primary's writes get, or `PAUSED`.
-fn obstacle(server: Server<'_>) -> Option<&str> {
-    server.report.write_obstacle().filter(|_| server.node.role == Role::Primary)
+fn obstacle(seen: Seen<'_>) -> Option<&str> {
+    seen.server.writes.obstacle().filter(|_| seen.node.role == Role::Primary)
 }
 
-fn persistence(server: Server, found: &mut Findings) {
-    for (field, what) in [
-        ("rdb_last_bgsave_status", "save"),
-        ("aof_last_write_status", "write to the append-only file"),
-        ("aof_last_bgrewrite_status", "rewrite of the append-only file"),
+fn persistence(seen: Seen, found: &mut Findings) {
+    let disk = &seen.server.disk;
+    for (has_failed, what) in [
+        (disk.save_fails, "save"),
+        (disk.append_fails, "write to the append-only file"),
+        (disk.rewrite_fails, "rewrite of the append-only file"),
     ] {
-        if server.field(field) == "err" {
+        if has_failed {
             let reason =
                 format!("The last {what} has failed, so the files fall behind, and the server may refuse writes.");
             let cure = "Read the cause in the server's log. Check the free space and the permissions of its folder.";
-            let summary = if obstacle(server) == Some("MISCONF") { "Writes fail: MISCONF" } else { "A disk fails" };
-            found.add(Critical, "persistence-failing", &[server.at], &reason, cure).summarize(summary);
+            let summary = if obstacle(seen) == Some("MISCONF") { "Writes fail: MISCONF" } else { "A disk fails" };
+            found.add(Critical, "persistence-failing", &[seen.at], &reason, cure).summarize(summary);
         }
     }
 }
 
-fn disk(server: Server, found: &mut Findings) {
-    let at = &[server.at];
-    if server.field("quorum_disk_hangs") == "1" {
+fn disk(seen: Seen, found: &mut Findings) {
+    let at = &[seen.at];
+    if seen.server.disk.hangs {
         let reason = "The disk has not answered for ten seconds, so the server counts for no write.";
         let cure = "Repair the disk, or replace the machine. A spare takes over its vote.";
         found.add(Warning, "disk-hangs", at, reason, cure).summarize("A disk hangs");
     }
-    if server.field("quorum_doubt") == "files" {
+    let Some(quorum) = &seen.server.quorum else { return };
+    if quorum.doubt == Doubt::Files {
         let reason = "The server has set its damaged files aside, and has not copied the data from its group yet.";
         let cure = "Its log names the files. It copies the data by itself from a member that has it.";
         found.add(Warning, "files-damaged", at, reason, cure).summarize("Files were damaged");
-    } else if server.report.count("quorum_damages") > 0 {
+    } else if quorum.damages > 0 {
         let reason = "The server has found its files damaged, and has replaced them. Its disk may be failing.";
         let cure = "Check the disk, and delete the files that the log names as set aside, if any. \
             Then run CONFIG RESETSTAT on the server, which ends this warning.";
@@ -63,9 +66,9 @@ fn disk(server: Server, found: &mut Findings) {
     }
 }
 
-fn writes(server: Server, found: &mut Findings) {
-    let Some(code) = obstacle(server) else { return };
-    let (at, summary) = (&[server.at], format!("Writes fail: {code:.30}"));
+fn writes(seen: Seen, found: &mut Findings) {
+    let Some(code) = obstacle(seen) else { return };
+    let (at, summary) = (&[seen.at], format!("Writes fail: {code:.30}"));
     let explanations = [
         "persistence-failing",
         "quorum-lost",
@@ -81,7 +84,7 @@ fn writes(server: Server, found: &mut Findings) {
             return found.add(Warning, "writes-paused", at, reason, cure).summarize("Writes wait");
         }
         "OOM" => {
-            let limit = size(server.report.count("maxmemory"));
+            let limit = size(seen.server.memory.limit.unwrap_or(0));
             let reason = format!(
                 "The primary has reached its maxmemory of {limit} and can evict nothing, so it refuses writes."
             );
@@ -89,9 +92,9 @@ fn writes(server: Server, found: &mut Findings) {
                 "Raise the limit with CONFIG SET maxmemory, delete data, or choose a maxmemory-policy that evicts.";
             return found.add(Critical, "memory-full", at, &reason, cure).summarize(summary);
         }
-        _ if found.has(&explanations, server.at) => return,
+        _ if found.has(&explanations, seen.at) => return,
         // A deposed primary follows its successor in a moment. A group without a successor has the finding `quorum-lost`.
-        _ if server.field("quorum_state") == "no-quorum" => {
+        _ if seen.server.quorum_state() == Some(QuorumState::NoQuorum) => {
             let reason = "The server is a former primary of the commit quorum, and does not follow its successor yet.";
             let cure = "If that lasts, let it connect to the other voters: its log names those that it cannot reach.";
             return found.add(Warning, "quorum-not-joined", at, reason, cure).summarize("A former primary is cut off");
@@ -120,9 +123,9 @@ pub fn archive_lag_in_words(lag: ArchiveLag) -> String {
 /// The lag up to which a new primary's archiver may still be on its way. The lag begins at up to five seconds.
 const ARCHIVER_RETURNS_MS: u64 = 12_000;
 
-fn archive(server: Server, found: &mut Findings) {
-    let Some(lag) = server.report.archive_lag() else { return };
-    let at = &[server.at];
+fn archive(seen: Seen, found: &mut Findings) {
+    let Some(lag) = seen.server.archive else { return };
+    let at = &[seen.at];
     let reason = format!("The archive is {}, and later writes cannot be restored.", archive_lag_in_words(lag));
     if !lag.has_archiver {
         // A new primary knows no stored offset until the archiver has followed the failover.
@@ -135,8 +138,8 @@ fn archive(server: Server, found: &mut Findings) {
     } else if lag.is_stalled() {
         let cure = "Read the archiver's log: its store may be slow, full or away, or refuse the login.";
         found.add(Warning, "archive-stalled", at, &reason, cure).summarize("The archive stalls");
-    } else if server.report.count("archive_base_overdue_ms") > BASE_OVERDUE_MS_MAX {
-        let hours = server.report.count("archive_base_age_ms") / 3_600_000;
+    } else if lag.base_overdue_ms > BASE_OVERDUE_MS_MAX {
+        let hours = lag.base_age_ms / 3_600_000;
         let reason = format!("The archive's newest base is {hours} hours old, and the archiver fails to renew it.");
         let cure =
             "Read the archiver's log. A busy server with a slow store needs a --spool-size of three times the base.";
@@ -145,9 +148,9 @@ fn archive(server: Server, found: &mut Findings) {
 }
 
 fn certificates(topology: &Topology, at: usize, found: &mut Findings) {
-    let Ok(report) = &topology.nodes[at].report else { return };
-    for what in ["server", "client", "ca"] {
-        let (severity, state) = match report.certificate_left_s(what) {
+    let Some(all) = topology.nodes[at].server().map(|server| server.certificates) else { return };
+    for (what, left_s) in [("server", all.server_left_s), ("client", all.client_left_s), ("ca", all.ca_left_s)] {
+        let (severity, state) = match left_s {
             Some(0) => (Critical, "has expired"),
             Some(1..EXPIRY_WARNING_S) => (Warning, "expires within 14 days"),
             Some(_) | None => continue,

@@ -1,8 +1,10 @@
 //! Groups with a standby site: what a disaster would cost, and whether the site could take over.
 
 use super::Severity::Warning;
-use super::{Findings, Server, counted, servers};
-use crate::topology::Topology;
+use super::{Findings, counted};
+use crate::group::Picture;
+use crate::server::StandbySite;
+use crate::topology::Member;
 
 /// A standby site counts as behind once a disaster would cost this many seconds of writes.
 const LAG_S_MAX: u64 = 10;
@@ -28,22 +30,13 @@ impl DisasterCost {
     }
 }
 
-impl Server<'_> {
-    /// Whether the server is a member in a standby site, which no write and no election needs.
-    pub(super) fn is_standby(self) -> bool {
-        self.field("site_is_standby") == "1"
-    }
-}
-
 /// If all running `members` of a group are standbys, a sentence that says what they have.
-pub(super) fn disaster(members: &[Server]) -> Option<String> {
-    if !members.iter().all(|member| member.is_standby()) {
+pub(super) fn disaster(members: &[Member]) -> Option<String> {
+    if !members.iter().all(|member| member.quorum.sites.is_standby) {
         return None;
     }
-    let age_ms = |member: &Server| {
-        let until_ms: u64 = member.field("site_complete_until_ms").parse().ok()?;
-        Some((member.report.count("server_time_usec") / 1000).saturating_sub(until_ms))
-    };
+    let age_ms =
+        |member: &Member| Some((member.server.clock_us / 1000).saturating_sub(member.quorum.sites.complete_until_ms?));
     Some(match members.iter().filter_map(age_ms).min() {
         Some(ms) => {
             format!(" Only a standby site answers. It has all writes that are older than {} s.", ms.div_ceil(1000))
@@ -53,10 +46,10 @@ pub(super) fn disaster(members: &[Server]) -> Option<String> {
 }
 
 /// Examines the standby sites by what their primary says. Returns the cost with the best of them, if there is one.
-pub(super) fn examine(topology: &Topology, found: &mut Findings) -> Option<DisasterCost> {
-    let primary = servers(topology).find(|server| server.field("quorum_state") == "leading")?;
-    let (at, info, active) = (&[primary.at], &primary.report.info, primary.field("site_active"));
-    if primary.field("site_switching") == "1" {
+pub(super) fn examine(group: &Picture, found: &mut Findings) -> Option<DisasterCost> {
+    let (leader, _) = group.leader()?;
+    let (at, sites, active) = (&[leader.at], &leader.quorum.sites, group.active_site());
+    if sites.is_switching {
         let reason = format!(
             "The group is moving to the site {active:.64}, and some voters or the primary are still outside it."
         );
@@ -66,22 +59,21 @@ pub(super) fn examine(topology: &Topology, found: &mut Findings) -> Option<Disas
         found.add(Warning, "switch-unfinished", at, &reason, &cure).summarize("A switch is under way");
     }
     let mut lags = Vec::new();
-    for (_, field) in info.numbered("site_standby").take(SITES_MAX) {
-        let (name, number) = (info.part(field, "name"), |part| info.part(field, part).parse::<u64>().unwrap_or(0));
-        let (lag_ms, wanted) = (number("lag_ms"), primary.report.count("quorum_voters_wanted"));
-        lags.push((number("is_known") == 1).then_some(lag_ms));
+    for &StandbySite { ref name, members, members_up, lag_ms, is_lag_known } in sites.standbys.iter().take(SITES_MAX) {
+        let wanted = leader.quorum.voters_wanted;
+        lags.push(is_lag_known.then_some(lag_ms));
         if lag_ms >= LAG_S_MAX * 1000 {
             let reason =
                 format!("The standby site {name:.64} may lack the writes of the last {} s or more.", lag_ms / 1000);
-            let cure = match number("up") {
+            let cure = match members_up {
                 0 => "None of its servers reaches the primary. Start them, or repair the link between the sites.",
                 _ => {
                     "Wait if it is in a full sync. Otherwise the link carries less than is written, or the log of its holder has the reason."
                 }
             };
             found.add(Warning, "standby-behind", at, &reason, cure).summarize("The standby site is behind");
-        } else if number("members") < wanted {
-            let machines = counted(number("members"), "machine", "machines");
+        } else if members < wanted {
+            let machines = counted(members, "machine", "machines");
             let reason = format!("The standby site {name:.64} has {machines}, and a switch to it needs {wanted}.");
             let cure = format!("Run rekindle group add --site {name:.64} NEW-HOST");
             found.add(Warning, "standby-too-small", at, &reason, &cure).summarize("The standby site is too small");

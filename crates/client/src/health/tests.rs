@@ -7,7 +7,7 @@ use crate::{Cause, Failure, Unreached};
 use tls::Distrust;
 
 const LIST: &str = "group_name:shop quorum_group:g quorum_voters:3 quorum_voters_wanted:3 quorum_is_voter:1 \
-    quorum_voter0:host=a,port=1 quorum_voter1:host=b,port=1 quorum_voter2:host=c,port=1";
+    quorum_voter0:id=a,host=a,port=1 quorum_voter1:id=b,host=b,port=1 quorum_voter2:id=c,host=c,port=1";
 const LEADING: &str = "role:master quorum_state:leading quorum_voters_up:3 quorum_survives_primary_loss:1";
 const FOLLOWING: &str = "role:slave quorum_state:following master_host:a master_port:1 master_link_status:up";
 const FOUNDING: &str = "role:master quorum_state:founding quorum_voters_wanted:3 group_writes:MASTERDOWN";
@@ -21,8 +21,9 @@ fn topology(nodes: &[&str]) -> Topology {
 
 /// A group of three whose members have these further fields. `-` is a silent member.
 fn group(fields: [&str; 3]) -> Topology {
-    let node = |role, more| if more == "-" { String::new() } else { format!("{LIST} {role} {more}") };
-    topology(&[&node(LEADING, fields[0]), &node(FOLLOWING, fields[1]), &node(FOLLOWING, fields[2])])
+    let node =
+        |id, role, more| if more == "-" { String::new() } else { format!("{LIST} quorum_id:{id} {role} {more}") };
+    topology(&[&node("a", LEADING, fields[0]), &node("b", FOLLOWING, fields[1]), &node("c", FOLLOWING, fields[2])])
 }
 
 fn checks(health: &Health) -> Vec<&str> {
@@ -94,7 +95,7 @@ fn only_the_loss_of_a_majority_leads_to_the_last_resort() {
         cure(&lost, "quorum-lost"),
         "Start b:1, c:1. Only if a majority is lost for good, run rekindle group recover a:1"
     );
-    let emptied = "role:master quorum_state:founding quorum_is_voter:0";
+    let emptied = "role:master quorum_state:founding quorum_is_voter:0 quorum_id:new quorum_group:-";
     let lost = Health::of(&group(["quorum_state:no-quorum", emptied, emptied]));
     assert_eq!(cure(&lost, "quorum-lost"), "Only if a majority is lost for good, run rekindle group recover a:1");
 

@@ -127,12 +127,12 @@ impl Crawl {
         let mut places = Vec::new();
         for (address, entry) in &self.entries {
             let report = entry.report.as_ref().ok();
-            let rules_out = |report: &Report| report.is_sentinel() || report.info.is_clustered();
+            let rules_out = |report: &Report| report.is_sentinel() || report.server.is_clustered;
             if entry.standing == Standing::Sentinel || report.is_some_and(rules_out) {
                 return Vec::new();
             }
             if let Some(report) = report.filter(|_| entry.standing >= Standing::Member) {
-                let at = if report.primary().is_none() { 0 } else { places.len() };
+                let at = if report.server.replication.source.is_none() { 0 } else { places.len() };
                 places.insert(at, Question { address: address.clone(), standing: entry.standing });
             }
         }
@@ -150,7 +150,8 @@ impl Crawl {
             };
             let standing =
                 if vouches && self.vouching != Vouching::Closed { Standing::Member } else { Standing::Hearsay };
-            let listed: Vec<Address> = report.replicas().into_iter().map(|listed| listed.address).collect();
+            let listed: Vec<Address> =
+                report.server.replication.replicas.iter().map(|listed| listed.address.clone()).collect();
             for address in &listed {
                 self.add(as_meant(teller, address), Standing::Hearsay);
             }
@@ -159,13 +160,9 @@ impl Crawl {
                 Vouching::Peers { has_password } => report.peers(has_password),
             };
             let members = listing.iter().filter_map(member_address);
-            for address in report
-                .primary()
-                .into_iter()
-                .chain(replicas)
-                .chain(report.voters())
-                .chain(report.site_members())
-                .chain(members)
+            let listed = report.voters().chain(report.site_members()).cloned();
+            for address in
+                report.server.replication.source.clone().into_iter().chain(replicas).chain(listed).chain(members)
             {
                 self.add(as_meant(teller, &address), standing);
             }
@@ -241,7 +238,7 @@ fn merged(entries: BTreeMap<Address, Entry>) -> Vec<Node> {
     let mut nodes: BTreeMap<Address, Node> = BTreeMap::new();
     let mut by_run_id: BTreeMap<String, (Address, bool)> = BTreeMap::new();
     for (address, Entry { standing, is_named, report, .. }) in entries {
-        let run_id = report.as_ref().map_or("", |report| report.info.get("run_id")).to_owned();
+        let run_id = report.as_ref().map_or("", |report| &report.server.run_id).to_owned();
         let role = if standing == Standing::Sentinel { Role::Sentinel } else { Role::Unknown };
         let (asked_at, aliases) = (address.clone(), Vec::new());
         let mut node = Node { address, asked_at, aliases, standing, role, is_voter: false, link: None, report };
@@ -294,22 +291,11 @@ impl Builder {
     fn take_own_words(&mut self) {
         for at in 0..self.nodes.len() {
             let Ok(report) = &self.nodes[at].report else { continue };
-            let is = |field, value| report.info.get(field) == value;
-            let role = match report.info.get("role") {
-                _ if report.is_sentinel() => Role::Sentinel,
-                "master" => Role::Primary,
-                "slave" => Role::Replica,
-                _ => Role::Unknown,
-            };
-            let state = match (is("master_link_status", "up"), is("master_sync_in_progress", "1")) {
-                (true, _) => LinkState::Up,
-                (false, true) => LinkState::Syncing,
-                (false, false) => LinkState::Down,
-            };
-            let primary = report.primary().and_then(|address| self.find(at, &address));
-            let link = primary.filter(|_| role == Role::Replica).map(|primary| link(primary, state));
-            let is_voter = is("quorum_is_voter", "1");
-            let voters: Vec<usize> = report.voters().iter().filter_map(|voter| self.find(at, voter)).collect();
+            let (role, replication) = (report.server.role, &report.server.replication);
+            let primary = replication.source.as_ref().and_then(|address| self.find(at, address));
+            let link = primary.filter(|_| role == Role::Replica).map(|primary| link(primary, replication.link));
+            let is_voter = report.server.quorum.as_ref().is_some_and(|quorum| quorum.is_voter);
+            let voters: Vec<usize> = report.voters().filter_map(|voter| self.find(at, voter)).collect();
             for voter in voters {
                 self.nodes[voter].is_voter |= self.nodes[voter].report.is_err();
             }
@@ -320,7 +306,8 @@ impl Builder {
 
     fn take_words_of_primaries(&mut self) {
         for primary in 0..self.nodes.len() {
-            for listed in self.nodes[primary].report.as_ref().map(Report::replicas).unwrap_or_default() {
+            let replicas = self.nodes[primary].server().map(|server| server.replication.replicas.clone());
+            for listed in replicas.unwrap_or_default() {
                 let Some(replica) = self.find(primary, &listed.address) else { continue };
                 self.suggest(
                     replica,

@@ -346,7 +346,9 @@ pub(super) fn asking(name: Option<&str>, is_survey: bool) -> Visit<(Answer, Vec<
         // A plain `INFO` leaves out the section `group`, which the verdict on the group's health needs.
         if !is_survey && answer.report.product().0 == Product::Rekindle && !answer.report.is_sentinel() {
             let group = Info::of(&session.call(&["INFO", "group"])?);
-            group.names().for_each(|name| answer.report.info.insert(name.into(), group.get(name).into()));
+            let mut info = answer.report.info;
+            group.names().for_each(|name| info.insert(name.into(), group.get(name).into()));
+            answer = Answer::of(info, session.admission());
         }
         let (mut names, mut refusals) = (Vec::new(), Vec::new());
         let mut call = |command, words: &[&str]| {
@@ -367,7 +369,7 @@ pub(super) fn asking(name: Option<&str>, is_survey: bool) -> Visit<(Answer, Vec<
                 (watch.replicas, watch.sentinels) = (Peer::parse_all(&replicas), Peer::parse_all(&sentinels));
                 answer.report.watch = Some(watch);
             }
-        } else if !is_survey && answer.report.info.is_clustered() {
+        } else if !is_survey && answer.report.server.is_clustered {
             let nodes = call("cluster|nodes", &["CLUSTER", "NODES"])?;
             let info = call("cluster|info", &["CLUSTER", "INFO"])?;
             if let Some(nodes) = nodes {

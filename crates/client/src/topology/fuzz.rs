@@ -49,8 +49,7 @@ pub fn discover(data: &[u8]) -> Topology {
     let servers: Vec<usize> = (0..topology.nodes.len()).filter(|at| topology.nodes[*at].is_server()).collect();
     assert_eq!(placed, servers, "every server is in one tree");
     for report in topology.nodes.iter().filter_map(|node| node.report.as_ref().ok()) {
-        let _ = (report.keys(), report.product(), report.events(), report.peers(true), report.own_voter());
-        let _ = report.write_obstacle();
+        let _ = (report.events(), report.peers(true), report.own_voter());
     }
     let mut identity = Identity::parse(&text);
     for _ in 0..2 {

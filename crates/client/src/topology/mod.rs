@@ -20,13 +20,15 @@ mod sharing;
 mod survey;
 mod translation;
 
+pub use crate::server::{LinkState, Product, Role};
 pub use crawl::{Crawl, NODES_MAX, Question, Standing};
 pub use discovery::{Discovery, DiscoveryError, SURVEYED_SECTIONS, Sessions};
-pub use report::{Answer, ArchiveLag, ClusterView, Event, Hello, Peer, Product, Report, Watch};
-pub use sharing::{Drift, SHARING_OPTIONS};
+pub use report::{Answer, ClusterView, Event, Hello, Peer, Report, Watch};
+pub use sharing::Drift;
 pub use survey::{Own, SURVEY_CONNECTIONS_MAX, Survey};
 
 use crate::listing::Address;
+use crate::server::{Condition, Quorum, Server};
 use crate::{Failure, Info};
 use base::slots::SlotSet;
 
@@ -67,17 +69,28 @@ pub struct Node {
     pub report: Result<Report, Failure>,
 }
 
-/// What a node is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
-    /// A server that follows no other.
-    Primary,
-    /// A server that follows a primary or another replica.
-    Replica,
-    /// A sentinel.
-    Sentinel,
-    /// A server that does not answer, and whose role no other node knows.
-    Unknown,
+/// A server that has answered.
+#[derive(Clone, Copy, Debug)]
+pub struct Seen<'a> {
+    /// The server's index in the topology.
+    pub at: usize,
+    /// Its node.
+    pub node: &'a Node,
+    /// What it says of itself.
+    pub server: &'a Server,
+}
+
+/// A server that has answered, and is in a commit quorum or waits for one.
+#[derive(Clone, Copy, Debug)]
+pub struct Member<'a> {
+    /// The server's index in the topology.
+    pub at: usize,
+    /// Its node.
+    pub node: &'a Node,
+    /// What it says of itself.
+    pub server: &'a Server,
+    /// What it says of its commit quorum.
+    pub quorum: &'a Quorum,
 }
 
 /// A replica's replication link.
@@ -95,17 +108,6 @@ pub struct Link {
     pub silent_s: Option<u64>,
 }
 
-/// Whether writes flow over a link.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LinkState {
-    /// The link is up.
-    Up,
-    /// A full sync is running.
-    Syncing,
-    /// The link is down, or neither end has reported that it is up.
-    Down,
-}
-
 /// A primary of a cluster with its slots. The shard's replicas are the nodes that have a link to that primary.
 #[derive(Clone, Debug)]
 pub struct Shard {
@@ -117,18 +119,6 @@ pub struct Shard {
     pub is_failed: bool,
 }
 
-impl Role {
-    /// The role as a word.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Primary => "primary",
-            Self::Replica => "replica",
-            Self::Sentinel => "sentinel",
-            Self::Unknown => "unknown",
-        }
-    }
-}
-
 impl Node {
     /// The node's `INFO`, which is empty if the node has not answered.
     pub fn info(&self) -> &Info {
@@ -136,9 +126,22 @@ impl Node {
         self.report.as_ref().map_or(&EMPTY, |report| &report.info)
     }
 
-    /// A field of the node's `INFO`. Empty if the field is missing or the node has not answered.
-    pub fn field(&self, name: &str) -> &str {
-        self.info().get(name)
+    /// What the node says of itself, if it has answered.
+    pub fn server(&self) -> Option<&Server> {
+        Some(&self.report.as_ref().ok()?.server)
+    }
+
+    /// What the node says of its commit quorum, if it has answered and has one.
+    pub fn quorum(&self) -> Option<&Quorum> {
+        self.server()?.quorum.as_ref()
+    }
+
+    /// Whether the node can do its work.
+    pub fn condition(&self) -> Condition<'_> {
+        match &self.report {
+            Ok(report) => report.server.condition(),
+            Err(failure) => Condition::Silent(failure),
+        }
     }
 
     /// The question that asks this node again, with the same password.
@@ -167,6 +170,50 @@ impl Topology {
             .collect()
     }
 
+    /// The node at this index, if it is a server that has answered.
+    pub fn server(&self, at: usize) -> Option<Seen<'_>> {
+        let node = Some(&self.nodes[at]).filter(|node| node.is_server())?;
+        Some(Seen { at, node, server: node.server()? })
+    }
+
+    /// The servers that have answered.
+    pub fn servers(&self) -> impl Iterator<Item = Seen<'_>> {
+        (0..self.nodes.len()).filter_map(|at| self.server(at))
+    }
+
+    /// The node at this index, if it has answered, and is in a commit quorum or waits for one.
+    pub fn member(&self, at: usize) -> Option<Member<'_>> {
+        let Seen { at, node, server } = self.server(at)?;
+        Some(Member { at, node, server, quorum: server.quorum.as_ref()? })
+    }
+
+    /// The servers that have answered, and are in any commit quorum or wait for one.
+    pub fn members(&self) -> impl Iterator<Item = Member<'_>> {
+        (0..self.nodes.len()).filter_map(|at| self.member(at))
+    }
+
+    /// Whether a node is known to be down. A node that nobody has asked is down if a sentinel says so.
+    pub fn is_down(&self, at: usize) -> bool {
+        let node = &self.nodes[at];
+        match &node.report {
+            // A replica acknowledges once a second.
+            // If its primary has just had an acknowledgement, the replica is running although it is unreachable.
+            Err(Failure::Unreachable(_)) => {
+                node.link.and_then(|link| link.silent_s).is_none_or(|silent_s| silent_s > 1)
+            }
+            Err(Failure::NotAsked | Failure::Stranger) => {
+                let mut watches = self.nodes.iter().filter_map(|other| other.report.as_ref().ok()?.watch.as_ref());
+                watches.any(|watch| {
+                    let mut peers = watch.replicas.iter().chain(&watch.sentinels).chain([&watch.primary]);
+                    peers.any(|peer| {
+                        peer.is_down && (peer.address == node.address || node.aliases.contains(&peer.address))
+                    })
+                })
+            }
+            Ok(_) | Err(Failure::NeedsLogin | Failure::LoginRefused | Failure::Refused(_)) => false,
+        }
+    }
+
     /// The nodes that have this role.
     pub fn with_role(&self, role: Role) -> Vec<usize> {
         (0..self.nodes.len()).filter(|at| self.nodes[*at].role == role).collect()
@@ -179,7 +226,7 @@ impl Topology {
 
     /// Whether the servers run in cluster mode.
     pub fn is_cluster(&self) -> bool {
-        self.nodes.iter().any(|node| node.info().is_clustered())
+        self.nodes.iter().filter_map(Node::server).any(|server| server.is_clustered)
     }
 
     /// The replication trees. Each tree lists its nodes with their depth, every node before its replicas. Every server is in exactly one

@@ -2,12 +2,11 @@
 
 use crate::listing::{Address, Line};
 use crate::reply::{field, text};
+use crate::server::{Product, Role, Server, address, address_in};
 use crate::{Admission, Info, Refusal};
 use resp::Value;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// The longest name that DNS allows.
-const HOST_BYTES_MAX: usize = 253;
 /// The maximum number of lines in a `CLUSTER NODES` reply. Each line takes 2 kB once it is parsed.
 const LINES_MAX: usize = 4096;
 /// Twice the number of events that a Rekindle server remembers.
@@ -25,7 +24,9 @@ pub struct Answer {
 /// What a node has reported.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// The node's `INFO`.
+    /// What the node's `INFO` says.
+    pub server: Server,
+    /// The fields of that reply, for the tools that compare or copy them.
     pub info: Info,
     /// How the node has admitted the discovery's session.
     pub admission: Admission,
@@ -35,35 +36,6 @@ pub struct Report {
     pub cluster: Option<Box<ClusterView>>,
     /// The commands that the node has refused. The fields above lack what those commands would have returned.
     pub refusals: Vec<Refusal>,
-}
-
-/// How far the archive of a server is behind. Only Rekindle reports this lag.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ArchiveLag {
-    /// The age of the oldest write that the archive may lack, milliseconds.
-    pub ms: u64,
-    /// The bytes of the stream that the archive lacks. Unknown until a snapshot is stored.
-    pub bytes: Option<u64>,
-    /// An archiver is connected.
-    pub has_archiver: bool,
-}
-
-impl ArchiveLag {
-    /// Whether the lag is too long to blame on one slow request to the archive's store. The alert `RekindleArchiveStalls` has the same limit.
-    pub fn is_stalled(self) -> bool {
-        self.ms > 60_000
-    }
-}
-
-/// The product that a server runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Product {
-    /// Rekindle.
-    Rekindle,
-    /// Redis, or any server that identifies itself as neither Rekindle nor Valkey.
-    Redis,
-    /// Valkey.
-    Valkey,
 }
 
 /// What a sentinel knows of one group.
@@ -133,23 +105,6 @@ pub struct Event<'a> {
     pub took_ms: Option<u64>,
 }
 
-/// A replica as the `INFO` of its primary lists it.
-pub(super) struct Listed {
-    pub address: Address,
-    pub is_online: bool,
-    pub lag_bytes: Option<u64>,
-    pub lag_ms: Option<u64>,
-    pub silent_s: Option<u64>,
-}
-
-/// Parses an address, if a client could connect to it. That excludes tools that copy a server, which appear as replicas with port 0, and
-/// the host `?`, which a voter without a primary reports.
-fn address(host: &str, port: &str) -> Option<Address> {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:%".contains(&byte);
-    let is_host = (1..=HOST_BYTES_MAX).contains(&host.len()) && host.bytes().all(is_plain);
-    Some(Address { host: host.to_owned(), port: port.parse().ok().filter(|port| *port != 0 && is_host)? })
-}
-
 /// The address in a line of `CLUSTER NODES`, unless the node is still in its handshake or has no address.
 pub(super) fn member_address(line: &Line) -> Option<Address> {
     let is_member = !line.has_flag("handshake") && !line.has_flag("noaddr");
@@ -159,8 +114,12 @@ pub(super) fn member_address(line: &Line) -> Option<Address> {
 impl Answer {
     /// The answer of a node whose `INFO` is this.
     pub fn new(info: &Value, admission: Admission) -> Self {
-        let info = Info::of(info);
-        let report = Report { info, admission, watch: None, cluster: None, refusals: Vec::new() };
+        Self::of(Info::of(info), admission)
+    }
+
+    pub(super) fn of(info: Info, admission: Admission) -> Self {
+        let report =
+            Report { server: Server::of(&info), info, admission, watch: None, cluster: None, refusals: Vec::new() };
         Self { report, listing: Vec::new() }
     }
 
@@ -185,76 +144,30 @@ impl Answer {
 }
 
 impl Report {
+    /// Sets a field of `INFO` that was learned in another way.
+    pub fn amend(&mut self, field: String, value: String) {
+        self.info.insert(field, value);
+        self.server = Server::of(&self.info);
+    }
+
     /// Whether the node is a sentinel.
     pub fn is_sentinel(&self) -> bool {
-        ["redis_mode", "server_mode"].iter().any(|field| self.info.get(field) == "sentinel")
+        self.server.role == Role::Sentinel
     }
 
     /// The node's product, and that product's version.
     pub fn product(&self) -> (Product, &str) {
-        let own = [(Product::Rekindle, "rekindle_version"), (Product::Valkey, "valkey_version")];
-        let mut versions = own.into_iter().map(|(product, field)| (product, self.info.get(field)));
-        versions.find(|(_, version)| !version.is_empty()).unwrap_or((Product::Redis, self.info.get("redis_version")))
+        (self.server.product, &self.server.version)
     }
 
     /// A field of `INFO` that counts something, or 0.
     pub fn count(&self, field: &str) -> u64 {
-        self.info.get(field).parse().unwrap_or(0)
-    }
-
-    /// The bytes of memory that the node has allocated.
-    pub fn memory_bytes(&self) -> u64 {
-        self.count("used_memory")
-    }
-
-    /// The node's commands per second, over the last second or two.
-    pub fn ops_per_s(&self) -> u64 {
-        self.count("instantaneous_ops_per_sec")
+        self.info.count(field)
     }
 
     /// The keys in all databases.
     pub fn keys(&self) -> u64 {
-        self.sum_of_databases("keys")
-    }
-
-    /// The keys that have an expiry, in all databases.
-    pub fn expiring_keys(&self) -> u64 {
-        self.sum_of_databases("expires")
-    }
-
-    fn sum_of_databases(&self, part: &str) -> u64 {
-        let counts = self.info.numbered("db").map(|(_, field)| self.info.part(field, part).parse().unwrap_or(0));
-        counts.fold(0, u64::saturating_add)
-    }
-
-    /// The error code that writes currently get, or `PAUSED`. Only Rekindle reports this code, in `INFO group`. For other servers,
-    /// `OOM` and `NOREPLICAS` are inferred from `INFO`.
-    pub fn write_obstacle(&self) -> Option<&str> {
-        let (limit, policy) = (self.count("maxmemory"), self.info.get("maxmemory_policy"));
-        let used = self.memory_bytes().saturating_sub(self.count("mem_not_counted_for_evict"));
-        let can_evict = policy.starts_with("allkeys") || (policy.starts_with("volatile") && self.expiring_keys() > 0);
-        match self.info.get("group_writes") {
-            "" if limit > 0 && used > limit && !can_evict => Some("OOM"),
-            "" if self.info.get("min_slaves_good_slaves") == "0" => Some("NOREPLICAS"),
-            "" | "ok" => None,
-            code => Some(code),
-        }
-    }
-
-    /// How far the node's archive is behind, if the node has had an archiver.
-    pub fn archive_lag(&self) -> Option<ArchiveLag> {
-        Some(ArchiveLag {
-            ms: self.info.get("archive_lag_ms").parse().ok()?,
-            bytes: self.info.get("archive_lag_bytes").parse().ok(),
-            has_archiver: self.count("connected_archivers") > 0,
-        })
-    }
-
-    /// The seconds until the node's `server`, `client` or `ca` certificate expires, if the node has that certificate and reports it.
-    pub fn certificate_left_s(&self, which: &str) -> Option<u64> {
-        // Valkey reports 0 seconds for a certificate that it does not have.
-        let is_there = !["", "none"].contains(&self.info.get(&format!("tls_{which}_cert_serial")));
-        self.info.get(&format!("tls_{which}_cert_expires_in_seconds")).parse().ok().filter(|_| is_there)
+        self.server.keys
     }
 
     /// The role changes and syncs that the node remembers.
@@ -278,63 +191,23 @@ impl Report {
     /// The replicas that have logged in as the user who asked.
     pub(super) fn peers(&self, only_with_password: bool) -> Vec<Address> {
         let counts = |(_, field): &(u32, &str)| !only_with_password || self.info.part(field, "has_password") == "1";
-        self.info.numbered("group_peer").filter(counts).filter_map(|(_, field)| self.address_in(field)).collect()
+        self.info.numbered("group_peer").filter(counts).filter_map(|(_, field)| address_in(&self.info, field)).collect()
     }
 
     /// The node's own address in the list of voters.
     pub(super) fn own_voter(&self) -> Option<Address> {
-        let is_own = |(_, field): &(u32, &str)| self.info.part(field, "id") == self.info.get("quorum_id");
-        self.address_in(self.info.numbered("quorum_voter").find(is_own)?.1)
+        let quorum = self.server.quorum.as_ref()?;
+        Some(quorum.voters.iter().find(|voter| voter.id == quorum.id)?.address.clone())
     }
 
-    pub(crate) fn address_in(&self, field: &str) -> Option<Address> {
-        address(self.info.part(field, "host"), self.info.part(field, "port"))
-    }
-
-    /// The server that the node replicates from.
-    pub(super) fn primary(&self) -> Option<Address> {
-        address(self.info.get("master_host"), self.info.get("master_port"))
-    }
-
-    pub(super) fn replicas(&self) -> Vec<Listed> {
-        let listed = |(_, field)| {
-            let part = |name| self.info.part(field, name);
-            let is_online = part("state") == "online";
-            let number = |name| part(name).parse::<u64>().ok().filter(|_| is_online);
-            Some(Listed {
-                address: address(part("ip"), part("port"))?,
-                is_online,
-                lag_bytes: number("offset").map(|offset| self.count("master_repl_offset").saturating_sub(offset)),
-                lag_ms: number("lag_ms"),
-                silent_s: number("lag"),
-            })
-        };
-        self.info.numbered("slave").filter_map(listed).collect()
-    }
-
-    /// The machines that `QUORUM REMOVE` keeps out of the node's commit quorum.
-    pub fn removed(&self) -> Vec<Address> {
-        self.info.numbered("quorum_removed").filter_map(|(_, field)| self.address_in(field)).collect()
+    /// The voters in the node's record.
+    pub(crate) fn voters(&self) -> impl Iterator<Item = &Address> {
+        self.server.quorum.iter().flat_map(|quorum| &quorum.voters).map(|voter| &voter.address)
     }
 
     /// The members that the node's record lists with their sites.
-    pub(crate) fn site_members(&self) -> Vec<Address> {
-        self.info.numbered("site_member").filter_map(|(_, field)| self.address_in(field)).collect()
-    }
-
-    pub(crate) fn voters(&self) -> Vec<Address> {
-        self.info.numbered("quorum_voter").filter_map(|(_, field)| self.address_in(field)).collect()
-    }
-}
-
-impl Product {
-    /// Its name.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Rekindle => "Rekindle",
-            Self::Redis => "Redis",
-            Self::Valkey => "Valkey",
-        }
+    pub(super) fn site_members(&self) -> impl Iterator<Item = &Address> {
+        self.server.quorum.iter().flat_map(|quorum| &quorum.sites.members).map(|(_, address)| address)
     }
 }
 

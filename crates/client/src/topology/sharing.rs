@@ -1,13 +1,7 @@
 //! Which servers do not have the users and options that their group shares. The verdict on health reports this.
 
-use super::{LinkState, Node, Role, Topology};
-
-/// The options that make a server apply shared entries, each with its field of `INFO`.
-pub const SHARING_OPTIONS: [(&str, &str); 3] = [
-    ("replicate-acl", "replicate_acl"),
-    ("replicate-config", "replicate_config"),
-    ("replicate-functions", "replicate_functions"),
-];
+use super::{LinkState, Role, Seen, Topology};
+use crate::server::SHARING_OPTIONS;
 
 /// How a server departs from what its group shares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,18 +22,18 @@ impl Topology {
     /// All drifts, each with the index of its server. Nodes answer at different moments, so a change in progress can show as a drift.
     pub fn drifts(&self) -> Vec<(usize, Drift)> {
         let mut drifts = Vec::new();
-        for (option, field) in SHARING_OPTIONS {
-            if self.nodes.iter().any(|node| node.field(field) == "1") {
-                let without = (0..self.nodes.len()).filter(|at| self.nodes[*at].field(field) == "0");
-                drifts.extend(without.map(|at| (at, Drift::OptionOff(option))));
+        for (index, option) in SHARING_OPTIONS.into_iter().enumerate() {
+            let with = |value| self.servers().filter(move |seen| seen.server.sharing.options[index] == Some(value));
+            if with(true).next().is_some() {
+                drifts.extend(with(false).map(|seen| (seen.at, Drift::OptionOff(option))));
             }
         }
         for tree in self.trees() {
-            let root = tree[0].0;
-            for (at, _) in tree {
-                drifts.extend(self.drift_from(root, &self.nodes[at]).map(|drift| (at, drift)));
-                if let Ok(count @ 1..) = self.nodes[at].field("shared_unapplied").parse() {
-                    drifts.push((at, Drift::Unapplied(count)));
+            let root = self.server(tree[0].0);
+            for seen in tree.into_iter().filter_map(|(at, _)| self.server(at)) {
+                drifts.extend(root.and_then(|root| drift_from(root, seen)).map(|drift| (seen.at, drift)));
+                if let count @ 1.. = seen.server.sharing.unapplied {
+                    drifts.push((seen.at, Drift::Unapplied(count)));
                 }
             }
         }
@@ -49,27 +43,30 @@ impl Topology {
         drifts
     }
 
-    fn drift_from(&self, root: usize, replica: &Node) -> Option<Drift> {
-        let (primary, digest) = (&self.nodes[root], replica.field("shared_digest"));
-        // Under a primary that shares nothing, each replica keeps the entries that it had.
-        let shares = ["shared_acl", "shared_config"].iter().any(|field| primary.field(field) == "1");
-        let follows = replica.link.is_some_and(|link| link.state == LinkState::Up)
-            && replica.field("master_replid") == primary.field("master_replid");
-        if !shares || !follows || digest.is_empty() || digest == primary.field("shared_digest") {
-            return None;
-        }
-        let offset = |node: &Node| node.field("master_repl_offset").parse::<u64>().unwrap_or(0);
-        Some(if offset(replica) < offset(primary) { Drift::Lags(root) } else { Drift::Differs(root) })
-    }
-
     fn drifts_of_shards(&self) -> Vec<(usize, Drift)> {
-        let mut primaries = self.with_role(Role::Primary);
-        primaries.retain(|at| SHARING_OPTIONS.iter().any(|(_, field)| self.nodes[*at].field(field) == "1"));
-        let digest = |at: usize| self.nodes[at].field("shared_cluster_digest");
-        let holders = |at: &usize| primaries.iter().filter(|other| digest(**other) == digest(*at)).count();
+        let shares = |seen: &Seen| seen.node.role == Role::Primary && seen.server.sharing.options.contains(&Some(true));
+        let mut primaries: Vec<Seen> = self.servers().filter(shares).collect();
+        let agree = |one: &Seen, other: &Seen| one.server.sharing.cluster_digest == other.server.sharing.cluster_digest;
+        let holders = |seen: &Seen| primaries.iter().filter(|other| agree(seen, other)).count();
         // `max_by_key` returns the last of equal items, so reverse the list to get the first.
         let Some(model) = primaries.iter().copied().rev().max_by_key(holders) else { return Vec::new() };
-        primaries.retain(|at| digest(*at) != digest(model));
-        primaries.into_iter().map(|at| (at, Drift::ShardDiffers(model))).collect()
+        primaries.retain(|seen| !agree(seen, &model));
+        primaries.into_iter().map(|seen| (seen.at, Drift::ShardDiffers(model.at))).collect()
     }
+}
+
+fn drift_from(root: Seen, replica: Seen) -> Option<Drift> {
+    let (primary, own) = (root.server, replica.server);
+    // Under a primary that shares nothing, each replica keeps the entries that it had.
+    let shares = primary.sharing.has_users || primary.sharing.has_options;
+    let is_linked = replica.node.link.is_some_and(|link| link.state == LinkState::Up);
+    let follows = is_linked && own.replication.id == primary.replication.id;
+    if !shares || !follows || own.sharing.digest.is_empty() || own.sharing.digest == primary.sharing.digest {
+        return None;
+    }
+    Some(if own.replication.offset < primary.replication.offset {
+        Drift::Lags(root.at)
+    } else {
+        Drift::Differs(root.at)
+    })
 }

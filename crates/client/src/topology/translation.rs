@@ -1,7 +1,7 @@
 //! Joins the two addresses of a server behind NAT: the one at which it has answered, and the one by which its group knows it.
 
 use super::crawl::as_meant;
-use super::{Node, Report};
+use super::{LinkState, Node, Role};
 use crate::Failure;
 use crate::listing::Address;
 
@@ -26,8 +26,8 @@ fn is_silent(node: &Node) -> bool {
 
 /// The node that a replica follows, if its link is up.
 fn primary_of(nodes: &[Node], replica: &Node) -> Option<usize> {
-    let report = replica.report.as_ref().ok().filter(|report| report.info.get("master_link_status") == "up")?;
-    find(nodes, replica, &report.primary()?)
+    let replication = &replica.server()?.replication;
+    find(nodes, replica, replication.source.as_ref().filter(|_| replication.link == LinkState::Up)?)
 }
 
 /// Finds a primary that appears under two addresses: a replica follows a silent address, and a primary with the same replication ID lists
@@ -36,10 +36,11 @@ fn primary_twice(nodes: &[Node]) -> Option<(usize, usize)> {
     for (at, replica) in nodes.iter().enumerate() {
         let Some(silent) = primary_of(nodes, replica).filter(|primary| is_silent(&nodes[*primary])) else { continue };
         let feeds = |node: &Node| {
-            let listed = node.report.as_ref().map(Report::replicas).unwrap_or_default();
-            node.field("role") == "master"
-                && node.field("master_replid") == replica.field("master_replid")
-                && listed.iter().any(|listed| listed.is_online && find(nodes, node, &listed.address) == Some(at))
+            let Some((primary, own)) = node.server().zip(replica.server()) else { return false };
+            let mut listed = primary.replication.replicas.iter();
+            primary.role == Role::Primary
+                && primary.replication.id == own.replication.id
+                && listed.any(|listed| listed.is_online && find(nodes, node, &listed.address) == Some(at))
         };
         if let Some(answering) = nodes.iter().position(feeds) {
             return Some((silent, answering));
@@ -54,14 +55,15 @@ fn primary_twice(nodes: &[Node]) -> Option<(usize, usize)> {
 fn replica_twice(nodes: &[Node]) -> Option<(usize, usize)> {
     for (at, replica) in nodes.iter().enumerate() {
         let Some(primary) = primary_of(nodes, replica).map(|primary| &nodes[primary]) else { continue };
-        let listed = primary.report.as_ref().map(Report::replicas).unwrap_or_default();
-        let mut known: Vec<usize> = listed.iter().filter_map(|listed| find(nodes, primary, &listed.address)).collect();
-        if known.contains(&at) || known.len() < primary.field("connected_slaves").parse().unwrap_or(0) {
+        let Some((source, own)) = primary.server().zip(replica.server()) else { continue };
+        let listed = source.replication.replicas.iter();
+        let mut known: Vec<usize> = listed.filter_map(|listed| find(nodes, primary, &listed.address)).collect();
+        if known.contains(&at) || (known.len() as u64) < source.replication.connected_replicas {
             continue;
         }
         known.retain(|other| nodes[*other].report.is_err());
         if known.len() > 1 {
-            known.retain(|other| nodes[*other].address.port.to_string() == replica.field("tcp_port"));
+            known.retain(|other| Some(nodes[*other].address.port) == own.port);
         }
         if let [silent] = known[..]
             && is_silent(&nodes[silent])

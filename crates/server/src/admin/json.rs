@@ -74,8 +74,9 @@ fn node(topology: &Topology, node: &Node) -> String {
 
 fn link(replica: &Node, link: Link) -> String {
     // Where the primary has not answered, the replica may know its lag from the heartbeats.
-    let lag_ms =
-        link.lag_ms.or_else(|| replica.field("master_lag_ms").parse().ok().filter(|_| link.state == LinkState::Up));
+    let lag_ms = link
+        .lag_ms
+        .or_else(|| replica.info().get("master_lag_ms").parse().ok().filter(|_| link.state == LinkState::Up));
     let state = match link.state {
         LinkState::Up => "up",
         LinkState::Syncing => "syncing",
@@ -108,7 +109,7 @@ fn report(report: &Report) -> String {
             ("quorum", watch.quorum.to_string()),
         ])
     });
-    let archive = report.archive_lag().map(|lag| {
+    let archive = report.server.archive.map(|lag| {
         object(&[
             ("lag_ms", lag.ms.to_string()),
             ("lag_bytes", number(lag.bytes)),
@@ -117,13 +118,13 @@ fn report(report: &Report) -> String {
         ])
     });
     object(&[
-        ("run_id", text(report.info.get("run_id"))),
+        ("run_id", text(&report.server.run_id)),
         ("product", text(product.name())),
         ("version", text(version)),
-        ("ops_per_s", report.ops_per_s().to_string()),
-        ("memory_bytes", report.memory_bytes().to_string()),
+        ("ops_per_s", report.server.ops_per_s.to_string()),
+        ("memory_bytes", report.server.memory.used_bytes.to_string()),
         ("keys", report.keys().to_string()),
-        ("write_obstacle", or_null(report.write_obstacle().map(text))),
+        ("write_obstacle", or_null(report.server.writes.obstacle().map(text))),
         ("quorum_state", text(report.info.get("quorum_state"))),
         ("quorum_epoch", count("quorum_epoch")),
         ("shared_entries", count("shared_entries")),

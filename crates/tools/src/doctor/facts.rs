@@ -3,6 +3,7 @@
 use super::rehearsal::Rehearsal;
 use super::users::{Credentials, User};
 use client::reply::text;
+use client::server;
 use client::topology::{Node, Report, Topology, Watch};
 use client::{Failure, Info, Refusal};
 use resp::Value;
@@ -75,8 +76,8 @@ pub struct Details {
     pub users: Option<BTreeMap<String, User>>,
     /// How fast the replication stream has grown since the discovery.
     pub written_bytes_per_s: u64,
-    /// Its `INFO` at the end of that time.
-    pub later: Info,
+    /// What it says of itself at the end of that time.
+    pub later: Option<server::Server>,
     pub refusals: Vec<Refusal>,
 }
 
@@ -87,6 +88,8 @@ pub struct Server<'a> {
     pub at: usize,
     pub node: &'a Node,
     pub report: &'a Report,
+    /// What it says of itself.
+    pub own: &'a server::Server,
     pub details: Option<&'a Details>,
 }
 
@@ -113,8 +116,9 @@ impl Details {
     pub fn parse(before: &Report, replies: &[Value], elapsed: Duration) -> Self {
         let mut details = Self::default();
         let [info, users, settings @ ..] = replies else { return details };
-        details.later = Info::of(info);
-        details.written_bytes_per_s = write_rate(&before.info, &details.later, elapsed);
+        let later = server::Server::of(&Info::of(info));
+        details.written_bytes_per_s = write_rate(&before.server, &later, elapsed);
+        details.later = Some(later);
         if details.accepts("acl|list", users) {
             details.users = Some(users.elements().iter().filter_map(|line| User::parse(&text(line))).collect());
         }
@@ -146,13 +150,12 @@ impl Details {
 }
 
 /// The server's own clock says how far apart its two replies are, since a discovery may have asked it early or late.
-fn write_rate(before: &Info, after: &Info, elapsed: Duration) -> u64 {
-    let growth = |field| u128::try_from(after.number(field).saturating_sub(before.number(field))).unwrap_or(0);
-    let has_clock = before.number("server_time_usec") > 0 && growth("server_time_usec") > 0;
-    let micros = if has_clock { growth("server_time_usec") } else { elapsed.as_micros().max(1) };
+fn write_rate(before: &server::Server, after: &server::Server, elapsed: Duration) -> u64 {
+    let has_clock = before.clock_us > 0 && after.clock_us > before.clock_us;
+    let micros = if has_clock { u128::from(after.clock_us - before.clock_us) } else { elapsed.as_micros().max(1) };
     // With a new history the offset jumps.
-    let bytes =
-        if before.get("master_replid") == after.get("master_replid") { growth("master_repl_offset") } else { 0 };
+    let (before, after) = (&before.replication, &after.replication);
+    let bytes = if before.id == after.id { u128::from(after.offset.saturating_sub(before.offset)) } else { 0 };
     u64::try_from(bytes * 1_000_000 / micros).unwrap_or(u64::MAX)
 }
 
@@ -161,7 +164,8 @@ impl Facts {
     pub fn server(&self, at: usize) -> Option<Server<'_>> {
         let node = Some(&self.topology.nodes[at]).filter(|node| node.is_server())?;
         let details = self.details[at].as_ref().and_then(|details| details.as_ref().ok());
-        Some(Server { at, node, report: node.report.as_ref().ok()?, details })
+        let report = node.report.as_ref().ok()?;
+        Some(Server { at, node, report, own: &report.server, details })
     }
 
     /// All servers that have answered.
@@ -198,14 +202,9 @@ impl<'a> Server<'a> {
         self.details?.settings.get(name).map(String::as_str)
     }
 
-    /// A field of `INFO`.
-    pub fn field(self, name: &str) -> &'a str {
-        self.report.info.get(name)
-    }
-
-    /// The same field at the end of the sample. It is empty if the server has not answered again.
-    pub fn later_field(self, name: &str) -> &'a str {
-        self.details.map_or("", |details| details.later.get(name))
+    /// What it says of itself at the end of the sample, if it has answered again.
+    pub fn later(self) -> Option<&'a server::Server> {
+        self.details?.later.as_ref()
     }
 
     pub fn users(self) -> Option<&'a BTreeMap<String, User>> {

@@ -58,7 +58,8 @@ fn run(options: &Options) -> Result<u8, String> {
         output::json(&facts, &health, &findings)
     } else {
         output::text(&facts, &health, &findings).into_bytes()
-    })?;
+    })
+    .map_err(|error| format!("cannot print: {error}"))?;
     Ok(match findings.iter().map(|finding| finding.severity).max() {
         None | Some(Severity::Note) => 0,
         Some(Severity::Warning) => 1,

@@ -38,7 +38,7 @@ pub fn text(facts: &Facts, health: &Health, findings: &[Finding]) -> String {
 pub fn json(facts: &Facts, health: &Health, findings: &[Finding]) -> Vec<u8> {
     let node = |node: &Node| {
         let product = node.report.as_ref().ok().map(|report| report.product());
-        let lag = node.report.as_ref().ok().and_then(|report| report.archive_lag());
+        let lag = node.server().and_then(|server| server.archive);
         object(vec![
             ("address", string(&address(node))),
             ("role", string(node.role.name())),

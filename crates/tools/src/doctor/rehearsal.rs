@@ -71,7 +71,7 @@ fn call(ask: Ask, node: &Node, rule: &'static str, words: &[&str]) -> Result<Val
 
 fn on_server(ask: Ask, facts: &Facts, server: Server, tree: &[Server], own: &mut Rehearsal) -> Result<(), Failure> {
     let mut trials: BTreeSet<(&str, String, Need)> = BTreeSet::new();
-    let is_in_quorum = !["", "off"].contains(&server.field("quorum_state"));
+    let is_in_quorum = server.own.quorum.is_some();
     for other in tree.iter().filter(|other| other.at != server.at) {
         let Some(login) = other.details.and_then(|details| details.replication_login.as_ref()) else { continue };
         // A login that fails has a finding of its own.

@@ -3,94 +3,94 @@
 //! Such a founding can leave a list of voters whose IDs no server has kept, or servers that know the group's name and none of its data. No
 //! election ends that. The group has no shared users yet, so no application has written to it, and `FORCE` loses nothing.
 
-use super::remote::{Pace, Pending, Remote, Step};
-use super::state::name;
-use super::view::{View, group_id, number};
+use super::decision::{Decision, Order, Replies, Request};
+use super::pending::Pending;
 use crate::init::folders::SHARED_ROLES;
+use client::group::Picture;
 use client::listing::Address;
 use client::reply::text;
-use client::topology::{Node, Role};
+use client::server::{Doubt, QuorumState, Role};
+use client::topology::{Member, Node, Seen};
 use std::time::{Duration, Instant};
 
 /// The time that the voters get to elect a primary by themselves.
 const ELECTION_TIME: Duration = Duration::from_secs(4);
 
-fn keys(node: &Node) -> u64 {
-    node.report.as_ref().map_or(0, |report| report.keys())
+/// Since when the group has had an ID, and neither a leader nor a founder.
+#[derive(Default)]
+pub struct Leaderless(Option<Instant>);
+
+impl Leaderless {
+    /// Takes a look, and returns whether the voters have had the time for an election.
+    pub fn is_stuck(&mut self, now: Instant, group: &Picture) -> bool {
+        self.0 = (group.id().is_some() && founder(group).is_none()).then(|| self.0.unwrap_or(now));
+        self.0.is_some_and(|since| now - since >= ELECTION_TIME)
+    }
+}
+
+/// The member that leads the group, or is still founding it.
+fn founder<'a>(group: &'a Picture) -> Option<Member<'a>> {
+    let founding = || group.members().find(|member| member.quorum.state == QuorumState::Founding);
+    group.leader().map(|(leader, _)| leader).or_else(founding)
 }
 
 /// Whether two restarted servers have the same data: one history up to one offset, which both have left without a write.
-pub fn is_copy_of(view: &View, copy: &Address, original: &Address) -> bool {
-    let Some((copy, original)) = view.node(copy).zip(view.node(original)) else { return false };
-    let has_history = copy.field("master_replid2").bytes().any(|digit| digit != b'0');
-    has_history && copy.field("master_replid2") == original.field("master_replid2") && keys(copy) == keys(original)
+pub fn is_copy_of(group: &Picture, copy: &Address, original: &Address) -> bool {
+    let Some((copy, original)) = group.server(copy).zip(group.server(original)) else { return false };
+    let history = &copy.replication.previous_id;
+    history.is_some() && *history == original.replication.previous_id && copy.keys == original.keys
 }
 
-/// What the command remembers between its looks at the group.
-#[derive(Default)]
-pub struct Resumption {
-    /// Since when the group has had an ID and no primary.
-    leaderless: Option<Instant>,
-    pace: Pace,
-}
-
-impl Resumption {
-    /// Takes a step if the founding is stuck. `Ok(())` lets the ordinary steps run.
-    pub fn advance(&mut self, remote: &Remote, view: &View) -> Result<Step<()>, String> {
-        let leads = |node: &&Node| ["leading", "founding"].contains(&node.field("quorum_state"));
-        let leader = view.members().find(leads);
-        self.leaderless = (view.id.is_some() && leader.is_none()).then(|| self.leaderless.unwrap_or_else(Instant::now));
-        let is_stuck = self.leaderless.is_some_and(|since| since.elapsed() >= ELECTION_TIME);
-        let is_outside = |node: &&Node| group_id(node).is_none() && node.role == Role::Primary;
-        let nodes: Vec<&Node> = view.listed.iter().filter_map(|address| view.node(address)).collect();
-        let all_answer = nodes.len() == view.listed.len() && nodes.iter().all(|node| node.field("loading") == "0");
-        // Keys keep a server from joining by itself. They are a copy of the founder's if the founder has any.
-        let barred = nodes.iter().copied().filter(is_outside).find(|node| keys(node) > 0);
-        let barred = barred.zip(leader).filter(|(node, leader)| keys(node) == keys(leader));
-        if !all_answer || !is_stuck && barred.is_none() || !self.pace.take_turn() || !is_unused(remote, view)? {
-            return Ok(Ok(()));
-        }
-        let sent = match barred {
-            Some((node, leader)) => follow(remote, node, &view.announced(&leader.address), &[])?,
-            None => restart(remote, view, &nodes)?,
-        };
-        Ok(sent.and(Err(Pending::new("the interrupted founding is being continued"))))
+/// Takes a step if the founding cannot go on by itself. `Ok(())` lets the ordinary steps run.
+pub fn resume(group: &Picture, replies: &Replies, is_stuck: bool) -> Decision<()> {
+    let topology = group.topology();
+    let has_loaded = |seen: &Seen| seen.server.loaded_bytes.is_none();
+    let servers = group.listed().iter().map(|address| topology.server(topology.find(address)?).filter(has_loaded));
+    let Some(servers) = servers.collect::<Option<Vec<Seen>>>() else { return Ok(()) };
+    // Keys keep a server from joining by itself. They are a copy of the founder's if the founder has as many.
+    let is_barred =
+        |seen: &&Seen| seen.server.group_id().is_none() && seen.server.role == Role::Primary && seen.server.keys > 0;
+    let barred = servers.iter().find(is_barred).zip(founder(group));
+    let barred = barred.filter(|(seen, founder)| seen.server.keys == founder.server.keys);
+    if !is_stuck && barred.is_none() {
+        return Ok(());
     }
-}
-
-/// Whether no member has a shared user, or has set files aside that may have one.
-fn is_unused(remote: &Remote, view: &View) -> Result<bool, String> {
-    for node in view.members() {
-        let Ok(users) = remote.send(node, "acl|users", &[])? else { return Ok(false) };
-        let is_shared = |user: String| SHARED_ROLES.iter().any(|role| role.user() == user);
-        if users.elements().iter().map(text).any(is_shared) || node.field("quorum_doubt") == "files" {
-            return Ok(false);
+    for member in group.members() {
+        // Files that are set aside may have a shared user.
+        if member.quorum.doubt == Doubt::Files || has_shared_user(replies, member.node)? {
+            return Ok(());
         }
     }
-    Ok(true)
-}
-
-fn follow(remote: &Remote, node: &Node, primary: &Address, more: &[&str]) -> Result<Step<()>, String> {
-    let port = primary.port.to_string();
-    Ok(remote.send(node, "replicaof", &[&[&primary.host[..], &port], more].concat())?.map(drop))
-}
-
-/// Founds the group again on the server with the most data.
-fn restart(remote: &Remote, view: &View, nodes: &[&Node]) -> Result<Step<()>, String> {
-    let rank = |node: &&&Node| {
-        let position = (number(node, "quorum_epoch"), number(node, "master_repl_offset"));
-        (node.field("quorum_can_stand") == "1", keys(node), group_id(node).is_some(), position)
+    let requests = match barred {
+        Some((seen, founder)) => {
+            vec![Request::about(seen.node, "replicaof", &[], &group.announced(&founder.node.address), &[])]
+        }
+        None => found_again(group, &servers),
     };
-    let best = nodes.iter().rev().max_by_key(rank).expect("a group has machines");
-    if group_id(best).is_some() {
+    Err(Order::all(requests, Pending::new("the interrupted founding is being continued")).into())
+}
+
+/// On the primary, the reply waits until all changes of users are committed.
+pub fn has_shared_user(replies: &Replies, node: &Node) -> Decision<bool> {
+    let users = replies.to(Request::new(node, "acl|users", &[]))?.elements().iter().map(text);
+    Ok(users.into_iter().any(|user| SHARED_ROLES.iter().any(|role| role.user() == user)))
+}
+
+/// The commands that found the group again on the server with the most data.
+fn found_again(group: &Picture, servers: &[Seen]) -> Vec<Request> {
+    let rank = |seen: &&Seen| {
+        let (server, quorum) = (seen.server, seen.server.quorum.as_ref());
+        let position = (quorum.map_or(0, |quorum| quorum.epoch), server.replication.offset);
+        (quorum.is_some_and(|quorum| quorum.can_stand), server.keys, server.group_id().is_some(), position)
+    };
+    let best = servers.iter().rev().max_by_key(rank).expect("a group has machines");
+    if best.server.group_id().is_some() {
         // Every machine answers here, so `ANYWAY` only spares the server from first hearing of the others.
-        return Ok(remote.send(best, "replicaof", &["NO", "ONE", "FORCE", "ANYWAY"])?.map(drop));
+        return vec![Request::new(best.node, "replicaof", &["NO", "ONE", "FORCE", "ANYWAY"])];
     }
     // The only server with keys has lost the record, so the others forget the group.
-    for member in view.members() {
-        if let Err(pending) = follow(remote, member, &best.address, &["FORCE"])? {
-            return Ok(Err(pending.because(&format!("{} does not leave the unfinished group", name(&member.address)))));
-        }
-    }
-    Ok(Ok(()))
+    group
+        .members()
+        .map(|member| Request::about(member.node, "replicaof", &[], &best.node.address, &["FORCE"]))
+        .collect()
 }

@@ -1,32 +1,40 @@
 //! `rekindle group`: shows a commit quorum, and has a command for each task of its operator.
 //!
 //! A command keeps no state. It looks at the group, takes the next step that the group needs, and looks again. So it follows a failover,
-//! and a command that was killed continues when it is repeated.
+//! and a command that was killed continues when it is repeated. Each step is decided without I/O, from a `client::group::Picture`.
 //!
 //! | file | has |
 //! |---|---|
 //! | `status.rs` | the table and the health, without a subcommand |
-//! | `view.rs`, `state.rs` | the group at one moment, and the state of one machine in it. No I/O |
-//! | `remote.rs` | looking at the group, sending it commands, and waiting for it |
-//! | `voters.rs` | the number of voters, and the wait for a complete list |
-//! | the others | one subcommand each |
+//! | `decision.rs` | what a decision can be: a result, a wait, a question, an order or a refusal |
+//! | `remote.rs` | the loop that looks at the group and carries decisions out |
+//! | `pending.rs`, `words.rs`, `error.rs` | what a wait waits for, the sentences about a machine, and the refusals |
+//! | `choice.rs`, `voters.rs` | the decisions that several commands share |
+//! | the others | one subcommand each: `run` has its I/O, and the other functions decide |
+//! | `tests/` | a table for each decision |
 
 mod add;
+mod choice;
+mod decision;
+mod error;
 mod failover;
 mod found;
 mod interrupted;
+mod pending;
 mod recover;
 mod remote;
 mod remove;
 mod restart;
-mod state;
 mod status;
 mod switch;
-mod view;
+#[cfg(test)]
+mod tests;
 mod voters;
+mod words;
 
 use clap::Subcommand;
 use client::tool;
+use error::Error;
 use remote::{Reach, Remote};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -138,7 +146,7 @@ pub fn main(args: &[String]) -> ExitCode {
     tool::run(args, UNKNOWN, |options: &Options| status::run(&options.status))
 }
 
-fn run(command: &Command) -> Result<(), String> {
+fn run(command: &Command) -> Result<(), Error> {
     match command {
         Command::Found { timeout } => found::run(timeout.map_or(PATIENCE, Duration::from_secs)),
         Command::Add { hosts, zones, site, reach } => {

@@ -1,11 +1,13 @@
 //! `rekindle group` without a subcommand: the verdict on a group's health, and a table of its machines.
 
+use super::error::Error;
 use crate::findings::{self, number, object, string};
 use base::text::as_line;
 use client::access::GroupAccess;
 use client::health::{Finding, Findings, Health, Severity, counted, machine_name};
 use client::listing::Address;
 use client::reply::text;
+use client::server::QuorumState;
 use client::topology::{Discovery, LinkState, Node, Role, Topology};
 use client::{Connection, Failure, reason};
 use resp::Value;
@@ -41,9 +43,9 @@ struct Machine<'a> {
 }
 
 /// Prints the group, and returns the exit status.
-pub fn run(options: &Options) -> Result<u8, String> {
-    let discovery = options.group.discovery()?;
-    let topology = discovery.discover().map_err(|error| error.to_string())?;
+pub fn run(options: &Options) -> Result<u8, Error> {
+    let discovery = options.group.discovery().map_err(Error::Access)?;
+    let topology = discovery.discover().map_err(Error::Discovery)?;
     let (health, machines) = (Health::of(&topology), machines(&discovery, &topology));
     let mut found = Findings::from(health.findings.clone());
     try_ports(&machines, discovery.timeout, &mut found);
@@ -53,7 +55,8 @@ pub fn run(options: &Options) -> Result<u8, String> {
         findings::json(&topology, &health, &found, ("machines", machines))
     } else {
         report(&topology, &health, &machines, &found).into_bytes()
-    })?;
+    })
+    .map_err(Error::Output)?;
     Ok(health.level.exit_status())
 }
 
@@ -80,18 +83,9 @@ fn machines<'a>(discovery: &Discovery, topology: &'a Topology) -> Vec<Machine<'a
 
 /// The site that a server names, or that another server's record lists it in.
 fn site_in(topology: &Topology, at: usize) -> Option<&str> {
-    let listed = |node| {
-        let info = Node::info(node);
-        let is_it = |field: &&str| {
-            let address =
-                info.part(field, "port").parse().map(|port| Address { host: info.part(field, "host").into(), port });
-            address.is_ok_and(|address| topology.find(&address) == Some(at))
-        };
-        info.numbered("site_member").map(|(_, field)| field).find(is_it).map(|field| info.part(field, "site"))
-    };
-    Some(topology.nodes[at].field("site"))
-        .filter(|site| !site.is_empty())
-        .or_else(|| topology.nodes.iter().find_map(listed))
+    let mut listed = topology.members().flat_map(|member| &member.quorum.sites.members);
+    let own = topology.nodes[at].server().and_then(|server| server.site.as_ref());
+    own.or_else(|| Some(&listed.find(|(_, address)| topology.find(address) == Some(at))?.0)).map(String::as_str)
 }
 
 /// Connects to the further ports of the machines that have the option `group`. A closed port is only a note, and no part of the verdict,
@@ -100,7 +94,7 @@ fn try_ports(machines: &[Machine], timeout: Duration, found: &mut Findings) {
     // Behind translated ports the further ports have other numbers too.
     let is_tried = |machine: &&Machine| {
         let node = machine.node;
-        !node.field("group_machine").is_empty() && node.field("tcp_port") == node.asked_at.port.to_string()
+        node.server().is_some_and(|server| server.machine.is_some() && server.port == Some(node.asked_at.port))
     };
     std::thread::scope(|scope| {
         let mut trials = Vec::new();
@@ -131,7 +125,7 @@ impl Machine<'_> {
         match (&node.report, node.role, node.link.map(|link| link.state)) {
             (Err(Failure::Unreachable(_)), ..) => "down",
             (Err(_), ..) | (Ok(_), Role::Unknown | Role::Sentinel, _) => "unknown",
-            (Ok(_), Role::Primary, _) if matches!(node.field("quorum_state"), "founding" | "no-quorum") => "waiting",
+            (Ok(report), Role::Primary, _) if report.server.waits_for_quorum() => "waiting",
             (Ok(_), Role::Primary, _) => "primary",
             (Ok(_), Role::Replica, Some(LinkState::Up)) => "replica",
             (Ok(_), Role::Replica, Some(LinkState::Syncing)) => "syncing",
@@ -141,11 +135,12 @@ impl Machine<'_> {
 
     /// Whether the server votes. A spare takes the place of a voter that fails.
     fn votes(&self) -> &'static str {
+        let quorum = self.node.quorum();
         if self.node.is_voter {
             "yes"
-        } else if self.node.field("site_is_standby") == "1" {
+        } else if quorum.is_some_and(|quorum| quorum.sites.is_standby) {
             "standby"
-        } else if self.offers_to_vote && self.node.field("quorum_state") == "following" {
+        } else if self.offers_to_vote && quorum.is_some_and(|quorum| quorum.state == QuorumState::Following) {
             "spare"
         } else {
             "no"
@@ -157,15 +152,15 @@ impl Machine<'_> {
     }
 
     fn version(&self) -> Option<&str> {
-        self.node.report.as_ref().ok().map(|report| report.product().1)
+        Some(&self.node.server()?.version)
     }
 
     fn certificate_left_s(&self) -> Option<u64> {
-        self.node.report.as_ref().ok()?.certificate_left_s("server")
+        self.node.server()?.certificates.server_left_s
     }
 
     fn zone(&self) -> Option<&str> {
-        Some(self.node.field("availability_zone")).filter(|zone| !zone.is_empty())
+        self.node.server()?.zone.as_deref()
     }
 
     fn row(&self) -> [String; 8] {

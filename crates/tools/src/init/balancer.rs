@@ -1,5 +1,6 @@
 //! The HAProxy configuration in the admin folder. The operator may edit it, so an update changes single lines.
 
+use super::Error;
 use super::files::{self, Entry};
 use base::config_file::Text;
 use base::machine::Machine;
@@ -87,7 +88,7 @@ fn server_name(line: &[u8]) -> Option<&[u8]> {
 }
 
 /// Lets `change` edit the file's lines. Returns whether the file exists.
-fn edit(folder: &Path, change: impl FnOnce(&mut Vec<Vec<u8>>)) -> Result<bool, String> {
+fn edit(folder: &Path, change: impl FnOnce(&mut Vec<Vec<u8>>)) -> Result<bool, Error> {
     let Some(bytes) = files::read(&folder.join(FILE))? else { return Ok(false) };
     let text = Text::new(&bytes);
     let mut lines = text.lines().map(|line| line.bytes.to_vec()).collect();
@@ -100,7 +101,7 @@ fn edit(folder: &Path, change: impl FnOnce(&mut Vec<Vec<u8>>)) -> Result<bool, S
 }
 
 /// Writes the file for a new address. An existing file keeps all but the line `bind` that was written for the `old` one.
-pub fn record_address(folder: &Path, group: &GroupFile, old: &Address, new: &Address) -> Result<(), String> {
+pub fn record_address(folder: &Path, group: &GroupFile, old: &Address, new: &Address) -> Result<(), Error> {
     let has_file = edit(folder, |lines| {
         for line in lines.iter_mut().filter(|line| **line == bind_line(old).as_bytes()) {
             *line = bind_line(new).into_bytes();
@@ -110,7 +111,7 @@ pub fn record_address(folder: &Path, group: &GroupFile, old: &Address, new: &Add
 }
 
 /// Adds and removes the lines of the machines by which the lists differ. Returns whether the file exists.
-pub fn record_machines(folder: &Path, old: &[Machine], new: &[Machine], standbys: &[Machine]) -> Result<bool, String> {
+pub fn record_machines(folder: &Path, old: &[Machine], new: &[Machine], standbys: &[Machine]) -> Result<bool, Error> {
     edit(folder, |lines| change_servers(lines, old, new, standbys))
 }
 

@@ -3,6 +3,7 @@
 //! Unlike the tools, most client libraries check the host name, and Python 3.13 also demands the extensions of RFC 5280. So a certificate
 //! names its hosts, and has key identifiers and key usages.
 
+use super::error::{BadAuthority, Error};
 use openssl::asn1::Asn1Time;
 use openssl::bn::{BigNum, MsbOption};
 use openssl::ec::{EcGroup, EcKey};
@@ -29,10 +30,6 @@ pub struct Key(PKey<Private>);
 pub struct Authority {
     certificate: X509,
     key: Key,
-}
-
-fn failed(error: ErrorStack) -> String {
-    format!("OpenSSL cannot make a certificate: {error}")
 }
 
 fn days_from_now(days: i64) -> Result<Asn1Time, ErrorStack> {
@@ -80,9 +77,9 @@ pub fn lasts(pem: &[u8], days: u32) -> bool {
 
 impl Key {
     /// A new key on the curve P-256, which all TLS libraries support.
-    pub fn generate() -> Result<Self, String> {
+    pub fn generate() -> Result<Self, Error> {
         let key = EcGroup::from_curve_name(Nid::X9_62_PRIME256V1).and_then(|curve| EcKey::generate(&curve));
-        key.and_then(PKey::from_ec_key).map(Self).map_err(failed)
+        Ok(Self(PKey::from_ec_key(key?)?))
     }
 
     /// Reads a key that has no passphrase.
@@ -90,32 +87,32 @@ impl Key {
         PKey::private_key_from_pem_passphrase(pem, b"").ok().map(Self)
     }
 
-    pub fn to_pem(&self) -> Result<Vec<u8>, String> {
-        self.0.private_key_to_pem_pkcs8().map_err(failed)
+    pub fn to_pem(&self) -> Result<Vec<u8>, Error> {
+        Ok(self.0.private_key_to_pem_pkcs8()?)
     }
 }
 
 impl Authority {
     /// A new authority, which outlasts certificates of so many days.
-    pub fn generate(group: &str, days: u32) -> Result<Self, String> {
+    pub fn generate(group: &str, days: u32) -> Result<Self, Error> {
         let key = Key::generate()?;
         let certificate = subject("Rekindle authority", group).and_then(|name| self_signed(&name, &key, days));
-        Ok(Self { certificate: certificate.map_err(failed)?, key })
+        Ok(Self { certificate: certificate?, key })
     }
 
-    /// Reads an authority. The error says what is wrong with the two files.
-    pub fn from_pem(certificate: &[u8], key: &[u8]) -> Result<Self, &'static str> {
-        let certificate = X509::from_pem(certificate).map_err(|_| "ca.crt is no certificate in PEM format")?;
-        let key = Key::from_pem(key).ok_or("ca.key is no private key in PEM format, or has a passphrase")?;
+    /// Reads an authority.
+    pub fn from_pem(certificate: &[u8], key: &[u8]) -> Result<Self, BadAuthority> {
+        let certificate = X509::from_pem(certificate).map_err(|_| BadAuthority::Certificate)?;
+        let key = Key::from_pem(key).ok_or(BadAuthority::Key)?;
         if !certificate.public_key().is_ok_and(|public| public.public_eq(&key.0)) {
-            return Err("ca.key is not the key of ca.crt");
+            return Err(BadAuthority::Mismatch);
         }
         Ok(Self { certificate, key })
     }
 
     /// Gives the authority a new certificate. Its name and key stay, so the old and the new certificate accept the same machines.
-    pub fn extend(&mut self, days: u32) -> Result<(), String> {
-        self.certificate = self_signed(self.certificate.subject_name(), &self.key, days).map_err(failed)?;
+    pub fn extend(&mut self, days: u32) -> Result<(), Error> {
+        self.certificate = self_signed(self.certificate.subject_name(), &self.key, days)?;
         Ok(())
     }
 
@@ -124,8 +121,8 @@ impl Authority {
         self.certificate.not_after().to_string()
     }
 
-    pub fn certificate_pem(&self) -> Result<Vec<u8>, String> {
-        self.certificate.to_pem().map_err(failed)
+    pub fn certificate_pem(&self) -> Result<Vec<u8>, Error> {
+        Ok(self.certificate.to_pem()?)
     }
 
     pub fn key(&self) -> &Key {
@@ -133,8 +130,8 @@ impl Authority {
     }
 
     /// A certificate in PEM for a server that has these names or addresses. The server also shows it when it connects to another.
-    pub fn issue(&self, key: &Key, hosts: &[&str], days: u32) -> Result<Vec<u8>, String> {
-        self.sign(key, hosts, days).map_err(failed)
+    pub fn issue(&self, key: &Key, hosts: &[&str], days: u32) -> Result<Vec<u8>, Error> {
+        Ok(self.sign(key, hosts, days)?)
     }
 
     fn sign(&self, key: &Key, hosts: &[&str], days: u32) -> Result<Vec<u8>, ErrorStack> {

@@ -1,6 +1,6 @@
 //! Writes the files of `init`. Each file and each folder appears whole or not at all, and nobody else can read a secret at any moment.
 
-use client::reason;
+use super::Error;
 use rustix::fs::{FlockOperation, flock};
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
@@ -41,7 +41,7 @@ impl Entry {
     }
 
     /// Writes the file into a folder. A file that it replaces keeps its owner and permissions, since a server may be reading it.
-    pub fn write_into(&self, folder: &Path) -> Result<(), String> {
+    pub fn write_into(&self, folder: &Path) -> Result<(), Error> {
         let (path, temporary) = (folder.join(&self.name), unfinished(folder));
         // An earlier process with the same ID may have left one.
         let _ = fs::remove_file(&temporary);
@@ -56,7 +56,7 @@ impl Entry {
         });
         written.map_err(|error| {
             let _ = fs::remove_file(&temporary);
-            cannot("write", &path, &error)
+            cannot("write", &path, error)
         })
     }
 
@@ -72,46 +72,46 @@ fn unfinished(folder: &Path) -> PathBuf {
     folder.join(format!("{UNFINISHED}{}", std::process::id()))
 }
 
-fn cannot(verb: &str, path: &Path, error: &io::Error) -> String {
-    format!("cannot {verb} {}: {}", path.display(), reason(error))
+fn cannot(verb: &'static str, path: &Path, error: io::Error) -> Error {
+    Error::Io { verb, path: path.to_owned(), error }
 }
 
 /// The contents of a file, or `None` if there is no such file.
-pub fn read(path: &Path) -> Result<Option<Vec<u8>>, String> {
+pub fn read(path: &Path) -> Result<Option<Vec<u8>>, Error> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(cannot("read", path, &error)),
+        Err(error) => Err(cannot("read", path, error)),
     }
 }
 
 /// A path as absolute text, for a configuration file.
-pub fn absolute(path: &Path) -> Result<String, String> {
-    let absolute = std::path::absolute(path).map_err(|error| cannot("find", path, &error))?;
-    absolute.into_os_string().into_string().map_err(|path| format!("the path {} is not in UTF-8", path.display()))
+pub fn absolute(path: &Path) -> Result<String, Error> {
+    let absolute = std::path::absolute(path).map_err(|error| cannot("find", path, error))?;
+    absolute.into_os_string().into_string().map_err(|path| Error::NotUtf8(path.into()))
 }
 
 /// Whether nothing is at this path but an empty folder, or the remains of an interrupted `init`.
-pub fn is_vacant(path: &Path) -> Result<bool, String> {
+pub fn is_vacant(path: &Path) -> Result<bool, Error> {
     let is_unfinished = |entry: fs::DirEntry| entry.file_name().to_string_lossy().starts_with(UNFINISHED);
     match fs::read_dir(path) {
         Ok(mut entries) => Ok(entries.all(|entry| entry.is_ok_and(is_unfinished))),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::NotADirectory => Ok(false),
-        Err(error) => Err(cannot("read", path, &error)),
+        Err(error) => Err(cannot("read", path, error)),
     }
 }
 
 /// Creates folders below `root`, in their order and only after all their files are on the disk. It replaces no folder that has files.
-pub fn create_folders(root: &Path, folders: &[Folder]) -> Result<(), String> {
+pub fn create_folders(root: &Path, folders: &[Folder]) -> Result<(), Error> {
     let staging = unfinished(root);
     let _ = fs::remove_dir_all(&staging);
-    let created = stage(root, &staging, folders).map_err(|error| cannot("write into", root, &error)).and_then(|()| {
+    let created = stage(root, &staging, folders).map_err(|error| cannot("write into", root, error)).and_then(|()| {
         for (name, _) in folders {
             let path = root.join(name);
-            fs::rename(staging.join(name), &path).map_err(|error| cannot("create", &path, &error))?;
+            fs::rename(staging.join(name), &path).map_err(|error| cannot("create", &path, error))?;
         }
-        File::open(root).and_then(|root| root.sync_all()).map_err(|error| cannot("write into", root, &error))
+        File::open(root).and_then(|root| root.sync_all()).map_err(|error| cannot("write into", root, error))
     });
     let _ = fs::remove_dir_all(&staging);
     created
@@ -133,9 +133,8 @@ fn stage(root: &Path, staging: &Path, folders: &[Folder]) -> io::Result<()> {
 }
 
 /// Checks that files in a folder can be replaced.
-pub fn check_writable(folder: &Path) -> Result<(), String> {
-    rustix::fs::access(folder, rustix::fs::Access::WRITE_OK)
-        .map_err(|error| cannot("write into", folder, &error.into()))
+pub fn check_writable(folder: &Path) -> Result<(), Error> {
+    rustix::fs::access(folder, rustix::fs::Access::WRITE_OK).map_err(|error| cannot("write into", folder, error.into()))
 }
 
 /// Waits until no other command updates the folder. The lock ends when the result is dropped. A file system without locks gives none.

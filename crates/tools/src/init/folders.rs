@@ -8,6 +8,7 @@
 //!
 //! The operator may edit these files, so an update replaces single lines.
 
+use super::Error;
 use super::certificates::{self, Authority, Key};
 use super::files::{self, Entry, Folder};
 use super::zones::Zones;
@@ -68,9 +69,9 @@ pub fn hash(password: &str) -> String {
     hex(&Sha256::digest(password))
 }
 
-fn new_secret() -> Result<String, String> {
+fn new_secret() -> Result<String, Error> {
     let mut bytes = [0; 32];
-    getrandom::fill(&mut bytes).map_err(|error| format!("the system gives no random bytes: {error}"))?;
+    getrandom::fill(&mut bytes).map_err(Error::NoRandomBytes)?;
     Ok(hex(&bytes))
 }
 
@@ -102,8 +103,8 @@ pub(super) struct Kit {
 
 impl Kit {
     /// Reads the secrets of an existing group.
-    pub fn read(admin: &AdminFolder) -> Result<Self, String> {
-        let secret = |name: &str| admin.secret(name).map_err(|error| error.to_string());
+    pub fn read(admin: &AdminFolder) -> Result<Self, Error> {
+        let secret = |name: &str| admin.secret(name);
         Ok(Self {
             group: admin.file().clone(),
             authority: admin.file().has_tls.then(|| read_authority(admin)).transpose()?,
@@ -117,7 +118,7 @@ impl Kit {
     }
 
     /// The files of a machine's folder. If the folder has a key already, the certificate is for that key.
-    fn files_of(&self, machine: &Machine, days: u32) -> Result<Vec<Entry>, String> {
+    fn files_of(&self, machine: &Machine, days: u32) -> Result<Vec<Entry>, Error> {
         let mut entries = vec![
             Entry::public(SERVER_FILE, self.server_file(machine)?),
             secret_file(SERVER_PASSWORD, &self.server_password),
@@ -127,9 +128,7 @@ impl Kit {
         let Some(authority) = &self.authority else { return Ok(entries) };
         let path = self.root.join(name_of(machine)).join(KEY);
         let key = match files::read(&path)? {
-            Some(pem) => Key::from_pem(&pem).ok_or_else(|| {
-                format!("{} is no private key in PEM format. Delete it to get a new one", path.display())
-            })?,
+            Some(pem) => Key::from_pem(&pem).ok_or(Error::BadKey(path))?,
             None => Key::generate()?,
         };
         let address = self.group.address.as_deref().and_then(|address| address.parse::<Machine>().ok());
@@ -158,7 +157,7 @@ impl Kit {
         options
     }
 
-    fn server_file(&self, machine: &Machine) -> Result<String, String> {
+    fn server_file(&self, machine: &Machine) -> Result<String, Error> {
         let (group, folder) = (&self.group, name_of(machine));
         let is_local = machines::is_loopback(machine);
         let shares_host =
@@ -186,7 +185,7 @@ impl Kit {
 
     /// Writes the folders of these machines. An existing folder gets only the files that it lacks, and new certificates if its own has
     /// fewer than `days_left_min` days left. Returns the machines that have got a new key.
-    pub fn write(&self, machines: &[Machine], days: u32, days_left_min: u32) -> Result<Vec<Machine>, String> {
+    pub fn write(&self, machines: &[Machine], days: u32, days_left_min: u32) -> Result<Vec<Machine>, Error> {
         let (mut new_folders, mut updates, mut rekeyed) = (Vec::new(), Vec::new(), Vec::new());
         for machine in machines {
             let (entries, folder) = (self.files_of(machine, days)?, self.root.join(name_of(machine)));
@@ -212,16 +211,14 @@ impl Kit {
     }
 }
 
-fn read_authority(admin: &AdminFolder) -> Result<Authority, String> {
-    let certificate = admin.read(AUTHORITY).map_err(|error| error.to_string())?;
-    let key = admin
-        .read(AUTHORITY_KEY)
-        .map_err(|error| format!("{error}. Only that key can sign a machine's certificate"))?;
-    Authority::from_pem(&certificate, &key).map_err(|why| format!("in {}, {why}", admin.path().display()))
+fn read_authority(admin: &AdminFolder) -> Result<Authority, Error> {
+    let certificate = admin.read(AUTHORITY)?;
+    let key = admin.read(AUTHORITY_KEY).map_err(Error::NoAuthorityKey)?;
+    Authority::from_pem(&certificate, &key).map_err(|why| Error::BadAuthority(admin.path().to_owned(), why))
 }
 
 /// All folders of a new group, with new secrets. The admin folder is the last.
-pub(super) fn of_new_group(group: &GroupFile, zones: Zones, root: &Path, days: u32) -> Result<Vec<Folder>, String> {
+pub(super) fn of_new_group(group: &GroupFile, zones: Zones, root: &Path, days: u32) -> Result<Vec<Folder>, Error> {
     let kit = Kit {
         group: group.clone(),
         authority: group.has_tls.then(|| Authority::generate(&group.name, days)).transpose()?,
@@ -293,8 +290,8 @@ fn app_address(group: &GroupFile) -> Address {
     Address { host: balancer.host().to_owned(), port: if has_port { balancer.port() } else { first.app_port() } }
 }
 
-fn write_app_url(admin: &AdminFolder, group: &GroupFile) -> Result<(), String> {
-    let password = admin.login(Role::App).map_err(|error| error.to_string())?.password;
+fn write_app_url(admin: &AdminFolder, group: &GroupFile) -> Result<(), Error> {
+    let password = admin.login(Role::App)?.password;
     let escape =
         |byte: u8| if byte.is_ascii_alphanumeric() { char::from(byte).to_string() } else { format!("%{byte:02X}") };
     let (password, scheme): (String, _) =
@@ -304,7 +301,7 @@ fn write_app_url(admin: &AdminFolder, group: &GroupFile) -> Result<(), String> {
 }
 
 /// Replaces the lines of a file for which `change` gives a new text. Returns whether there is such a line. A missing file stays missing.
-fn change_lines(folder: &Path, name: &str, change: impl Fn(Line) -> Option<String>) -> Result<bool, String> {
+fn change_lines(folder: &Path, name: &str, change: impl Fn(Line) -> Option<String>) -> Result<bool, Error> {
     let Some(bytes) = files::read(&folder.join(name))? else { return Ok(false) };
     let text = Text::new(&bytes);
     let changed =
@@ -316,11 +313,11 @@ fn change_lines(folder: &Path, name: &str, change: impl Fn(Line) -> Option<Strin
 }
 
 /// Replaces or adds the line with this keyword in a file that exists.
-fn set_line(folder: &Path, name: &str, keyword: &str, value: &str) -> Result<(), String> {
+fn set_line(folder: &Path, name: &str, keyword: &str, value: &str) -> Result<(), Error> {
     let new = format!("{keyword} {}", as_word(value));
     if !change_lines(folder, name, |line| (line.keyword(0) == keyword.as_bytes()).then(|| new.clone()))? {
         let path = folder.join(name);
-        let bytes = files::read(&path)?.ok_or_else(|| format!("{} does not exist", path.display()))?;
+        let bytes = files::read(&path)?.ok_or(Error::Missing(path))?;
         let text = Text::new(&bytes);
         let longer = text.with_lines(text.lines().map(|line| line.bytes).chain([new.as_bytes()]));
         Entry::public(name, longer).write_into(folder)?;
@@ -329,19 +326,19 @@ fn set_line(folder: &Path, name: &str, keyword: &str, value: &str) -> Result<(),
 }
 
 /// Checks, before a group is changed, that its admin folder can record the change.
-pub fn check_writable(admin: &AdminFolder) -> Result<(), String> {
+pub fn check_writable(admin: &AdminFolder) -> Result<(), Error> {
     files::check_writable(admin.path())
 }
 
 /// Records that the group with this ID has its users, and writes the application's URL.
-pub fn record_founding(admin: &AdminFolder, id: &str) -> Result<(), String> {
+pub fn record_founding(admin: &AdminFolder, id: &str) -> Result<(), Error> {
     let _lock = files::lock(admin.path());
     write_app_url(admin, admin.file())?;
     set_line(admin.path(), GROUP_FILE, "founded", id)
 }
 
 /// Records a new load balancer.
-pub(super) fn record_address(admin: &AdminFolder, group: &GroupFile, address: &str) -> Result<(), String> {
+pub(super) fn record_address(admin: &AdminFolder, group: &GroupFile, address: &str) -> Result<(), Error> {
     if admin.path().join(APP_URL).exists() {
         write_app_url(admin, group)?;
     }
@@ -356,7 +353,7 @@ pub fn prepare(
     new: &[Machine],
     zones: &Zones,
     site: &Site,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let _lock = files::lock(admin.path());
     let mut kit = Kit { zones: zones.clone(), site: Some(site.clone()), ..Kit::read(admin)? };
     kit.group.machines = others.iter().chain(new).cloned().collect();
@@ -375,7 +372,7 @@ pub fn prepare(
     Ok(())
 }
 
-fn set_group_line(folder: &Path, name: &str, group: &GroupFile) -> Result<(), String> {
+fn set_group_line(folder: &Path, name: &str, group: &GroupFile) -> Result<(), Error> {
     change_lines(folder, name, |line| (line.keyword(0) == b"group").then(|| group.group_line())).map(drop)
 }
 
@@ -385,10 +382,10 @@ pub fn record_machines(
     admin: &AdminFolder,
     standbys: &[Machine],
     change: impl FnOnce(&mut Vec<Machine>),
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, Error> {
     let _lock = files::lock(admin.path());
     // Another command may have changed the list while this one waited.
-    let admin = &AdminFolder::open(admin.path()).map_err(|error| error.to_string())?;
+    let admin = &AdminFolder::open(admin.path())?;
     let (mut group, root) = (admin.file().clone(), root_of(admin));
     change(&mut group.machines);
     if group.machines == admin.file().machines || group.machines.is_empty() {

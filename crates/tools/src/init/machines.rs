@@ -1,9 +1,8 @@
 //! Checks the hosts that the operator has typed, before anything is written.
 
+use super::Error;
 use super::folders::{self, ADMIN, ARCHIVER};
-use crate::wording::list;
 use base::machine::{MACHINES_MAX, Machine};
-use base::text::as_line;
 use client::admin_folder::address_of;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::sync::mpsc;
@@ -12,13 +11,18 @@ use std::time::{Duration, Instant};
 /// How long all names together may take to resolve.
 const LOOKUP_TIME: Duration = Duration::from_secs(3);
 
+/// Reads one host.
+pub fn parse_one(host: &str) -> Result<Machine, Error> {
+    host.parse::<Machine>().map_err(|error| Error::BadHost { host: host.to_owned(), why: error.to_string() })
+}
+
 /// Reads hosts, none of which may be named twice.
-pub fn parse(hosts: &[String]) -> Result<Vec<Machine>, String> {
+pub fn parse(hosts: &[String]) -> Result<Vec<Machine>, Error> {
     let mut machines = Vec::new();
     for host in hosts {
-        let machine: Machine = host.parse().map_err(|error| format!("'{}' is no machine: {error}", as_line(host)))?;
+        let machine = parse_one(host)?;
         if machines.contains(&machine) {
-            return Err(format!("{machine} is named twice. Each machine needs its own host, or its own port"));
+            return Err(Error::NamedTwice(machine));
         }
         machines.push(machine);
     }
@@ -36,54 +40,36 @@ pub fn bound_host(machine: &Machine) -> &str {
 }
 
 /// Checks that a new group has an odd number of machines, and at least three.
-pub fn check_count(name: &str, machines: &[Machine]) -> Result<(), String> {
-    let (count, all) = (machines.len(), list(machines));
-    if count < 3 {
-        Err(format!(
-            "a group needs at least three machines, so that two are a majority when one fails, but {name} has only {all}. \
-             The first word is the group's name: rekindle init NAME HOST HOST HOST"
-        ))
-    } else if count.is_multiple_of(2) {
-        Err(format!(
-            "{all} are {count} machines, and an even number survives no more failures than {} do. \
-             Name three or five. To have a spare, add it later with rekindle group add",
-            count - 1
-        ))
+pub fn check_count(name: &str, machines: &[Machine]) -> Result<(), Error> {
+    if machines.len() < 3 {
+        Err(Error::TooFewMachines { name: name.to_owned(), machines: machines.to_vec() })
+    } else if machines.len().is_multiple_of(2) {
+        Err(Error::EvenCount(machines.to_vec()))
     } else {
         Ok(())
     }
 }
 
 /// Checks that these machines can be in one group.
-pub fn check_together(machines: &[Machine]) -> Result<(), String> {
+pub fn check_together(machines: &[Machine]) -> Result<(), Error> {
     if machines.len() > MACHINES_MAX {
-        return Err(format!("a group can have at most {MACHINES_MAX} machines"));
+        return Err(Error::TooManyMachines);
     }
     let (local, remote): (Vec<_>, Vec<_>) = machines.iter().partition(|machine| is_loopback(machine));
-    if let (Some(local), Some(remote)) = (local.first(), remote.first()) {
-        return Err(format!(
-            "{remote} could not reach {local}, which is a loopback address. Use such addresses for all machines or for none"
-        ));
+    if let (Some(&local), Some(&remote)) = (local.first(), remote.first()) {
+        return Err(Error::Loopback { local: local.clone(), remote: remote.clone() });
     }
     for (at, machine) in machines.iter().enumerate() {
         let folder = folders::name_of(machine);
         if [ADMIN, ARCHIVER].contains(&folder.as_str()) {
-            return Err(format!(
-                "the machine {machine} would share its folder with the group's own folder {folder}. Use its full name or its address"
-            ));
+            return Err(Error::ReservedFolder(machine.clone()));
         }
         for other in &machines[..at] {
             if bound_host(machine) == bound_host(other) && ports_overlap(machine, other) {
-                return Err(format!(
-                    "{other} and {machine} are on one host and need the same port: each machine also uses the two ports after its own. \
-                     Leave three between them, as in {0}:7000 {0}:7003",
-                    address_of(machine).bracketed().rsplit_once(':').map_or("", |(host, _)| host)
-                ));
+                return Err(Error::SamePort(other.clone(), machine.clone()));
             }
             if folders::name_of(other) == folder {
-                return Err(format!(
-                    "{other} and {machine} would share the folder {folder}. Use another name for one of them"
-                ));
+                return Err(Error::SameFolder(other.clone(), machine.clone()));
             }
         }
     }

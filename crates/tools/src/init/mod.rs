@@ -9,9 +9,11 @@
 //! | `balancer.rs` | the configuration of HAProxy |
 //! | `files.rs` | writing files so that an interruption leaves no partial one |
 //! | `renew.rs` | `--renew` |
+//! | `error.rs` | the refusals |
 
 mod balancer;
 mod certificates;
+mod error;
 mod files;
 pub(crate) mod folders;
 pub(crate) mod machines;
@@ -25,6 +27,7 @@ use base::machine::files::AUTHORITY;
 use base::text::as_line;
 use client::admin_folder::{GroupFile, VARIABLE};
 use client::tool;
+pub(crate) use error::Error;
 use folders::{ADMIN, ARCHIVER, SERVER_FILE};
 use std::path::Path;
 use std::process::ExitCode;
@@ -79,17 +82,19 @@ pub struct Options {
 /// Runs the command with these arguments.
 pub fn main(args: &[String]) -> ExitCode {
     tool::run(args, 1, |options: &Options| {
-        let address = options.address.as_deref().map(checked_address).transpose()?;
         if options.renew {
-            renew::run(options.name.as_deref(), address, options.days)
+            let address = options.address.as_deref().map(checked_address).transpose()?;
+            renew::run(options.name.as_deref(), address, options.days)?;
         } else {
-            create(options, address)
-        }?;
-        Ok::<_, String>(0)
+            create(options)?;
+        }
+        Ok::<_, Error>(0)
     })
 }
 
-fn create(options: &Options, address: Option<String>) -> Result<(), String> {
+/// The group that the options describe, with the zones of its machines. It neither reads nor writes a file.
+fn describe(options: &Options) -> Result<(GroupFile, Zones), Error> {
+    let address = options.address.as_deref().map(checked_address).transpose()?;
     let name = checked_name(options.name.as_deref().unwrap_or_default())?;
     let machines = machines::parse(&options.hosts)?;
     machines::check_count(&name, &machines)?;
@@ -103,11 +108,17 @@ fn create(options: &Options, address: Option<String>) -> Result<(), String> {
         data_dir: options.data_dir.as_deref().map(|dir| checked_path("--data-dir", dir, is_local)).transpose()?,
         ..GroupFile::new(name, machines)
     };
+    Ok((group, zones))
+}
+
+fn create(options: &Options) -> Result<(), Error> {
+    let (group, zones) = describe(options)?;
     let root = Path::new(&group.name);
     if !files::is_vacant(root)? {
-        return Err(occupied(&group.name));
+        return Err(if root.join(ADMIN).exists() { Error::HasGroup(group.name) } else { Error::Occupied(group.name) });
     }
     machines::warnings(&group.machines, &group.machines).iter().chain(&zones.warning()).for_each(warn);
+    let is_local = group.machines.iter().all(machines::is_loopback);
     if let Some(dir) = group.data_dir.as_ref().filter(|dir| is_local && !Path::new(dir).is_dir()) {
         warn(format_args!(
             "create {} before you start the servers. Each makes only its own folder in it",
@@ -119,59 +130,41 @@ fn create(options: &Options, address: Option<String>) -> Result<(), String> {
     Ok(())
 }
 
-fn occupied(name: &str) -> String {
-    if Path::new(name).join(ADMIN).exists() {
-        format!(
-            "the folder {name} has a group already, and init never overwrites its secrets. Nothing was written.\n\
-             For new certificates: rekindle init {name} --renew\n\
-             For another machine:  {VARIABLE}={name}/{ADMIN} rekindle group add HOST\n\
-             To begin again, move the folder away."
-        )
-    } else {
-        format!("{name} exists and is not an empty folder. Run init somewhere else, or choose another name")
-    }
-}
-
-fn checked_name(name: &str) -> Result<String, String> {
-    let wrong = |why: &dyn std::fmt::Display| {
-        format!("'{}' cannot be the group's name: {why}. Write: rekindle init NAME HOST HOST HOST", as_line(name))
-    };
-    GroupName::parse(name.as_bytes()).map_err(|error| wrong(&error))?;
+fn checked_name(name: &str) -> Result<String, Error> {
+    let wrong = |why: String| Error::BadName { name: name.to_owned(), why };
+    GroupName::parse(name.as_bytes()).map_err(|error| wrong(error.to_string()))?;
     if !name.starts_with(|c: char| c.is_ascii_alphanumeric()) {
-        return Err(wrong(&"a name begins with a letter or a digit"));
+        return Err(wrong("a name begins with a letter or a digit".into()));
     }
     if name.parse::<std::net::IpAddr>().is_ok() {
-        return Err(wrong(&"it is an address"));
+        return Err(wrong("it is an address".into()));
     }
     Ok(name.to_owned())
 }
 
-fn checked_address(address: &str) -> Result<String, String> {
+fn checked_address(address: &str) -> Result<String, Error> {
     match address.parse::<Machine>() {
         Ok(_) => Ok(address.to_ascii_lowercase()),
-        Err(_) => Err(format!(
-            "--address takes one NAME or NAME:PORT, such as db.example.com, and not '{}'",
-            as_line(address)
-        )),
+        Err(_) => Err(Error::BadAddress(address.to_owned())),
     }
 }
 
-fn checked_archive(dest: &str, is_local: bool) -> Result<String, String> {
+fn checked_archive(dest: &str, is_local: bool) -> Result<String, Error> {
     match dest.split_once("://") {
         Some(("s3", bucket)) if !bucket.is_empty() && !bucket.starts_with('/') => Ok(dest.to_owned()),
-        Some(_) => Err(format!("--archive takes a folder or s3://BUCKET/PREFIX, and not '{}'", as_line(dest))),
+        Some(_) => Err(Error::BadArchive(dest.to_owned())),
         None => checked_path("--archive", dest, is_local),
     }
 }
 
 /// An absolute path. A relative one has a meaning only if the group runs on this machine.
-fn checked_path(option: &str, path: &str, is_local: bool) -> Result<String, String> {
+fn checked_path(option: &'static str, path: &str, is_local: bool) -> Result<String, Error> {
     if Path::new(path).is_absolute() {
         Ok(path.to_owned())
     } else if is_local && !path.is_empty() {
         files::absolute(Path::new(path))
     } else {
-        Err(format!("{option} needs an absolute path, and not '{}': other machines will use it", as_line(path)))
+        Err(Error::RelativePath { option, path: path.to_owned() })
     }
 }
 
@@ -228,4 +221,40 @@ pub(crate) fn how_to_start(root: &Path, machines: &[Machine]) -> String {
          Start each server under a supervisor that always restarts it:\n     rekindle server /etc/rekindle/{SERVER_FILE}",
         lines.collect::<String>()
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser;
+
+    #[test]
+    fn the_options_give_a_group_or_the_first_refusal() {
+        for (words, expected) in [
+            ("shop a b c", "group shop a b c\ntls yes\n"),
+            ("shop a b c d e --no-tls --address LB:7000", "group shop a b c d e\ntls no\naddress lb:7000\n"),
+            (
+                "shop a a:6382 b --archive s3://x/y --data-dir /d",
+                "group shop a a:6382 b\ntls yes\narchive s3://x/y\ndata-dir /d\n",
+            ),
+            ("_shop a b c", "BadName"),
+            ("shop a b c,d", "BadHost"),
+            ("shop a b A:6379", "NamedTwice"),
+            ("shop a b", "TooFewMachines"),
+            ("shop a b c d", "EvenCount"),
+            ("shop a b localhost", "Loopback"),
+            ("shop a b archiver", "ReservedFolder"),
+            ("shop a b a:6381", "SamePort"),
+            ("shop a b:7000 b-7000", "SameFolder"),
+            ("shop a b c --zones x,y", "ZoneCount"),
+            ("shop a b c --zones x,y,", "BadZone"),
+            ("shop a b c --address a/b", "BadAddress"),
+            ("shop a b c --archive s3:///y", "BadArchive"),
+            ("shop a b c --archive backups", "RelativePath"),
+        ] {
+            let options = Options::parse_from(["init"].into_iter().chain(words.split(' ')));
+            let outcome = describe(&options).map_or_else(|error| format!("{error:?}"), |(group, _)| group.to_string());
+            assert!(outcome.starts_with(expected), "{words}: {outcome}");
+        }
+    }
 }

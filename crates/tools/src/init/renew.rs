@@ -1,30 +1,25 @@
 //! `rekindle init --renew`: new certificates for the machines' existing keys, so that one file changes on each machine.
 
+use super::Error;
 use super::certificates;
 use super::files::{self, Entry};
 use super::folders::{self, ADMIN, APP_URL, ARCHIVER, Kit};
 use crate::wording::{count, list, say};
 use base::machine::files::{AUTHORITY, CERTIFICATE, KEY};
 use client::AdminFolder;
-use client::admin_folder::VARIABLE;
 use std::path::Path;
 
 /// The admin folder of the named group: the one below the present folder, or else the one in `REKINDLE_GROUP`.
-fn find(name: Option<&str>) -> Result<AdminFolder, String> {
+fn find(name: Option<&str>) -> Result<AdminFolder, Error> {
     let here = name.map(|name| Path::new(name).join(ADMIN));
     if let Some(path) = here.as_ref().filter(|path| path.exists()) {
-        return AdminFolder::open(path).map_err(|error| error.to_string());
+        return Ok(AdminFolder::open(path)?);
     }
-    match (AdminFolder::from_env().map_err(|error| error.to_string())?, here) {
-        (Some(admin), _) if name.is_none_or(|name| name == admin.name()) => Ok(admin),
-        (_, Some(path)) => {
-            Err(format!("there is no folder {}. Run this where you ran init, or set {VARIABLE}", path.display()))
-        }
-        (_, None) => Err(format!("name the group, as in rekindle init shop --renew, or set {VARIABLE}")),
-    }
+    let admin = AdminFolder::from_env()?.filter(|admin| name.is_none_or(|name| name == admin.name()));
+    admin.ok_or(Error::NoGroup(here))
 }
 
-pub fn run(name: Option<&str>, address: Option<String>, days: u32) -> Result<(), String> {
+pub fn run(name: Option<&str>, address: Option<String>, days: u32) -> Result<(), Error> {
     let admin = find(name)?;
     let _lock = files::lock(admin.path());
     folders::check_writable(&admin)?;
@@ -58,7 +53,7 @@ pub fn run(name: Option<&str>, address: Option<String>, days: u32) -> Result<(),
             ));
         }
     } else if address.is_none() {
-        return Err(format!("{} was made with --no-tls, so it has no certificates to renew", admin.name()));
+        return Err(Error::NothingToRenew(admin.name().to_owned()));
     }
     if let Some(address) = &address {
         folders::record_address(&admin, &kit.group, address)?;

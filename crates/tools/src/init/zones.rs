@@ -1,8 +1,8 @@
 //! The option `--zones` of `rekindle init` and `rekindle group add`.
 
-use crate::wording::{count, list};
+use super::Error;
+use crate::wording::list;
 use base::machine::Machine;
-use base::text::as_line;
 
 /// The zone of each machine that the operator has named. It is empty without `--zones`.
 #[derive(Clone, Debug, Default)]
@@ -10,20 +10,12 @@ pub struct Zones(Vec<(Machine, String)>);
 
 impl Zones {
     /// Pairs the machines with the zones, in their order.
-    pub fn of(machines: &[Machine], names: &[String]) -> Result<Self, String> {
+    pub fn of(machines: &[Machine], names: &[String]) -> Result<Self, Error> {
         if !names.is_empty() && names.len() != machines.len() {
-            return Err(format!(
-                "--zones names {} for {}. Name one zone for each host, in the same order and with commas between them",
-                count(names.len(), "zone"),
-                count(machines.len(), "host")
-            ));
+            return Err(Error::ZoneCount { zones: names.len(), hosts: machines.len() });
         }
         if let Some(name) = names.iter().find(|name| name.is_empty() || !base::zone::is_plain(name)) {
-            return Err(format!(
-                "'{}' cannot be a zone: a zone has 1 to {} characters, which are letters, digits or - . _ : /",
-                as_line(name),
-                base::zone::BYTES_MAX
-            ));
+            return Err(Error::BadZone(name.clone()));
         }
         Ok(Self(machines.iter().cloned().zip(names.iter().cloned()).collect()))
     }

@@ -72,7 +72,7 @@ impl Profile {
 
     /// The memory that counts against `maxmemory`.
     fn used_bytes(&self) -> u64 {
-        self.report.memory_bytes().saturating_sub(self.report.count("mem_not_counted_for_evict"))
+        self.report.server.memory.counted_bytes
     }
 
     fn saves(&self) -> bool {

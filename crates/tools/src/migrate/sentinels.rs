@@ -145,7 +145,8 @@ impl Group {
     pub fn find(from: &mut Node, to: &mut Node, discovery: &Discovery) -> Result<Option<Self>, String> {
         let (topology, target) = (search(from, discovery)?, to.report()?);
         let pair = [from.report()?.info.get("run_id").to_owned(), target.info.get("run_id").to_owned()];
-        let is_known = topology.iter().flat_map(|topology| &topology.nodes).any(|node| node.field("run_id") == pair[1]);
+        let is_known =
+            topology.iter().flat_map(|topology| &topology.nodes).any(|node| node.info().get("run_id") == pair[1]);
         let is_apart = target.info.is_primary() && target.count("connected_slaves") == 0;
         if !is_known && (is_apart || topology.is_none()) && subscribers(to)? > 0 {
             return Err(format!(
@@ -217,8 +218,8 @@ impl Group {
         for (at, found) in topology.nodes.iter().enumerate() {
             let mut listed = watches.iter().flat_map(|watch| &watch.replicas);
             let is_listed = listed.any(|peer| topology.find(&peer.address) == Some(at));
-            let is_hidden = found.field("replica_announced") == "0";
-            let run_id = found.field("run_id").to_owned();
+            let is_hidden = found.info().get("replica_announced") == "0";
+            let run_id = found.info().get("run_id").to_owned();
             if found.report.is_err() || self.pair.contains(&run_id) {
                 continue;
             }
@@ -226,12 +227,12 @@ impl Group {
                 &found.asked_at,
                 from.endpoint().login.clone().filter(|_| found.standing >= Standing::Member),
             );
-            if is_hidden && self.is_rival(found.field("slave_priority").parse().unwrap_or(0)) {
+            if is_hidden && self.is_rival(found.info().get("slave_priority").parse().unwrap_or(0)) {
                 self.obstacles.push(format!(
                     "The sentinels might promote {node}, and do not show it (replica-announced no). Give it replica-priority 0."
                 ));
             } else if is_listed
-                || found.link.is_some_and(|link| self.pair[0] == topology.nodes[link.primary].field("run_id"))
+                || found.link.is_some_and(|link| self.pair[0] == topology.nodes[link.primary].info().get("run_id"))
             {
                 self.others.push(Other { node, run_id, priority: None });
             }

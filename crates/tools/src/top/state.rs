@@ -81,9 +81,9 @@ impl State {
     fn sample(&mut self) {
         self.samples.retain(|address, _| self.topology.find(address).is_some());
         for node in self.topology.nodes.iter().filter(|node| node.is_server()) {
-            let (samples, report) = (self.samples.entry(node.address.clone()).or_default(), node.report.as_ref());
-            push(&mut samples.ops, report.map_or(0, |report| report.ops_per_s()));
-            push(&mut samples.memory_bytes, report.map_or(0, |report| report.memory_bytes()));
+            let (samples, server) = (self.samples.entry(node.address.clone()).or_default(), node.server());
+            push(&mut samples.ops, server.map_or(0, |server| server.ops_per_s));
+            push(&mut samples.memory_bytes, server.map_or(0, |server| server.memory.used_bytes));
             push(&mut samples.lag_ms, node.link.and_then(|link| link.lag_ms).unwrap_or(0));
             push(&mut samples.lag_bytes, node.link.and_then(|link| link.lag_bytes).unwrap_or(0));
         }

@@ -8,6 +8,7 @@ use crate::findings;
 use crate::table::{Row, Table};
 use base::text::as_line;
 use client::health::{Level, Severity};
+use client::server::{FullSync, QuorumState};
 use client::tool::size;
 use client::topology::{LinkState, Node, Role};
 use ratatui::buffer::Buffer;
@@ -124,8 +125,8 @@ fn table(state: &State) -> Table<'_> {
             false => Some((&samples.lag_bytes, size(link.lag_bytes?))),
         });
         let row = Row { address: indent + &as_line(&node.address.bracketed()), word, color, lag, ..Row::default() };
-        let Ok(report) = &node.report else { return row };
-        let (keys, memory) = (report.keys().to_string(), size(report.memory_bytes()));
+        let Some(server) = node.server() else { return row };
+        let (keys, memory) = (server.keys.to_string(), size(server.memory.used_bytes));
         Row { ops: Some(&samples.ops), keys, memory, memory_samples: Some(&samples.memory_bytes), ..row }
     };
     let rows: Vec<Row> = state.topology.trees().concat().into_iter().map(row).collect();
@@ -173,17 +174,13 @@ fn notes(state: &State) -> Vec<(String, Color)> {
         if !node.is_server() {
             let is_well = report.watch.as_ref().is_some_and(|watch| !watch.primary.is_down);
             notes.push((format!("sentinel {address} {}", state.condition(at)), color(is_well)));
-        } else if node.is_voter {
-            let (now, epoch) = (node.field("quorum_state"), report.count("quorum_epoch"));
-            notes.push((
-                format!("voter {address}: {now}, epoch {epoch}"),
-                color(matches!(now, "leading" | "following")),
-            ));
+        } else if let Some(quorum) = node.quorum().filter(|quorum| quorum.is_voter) {
+            let is_well = matches!(quorum.state, QuorumState::Leading | QuorumState::Following);
+            notes.push((format!("voter {address}: {}, epoch {}", quorum.state.name(), quorum.epoch), color(is_well)));
         }
-        if let reason @ [_, ..] = node.field("master_sync_last_reason").as_bytes() {
-            let (bytes, ms) =
-                (size(report.count("master_sync_last_bytes")), report.count("master_sync_last_duration_ms"));
-            let why = match reason {
+        if let Some(FullSync { reason, bytes, took_ms: ms }) = &report.server.replication.last_full_sync {
+            let bytes = size(*bytes);
+            let why = match reason.as_bytes() {
                 b"nodata" => "it had nothing to resume from".to_owned(),
                 b"refused" => "a partial resync was refused".to_owned(),
                 other => format!("reason {}", other.escape_ascii()),

@@ -192,8 +192,9 @@ impl Source {
     /// Tells Rekindle's replicas of the archiver, so that one that is promoted can report its absence. `last` is the time and the number
     /// of replicas of the last greeting.
     fn greet_replicas(&self, last: &mut Option<(Instant, usize)>) {
-        let is_due =
-            |node: &&Node| node.field("master_link_status") == "up" && !node.field("connected_archivers").is_empty();
+        let is_due = |node: &&Node| {
+            node.info().get("master_link_status") == "up" && !node.info().get("connected_archivers").is_empty()
+        };
         let has_primary = |node: &&Node| node.link.is_some_and(|link| self.topology.nodes[link.primary].report.is_ok());
         let replicas: Vec<&Node> = self.topology.nodes.iter().filter(is_due).filter(has_primary).collect();
         if last.is_none_or(|(at, count)| at.elapsed() >= GREETING_PERIOD || count < replicas.len()) {
@@ -243,8 +244,12 @@ impl Source {
     /// Redis, Valkey and earlier releases count an archiver as a replica, so there it follows a replica if one is in step.
     fn servers(&self, primary: &Node, present: Option<&Servers>) -> Servers {
         let is_in_step = |node: &&Node| node.info().history().is_fed_by(primary.info().history());
-        let replicas =
-            self.topology.nodes.iter().filter(is_in_step).filter(|_| primary.field("connected_archivers").is_empty());
+        let replicas = self
+            .topology
+            .nodes
+            .iter()
+            .filter(is_in_step)
+            .filter(|_| primary.info().get("connected_archivers").is_empty());
         let feeder = replicas.max_by_key(|node| present.is_some_and(|present| present.feeder.address == node.asked_at));
         Servers {
             primary: self.server(primary),

@@ -38,11 +38,11 @@ fn settings(facts: &Facts, servers: &[Server], names: &[&str], drifting: &[usize
         };
         if let Some((nodes, words)) = disagreement(&facts.topology, servers.iter().filter_map(value).collect()) {
             let can_share = options::find(name.as_bytes()).is_some_and(|option| option.is(Mark::Shared))
-                && servers.iter().all(|server| !server.field("replicate_config").is_empty())
+                && servers.iter().all(|server| server.own.sharing.replicates_options().is_some())
                 && !servers.iter().any(|server| is_listed(*server, "replicate-config-local", name));
             let cure = if !can_share {
                 format!("Give these servers the same {name}, in their files too, so that a failover changes nothing.")
-            } else if servers.iter().any(|server| server.field("replicate_config") != "1") {
+            } else if servers.iter().any(|server| server.own.sharing.replicates_options() != Some(true)) {
                 format!(
                     "Set replicate-config yes on these servers. Then CONFIG SET {name} on the primary reaches them all."
                 )
@@ -60,14 +60,16 @@ fn settings(facts: &Facts, servers: &[Server], names: &[&str], drifting: &[usize
 
 /// Whether the server's users are those of its primary's table, but for the local ones.
 fn follows_users(server: Server) -> bool {
-    server.field("replicate_acl") == "1" && server.field("shared_acl") == "1"
+    server.own.sharing.replicates_users() == Some(true) && server.own.sharing.has_users
 }
 
 /// Whether the digests say all about the users of these two. They do not between shards, which keep the users that they began with.
 fn is_judged_by_digests(one: Server, other: Server) -> bool {
-    let is_same = |field| one.field(field) == other.field(field);
-    let has_unapplied = [one, other].iter().any(|server| server.report.count("shared_unapplied") > 0);
-    is_same("master_replid") || !is_same("shared_cluster_digest") || has_unapplied
+    let (one, other) = (one.own, other.own);
+    let has_unapplied = one.sharing.unapplied > 0 || other.sharing.unapplied > 0;
+    one.replication.id == other.replication.id
+        || one.sharing.cluster_digest != other.sharing.cluster_digest
+        || has_unapplied
 }
 
 fn is_local(server: Server, name: &str) -> bool {
@@ -106,7 +108,7 @@ fn users(facts: &Facts, servers: &[Server], found: &mut Findings) {
                     format!("The users differ from those of {}: {}.", facts.address(model.at), words.join("; "));
                 let cure = if both_follow {
                     "A user stays within its shard until it is changed. Repeat its ACL SETUSER or ACL DELUSER, or run ACL LOAD, on one primary."
-                } else if known.iter().all(|(other, _)| !other.field("replicate_acl").is_empty()) {
+                } else if known.iter().all(|(other, _)| other.own.sharing.replicates_users().is_some()) {
                     "Set replicate-acl yes on every server, so that all get the primary's users."
                 } else {
                     "Users are not replicated. Give every server the same ACL file, and run ACL LOAD."

@@ -3,6 +3,7 @@
 use super::Severity::Warning;
 use super::{Findings, on_fullest_host};
 use crate::doctor::facts::{Facts, Server};
+use client::group::Picture;
 use client::health::{disagreement, needed_sentinels};
 use client::topology::{Role, Watch};
 
@@ -12,12 +13,8 @@ pub(super) fn examine(facts: &Facts, found: &mut Findings) {
         primary(facts, watch, found);
     }
     sentinels(facts, found);
-    for tree in facts.trees() {
-        let is_member = |server: &&Server| !["", "off"].contains(&server.field("quorum_state"));
-        let members: Vec<Server> = tree.iter().filter(is_member).copied().collect();
-        if !members.is_empty() {
-            quorum(facts, &members, found);
-        }
+    for group in Picture::all_in(&facts.topology) {
+        quorum(facts, &group, found);
     }
 }
 
@@ -38,7 +35,7 @@ fn majority(at: usize, watch: &Watch, found: &mut Findings) {
 
 fn primary(facts: &Facts, watch: &Watch, found: &mut Findings) {
     let Some(primary) = facts.topology.find(&watch.primary.address).and_then(|at| facts.server(at)) else { return };
-    let may_lead = |at: &usize| facts.topology.nodes[*at].field("slave_priority") != "0";
+    let may_lead = |at: &usize| facts.server(*at).is_none_or(|replica| replica.own.replication.priority != Some(0));
     if primary.node.role != Role::Replica && !facts.topology.replicas_of(primary.at).iter().any(may_lead) {
         let reason = "The primary has no replica that the sentinels may promote.";
         found.add(
@@ -86,11 +83,11 @@ fn sentinels(facts: &Facts, found: &mut Findings) {
     }
 }
 
-/// `members` are those of one tree that answer.
-fn quorum(facts: &Facts, members: &[Server], found: &mut Findings) {
+fn quorum(facts: &Facts, group: &Picture, found: &mut Findings) {
+    let Some((leader, _)) = group.leader() else { return };
+    let members: Vec<Server> = group.members().filter_map(|member| facts.server(member.at)).collect();
     let nodes: Vec<usize> = members.iter().map(|member| member.at).collect();
-    let Some(leader) = members.iter().find(|member| member.field("quorum_state") == "leading") else { return };
-    let listed = leader.report.count("quorum_voters");
+    let listed = leader.quorum.voter_count;
     let voters: Vec<usize> = nodes.iter().copied().filter(|at| facts.topology.nodes[*at].is_voter).collect();
     let together = on_fullest_host(facts, &voters);
     if together.len() > 1 && together.len() as u64 * 2 >= listed {
@@ -99,7 +96,8 @@ fn quorum(facts: &Facts, members: &[Server], found: &mut Findings) {
         found.add(Warning, "voters-on-one-host", &together, &reason, "Run each voter on a machine of its own.");
     }
     // The sentinels are unknown if the doctor was not allowed to listen for them.
-    let is_unwatched = facts.topology.with_role(Role::Sentinel).is_empty() && leader.report.refusals.is_empty();
+    let has_listened = leader.node.report.as_ref().is_ok_and(|report| report.refusals.is_empty());
+    let is_unwatched = has_listened && facts.topology.with_role(Role::Sentinel).is_empty();
     if is_unwatched
         && !facts.topology.is_cluster()
         && members.iter().all(|member| member.setting("quorum-failover-after") == Some("0"))

@@ -21,7 +21,7 @@ pub fn health(facts: &Facts) -> Health {
     // Earlier releases tell the wanted number of voters only as an option.
     for server in facts.servers() {
         if let (Some(wanted), Ok(report)) = (server.setting("quorum-voters"), &mut topology.nodes[server.at].report) {
-            report.info.insert("quorum_voters_wanted".into(), wanted.into());
+            report.amend("quorum_voters_wanted".into(), wanted.into());
         }
     }
     Health::with_drifts(&topology, &sharing::lasting_drifts(facts))

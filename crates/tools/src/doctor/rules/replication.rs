@@ -38,7 +38,7 @@ pub(super) fn examine(facts: &Facts, found: &mut Findings) {
 
 fn replica(facts: &Facts, server: Server, rate: u64, found: &mut Findings) {
     let at = &[server.at];
-    if server.field("slave_read_only") == "0" {
+    if server.own.replication.is_writable {
         let reason = "The replica accepts writes. They reach no other server, and the next full sync discards them.";
         found.add(Warning, "replica-writable", at, reason, "CONFIG SET replica-read-only yes, then CONFIG REWRITE.");
     }
@@ -53,17 +53,15 @@ fn replica(facts: &Facts, server: Server, rate: u64, found: &mut Findings) {
 
 /// The link of a replica that lags or syncs is in full use, so its rate is the most that the link and the replica can take.
 fn slow_links(server: Server, found: &mut Findings) {
-    let (info, written) = (&server.report.info, server.report.count("repl_write_bytes_per_sec"));
-    for (_, replica) in info.numbered("slave") {
-        let number = |name| info.part(replica, name).parse::<u64>().unwrap_or(0);
-        let is_behind = info.part(replica, "state") != "online" || number("lag_ms") >= LAG_S * 1000;
-        let carried = number("link_bytes_per_sec");
+    let written = server.own.replication.written_bytes_per_s;
+    for replica in &server.own.replication.replicas {
+        let is_behind = !replica.is_online || replica.lag_ms >= Some(LAG_S * 1000);
+        let carried = replica.link_bytes_per_s;
         if is_behind && (1..written).contains(&carried) {
             let reason = format!(
-                "The server writes {}/s, and its replica {}:{} takes only {}/s. At these rates the replica never catches up.",
+                "The server writes {}/s, and its replica {} takes only {}/s. At these rates the replica never catches up.",
                 size(written),
-                info.part(replica, "ip").escape_debug(),
-                number("port"),
+                replica.address,
                 size(carried)
             );
             found.add(
@@ -79,13 +77,13 @@ fn slow_links(server: Server, found: &mut Findings) {
 
 /// A replica's backlog counts as well, because it serves the other replicas after a failover.
 fn backlog(server: Server, rate: u64, found: &mut Findings) {
-    let is_member = !matches!(server.field("quorum_state"), "" | "off");
+    let is_member = server.own.quorum.is_some();
     let is_wanted =
         server.setting("repl-backlog-disk").is_some_and(|word| word == "yes" || word == "auto" && is_member);
-    let is_on_disk = is_wanted && server.field("aof_enabled") == "1";
+    let is_on_disk = is_wanted && server.own.disk.has_append_only_file;
     let on_disk = server.setting("repl-backlog-disk-size").filter(|_| is_on_disk).and_then(|bytes| bytes.parse().ok());
     let (bytes, needed) =
-        (server.report.count("repl_backlog_size").max(on_disk.unwrap_or(0)), rate.saturating_mul(OUTAGE_S));
+        (server.own.replication.backlog_bytes.max(on_disk.unwrap_or(0)), rate.saturating_mul(OUTAGE_S));
     if bytes > 0 && bytes < needed {
         let reason = format!(
             "At {}/s the backlog of {} holds {:.1} s of writes. A replica that is away for longer needs a full sync.",

@@ -4,6 +4,7 @@ use super::Findings;
 use super::Severity::{Critical, Note, Warning};
 use crate::doctor::facts::{Facts, Server};
 use client::Admission;
+use client::server::{Eviction, Memory};
 use client::tool::size;
 use client::topology::Role;
 use std::net::IpAddr;
@@ -38,7 +39,7 @@ pub(super) fn examine(facts: &Facts, found: &mut Findings) {
 
 /// Whether the server may drop any key, so that its data cannot be the only copy.
 fn is_cache(server: Server) -> bool {
-    server.report.count("maxmemory") > 0 && server.field("maxmemory_policy").starts_with("allkeys")
+    server.own.memory.limit > Some(0) && server.own.memory.eviction == Eviction::AllKeys
 }
 
 fn persistence(facts: &Facts, server: Server, found: &mut Findings) {
@@ -60,26 +61,21 @@ fn persistence(facts: &Facts, server: Server, found: &mut Findings) {
 }
 
 fn kept_copies(server: Server, found: &mut Findings) {
-    if server.report.count("kept_copies") == 0 {
-        return;
-    }
+    let Some(copies) = &server.own.disk.kept_copies else { return };
     let reason = format!(
         "A full sync has replaced data that the primary may lack. The copies take {}, and the newest is {:.200}.",
-        size(server.report.count("kept_copies_bytes")),
-        server.field("kept_copy_newest")
+        size(copies.bytes),
+        copies.newest
     );
     let cure = "Open each copy in the server's dir with rekindle restore, take what you need, and delete it.";
     found.add(Warning, "replaced-data-kept", &[server.at], &reason, cure);
 }
 
 fn memory(server: Server, found: &mut Findings) {
-    let (at, report) = (&[server.at], server.report);
-    let (limit, machine) = (report.count("maxmemory"), report.count("total_system_memory"));
-    let used = report.memory_bytes().saturating_sub(report.count("mem_not_counted_for_evict"));
-    let policy = server.field("maxmemory_policy");
-    let can_evict = policy.starts_with("allkeys") || (policy.starts_with("volatile") && report.expiring_keys() > 0);
+    let Memory { used_bytes, counted_bytes: used, limit, eviction, machine_bytes: machine } = server.own.memory;
+    let (at, limit, can_evict) = (&[server.at], limit.unwrap_or(0), eviction != Eviction::Nothing);
     // `rekindle init` cannot know the machines' memory, so it sets no limit. The check `memory-headroom` warns as the data grows.
-    if server.field("maxmemory") == "0" && server.field("group_machine").is_empty() {
+    if server.own.memory.limit == Some(0) && server.own.machine.is_none() {
         let reason = "The server has no maxmemory, so it grows until the kernel kills it.";
         found.add(Note, "no-memory-limit", at, reason, "Set maxmemory, and a maxmemory-policy that suits the data.");
     } else if limit > 0 && !can_evict && used >= limit / 100 * FULL_PERCENT && !found.has(&["memory-full"], server.at) {
@@ -99,7 +95,7 @@ fn memory(server: Server, found: &mut Findings) {
     // What changes during a save or a full sync is in memory twice. If that takes long, all the data can change, whether the server
     // forks or not. The allocator and the buffers need the rest.
     const SAFE_PERCENT: u64 = 45;
-    let (planned, safe) = (limit.max(report.memory_bytes()), machine / 100 * SAFE_PERCENT);
+    let (planned, safe) = (limit.max(used_bytes), machine / 100 * SAFE_PERCENT);
     if machine > 0 && planned > safe {
         let reason = format!(
             "The data may take {} of the machine's {}. Under many writes, each slow save or full sync can keep another copy of it.",
@@ -117,7 +113,7 @@ fn memory(server: Server, found: &mut Findings) {
 }
 
 fn backlog(server: Server, found: &mut Findings) {
-    let (backlog, limit) = (server.report.count("repl_backlog_size"), server.report.count("maxmemory"));
+    let (backlog, limit) = (server.own.replication.backlog_bytes, server.own.memory.limit.unwrap_or(0));
     if options::backlog::crowds_out_keys(backlog, limit) {
         let reason = format!(
             "The backlog of {} counts for the maxmemory of {}, and leaves little room for keys.",

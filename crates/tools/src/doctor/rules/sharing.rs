@@ -5,7 +5,8 @@
 use super::Findings;
 use super::Severity::{Note, Warning};
 use crate::doctor::facts::{Facts, Server};
-use client::topology::{Drift, SHARING_OPTIONS};
+use client::server::SHARING_OPTIONS;
+use client::topology::Drift;
 
 /// The drifts that are still there at the end of the sample.
 pub(super) fn lasting_drifts(facts: &Facts) -> Vec<(usize, Drift)> {
@@ -16,7 +17,10 @@ pub(super) fn lasting_drifts(facts: &Facts) -> Vec<(usize, Drift)> {
         }
         Drift::ShardDiffers(model) => {
             let both = [facts.server(at)?, facts.server(model)?];
-            both.iter().all(|server| is_steady(*server, "shared_cluster_digest")).then_some((at, drift))
+            let is_steady = |server: Server| {
+                server.later().is_some_and(|later| later.sharing.cluster_digest == server.own.sharing.cluster_digest)
+            };
+            both.into_iter().all(is_steady).then_some((at, drift))
         }
     };
     facts.topology.drifts().into_iter().filter_map(lasting).collect()
@@ -27,9 +31,9 @@ pub(super) fn examine(facts: &Facts, found: &mut Findings) {
     for server in &servers {
         files(*server, found);
     }
-    for (option, field) in SHARING_OPTIONS {
-        if servers.iter().any(|server| server.field(field) == "1") {
-            for server in servers.iter().filter(|server| server.field(field).is_empty()) {
+    for (index, option) in SHARING_OPTIONS.into_iter().enumerate() {
+        if servers.iter().any(|server| server.own.sharing.options[index] == Some(true)) {
+            for server in servers.iter().filter(|server| server.own.sharing.options[index].is_none()) {
                 let reason =
                     format!("{} does not have {option}, so it ignores what the others share.", server.release());
                 let cure = "Make each such change on this server too, or replace it by a release of Rekindle that has the option.";
@@ -41,34 +45,28 @@ pub(super) fn examine(facts: &Facts, found: &mut Findings) {
 
 fn files(server: Server, found: &mut Findings) {
     let save = "ACL SAVE, or without an aclfile CONFIG REWRITE";
-    if server.report.count("shared_files_granting") > 0 {
+    if server.own.sharing.files_grant_more {
         let reason = "The server's files give a user a password or a right that the group's shared users do not have. The group's users win, \
             but a start without data would grant it.";
         let cure = format!(
             "The log names a user, unless hide-user-data-from-log is on. To keep the group's, run {save}. If the files are right, run ACL LOAD, ACL SETUSER or CONFIG SET requirepass on the primary."
         );
         found.add(Warning, "shared-files-differ", &[server.at], reason, &cure);
-    } else if server.report.count("shared_files_lacking") > 0 {
+    } else if server.own.sharing.files_grant_less {
         let reason = "The group's shared users have users or rights that the server's files lack. Removing them from a file does not revoke them.";
         let cure = format!("To keep them, run {save}. To revoke them, run ACL DELUSER or ACL SETUSER on the primary.");
         found.add(Note, "shared-files-differ", &[server.at], reason, &cure);
     }
 }
 
-fn is_steady(server: Server, field: &str) -> bool {
-    server.field(field) == server.later_field(field)
-}
-
 fn lasting_drift_of_table(replica: Server, primary: Server) -> Option<Drift> {
-    if !is_steady(replica, "shared_digest")
-        || replica.later_field("shared_digest") == primary.later_field("shared_digest")
-    {
+    let (later, primary_digest) = (replica.later()?, primary.later().map(|later| &later.sharing.digest));
+    if later.sharing.digest != replica.own.sharing.digest || Some(&later.sharing.digest) == primary_digest {
         return None;
     }
-    let reached = replica.later_field("master_repl_offset").parse().unwrap_or(0);
-    if primary.report.count("master_repl_offset") > reached {
+    if primary.own.replication.offset > later.replication.offset {
         Some(Drift::Lags(primary.at))
     } else {
-        is_steady(primary, "shared_digest").then_some(Drift::Differs(primary.at))
+        (primary_digest == Some(&primary.own.sharing.digest)).then_some(Drift::Differs(primary.at))
     }
 }

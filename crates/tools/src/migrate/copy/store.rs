@@ -39,7 +39,7 @@ impl Shard {
                 break;
             }
             if let Some(keys @ 1..) = self.call("dbsize", &[])?.as_int() {
-                self.side.report.info.insert(format!("db{db}"), format!("keys={keys}"));
+                self.side.report.amend(format!("db{db}"), format!("keys={keys}"));
             }
         }
         self.with(|side| side.select(0))

@@ -1,0 +1,330 @@
+//! One commit quorum at one moment: who leads it, whether it can commit, what it survives, and how far each machine is from serving it.
+//!
+//! The verdict and the commands of `rekindle group` all decide by this picture, so each of these rules exists once.
+
+use super::Stage;
+use crate::listing::Address;
+use crate::server::{Condition, Doubt, Lead, LinkState, ListedVoter, Quorum, QuorumState, Role, Server};
+use crate::topology::{Member, Node, Topology};
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+/// A replica whose data is older than this has not caught up, milliseconds.
+const LAG_MS_MAX: u64 = 1000;
+
+/// What is known of a group before its servers are asked.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Known {
+    /// The group's ID, unless no server has a group.
+    pub id: Option<String>,
+    /// The name in the admin folder.
+    pub name: Option<String>,
+    /// The machines that the admin folder lists.
+    pub listed: Vec<Address>,
+    /// The commit offset when the command began. A replica that lacks it has not caught up.
+    pub first_commit: u64,
+}
+
+/// A commit quorum, as its servers have reported it.
+#[derive(Clone, Debug)]
+pub struct Picture<'a> {
+    topology: Cow<'a, Topology>,
+    known: Known,
+    /// The index of the server that leads the latest epoch.
+    leader: Option<usize>,
+}
+
+/// An entry in the list of voters.
+#[derive(Clone, Debug)]
+pub struct Voter {
+    /// The voter's address.
+    pub address: Address,
+    /// Whether the server with this voter ID runs.
+    pub presence: Presence,
+    /// That server has also caught up.
+    pub is_ready: bool,
+}
+
+/// What has become of a voter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Presence {
+    /// The server with the voter's ID answers, and may have lost this much of its files.
+    Running(Doubt),
+    /// The machine could not be examined, and is not known to be down.
+    Unseen,
+    /// The machine is down.
+    Down,
+    /// A server with another ID answers at the voter's address, as after the loss of its disk.
+    Replaced,
+}
+
+impl Voter {
+    /// Whether the server with this voter ID answers.
+    pub fn is_running(&self) -> bool {
+        matches!(self.presence, Presence::Running(_))
+    }
+}
+
+impl<'a> Picture<'a> {
+    pub(super) fn new(topology: Cow<'a, Topology>, known: Known, leader: Option<usize>) -> Self {
+        Self { topology, known, leader }
+    }
+
+    /// The commit quorums of which a server has the data. In a cluster, each shard has its own.
+    pub fn all_in(topology: &'a Topology) -> Vec<Self> {
+        let joined = || topology.members().filter(|member| member.quorum.has_joined());
+        let ids: BTreeSet<&str> = joined().filter_map(|member| member.server.group_id()).collect();
+        let picture = |id: &str| {
+            let own = joined().filter(|member| member.server.group_id() == Some(id));
+            let leader = own.filter_map(|member| Some((member.server.led_epoch()?, member.at))).max();
+            let known = Known { id: Some(id.to_owned()), ..Known::default() };
+            Self::new(Cow::Borrowed(topology), known, leader.map(|(_, at)| at))
+        };
+        ids.into_iter().map(picture).collect()
+    }
+
+    /// All nodes that were asked, whether they belong to the group or not.
+    pub fn topology(&self) -> &Topology {
+        &self.topology
+    }
+
+    /// The group's ID, unless no server has a group.
+    pub fn id(&self) -> Option<&str> {
+        self.known.id.as_deref()
+    }
+
+    /// The machines that the admin folder lists.
+    pub fn listed(&self) -> &[Address] {
+        &self.known.listed
+    }
+
+    /// The node at an address.
+    pub fn node(&self, address: &Address) -> Option<&Node> {
+        self.topology.find(address).map(|at| &self.topology.nodes[at])
+    }
+
+    /// The server that answers at an address.
+    pub fn server(&self, address: &Address) -> Option<&Server> {
+        self.node(address)?.server()
+    }
+
+    /// What the server at an address says of its commit quorum.
+    pub fn quorum(&self, address: &Address) -> Option<&Quorum> {
+        self.node(address)?.quorum()
+    }
+
+    /// Whether a node answers, and has this group's ID.
+    pub fn contains(&self, node: &Node) -> bool {
+        self.id().is_some() && node.server().and_then(Server::group_id) == self.id()
+    }
+
+    /// The servers that answer, and have this group's ID.
+    pub fn members(&self) -> impl Iterator<Item = Member<'_>> {
+        self.topology.members().filter(|member| self.contains(member.node))
+    }
+
+    /// The server that leads the latest epoch, and what it reports. It may have lost its majority: see [`Picture::primary`].
+    pub fn leader(&self) -> Option<(Member<'_>, &Lead)> {
+        let member = self.topology.member(self.leader?)?;
+        Some((member, member.quorum.lead.as_ref()?))
+    }
+
+    /// The leader, if it can commit a record. A leader that has lost its majority goes on leading for a few seconds.
+    pub fn primary(&self) -> Option<Member<'_>> {
+        let (leader, lead) = self.leader().filter(|(leader, _)| leader.quorum.state == QuorumState::Leading)?;
+        // `voters_up` leaves out the voters with full disks, which still commit records.
+        let is_full_voter = |member: &Member| {
+            let is_linked = member.at == leader.at || member.server.replication.link == LinkState::Up;
+            is_linked && member.quorum.is_voter && member.server.disk.append_fails
+        };
+        let full = if lead.majority_can_store { 0 } else { self.members().filter(is_full_voter).count() as u64 };
+        (lead.voters_up.saturating_add(full) >= leader.quorum.majority()).then_some(leader)
+    }
+
+    /// Whether the machine at this address is the [primary](Picture::primary).
+    pub fn is_primary(&self, address: &Address) -> bool {
+        self.primary().is_some() && self.topology.find(address) == self.leader
+    }
+
+    /// Whether there is a primary whose last change of the voters is committed.
+    pub fn is_settled(&self) -> bool {
+        self.primary().is_some() && self.leader().is_some_and(|(_, lead)| lead.is_settled != Some(false))
+    }
+
+    /// The server with the newest record of the group.
+    pub fn best_informed(&self) -> Option<Member<'_>> {
+        let newest = || self.members().max_by_key(|member| (member.quorum.epoch, member.server.replication.offset));
+        self.primary().or_else(newest)
+    }
+
+    /// The list of voters in the newest record.
+    pub fn voters(&self) -> Vec<Voter> {
+        let voter = |listed: &ListedVoter| {
+            if let Some(member) = self.members().find(|member| member.quorum.id == listed.id) {
+                let (address, presence) = (&member.node.address, Presence::Running(member.quorum.doubt));
+                return Voter { address: self.announced(address), presence, is_ready: self.is_ready(address) };
+            }
+            let presence = match self.topology.find(&listed.address) {
+                Some(at) if self.topology.nodes[at].report.is_ok() => Presence::Replaced,
+                Some(at) if self.topology.is_down(at) => Presence::Down,
+                Some(_) | None => Presence::Unseen,
+            };
+            Voter { address: listed.address.clone(), presence, is_ready: false }
+        };
+        self.best_informed().into_iter().flat_map(|member| &member.quorum.voters).map(voter).collect()
+    }
+
+    /// Whether the server that runs at this address is a voter.
+    pub fn votes(&self, address: &Address) -> bool {
+        let address = self.announced(address);
+        self.voters().iter().any(|voter| voter.is_running() && voter.address == address)
+    }
+
+    /// Whether the voters that may be running with their data suffice for an election. One whose files may have lost their end counts only
+    /// if there is a vote to spare, or if all vote.
+    pub fn can_elect(&self) -> bool {
+        let Some(record) = self.best_informed().map(|member| member.quorum) else { return false };
+        let voters = self.voters();
+        let count = |presence| voters.iter().filter(|voter| voter.presence == presence).count() as u64;
+        let sure = count(Presence::Running(Doubt::None)) + count(Presence::Unseen);
+        let all = sure + count(Presence::Running(Doubt::End));
+        sure >= record.majority() || all > record.majority() || all > 0 && all == record.voter_count
+    }
+
+    /// How many more voters the group can lose and still serve. `None` if nobody leads it.
+    pub fn survivable_losses(&self) -> Option<u64> {
+        let (leader, lead) = self.leader()?;
+        if lead.has_successor == Some(false) {
+            return Some(0);
+        }
+        // The leader counts a voter for a moment after that voter has failed.
+        let is_lost = |voter: &&Voter| matches!(voter.presence, Presence::Down | Presence::Replaced);
+        let left = leader.quorum.voter_count.saturating_sub(self.voters().iter().filter(is_lost).count() as u64);
+        Some(lead.voters_up.min(left).saturating_sub(leader.quorum.majority()))
+    }
+
+    /// The machines that `QUORUM REMOVE` keeps out.
+    pub fn removed(&self) -> &[Address] {
+        self.best_informed().map_or(&[], |member| &member.quorum.removed)
+    }
+
+    /// The address by which the group knows a machine, which may have several.
+    pub fn announced(&self, address: &Address) -> Address {
+        let (Some(informed), Some(at)) = (self.best_informed(), self.topology.find(address)) else {
+            return address.clone();
+        };
+        let voters = informed.quorum.voters.iter().map(|voter| &voter.address);
+        let replicas = informed.server.replication.replicas.iter().map(|replica| &replica.address);
+        let residents = informed.quorum.sites.members.iter().map(|(_, address)| address);
+        let mut named = voters.chain(replicas).chain(residents).chain(&informed.quorum.removed);
+        named.find(|named| self.topology.find(named) == Some(at)).unwrap_or(&self.topology.nodes[at].address).clone()
+    }
+
+    /// The group's machines, running or not: those of the admin folder first, and none that was removed.
+    pub fn machines(&self) -> Vec<Address> {
+        let members = self.members().map(|member| member.node.address.clone());
+        let voters = self.voters().into_iter().map(|voter| voter.address);
+        let residents = self.residents().iter().map(|(_, address)| address.clone());
+        let mut machines = Vec::new();
+        for address in self.listed().iter().cloned().chain(voters).chain(members).chain(residents) {
+            let address = self.announced(&address);
+            if !machines.contains(&address) && !self.removed().contains(&address) {
+                machines.push(address);
+            }
+        }
+        machines
+    }
+
+    /// The members that the newest record lists, each with its site. A group in one site has none.
+    pub fn residents(&self) -> &[(String, Address)] {
+        self.best_informed().map_or(&[], |member| &member.quorum.sites.members)
+    }
+
+    /// The site that has the voters, or is about to get them.
+    pub fn active_site(&self) -> &str {
+        let Some(member) = self.best_informed() else { return base::site::DEFAULT };
+        member.quorum.sites.active.as_deref().unwrap_or(member.server.site_or_default())
+    }
+
+    /// A machine's site. One that is down and in no record counts as in the active site.
+    pub fn site(&self, address: &Address) -> &str {
+        let address = self.announced(address);
+        let listed = || self.residents().iter().find(|(_, listed)| *listed == address).map(|(site, _)| site.as_str());
+        self.server(&address).map(Server::site_or_default).or_else(listed).unwrap_or(self.active_site())
+    }
+
+    /// The group's machines in one site.
+    pub fn machines_in(&self, site: &str) -> Vec<Address> {
+        self.machines().into_iter().filter(|address| self.site(address) == site).collect()
+    }
+
+    /// Whether a machine is outside the active site, and so takes neither a place among the voters nor the primary's role.
+    pub fn is_standby(&self, address: &Address) -> bool {
+        self.site(address) != self.active_site()
+    }
+
+    /// Whether the machine replicates from another replica of the group. The primary makes no voter of such a machine.
+    pub fn is_chained(&self, address: &Address) -> bool {
+        let link = self.node(address).and_then(|node| node.link).filter(|link| link.state == LinkState::Up);
+        let source = link.map(|link| &self.topology.nodes[link.primary]);
+        source.is_some_and(|source| source.role == Role::Replica && self.contains(source))
+    }
+
+    /// Whether the primary could make a voter of this machine now.
+    pub fn is_spare(&self, address: &Address) -> bool {
+        self.is_ready(address) && !self.votes(address) && !self.is_chained(address) && !self.is_standby(address)
+    }
+
+    /// Whether the machine leads, or has caught up with the leader.
+    pub fn is_ready(&self, address: &Address) -> bool {
+        self.stage(address) == Stage::Ready
+    }
+
+    /// Whether the group's server answers on the machine.
+    pub fn is_running(&self, address: &Address) -> bool {
+        self.stage(address).is_running()
+    }
+
+    /// A server without a group is no stranger, because `add` and `found` have to ask it.
+    fn is_stranger(&self, server: &Server) -> bool {
+        let has_other_name = self.known.name.as_ref().zip(server.group_name.as_ref()).is_some_and(|(a, b)| a != b);
+        has_other_name || server.group_id().is_some_and(|own| Some(own) != self.id())
+    }
+
+    /// How far a machine is from serving the group.
+    pub fn stage(&self, address: &Address) -> Stage {
+        let Some(at) = self.topology.find(address) else { return Stage::Down(crate::Failure::NotAsked) };
+        let node = &self.topology.nodes[at];
+        let server = match &node.report {
+            Ok(report) if self.is_stranger(&report.server) => return Stage::Stranger,
+            Ok(report) => &report.server,
+            Err(failure) => return Stage::Down(failure.clone()),
+        };
+        let replication = &server.replication;
+        let can_store = match node.condition() {
+            Condition::Silent(failure) => return Stage::Down(failure.clone()),
+            Condition::Stopping => return Stage::Stopping,
+            _ if replication.link == LinkState::Syncing => {
+                return Stage::Syncing(replication.synced_bytes.saturating_add(server.loaded_bytes.unwrap_or(0)));
+            }
+            Condition::Loading(bytes) => return Stage::Loading(bytes),
+            Condition::CannotStore => false,
+            Condition::Running => true,
+        };
+        if self.leader == Some(at) {
+            return Stage::Ready;
+        }
+        let may_be_chained = !node.is_voter && self.is_chained(address);
+        let link = node.link.filter(|link| may_be_chained || self.leader.is_none_or(|leader| link.primary == leader));
+        let Some(link) = link.filter(|link| link.state == LinkState::Up) else {
+            return Stage::Unlinked(node.link.map(|link| self.topology.nodes[link.primary].address.clone()));
+        };
+        if !can_store || !self.contains(node) || server.quorum_state() != Some(QuorumState::Following) {
+            // More data does not help this server, so its offset is no progress.
+            return Stage::Unfit;
+        }
+        let is_fresh = link.lag_ms.is_some_and(|lag_ms| lag_ms <= LAG_MS_MAX);
+        let is_current = is_fresh && replication.applied_offset >= self.known.first_commit && self.leader.is_some();
+        if is_current { Stage::Ready } else { Stage::Behind(replication.applied_offset) }
+    }
+}

@@ -1,0 +1,331 @@
+//! What one server is: its `INFO`, parsed once. The verdict, `group`, `doctor` and `top` read nothing else of `INFO`.
+//!
+//! Redis, Valkey and earlier releases lack some fields. Where a missing field means something else than zero, its type is an `Option`.
+//! No input makes the parser panic. Texts come from another machine: escape them for the place where they are shown.
+
+mod quorum;
+mod replication;
+mod resources;
+mod sharing;
+mod sighting;
+
+pub use quorum::{Denial, Doubt, Lead, ListedVoter, Quorum, QuorumState, Sites, StandbySite, ZoneLoss};
+pub use replication::{FullSync, LinkState, Replica, Replication};
+pub use resources::{ArchiveLag, Certificates, Disk, Eviction, KeptCopies, Memory};
+pub use sharing::{SHARING_OPTIONS, Sharing};
+pub use sighting::{Holding, Sighting};
+
+use crate::listing::Address;
+use crate::{Failure, Info};
+
+/// The longest name that DNS allows.
+const HOST_BYTES_MAX: usize = 253;
+
+/// A server or a sentinel, as it describes itself.
+#[derive(Clone, Debug)]
+pub struct Server {
+    /// The ID of the process.
+    pub run_id: String,
+    /// The product.
+    pub product: Product,
+    /// That product's version.
+    pub version: String,
+    /// The role that the server claims. A primary may have been replaced without knowing it.
+    pub role: Role,
+    /// The server runs in cluster mode.
+    pub is_clustered: bool,
+    /// A sentinel distrusts its clock, and does not act.
+    pub is_in_tilt: bool,
+    /// The port on which the server listens.
+    pub port: Option<u16>,
+    /// The server has started from a configuration file.
+    pub has_config_file: bool,
+    /// The server's clock, in Unix microseconds. 0 if it is not reported.
+    pub clock_us: u64,
+    /// Commands per second, over the last second or two.
+    pub ops_per_s: u64,
+    /// The keys in all databases.
+    pub keys: u64,
+    /// The option `group-name`.
+    pub group_name: Option<String>,
+    /// The machine for which the server's folder was written. Only a server with the option `group` has one.
+    pub machine: Option<String>,
+    /// The option `availability-zone`.
+    pub zone: Option<String>,
+    /// The server's site, if it is not the default or the group has several.
+    pub site: Option<String>,
+    /// The server has been told to stop.
+    pub is_stopping: bool,
+    /// While the server loads its data, the bytes that it has read.
+    pub loaded_bytes: Option<u64>,
+    /// What a write would get now.
+    pub writes: Writes,
+    /// Its history, its primary and its replicas.
+    pub replication: Replication,
+    /// The release has commit quorums, whether this server is in one or not.
+    pub knows_quorums: bool,
+    /// Its place in a commit quorum, if it is in one or waits to found or join one.
+    pub quorum: Option<Quorum>,
+    /// Its files.
+    pub disk: Disk,
+    /// Its memory.
+    pub memory: Memory,
+    /// How far its archive is behind, if it has had an archiver.
+    pub archive: Option<ArchiveLag>,
+    /// The users and options that it shares with its group.
+    pub sharing: Sharing,
+    /// Its certificates.
+    pub certificates: Certificates,
+}
+
+/// The product that a server runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Product {
+    /// Rekindle.
+    Rekindle,
+    /// Redis, or any server that identifies itself as neither Rekindle nor Valkey.
+    Redis,
+    /// Valkey.
+    Valkey,
+}
+
+/// What a node is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// A server that follows no other.
+    Primary,
+    /// A server that follows a primary or another replica.
+    Replica,
+    /// A sentinel.
+    Sentinel,
+    /// A server that does not answer, and whose role no other node knows.
+    Unknown,
+}
+
+/// What a write would get. Only Rekindle reports that. For other servers, `OOM` and `NOREPLICAS` are inferred.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Writes {
+    /// The server says that it takes writes.
+    Accepted,
+    /// The server does not say, and nothing speaks against it.
+    Unknown,
+    /// Writes wait, because of `CLIENT PAUSE` or a handover.
+    Paused,
+    /// Writes get an error with this code.
+    Refused(String),
+}
+
+/// Whether a server can do its work, whatever its role is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Condition<'a> {
+    /// The server has not answered, for this reason.
+    Silent(&'a Failure),
+    /// The server has been told to stop.
+    Stopping,
+    /// The server is loading its data, and has read so many bytes.
+    Loading(u64),
+    /// The server runs, but its disk refuses writes or hangs.
+    CannotStore,
+    /// Nothing is wrong with the server itself.
+    Running,
+}
+
+impl Server {
+    /// Parses a reply to `INFO`.
+    pub fn of(info: &Info) -> Self {
+        let own = [(Product::Rekindle, "rekindle_version"), (Product::Valkey, "valkey_version")];
+        let mut versions = own.into_iter().map(|(product, field)| (product, info.get(field)));
+        let (product, version) =
+            versions.find(|(_, version)| !version.is_empty()).unwrap_or((Product::Redis, info.get("redis_version")));
+        let memory = Memory::of(info);
+        Self {
+            run_id: info.get("run_id").into(),
+            product,
+            version: version.into(),
+            role: Role::of(info),
+            is_clustered: info.is_clustered(),
+            is_in_tilt: info.is_on("sentinel_tilt"),
+            port: info.get("tcp_port").parse().ok(),
+            has_config_file: info.text("config_file").is_some(),
+            clock_us: info.count("server_time_usec"),
+            ops_per_s: info.count("instantaneous_ops_per_sec"),
+            keys: info.sum_of_databases("keys"),
+            group_name: info.text("group_name"),
+            machine: info.text("group_machine"),
+            zone: info.text("availability_zone"),
+            site: info.text("site"),
+            is_stopping: info.text("shutdown_in_milliseconds").is_some(),
+            loaded_bytes: info.is_on("loading").then(|| info.count("loading_loaded_bytes")),
+            writes: Writes::of(info, &memory),
+            replication: Replication::of(info),
+            knows_quorums: info.text("quorum_state").is_some(),
+            quorum: Quorum::of(info),
+            disk: Disk::of(info),
+            memory,
+            archive: ArchiveLag::of(info),
+            sharing: Sharing::of(info),
+            certificates: Certificates::of(info),
+        }
+    }
+
+    /// Whether the server can do its work.
+    pub fn condition(&self) -> Condition<'static> {
+        match self.loaded_bytes {
+            _ if self.is_stopping => Condition::Stopping,
+            Some(bytes) => Condition::Loading(bytes),
+            None if !self.disk.can_store() => Condition::CannotStore,
+            None => Condition::Running,
+        }
+    }
+
+    /// The server's site.
+    pub fn site_or_default(&self) -> &str {
+        self.site.as_deref().unwrap_or(base::site::DEFAULT)
+    }
+
+    /// The ID of the server's commit quorum, once it has one.
+    pub fn group_id(&self) -> Option<&str> {
+        self.quorum.as_ref()?.group.as_deref()
+    }
+
+    /// The server's state in its commit quorum.
+    pub fn quorum_state(&self) -> Option<QuorumState> {
+        Some(self.quorum.as_ref()?.state)
+    }
+
+    /// The epoch that the server leads in a commit quorum. Of several leaders, the one with the highest epoch is the primary.
+    pub fn led_epoch(&self) -> Option<u64> {
+        self.quorum.as_ref().filter(|quorum| quorum.lead.is_some()).map(|quorum| quorum.epoch)
+    }
+
+    /// Whether the server has the role of a primary only because it waits for its commit quorum to be founded, or to elect a primary.
+    pub fn waits_for_quorum(&self) -> bool {
+        self.role == Role::Primary && matches!(self.quorum_state(), Some(QuorumState::Founding | QuorumState::NoQuorum))
+    }
+}
+
+impl Product {
+    /// Its name.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Rekindle => "Rekindle",
+            Self::Redis => "Redis",
+            Self::Valkey => "Valkey",
+        }
+    }
+}
+
+impl Role {
+    fn of(info: &Info) -> Self {
+        match info.get("role") {
+            _ if ["redis_mode", "server_mode"].iter().any(|field| info.get(field) == "sentinel") => Self::Sentinel,
+            "master" => Self::Primary,
+            "slave" => Self::Replica,
+            _ => Self::Unknown,
+        }
+    }
+
+    /// The role as a word.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Primary => "primary",
+            Self::Replica => "replica",
+            Self::Sentinel => "sentinel",
+            Self::Unknown => "unknown",
+        }
+    }
+}
+
+impl Writes {
+    fn of(info: &Info, memory: &Memory) -> Self {
+        let is_full = memory.limit.is_some_and(|limit| limit > 0 && memory.counted_bytes > limit);
+        match info.get("group_writes") {
+            "" if is_full && memory.eviction == Eviction::Nothing => Self::Refused("OOM".into()),
+            "" if info.get("min_slaves_good_slaves") == "0" => Self::Refused("NOREPLICAS".into()),
+            "" => Self::Unknown,
+            "ok" => Self::Accepted,
+            "PAUSED" => Self::Paused,
+            code => Self::Refused(code.into()),
+        }
+    }
+
+    /// The error code that writes get, or `PAUSED`.
+    pub fn obstacle(&self) -> Option<&str> {
+        match self {
+            Self::Accepted | Self::Unknown => None,
+            Self::Paused => Some("PAUSED"),
+            Self::Refused(code) => Some(code),
+        }
+    }
+}
+
+/// Parses an address, if a client could connect to it. That excludes tools that copy a server, which appear as replicas with port 0, and
+/// the host `?`, which a voter without a primary reports.
+pub(crate) fn address(host: &str, port: &str) -> Option<Address> {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:%".contains(&byte);
+    let is_host = (1..=HOST_BYTES_MAX).contains(&host.len()) && host.bytes().all(is_plain);
+    Some(Address { host: host.to_owned(), port: port.parse().ok().filter(|port| *port != 0 && is_host)? })
+}
+
+/// The address in the parts `host` and `port` of a field.
+pub(crate) fn address_in(info: &Info, field: &str) -> Option<Address> {
+    address(info.part(field, "host"), info.part(field, "port"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn server(fields: &str) -> Server {
+        Server::of(&Info::parse(&fields.replace(' ', "\n")))
+    }
+
+    #[test]
+    fn a_server_that_loads_stops_or_cannot_store_is_told_from_one_that_runs() {
+        for (fields, condition) in [
+            ("loading:0 aof_last_write_status:ok", Condition::Running),
+            ("loading:1 loading_loaded_bytes:7 aof_last_write_status:err", Condition::Loading(7)),
+            ("loading:1 shutdown_in_milliseconds:9000", Condition::Stopping),
+            ("aof_last_write_status:err", Condition::CannotStore),
+            ("quorum_state:following quorum_disk_hangs:1", Condition::CannotStore),
+            ("rdb_last_bgsave_status:err", Condition::Running),
+        ] {
+            assert_eq!(server(fields).condition(), condition, "{fields}");
+        }
+    }
+
+    #[test]
+    fn only_the_holder_of_an_epoch_leads() {
+        for (state, epoch) in [
+            ("leading", Some(4)),
+            ("closing", Some(4)),
+            ("founding", None),
+            ("no-quorum", None),
+            ("candidate", None),
+            ("of-a-later-release", None),
+            ("off", None),
+        ] {
+            assert_eq!(
+                server(&format!("role:master quorum_state:{state} quorum_epoch:4")).led_epoch(),
+                epoch,
+                "{state}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_refusal_of_writes_is_inferred_for_a_server_that_does_not_report_it() {
+        let full = "maxmemory:100 used_memory:150";
+        for (fields, obstacle) in [
+            (format!("{full} maxmemory_policy:noeviction"), Some("OOM")),
+            (format!("{full} maxmemory_policy:allkeys-lru"), None),
+            (format!("{full} maxmemory_policy:volatile-lru db0:keys=2,expires=0"), Some("OOM")),
+            (format!("{full} maxmemory_policy:volatile-lru db0:keys=2,expires=1"), None),
+            (format!("{full} mem_not_counted_for_evict:50"), None),
+            (format!("{full} group_writes:ok"), None),
+            ("min_slaves_good_slaves:0".into(), Some("NOREPLICAS")),
+        ] {
+            assert_eq!(server(&fields).writes.obstacle(), obstacle, "{fields}");
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! What a server needs in order to keep running: its disk, its memory, its archive and its certificates.
+
+use crate::Info;
+
+/// The state of a server's files.
+#[derive(Clone, Debug)]
+pub struct Disk {
+    /// The append-only file is in use. Redis reports `false` during a full sync.
+    pub has_append_only_file: bool,
+    /// The last write to the append-only file has failed.
+    pub append_fails: bool,
+    /// The last snapshot has failed.
+    pub save_fails: bool,
+    /// The last rewrite of the append-only file has failed.
+    pub rewrite_fails: bool,
+    /// The disk has not answered for ten seconds. Only a member of a commit quorum reports that.
+    pub hangs: bool,
+    /// For how many seconds the running rewrite has run.
+    pub rewriting_s: Option<u64>,
+    /// The copies of data that a full sync has replaced.
+    pub kept_copies: Option<KeptCopies>,
+}
+
+/// The copies of data that a full sync has replaced.
+#[derive(Clone, Debug)]
+pub struct KeptCopies {
+    /// The size of all copies.
+    pub bytes: u64,
+    /// The file name of the newest.
+    pub newest: String,
+}
+
+/// A server's memory.
+#[derive(Clone, Debug)]
+pub struct Memory {
+    /// The bytes that the server has allocated.
+    pub used_bytes: u64,
+    /// Those of them that count for `maxmemory`.
+    pub counted_bytes: u64,
+    /// `maxmemory`, where 0 is no limit.
+    pub limit: Option<u64>,
+    /// Which keys the server can evict.
+    pub eviction: Eviction,
+    /// The machine's memory, or 0.
+    pub machine_bytes: u64,
+}
+
+/// Which keys a server can evict at its `maxmemory`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Eviction {
+    /// The policy evicts nothing, or only keys with an expiry, of which there are none.
+    Nothing,
+    /// The keys that have an expiry.
+    Expiring,
+    /// Any key.
+    AllKeys,
+}
+
+/// How far the archive of a server is behind. Only Rekindle reports this lag.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ArchiveLag {
+    /// The age of the oldest write that the archive may lack, milliseconds.
+    pub ms: u64,
+    /// The bytes of the stream that the archive lacks. Unknown until a snapshot is stored.
+    pub bytes: Option<u64>,
+    /// An archiver is connected.
+    pub has_archiver: bool,
+    /// The age of the archive's newest base.
+    pub base_age_ms: u64,
+    /// For how long the archiver has tried to store a newer base.
+    pub base_overdue_ms: u64,
+}
+
+/// The seconds until each of a server's certificates expires, if the server has that certificate and reports it.
+#[derive(Clone, Copy, Debug)]
+pub struct Certificates {
+    /// The certificate that the server shows to its clients.
+    pub server_left_s: Option<u64>,
+    /// The one that it shows to other servers.
+    pub client_left_s: Option<u64>,
+    /// The authority's certificate.
+    pub ca_left_s: Option<u64>,
+}
+
+impl Disk {
+    pub(super) fn of(info: &Info) -> Self {
+        let has_failed = |field| info.get(field) == "err";
+        Self {
+            has_append_only_file: info.is_on("aof_enabled"),
+            append_fails: has_failed("aof_last_write_status"),
+            save_fails: has_failed("rdb_last_bgsave_status"),
+            rewrite_fails: has_failed("aof_last_bgrewrite_status"),
+            hangs: info.is_on("quorum_disk_hangs"),
+            rewriting_s: info.is_on("aof_rewrite_in_progress").then(|| info.count("aof_current_rewrite_time_sec")),
+            kept_copies: (info.count("kept_copies") > 0).then(|| KeptCopies {
+                bytes: info.count("kept_copies_bytes"),
+                newest: info.get("kept_copy_newest").into(),
+            }),
+        }
+    }
+
+    /// Whether a write that the server takes now would reach the disk.
+    pub fn can_store(&self) -> bool {
+        !self.append_fails && !self.hangs
+    }
+}
+
+impl Memory {
+    pub(super) fn of(info: &Info) -> Self {
+        let (used_bytes, policy) = (info.count("used_memory"), info.get("maxmemory_policy"));
+        let eviction = if policy.starts_with("allkeys") {
+            Eviction::AllKeys
+        } else if policy.starts_with("volatile") && info.sum_of_databases("expires") > 0 {
+            Eviction::Expiring
+        } else {
+            Eviction::Nothing
+        };
+        Self {
+            used_bytes,
+            counted_bytes: used_bytes.saturating_sub(info.count("mem_not_counted_for_evict")),
+            limit: info.get("maxmemory").parse().ok(),
+            eviction,
+            machine_bytes: info.count("total_system_memory"),
+        }
+    }
+}
+
+impl ArchiveLag {
+    pub(super) fn of(info: &Info) -> Option<Self> {
+        Some(Self {
+            ms: info.get("archive_lag_ms").parse().ok()?,
+            bytes: info.get("archive_lag_bytes").parse().ok(),
+            has_archiver: info.count("connected_archivers") > 0,
+            base_age_ms: info.count("archive_base_age_ms"),
+            base_overdue_ms: info.count("archive_base_overdue_ms"),
+        })
+    }
+
+    /// Whether the lag is too long to blame on one slow request to the archive's store. The alert `RekindleArchiveStalls` has the same limit.
+    pub fn is_stalled(self) -> bool {
+        self.ms > 60_000
+    }
+}
+
+impl Certificates {
+    pub(super) fn of(info: &Info) -> Self {
+        let left_s = |which: &str| {
+            // Valkey reports 0 seconds for a certificate that it does not have.
+            let is_there = !["", "none"].contains(&info.get(&format!("tls_{which}_cert_serial")));
+            info.get(&format!("tls_{which}_cert_expires_in_seconds")).parse().ok().filter(|_| is_there)
+        };
+        Self { server_left_s: left_s("server"), client_left_s: left_s("client"), ca_left_s: left_s("ca") }
+    }
+}

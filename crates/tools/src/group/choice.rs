@@ -1,0 +1,71 @@
+//! Which group and which machine the operator means, and the repair that precedes each step. No I/O.
+
+use super::decision::{Decision, Order, Request, wait};
+use super::error::{Error, Misplacement};
+use super::pending::Pending;
+use super::words::{cause, name};
+use crate::init::machines;
+use client::admin_folder::address_of;
+use client::group::{Named, Picture};
+use client::listing::Address;
+use client::server::Server;
+use client::topology::Node;
+use std::collections::BTreeSet;
+
+/// Waits until a server answers that has the group.
+pub fn has_group(group: &Picture, named: &Named) -> Decision<()> {
+    let nodes = &group.topology().nodes;
+    let failure = |node: &Node| Some(cause(&node.address, node.report.as_ref().err()?));
+    let failures: Vec<String> = nodes.iter().filter_map(failure).collect();
+    match named {
+        _ if group.topology().is_cluster() => Err(Error::Cluster.into()),
+        _ if group.id().is_some() => Ok(()),
+        _ if failures.len() == nodes.len() => {
+            Err(Pending::new(failures.join(".\n  ")).because("no server answers").into())
+        }
+        Named::Folder(file) if file.founded.is_none() => Err(Error::NotFounded(file.name.clone()).into()),
+        Named::Folder(_) => wait(
+            "no running server has the group's data. Start a machine that has it. If all disks are lost, \
+             run rekindle group found and restore a backup",
+        ),
+        Named::Member(address) => wait(format!("{} is in no commit quorum", name(address))),
+    }
+}
+
+/// The machine among `candidates` that the operator means. The port may be left out if the host has only one machine.
+pub fn machine(group: &Picture, host: &str, candidates: &[Address]) -> Result<Address, Error> {
+    let machine = machines::parse_one(host)?;
+    let typed = group.announced(&address_of(&machine));
+    let has_host = |address: &&Address| address.host.eq_ignore_ascii_case(&typed.host);
+    let on_host: Vec<&Address> = candidates.iter().filter(has_host).collect::<BTreeSet<_>>().into_iter().collect();
+    match (on_host.iter().find(|address| address.port == typed.port), &on_host[..]) {
+        (Some(address), _) => Ok((*address).clone()),
+        (None, [only]) if !host.ends_with(&format!(":{}", machine.port())) => Ok((*only).clone()),
+        (None, _) if group.removed().contains(&typed) => Err(Error::Removed(machine)),
+        (None, _) => Err(Error::Unknown { machine, known: group.machines() }),
+    }
+}
+
+/// Refuses a server that does not run from the folder of the machine at this address. Without an admin folder it may run from none.
+pub fn check_folder(address: &Address, server: &Server, has_admin_folder: bool) -> Result<(), Error> {
+    let misplacement = match &server.machine {
+        None if has_admin_folder && server.quorum.is_none() => Misplacement::NoFolder,
+        Some(owner) if *owner != name(address) => Misplacement::FolderOf(owner.clone()),
+        Some(_) | None => return Ok(()),
+    };
+    Err(Error::Misplaced(address.clone(), misplacement))
+}
+
+/// After a handover, a spare can stay behind as a replica of the former primary, where it cannot become a voter. This points it at
+/// the primary, if it is one of the machines that belong `directly` below it. In a group with sites each member finds its source by itself.
+pub fn unchain(group: &Picture, directly: &BTreeSet<Address>) -> Decision<()> {
+    let is_left_behind = |address: &Address| {
+        directly.contains(address) && group.is_chained(address) && !group.votes(address) && !group.is_standby(address)
+    };
+    let spare = group.machines().into_iter().find(is_left_behind).and_then(|address| group.node(&address));
+    let Some((spare, primary)) = spare.zip(group.primary()).filter(|_| group.residents().is_empty()) else {
+        return Ok(());
+    };
+    let request = Request::about(spare, "replicaof", &[], &group.announced(&primary.node.address), &[]);
+    Err(Order::new(request, format!("{} still replicates from another replica", name(&spare.address))).into())
+}

@@ -1,0 +1,167 @@
+//! What a wait is waiting for, and whether it makes progress. No I/O.
+
+use super::words::{describe, name};
+use client::group::{Picture, Stage};
+use client::listing::Address;
+use std::time::{Duration, Instant};
+
+/// A wait is reported after this time.
+const MOMENT: Duration = Duration::from_secs(1);
+/// The shortest time between two lines about the same stage of a wait.
+const REPORT_PERIOD: Duration = Duration::from_secs(5);
+/// The words with which a hint begins. It lasts to the end of its line.
+const HINT: &str = ". If that lasts";
+
+/// What a wait is waiting for.
+#[derive(Clone, Debug)]
+pub struct Pending {
+    /// A sentence without a full stop.
+    text: String,
+    /// The wait has made progress if this is higher than ever before.
+    stage: u64,
+    /// The wait has also made progress if this has grown within a stage.
+    amount: u64,
+}
+
+impl Pending {
+    /// Something that has no measure of progress.
+    pub fn new(text: impl Into<String>) -> Self {
+        Self { text: text.into(), stage: 0, amount: 0 }
+    }
+
+    /// The wait for one machine, which has no measure of progress.
+    pub fn machine(group: &Picture, address: &Address) -> Self {
+        Self::new(describe(address, &group.stage(address)))
+    }
+
+    /// The machines among these that have not caught up, if there are any.
+    pub fn machines(group: &Picture, machines: &[Address]) -> Option<Self> {
+        let (mut texts, mut stage, mut amount) = (Vec::new(), 0, 0u64);
+        for address in machines {
+            let own = group.stage(address);
+            let progress = own.progress();
+            (stage, amount) = (stage + progress.0, amount.saturating_add(progress.1));
+            texts.extend((own != Stage::Ready).then(|| describe(address, &own)));
+        }
+        (!texts.is_empty()).then(|| Self { text: texts.join(".\n  "), stage, amount })
+    }
+
+    /// The wait for what `text` says, with those of these machines as its cause that have not caught up.
+    pub fn with_machines(text: &str, group: &Picture, machines: &[Address]) -> Self {
+        Self::machines(group, machines).map_or_else(|| Self::new(text), |pending| pending.because(text))
+    }
+
+    /// The wait for the primary to count a voter or to change their list. After a full sync that takes until the replica has written its
+    /// append-only file, which reports no progress but its duration.
+    pub fn voters(group: &Picture) -> Self {
+        let replicas = group.members().filter(|member| !group.is_primary(&member.node.address));
+        let writing: Vec<(&Address, u64)> =
+            replicas.filter_map(|member| Some((&member.node.address, member.server.disk.rewriting_s?))).collect();
+        let amount = writing.iter().map(|(_, seconds)| *seconds).fold(0, u64::saturating_add);
+        match writing.first() {
+            Some((address, _)) => {
+                Self { amount, ..Self::new(format!("{} is writing the data to its disk", name(address))) }
+            }
+            None => Self::new("the primary has not confirmed all voters"),
+        }
+    }
+
+    /// The wait of a group that has no primary.
+    pub fn primary(group: &Picture) -> Self {
+        let mut voters: Vec<Address> = group.voters().into_iter().map(|voter| voter.address).collect();
+        voters.retain(|voter| matches!(group.stage(voter), Stage::Down(_) | Stage::Loading(_) | Stage::Stranger));
+        Self::with_machines("the group has no primary", group, &voters)
+    }
+
+    /// The sentence, without a full stop.
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// Whether bytes or seconds of work are being counted.
+    pub fn is_measured(&self) -> bool {
+        self.amount > 0
+    }
+
+    /// The same wait, with a sentence before its own.
+    pub fn because(self, text: &str) -> Self {
+        Self { text: format!("{text}:\n  {}", self.text), ..self }
+    }
+
+    /// The same wait, without the advice for the case that it lasts.
+    pub fn without_hints(self) -> Self {
+        let lines: Vec<&str> =
+            self.text.split(".\n").map(|line| line.split_once(HINT).map_or(line, |(fact, _)| fact)).collect();
+        Self { text: lines.join(".\n"), ..self }
+    }
+
+    /// The same wait, as the last part of a longer one. Reaching it is progress.
+    pub fn into_last_stage(self) -> Self {
+        Self { stage: u64::MAX, ..self }
+    }
+}
+
+/// Tells the progress of a wait from its standstill, and decides when the wait is reported.
+pub struct Watch {
+    /// When the first step ended, or the last one that made progress.
+    moved: Option<Instant>,
+    best_stage: u64,
+    /// The stage and the amount of the last step.
+    last: (u64, u64),
+    /// When the wait began or was last reported, and the stage and the text of that report.
+    reported: (Instant, Option<(u64, String)>),
+}
+
+impl Watch {
+    pub fn new(now: Instant) -> Self {
+        Self { moved: None, best_stage: 0, last: (0, 0), reported: (now, None) }
+    }
+
+    /// Takes the outcome of a step, and returns the time since the last progress. A server that keeps falling back and reaching the same
+    /// stage again makes no progress.
+    pub fn note(&mut self, now: Instant, pending: &Pending) -> Duration {
+        if pending.stage > self.best_stage || pending.stage == self.last.0 && pending.amount > self.last.1 {
+            self.moved = None;
+        }
+        self.best_stage = self.best_stage.max(pending.stage);
+        self.last = (pending.stage, pending.amount);
+        now - *self.moved.get_or_insert(now)
+    }
+
+    /// Whether to report this step. If so, it counts as reported.
+    pub fn take_report(&mut self, now: Instant, pending: &Pending) -> bool {
+        let pause = match &self.reported.1 {
+            Some((_, text)) if *text == pending.text => return false,
+            Some((stage, _)) if *stage == pending.stage => REPORT_PERIOD,
+            Some(_) | None => MOMENT,
+        };
+        let is_due = now - self.reported.0 >= pause;
+        if is_due {
+            self.reported = (now, Some((pending.stage, pending.text.clone())));
+        }
+        is_due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The seconds without progress after steps that are a minute apart.
+    fn standstill(steps: &[(u64, u64)]) -> u64 {
+        let began = Instant::now();
+        let mut watch = Watch::new(began);
+        let times = steps.iter().zip(0..).map(|(&(stage, amount), minute)| {
+            watch.note(began + Duration::from_secs(60 * minute), &Pending { text: String::new(), stage, amount })
+        });
+        times.collect::<Vec<_>>().pop().unwrap().as_secs()
+    }
+
+    #[test]
+    fn a_slow_copy_is_progress_and_a_server_that_keeps_crashing_is_none() {
+        assert_eq!(standstill(&[(0, 0), (3, 1), (3, 2), (3, 3)]), 0);
+        assert_eq!(standstill(&[(3, 900), (0, 0), (3, 1), (3, 2)]), 0, "a second copy begins at zero");
+        assert_eq!(standstill(&[(3, 1), (3, 2), (3, 2), (3, 2)]), 120);
+        assert_eq!(standstill(&[(2, 0), (0, 0), (2, 0), (0, 0), (2, 0)]), 240);
+    }
+}

@@ -1,0 +1,4 @@
+//! The decisions of the commands, as tables from the state of a group to the next step.
+
+mod commands;
+mod shop;

@@ -1,0 +1,185 @@
+//! Builds the picture of a group from a short description, and shows a decision as one line.
+//!
+//! The group `shop` has the voters db1, db2 and db3, and db1 leads. A description changes that: it has parts such as
+//! `db2 down` or `db1 quorum_voters_up:2`, with semicolons between them, and `all` stands for every machine. A word is a field of `INFO`,
+//! an option such as `replica-votes:no`, or one of the abbreviations of [`expand`].
+
+use crate::group::decision::{Decision, Next, Replies, Request};
+use crate::group::words::name;
+use client::admin_folder::{GroupFile, address_of};
+use client::group::{Named, Picture, Tracker};
+use client::listing::Address;
+use client::topology::{Answer, Crawl, Question, Standing, Topology};
+use client::{Admission, Cause, Failure, Refusal, Unreached};
+use resp::Value;
+use std::collections::BTreeMap;
+
+const MEMBER: &str = "rekindle_version:1.0 group_name:shop quorum_group:g quorum_epoch:1 quorum_voters:3 quorum_voters_wanted:3 \
+    quorum_is_voter:1 quorum_can_stand:1 master_repl_offset:9 replicate_config:1 voters:db1,db2,db3 \
+    quorum-voters:3 replica-votes:yes replica-priority:100 repl-compression:no users:admin,app follows:db1";
+
+fn expand(word: &str) -> Option<String> {
+    let numbered = |list: &str, field: &dyn Fn(usize, &str) -> String| {
+        list.split(',').enumerate().map(|(at, item)| field(at, item)).collect::<Vec<_>>().join(" ")
+    };
+    Some(match word.split_once(':').unwrap_or((word, "")) {
+        ("leads", _) => "role:master master_host: master_link_status: quorum_state:leading quorum_voters_up:3 quorum_settled:1 \
+            quorum_survives_primary_loss:1 group_writes:ok"
+            .into(),
+        ("follows", host) => format!(
+            "role:slave quorum_state:following master_host:{host} master_port:6379 master_link_status:up slave_priority:100"
+        ),
+        ("unlinked", _) => "master_link_status:down".into(),
+        ("deposed", _) => "role:master master_host: quorum_state:no-quorum group_writes:MASTERDOWN".into(),
+        ("spare", _) => "quorum_is_voter:0".into(),
+        ("full", _) => "aof_last_write_status:err".into(),
+        ("empty", _) => "role:master master_host: master_link_status: quorum_state:founding quorum_group:- quorum_id:new \
+            quorum_is_voter:0 quorum_can_stand:0 quorum_voters:0 quorum_voter0: quorum_voter1: quorum_voter2: users:admin \
+            group_writes:MASTERDOWN"
+            .into(),
+        ("voters", hosts) => {
+            let list = numbered(hosts, &|at, host| format!("quorum_voter{at}:id={host},host={host},port=6379"));
+            format!("quorum_voter1: quorum_voter2: quorum_voters:{} {list}", hosts.split(',').count())
+        }
+        // The machines of the standby site `far`.
+        ("far", hosts) => numbered(&format!("db1,db2,db3,{hosts}"), &|at, host| {
+            format!("site_active:main site_member{at}:site={},host={host},port=6379", if at < 3 { "main" } else { "far" })
+        }),
+        ("standby", _) => "spare site:far site_is_standby:1 site_complete_until_ms:5".into(),
+        _ => return None,
+    })
+}
+
+fn set_fields(fields: &mut BTreeMap<String, String>, words: &str) {
+    for word in words.split_whitespace() {
+        match (expand(word), word.split_once(':').unwrap_or((word, ""))) {
+            (Some(words), _) => set_fields(fields, &words),
+            (None, (name, value)) => _ = fields.insert(name.into(), value.into()),
+        }
+    }
+}
+
+pub fn address(host: &str) -> Address {
+    address_of(&host.parse().unwrap())
+}
+
+pub struct Shop {
+    /// The fields and options of each machine.
+    machines: BTreeMap<String, BTreeMap<String, String>>,
+    /// The admin folder's file. It lists the first three machines.
+    pub file: GroupFile,
+}
+
+impl Shop {
+    pub fn new(description: &str) -> Self {
+        let parts: Vec<(&str, &str)> = description.split(';').filter_map(|part| part.trim().split_once(' ')).collect();
+        let hosts = ["db1", "db2", "db3"].into_iter().chain(parts.iter().map(|(host, _)| *host));
+        let mut machines = BTreeMap::new();
+        for host in hosts.filter(|host| *host != "all") {
+            let mut fields = BTreeMap::new();
+            set_fields(&mut fields, &format!("{MEMBER} run_id:{host} quorum_id:{host} group_machine:{host}"));
+            set_fields(&mut fields, if host == "db1" { "leads" } else { "" });
+            for (_, words) in parts.iter().filter(|(own, _)| ["all", host].contains(own)) {
+                set_fields(&mut fields, words);
+            }
+            machines.insert(host.to_owned(), fields);
+        }
+        // Each server lists the replicas whose links are up. The field `lag` is the lag that it reports for one.
+        for (at, (host, fields)) in machines.clone().into_iter().enumerate() {
+            if fields["master_link_status"] == "up"
+                && !fields.contains_key("down")
+                && let Some(source) = machines.get_mut(&fields["master_host"])
+            {
+                let lag_ms = fields.get("lag").map_or("0", String::as_str);
+                source.insert(format!("slave{at}"), format!("ip={host},port=6379,state=online,lag=0,lag_ms={lag_ms}"));
+            }
+        }
+        let listed = ["db1", "db2", "db3"].map(|host| host.parse().unwrap()).into();
+        Self { machines, file: GroupFile { founded: Some("g".into()), ..GroupFile::new("shop".into(), listed) } }
+    }
+
+    /// The words `down`, `hidden` and `locked` stand for a closed port, a path that is closed only from here, and a wrong password.
+    fn answer(&self, address: &Address) -> Result<Answer, Failure> {
+        let fields = self.machines.get(&address.host).filter(|fields| !fields.contains_key("down"));
+        let fields = fields.ok_or(Failure::Unreachable(Unreached::new(Cause::Closed, "refused")))?;
+        if fields.contains_key("hidden") {
+            return Err(Failure::Unreachable("timed out".into()));
+        } else if fields.contains_key("locked") {
+            return Err(Failure::LoginRefused);
+        }
+        let lines: Vec<String> = fields.iter().map(|(name, value)| format!("{name}:{value}")).collect();
+        Ok(Answer::new(&Value::Bulk(lines.join("\n").into()), Admission::ByPassword))
+    }
+
+    pub fn topology(&self) -> Topology {
+        let mut crawl = Crawl::new(address("db1"), None);
+        for host in self.machines.keys() {
+            crawl.add_seed(Question { address: address(host), standing: Standing::Member });
+        }
+        while let questions @ [_, ..] = &crawl.poll_questions()[..] {
+            questions.iter().for_each(|question| crawl.handle_answer(question, self.answer(&question.address)));
+        }
+        crawl.finish()
+    }
+
+    pub fn picture(&self) -> Picture<'static> {
+        Tracker::new(Named::Folder(self.file.clone())).picture(self.topology()).unwrap()
+    }
+
+    /// The field `preview` has the lines of `FORCE PREVIEW`, with `|` between them and `_` for a space.
+    fn reply(&self, request: &Request) -> Result<Value, Failure> {
+        let (fields, bulk) = (&self.machines[&request.to.host], |text: &str| Value::Bulk(text.into()));
+        if fields.contains_key("no-rights") {
+            return Err(Refusal::new(request.name, b"NOPERM no permissions to run this").into());
+        }
+        let last = request.commands[0].last().unwrap();
+        Ok(Value::Array(match request.name {
+            "config|get" => fields.get(last).map_or(Vec::new(), |value| vec![bulk(last), bulk(value)]),
+            "acl|users" => fields["users"].split(',').map(bulk).collect(),
+            _ if last == "PREVIEW" => fields["preview"].replace('_', " ").split('|').map(bulk).collect(),
+            _ => panic!("{request:?} changes the group, so it is no question"),
+        }))
+    }
+
+    /// Makes a decision, after the servers have accepted the commands with these names.
+    pub fn decide<T>(
+        &self,
+        accepted: &[&'static str],
+        mut decide: impl FnMut(&Picture<'static>, &Replies) -> Decision<T>,
+    ) -> Decision<T> {
+        let (group, mut replies) = (self.picture(), Replies::default());
+        for name in accepted {
+            replies.note_accepted(&Request { to: address("db1"), name, commands: Vec::new() });
+        }
+        replies.supply(|request| self.reply(request), |replies| decide(&group, replies))
+    }
+}
+
+/// A decision as a line that begins with `done`, `wait`, `send` or `refuse`.
+pub fn shown(decision: Decision<String>) -> String {
+    match decision {
+        Ok(result) => format!("done {result}"),
+        Err(Next::Wait(pending)) => format!("wait {}", pending.text()),
+        Err(Next::Refuse(error)) => format!("refuse {error:?}"),
+        Err(Next::Ask(request)) => panic!("{request:?} was not answered"),
+        Err(Next::Send(order)) => {
+            let shown = |request: &Request| format!("{}: {}", name(&request.to), request.commands.concat().join(" "));
+            format!("send {}", order.requests.iter().map(shown).collect::<Vec<_>>().join("; "))
+        }
+    }
+}
+
+/// Each row has a group, and the beginning of the line that [`shown`] gives for the decision. `…` stands for any text.
+#[track_caller]
+pub fn table(rows: &[(&str, &str)], decide: impl Fn(&Shop) -> Decision<String>) {
+    let mut wrong = Vec::new();
+    for (description, expected) in rows {
+        let line = shown(decide(&Shop::new(description)));
+        let mut pieces = expected.split('…');
+        let rest = line.strip_prefix(pieces.next().unwrap());
+        if pieces.fold(rest, |rest, piece| Some(rest?.split_once(piece)?.1)).is_none() {
+            wrong.push(format!("{description}\n  expected {expected}\n  got      {line}"));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}

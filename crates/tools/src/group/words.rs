@@ -1,0 +1,91 @@
+//! The sentences about one machine: how far it is from serving its group, and why it does not answer.
+
+use base::text::as_line;
+use client::group::{Picture, Stage};
+pub use client::health::name_of as name;
+use client::listing::Address;
+use client::tool::size;
+use client::{Cause, Failure};
+use tls::Distrust;
+
+/// The machines as a list in a sentence.
+pub fn names<'a>(machines: impl IntoIterator<Item = &'a Address>) -> String {
+    crate::wording::list(machines.into_iter().map(name))
+}
+
+/// The machines as the arguments of a command.
+pub fn arguments(machines: &[Address]) -> String {
+    machines.iter().map(name).collect::<Vec<_>>().join(" ")
+}
+
+/// The command that adds so many machines to a site.
+pub fn add_command(group: &Picture, site: &str, machines: usize) -> String {
+    let has_one_site = group.residents().is_empty();
+    let option = if has_one_site { String::new() } else { format!(" --site {}", as_line(site)) };
+    format!("rekindle group add{option}{}", " HOST".repeat(machines))
+}
+
+/// A sentence about the machine at this address, without a full stop.
+pub fn describe(address: &Address, stage: &Stage) -> String {
+    let machine = name(address);
+    match stage {
+        Stage::Down(failure) => cause(address, failure),
+        Stage::Stranger => {
+            format!("the server on {machine} belongs to another group. Stop it, or check the host and the port")
+        }
+        Stage::Stopping => format!("{machine} is stopping"),
+        Stage::Loading(bytes) => format!("{machine} is loading its data ({} so far)", size(*bytes)),
+        Stage::Unlinked(None) => {
+            format!("{machine} has not found the primary. If that lasts, its log has the reason")
+        }
+        Stage::Unlinked(Some(primary)) => format!(
+            "{machine} has no link to {}. If that lasts, check that it resolves that name and may connect to port {}; its log has the reason",
+            name(primary),
+            primary.port
+        ),
+        Stage::Syncing(bytes) => format!("{machine} is copying the primary's data ({} so far)", size(*bytes)),
+        Stage::Unfit => {
+            format!("{machine} replicates, but cannot vote yet. If that lasts, check its log and the room on its disk")
+        }
+        Stage::Behind(_) => format!("{machine} is catching up"),
+        Stage::Ready => format!("{machine} has caught up"),
+    }
+}
+
+/// Why a machine does not answer, and what to do about it.
+pub fn cause(address: &Address, failure: &Failure) -> String {
+    let (machine, Address { host, port }) = (name(address), address);
+    let other_init = "Is its folder from another run of rekindle init?";
+    let why = match failure {
+        Failure::Unreachable(why) => why,
+        Failure::LoginRefused => return format!("{machine} refuses the user or the password. {other_init}"),
+        Failure::NeedsLogin => return format!("{machine} demands a password. Give --user and --pass"),
+        Failure::Refused(_) | Failure::NotAsked | Failure::Stranger => {
+            return format!("{machine} cannot be asked: {failure}");
+        }
+    };
+    match why.cause {
+        Cause::Unresolved => {
+            format!("the name {} does not resolve here. Check its spelling, and DNS or /etc/hosts", as_line(host))
+        }
+        Cause::Closed => format!(
+            "{machine} refuses connections on port {port}: its server is not running, or a firewall closes the port"
+        ),
+        Cause::Distrusted(Distrust::Expired) => expired(&machine),
+        Cause::Distrusted(Distrust::NotYetValid) => {
+            format!("the certificate of {machine} is not valid yet. Check the clock of this machine")
+        }
+        Cause::Distrusted(Distrust::Other) => {
+            format!("the certificate of {machine} is from another authority. {other_init}")
+        }
+        Cause::Tls => format!("{machine} cannot be asked: {why}"),
+        Cause::Silent => format!(
+            "{machine} does not answer on port {port} ({why}): it is off or frozen, or a firewall closes the port"
+        ),
+    }
+}
+
+/// What to do about a machine whose certificate has expired.
+pub fn expired(machine: &str) -> String {
+    format!("the certificate of {machine} has expired. Run rekindle init --renew, and copy the new server.crt there")
+}

@@ -1,0 +1,209 @@
+//! Why `rekindle init` has written nothing, or why `rekindle group` cannot update the folders.
+
+use super::folders::ADMIN;
+use crate::wording::{count, list};
+use base::machine::{MACHINES_MAX, Machine};
+use base::text::as_line;
+use client::admin_folder::{FolderError, VARIABLE, address_of};
+use client::reason;
+use openssl::error::ErrorStack;
+use std::path::PathBuf;
+use std::{fmt, io};
+
+/// Why folders cannot be written.
+#[derive(Debug)]
+pub enum Error {
+    // What the operator has typed.
+    BadName {
+        name: String,
+        why: String,
+    },
+    BadHost {
+        host: String,
+        why: String,
+    },
+    NamedTwice(Machine),
+    TooFewMachines {
+        name: String,
+        machines: Vec<Machine>,
+    },
+    EvenCount(Vec<Machine>),
+    TooManyMachines,
+    Loopback {
+        local: Machine,
+        remote: Machine,
+    },
+    ReservedFolder(Machine),
+    SamePort(Machine, Machine),
+    SameFolder(Machine, Machine),
+    ZoneCount {
+        zones: usize,
+        hosts: usize,
+    },
+    BadZone(String),
+    BadAddress(String),
+    BadArchive(String),
+    RelativePath {
+        option: &'static str,
+        path: String,
+    },
+
+    // What is on the disk.
+    /// The folder of this name has a group already.
+    HasGroup(String),
+    /// Something else has this name.
+    Occupied(String),
+    /// `--renew` does not find the admin folder, which it has looked for here if the group was named.
+    NoGroup(Option<PathBuf>),
+    /// This group has no TLS.
+    NothingToRenew(String),
+    Folder(FolderError),
+    NoAuthorityKey(FolderError),
+    BadAuthority(PathBuf, BadAuthority),
+    BadKey(PathBuf),
+    Missing(PathBuf),
+    NotUtf8(PathBuf),
+    /// `verb` says what could not be done, such as `read`.
+    Io {
+        verb: &'static str,
+        path: PathBuf,
+        error: io::Error,
+    },
+
+    // What the system lacks.
+    NoRandomBytes(getrandom::Error),
+    OpenSsl(ErrorStack),
+}
+
+/// What is wrong with the authority's two files.
+#[derive(Clone, Copy, Debug)]
+pub enum BadAuthority {
+    Certificate,
+    Key,
+    Mismatch,
+}
+
+impl From<FolderError> for Error {
+    fn from(error: FolderError) -> Self {
+        Self::Folder(error)
+    }
+}
+
+impl From<ErrorStack> for Error {
+    fn from(error: ErrorStack) -> Self {
+        Self::OpenSsl(error)
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::BadName { name, why } => write!(
+                f,
+                "'{}' cannot be the group's name: {why}. Write: rekindle init NAME HOST HOST HOST",
+                as_line(name)
+            ),
+            Self::BadHost { host, why } => write!(f, "'{}' is no machine: {why}", as_line(host)),
+            Self::NamedTwice(machine) => {
+                write!(f, "{machine} is named twice. Each machine needs its own host, or its own port")
+            }
+            Self::TooFewMachines { name, machines } => write!(
+                f,
+                "a group needs at least three machines, so that two are a majority when one fails, but {name} has only {}. \
+                 The first word is the group's name: rekindle init NAME HOST HOST HOST",
+                list(machines)
+            ),
+            Self::EvenCount(machines) => write!(
+                f,
+                "{} are {} machines, and an even number survives no more failures than {} do. \
+                 Name three or five. To have a spare, add it later with rekindle group add",
+                list(machines),
+                machines.len(),
+                machines.len() - 1
+            ),
+            Self::TooManyMachines => write!(f, "a group can have at most {MACHINES_MAX} machines"),
+            Self::Loopback { local, remote } => write!(
+                f,
+                "{remote} could not reach {local}, which is a loopback address. Use such addresses for all machines or for none"
+            ),
+            Self::ReservedFolder(machine) => write!(
+                f,
+                "the machine {machine} would share its folder with the group's own folder {}. Use its full name or its address",
+                super::folders::name_of(machine)
+            ),
+            Self::SamePort(one, other) => write!(
+                f,
+                "{one} and {other} are on one host and need the same port: each machine also uses the two ports after its own. \
+                 Leave three between them, as in {0}:7000 {0}:7003",
+                address_of(other).bracketed().rsplit_once(':').map_or("", |(host, _)| host)
+            ),
+            Self::SameFolder(one, other) => write!(
+                f,
+                "{one} and {other} would share the folder {}. Use another name for one of them",
+                super::folders::name_of(other)
+            ),
+            Self::ZoneCount { zones, hosts } => write!(
+                f,
+                "--zones names {} for {}. Name one zone for each host, in the same order and with commas between them",
+                count(*zones, "zone"),
+                count(*hosts, "host")
+            ),
+            Self::BadZone(zone) => write!(
+                f,
+                "'{}' cannot be a zone: a zone has 1 to {} characters, which are letters, digits or - . _ : /",
+                as_line(zone),
+                base::zone::BYTES_MAX
+            ),
+            Self::BadAddress(address) => {
+                write!(
+                    f,
+                    "--address takes one NAME or NAME:PORT, such as db.example.com, and not '{}'",
+                    as_line(address)
+                )
+            }
+            Self::BadArchive(dest) => {
+                write!(f, "--archive takes a folder or s3://BUCKET/PREFIX, and not '{}'", as_line(dest))
+            }
+            Self::RelativePath { option, path } => {
+                write!(f, "{option} needs an absolute path, and not '{}': other machines will use it", as_line(path))
+            }
+            Self::HasGroup(name) => write!(
+                f,
+                "the folder {name} has a group already, and init never overwrites its secrets. Nothing was written.\n\
+                 For new certificates: rekindle init {name} --renew\n\
+                 For another machine:  {VARIABLE}={name}/{ADMIN} rekindle group add HOST\n\
+                 To begin again, move the folder away."
+            ),
+            Self::Occupied(name) => {
+                write!(f, "{name} exists and is not an empty folder. Run init somewhere else, or choose another name")
+            }
+            Self::NoGroup(Some(path)) => {
+                write!(f, "there is no folder {}. Run this where you ran init, or set {VARIABLE}", path.display())
+            }
+            Self::NoGroup(None) => write!(f, "name the group, as in rekindle init shop --renew, or set {VARIABLE}"),
+            Self::NothingToRenew(name) => {
+                write!(f, "{name} was made with --no-tls, so it has no certificates to renew")
+            }
+            Self::Folder(error) => error.fmt(f),
+            Self::NoAuthorityKey(error) => write!(f, "{error}. Only that key can sign a machine's certificate"),
+            Self::BadAuthority(folder, why) => {
+                let why = match why {
+                    BadAuthority::Certificate => "ca.crt is no certificate in PEM format",
+                    BadAuthority::Key => "ca.key is no private key in PEM format, or has a passphrase",
+                    BadAuthority::Mismatch => "ca.key is not the key of ca.crt",
+                };
+                write!(f, "in {}, {why}", folder.display())
+            }
+            Self::BadKey(path) => {
+                write!(f, "{} is no private key in PEM format. Delete it to get a new one", path.display())
+            }
+            Self::Missing(path) => write!(f, "{} does not exist", path.display()),
+            Self::NotUtf8(path) => write!(f, "the path {} is not in UTF-8", path.display()),
+            Self::Io { verb, path, error } => write!(f, "cannot {verb} {}: {}", path.display(), reason(error)),
+            Self::NoRandomBytes(error) => write!(f, "the system gives no random bytes: {error}"),
+            Self::OpenSsl(error) => write!(f, "OpenSSL cannot make a certificate: {error}"),
+        }
+    }
+}
+
+impl std::error::Error for Error {}
