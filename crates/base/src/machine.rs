@@ -99,11 +99,6 @@ impl Machine {
     pub fn admin_port(&self) -> u16 {
         self.port + 2
     }
-
-    /// Whether the two machines have the same host and need the same port.
-    pub fn overlaps(&self, other: &Self) -> bool {
-        self.host == other.host && self.port.abs_diff(other.port) <= 2
-    }
 }
 
 fn is_name(text: &str) -> bool {
@@ -175,12 +170,5 @@ mod tests {
             assert_eq!(text.parse::<Machine>(), Err(InvalidMachine::Port), "{text}");
         }
         assert_eq!("0.0.0.0".parse::<Machine>(), Err(InvalidMachine::Unspecified));
-    }
-
-    #[test]
-    fn machines_on_one_host_need_three_ports_each() {
-        let machine = |text: &str| text.parse::<Machine>().unwrap();
-        assert!(machine("a").overlaps(&machine("A:6381")) && machine("a:6381").overlaps(&machine("a")));
-        assert!(!machine("a").overlaps(&machine("a:6382")) && !machine("a").overlaps(&machine("b")));
     }
 }

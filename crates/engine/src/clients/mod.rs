@@ -238,11 +238,6 @@ impl Clients {
         }
     }
 
-    /// How many clients are of a class.
-    pub fn count_class(&self, class: Class) -> usize {
-        self.iter().filter(|(_, c)| c.class() == class).count()
-    }
-
     /// Bytes of replies from which on the running client will be closed for its output limit: what would come
     /// after them need not be made.
     pub(crate) fn reply_cap(&self, config: &Config) -> usize {

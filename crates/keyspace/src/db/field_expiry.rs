@@ -79,11 +79,7 @@ impl Db {
 
     /// Removes fields that have expired by `now` (Unix milliseconds), and passes them to `removed` with their key. Hashes that become
     /// empty are left to the caller. Returns the work done, in fields and fruitless visits; less than `limit` means that none is due.
-    pub fn expire_due_fields(&mut self, now: i64, limit: usize, removed: impl FnMut(&[u8], Vec<Entry>)) -> usize {
-        self.expire_due_fields_sparing(now, limit, None, removed)
-    }
-
-    /// As [`Db::expire_due_fields`], but the hashes in the slots of `spared` keep their fields, and come up again after `now`.
+    /// The hashes in the slots of `spared` keep their fields, and come up again after `now`.
     pub fn expire_due_fields_sparing(
         &mut self,
         now: i64,
