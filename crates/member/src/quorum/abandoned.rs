@@ -5,13 +5,11 @@
 
 use super::identity::is_forced_since;
 use super::peers::{Contact, Peers};
-use super::record::{Record, VOTERS_MAX};
+use super::record::Record;
+use super::voter_file::ABANDONED_MAX;
 use super::wire::PeerState;
 use crate::api::HostPort;
 use repl::mutants::{Mutant, breaks};
-
-/// The most addresses that are remembered: enough for a list of voters and the other members that `FORCE` knows of.
-pub const ABANDONED_MAX: usize = 3 * VOTERS_MAX;
 
 /// The addresses of members that may not have heard of a `FORCE`.
 #[derive(Debug, Default)]

@@ -1,7 +1,7 @@
 //! A voter whose files may lack what it has acknowledged: how its vote counts, and when the doubt ends (rules 51 and 52).
 
 use super::record::{Id, Position, Record};
-use super::storage::Holding;
+use super::wire::Holding;
 use aof::Doubt;
 use repl::mutants::{Mutant, breaks};
 

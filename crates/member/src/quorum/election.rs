@@ -9,10 +9,9 @@
 use super::ballot::{Ballot, Fetch, Outcome};
 use super::force::{self, Finding, Force, Health};
 use super::local::LocalVoter;
-use super::peers::Exchange;
+use super::peers::{Contact, Exchange};
 use super::poll::Poll;
 use super::record::{Position, Record};
-use super::seeds;
 use super::timers::Timer;
 use super::wire::{PeerRole, PeerState, Reply, Request};
 use crate::api::HostPort;
@@ -325,7 +324,7 @@ impl Election {
         let addresses = if self.is_forced() {
             force::sightings(local).into_iter().map(|sighting| sighting.address).collect()
         } else {
-            let mut addresses = [local.voter_addresses(), seeds::primaries(local)].concat();
+            let mut addresses = [local.voter_addresses(), known_primaries(local)].concat();
             addresses.sort();
             addresses.dedup();
             addresses
@@ -623,6 +622,19 @@ impl Election {
         self.deferrals += 1;
         (self.deferrals > 2 * better).then(|| format!("a majority has had no probe for {} ms", own_state.silent_ms))
     }
+}
+
+/// The addresses at which a primary of this server's group has answered, among the members of the sites, the seeds, and the voters that
+/// the seeds have named. A poll asks them too, because the server's own list may be empty or outdated.
+fn known_primaries(local: &LocalVoter) -> Vec<HostPort> {
+    let leads = |state: PeerState| state.role == PeerRole::Primary && state.open_group() == local.affiliation.group();
+    let mut addresses = local.site_addresses();
+    if local.seeds.are_given() {
+        addresses.extend(local.seeds.others(&local.announced));
+        addresses.extend(local.directory.hinted_addresses().cloned());
+    }
+    addresses.retain(|address| matches!(local.peers.contact(address), Contact::Answers(state) if leads(state)));
+    addresses
 }
 
 /// Why no election can be won, if the poll shows that.

@@ -2,9 +2,8 @@
 
 use super::local::LocalVoter;
 use super::record::Id;
-use super::storage::Holding;
 use super::timers::Timer;
-use super::wire::{PeerRole, PeerState};
+use super::wire::{Holding, PeerRole, PeerState};
 use crate::api::{Action, HostPort};
 use crate::clocks::{FreshTime, RoundTime};
 use crate::context::Context;

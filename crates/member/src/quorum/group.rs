@@ -3,7 +3,7 @@
 //! Outside a group the node decides its role as it does without `quorum-voters`, and nothing here runs in a round.
 
 use super::affiliation::Affiliation;
-use super::api::{Action, CommandError, Event, Introduction, PeerAnswer, PeerError, PeerRequest, Report, Start};
+use super::api::{Action, CommandError, Event, Introduction, PeerAnswer, PeerRequest};
 use super::busy::Notifier;
 use super::complaints::Complaints;
 use super::departure::Departure;
@@ -15,17 +15,18 @@ use super::newcomer::Newcomer;
 use super::peers::Exchange;
 use super::record::{Id, Position};
 use super::removal::{self, RemovalError};
+use super::report::Report;
 use super::returns::Returns;
 use super::role::{Intent, Role, RoleState};
 use super::seeds::{self, Seeds};
 use super::shortfall::Shortfall;
-use super::storage::Holding;
+use super::start::Start;
 use super::switch::{self, Switch, SwitchError};
 use super::timers::Timer;
 use super::upstream::{self, Upstream};
 use super::voter_file::Durability;
 use super::voters::Voters;
-use super::wire::{PeerState, Reply, Request, STATE_FORM};
+use super::wire::{Holding, PeerError, PeerState, Reply, Request, STATE_FORM};
 use super::{founding, reach, report, requests, shard, standby, startup};
 use crate::api::{self, Now};
 use crate::clocks::{BootTime, FreshTime};

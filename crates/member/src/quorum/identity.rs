@@ -4,11 +4,11 @@
 //! it. So a server acknowledges only what the durability in the voter file *on the disk* covers. It sends a promise only when the file has
 //! that promise, or when the file states no durability.
 
-use super::api::Start;
 use super::record::{Id, Position};
-use super::storage::Holding;
+use super::start::Start;
 use super::timers::Timer;
 use super::voter_file::{self, Durability, VoterFile};
+use super::wire::Holding;
 use crate::api::HostPort;
 use crate::clocks::FreshTime;
 use aof::{Aof, Doubt, Fsync};

@@ -1,14 +1,15 @@
 //! A primary of one epoch: what is committed (rule 6), and whether it can commit at all (rules 17 and 18).
 
 use super::affiliation::Affiliation;
-use super::busy::postponed;
 use super::holders::Holders;
 use super::local::LocalVoter;
 use super::patience::{DiskTimes, Patience};
 use super::probes::Probes;
 use super::record::{Id, Position, Record};
-use super::storage::{Holding, Storage};
+use super::silence::postponed;
+use super::storage::Storage;
 use super::timers::Timer;
+use super::wire::Holding;
 use crate::clocks::{BootTime, FreshTime};
 use crate::commit::{CommitPoint, Held};
 use crate::context::Context;

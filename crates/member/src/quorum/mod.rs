@@ -68,9 +68,11 @@ mod role;
 mod seeds;
 pub(crate) mod shard;
 mod shortfall;
+mod silence;
 mod sites;
 mod spread;
 mod standby;
+mod start;
 mod startup;
 mod storage;
 mod switch;
@@ -81,16 +83,17 @@ mod voters;
 mod wire;
 
 pub use api::{
-    Action, BusyNotice, CommandError, Counts, Event, Introduction, PeerAnswer, PeerError, PeerRequest, Reads, Report,
-    Settings, SiteReport, StandbySite, Start, State,
+    Action, BusyNotice, CommandError, Counts, Event, Introduction, PeerAnswer, PeerRequest, Reads, Settings, ShardOrder,
 };
 pub use force::{Finding, Force, Sighting};
 pub(crate) use group::{Process, Quorum};
 pub use reach::Reach;
 pub use removal::RemovalError;
-pub use shard::{ShardOrder, ShardRole};
+pub use report::{Report, SiteReport, StandbySite, State};
+pub use shard::ShardRole;
 pub use shortfall::Shortfall;
 pub use spread::ZoneLoss;
-pub use storage::Holding;
+pub use start::Start;
 pub use switch::SwitchError;
 pub use voter_file::StoredVoter;
+pub use wire::{Holding, PeerError};

@@ -1,12 +1,12 @@
 //! A replica that introduces itself in its handshake: whether it counts as a member, and whether it gets any data.
 
-use super::api::{Introduction, PeerError};
+use super::api::Introduction;
 use super::complaints::Complaints;
 use super::record::is_address;
 use super::requests;
 use super::role::RoleState;
 use super::voters::Voters;
-use super::wire::{PeerState, Source, StandbyReport};
+use super::wire::{PeerError, PeerState, Source, StandbyReport};
 use crate::api::{HostPort, Now};
 use crate::context::Context;
 use repl::ReplicaId;

@@ -5,11 +5,10 @@
 use super::doubt;
 use super::follower::Follower;
 use super::local::LocalVoter;
-use super::record::is_address;
 use super::role::{Role, RoleState};
 use super::timers::Timer;
 use super::wire::{PeerRole, PeerState};
-use crate::api::{HostPort, Now};
+use crate::api::Now;
 use crate::clocks::FreshTime;
 use crate::context::Context;
 
@@ -83,19 +82,6 @@ pub fn of(now: Now, role_state: &RoleState, cx: &Context) -> Reach {
         Role::Follower(follower, _) if has_only_its_link(follower, local, cx) => Reach::Unknown,
         Role::Follower(..) | Role::Leader(_) => local.absence.reach(),
     }
-}
-
-/// The members that a busy primary notifies. Its spares and standbys could not otherwise tell its silence from a cut.
-pub fn followers(local: &LocalVoter, cx: &Context) -> Vec<HostPort> {
-    let (mut addresses, replicas) = (local.voter_addresses(), cx.node.replicas());
-    let contacts = replicas.iter().filter_map(|(id, _)| replicas.contact(id));
-    let members = contacts.filter(|contact| contact.is_member).map(|contact| (contact.ip().to_owned(), contact.port));
-    for address in members.chain(local.site_addresses()).filter(is_address) {
-        if !addresses.contains(&address) {
-            addresses.push(address);
-        }
-    }
-    addresses
 }
 
 /// Whether there is a recent sign of a primary. A busy notice is one, and so are the bytes of a stream that fills a slow link.

@@ -1,18 +1,161 @@
 //! What `INFO` and the metrics show of a server's commit quorum.
 
 use super::affiliation::Affiliation;
-use super::api::{Report, SiteReport, StandbySite, State};
+use super::api::Counts;
 use super::election::Election;
 use super::follower::Follower;
 use super::leader::Leader;
 use super::local::LocalVoter;
-use super::reach;
+use super::reach::{self, Reach};
 use super::record::{Record, Voter};
 use super::role::{Intent, Role, RoleState};
 use super::spread::ZoneLoss;
 use super::voters::Voters;
-use crate::api::Now;
+use crate::api::{HostPort, Now};
 use crate::context::Context;
+use aof::Doubt;
+
+/// A server's part in a commit quorum, as `INFO` names it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    /// The server is in no group, and is not configured to found one.
+    Off,
+    /// The server is a primary that waits for enough replicas, or for all of them to have the first record.
+    Founding,
+    /// The server knows of a group or waits to join one, and has none of the group's data.
+    Joining,
+    /// The server is a member and a replica.
+    Following,
+    /// The server is campaigning.
+    Candidate,
+    /// The server is a primary that cannot commit, or a former primary that follows nobody yet.
+    NoQuorum,
+    /// The server is the primary, and serves with the commit quorum's guarantee.
+    Leading,
+    /// The server is the primary, and the record that ends the group is not committed yet.
+    Closing,
+}
+
+impl State {
+    /// All states.
+    pub const ALL: [Self; 8] = [
+        Self::Off,
+        Self::Founding,
+        Self::Joining,
+        Self::Following,
+        Self::Candidate,
+        Self::NoQuorum,
+        Self::Leading,
+        Self::Closing,
+    ];
+
+    /// The value of `quorum_state`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Off => "off",
+            Self::Founding => "founding",
+            Self::Joining => "joining",
+            Self::Following => "following",
+            Self::Candidate => "candidate",
+            Self::NoQuorum => "no-quorum",
+            Self::Leading => "leading",
+            Self::Closing => "closing",
+        }
+    }
+}
+
+/// A standby site as the primary sees it.
+#[derive(Clone, Debug)]
+pub struct StandbySite {
+    /// The site's name.
+    pub name: String,
+    /// How many members the record lists there.
+    pub members: usize,
+    /// How many of them have just reported.
+    pub members_up: usize,
+    /// The member that holds the link.
+    pub holder: Option<HostPort>,
+    /// The latest time up to which a member there has had all writes, Unix milliseconds.
+    pub complete_until_ms: Option<i64>,
+    /// For how long this server has been the primary, milliseconds. A site that has named no time lacks at least the writes since then.
+    pub leading_ms: i64,
+}
+
+/// The sites of a group that has more than one.
+#[derive(Clone, Debug)]
+pub struct SiteReport {
+    /// The site that has the voters, or is about to get them.
+    pub active: String,
+    /// This server is a standby.
+    pub is_standby: bool,
+    /// A voter, or this server as the primary, is outside the active site.
+    pub is_switching: bool,
+    /// On a standby, the time up to which it has all writes, Unix milliseconds.
+    pub complete_until_ms: Option<i64>,
+    /// On a standby, how many committed bytes it is known to lack.
+    pub missing_bytes: Option<u64>,
+    /// The site and the address of each member.
+    pub members: Vec<(String, HostPort)>,
+    /// On the primary, the sites that are neither active nor its own.
+    pub standbys: Vec<StandbySite>,
+}
+
+/// Figures for `INFO`, metrics and probes.
+#[derive(Clone, Debug)]
+pub struct Report {
+    /// What the server is.
+    pub state: State,
+    /// The group's name, or `-`.
+    pub group: String,
+    /// This server's id.
+    pub id: String,
+    /// The epoch of the last record.
+    pub epoch: u64,
+    /// The last epoch that this server has promised.
+    pub promised_epoch: u64,
+    /// What is known to be committed.
+    pub commit_offset: u64,
+    /// The IDs and addresses of the voters.
+    pub voters: Vec<(String, HostPort)>,
+    /// On the primary, the number of voters that store writes, acknowledge them and answer probes, including the primary itself.
+    pub voters_up: usize,
+    /// On the primary, whether the other voters could elect one of themselves now.
+    pub survives_primary_loss: bool,
+    /// What the loss of one zone would do now.
+    pub zone_loss: ZoneLoss,
+    /// The sites, if the group has more than one.
+    pub sites: Option<SiteReport>,
+    /// On the primary, whether writes are refused because no majority can store them.
+    pub lacks_storage: bool,
+    /// On the primary, the last server that was refused for having a duplicate voter ID, for as long as that server keeps trying.
+    pub duplicate: Option<HostPort>,
+    /// The servers that refuse this server's login, or deny it the commands of the quorum.
+    pub denied_by: Vec<HostPort>,
+    /// The replicas that offer to vote, but whose user lacks the permission on this server.
+    pub denied: Vec<HostPort>,
+    /// This server's ID is in the list of voters.
+    pub is_voter: bool,
+    /// The addresses of members that `FORCE` has left behind, which this server keeps contacting.
+    pub abandoned: Vec<HostPort>,
+    /// The addresses of the machines that the operator has removed.
+    pub removed: Vec<HostPort>,
+    /// On the primary, whether its last record is committed.
+    pub is_record_committed: bool,
+    /// What this server's files may lack of all that it has acknowledged.
+    pub doubt: Doubt,
+    /// This server's disk has stopped answering.
+    pub disk_hangs: bool,
+    /// `REPLICAOF NO ONE` would make this server a candidate.
+    pub can_stand: bool,
+    /// It is safe to restart another server: this server is in the committed list of voters, or that list does not need it.
+    pub is_settled: bool,
+    /// Whether the server reaches a primary, or voters that can elect one.
+    pub reach: Reach,
+    /// The size of the replies that wait, bytes.
+    pub held_bytes: usize,
+    /// The counters.
+    pub counts: Counts,
+}
 
 /// The part of a report that depends on the role.
 struct Progress {

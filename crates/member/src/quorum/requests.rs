@@ -1,11 +1,11 @@
 //! What other members ask of this one: the subcommands of `QUORUM`.
 
-use super::api::{PeerAnswer, PeerError};
+use super::api::PeerAnswer;
 use super::election::Order;
 use super::record::{Id, Voter, is_address};
 use super::role::{Intent, Role, RoleState};
 use super::voters::Voters;
-use super::wire::{Reply, Request, SEEN_HOST, Source, StandbyReport};
+use super::wire::{PeerError, Reply, Request, SEEN_HOST, Source, StandbyReport};
 use crate::api::Now;
 use crate::context::Context;
 use repl::mutants::{Mutant, breaks};

@@ -2,11 +2,9 @@
 //!
 //! A seed's answer is only a hint. The server joins with no data and a new ID, so it counts for nothing until a primary lists it.
 
-use super::local::LocalVoter;
-use super::peers::Contact;
 use super::role::{Intent, RoleState};
 use super::timers::Timer;
-use super::wire::{PeerRole, PeerState, Request};
+use super::wire::Request;
 use crate::api::{HostPort, Now};
 use crate::clocks::FreshTime;
 use crate::context::Context;
@@ -65,17 +63,4 @@ pub fn seek_group(now: Now, role_state: &mut RoleState, cx: &mut Context) {
         role_state.join_group(now, group, cx);
         role_state.local.affiliation.add_peer(seed);
     }
-}
-
-/// The addresses at which a primary of this server's group has answered, among the members of the sites, the seeds, and the voters that
-/// the seeds have named. A poll asks them too, because the server's own list may be empty or outdated.
-pub fn primaries(local: &LocalVoter) -> Vec<HostPort> {
-    let leads = |state: PeerState| state.role == PeerRole::Primary && state.open_group() == local.affiliation.group();
-    let mut addresses = local.site_addresses();
-    if local.seeds.are_given() {
-        addresses.extend(local.seeds.others(&local.announced));
-        addresses.extend(local.directory.hinted_addresses().cloned());
-    }
-    addresses.retain(|address| matches!(local.peers.contact(address), Contact::Answers(state) if leads(state)));
-    addresses
 }

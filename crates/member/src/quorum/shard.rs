@@ -1,5 +1,6 @@
 //! What the cluster asks of a group that is one of its shards. The rules of the group stay as they are.
 
+use super::api::ShardOrder;
 use super::election::Order;
 use super::identity::FORCE_EPOCHS;
 use super::local::LocalVoter;
@@ -22,46 +23,6 @@ pub enum ShardRole {
         epoch: u64,
         /// The number of its last slot ownership that is committed, or 0.
         committed: u64,
-    },
-}
-
-/// What the cluster asks for.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ShardOrder {
-    /// Append a record with this slot ownership, if the server still leads that epoch.
-    Record {
-        /// The group's epoch.
-        epoch: u64,
-        /// The slot ownership's number within the epoch.
-        number: u64,
-        /// The ownership as one word, which the group stores without parsing it.
-        ownership: String,
-    },
-    /// Campaign, since an operator asks for it.
-    Campaign,
-    /// Campaign, since the other shards have marked the primary as failed. Only a voter with a priority does so.
-    Verdict {
-        /// The failed primary's epoch. The order applies only while that epoch is the latest.
-        epoch: u64,
-        /// For how long the primary has been marked as failed.
-        age_ms: u64,
-    },
-    /// Hand the role over, as `FAILOVER` does.
-    HandOver {
-        /// The host names and the port of the successor. Without them the replicas' priorities decide.
-        to: Option<(Vec<String>, u16)>,
-        /// How long writers may wait.
-        timeout_ms: u64,
-    },
-    /// Hand the role to the next voter of the list that can take it.
-    PassOn {
-        /// How long writers may wait.
-        timeout_ms: u64,
-    },
-    /// Leave the group. If the server `founds_anew`, it serves again only in a group of the same size.
-    Leave {
-        /// The server will be a primary afterwards.
-        founds_anew: bool,
     },
 }
 

@@ -4,18 +4,10 @@
 //! voter's append-only file has failed, so only such voters are tracked here.
 
 use super::record::{Id, Record};
+use super::wire::Holding;
 use crate::clocks::FreshTime;
 use repl::mutants::{Mutant, breaks};
 use std::collections::BTreeMap;
-
-/// What a voter has acknowledged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Holding {
-    /// The voter holds the stream up to this offset.
-    pub offset: u64,
-    /// The voter has also stored the stream up to `offset`, as durably as its options require.
-    pub is_stored: bool,
-}
 
 /// A voter that holds more than it has stored.
 #[derive(Clone, Copy, Debug)]

@@ -11,7 +11,6 @@
 //!   checksum <CRC-64 of all before this line>
 //! ```
 
-use super::abandoned::ABANDONED_MAX;
 use super::record::{Id, Position, VOTERS_MAX, parse_address, parse_number};
 use super::wire::PeerState;
 use crate::api::HostPort;
@@ -19,6 +18,8 @@ use crc_fast::{CrcAlgorithm, checksum};
 use std::fmt::Write;
 
 const HEADER: &str = "rekindle-voter 1";
+/// The most abandoned addresses: enough for a list of voters and the other members that `FORCE` knows of.
+pub const ABANDONED_MAX: usize = 3 * VOTERS_MAX;
 
 /// The condition under which the data files hold all that the server has acknowledged. The variants are ordered by strength: the stronger
 /// the durability, the less may be acknowledged under it.
@@ -141,19 +142,6 @@ impl VoterFile {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_file_that_names_an_address_as_its_owner_stays_the_file_of_the_server_that_binds_it() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/released/97bc470/stopped.voter");
-        let start = |former_owners: &[&str]| crate::quorum::Start {
-            voter_file: Some(std::fs::read(path).unwrap()),
-            owner: "appendonlydir/appendonly.aof".into(),
-            former_owners: former_owners.iter().map(|owner| owner.to_string()).collect(),
-            ..Default::default()
-        };
-        assert!(start(&["::1:7701", "*:7701"]).own_voter_file().is_some());
-        assert!(start(&["127.0.0.2:7701"]).own_voter_file().is_none());
-    }
 
     /// The checksum of the oldest files covers their owner's port, so no test server can start on them.
     #[test]

@@ -18,7 +18,6 @@
 //!
 //! An earlier release cannot read a state with a doubt, and so never counts such a vote. A server leaves its doubt out where it asks for data.
 
-use super::api::PeerError;
 use super::record::{Id, Position, VOTERS_MAX, Voter, parse_host_port, parse_number};
 use crate::api::HostPort;
 use aof::Doubt;
@@ -29,6 +28,15 @@ pub const STATE_FORM: &str =
     "<group|-> <id> <promised> <epoch> <offset> <follower|candidate|primary|closed> <0|1> <priority> <ms>";
 /// The placeholder for the host in a request whose sender does not know its own host.
 pub const SEEN_HOST: &str = "-";
+
+/// What a voter has acknowledged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Holding {
+    /// The voter holds the stream up to this offset.
+    pub offset: u64,
+    /// The voter has also stored the stream up to `offset`, as durably as its options require.
+    pub is_stored: bool,
+}
 
 /// What a server is to its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -333,3 +341,49 @@ impl fmt::Display for Reply {
         }
     }
 }
+
+/// Why a peer's message changes nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PeerError {
+    /// The message does not have the expected form, which the field gives.
+    Malformed(&'static str),
+    /// The sender may not run `REPLICAOF`.
+    NoRight,
+    /// The message is for a group that this server is not in.
+    OtherGroup,
+    /// The message's epoch is not this server's epoch, or is so far ahead that no election could follow.
+    Epoch,
+    /// The server has not loaded its data yet.
+    Loading,
+    /// Another running server has the sender's voter ID.
+    DuplicateId,
+    /// The sender's release cannot read the record of a lone voter, and would ask for one full sync after another.
+    EarlierRelease,
+    /// The operator has removed the sender from the group.
+    Removed,
+    /// The sender is in a standby site, and another member holds that site's link, or is about to.
+    NotHolder,
+}
+
+impl fmt::Display for PeerError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Malformed(form) => write!(f, "ERR expected {form}"),
+            Self::NoRight => f.write_str("NOPERM this user may not run 'replicaof', as a voter has to"),
+            Self::OtherGroup => f.write_str("ERR this server is not a member of that group"),
+            Self::Epoch => f.write_str("ERR this server does not accept that epoch"),
+            Self::EarlierRelease => f.write_str("NOQUORUM this group has one voter after FORCE ALONE. Upgrade this server to join it"),
+            Self::Removed => f.write_str(
+                "NOMEMBER this machine has been removed from the group, and may be switched off. `rekindle group add` lets it in again",
+            ),
+            // Members of all releases try again soon after an error that begins with BUSY.
+            Self::DuplicateId => f.write_str(
+                "BUSYID another running server has this voter ID. If this server's folder is a copy, stop it and delete its voter file",
+            ),
+            Self::NotHolder => f.write_str("BUSYSITE this server feeds one member of each standby site, and the others follow that member"),
+            Self::Loading => f.write_str("LOADING Redis is loading the dataset in memory"),
+        }
+    }
+}
+
+impl std::error::Error for PeerError {}
