@@ -75,7 +75,7 @@ impl Committer {
     pub fn advance_quorum(&mut self, now: Now, quorum: &mut Quorum, is_stopping: bool, cx: &mut Context) {
         self.give_up_if_due(quorum, cx);
         quorum.count(now, &self.aof, cx);
-        if quorum.role_state.local.doubt.get().is_none() {
+        if quorum.role_state.local.identity.doubt().is_none() {
             self.aof.end_doubt();
         }
         self.gate.release(now.ns, &self.aof, quorum.role_state.commit_point(), cx);
@@ -113,7 +113,7 @@ impl Committer {
 
     pub fn scrub_ended(&mut self, now: Now, quorum: &mut Quorum, cx: &Context, result: Result<(), AofError>) {
         if self.aof.scrub_ended(result, &aof_context(now, cx, false)) {
-            quorum.role_state.local.counts.damages += 1;
+            quorum.note_damage();
         }
     }
 

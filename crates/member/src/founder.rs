@@ -62,6 +62,6 @@ impl Founder<'_> {
 
     /// `QUORUM FORGET`: the server stops contacting the members that `FORCE` has left behind. Returns their number.
     pub fn forget_abandoned(self) -> usize {
-        std::mem::take(&mut self.quorum.role_state.local.abandoned).addresses().len()
+        self.quorum.forget_abandoned()
     }
 }

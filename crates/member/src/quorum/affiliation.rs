@@ -7,7 +7,7 @@
 //! ```
 
 use super::identity::FORCE_EPOCHS;
-use super::record::{Id, Position, Record, VOTERS_MAX};
+use super::record::{Id, Position, Record, VOTERS_MAX, Voter};
 use super::wire::PeerState;
 use crate::api::HostPort;
 use repl::mutants::{Mutant, breaks};
@@ -57,6 +57,11 @@ impl Affiliation {
     /// The record of a member.
     pub fn record(&self) -> Option<&Record> {
         if let Self::Member { record, .. } = self { Some(record) } else { None }
+    }
+
+    /// The voters in a member's record.
+    pub fn voters(&self) -> &[Voter] {
+        self.record().map_or(&[], |record| &record.voters)
     }
 
     /// The last record in the data.

@@ -243,7 +243,7 @@ impl Ballot {
     fn elects(&self, list: &Record, local: &LocalVoter, position: Position, counts: impl Fn(Position) -> bool) -> bool {
         doubt::elects(list, |id| {
             let promise = self.promises.values().find(|state| state.id == id && state.position.is_none_or(&counts));
-            let doubt = if id == local.id() { Some(local.doubt.get()) } else { promise.map(|state| state.doubt) };
+            let doubt = if id == local.id() { Some(local.identity.doubt()) } else { promise.map(|state| state.doubt) };
             doubt.filter(|doubt| doubt::allows(*doubt, position))
         })
     }

@@ -6,6 +6,7 @@
 //!    └──── a random pause ───────┴─ FORCE ───────────► Forcing ──► founded again
 //! ```
 
+use super::api::Counts;
 use super::ballot::{Ballot, Fetch, Outcome};
 use super::force::{self, Finding, Force, Health};
 use super::local::LocalVoter;
@@ -100,6 +101,8 @@ pub struct ElectionInputs {
     /// The server keeps its replication link if a poll finds a primary of this epoch or an earlier one.
     pub followed_epoch: u64,
     pub is_stopping: bool,
+    /// Rule 48: another site may have taken over, and has yet to answer.
+    pub awaits_other_sites: bool,
 }
 
 /// A follower's election state: its polls (Raft's pre-vote), an order to campaign, and its candidacy.
@@ -230,7 +233,13 @@ impl Election {
     }
 
     /// Does what is due in the present phase.
-    pub fn step(&mut self, at: ElectionInputs, local: &mut LocalVoter, cx: &mut Context) -> Option<Decision> {
+    pub fn step(
+        &mut self,
+        at: ElectionInputs,
+        local: &mut LocalVoter,
+        counts: &mut Counts,
+        cx: &mut Context,
+    ) -> Option<Decision> {
         let patience_ms = self.patience_ms(local, cx);
         match &mut self.phase {
             Phase::Idle => {
@@ -242,7 +251,7 @@ impl Election {
                     return None;
                 }
                 let Phase::Polling(poll) = std::mem::take(&mut self.phase) else { unreachable!("it was polling") };
-                self.conclude(at, &poll, local, cx)
+                self.conclude(at, &poll, local, counts, cx)
             }
             Phase::Candidate(ballot, _) => {
                 if let (Some(ordered), Some(fetch)) = (&mut self.order, &ballot.fetch) {
@@ -253,6 +262,7 @@ impl Election {
                     local.is_removed().then_some(Outcome::Lost("this server has been removed from the group"));
                 let outcome = removed.or_else(|| ballot.advance(at.now_ms, at.round, local, cx)).or(lost_source)?;
                 let epoch = ballot.epoch;
+                counts.elections_won += u64::from(matches!(outcome, Outcome::Won { .. }));
                 self.end_candidacy(at, epoch, outcome, local, cx)
             }
             Phase::Forcing(fetch, target, _) => {
@@ -375,6 +385,7 @@ impl Election {
         at: ElectionInputs,
         poll: &Poll,
         local: &mut LocalVoter,
+        counts: &mut Counts,
         cx: &mut Context,
     ) -> Option<Decision> {
         self.schedule_poll(at.now_ms, local, cx);
@@ -401,7 +412,8 @@ impl Election {
         let record = local.affiliation.record().expect("a server with data has a record").clone();
         let why = self.reason(at, poll, &record, local, cx)?;
         self.campaign(at, poll, record, &why, local, cx);
-        self.step(at, local, cx)
+        counts.elections += 1;
+        self.step(at, local, counts, cx)
     }
 
     fn schedule_poll(&mut self, now_ms: FreshTime, local: &mut LocalVoter, cx: &Context) {
@@ -453,7 +465,6 @@ impl Election {
         let epoch = local.identity.highest_epoch() + 1;
         let has_own_promise = local.identity.grant_promise(epoch, local.id());
         assert!(has_own_promise, "nobody has an epoch after the last promise");
-        local.counts.elections += 1;
         cx.notice(format!("Commit quorum: standing for epoch {epoch}, since {why}"));
         cx.node.drop_link(at.round.ms(), None);
         if !local.identity.is_promise_safe() {
@@ -562,7 +573,7 @@ impl Election {
         let has_source = cx.node.link().is_some_and(|link| link.is_up() || link.receiving().is_some());
         // A server without `replicaof` may also have forgotten the primary of its own epoch.
         let is_behind =
-            local.seeds.are_given() || local.affiliation.record().is_none_or(|record| record.epoch < promised);
+            local.addresses.has_seeds() || local.affiliation.record().is_none_or(|record| record.epoch < promised);
         let follows_primary =
             |state: &PeerState| state.position.is_some_and(|at| at.epoch == promised) && has_live_primary(state);
         let source = if is_lost && is_behind && !has_source { poll.find(follows_primary) } else { None };
@@ -582,12 +593,14 @@ impl Election {
         if let Some(ordered) = self.order {
             return Some(ordered.order.reason(cx).into());
         }
-        if at.is_stopping || local.awaits_other_sites(at.now_ms) {
+        if at.is_stopping || at.awaits_other_sites {
             return None;
         }
         // A primary whose append-only file fails still serves reads, which is better than no primary. So campaign only if no other voter
         // can.
-        if local.aof_failed_ms.is_some() && poll.states().any(|state| may_campaign(state) && record.lists(state.id)) {
+        if local.identity.aof_failed_ms().is_some()
+            && poll.states().any(|state| may_campaign(state) && record.lists(state.id))
+        {
             return None;
         }
         if cx.node.primary().is_some() || was_replica(local, cx) {
@@ -629,9 +642,9 @@ impl Election {
 fn known_primaries(local: &LocalVoter) -> Vec<HostPort> {
     let leads = |state: PeerState| state.role == PeerRole::Primary && state.open_group() == local.affiliation.group();
     let mut addresses = local.site_addresses();
-    if local.seeds.are_given() {
-        addresses.extend(local.seeds.others(&local.announced));
-        addresses.extend(local.directory.hinted_addresses().cloned());
+    if local.addresses.has_seeds() {
+        addresses.extend(local.addresses.other_seeds());
+        addresses.extend(local.addresses.directory().hinted_addresses().cloned());
     }
     addresses.retain(|address| matches!(local.peers.contact(address), Contact::Answers(state) if leads(state)));
     addresses
@@ -652,12 +665,12 @@ fn obstacle(poll: &Poll, is_ordered: bool, local: &LocalVoter, cx: &Context) -> 
             "FORCE has founded the group again without this server's data. Point this server at the new primary with REPLICAOF. If there is none, run FORCE again",
         );
     }
-    if !local.has_data(cx) && local.doubt.get().last_mark.is_some() {
+    if !local.has_data(cx) && local.identity.doubt().last_mark.is_some() {
         return Some(
             "no member that answers has the group's data. Start the missing ones. If all have damaged files, docs/reference/quorum.md has the steps under Bad disks",
         );
     }
-    let has_doubt = !local.doubt.get().is_none() || poll.states().any(|state| !state.doubt.is_none());
+    let has_doubt = !local.identity.doubt().is_none() || poll.states().any(|state| !state.doubt.is_none());
     if has_doubt && local.has_data(cx) && !poll.has_majority(local, |_| true) {
         return Some(
             "the files of a voter were torn or damaged, and the other voters that answer are too few to show what it has acknowledged. Start the missing voters. If they are lost for good, REPLICAOF NO ONE FORCE founds the group again",
@@ -682,7 +695,7 @@ fn was_replica(local: &LocalVoter, cx: &Context) -> bool {
     if breaks(Mutant::QuorumRestartDeposesPrimary) {
         return false;
     }
-    local.seeds.are_given()
+    local.addresses.has_seeds()
         && cx.settings.quorum.failover_after_ms > 0
         && local.identity.candidate() != Some(local.id())
 }

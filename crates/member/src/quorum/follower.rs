@@ -109,10 +109,10 @@ impl Follower {
         // The same holds with seeds, which replace `replicaof`, and behind a source that was the primary when the server came to it.
         let has_former_primary =
             self.led_from.as_ref() == cx.node.primary() && !breaks(Mutant::QuorumStaysBehindOldPrimary);
-        let finds_own_source = cx.node.is_clustered() || local.seeds.are_given() || has_former_primary;
+        let finds_own_source = cx.node.is_clustered() || local.addresses.has_seeds() || has_former_primary;
         // Rule 39: the primary can spread its voters only over the spares that are connected to it. Rule 46 needs them too.
         let has_sites = local.affiliation.record().is_some_and(|record| record.sites.is_some());
-        let is_needed = is_needed || !local.zone.is_empty() || has_sites;
+        let is_needed = is_needed || !local.place.zone().is_empty() || has_sites;
         let may_be_chained = !(local.is_listed() || is_needed && cx.settings.quorum.votes || finds_own_source);
         let by_link = match (cx.node.link().map(|link| (link.state(), link.heard_ms())), source) {
             // Keep the link: the old data is already dropped, and building the new data does not need the source to stay reachable.

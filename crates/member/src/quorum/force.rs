@@ -4,13 +4,16 @@
 use super::identity::{FORCE_EPOCHS, FREE_EPOCHS};
 use super::local::LocalVoter;
 use super::peers::Contact;
-use super::record::Position;
+use super::record::{Position, Record, Voter};
+use super::sites::Sites;
 use super::timers::Timer;
-use super::wire::{PeerRole, PeerState};
+use super::wire::{PeerRole, PeerState, SEEN_HOST};
 use crate::api::{HostPort, Now};
 use crate::clocks::FreshTime;
+use crate::context::Context;
 use repl::mutants::{Mutant, breaks};
 use std::fmt;
+use std::sync::Arc;
 
 /// What `FORCE` does about a known member that does not answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +73,7 @@ pub(super) fn sightings(local: &LocalVoter) -> Vec<Sighting> {
     let answers = |address: &&HostPort| local.peers.contact(address) != Contact::Silent;
     let counts =
         |address: &&HostPort| answers(address) && !(breaks(Mutant::QuorumForcesPastSiteMates) && local.is_standby());
-    addresses.extend(local.directory.hinted_addresses().filter(counts).cloned());
+    addresses.extend(local.addresses.directory().hinted_addresses().filter(counts).cloned());
     addresses.sort();
     addresses.dedup();
     let mut all = Vec::new();
@@ -165,14 +168,38 @@ pub(super) fn missing_servers(now_ms: FreshTime, size: u8, local: &LocalVoter) -
     // `FORCE` makes this server's site the active one.
     let sites = local.affiliation.record().and_then(|record| record.sites.as_ref());
     let is_near = |sighting: &Sighting| {
-        sites.is_none_or(|sites| sites.members_of(&local.site).any(|member| member.address == sighting.address))
+        sites.is_none_or(|sites| sites.members_of(local.place.site()).any(|member| member.address == sighting.address))
     };
     usize::from(size).saturating_sub(1 + sightings(local).into_iter().filter(is_near).filter(may_vote).count())
 }
 
+/// Rule 14: the first record after `FORCE`. It keeps the slot ownership, so that an interrupted move of slots is settled.
+pub(super) fn first_record(now: Now, force: Force, size: u8, local: &mut LocalVoter, cx: &mut Context) -> Record {
+    let (group, epoch) = (local.affiliation.group().expect("FORCE needs a group"), next_epoch(now, local));
+    cx.warn(format!("Commit quorum: founding the group {group} again in epoch {epoch}, by FORCE. Writes may be lost"));
+    local.addresses.abandon(sightings(local).into_iter().map(|found| found.address).collect());
+    let mut voters = Vec::new();
+    if force == Force::Alone {
+        cx.warn("Commit quorum: this server is the only voter. Until spares join, each write has one copy");
+        // If the host is unknown, the first replica that connects reveals it. A server without a port has no replicas, so any port will
+        // do.
+        let address = local.address().unwrap_or_else(|| (SEEN_HOST.into(), local.addresses.announced().1.max(1)));
+        voters.push(Voter { id: local.id(), address });
+    }
+    let mut forced = Record::new(group, epoch, size, voters);
+    if let Some(record) = local.affiliation.record() {
+        forced.ownership = record.ownership.clone();
+        forced.removed = record.removed.without_server(local.id(), local.address().as_ref());
+        // Rule 47: the site of the forced server becomes the active one.
+        forced.sites =
+            record.sites.as_deref().map(|old| Arc::new(Sites { active: local.place.site().to_owned(), ..old.clone() }));
+    }
+    forced
+}
+
 /// The epoch of a `FORCE`, far beyond all epochs that the server knows. It grows with the time of day, so it also supersedes an earlier
 /// `FORCE` that the server has not heard of. The random part separates two simultaneous commands.
-pub(super) fn next_epoch(now: Now, local: &mut LocalVoter) -> u64 {
+fn next_epoch(now: Now, local: &mut LocalVoter) -> u64 {
     let by_clock = u64::try_from(now.unix_s).unwrap_or(0).saturating_mul(FORCE_EPOCHS).min(FREE_EPOCHS / 2);
     by_clock.max(local.identity.highest_epoch() + FORCE_EPOCHS) + local.random_ms(FORCE_EPOCHS as i64 / 4) as u64
 }

@@ -3,23 +3,24 @@
 //! Outside a group the node decides its role as it does without `quorum-voters`, and nothing here runs in a round.
 
 use super::affiliation::Affiliation;
-use super::api::{Action, CommandError, Event, Introduction, PeerAnswer, PeerRequest};
+use super::api::{Action, CommandError, Counts, Event, Introduction, PeerAnswer, PeerRequest};
 use super::busy::Notifier;
 use super::complaints::Complaints;
 use super::departure::Departure;
 use super::election::ElectionInputs;
 use super::force::{self, Force, Sighting};
 use super::identity::Found;
-use super::known_commit::KnownCommit;
 use super::newcomer::Newcomer;
 use super::peers::Exchange;
+use super::reach::Absence;
 use super::record::{Id, Position};
 use super::removal::{self, RemovalError};
-use super::report::Report;
+use super::report::{Figures, Report};
 use super::returns::Returns;
 use super::role::{Intent, Role, RoleState};
-use super::seeds::{self, Seeds};
+use super::seeds::SeedSearch;
 use super::shortfall::Shortfall;
+use super::standby::Standby;
 use super::start::Start;
 use super::switch::{self, Switch, SwitchError};
 use super::timers::Timer;
@@ -27,7 +28,7 @@ use super::upstream::{self, Upstream};
 use super::voter_file::Durability;
 use super::voters::Voters;
 use super::wire::{Holding, PeerError, PeerState, Reply, Request, STATE_FORM};
-use super::{founding, reach, report, requests, shard, standby, startup};
+use super::{founding, report, requests, shard, startup};
 use crate::api::{self, Now};
 use crate::clocks::{BootTime, FreshTime};
 use crate::commit::{CommitPoint, Held};
@@ -68,6 +69,10 @@ pub(crate) struct Quorum {
     upstream: Upstream,
     notifier: Notifier,
     departure: Departure,
+    seed_search: SeedSearch,
+    standby: Standby,
+    absence: Absence,
+    counts: Counts,
     /// The commit note of the last run, until the data is loaded.
     commit_note: Vec<u8>,
     /// The time of the last round. `awake_ms` is the end of the last stall.
@@ -89,6 +94,10 @@ impl Quorum {
             upstream: Upstream::default(),
             notifier: Notifier::default(),
             departure: Departure::default(),
+            seed_search: SeedSearch::default(),
+            standby: Standby::default(),
+            absence: Absence::default(),
+            counts: Counts::default(),
             commit_note: Vec::new(),
             round_ms: FreshTime::default(),
             awake_ms: FreshTime::default(),
@@ -148,6 +157,14 @@ impl Quorum {
         Ok(self.voters.shortfall(self.role_state.size, &self.role_state.local, &cx.node))
     }
 
+    /// `QUORUM FORGET`. Returns how many addresses are forgotten.
+    pub fn forget_abandoned(&mut self) -> usize {
+        let addresses = &mut self.role_state.local.addresses;
+        let count = addresses.abandoned().addresses().len();
+        addresses.forget_abandoned();
+        count
+    }
+
     /// `QUORUM REMOVE`.
     pub fn remove(&mut self, now: Now, address: api::HostPort, cx: &mut Context) -> Result<(), RemovalError> {
         removal::remove(now, address, &mut self.role_state, &self.voters, cx)
@@ -179,7 +196,7 @@ impl Quorum {
     }
 
     pub fn hear_heartbeat(&mut self, now: Now, sent_ms: i64) {
-        standby::hear_heartbeat(now, sent_ms, &mut self.role_state);
+        self.standby.hear_heartbeat(now, sent_ms, &self.role_state);
     }
 
     pub fn replicas_without_right(&self) -> impl Iterator<Item = ReplicaId> {
@@ -208,11 +225,18 @@ impl Quorum {
     }
 
     pub fn report(&self, now: Now, held_bytes: usize, cx: &Context) -> Report {
-        report::report(&self.role_state, &self.voters, now, held_bytes, cx)
+        let reach = self.absence.reach_of(now, &self.role_state, cx);
+        let figures = Figures { reach, held_bytes, counts: self.counts };
+        report::report(&self.role_state, &self.voters, &self.standby, figures, now, cx)
     }
 
     pub fn reset_stats(&mut self) {
-        self.role_state.local.counts = Default::default();
+        self.counts = Counts::default();
+    }
+
+    /// A scrub has found the append-only file damaged.
+    pub fn note_damage(&mut self) {
+        self.counts.damages += 1;
     }
 
     // The start and the stop.
@@ -220,9 +244,9 @@ impl Quorum {
     /// Takes the options and the voter file at startup. Returns whether the last run was in a group.
     pub fn start(&mut self, now: Now, mut start: Start) -> bool {
         self.commit_note = std::mem::take(&mut start.commit_note);
-        self.role_state.local.seeds = Seeds::new(std::mem::take(&mut start.seeds));
+        self.role_state.local.addresses.set_seeds(std::mem::take(&mut start.seeds));
         if !start.site.is_empty() {
-            self.role_state.local.site = std::mem::take(&mut start.site);
+            self.role_state.local.place.set_site(std::mem::take(&mut start.site));
         }
         self.role_state.size = start.voters;
         self.role_state.local.silence.note_probe(now.fresh());
@@ -231,7 +255,7 @@ impl Quorum {
         let remembered = Id::parse(&start.group).filter(|_| start.voters > 0);
         if let Some(file) = self.role_state.local.identity.start(start) {
             self.role_state.local.affiliation = Affiliation::Joining { group: file.group, peers: file.peers.clone() };
-            self.role_state.local.abandoned.add(file.abandoned.clone());
+            self.role_state.local.addresses.abandon(file.abandoned.clone());
         } else if let Some(group) = remembered {
             self.role_state.local.affiliation = Affiliation::Joining { group, peers: Vec::new() };
         } else if has_file {
@@ -244,7 +268,7 @@ impl Quorum {
 
     /// Called when the files are read, before the node restores their position.
     pub fn loaded(&mut self, now: Now, files: &api::Loaded, cx: &mut Context) {
-        self.role_state.local.counts.damages += u64::from(files.was_damaged);
+        self.counts.damages += u64::from(files.was_damaged);
         let (local, text) = (&self.role_state.local, files.quorum_record.as_deref());
         let offset = files.position.map(|(_, offset)| offset).filter(|offset| *offset <= repl::OFFSET_MAX);
         let (is_replayed, doubt) =
@@ -255,8 +279,7 @@ impl Quorum {
         if let (Some(record), Some(offset)) = (record, offset) {
             let (group, position) = (record.group, Position { epoch: record.epoch, offset });
             data = Some((group, position));
-            self.role_state.local.known_commit =
-                KnownCommit::recall(&std::mem::take(&mut self.commit_note), group, position);
+            self.role_state.recall_known_commit(&std::mem::take(&mut self.commit_note), group, position);
             startup::restore_record(record, offset, &mut self.role_state, cx);
         }
         if !cx.settings.quorum.is_exact && cx.node.is_replica() {
@@ -269,10 +292,9 @@ impl Quorum {
     }
 
     pub fn serve(&mut self, now: Now, is_empty: bool) {
-        self.role_state.has_keys = !is_empty;
+        self.role_state.serve(now.fresh(), is_empty);
         self.life = Life::Running;
         self.round_ms = now.fresh();
-        self.role_state.local.started_ms = now.fresh();
         self.role_state.has_news = self.is_active();
     }
 
@@ -280,12 +302,12 @@ impl Quorum {
     pub fn stop(&mut self, is_clean: bool, cx: &mut Context) {
         let was_running = std::mem::replace(&mut self.life, Life::Stopped) == Life::Running;
         self.role_state.note_commit(cx);
+        self.role_state.store_commit_note(true, cx);
         let local = &mut self.role_state.local;
-        local.store_commit_note(true, cx);
         // A restart from a snapshot would not find the stored doubt.
         if is_clean
             && was_running
-            && local.doubt.get().is_none()
+            && local.identity.doubt().is_none()
             && local.affiliation.is_bound()
             && let Some(position) = local.position(cx)
         {
@@ -298,8 +320,8 @@ impl Quorum {
     pub fn handle(&mut self, now: Now, event: Event, cx: &mut Context) {
         let now_ms = now.fresh();
         match event {
-            Event::Address { host, port } => self.role_state.local.announced = (host, port),
-            Event::Zone(zone) => self.role_state.local.zone = zone,
+            Event::Address { host, port } => self.role_state.local.addresses.announce((host, port)),
+            Event::Zone(zone) => self.role_state.local.place.set_zone(zone),
             Event::Record(text) => {
                 if let Some(record) = upstream::accept_record(&text, &self.role_state, &mut self.complaints, cx) {
                     self.upstream.record_arrived(now, record, &mut self.role_state, cx);
@@ -327,7 +349,7 @@ impl Quorum {
             Event::DamagedVoterFile => {
                 cx.warn("Commit quorum: the voter file is damaged, and is written again. Check the disk");
                 self.role_state.local.identity.note_damaged_file();
-                self.role_state.local.counts.damages += 1;
+                self.counts.damages += 1;
             }
             Event::Stored { is_stored } => {
                 if self.role_state.local.identity.end_store(now_ms, is_stored) && self.life == Life::Running {
@@ -375,13 +397,13 @@ impl Quorum {
         let RoleState { role, local, .. } = &mut self.role_state;
         match (role, &exchange.request, &exchange.reply) {
             (_, _, Reply::Peers(state, found)) => {
-                local.directory.hear(now_ms, state.id, found.clone(), local.affiliation.record());
+                local.addresses.hear_survey(now_ms, state.id, found.clone(), &local.affiliation);
             }
             (_, Request::Standby(_), Reply::Source(primary, source, commit)) => {
                 let advice = (source.clone(), *commit);
-                standby::hear_source(now, exchange.address, *primary, advice, &mut self.role_state, cx);
+                self.standby.hear_source(now, exchange.address, *primary, advice, &mut self.role_state, cx);
             }
-            (_, Request::Standby(_), _) => standby::hear_refusal(&exchange.address, local),
+            (_, Request::Standby(_), _) => self.standby.hear_refusal(&exchange.address),
             (_, Request::Leave { .. }, reply) if matches!(self.departure, Departure::Asked(_)) => {
                 self.departure.hear(reply, cx);
             }
@@ -425,6 +447,7 @@ impl Quorum {
     /// A full sync has replaced the data.
     pub fn data_replaced(&mut self, now: Now, text: Option<&str>, cx: &mut Context) {
         let record = text.and_then(|text| upstream::accept_record(text, &self.role_state, &mut self.complaints, cx));
+        self.standby.data_replaced();
         self.upstream.data_replaced(now, record, &mut self.role_state, cx);
     }
 
@@ -465,7 +488,7 @@ impl Quorum {
         let parsed = if request.has_right { Request::parse(request.words) } else { Err(PeerError::NoRight) };
         let is_handover = matches!(parsed, Ok(Request::Stand { .. }));
         match parsed.and_then(|parsed| {
-            requests::serve(now, parsed, request.seen_ip, &mut self.role_state, &mut self.voters, cx)
+            requests::serve(now, parsed, request.seen_ip, &mut self.role_state, &mut self.voters, &mut self.standby, cx)
         }) {
             Ok(answer) => answer,
             Err(PeerError::OtherGroup) if !is_handover => {
@@ -552,6 +575,10 @@ impl Quorum {
         } else if self.role_state.is_bound() {
             self.advance_follower(now, process, cx);
         }
+        if self.role_state.leads() {
+            // What the server knew as a standby would be outdated after its step-down.
+            self.standby = Standby::default();
+        }
         self.notifier.follow_role(now.fresh(), self.role_state.leads(), &self.role_state.local, cx);
     }
 
@@ -570,7 +597,7 @@ impl Quorum {
         *has_news |= leader.probes.confirmed() > confirmed;
         let has_waited = held.since_ms.is_some_and(|at_ms| now_ms - at_ms >= Timer::Congestion.ms());
         *is_congested = held.bytes > HELD_BYTES_MAX && has_waited;
-        *gives_up = now_ms - self.awake_ms >= Timer::Stall.ms() && leader.time_out(now_ms, held, local, cx);
+        *gives_up = now_ms - self.awake_ms >= Timer::Stall.ms() && leader.time_out(now_ms, held, &mut self.counts, cx);
         *gives_up |= leader.review_storage(now_ms, local, cx);
 
         let is_handing_over = cx.node.failover_stage() == Stage::WaitForSync;
@@ -603,6 +630,7 @@ impl Quorum {
             return;
         }
         let now_ms = now.fresh();
+        let awaits_other_sites = self.role_state.awaits_other_sites(now_ms);
         let RoleState { role: Role::Follower(follower, election), local, .. } = &mut self.role_state else {
             unreachable!("the server follows")
         };
@@ -612,10 +640,16 @@ impl Quorum {
         if !election.is_due(now_ms, local, cx) {
             return;
         }
-        local.observe_aof(now_ms, process.aof);
+        local.identity.observe_aof(now_ms, process.aof);
         let followed_epoch = follower.followed_epoch(now.round(), election.has_seen_vacancy(now_ms, cx), local, cx);
-        let inputs = ElectionInputs { now_ms, round: now.round(), followed_epoch, is_stopping: process.is_stopping };
-        if let Some(decision) = election.step(inputs, local, cx) {
+        let inputs = ElectionInputs {
+            now_ms,
+            round: now.round(),
+            followed_epoch,
+            is_stopping: process.is_stopping,
+            awaits_other_sites,
+        };
+        if let Some(decision) = election.step(inputs, local, &mut self.counts, cx) {
             self.role_state.decide(now, decision, cx);
         }
     }
@@ -628,7 +662,7 @@ impl Quorum {
         let now_ms = now.fresh();
         let state = self.role_state.peer_state(now_ms, cx);
         self.role_state.note_commit(cx);
-        self.role_state.local.store_commit_note(false, cx);
+        self.role_state.store_commit_note(false, cx);
         let is_awake = now_ms - self.awake_ms >= Timer::Stall.ms() && now_ms - self.round_ms <= Timer::Stall.ms();
         let local = &mut self.role_state.local;
         // Keep a damaged voter file: nothing else stops the next start from serving outside its group.
@@ -639,21 +673,21 @@ impl Quorum {
         if is_awake || !local.affiliation.is_bound() {
             local.peers.tick(now_ms, local.patience, cx);
         }
-        local.observe_aof(now_ms, aof);
-        local.refused_ms.take_if(|at_ms| now_ms - *at_ms >= Timer::Refused.ms());
-        local.survey(now_ms, cx);
+        local.identity.observe_aof(now_ms, aof);
+        local.expire_refusal(now_ms);
+        local.addresses.survey(now_ms, local.identity.id(), &local.affiliation, &mut local.peers, cx);
         if self.role_state.leads() {
             self.switch.tick(now, &mut self.role_state, &self.voters, cx);
             self.tick_leader(now, is_awake, cx);
         } else {
-            standby::tick(now_ms, state, &mut self.role_state.local, cx);
+            self.standby.tick(now_ms, state, &mut self.role_state.local, cx);
             self.tick_follower(now, &state, is_awake, cx);
         }
-        reach::tick(now, &mut self.role_state, cx);
+        self.absence.tick(now, &self.role_state, cx);
         self.returns.tick(now, &self.role_state, &self.voters, cx);
         self.mark_standbys(cx);
         if !self.role_state.is_bound() {
-            seeds::seek_group(now, &mut self.role_state, cx);
+            self.seed_search.tick(now, &mut self.role_state, cx);
         }
         self.notifier.update(now_ms, self.role_state.leads(), &self.role_state.local, cx);
     }
@@ -716,7 +750,7 @@ impl Quorum {
         }
         // Step down for a failing disk only if another voter can do better. Otherwise stepping down would merely stop the reads too.
         let local = &self.role_state.local;
-        let failed_ms = local.aof_failed_ms.filter(|at_ms| local.has_fit_successor(*at_ms));
+        let failed_ms = local.identity.aof_failed_ms().filter(|at_ms| local.has_fit_successor(*at_ms));
         let failed = failed_ms.map(|since_ms| (since_ms, "its append-only file fails"));
         // During a switch a winner needs voters in the other site. Their handshake takes several round trips, which each epoch would begin anew.
         let awaits_other_site = leader.commit().is_none()

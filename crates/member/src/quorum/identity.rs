@@ -4,6 +4,7 @@
 //! it. So a server acknowledges only what the durability in the voter file *on the disk* covers. It sends a promise only when the file has
 //! that promise, or when the file states no durability.
 
+use super::doubt::OwnDoubt;
 use super::record::{Id, Position};
 use super::start::Start;
 use super::timers::Timer;
@@ -79,6 +80,9 @@ pub struct Identity {
     has_failed: bool,
     /// The disk has stopped answering.
     hangs: bool,
+    /// Since when the append-only file has been failing, or its disk has hung.
+    aof_failed_ms: Option<FreshTime>,
+    doubt: OwnDoubt,
     disk: OnDisk,
 }
 
@@ -103,6 +107,8 @@ impl Identity {
             awaits_base: false,
             has_failed: false,
             hangs: false,
+            aof_failed_ms: None,
+            doubt: OwnDoubt::default(),
             disk,
         }
     }
@@ -130,6 +136,7 @@ impl Identity {
             return Err(why);
         }
         self.id = file.id;
+        self.doubt = OwnDoubt::new(found.doubt);
         self.acknowledged = position.map_or(0, |at| at.offset);
         self.stored = self.acknowledged;
         self.disk.durability = file.durability;
@@ -318,6 +325,16 @@ impl Identity {
         self.stored
     }
 
+    /// Tracks since when the append-only file has been failing.
+    pub fn observe_aof(&mut self, now_ms: FreshTime, aof: &Aof) {
+        self.aof_failed_ms =
+            if aof.failure().is_some() || aof.hangs() { self.aof_failed_ms.or(Some(now_ms)) } else { None };
+    }
+
+    pub fn aof_failed_ms(&self) -> Option<FreshTime> {
+        self.aof_failed_ms
+    }
+
     pub fn disk_hangs(&self) -> bool {
         self.hangs
     }
@@ -417,6 +434,30 @@ impl Identity {
     /// is cheap enough for each round.
     pub fn is_file_stale(&self, aof: &Aof, settings: &aof::Settings) -> bool {
         self.possible_durability(aof, settings) != self.disk.durability || !self.has_stored_epoch(self.with_primary)
+    }
+
+    // The doubt (rules 51 and 52).
+
+    /// What the data files may lack of all that the server has acknowledged.
+    #[inline]
+    pub fn doubt(&self) -> Doubt {
+        self.doubt.get()
+    }
+
+    /// See [`OwnDoubt::aim_at`].
+    pub fn aim_doubt_at(&mut self, position: Position) {
+        self.doubt.aim_at(position);
+    }
+
+    /// Returns whether this acknowledgement ends a doubt. `record` has the epoch and the end of the last record.
+    #[inline]
+    pub fn settle_doubt(&mut self, holding: Holding, record: Position) -> bool {
+        !self.doubt().is_none() && self.doubt.settle(holding, record.epoch, record.offset)
+    }
+
+    /// Outside a group no vote counts, so no doubt is needed.
+    pub fn forget_doubt(&mut self) {
+        self.doubt = OwnDoubt::default();
     }
 
     // The voter file.

@@ -1,6 +1,7 @@
 //! A primary of one epoch: what is committed (rule 6), and whether it can commit at all (rules 17 and 18).
 
 use super::affiliation::Affiliation;
+use super::api::Counts;
 use super::holders::Holders;
 use super::local::LocalVoter;
 use super::patience::{DiskTimes, Patience};
@@ -143,7 +144,7 @@ impl Leader {
         local.identity.observe_primary(epoch);
         leader.append(now_ms, record, local, cx);
         leader.first_end = leader.record_end;
-        local.doubt.aim_at(Position { epoch, offset: leader.first_end });
+        local.identity.aim_doubt_at(Position { epoch, offset: leader.first_end });
         cx.changes_end = 0;
         leader
     }
@@ -527,7 +528,7 @@ impl Leader {
     }
 
     /// Stops serving if the primary or a reply has made no progress for `quorum-timeout`. Returns whether the held replies are to be given up.
-    pub fn time_out(&mut self, now_ms: FreshTime, held: Held, local: &mut LocalVoter, cx: &mut Context) -> bool {
+    pub fn time_out(&mut self, now_ms: FreshTime, held: Held, counts: &mut Counts, cx: &mut Context) -> bool {
         let timeout_ms = cx.settings.quorum.timeout_ms;
         self.is_overdue =
             self.commit.is_none() && self.stuck().is_some_and(|(since_ms, _)| now_ms - since_ms >= timeout_ms);
@@ -537,7 +538,7 @@ impl Leader {
         // A reply that waits only for the disks is no reason to stop the reads of other keys.
         let waits_for_disks = self.commit > Some(self.stored_commit) && why == REPLY_IS_LATE;
         if self.serves() && !waits_for_disks {
-            local.counts.timeouts += 1;
+            counts.timeouts += 1;
             self.stall = Some(CommitPoint { offset: cx.node.offset(), probe: self.probes.next_number() });
             cx.warn(format!(
                 "Commit quorum: no quorum after {timeout_ms} ms, since {why}. Clients that wait are closed, and data commands are refused"

@@ -1,23 +1,19 @@
-//! The state that all roles of a member share: its identity, its group, its peers, and its timers.
+//! The parts that every role of a server needs, and the questions that no part can answer alone.
+//!
+//! Each part owns its state. What only one topic needs belongs to that topic's folder, and not here.
 
-use super::abandoned::Abandoned;
+use super::addresses::Addresses;
 use super::affiliation::Affiliation;
-use super::api::{Action, Counts};
-use super::directory::{Directory, Survey};
-use super::doubt::OwnDoubt;
-use super::hearsay::Hearsay;
+use super::api::Action;
 use super::identity::{Identity, is_forced_since};
-use super::known_commit::KnownCommit;
 use super::patience::Patience;
-use super::peers::{Contact, Peers};
-use super::reach::Absence;
-use super::record::{Id, Position, Voter, is_address};
-use super::seeds::Seeds;
+use super::peers::Peers;
+use super::place::Place;
+use super::record::{Id, Position, Voter};
 use super::silence::Silence;
-use super::standby::Standby;
 use super::timers::Timer;
 use super::voter_file::{Durability, VoterFile};
-use super::wire::{Holding, PeerRole, PeerState, Request, SEEN_HOST};
+use super::wire::{Holding, PeerRole, PeerState};
 use crate::api::{self, HostPort};
 use crate::clocks::FreshTime;
 use crate::context::Context;
@@ -25,35 +21,18 @@ use aof::Aof;
 use base::rng::Rng;
 use repl::mutants::{Mutant, breaks};
 
-/// The state that a server keeps in every role.
+/// The state that a server keeps in every role. The parts are public so that a caller can borrow several at once.
 #[derive(Debug)]
 pub struct LocalVoter {
     pub identity: Identity,
     pub affiliation: Affiliation,
+    pub place: Place,
+    pub addresses: Addresses,
     pub peers: Peers,
-    pub directory: Directory,
-    pub seeds: Seeds,
-    pub abandoned: Abandoned,
-    pub known_commit: KnownCommit,
-    pub doubt: OwnDoubt,
-    pub patience: Patience,
-    pub counts: Counts,
-    /// The announced address. Its host may be empty.
-    pub announced: HostPort,
-    /// `availability-zone`, or the empty text.
-    pub zone: String,
-    /// The option `site`.
-    pub site: String,
-    pub standby: Standby,
-    pub hearsay: Hearsay,
-    pub absence: Absence,
-    /// When the server began to serve.
-    pub started_ms: FreshTime,
     pub silence: Silence,
-    /// Since when the server's append-only file has been failing, or its disk has hung.
-    pub aof_failed_ms: Option<FreshTime>,
+    pub patience: Patience,
     /// When a member last refused this server as removed, unless a handshake has succeeded since or [`Timer::Refused`] has passed.
-    pub refused_ms: Option<FreshTime>,
+    refused_ms: Option<FreshTime>,
     rng: Rng,
 }
 
@@ -64,23 +43,11 @@ impl LocalVoter {
         Self {
             identity: Identity::new(Id(rng.next_u64())),
             affiliation: Affiliation::default(),
+            place: Place::default(),
+            addresses: Addresses::default(),
             peers: Peers::default(),
-            directory: Directory::default(),
-            seeds: Seeds::default(),
-            abandoned: Abandoned::default(),
-            known_commit: KnownCommit::default(),
-            doubt: OwnDoubt::default(),
-            patience: Patience::default(),
-            counts: Counts::default(),
-            announced: (String::new(), 0),
-            zone: String::new(),
-            site: base::site::DEFAULT.into(),
-            standby: Standby::default(),
-            hearsay: Hearsay::default(),
-            absence: Absence::default(),
-            started_ms: FreshTime::default(),
             silence: Silence::default(),
-            aof_failed_ms: None,
+            patience: Patience::default(),
             refused_ms: None,
             rng,
         }
@@ -126,12 +93,25 @@ impl LocalVoter {
             return false;
         }
         self.refused_ms.is_some()
-            || self.affiliation.record().is_some_and(|record| record.has_removed(self.id(), &self.announced))
+            || self.affiliation.record().is_some_and(|record| record.has_removed(self.id(), self.addresses.announced()))
+    }
+
+    /// A source has answered this server's handshake, and may have refused the server as removed.
+    pub fn note_handshake(&mut self, now_ms: FreshTime, is_refused_as_removed: bool) {
+        self.refused_ms = is_refused_as_removed.then_some(now_ms);
+    }
+
+    /// Forgets a refusal after [`Timer::Refused`], because the refusal may rest on a record that never commits.
+    pub fn expire_refusal(&mut self, now_ms: FreshTime) {
+        self.refused_ms.take_if(|at_ms| now_ms - *at_ms >= Timer::Refused.ms());
     }
 
     /// The site that provides the voters. While the record names none, all known members are in this server's site.
     pub fn active_site(&self) -> &str {
-        self.affiliation.record().and_then(|record| record.sites.as_ref()).map_or(&self.site, |sites| &sites.active)
+        self.affiliation
+            .record()
+            .and_then(|record| record.sites.as_ref())
+            .map_or(self.place.site(), |sites| &sites.active)
     }
 
     /// Rule 42: whether this server's record makes a standby of the member with this ID and site.
@@ -140,90 +120,32 @@ impl LocalVoter {
     }
 
     pub fn is_standby_by_record(&self) -> bool {
-        self.takes_for_standby(self.id(), &self.site)
+        self.takes_for_standby(self.id(), self.place.site())
     }
 
     /// Whether this server is a standby, by its record or by the word of a primary.
     pub fn is_standby(&self) -> bool {
-        self.standby.is_told() || self.is_standby_by_record()
-    }
-
-    /// Whether a message with this sender may have crossed the link between two sites.
-    pub fn is_distant(&self, sender: Id) -> bool {
-        match self.affiliation.record().and_then(|record| record.sites.as_ref()) {
-            Some(sites) => sites.members_of(&self.site).all(|member| member.id != sender),
-            None => self.standby.is_told() || self.affiliation.record().is_none() && self.site != base::site::DEFAULT,
-        }
+        self.place.is_told_standby() || self.is_standby_by_record()
     }
 
     /// The addresses of the other members that the record lists with their sites.
     pub fn site_addresses(&self) -> Vec<HostPort> {
-        let Some(sites) = self.affiliation.record().and_then(|record| record.sites.as_ref()) else { return Vec::new() };
-        // An earlier ID of this server may be listed at its address.
-        let is_own = |server: &Voter| server.id == self.id() || server.address == self.announced;
-        let others = sites.members.iter().map(|member| &member.server).filter(|server| !is_own(server));
-        others.map(|server| self.peers.locate(server).clone()).filter(|(host, _)| host != SEEN_HOST).collect()
-    }
-
-    /// Rule 48: whether the server has just started, and a member of another site has yet to answer. That site may have taken over.
-    pub fn awaits_other_sites(&self, now_ms: FreshTime) -> bool {
-        if now_ms - self.started_ms >= Timer::OtherSites.ms() || breaks(Mutant::QuorumIgnoresOtherSites) {
-            return false;
-        }
-        let Some(sites) = self.affiliation.record().and_then(|record| record.sites.as_ref()) else { return false };
-        let mut others = sites.members.iter().filter(|member| member.site != self.site);
-        self.hearsay.is_open(self.identity.highest_epoch())
-            || others
-                .any(|member| !matches!(self.peers.contact(self.peers.locate(&member.server)), Contact::Answers(_)))
-    }
-
-    /// The address that a request names as its sender's, unless the server has no port.
-    pub fn sender_address(&self) -> Option<HostPort> {
-        let host = if is_address(&self.announced) { self.announced.0.clone() } else { SEEN_HOST.into() };
-        Some((host, self.announced.1)).filter(is_address)
+        self.addresses.of_site_members(self.id(), &self.affiliation, &self.peers)
     }
 
     /// Where others reach this server, if it knows.
     pub fn address(&self) -> Option<HostPort> {
-        if is_address(&self.announced) {
-            return Some(self.announced.clone());
-        }
-        let id = self.id();
-        let listed = self.voters().iter().find(|voter| voter.id == id).map(|voter| &voter.address);
-        // A lone voter may have had to write its record before it knew its address.
-        let listed = listed.filter(|(host, _)| host != SEEN_HOST);
-        if listed.is_some_and(|listed| self.directory.reported_addresses(id).any(|address| address == listed)) {
-            return listed.cloned();
-        }
-        let reported = self.directory.reported_addresses(id).next();
-        let undisputed = listed.filter(|listed| self.peers.id_at(listed).is_none_or(|other| other == id));
-        reported.or(undisputed).or(self.peers.address_of(id)).cloned()
-    }
-
-    fn voters(&self) -> &[Voter] {
-        self.affiliation.record().map_or(&[], |record| &record.voters)
+        self.addresses.own(self.id(), &self.affiliation, &self.peers)
     }
 
     /// Where the other voters are, as far as this server knows.
     pub fn voter_addresses(&self) -> Vec<HostPort> {
-        let others = self.voters().iter().filter(|voter| voter.id != self.id());
-        let mut addresses: Vec<HostPort> = match self.affiliation.record() {
-            Some(_) => others.map(|voter| self.peers.locate(voter).clone()).collect(),
-            None => self.affiliation.addresses(),
-        };
-        // An earlier id of this server may be listed at its address.
-        if let Some(own) = self.address().filter(|own| self.peers.id_at(own).is_none_or(|id| id == self.id())) {
-            addresses.retain(|address| *address != own);
-        }
-        addresses.retain(|(host, _)| host != SEEN_HOST);
-        addresses.sort();
-        addresses.dedup();
-        addresses
+        self.addresses.of_voters(self.id(), &self.affiliation, &self.peers)
     }
 
     /// The other voters that answer, each at the address where it does.
     pub fn found_voters(&self) -> Vec<Voter> {
-        let others = self.voters().iter().filter(|voter| voter.id != self.id());
+        let others = self.affiliation.voters().iter().filter(|voter| voter.id != self.id());
         let located = others.map(|voter| Voter { id: voter.id, address: self.peers.locate(voter).clone() });
         located.filter(|voter| self.peers.is_at(voter.id, &voter.address)).collect()
     }
@@ -237,35 +159,6 @@ impl LocalVoter {
         let is_fit = |state: PeerState| state.priority > 0 && state.position.is_some();
         let state = |voter: &Voter| self.peers.state_since(failed_ms + Timer::WriteSpread.ms(), &voter.address);
         self.found_voters().iter().filter_map(state).any(is_fit)
-    }
-
-    /// Tracks since when the append-only file has been failing.
-    pub fn observe_aof(&mut self, now_ms: FreshTime, aof: &Aof) {
-        self.aof_failed_ms =
-            if aof.failure().is_some() || aof.hangs() { self.aof_failed_ms.or(Some(now_ms)) } else { None };
-    }
-
-    /// Tells the other members where this one is, and asks them where the voters are (rule 25).
-    pub fn survey(&mut self, now_ms: FreshTime, cx: &mut Context) {
-        let Some(group) = self.affiliation.group() else { return };
-        let sender = self.sender_address().map(|address| Voter { id: self.id(), address });
-        let survey = Survey {
-            own_id: self.id(),
-            record: self.affiliation.record(),
-            listed: [self.affiliation.addresses(), self.site_addresses()].concat(),
-            seeds: self.seeds.others(&self.announced),
-            abandoned: self.abandoned.addresses(),
-            own_address: self.address(),
-            request: sender.map_or(Request::Status, |sender| Request::Peers { group, sender }),
-        };
-        self.directory.survey(now_ms, survey, &mut self.peers, cx);
-        self.review_abandoned();
-    }
-
-    pub fn review_abandoned(&mut self) {
-        if let Some(record) = self.affiliation.record() {
-            self.abandoned.review(record, &self.peers);
-        }
     }
 
     /// What the server tells its peers.
@@ -283,15 +176,15 @@ impl LocalVoter {
             role: if closed.is_some() { PeerRole::Closed } else { role },
             votes: settings.votes && settings.is_exact,
             // A primary without its append-only file refuses writes.
-            priority: if self.aof_failed_ms.is_some() { 0 } else { settings.priority },
+            priority: if self.identity.aof_failed_ms().is_some() { 0 } else { settings.priority },
             silent_ms: self.silence.ms(now_ms),
-            doubt: self.doubt.get(),
+            doubt: self.identity.doubt(),
         }
     }
 
     /// The content of the voter file, stating this durability. A server outside a group has no voter file.
     pub fn file(&self, durability: Durability) -> Option<VoterFile> {
-        let abandoned = self.abandoned.addresses().to_vec();
+        let abandoned = self.addresses.abandoned().addresses().to_vec();
         Some(self.identity.file(durability, self.affiliation.group()?, self.affiliation.addresses(), abandoned))
     }
 
@@ -300,7 +193,7 @@ impl LocalVoter {
     pub fn acknowledge(&mut self, aof: &Aof, cx: &mut Context) -> Option<Holding> {
         let last_record = self.affiliation.last_record_at()?;
         let holding = self.identity.acknowledge(aof, &cx.settings.aof, &cx.node, last_record)?;
-        if !self.doubt.get().is_none() && self.doubt.settle(holding, last_record.epoch, last_record.offset) {
+        if self.identity.settle_doubt(holding, last_record) {
             cx.notice("Commit quorum: this server has caught up, and its vote counts in full again");
         }
         Some(holding)
@@ -310,7 +203,8 @@ impl LocalVoter {
     fn keeps_durability(&self, aof: &Aof, cx: &Context) -> bool {
         let (settings, last_record) = (&cx.settings.aof, self.affiliation.last_record_at());
         // Rule 52: the stored doubt covers all that the server has acknowledged.
-        let awaits_copy = self.doubt.get().last_mark.is_some() && (!self.has_data(cx) || self.identity.awaits_base());
+        let awaits_copy =
+            self.identity.doubt().last_mark.is_some() && (!self.has_data(cx) || self.identity.awaits_base());
         self.identity.keeps_durability(aof, settings, &cx.node)
             || last_record.is_some_and(|record| self.identity.lacks_only_space(aof, settings, &cx.node, record))
             || awaits_copy
@@ -328,14 +222,6 @@ impl LocalVoter {
         let file = self.file(durability);
         if self.identity.must_store(now_ms, &file) {
             self.store(cx, file);
-        }
-    }
-
-    /// Brings the commit note up to date, if a restart would find any data.
-    pub fn store_commit_note(&mut self, at_once: bool, cx: &mut Context) {
-        let group = self.affiliation.group().filter(|_| cx.settings.aof.enabled || cx.settings.has_save_points);
-        if let Some(text) = group.and_then(|group| self.known_commit.take_note(group, self.identity.stored())) {
-            cx.push(api::Action::Quorum(Action::NoteCommit { text, at_once }));
         }
     }
 

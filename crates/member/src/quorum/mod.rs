@@ -31,6 +31,7 @@
 //! | `group.rs`, `startup.rs`, `report.rs` | events and the steps of a round; the start; what `INFO` shows |
 
 mod abandoned;
+mod addresses;
 mod affiliation;
 mod api;
 mod ballot;
@@ -53,8 +54,10 @@ mod known_commit;
 mod leader;
 mod local;
 mod newcomer;
+mod other_sites;
 mod patience;
 mod peers;
+mod place;
 mod poll;
 mod probes;
 mod reach;

@@ -99,7 +99,7 @@ impl Poll {
         let furthest = self.furthest().map(|(position, _)| position).max(self.own_position).unwrap_or_default();
         let vote = |id| {
             let doubt = match self.state_of(id) {
-                _ if id == local.id() => Some(local.doubt.get()),
+                _ if id == local.id() => Some(local.identity.doubt()),
                 state => state.filter(|state| state.can_promise() && holds(state)).map(|state| state.doubt),
             };
             doubt.filter(|doubt| doubt::allows(*doubt, furthest))

@@ -131,10 +131,10 @@ impl Probes {
         self.is_sent = true;
         let Some(&Record { group, epoch, .. }) = local.affiliation.record() else { return };
         let (own_address, mut addresses) = (local.address(), local.voter_addresses());
-        let abandoned = local.abandoned.reachable().iter();
+        let abandoned = local.addresses.abandoned().reachable().iter();
         addresses.extend(abandoned.filter(|address| local.peers.id_at(address) != Some(local.id())).cloned());
         self.sent.retain(|address, _| addresses.contains(address));
-        let primary = own_address.unwrap_or_else(|| (SEEN_HOST.into(), local.announced.1));
+        let primary = own_address.unwrap_or_else(|| (SEEN_HOST.into(), local.addresses.announced().1));
         for address in addresses {
             let is_due = self.sent.get(&address).is_none_or(|number| *number < self.number)
                 && !local.peers.awaits(&address, |request| matches!(request, Request::Probe { .. }));

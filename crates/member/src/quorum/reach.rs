@@ -44,6 +44,28 @@ impl Default for Absence {
 }
 
 impl Absence {
+    /// Call it with each tick.
+    pub fn tick(&mut self, now: Now, role_state: &RoleState, cx: &Context) {
+        if !role_state.is_bound() {
+            *self = Self::default();
+            return;
+        }
+        let has_primary = has_primary(now, role_state, cx);
+        let can_elect = !has_primary && !role_state.leads() && can_elect(now.fresh(), &role_state.local, cx);
+        self.advance(now.fresh(), has_primary, can_elect);
+    }
+
+    pub fn reach_of(&self, now: Now, role_state: &RoleState, cx: &Context) -> Reach {
+        let local = &role_state.local;
+        match &role_state.role {
+            _ if !role_state.is_bound() => Reach::Unknown,
+            Role::Follower(..) if local.is_removed() => Reach::Removed,
+            _ if has_primary(now, role_state, cx) => Reach::Primary,
+            Role::Follower(follower, _) if has_only_its_link(follower, local, cx) => Reach::Unknown,
+            Role::Follower(..) | Role::Leader(_) => self.reach(),
+        }
+    }
+
     /// Adds the time since the last tick. A stall of this server counts as one second at most, because answers may be waiting unread.
     fn advance(&mut self, now_ms: FreshTime, has_primary: bool, can_elect: bool) {
         let passed_ms = (now_ms - std::mem::replace(&mut self.ticked_ms, now_ms)).min(Timer::Survey.ms());
@@ -59,28 +81,6 @@ impl Absence {
         } else {
             Reach::CutOff
         }
-    }
-}
-
-/// Call it with each tick.
-pub fn tick(now: Now, role_state: &mut RoleState, cx: &Context) {
-    if !role_state.is_bound() {
-        role_state.local.absence = Absence::default();
-        return;
-    }
-    let has_primary = has_primary(now, role_state, cx);
-    let can_elect = !has_primary && !role_state.leads() && can_elect(now.fresh(), &role_state.local, cx);
-    role_state.local.absence.advance(now.fresh(), has_primary, can_elect);
-}
-
-pub fn of(now: Now, role_state: &RoleState, cx: &Context) -> Reach {
-    let local = &role_state.local;
-    match &role_state.role {
-        _ if !role_state.is_bound() => Reach::Unknown,
-        Role::Follower(..) if local.is_removed() => Reach::Removed,
-        _ if has_primary(now, role_state, cx) => Reach::Primary,
-        Role::Follower(follower, _) if has_only_its_link(follower, local, cx) => Reach::Unknown,
-        Role::Follower(..) | Role::Leader(_) => local.absence.reach(),
     }
 }
 

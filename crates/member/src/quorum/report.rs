@@ -6,10 +6,11 @@ use super::election::Election;
 use super::follower::Follower;
 use super::leader::Leader;
 use super::local::LocalVoter;
-use super::reach::{self, Reach};
+use super::reach::Reach;
 use super::record::{Record, Voter};
 use super::role::{Intent, Role, RoleState};
 use super::spread::ZoneLoss;
+use super::standby::Standby;
 use super::voters::Voters;
 use crate::api::{HostPort, Now};
 use crate::context::Context;
@@ -165,7 +166,21 @@ struct Progress {
     is_settled: bool,
 }
 
-pub fn report(role_state: &RoleState, replicas: &Voters, now: Now, held_bytes: usize, cx: &Context) -> Report {
+/// The fields of a [`Report`] that the caller supplies.
+pub struct Figures {
+    pub reach: Reach,
+    pub held_bytes: usize,
+    pub counts: Counts,
+}
+
+pub fn report(
+    role_state: &RoleState,
+    replicas: &Voters,
+    standby: &Standby,
+    figures: Figures,
+    now: Now,
+    cx: &Context,
+) -> Report {
     let local = &role_state.local;
     let record = local.affiliation.record();
     let voters = record.map_or(&[][..], |record| &record.voters);
@@ -180,7 +195,7 @@ pub fn report(role_state: &RoleState, replicas: &Voters, now: Now, held_bytes: u
             };
             let voters_up = voters.iter().filter(is_up).count();
             let spread = replicas.spread(voters.iter().filter(is_up), local, cx);
-            let zone_loss = spread.zone_loss(voters.len() / 2 + 1, &local.zone);
+            let zone_loss = spread.zone_loss(voters.len() / 2 + 1, local.place.zone());
             (of_leader(leader, voters_up >= role_state.size.into(), local, cx), voters_up, zone_loss)
         }
         Role::Follower(follower, election) => (of_follower(role_state, follower, election, cx), 0, ZoneLoss::NoZones),
@@ -188,7 +203,7 @@ pub fn report(role_state: &RoleState, replicas: &Voters, now: Now, held_bytes: u
     let survives = |record: &Record| {
         let Role::Leader(leader) = &role_state.role else { return false };
         record.has_majority(|id| id != local.id() && leader.storage.failing_since(id).is_none())
-            && local.directory.survives_loss_of(local.id(), record, &local.peers)
+            && local.addresses.directory().survives_loss_of(local.id(), record, &local.peers)
     };
     Report {
         state: progress.state,
@@ -201,34 +216,34 @@ pub fn report(role_state: &RoleState, replicas: &Voters, now: Now, held_bytes: u
         voters_up,
         survives_primary_loss: record.is_some_and(survives),
         zone_loss,
-        sites: sites(role_state, now, cx),
+        sites: sites(role_state, standby, now, cx),
         lacks_storage: role_state.lacks_storage(),
         duplicate: replicas.duplicate(now.fresh()),
         denied_by: local.peers.denying_addresses(),
         denied: replicas.addresses_without_right(&cx.node),
         is_voter: local.is_listed(),
-        abandoned: local.abandoned.addresses().to_vec(),
+        abandoned: local.addresses.abandoned().addresses().to_vec(),
         removed: record.map_or(Vec::new(), |record| record.removed.addresses()),
         is_record_committed: matches!(&role_state.role, Role::Leader(leader) if leader.is_settled()),
-        doubt: local.doubt.get(),
+        doubt: local.identity.doubt(),
         disk_hangs: local.identity.disk_hangs(),
         can_stand: local.has_data(cx) && !local.is_abandoned() && !local.is_removed(),
         is_settled: progress.is_settled
             && (record.is_none() || local.identity.can_store())
-            && local.doubt.get().is_none(),
-        reach: reach::of(now, role_state, cx),
-        held_bytes,
-        counts: local.counts,
+            && local.identity.doubt().is_none(),
+        reach: figures.reach,
+        held_bytes: figures.held_bytes,
+        counts: figures.counts,
     }
 }
 
-fn sites(role_state: &RoleState, now: Now, cx: &Context) -> Option<SiteReport> {
+fn sites(role_state: &RoleState, standby: &Standby, now: Now, cx: &Context) -> Option<SiteReport> {
     let (local, now_ms) = (&role_state.local, now.fresh());
     let record = local.affiliation.record()?;
     let sites = record.sites.as_ref()?;
     let mut standbys = Vec::new();
     if let Role::Leader(leader) = &role_state.role {
-        for name in sites.names().into_iter().filter(|name| *name != sites.active && *name != local.site) {
+        for name in sites.names().into_iter().filter(|name| *name != sites.active && *name != local.place.site()) {
             let is_listed = |id| sites.members_of(name).any(|member| member.id == id);
             let reports = || leader.holders.all().filter(|heard| is_listed(heard.report.state.id));
             standbys.push(StandbySite {
@@ -241,15 +256,15 @@ fn sites(role_state: &RoleState, now: Now, cx: &Context) -> Option<SiteReport> {
             });
         }
     }
-    let is_primary_outside = role_state.leads() && local.site != sites.active;
+    let is_primary_outside = role_state.leads() && local.place.site() != sites.active;
     let is_standby = local.is_standby() && !role_state.leads();
     let has_data = is_standby && local.has_data(cx);
     Some(SiteReport {
         active: sites.active.clone(),
         is_standby,
         is_switching: is_primary_outside || record.voters.iter().any(|voter| sites.is_outside(voter)),
-        complete_until_ms: local.standby.complete_until_ms().filter(|_| has_data),
-        missing_bytes: local.standby.missing_bytes(cx.node.offset()).filter(|_| has_data),
+        complete_until_ms: standby.complete_until_ms().filter(|_| has_data),
+        missing_bytes: standby.missing_bytes(cx.node.offset()).filter(|_| has_data),
         members: sites.members.iter().map(|member| (member.site.clone(), member.server.address.clone())).collect(),
         standbys,
     })

@@ -3,7 +3,8 @@
 use super::api::PeerAnswer;
 use super::election::Order;
 use super::record::{Id, Voter, is_address};
-use super::role::{Intent, Role, RoleState};
+use super::role::{Intent, ProbeOutcome, Role, RoleState};
+use super::standby::Standby;
 use super::voters::Voters;
 use super::wire::{PeerError, Reply, Request, SEEN_HOST, Source, StandbyReport};
 use crate::api::Now;
@@ -26,6 +27,7 @@ pub fn serve(
     seen_ip: &str,
     role_state: &mut RoleState,
     voters: &mut Voters,
+    standby: &mut Standby,
     cx: &mut Context,
 ) -> Result<PeerAnswer, PeerError> {
     match request {
@@ -40,9 +42,11 @@ pub fn serve(
             check_epoch(epoch, role_state)?;
             join_if_claimed(now, group, epoch, role_state, cx);
             check_group(group, role_state)?;
-            let host = if host == SEEN_HOST { seen_ip.to_owned() } else { host };
-            if !role_state.hear_probe(now, epoch, (host, port), commit, cx) {
-                return Ok(refusal(now, role_state, cx));
+            let primary = (if host == SEEN_HOST { seen_ip.to_owned() } else { host }, port);
+            match role_state.hear_probe(now, epoch, primary.clone(), commit, cx) {
+                ProbeOutcome::Refused => return Ok(refusal(now, role_state, cx)),
+                ProbeOutcome::Accepted => {}
+                ProbeOutcome::AcceptedAsStandby => standby.note_probe(primary),
             }
             Ok(line(Reply::Alive(number, role_state.local.id())))
         }
@@ -204,7 +208,7 @@ fn answer_peers(
         sender.address.0 = seen_ip.to_owned();
     }
     if is_address(&sender.address) {
-        local.directory.add_hint(now.fresh(), sender, local.affiliation.record());
+        local.addresses.add_hint(now.fresh(), sender, &local.affiliation);
     }
     Reply::Peers(state, local.found_voters())
 }

@@ -12,12 +12,14 @@ use super::election::{Decision, Election, Order};
 use super::follower::Follower;
 use super::force::{self, Force, Health};
 use super::identity::is_forced_since;
+use super::known_commit::KnownCommit;
 use super::leader::{Leader, Origin};
 use super::local::LocalVoter;
-use super::record::{Id, Position, Record, Voter, is_address};
-use super::sites::{Ancestry, Sites};
+use super::other_sites::OtherSites;
+use super::record::{Id, Position, Record, is_address};
+use super::sites::Ancestry;
 use super::timers::Timer;
-use super::wire::{Holding, PeerRole, PeerState, Reply, Request, SEEN_HOST};
+use super::wire::{Holding, PeerRole, PeerState, Reply, Request};
 use crate::api::{self, HostPort, Now};
 use crate::clocks::FreshTime;
 use crate::commit::CommitPoint;
@@ -56,6 +58,16 @@ pub enum Founding {
     Ordered,
 }
 
+/// What has become of a probe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProbeOutcome {
+    /// The server has seen a later epoch, or leads this one.
+    Refused,
+    Accepted,
+    /// The server is a standby, and is to ask the probe's sender whom it should follow.
+    AcceptedAsStandby,
+}
+
 /// A server's role in its group, with the state that outlasts a change of role.
 #[derive(Debug)]
 pub struct RoleState {
@@ -77,6 +89,8 @@ pub struct RoleState {
     pub stepped_down_ms: FreshTime,
     /// Something has happened since the last round's end.
     pub has_news: bool,
+    known_commit: KnownCommit,
+    other_sites: OtherSites,
 }
 
 impl RoleState {
@@ -93,7 +107,20 @@ impl RoleState {
             farewell_until_ms: None,
             stepped_down_ms: FreshTime::default(),
             has_news: false,
+            known_commit: KnownCommit::default(),
+            other_sites: OtherSites::default(),
         }
+    }
+
+    /// The data is loaded, and the server begins to serve.
+    pub fn serve(&mut self, now_ms: FreshTime, is_empty: bool) {
+        self.has_keys = !is_empty;
+        self.other_sites.note_start(now_ms);
+    }
+
+    /// See [`OtherSites::are_awaited`].
+    pub fn awaits_other_sites(&self, now_ms: FreshTime) -> bool {
+        self.other_sites.are_awaited(now_ms, &self.local)
     }
 
     /// Whether the rules of a group, and not the guards for restarts and stalls, protect this server.
@@ -136,7 +163,29 @@ impl RoleState {
             Role::Leader(leader) => leader.stored_commit().unwrap_or(0),
             Role::Follower(follower, _) => follower.commit_in(data.epoch),
         };
-        self.local.known_commit.raise(data, commit);
+        self.known_commit.raise(data, commit);
+    }
+
+    /// The offset up to which this server's data is known to be committed.
+    pub fn known_commit(&self) -> Option<u64> {
+        self.known_commit.offset()
+    }
+
+    /// See [`KnownCommit::recall`].
+    pub fn recall_known_commit(&mut self, note: &[u8], group: Id, data: Position) {
+        self.known_commit = KnownCommit::recall(note, group, data);
+    }
+
+    pub fn forget_known_commit(&mut self) {
+        self.known_commit = KnownCommit::default();
+    }
+
+    /// Brings the commit note up to date, if a restart would find any data.
+    pub fn store_commit_note(&mut self, at_once: bool, cx: &mut Context) {
+        let group = self.local.affiliation.group().filter(|_| cx.settings.aof.enabled || cx.settings.has_save_points);
+        if let Some(text) = group.and_then(|group| self.known_commit.take_note(group, self.local.identity.stored())) {
+            cx.push(api::Action::Quorum(Action::NoteCommit { text, at_once }));
+        }
     }
 
     /// See [`Leader::is_warming_up`].
@@ -204,13 +253,12 @@ impl RoleState {
         if !self.is_bound() || state.open_group() != self.local.affiliation.group() {
             return;
         }
-        let highest = self.local.identity.highest_epoch();
-        if !self.local.is_distant(state.id) || self.local.hearsay.confirm(state.id, state.promised, highest) {
+        if self.other_sites.confirm_epoch(state, &self.local) {
             self.observe_epoch(now, state.promised, &format!("the server {}", state.id), cx);
         }
         let leads = |at: &Position| state.role == PeerRole::Primary && at.epoch >= self.local.identity.highest_epoch();
         if let Some(position) = state.position.filter(leads) {
-            self.local.doubt.aim_at(position);
+            self.local.identity.aim_doubt_at(position);
         }
     }
 
@@ -359,10 +407,9 @@ impl RoleState {
         self.has_news = true;
         self.local.store(cx, None);
         self.local.peers.close_all(cx);
-        self.local.directory = Default::default();
-        self.local.abandoned = Default::default();
-        self.local.known_commit = Default::default();
-        self.local.doubt = Default::default();
+        self.local.addresses.forget_group();
+        self.local.identity.forget_doubt();
+        self.forget_known_commit();
         self.founding = Founding::ByOption;
         cx.node.set_elective(false);
     }
@@ -397,7 +444,7 @@ impl RoleState {
             ));
         }
         if local.affiliation.record().is_some_and(|old| is_forced_since(old.epoch, record.epoch)) {
-            local.abandoned.add(local.voter_addresses());
+            local.addresses.abandon(local.voter_addresses());
         }
         self.size = record.size;
         self.farewell_until_ms = None;
@@ -414,7 +461,7 @@ impl RoleState {
         // A primary that is stepping down promises nothing until its script has ended, because its final position is not known yet.
         let is_new = self.local.identity.candidate() != Some(candidate) || self.local.identity.highest_epoch() != epoch;
         let Role::Follower(_, election) = &mut self.role else { return None };
-        let can_promise = self.local.has_data(cx) || self.local.doubt.get().last_mark.is_some();
+        let can_promise = self.local.has_data(cx) || self.local.identity.doubt().last_mark.is_some();
         if !can_promise || !cx.node.is_replica() || !self.local.identity.grant_promise(epoch, candidate) {
             return None;
         }
@@ -436,16 +483,23 @@ impl RoleState {
         may_store.then(|| self.local.identity.begin_store(file)).flatten().map(PeerAnswer::AfterStore)
     }
 
-    /// Rules 5 and 9: handles a probe. Returns whether the probe is accepted.
-    pub fn hear_probe(&mut self, now: Now, epoch: u64, primary: HostPort, commit: u64, cx: &mut Context) -> bool {
+    /// Rules 5 and 9: handles a probe.
+    pub fn hear_probe(
+        &mut self,
+        now: Now,
+        epoch: u64,
+        primary: HostPort,
+        commit: u64,
+        cx: &mut Context,
+    ) -> ProbeOutcome {
         if epoch < self.local.identity.highest_epoch() {
-            if breaks(Mutant::QuorumAcksOldEpoch) {
-                return !self.leads();
+            if breaks(Mutant::QuorumAcksOldEpoch) && !self.leads() {
+                return ProbeOutcome::Accepted;
             }
-            return false;
+            return ProbeOutcome::Refused;
         }
         self.observe_epoch(now, epoch, &format!("the primary {}:{}", primary.0, primary.1), cx);
-        let Role::Follower(follower, election) = &mut self.role else { return false };
+        let Role::Follower(follower, election) = &mut self.role else { return ProbeOutcome::Refused };
         self.local.identity.observe_primary(epoch);
         self.local.silence.note_probe(now.fresh());
         follower.note_commit(epoch, commit);
@@ -455,8 +509,7 @@ impl RoleState {
         election.observe_primary(epoch, cx);
         if self.local.is_standby() && !election.is_candidate() {
             // Rule 43: a probe does not take a member from its holder.
-            self.local.standby.note_probe(primary);
-            return true;
+            return ProbeOutcome::AcceptedAsStandby;
         }
         let is_free = cx.node.is_replica() && !election.is_ordered() && is_address(&primary);
         // Probes go to the addresses of voters, so this server is a voter or is about to replace one.
@@ -467,7 +520,7 @@ impl RoleState {
         } else if followed_epoch == epoch {
             follower.note_followed(epoch);
         }
-        true
+        ProbeOutcome::Accepted
     }
 
     /// Called when a primary becomes a replica. If the server was waiting for a group, its clients take it for that group's primary. They
@@ -653,7 +706,6 @@ impl RoleState {
                     epoch,
                     "a candidate wins only the epoch that it has promised last"
                 );
-                local.counts.elections_won += 1;
                 cx.notice(format!(
                     "Commit quorum: epoch {epoch} is won, since a majority has promised it and none of it is ahead"
                 ));
@@ -663,14 +715,17 @@ impl RoleState {
                 )
             }
             Decision::Found(_) if cx.node.lineage().is_missing() => return,
-            Decision::Found(force) => (Origin::Forced, self.forced_record(now, force, cx)),
+            Decision::Found(force) => {
+                self.size = self.size.max(3);
+                (Origin::Forced, force::first_record(now, force, self.size, local, cx))
+            }
         };
         cx.node.promote(now.ms);
         continue_ancestry(&mut record, position, cx.node.history().id);
         cx.push(api::Action::Replication(repl::Action::SaveRole));
         let is_forced = matches!(origin, Origin::Forced);
         self.lead(now_ms, origin, record, cx);
-        self.local.review_abandoned();
+        self.local.addresses.review_abandoned(&self.local.affiliation, &self.local.peers);
         if is_forced {
             // Write the voter file now, not at the next tick.
             // A lone voter acknowledges writes at once, and after a crash only that file names the members that were left behind.
@@ -678,37 +733,9 @@ impl RoleState {
         }
     }
 
-    /// Rule 14: the first record after `FORCE`. It keeps the slot ownership, so that an interrupted move of slots is settled.
-    fn forced_record(&mut self, now: Now, force: Force, cx: &mut Context) -> Record {
-        let local = &mut self.local;
-        let (group, epoch) = (local.affiliation.group().expect("FORCE needs a group"), force::next_epoch(now, local));
-        cx.warn(format!(
-            "Commit quorum: founding the group {group} again in epoch {epoch}, by FORCE. Writes may be lost"
-        ));
-        local.abandoned.add(force::sightings(local).into_iter().map(|found| found.address).collect());
-        let mut voters = Vec::new();
-        if force == Force::Alone {
-            cx.warn("Commit quorum: this server is the only voter. Until spares join, each write has one copy");
-            // If the host is unknown, the first replica that connects reveals it. A server without a port has no replicas, so any port will
-            // do.
-            let address = local.address().unwrap_or_else(|| (SEEN_HOST.into(), local.announced.1.max(1)));
-            voters.push(Voter { id: local.id(), address });
-        }
-        self.size = self.size.max(3);
-        let mut forced = Record::new(group, epoch, self.size, voters);
-        if let Some(record) = local.affiliation.record() {
-            forced.ownership = record.ownership.clone();
-            forced.removed = record.removed.without_server(local.id(), local.address().as_ref());
-            // Rule 47: the site of the forced server becomes the active one.
-            forced.sites =
-                record.sites.as_deref().map(|old| Arc::new(Sites { active: local.site.clone(), ..old.clone() }));
-        }
-        forced
-    }
-
     pub fn lead(&mut self, now_ms: FreshTime, origin: Origin, record: Record, cx: &mut Context) {
         cx.node.set_elective(true);
-        self.local.standby = Default::default();
+        self.local.place.forget_told_standby();
         self.role = Role::Leader(Box::new(Leader::new(now_ms, origin, record, &mut self.local, cx)));
         self.has_news = true;
         self.farewell_until_ms = None;

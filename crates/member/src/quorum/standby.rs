@@ -22,8 +22,6 @@ struct Answer {
 /// What a member knows as a standby.
 #[derive(Debug, Default)]
 pub struct Standby {
-    /// When a primary last said that this server is a standby. The server's own record may be too old to say so.
-    told_ms: Option<FreshTime>,
     asked_ms: Option<FreshTime>,
     answer: Option<Answer>,
     /// The sender of the last probe, which may be a primary that no record of this server lists.
@@ -35,15 +33,6 @@ pub struct Standby {
 }
 
 impl Standby {
-    pub fn is_told(&self) -> bool {
-        self.told_ms.is_some()
-    }
-
-    /// The primary has refused the link, because another member holds it.
-    pub fn note_refusal(&mut self, now_ms: FreshTime) {
-        self.told_ms = Some(now_ms);
-    }
-
     /// A primary has sent a probe. The next tick asks it for a source, unless it has answered already.
     pub fn note_probe(&mut self, primary: HostPort) {
         if self.prober.replace(primary.clone()) != Some(primary) {
@@ -65,103 +54,113 @@ impl Standby {
     pub fn missing_bytes(&self, offset: u64) -> Option<u64> {
         self.commit.map(|commit| commit.saturating_sub(offset))
     }
-}
 
-/// Rule 45: a heartbeat with this time has run. A standby gets it only once it is committed, and after all that was acknowledged before it.
-pub fn hear_heartbeat(now: Now, sent_ms: i64, role_state: &mut RoleState) {
-    // A candidate may fetch bytes that are not committed.
-    if role_state.local.is_standby_by_record() && !role_state.is_campaigning() && sent_ms > 0 {
-        let until_ms = if breaks(Mutant::QuorumStandbyCountsArrival) { now.unix_s * 1000 } else { sent_ms };
-        role_state.local.standby.complete_until_ms = Some(until_ms);
-    }
-}
-
-/// Reports to the primary. While none answers, the report goes to every known server. Call it with each tick.
-pub fn tick(now_ms: FreshTime, state: PeerState, local: &mut LocalVoter, cx: &mut Context) {
-    // A member without a record has only the primary's word. If it forgot that, it would stay with a source that has no data for it.
-    if !matches!(local.affiliation, Affiliation::Joining { .. }) || breaks(Mutant::QuorumEmptyStandbyForgets) {
-        local.standby.told_ms.take_if(|at_ms| now_ms - *at_ms >= Timer::Told.ms());
-    }
-    if !local.is_standby() {
-        local.standby = Standby::default();
-        return;
-    }
-    let standby = &mut local.standby;
-    standby.answer.take_if(|answer| now_ms - answer.at_ms >= Timer::StandbyReport.ms());
-    if standby.asked_ms.is_some_and(|at_ms| now_ms - at_ms < Timer::Standby.ms()) {
-        return;
-    }
-    standby.asked_ms = Some(now_ms);
-    let complete_until_ms = standby.complete_until_ms;
-    let Some(address) = local.sender_address() else { return };
-    let report = StandbyReport { site: local.site.clone(), address, complete_until_ms, state };
-    for address in recipients(local, cx) {
-        if !local.peers.awaits(&address, |request| matches!(request, Request::Standby(_))) {
-            local.peers.ask(now_ms, cx, &address, Request::Standby(report.clone()));
+    /// Rule 45: a heartbeat with this time has run. A standby gets it only once it is committed, and after all that was acknowledged before it.
+    pub fn hear_heartbeat(&mut self, now: Now, sent_ms: i64, role_state: &RoleState) {
+        // A candidate may fetch bytes that are not committed.
+        if role_state.local.is_standby_by_record() && !role_state.is_campaigning() && sent_ms > 0 {
+            let until_ms = if breaks(Mutant::QuorumStandbyCountsArrival) { now.unix_s * 1000 } else { sent_ms };
+            self.complete_until_ms = Some(until_ms);
         }
     }
-}
 
-fn recipients(local: &LocalVoter, cx: &Context) -> Vec<HostPort> {
-    if let Some(answer) = &local.standby.answer {
-        return vec![answer.primary.address.clone()];
+    /// Reports to the primary. While none answers, the report goes to every known server. Call it with each tick.
+    pub fn tick(&mut self, now_ms: FreshTime, state: PeerState, local: &mut LocalVoter, cx: &mut Context) {
+        // A member without a record has only the primary's word. If it forgot that, it would stay with a source that has no data for it.
+        if !matches!(local.affiliation, Affiliation::Joining { .. }) || breaks(Mutant::QuorumEmptyStandbyForgets) {
+            local.place.expire_told_standby(now_ms);
+        }
+        if !local.is_standby() {
+            *self = Self::default();
+            return;
+        }
+        self.answer.take_if(|answer| now_ms - answer.at_ms >= Timer::StandbyReport.ms());
+        if self.asked_ms.is_some_and(|at_ms| now_ms - at_ms < Timer::Standby.ms()) {
+            return;
+        }
+        self.asked_ms = Some(now_ms);
+        let Some(address) = local.addresses.as_sender() else { return };
+        let report = StandbyReport {
+            site: local.place.site().to_owned(),
+            address,
+            complete_until_ms: self.complete_until_ms,
+            state,
+        };
+        for address in self.recipients(local, cx) {
+            if !local.peers.awaits(&address, |request| matches!(request, Request::Standby(_))) {
+                local.peers.ask(now_ms, cx, &address, Request::Standby(report.clone()));
+            }
+        }
     }
-    let mut all = [local.voter_addresses(), local.site_addresses(), local.seeds.others(&local.announced)].concat();
-    all.extend(local.directory.hinted_addresses().chain(cx.node.primary()).chain(&local.standby.prober).cloned());
-    all.sort();
-    all.dedup();
-    all
-}
 
-/// The server at this address has answered a report, and is not the primary.
-pub fn hear_refusal(address: &HostPort, local: &mut LocalVoter) {
-    if local.standby.answer.take_if(|answer| answer.primary.address == *address).is_some() {
-        local.standby.asked_ms = None;
+    fn recipients(&self, local: &LocalVoter, cx: &Context) -> Vec<HostPort> {
+        if let Some(answer) = &self.answer {
+            return vec![answer.primary.address.clone()];
+        }
+        let mut all = [local.voter_addresses(), local.site_addresses(), local.addresses.other_seeds()].concat();
+        all.extend(
+            local.addresses.directory().hinted_addresses().chain(cx.node.primary()).chain(&self.prober).cloned(),
+        );
+        all.sort();
+        all.dedup();
+        all
     }
-}
 
-/// The primary at `address`, which has this state, has named a source and its commit offset.
-pub fn hear_source(
-    now: Now,
-    address: HostPort,
-    primary: PeerState,
-    (source, commit): (Source, u64),
-    role_state: &mut RoleState,
-    cx: &mut Context,
-) {
-    let (now_ms, is_campaigning) = (now.fresh(), role_state.is_campaigning());
-    let RoleState { role: Role::Follower(follower, _), local, .. } = role_state else { return };
-    let is_ours = local.affiliation.group().is_none_or(|group| primary.open_group() == Some(group));
-    let has_latest_epoch = !local.affiliation.is_bound() || primary.promised == local.identity.highest_epoch();
-    let is_latest = primary.role == PeerRole::Primary && has_latest_epoch;
-    if !local.is_standby() || !cx.node.is_replica() || !is_ours || !is_latest {
-        return;
+    /// The server at this address has answered a report, and is not the primary.
+    pub fn hear_refusal(&mut self, address: &HostPort) {
+        if self.answer.take_if(|answer| answer.primary.address == *address).is_some() {
+            self.asked_ms = None;
+        }
     }
-    // A primary may answer at several addresses, and the link should not move between them.
-    let known = local.standby.answer.take().map(|answer| answer.primary).filter(|known| known.id == primary.id);
-    let server = known.unwrap_or(Voter { id: primary.id, address });
-    local.standby.answer = Some(Answer { primary: server.clone(), at_ms: now_ms });
-    local.standby.told_ms = (source != Source::Active).then_some(now_ms);
-    local.standby.commit = Some(commit).filter(|commit| *commit > 0).or(local.standby.commit);
-    if local.affiliation.is_bound() {
-        // A voter with an old record must not take this server's silence for a lost primary.
-        local.silence.note_probe(now_ms);
-        local.identity.observe_primary(primary.promised);
-        follower.note_commit(primary.promised, commit);
-        follower.note_followed(primary.promised);
-    }
-    let (Voter { id, address }, why) = match source {
-        Source::Active => (server, "it leads, and this server is no standby"),
-        Source::Holder => (server, "it leads, and this server holds the link of its site"),
-        Source::Via(holder) => (holder, "it holds the link of this site"),
-        Source::Wait => return,
-    };
-    // The old data is already dropped, and building the new data does not need the source.
-    let is_building = cx.node.link().and_then(Link::receiving).is_some() && cx.node.lineage().is_missing();
-    let has_source = cx.node.primary() == Some(&address) || follower.source_id(cx) == Some(id);
-    if !has_source && !is_building && !is_campaigning {
-        cx.notice(format!("Commit quorum: following {}:{}, since {why}", address.0, address.1));
-        cx.node.follow(now.ms, address.0, address.1);
-        cx.push(api::Action::Replication(repl::Action::SaveRole));
+
+    /// The primary at `address`, which has this state, has named a source and its commit offset.
+    pub fn hear_source(
+        &mut self,
+        now: Now,
+        address: HostPort,
+        primary: PeerState,
+        (source, commit): (Source, u64),
+        role_state: &mut RoleState,
+        cx: &mut Context,
+    ) {
+        let (now_ms, is_campaigning) = (now.fresh(), role_state.is_campaigning());
+        let RoleState { role: Role::Follower(follower, _), local, .. } = role_state else { return };
+        let is_ours = local.affiliation.group().is_none_or(|group| primary.open_group() == Some(group));
+        let has_latest_epoch = !local.affiliation.is_bound() || primary.promised == local.identity.highest_epoch();
+        let is_latest = primary.role == PeerRole::Primary && has_latest_epoch;
+        if !local.is_standby() || !cx.node.is_replica() || !is_ours || !is_latest {
+            return;
+        }
+        // A primary may answer at several addresses, and the link should not move between them.
+        let known = self.answer.take().map(|answer| answer.primary).filter(|known| known.id == primary.id);
+        let server = known.unwrap_or(Voter { id: primary.id, address });
+        self.answer = Some(Answer { primary: server.clone(), at_ms: now_ms });
+        if source == Source::Active {
+            local.place.forget_told_standby();
+        } else {
+            local.place.note_told_standby(now_ms);
+        }
+        self.commit = Some(commit).filter(|commit| *commit > 0).or(self.commit);
+        if local.affiliation.is_bound() {
+            // A voter with an old record must not take this server's silence for a lost primary.
+            local.silence.note_probe(now_ms);
+            local.identity.observe_primary(primary.promised);
+            follower.note_commit(primary.promised, commit);
+            follower.note_followed(primary.promised);
+        }
+        let (Voter { id, address }, why) = match source {
+            Source::Active => (server, "it leads, and this server is no standby"),
+            Source::Holder => (server, "it leads, and this server holds the link of its site"),
+            Source::Via(holder) => (holder, "it holds the link of this site"),
+            Source::Wait => return,
+        };
+        // The old data is already dropped, and building the new data does not need the source.
+        let is_building = cx.node.link().and_then(Link::receiving).is_some() && cx.node.lineage().is_missing();
+        let has_source = cx.node.primary() == Some(&address) || follower.source_id(cx) == Some(id);
+        if !has_source && !is_building && !is_campaigning {
+            cx.notice(format!("Commit quorum: following {}:{}, since {why}", address.0, address.1));
+            cx.node.follow(now.ms, address.0, address.1);
+            cx.push(api::Action::Replication(repl::Action::SaveRole));
+        }
     }
 }

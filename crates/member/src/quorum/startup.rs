@@ -2,7 +2,6 @@
 
 use super::affiliation::Affiliation;
 use super::api::Action;
-use super::doubt::OwnDoubt;
 use super::election::Election;
 use super::follower::Follower;
 use super::identity::Found;
@@ -17,7 +16,7 @@ pub fn restore_record(record: Record, offset: u64, role_state: &mut RoleState, c
     let local = &mut role_state.local;
     if local.affiliation.group() != Some(record.group) {
         local.identity.forget_epochs();
-        local.abandoned = Default::default();
+        local.addresses.forget_abandoned();
     }
     local.affiliation = if record.is_closing() {
         Affiliation::Closed(record)
@@ -37,7 +36,6 @@ pub fn rejoin(now: Now, group: Id, found: Found, role_state: &mut RoleState, cx:
     match resumed {
         Ok(()) => {
             cx.notice(format!("Commit quorum: resuming in the group {group} as {id}"));
-            role_state.local.doubt = OwnDoubt::new(found.doubt);
             explain_doubt(found.doubt, cx);
         }
         Err(why) => cx.warn(format!("Commit quorum: rejoining the group {group} with the new id {id}, since {why}")),
@@ -70,7 +68,7 @@ pub fn explain_wait(role_state: &RoleState, cx: &mut Context) {
     if role_state.intent != Intent::AwaitGroup || cx.node.is_replica() {
         return;
     }
-    cx.notice(if role_state.size > 0 && role_state.local.seeds.are_given() {
+    cx.notice(if role_state.size > 0 && role_state.local.addresses.has_seeds() {
         "Commit quorum: this server serves no data until it has found its group on the other machines. For a new group, run `rekindle group found`"
     } else if role_state.size > 0 && !cx.settings.quorum.bootstraps {
         "Commit quorum: this server serves no data until it has joined a group, or QUORUM FOUND has made it found one"

@@ -135,7 +135,7 @@ fn current_sites(
     let reports = leader.holders.all().filter(|heard| heard.is_recent(now_ms));
     let mut running = voters.residents(&cx.node);
     running.extend(reports.map(|heard| Resident { site: heard.report.site.clone(), server: heard.server() }));
-    running.extend(voters.own_voter(local).map(|server| Resident { site: local.site.clone(), server }));
+    running.extend(voters.own_voter(local).map(|server| Resident { site: local.place.site().to_owned(), server }));
     if record.sites.is_none() && running.iter().all(|member| member.site == active) {
         return None;
     }
@@ -156,7 +156,7 @@ fn current_sites(
     members.retain(|member| !record.has_removed(member.server.id, &member.server.address));
     members.sort_by(|one, other| (&one.site, &one.server.address).cmp(&(&other.site, &other.server.address)));
     // An active site that has lost or renamed all its members could never provide a voter again.
-    let active = if members.iter().any(|member| member.site == active) { active } else { &local.site };
+    let active = if members.iter().any(|member| member.site == active) { active } else { local.place.site() };
     let ancestry = match &record.sites {
         Some(sites) => sites.ancestry.clone(),
         None => Ancestry::new(record.epoch, cx.node.history().id),
@@ -167,7 +167,7 @@ fn current_sites(
 
 /// Rule 46: the voter to which a primary outside the active site hands over, once that site has a majority of the voters.
 fn successor(now: Now, leader: &Leader, local: &LocalVoter, voters: &Voters, cx: &Context) -> Option<Voter> {
-    let record = local.affiliation.record().filter(|_| local.site != local.active_site())?;
+    let record = local.affiliation.record().filter(|_| local.place.site() != local.active_site())?;
     let is_ready = |voter: &&Voter| {
         let lag_ms = voters.replica_of(voter.id).and_then(|id| cx.node.replicas().get(id)).map(|at| at.lag_ms(now.ms));
         let is_up = leader.is_up(now.fresh(), voter.id) && voters.acknowledges(voter.id);
@@ -198,17 +198,17 @@ pub fn begin(
         return Ok(());
     }
     if cx.node.is_clustered() {
-        return Err(SwitchError::UnknownSite(vec![local.site.clone()]));
+        return Err(SwitchError::UnknownSite(vec![local.place.site().to_owned()]));
     }
     if !is_free(leader, record, cx) {
         return Err(SwitchError::Busy);
     }
     let sites = current_sites(now.fresh(), leader, local, voters, cx);
-    let names = sites.as_ref().map_or(vec![local.site.as_str()], Sites::names);
+    let names = sites.as_ref().map_or(vec![local.place.site()], Sites::names);
     let Some(sites) = sites.clone().filter(|_| names.contains(&site)) else {
         return Err(SwitchError::UnknownSite(names.into_iter().map(str::to_owned).collect()));
     };
-    if site != local.site {
+    if site != local.place.site() {
         check_members(now, site, record.size.into(), leader, voters, cx)?;
     }
     cx.notice(format!(

@@ -53,8 +53,7 @@ impl Upstream {
             role_state.leave("the data of the full sync does not continue its own", cx);
         }
         role_state.local.identity.data_replaced();
-        role_state.local.known_commit = Default::default();
-        role_state.local.standby.data_replaced();
+        role_state.forget_known_commit();
         role_state.has_keys = true;
         self.may_differ = false;
         if let Some(record) = record {
@@ -100,9 +99,9 @@ pub fn accept_record(
 /// Rule 2: judges the primary's answer to the introduction, if it has come.
 pub fn judge_source(now: Now, role_state: &mut RoleState, cx: &mut Context) {
     let Some(line) = cx.node.source() else { return };
-    role_state.local.refused_ms = line.starts_with(REMOVED).then_some(now.fresh());
+    role_state.local.note_handshake(now.fresh(), line.starts_with(REMOVED));
     if line.starts_with(NOT_HOLDER) {
-        role_state.local.standby.note_refusal(now.fresh());
+        role_state.local.place.note_told_standby(now.fresh());
     }
     if let Some(verdict) = judge_error(line, role_state.is_bound()) {
         return cx.node.judge_source(now.ms, verdict);
@@ -166,7 +165,7 @@ fn judge_as_member(now: Now, source: Option<PeerState>, role_state: &mut RoleSta
         }
     }
     role_state.note_commit(cx);
-    let committed = role_state.local.known_commit.offset().filter(|_| !breaks(Mutant::QuorumDiscardsCommittedWrites));
+    let committed = role_state.known_commit().filter(|_| !breaks(Mutant::QuorumDiscardsCommittedWrites));
     let affiliation = &mut role_state.local.affiliation;
     affiliation.raise_floor(&cx.node);
     if source.is_some_and(|source| affiliation.is_covered_by(&source)) {

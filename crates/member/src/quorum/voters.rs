@@ -316,9 +316,9 @@ impl Voters {
     /// Where a server is. Only a server's link tells that, so the zone of a voter that is down is unknown.
     fn placement<'a>(&self, id: Id, local: &'a LocalVoter, cx: &'a Context) -> Option<Placement<'a>> {
         let (zone, priority) = if id == local.id() {
-            (&local.zone, cx.settings.quorum.priority)
+            (local.place.zone(), cx.settings.quorum.priority)
         } else {
-            (&cx.node.replicas().contact(self.replica_of(id)?)?.zone, self.priority_of(id, &cx.node)?)
+            (cx.node.replicas().contact(self.replica_of(id)?)?.zone.as_str(), self.priority_of(id, &cx.node)?)
         };
         Some(Placement { id, zone, priority })
     }
@@ -365,7 +365,7 @@ impl Voters {
     pub fn own_voter(&self, local: &LocalVoter) -> Option<Voter> {
         let is_loopback = |ip: &&String| ip.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
         let seen = self.introduced.values().map(|replica| &replica.own_ip).min_by_key(is_loopback);
-        let address = local.address().or(seen.map(|ip| (ip.clone(), local.announced.1)));
+        let address = local.address().or(seen.map(|ip| (ip.clone(), local.addresses.announced().1)));
         Some(Voter { id: local.id(), address: address.filter(is_address)? })
     }
 
@@ -421,7 +421,7 @@ impl Voters {
         self.leaving.retain(|_, at_ms| now.fresh() - *at_ms < Timer::Leaving.ms());
         let commit = leader.commit().unwrap_or(0);
         let mut mark = std::mem::replace(&mut self.mark, commit).min(commit);
-        if local.site != local.active_site() {
+        if local.place.site() != local.active_site() {
             // The spares are far away, so under load they never have the commit offset of the last tick.
             mark = mark.min(leader.holders.commit_before(now.fresh(), Timer::Distant));
         }
@@ -682,7 +682,7 @@ impl Review<'_> {
     }
 
     fn seeks_successor(&self) -> bool {
-        self.local.site != self.local.active_site() && !breaks(Mutant::QuorumSwitchIgnoresPriority)
+        self.local.place.site() != self.local.active_site() && !breaks(Mutant::QuorumSwitchIgnoresPriority)
     }
 
     fn may_lead(&self, voter: &Voter) -> bool {
