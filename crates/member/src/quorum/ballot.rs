@@ -3,6 +3,7 @@
 use super::doubt;
 use super::local::LocalVoter;
 use super::record::{Id, Position, Record};
+use super::source::{Choice, News, Situation, whom_to_follow};
 use super::timers::Timer;
 use super::wire::{PeerState, Reply, Request};
 use crate::api::HostPort;
@@ -34,6 +35,7 @@ pub struct Fetch {
 }
 
 impl Fetch {
+    /// Carries out [`Choice::Fetch`].
     pub fn begin(now_ms: FreshTime, round: RoundTime, source: HostPort, cx: &mut Context) -> Self {
         cx.notice(format!("Commit quorum: fetching from {}:{}, whose data is the furthest", source.0, source.1));
         cx.node.follow(round.ms(), source.0.clone(), source.1);
@@ -143,6 +145,7 @@ impl Ballot {
         &mut self,
         now_ms: FreshTime,
         round: RoundTime,
+        situation: &Situation,
         local: &mut LocalVoter,
         cx: &mut Context,
     ) -> Option<Outcome> {
@@ -180,8 +183,9 @@ impl Ballot {
             Tally::NoMajority if self.expects_promises(now_ms, local) => return None,
             Tally::NoMajority => return Some(Outcome::Lost("no majority has promised")),
         }
-        if let Some(source) = furthest
-            && !self.fetches_from(&source)
+        let fetching = self.fetch.as_ref().map(|fetch| fetch.source.clone());
+        if let Some(furthest) = furthest
+            && let Choice::Fetch(source) = whom_to_follow(situation, News::Ahead { furthest, fetching })
         {
             self.fetch = Some(Fetch::begin(now_ms, round, source, cx));
         }

@@ -13,6 +13,7 @@ use super::local::LocalVoter;
 use super::peers::{Contact, Exchange};
 use super::poll::Poll;
 use super::record::{Position, Record};
+use super::source::{Choice, Findings, News, Reason, Situation, whom_to_follow};
 use super::timers::Timer;
 use super::wire::{PeerRole, PeerState, Reply, Request};
 use crate::api::HostPort;
@@ -20,9 +21,6 @@ use crate::clocks::{FreshTime, RoundTime};
 use crate::context::Context;
 use repl::mutants::{Mutant, breaks};
 use std::cmp::Reverse;
-
-/// After this many consecutive polls that show a later epoch but not its primary, a server takes its data from another member.
-const SEARCHES_MAX: usize = 4;
 
 /// Why a server campaigns although the primary may be well.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,15 +73,7 @@ enum Phase {
 /// What the member is to do.
 #[derive(Debug)]
 pub enum Decision {
-    Follow {
-        primary: HostPort,
-        epoch: u64,
-    },
-    /// Follow this member for now. It has a record that the server needs.
-    Relay {
-        source: HostPort,
-        why: &'static str,
-    },
+    Follow(HostPort, Reason),
     Lead {
         epoch: u64,
         not_before_ms: FreshTime,
@@ -94,12 +84,12 @@ pub enum Decision {
 
 /// What an election needs to know about the server.
 #[derive(Clone, Copy, Debug)]
-pub struct ElectionInputs {
+pub struct ElectionInputs<'a> {
     pub now_ms: FreshTime,
     /// [`Now::ms`](crate::Now::ms), for the node.
     pub round: RoundTime,
-    /// The server keeps its replication link if a poll finds a primary of this epoch or an earlier one.
-    pub followed_epoch: u64,
+    /// The server as it was before this step.
+    pub situation: &'a Situation,
     pub is_stopping: bool,
     /// Rule 48: another site may have taken over, and has yet to answer.
     pub awaits_other_sites: bool,
@@ -128,6 +118,11 @@ impl Election {
         self.order.is_some()
     }
 
+    /// If the server has an order to campaign, the latest epoch that had a primary when the order came.
+    pub fn ordered_in(&self) -> Option<u64> {
+        self.order.map(|ordered| ordered.epoch)
+    }
+
     /// Whether the server has left its primary to campaign.
     pub fn is_candidate(&self) -> bool {
         matches!(self.phase, Phase::Candidate(..) | Phase::Forcing(..))
@@ -138,7 +133,7 @@ impl Election {
     }
 
     /// Whether a voter has been missing for so long that the primary would replace it.
-    pub fn has_seen_vacancy(&self, now_ms: FreshTime, cx: &Context) -> bool {
+    fn has_seen_vacancy(&self, now_ms: FreshTime, cx: &Context) -> bool {
         self.lacks_voter_ms.is_some_and(|since_ms| now_ms - since_ms > cx.settings.replication.timeout_ms)
     }
 
@@ -260,7 +255,8 @@ impl Election {
                 let lost_source = ballot.has_lost_source(local).then_some(Outcome::Lost("the furthest voter is gone"));
                 let removed =
                     local.is_removed().then_some(Outcome::Lost("this server has been removed from the group"));
-                let outcome = removed.or_else(|| ballot.advance(at.now_ms, at.round, local, cx)).or(lost_source)?;
+                let outcome =
+                    removed.or_else(|| ballot.advance(at.now_ms, at.round, at.situation, local, cx)).or(lost_source)?;
                 let epoch = ballot.epoch;
                 counts.elections_won += u64::from(matches!(outcome, Outcome::Won { .. }));
                 self.end_candidacy(at, epoch, outcome, local, cx)
@@ -389,17 +385,21 @@ impl Election {
         cx: &mut Context,
     ) -> Option<Decision> {
         self.schedule_poll(at.now_ms, local, cx);
+        let has_vacancy = self.has_seen_vacancy(at.now_ms, cx);
         self.has_seen_all = poll.has_seen_all(local);
         self.lacks_voter_ms = if self.has_seen_all { None } else { self.lacks_voter_ms.or(Some(at.now_ms)) };
         if self.is_forced() {
             return self.begin_force(at, poll, local, cx);
         }
+        let choice = whom_to_follow(at.situation, News::Poll(self.findings(poll, has_vacancy, local, cx)));
+        if let Choice::Follow(source, reason) = choice {
+            return Some(Decision::Follow(source, reason));
+        }
         if self.order.is_none() && local.is_standby() {
+            // Rule 42: a standby never campaigns by itself.
             return None;
         }
-        if let Some(decision) = self.find_source(at, poll, local, cx) {
-            return Some(decision);
-        }
+        self.searches = if choice == Choice::KeepLooking { self.searches + 1 } else { 0 };
         self.explain(at.now_ms, poll, local, cx);
 
         // Rule 7: a candidacy needs a majority that answers, and does not disturb another one.
@@ -426,29 +426,23 @@ impl Election {
         self.next_ms = now_ms + pause_ms;
     }
 
-    /// Rule 7: the server to follow instead of campaigning, if the poll shows one.
-    fn find_source(&mut self, at: ElectionInputs, poll: &Poll, local: &LocalVoter, cx: &Context) -> Option<Decision> {
-        let promised = local.identity.highest_epoch();
-        let has_link = cx.node.primary().is_some();
-        let known_epoch = match self.order {
-            Some(ordered) => ordered.epoch,
-            None if has_link => at.followed_epoch,
-            None => 0,
-        };
-        let has_later_epoch = promised > known_epoch;
-        if has_later_epoch
-            && let Some(primary) = poll.find(|state| state.role == PeerRole::Primary && state.promised == promised)
-        {
-            return Some(Decision::Follow { primary, epoch: promised });
+    /// The servers in a poll that this server might follow instead of campaigning.
+    fn findings(&self, poll: &Poll, has_vacancy: bool, local: &LocalVoter, cx: &Context) -> Findings {
+        let epoch = local.identity.highest_epoch();
+        // Polls may never reach the primary, because it may have become a voter after this server's last record.
+        // A server without `replicaof` may also have forgotten the primary of its own epoch.
+        let may_miss_primary =
+            local.addresses.has_seeds() || local.affiliation.record().is_none_or(|record| record.epoch < epoch);
+        let hears_primary =
+            |state: &PeerState| state.position.is_some_and(|at| at.epoch == epoch) && has_live_primary(state);
+        Findings {
+            epoch,
+            primary: poll.find(|state| state.role == PeerRole::Primary && state.promised == epoch),
+            witness: poll.find(hears_primary).filter(|_| may_miss_primary),
+            searches: self.searches,
+            ended_at: poll.ended_at(local, cx),
+            has_vacancy,
         }
-        let is_lost = self.order.is_none() && has_later_epoch && (!has_link || !local.is_listed());
-        if let Some(source) = self.search(poll, is_lost, local, cx) {
-            return Some(Decision::Relay { source, why: "it has a primary that is not in this server's list" });
-        }
-        if !has_link && let Some(source) = poll.ended_at(local, cx) {
-            return Some(Decision::Relay { source, why: "a majority has ended the group" });
-        }
-        None
     }
 
     /// Rules 7 and 8: the server promises the next epoch to itself, and leaves its primary.
@@ -495,7 +489,10 @@ impl Election {
         let request = Request::Elect { group: local.affiliation.group()?, epoch: promised + 1, candidate: local.id() };
         local.peers.ask(at.now_ms, cx, source, request);
         let former_primary = cx.node.primary().cloned();
-        self.phase = Phase::Forcing(Fetch::begin(at.now_ms, at.round, source.clone(), cx), target, former_primary);
+        let news = News::Ahead { furthest: source.clone(), fetching: None };
+        if let Choice::Fetch(source) = whom_to_follow(at.situation, news) {
+            self.phase = Phase::Forcing(Fetch::begin(at.now_ms, at.round, source, cx), target, former_primary);
+        }
         None
     }
 
@@ -564,21 +561,6 @@ impl Election {
         if is_due && !is_logged {
             cx.warn(format!("Commit quorum: no primary can be elected, since {why}"));
         }
-    }
-
-    /// Finds another member to replicate from if this server `is_lost`.
-    /// Polls may never reach the primary, because it may have become a voter after this server's last record.
-    fn search(&mut self, poll: &Poll, is_lost: bool, local: &LocalVoter, cx: &Context) -> Option<HostPort> {
-        let promised = local.identity.highest_epoch();
-        let has_source = cx.node.link().is_some_and(|link| link.is_up() || link.receiving().is_some());
-        // A server without `replicaof` may also have forgotten the primary of its own epoch.
-        let is_behind =
-            local.addresses.has_seeds() || local.affiliation.record().is_none_or(|record| record.epoch < promised);
-        let follows_primary =
-            |state: &PeerState| state.position.is_some_and(|at| at.epoch == promised) && has_live_primary(state);
-        let source = if is_lost && is_behind && !has_source { poll.find(follows_primary) } else { None };
-        self.searches = if source.is_some() { self.searches + 1 } else { 0 };
-        source.filter(|_| self.searches >= SEARCHES_MAX)
     }
 
     /// Why the server campaigns, if it does. The caller has checked that a majority has answered, with no later primary or rival candidate.

@@ -1,10 +1,12 @@
-//! A member as a replica: whose stream it takes, and what it acknowledges (rules 4, 5 and 10).
+//! A member as a replica: what it knows of its link, and what it acknowledges (rules 4, 5 and 10).
 
+use super::election::Election;
 use super::local::LocalVoter;
 use super::record::Id;
+use super::source::{Chain, Link, Situation};
 use super::timers::Timer;
 use super::wire::{Holding, PeerRole, PeerState};
-use crate::api::{Action, HostPort};
+use crate::api::{Action, HostPort, Now};
 use crate::clocks::{FreshTime, RoundTime};
 use crate::context::Context;
 use repl::LinkState;
@@ -27,7 +29,7 @@ pub struct Follower {
     /// The last acknowledgement: the link attempt that it belongs to, and its content.
     acknowledged: Option<(u64, Holding)>,
     /// The latest epoch whose primary the server has followed, or has been told to leave.
-    followed_epoch: u64,
+    last_followed: Option<u64>,
     /// The epoch and the commit offset of the last probe.
     commit: (u64, u64),
     /// The data may end in writes of this server that never commit.
@@ -78,15 +80,14 @@ impl Follower {
         }
     }
 
-    /// The ID of the member that the link has reached.
-    pub fn source_id(&self, cx: &Context) -> Option<Id> {
-        Some(self.present(cx)?.source??.id)
+    /// The state of the member that the link has reached.
+    fn source(&self, cx: &Context) -> Option<PeerState> {
+        self.present(cx)?.source?
     }
 
     /// Whether the link has reached a member that is not the primary.
     pub fn follows_replica(&self, cx: &Context) -> bool {
-        let source = self.present(cx).and_then(|handshake| handshake.source.flatten());
-        cx.node.is_linked() && source.is_some_and(|source| source.role != PeerRole::Primary)
+        cx.node.is_linked() && self.source(cx).is_some_and(|source| source.role != PeerRole::Primary)
     }
 
     /// Whether the primary is another product, which passes records on without keeping their rules.
@@ -99,44 +100,69 @@ impl Follower {
         cx.node.is_linked() && self.present(cx).is_some_and(|at| at.offer != offer(state)) && !self.follows_stranger(cx)
     }
 
-    /// The server keeps its replication link when it hears of a primary of the returned epoch or an earlier one.
-    /// A server that `is_needed` as a voter leaves a chain of replicas to follow the primary directly.
-    pub fn followed_epoch(&self, round: RoundTime, is_needed: bool, local: &LocalVoter, cx: &Context) -> u64 {
-        let source = self.present(cx).and_then(|handshake| handshake.source.flatten());
-        let data_epoch = local.affiliation.record().map_or(0, |record| record.epoch);
+    /// Describes this server for [`whom_to_follow`](super::source::whom_to_follow).
+    pub fn situation(&self, now: Now, election: &Election, local: &LocalVoter, cx: &Context) -> Situation {
+        let source = cx.node.primary().cloned();
+        let is_chained_too_long = self.is_chained_voter(local, cx)
+            && self.chained_ms.is_some_and(|since_ms| now.fresh() - since_ms >= Timer::Chained.ms());
+        Situation {
+            is_replica: cx.node.is_replica(),
+            is_listed: local.is_listed(),
+            is_standby: local.is_standby(),
+            is_candidate: election.is_candidate(),
+            ordered_in: election.ordered_in(),
+            last_followed: self.last_followed,
+            has_found_source: source.is_some() && source == self.followed_address,
+            source,
+            source_id: self.source(cx).map(|state| state.id),
+            link: self.link(now.round(), local, cx),
+            gets_data: cx.node.link().is_some_and(|link| link.is_up() || link.receiving().is_some()),
+            chain: self.chain(local, cx),
+            is_chained_too_long,
+        }
+    }
+
+    fn link(&self, round: RoundTime, local: &LocalVoter, cx: &Context) -> Link {
+        let Some(link) = cx.node.link() else { return Link::Unknown };
+        match (link.state(), self.source(cx)) {
+            (LinkState::Receiving { .. }, _) if cx.node.lineage().is_missing() => Link::Building,
+            (LinkState::Connecting | LinkState::Handshake { .. }, _)
+                if round - RoundTime::from_ms(link.heard_ms()) < Timer::YoungHandshake.ms() =>
+            {
+                Link::Young
+            }
+            (LinkState::Up | LinkState::Announced { .. } | LinkState::Receiving { .. }, Some(source))
+                if source.role == PeerRole::Primary =>
+            {
+                let data_epoch = local.affiliation.record().map_or(0, |record| record.epoch);
+                Link::ToPrimary(source.promised.max(data_epoch))
+            }
+            (LinkState::Up, Some(_)) => Link::ToReplica,
+            (_, Some(_) | None) => Link::Unknown,
+        }
+    }
+
+    fn chain(&self, local: &LocalVoter, cx: &Context) -> Chain {
         // In a cluster, operators do not chain replicas. A chain there is left over from a winner that was replaced before the bus heard of
-        // it.
-        // The same holds with seeds, which replace `replicaof`, and behind a source that was the primary when the server came to it.
+        // it. The same holds with seeds, which replace `replicaof`, and behind a source that was the primary when the server came to it.
         let has_former_primary =
             self.led_from.as_ref() == cx.node.primary() && !breaks(Mutant::QuorumStaysBehindOldPrimary);
-        let finds_own_source = cx.node.is_clustered() || local.addresses.has_seeds() || has_former_primary;
+        let is_left_over = cx.node.is_clustered() || local.addresses.has_seeds() || has_former_primary;
         // Rule 39: the primary can spread its voters only over the spares that are connected to it. Rule 46 needs them too.
         let has_sites = local.affiliation.record().is_some_and(|record| record.sites.is_some());
-        let is_needed = is_needed || !local.place.zone().is_empty() || has_sites;
-        let may_be_chained = !(local.is_listed() || is_needed && cx.settings.quorum.votes || finds_own_source);
-        let by_link = match (cx.node.link().map(|link| (link.state(), link.heard_ms())), source) {
-            // Keep the link: the old data is already dropped, and building the new data does not need the source to stay reachable.
-            (Some((LinkState::Receiving { .. }, _)), _) if cx.node.lineage().is_missing() => u64::MAX,
-            (Some((LinkState::Connecting | LinkState::Handshake { .. }, at_ms)), _)
-                if round - RoundTime::from_ms(at_ms) < Timer::YoungHandshake.ms() && self.followed_epoch == 0 =>
-            {
-                u64::MAX
-            }
-            (Some((LinkState::Up | LinkState::Announced { .. } | LinkState::Receiving { .. }, _)), Some(source)) => {
-                match source.role {
-                    PeerRole::Primary => source.promised.max(data_epoch),
-                    // The operator has chained a server that does not vote.
-                    PeerRole::Follower | PeerRole::Candidate | PeerRole::Closed
-                        if may_be_chained && cx.node.is_linked() =>
-                    {
-                        u64::MAX
-                    }
-                    PeerRole::Follower | PeerRole::Candidate | PeerRole::Closed => 0,
-                }
-            }
-            (Some(_) | None, _) => 0,
-        };
-        self.followed_epoch.max(by_link)
+        if local.is_listed() || is_left_over {
+            Chain::Leaves
+        } else if !cx.settings.quorum.votes {
+            Chain::Stays
+        } else if has_sites || !local.place.zone().is_empty() {
+            Chain::Leaves
+        } else {
+            Chain::StaysUntilNeeded
+        }
+    }
+
+    fn is_chained_voter(&self, local: &LocalVoter, cx: &Context) -> bool {
+        local.is_listed() && self.follows_replica(cx)
     }
 
     /// The operator chooses the server's source, which may be a replica.
@@ -149,32 +175,21 @@ impl Follower {
         self.chained_ms = None;
     }
 
-    /// Called for a probe from the primary of the epoch that the server already follows. Returns whether the replication link leads
-    /// somewhere else. That happens if the primary has a new address, or if a host name or an operator has pointed this voter at a replica
-    /// (rule 25).
-    pub fn check_link_misleads(
-        &mut self,
-        now_ms: FreshTime,
-        primary: &HostPort,
-        local: &LocalVoter,
-        cx: &Context,
-    ) -> bool {
-        let is_chained = local.is_listed() && self.follows_replica(cx);
-        self.chained_ms = is_chained.then(|| self.chained_ms.unwrap_or(now_ms));
-        let has_source = cx.node.is_linked() || cx.node.link().and_then(repl::Link::receiving).is_some();
-        let has_old_address =
-            self.followed_address.as_ref().is_some_and(|old| cx.node.primary() == Some(old) && old != primary);
-        has_old_address && !has_source
-            || self.chained_ms.is_some_and(|since_ms| now_ms - since_ms >= Timer::Chained.ms())
+    /// Times how long this voter has been behind a replica (rule 25). Call it for each probe.
+    pub fn time_chain(&mut self, now_ms: FreshTime, local: &LocalVoter, cx: &Context) {
+        self.chained_ms = self.is_chained_voter(local, cx).then(|| self.chained_ms.unwrap_or(now_ms));
     }
 
     pub fn note_followed(&mut self, epoch: u64) {
-        self.followed_epoch = self.followed_epoch.max(epoch);
+        // Epochs count from 1, but a message may name 0.
+        if epoch > 0 {
+            self.last_followed = self.last_followed.max(Some(epoch));
+        }
     }
 
     /// Forgets the epochs of a group that has ended. The next group counts from 1 again.
     pub fn forget_epochs(&mut self) {
-        self.followed_epoch = 0;
+        self.last_followed = None;
         self.commit = (0, 0);
     }
 

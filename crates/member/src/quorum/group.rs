@@ -641,11 +641,11 @@ impl Quorum {
             return;
         }
         local.identity.observe_aof(now_ms, process.aof);
-        let followed_epoch = follower.followed_epoch(now.round(), election.has_seen_vacancy(now_ms, cx), local, cx);
+        let situation = &follower.situation(now, election, local, cx);
         let inputs = ElectionInputs {
             now_ms,
             round: now.round(),
-            followed_epoch,
+            situation,
             is_stopping: process.is_stopping,
             awaits_other_sites,
         };

@@ -73,6 +73,7 @@ pub(crate) mod shard;
 mod shortfall;
 mod silence;
 mod sites;
+mod source;
 mod spread;
 mod standby;
 mod start;

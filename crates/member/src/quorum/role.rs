@@ -16,8 +16,9 @@ use super::known_commit::KnownCommit;
 use super::leader::{Leader, Origin};
 use super::local::LocalVoter;
 use super::other_sites::OtherSites;
-use super::record::{Id, Position, Record, is_address};
+use super::record::{Id, Position, Record};
 use super::sites::Ancestry;
+use super::source::{Choice, News, Reason, whom_to_follow};
 use super::timers::Timer;
 use super::wire::{Holding, PeerRole, PeerState, Reply, Request};
 use crate::api::{self, HostPort, Now};
@@ -359,14 +360,22 @@ impl RoleState {
         }
     }
 
-    fn follow(&mut self, now: Now, (host, port): HostPort, epoch: u64, cx: &mut Context) {
+    /// Carries out [`Choice::Follow`].
+    pub fn follow(&mut self, now: Now, (host, port): HostPort, reason: Reason, cx: &mut Context) {
         let Role::Follower(follower, election) = &mut self.role else { unreachable!("a primary steps down first") };
-        cx.notice(format!("Commit quorum: following {host}:{port}, since it leads epoch {epoch}"));
-        follower.note_followed(epoch);
-        follower.note_followed_address((host.clone(), port));
-        election.cancel(now.fresh() + Timer::PrimaryAlive.ms() / 2);
-        self.local.identity.observe_primary(epoch);
-        self.local.affiliation.add_peer((host.clone(), port));
+        cx.notice(format!("Commit quorum: following {host}:{port}, since {reason}"));
+        match reason {
+            Reason::Leads(epoch) => {
+                follower.note_followed(epoch);
+                follower.note_followed_address((host.clone(), port));
+                election.cancel(now.fresh() + Timer::PrimaryAlive.ms() / 2);
+                self.local.identity.observe_primary(epoch);
+                self.local.affiliation.add_peer((host.clone(), port));
+            }
+            Reason::HearsPrimary | Reason::GroupHasEnded => election.cancel(now.fresh() + Timer::PrimaryAlive.ms()),
+            // A standby has no poll to postpone.
+            Reason::NoStandby | Reason::ServerHoldsLink | Reason::SourceHoldsLink => {}
+        }
         cx.node.follow(now.ms, host, port);
         cx.push(api::Action::Replication(repl::Action::SaveRole));
     }
@@ -483,7 +492,7 @@ impl RoleState {
         may_store.then(|| self.local.identity.begin_store(file)).flatten().map(PeerAnswer::AfterStore)
     }
 
-    /// Rules 5 and 9: handles a probe.
+    /// Rules 5 and 54: handles a probe.
     pub fn hear_probe(
         &mut self,
         now: Now,
@@ -507,17 +516,15 @@ impl RoleState {
             self.local.patience.note_commit();
         }
         election.observe_primary(epoch, cx);
-        if self.local.is_standby() && !election.is_candidate() {
-            // Rule 43: a probe does not take a member from its holder.
+        let situation = follower.situation(now, election, &self.local, cx);
+        let choice = whom_to_follow(&situation, News::Probe { primary, epoch });
+        if choice == Choice::AskPrimary {
             return ProbeOutcome::AcceptedAsStandby;
         }
-        let is_free = cx.node.is_replica() && !election.is_ordered() && is_address(&primary);
-        // Probes go to the addresses of voters, so this server is a voter or is about to replace one.
-        let followed_epoch = follower.followed_epoch(now.round(), true, &self.local, cx);
-        let check_link_misleads = follower.check_link_misleads(now.fresh(), &primary, &self.local, cx);
-        if is_free && (epoch > followed_epoch || election.is_candidate() || check_link_misleads) {
-            self.follow(now, primary, epoch, cx);
-        } else if followed_epoch == epoch {
+        follower.time_chain(now.fresh(), &self.local, cx);
+        if let Choice::Follow(source, reason) = choice {
+            self.follow(now, source, reason, cx);
+        } else if choice == Choice::AlreadyFollows {
             follower.note_followed(epoch);
         }
         ProbeOutcome::Accepted
@@ -691,15 +698,7 @@ impl RoleState {
         let (local, now_ms) = (&mut self.local, now.fresh());
         let position = local.position(cx);
         let (origin, mut record) = match decision {
-            Decision::Follow { primary, epoch } => return self.follow(now, primary, epoch, cx),
-            Decision::Relay { source: (host, port), why } => {
-                cx.notice(format!("Commit quorum: following {host}:{port}, since {why}"));
-                if let Role::Follower(_, election) = &mut self.role {
-                    election.cancel(now_ms + Timer::PrimaryAlive.ms());
-                }
-                cx.node.follow(now.ms, host, port);
-                return cx.push(api::Action::Replication(repl::Action::SaveRole));
-            }
+            Decision::Follow(source, reason) => return self.follow(now, source, reason, cx),
             Decision::Lead { epoch, not_before_ms } => {
                 assert_eq!(
                     local.identity.highest_epoch(),

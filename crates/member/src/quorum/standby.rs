@@ -4,12 +4,12 @@ use super::affiliation::Affiliation;
 use super::local::LocalVoter;
 use super::record::Voter;
 use super::role::{Role, RoleState};
+use super::source::{Choice, News, whom_to_follow};
 use super::timers::Timer;
 use super::wire::{PeerRole, PeerState, Request, Source, StandbyReport};
-use crate::api::{self, HostPort, Now};
+use crate::api::{HostPort, Now};
 use crate::clocks::FreshTime;
 use crate::context::Context;
-use repl::Link;
 use repl::mutants::{Mutant, breaks};
 
 /// The primary that has answered the last report.
@@ -123,8 +123,8 @@ impl Standby {
         role_state: &mut RoleState,
         cx: &mut Context,
     ) {
-        let (now_ms, is_campaigning) = (now.fresh(), role_state.is_campaigning());
-        let RoleState { role: Role::Follower(follower, _), local, .. } = role_state else { return };
+        let now_ms = now.fresh();
+        let RoleState { role: Role::Follower(follower, election), local, .. } = role_state else { return };
         let is_ours = local.affiliation.group().is_none_or(|group| primary.open_group() == Some(group));
         let has_latest_epoch = !local.affiliation.is_bound() || primary.promised == local.identity.highest_epoch();
         let is_latest = primary.role == PeerRole::Primary && has_latest_epoch;
@@ -148,19 +148,9 @@ impl Standby {
             follower.note_commit(primary.promised, commit);
             follower.note_followed(primary.promised);
         }
-        let (Voter { id, address }, why) = match source {
-            Source::Active => (server, "it leads, and this server is no standby"),
-            Source::Holder => (server, "it leads, and this server holds the link of its site"),
-            Source::Via(holder) => (holder, "it holds the link of this site"),
-            Source::Wait => return,
-        };
-        // The old data is already dropped, and building the new data does not need the source.
-        let is_building = cx.node.link().and_then(Link::receiving).is_some() && cx.node.lineage().is_missing();
-        let has_source = cx.node.primary() == Some(&address) || follower.source_id(cx) == Some(id);
-        if !has_source && !is_building && !is_campaigning {
-            cx.notice(format!("Commit quorum: following {}:{}, since {why}", address.0, address.1));
-            cx.node.follow(now.ms, address.0, address.1);
-            cx.push(api::Action::Replication(repl::Action::SaveRole));
+        let situation = follower.situation(now, election, local, cx);
+        if let Choice::Follow(source, reason) = whom_to_follow(&situation, News::Advice { primary: server, source }) {
+            role_state.follow(now, source, reason, cx);
         }
     }
 }
