@@ -1,7 +1,7 @@
 //! The options, events and actions of a commit quorum, which go into a [`Member`](crate::Member) and come out of it.
 
+use super::formats::wire::{Holding, PeerError};
 use super::timers::Timer;
-use super::wire::{Holding, PeerError};
 use crate::api::HostPort;
 use repl::ReplicaId;
 use std::fmt;

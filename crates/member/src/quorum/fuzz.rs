@@ -1,8 +1,8 @@
 //! What the fuzz targets of the commit quorum run: `quorum_messages`, `quorum_record` and `voter_file`.
 
-use super::identity::is_forced_since;
-use super::record::Record;
-use super::voter_file::VoterFile;
+use super::formats::record::Record;
+use super::formats::voter_file::VoterFile;
+use super::state::identity::is_forced_since;
 use super::{Action, Event, Force, Holding, Introduction, PeerAnswer, PeerRequest, State};
 use crate::{Loaded, Member, Now, Settings, Start};
 use base::group_name::{self, GroupName};
@@ -28,7 +28,7 @@ pub fn fuzz_record(data: &[u8]) {
 /// If not.
 pub fn fuzz_voter_file(data: &[u8]) {
     // The same input also serves as a commit note.
-    _ = super::known_commit::parse_note(data);
+    _ = super::state::known_commit::parse_note(data);
     if let Some(file) = VoterFile::parse(data) {
         assert_eq!(VoterFile::parse(file.write().as_bytes()), Some(file));
     }

@@ -6,21 +6,21 @@
 //!      └─ follows a member ─► Replica ┴wins└─ a later epoch, FAILOVER, REPLICAOF, no progress ─► Replica
 //! ```
 
-use super::affiliation::Affiliation;
 use super::api::{Action, CommandError, PeerAnswer};
-use super::election::{Decision, Election, Order};
-use super::follower::Follower;
-use super::force::{self, Force, Health};
-use super::identity::is_forced_since;
-use super::known_commit::KnownCommit;
-use super::leader::{Leader, Origin};
-use super::local::LocalVoter;
-use super::other_sites::OtherSites;
-use super::record::{Id, Position, Record};
-use super::sites::Ancestry;
-use super::source::{Choice, News, Reason, whom_to_follow};
+use super::commit::leader::{Leader, Origin};
+use super::election::campaign::{Decision, Election, Order};
+use super::election::follower::Follower;
+use super::election::force::{self, Force, Health};
+use super::election::other_sites::OtherSites;
+use super::election::source::{Choice, News, Reason, whom_to_follow};
+use super::formats::record::{Id, Position, Record};
+use super::formats::sites::Ancestry;
+use super::formats::wire::{Holding, PeerRole, PeerState, Reply, Request};
+use super::state::affiliation::Affiliation;
+use super::state::identity::is_forced_since;
+use super::state::known_commit::KnownCommit;
+use super::state::local::LocalVoter;
 use super::timers::Timer;
-use super::wire::{Holding, PeerRole, PeerState, Reply, Request};
 use crate::api::{self, HostPort, Now};
 use crate::clocks::FreshTime;
 use crate::commit::CommitPoint;

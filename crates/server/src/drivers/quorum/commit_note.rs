@@ -1,5 +1,5 @@
 //! The commit note, `quorum-PORT.commit` beside the voter file. It changes ten times a second under load, so the thread `rk-commit`
-//! writes it and nothing syncs it. `member/src/quorum/known_commit.rs` says what it is for.
+//! writes it and nothing syncs it. `member/src/quorum/state/known_commit.rs` says what it is for.
 
 use crate::os::log::log;
 use crate::os::worker;

@@ -1,0 +1,15 @@
+//! What members write into the stream, into their files and to each other. Nothing here has state.
+//!
+//! | file | has |
+//! |---|---|
+//! | `record.rs` | the record, IDs and positions |
+//! | `removed.rs` | the record's list of removed machines |
+//! | `sites.rs` | the record's list of sites |
+//! | `wire.rs` | the messages between members |
+//! | `voter_file.rs` | the voter file |
+
+pub mod record;
+pub mod removed;
+pub mod sites;
+pub mod voter_file;
+pub mod wire;

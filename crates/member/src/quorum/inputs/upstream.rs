@@ -1,0 +1,194 @@
+//! What arrives over a follower's link to its primary: the answer to the handshake, records, and full syncs (rules 1 and 2).
+
+use super::complaints::Complaints;
+use crate::api::Now;
+use crate::context::Context;
+use crate::quorum::formats::record::{CONFIG_FORM, Record, is_address};
+use crate::quorum::formats::wire::{PeerRole, PeerState};
+use crate::quorum::role::{Role, RoleState};
+use crate::quorum::state::affiliation::Affiliation;
+use crate::quorum::state::local::LocalVoter;
+use crate::quorum::timers::Timer;
+use repl::SourceVerdict;
+use repl::mutants::{Mutant, breaks};
+
+/// How the reply of `PeerError::Removed` begins.
+const REMOVED: &[u8] = b"-NOMEMBER";
+/// The same for `PeerError::NotHolder`.
+const NOT_HOLDER: &[u8] = b"-BUSYSITE";
+
+/// Whether the data still equals the primary's stream.
+#[derive(Debug, Default)]
+pub struct Upstream {
+    /// Since the last full sync, an option has allowed this replica's data to differ from the stream.
+    may_differ: bool,
+}
+
+impl Upstream {
+    /// Notes whether the current options let the data differ from the primary's stream. Called before the options change.
+    pub fn note_settings(&mut self, cx: &Context) {
+        self.may_differ |= !cx.settings.quorum.is_exact && cx.node.is_replica();
+    }
+
+    /// Rule 1: applies a record that has arrived in the stream.
+    pub fn record_arrived(&self, now: Now, record: Record, role_state: &mut RoleState, cx: &mut Context) {
+        if role_state.local.affiliation.group().is_some_and(|group| group != record.group) {
+            // The group has ended and another one was founded, both within one batch.
+            role_state.leave("the primary's stream has the record of another group", cx);
+        }
+        role_state.adopt(now, record, cx);
+        if self.may_differ && role_state.is_bound() && cx.node.is_linked() {
+            cx.notice("Commit quorum: a full sync follows, since an option has allowed this replica's data to differ");
+            cx.node.drop_link(now.ms, Some(0));
+            cx.node.data_differs(now.ms);
+        }
+    }
+
+    /// Rule 3: a full sync has replaced the data, which now has this record. The server keeps its ID only if it has lost nothing.
+    pub fn data_replaced(&mut self, now: Now, record: Option<Record>, role_state: &mut RoleState, cx: &mut Context) {
+        let affiliation = &role_state.local.affiliation;
+        let is_same_group =
+            affiliation.group().is_none_or(|group| record.as_ref().is_some_and(|new| new.group == group));
+        if !is_same_group || !affiliation.is_continued_by(record.as_ref(), cx.node.offset()) {
+            role_state.leave("the data of the full sync does not continue its own", cx);
+        }
+        role_state.local.identity.data_replaced();
+        role_state.forget_known_commit();
+        role_state.has_keys = true;
+        self.may_differ = false;
+        if let Some(record) = record {
+            role_state.adopt(now, record, cx);
+        }
+    }
+}
+
+/// Parses a record, and logs a complaint if it is malformed. `from` names the record's source for the log.
+pub fn read_record(
+    text: &str,
+    from: &str,
+    local: &LocalVoter,
+    complaints: &mut Complaints,
+    cx: &mut Context,
+) -> Option<Record> {
+    let record = Record::parse(text).filter(|record| record.epoch <= local.identity.epoch_max());
+    if record.is_none() {
+        complaints.log(cx, from, format!("expected {CONFIG_FORM}"), &[text.as_bytes()]);
+    }
+    record
+}
+
+/// Parses a record from the primary's stream or snapshot. Returns `None` if this server only follows, and cannot be a member.
+pub fn accept_record(
+    text: &str,
+    role_state: &RoleState,
+    complaints: &mut Complaints,
+    cx: &mut Context,
+) -> Option<Record> {
+    let Role::Follower(follower, _) = &role_state.role else { return None };
+    if follower.follows_stranger(cx) {
+        return None;
+    }
+    if !cx.settings.quorum.is_exact {
+        let why = "an option lets this replica's data differ from the stream, so it only follows";
+        complaints.log(cx, "the primary", why.into(), &[text.as_bytes()]);
+        return None;
+    }
+    read_record(text, "the primary", &role_state.local, complaints, cx)
+}
+
+/// Rule 2: judges the primary's answer to the introduction, if it has come.
+pub fn judge_source(now: Now, role_state: &mut RoleState, cx: &mut Context) {
+    let Some(line) = cx.node.source() else { return };
+    role_state.local.note_handshake(now.fresh(), line.starts_with(REMOVED));
+    if line.starts_with(NOT_HOLDER) {
+        role_state.local.place.note_told_standby(now.fresh());
+    }
+    if let Some(verdict) = judge_error(line, role_state.is_bound()) {
+        return cx.node.judge_source(now.ms, verdict);
+    }
+    // Another product answers with an error, and has no state.
+    let source = line.strip_prefix(b"+").and_then(PeerState::parse);
+    if source.is_none() {
+        leave_unless_voter(role_state, cx);
+    }
+    note_source(source, role_state, cx);
+    let verdict = if cx.settings.quorum.is_exact || role_state.is_bound() {
+        judge_as_member(now, source, role_state, cx)
+    } else {
+        SourceVerdict::Resume
+    };
+    cx.node.judge_source(now.ms, verdict);
+}
+
+/// The verdict on an error that any product may give, and which therefore says nothing of the primary's group.
+fn judge_error(line: &[u8], is_bound: bool) -> Option<SourceVerdict> {
+    let error = || base::private::reply_of_peer(line);
+    if line.starts_with(b"-LOADING") || line.starts_with(NOT_HOLDER) || is_bound && line.starts_with(b"-BUSY") {
+        return Some(SourceVerdict::NotYet(error()));
+    }
+    if line.starts_with(REMOVED) {
+        return Some(SourceVerdict::Refuse(error()));
+    }
+    if is_bound && line.starts_with(b"-NO") {
+        let why = format!("The primary refuses REPLCONF: {} (check masterauth and masteruser)", error());
+        return Some(SourceVerdict::Refuse(why));
+    }
+    None
+}
+
+/// Leaves the group, unless this server is a voter. No majority counts on a non-voter, so it may follow another product.
+fn leave_unless_voter(role_state: &mut RoleState, cx: &mut Context) {
+    let knows_group = role_state.is_bound() || role_state.local.affiliation.last_record().is_some();
+    if knows_group && !role_state.local.is_listed() {
+        role_state.leave("its primary is a server that knows no commit quorum", cx);
+    }
+}
+
+fn note_source(source: Option<PeerState>, role_state: &mut RoleState, cx: &mut Context) {
+    let Role::Follower(follower, election) = &mut role_state.role else { return };
+    follower.answered(source, cx);
+    let is_chained = source
+        .is_some_and(|source| source.role == PeerRole::Follower && source.silent_ms < Timer::PrimaryAlive.ms() as u64);
+    if is_chained && role_state.local.is_listed() && !election.is_candidate() {
+        cx.warn("Commit quorum: this voter does not count, since it follows a replica. Point it at the primary");
+    }
+}
+
+fn judge_as_member(now: Now, source: Option<PeerState>, role_state: &mut RoleState, cx: &mut Context) -> SourceVerdict {
+    if let Some(source) = &source {
+        join_group_of(now, source, role_state, cx);
+        role_state.observe_peer(now, source, cx);
+        if breaks(Mutant::QuorumEpochFromHandshake)
+            && let Some(position) = source.position
+        {
+            role_state.local.identity.observe_primary(position.epoch);
+        }
+    }
+    role_state.note_commit(cx);
+    let committed = role_state.known_commit().filter(|_| !breaks(Mutant::QuorumDiscardsCommittedWrites));
+    let affiliation = &mut role_state.local.affiliation;
+    affiliation.raise_floor(&cx.node);
+    if source.is_some_and(|source| affiliation.is_covered_by(&source)) {
+        cx.node.vouch_for_source(committed);
+    }
+    // Rule 48: a site that returns after a disaster may have the only copy of acknowledged writes.
+    if cx.settings.quorum.may_keep_copy && affiliation.record().is_some_and(|record| record.sites.is_some()) {
+        cx.node.demand_copy();
+    }
+    affiliation.judge(source.as_ref())
+}
+
+/// A server outside any group joins its primary's group, if the primary has that group's data.
+fn join_group_of(now: Now, source: &PeerState, role_state: &mut RoleState, cx: &mut Context) {
+    let Some(group) = source.open_group() else { return };
+    if source.position.is_none() || role_state.is_bound() {
+        return;
+    }
+    if matches!(role_state.local.affiliation, Affiliation::Closed(_)) {
+        role_state.leave("", cx);
+    }
+    role_state.join_group(now, group, cx);
+    if let Some(address) = cx.node.primary().filter(|address| is_address(address)) {
+        role_state.local.affiliation.add_peer(address.clone());
+    }
+}

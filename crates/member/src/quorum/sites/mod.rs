@@ -1,0 +1,9 @@
+//! A group with several sites.
+//!
+//! | file | has |
+//! |---|---|
+//! | `standby.rs` | a member of a standby site, and its reports to the primary |
+//! | `switch.rs` | how the primary lists the sites, and moves the group to another one |
+
+pub mod standby;
+pub mod switch;

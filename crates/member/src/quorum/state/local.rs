@@ -1,0 +1,231 @@
+//! The parts that every role of a server needs, and the questions that no part can answer alone.
+//!
+//! Each part owns its state. What only one topic needs belongs to that topic's folder, and not here.
+
+use super::addresses::Addresses;
+use super::affiliation::Affiliation;
+use super::identity::{Identity, is_forced_since};
+use super::patience::Patience;
+use super::peers::Peers;
+use super::place::Place;
+use super::silence::Silence;
+use crate::api::{self, HostPort};
+use crate::clocks::FreshTime;
+use crate::context::Context;
+use crate::quorum::api::Action;
+use crate::quorum::formats::record::{Id, Position, Voter};
+use crate::quorum::formats::voter_file::{Durability, VoterFile};
+use crate::quorum::formats::wire::{Holding, PeerRole, PeerState};
+use crate::quorum::timers::Timer;
+use aof::Aof;
+use base::rng::Rng;
+use repl::mutants::{Mutant, breaks};
+
+/// The state that a server keeps in every role. The parts are public so that a caller can borrow several at once.
+#[derive(Debug)]
+pub struct LocalVoter {
+    pub identity: Identity,
+    pub affiliation: Affiliation,
+    pub place: Place,
+    pub addresses: Addresses,
+    pub peers: Peers,
+    pub silence: Silence,
+    pub patience: Patience,
+    /// When a member last refused this server as removed, unless a handshake has succeeded since or [`Timer::Refused`] has passed.
+    refused_ms: Option<FreshTime>,
+    rng: Rng,
+}
+
+impl LocalVoter {
+    pub fn new(entropy: [u8; 20]) -> Self {
+        let seed = entropy.iter().fold(0u64, |seed, byte| (seed ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01B3));
+        let mut rng = Rng::new(seed);
+        Self {
+            identity: Identity::new(Id(rng.next_u64())),
+            affiliation: Affiliation::default(),
+            place: Place::default(),
+            addresses: Addresses::default(),
+            peers: Peers::default(),
+            silence: Silence::default(),
+            patience: Patience::default(),
+            refused_ms: None,
+            rng,
+        }
+    }
+
+    pub fn id(&self) -> Id {
+        self.identity.id()
+    }
+
+    pub fn random_id(&mut self) -> Id {
+        Id(self.rng.next_u64())
+    }
+
+    pub fn random_ms(&mut self, below_ms: i64) -> i64 {
+        self.rng.below(below_ms as u64) as i64
+    }
+
+    pub fn position(&self, cx: &Context) -> Option<Position> {
+        self.affiliation.position(&cx.node)
+    }
+
+    /// Whether this server's ID is in the list of voters in its data.
+    pub fn is_listed(&self) -> bool {
+        self.affiliation.record().is_some_and(|record| record.lists(self.id()))
+    }
+
+    /// Whether the server is a member that knows its position, and so may vote and campaign.
+    pub fn has_data(&self, cx: &Context) -> bool {
+        self.affiliation.record().is_some() && self.position(cx).is_some()
+    }
+
+    /// Rule 14: whether the server has heard of a `FORCE`, and its data is from before that. An election could undo the `FORCE`.
+    pub fn is_abandoned(&self) -> bool {
+        if breaks(Mutant::QuorumUndoesForce) {
+            return false;
+        }
+        self.affiliation.record().is_some_and(|record| is_forced_since(record.epoch, self.identity.highest_epoch()))
+    }
+
+    /// Rule 38: whether the operator has removed this server, by the record in its data or by a member's recent refusal.
+    pub fn is_removed(&self) -> bool {
+        if breaks(Mutant::QuorumElectsRemoved) {
+            return false;
+        }
+        self.refused_ms.is_some()
+            || self.affiliation.record().is_some_and(|record| record.has_removed(self.id(), self.addresses.announced()))
+    }
+
+    /// A source has answered this server's handshake, and may have refused the server as removed.
+    pub fn note_handshake(&mut self, now_ms: FreshTime, is_refused_as_removed: bool) {
+        self.refused_ms = is_refused_as_removed.then_some(now_ms);
+    }
+
+    /// Forgets a refusal after [`Timer::Refused`], because the refusal may rest on a record that never commits.
+    pub fn expire_refusal(&mut self, now_ms: FreshTime) {
+        self.refused_ms.take_if(|at_ms| now_ms - *at_ms >= Timer::Refused.ms());
+    }
+
+    /// The site that provides the voters. While the record names none, all known members are in this server's site.
+    pub fn active_site(&self) -> &str {
+        self.affiliation
+            .record()
+            .and_then(|record| record.sites.as_ref())
+            .map_or(self.place.site(), |sites| &sites.active)
+    }
+
+    /// Rule 42: whether this server's record makes a standby of the member with this ID and site.
+    pub fn takes_for_standby(&self, id: Id, site: &str) -> bool {
+        site != self.active_site() && !self.affiliation.record().is_some_and(|record| record.lists(id))
+    }
+
+    pub fn is_standby_by_record(&self) -> bool {
+        self.takes_for_standby(self.id(), self.place.site())
+    }
+
+    /// Whether this server is a standby, by its record or by the word of a primary.
+    pub fn is_standby(&self) -> bool {
+        self.place.is_told_standby() || self.is_standby_by_record()
+    }
+
+    /// The addresses of the other members that the record lists with their sites.
+    pub fn site_addresses(&self) -> Vec<HostPort> {
+        self.addresses.of_site_members(self.id(), &self.affiliation, &self.peers)
+    }
+
+    /// Where others reach this server, if it knows.
+    pub fn address(&self) -> Option<HostPort> {
+        self.addresses.own(self.id(), &self.affiliation, &self.peers)
+    }
+
+    /// Where the other voters are, as far as this server knows.
+    pub fn voter_addresses(&self) -> Vec<HostPort> {
+        self.addresses.of_voters(self.id(), &self.affiliation, &self.peers)
+    }
+
+    /// The other voters that answer, each at the address where it does.
+    pub fn found_voters(&self) -> Vec<Voter> {
+        let others = self.affiliation.voters().iter().filter(|voter| voter.id != self.id());
+        let located = others.map(|voter| Voter { id: voter.id, address: self.peers.locate(voter).clone() });
+        located.filter(|voter| self.peers.is_at(voter.id, &voter.address)).collect()
+    }
+
+    /// Whether another voter could campaign without an order, judging by its state after this server's append-only file failed at
+    /// `failed_ms`.
+    pub fn has_fit_successor(&self, failed_ms: FreshTime) -> bool {
+        if breaks(Mutant::QuorumLeavesForNobody) {
+            return true;
+        }
+        let is_fit = |state: PeerState| state.priority > 0 && state.position.is_some();
+        let state = |voter: &Voter| self.peers.state_since(failed_ms + Timer::WriteSpread.ms(), &voter.address);
+        self.found_voters().iter().filter_map(state).any(is_fit)
+    }
+
+    /// What the server tells its peers.
+    pub fn peer_state(&self, now_ms: FreshTime, cx: &Context, role: PeerRole) -> PeerState {
+        let (settings, promised, mut position) = (cx.settings.quorum, self.identity.highest_epoch(), self.position(cx));
+        if breaks(Mutant::QuorumEpochFromHandshake) {
+            position = position.map(|at| Position { epoch: at.epoch.max(self.identity.epoch_with_primary()), ..at });
+        }
+        let closed = self.affiliation.last_record().filter(|_| !self.affiliation.is_bound());
+        PeerState {
+            group: self.affiliation.group().or(closed.map(|record| record.group)),
+            id: self.id(),
+            promised: promised.max(position.map_or(0, |at| at.epoch)),
+            position,
+            role: if closed.is_some() { PeerRole::Closed } else { role },
+            votes: settings.votes && settings.is_exact,
+            // A primary without its append-only file refuses writes.
+            priority: if self.identity.aof_failed_ms().is_some() { 0 } else { settings.priority },
+            silent_ms: self.silence.ms(now_ms),
+            doubt: self.identity.doubt(),
+        }
+    }
+
+    /// The content of the voter file, stating this durability. A server outside a group has no voter file.
+    pub fn file(&self, durability: Durability) -> Option<VoterFile> {
+        let abandoned = self.addresses.abandoned().addresses().to_vec();
+        Some(self.identity.file(durability, self.affiliation.group()?, self.affiliation.addresses(), abandoned))
+    }
+
+    /// Rule 4: how much the server acknowledges now. That may end its doubt.
+    #[inline]
+    pub fn acknowledge(&mut self, aof: &Aof, cx: &mut Context) -> Option<Holding> {
+        let last_record = self.affiliation.last_record_at()?;
+        let holding = self.identity.acknowledge(aof, &cx.settings.aof, &cx.node, last_record)?;
+        if self.identity.settle_doubt(holding, last_record) {
+            cx.notice("Commit quorum: this server has caught up, and its vote counts in full again");
+        }
+        Some(holding)
+    }
+
+    /// Whether the durability in the voter file stays true although the append-only file is incomplete.
+    fn keeps_durability(&self, aof: &Aof, cx: &Context) -> bool {
+        let (settings, last_record) = (&cx.settings.aof, self.affiliation.last_record_at());
+        // Rule 52: the stored doubt covers all that the server has acknowledged.
+        let awaits_copy =
+            self.identity.doubt().last_mark.is_some() && (!self.has_data(cx) || self.identity.awaits_base());
+        self.identity.keeps_durability(aof, settings, &cx.node)
+            || last_record.is_some_and(|record| self.identity.lacks_only_space(aof, settings, &cx.node, record))
+            || awaits_copy
+    }
+
+    /// Brings the voter file up to date.
+    pub fn store_changes(&mut self, now_ms: FreshTime, aof: &Aof, cx: &mut Context) {
+        let durability = if self.keeps_durability(aof, cx) {
+            self.identity.durability()
+        } else if self.has_data(cx) {
+            self.identity.target_durability(aof, &cx.settings.aof, &cx.node)
+        } else {
+            Durability::Nothing
+        };
+        let file = self.file(durability);
+        if self.identity.must_store(now_ms, &file) {
+            self.store(cx, file);
+        }
+    }
+
+    pub fn store(&mut self, cx: &mut Context, file: Option<VoterFile>) {
+        cx.push(api::Action::Quorum(Action::Store(self.identity.begin_store(file))));
+    }
+}

@@ -1,0 +1,31 @@
+//! What a server knows in every role. `local.rs` joins the parts, so begin there.
+//!
+//! | file | has |
+//! |---|---|
+//! | `local.rs` | `LocalVoter`: the parts below, and the questions that need several of them |
+//! | `identity.rs` | the ID, the promise, and how much of both survives a restart |
+//! | `doubt.rs` | how the vote of a server with damaged files counts |
+//! | `affiliation.rs` | the group, and whose data the server may take |
+//! | `known_commit.rs` | how much of its data the server knows to be committed |
+//! | `start.rs` | what the server knows before it has loaded its data |
+//! | `place.rs` | the server's zone and site |
+//! | `addresses.rs` | its own address, its seeds, and where the other members are |
+//! | `directory.rs` | what other members report of addresses |
+//! | `abandoned.rs` | the members that `FORCE` has left behind |
+//! | `peers.rs` | the links to other members |
+//! | `silence.rs` | how long the server has not heard its primary |
+//! | `patience.rs` | what slow disks add to the timers |
+
+pub mod abandoned;
+pub mod addresses;
+pub mod affiliation;
+pub mod directory;
+pub mod doubt;
+pub mod identity;
+pub mod known_commit;
+pub mod local;
+pub mod patience;
+pub mod peers;
+pub mod place;
+pub mod silence;
+pub mod start;
