@@ -172,14 +172,14 @@ fn imports(manifest: &str) -> Vec<String> {
         .collect()
 }
 
-/// The cells of each row of the table in ARCHITECTURE.md whose header begins with this.
-fn architecture_table(header: &str) -> Vec<Vec<String>> {
-    let text = fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
-    let lines =
-        text.lines().skip_while(|line| !line.starts_with(header)).skip(2).take_while(|line| line.starts_with('|'));
+/// The cells of each row of the table whose header begins with this, in a page or in a module's header.
+fn table_in(file: &str, header: &str) -> Vec<Vec<String>> {
+    let text = fs::read_to_string(root().join(file)).unwrap();
+    let lines = text.lines().map(|line| line.trim_start_matches("//! "));
+    let lines = lines.skip_while(|line| !line.starts_with(header)).skip(2).take_while(|line| line.starts_with('|'));
     let rows: Vec<Vec<_>> =
         lines.map(|line| line.split('|').skip(1).map(|cell| cell.trim().to_owned()).collect()).collect();
-    assert!(rows.len() >= 5, "the table {header} was not found");
+    assert!(rows.len() >= 5, "the table {header} was not found in {file}");
     rows
 }
 
@@ -190,11 +190,11 @@ fn sources_of(krate: &str) -> Vec<(String, String)> {
     sources().into_iter().filter_map(of_crate).filter(|(name, _)| name != "lib.rs").collect()
 }
 
-/// What a file of the server, the engine or the tools imports against the order of `layers`.
+/// What a file of the server, the engine, the tools or the commit quorum imports against the order of `layers`.
 fn wrong_imports(layers: &[&str], name: &str, text: &str) -> Vec<String> {
     let module: Vec<_> = name.trim_end_matches(".rs").trim_end_matches("/mod").split('/').collect();
     let rank = |folder: &str| layers.iter().position(|layer| *layer == folder);
-    let own = rank(module[0]).unwrap_or_else(|| panic!("ARCHITECTURE.md does not list the folder of {name}"));
+    let own = rank(module[0]).unwrap_or_else(|| panic!("the table of folders does not list that of {name}"));
     let is_driver = module[0] == "drivers" && module.len() > 1;
     let mut wrong = Vec::new();
     let mut in_tests = false;
@@ -225,7 +225,7 @@ fn wrong_imports(layers: &[&str], name: &str, text: &str) -> Vec<String> {
 /// The folders are in one order, so they have no cycle.
 #[test]
 fn the_servers_folders_import_only_those_before_them() {
-    let rows = architecture_table("| folder | owns");
+    let rows = table_in("ARCHITECTURE.md", "| folder | owns");
     let layers: Vec<_> = rows.iter().map(|cells| cells[0].as_str()).collect();
     for (name, code, is_wrong) in [
         ("io/conn.rs", "use crate::os::log;", false),
@@ -246,7 +246,7 @@ fn the_servers_folders_import_only_those_before_them() {
 
 #[test]
 fn the_engines_folders_import_only_those_before_them() {
-    let rows = architecture_table("| part | owns");
+    let rows = table_in("ARCHITECTURE.md", "| part | owns");
     // The crate's root has these two for all.
     let layers: Vec<_> =
         ["error", "REDIS_VERSION"].into_iter().chain(rows.iter().map(|cells| cells[0].as_str())).collect();
@@ -257,11 +257,40 @@ fn the_engines_folders_import_only_those_before_them() {
 
 #[test]
 fn the_tools_folders_import_only_those_before_them() {
-    let rows = architecture_table("| tool | owns");
+    let rows = table_in("ARCHITECTURE.md", "| tool | owns");
     let layers: Vec<_> = rows.iter().flat_map(|cells| cells[0].split(", ")).collect();
     assert!(!wrong_imports(&layers, "diff/side.rs", "use crate::migrate::node::Node;").is_empty());
     let wrong = sources_of("tools").into_iter().flat_map(|(name, text)| wrong_imports(&layers, &name, &text));
     complain("these imports go against the order of folders in ARCHITECTURE.md", wrong.collect());
+}
+
+#[test]
+fn the_quorums_folders_import_only_those_before_them() {
+    let rows = table_in("crates/member/src/quorum/mod.rs", "| part | owns");
+    let layers: Vec<_> = rows.iter().map(|cells| cells[0].trim_matches(['`', '/']).trim_end_matches(".rs")).collect();
+    // The folder `quorum` counts as the root. The rest of the crate is no part of the order.
+    let wrong_in = |name: &str, text: &str| {
+        let rooted = text.replace("crate::", "outside::").replace("outside::quorum::", "crate::");
+        wrong_imports(&layers, name, &rooted)
+    };
+    for (name, code, is_wrong) in [
+        ("state/local.rs", "use crate::quorum::formats::record::Id;", false),
+        ("state/local.rs", "use crate::commit::Held;", false),
+        ("state/local.rs", "use crate::quorum::commit::leader::Leader;", true),
+        ("state/local.rs", "use crate::quorum::Report;", true),
+        ("election/poll.rs", "use super::super::role::Role;", true),
+        ("role.rs", "use super::sites::standby::Standby;", true),
+    ] {
+        assert_eq!(!wrong_in(name, code).is_empty(), is_wrong, "{name}: {code}");
+    }
+    let mut wrong = Vec::new();
+    for (name, text) in sources_of("member") {
+        // The fuzz targets drive a whole member from outside.
+        if let Some(name) = name.strip_prefix("quorum/").filter(|name| !["mod.rs", "fuzz.rs"].contains(name)) {
+            wrong.extend(wrong_in(name, &text));
+        }
+    }
+    complain("these imports go against the order of folders in crates/member/src/quorum/mod.rs", wrong);
 }
 
 /// The packages that a package of Cargo.lock depends on, directly or not.
@@ -380,7 +409,7 @@ fn the_architecture_is_short_and_names_files_that_exist() {
 
 #[test]
 fn crates_import_only_what_the_architecture_allows() {
-    let rows = architecture_table("| crate | may import");
+    let rows = table_in("ARCHITECTURE.md", "| crate | may import");
     let allowed: BTreeMap<_, _> =
         rows.iter().map(|cells| (cells[0].as_str(), cells[1].split(", ").collect::<Vec<_>>())).collect();
     let mut crates: Vec<_> =

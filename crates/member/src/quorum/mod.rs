@@ -6,7 +6,7 @@
 //! Begin with "One failover" in ARCHITECTURE.md. Then read `role.rs` for the roles, `commit/leader.rs` for a commit, `election/campaign.rs`
 //! for a vote, and `election/source.rs` for whom a server follows. `group.rs` calls them all.
 //!
-//! Each part imports only those above it. A folder's `mod.rs` lists its files.
+//! Each part imports only those above it, which `tests/tidy.rs` checks. A folder's `mod.rs` lists its files.
 //!
 //! | part | owns |
 //! |---|---|
