@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 
 /// Lines that a source file may have.
 const LINES_MAX: usize = 800;
+/// The page with the tables of folders.
+const CODE_MAP: &str = "docs/developers/code-map.md";
 /// Crates in which `unsafe` is allowed.
 const UNSAFE_ALLOWED: &[&str] = &["crates/keyspace/", "crates/net/", "crates/script/", "crates/sys/", "crates/tls/"];
 
@@ -225,7 +227,7 @@ fn wrong_imports(layers: &[&str], name: &str, text: &str) -> Vec<String> {
 /// The folders are in one order, so they have no cycle.
 #[test]
 fn the_servers_folders_import_only_those_before_them() {
-    let rows = table_in("ARCHITECTURE.md", "| folder | owns");
+    let rows = table_in(CODE_MAP, "| folder | owns");
     let layers: Vec<_> = rows.iter().map(|cells| cells[0].as_str()).collect();
     for (name, code, is_wrong) in [
         ("io/conn.rs", "use crate::os::log;", false),
@@ -241,27 +243,27 @@ fn the_servers_folders_import_only_those_before_them() {
         assert_eq!(!wrong_imports(&layers, name, code).is_empty(), is_wrong, "{name}: {code}");
     }
     let wrong = sources_of("server").into_iter().flat_map(|(name, text)| wrong_imports(&layers, &name, &text));
-    complain("these imports go against the order of folders in ARCHITECTURE.md", wrong.collect());
+    complain("these imports go against the order of folders in the code map", wrong.collect());
 }
 
 #[test]
 fn the_engines_folders_import_only_those_before_them() {
-    let rows = table_in("ARCHITECTURE.md", "| part | owns");
+    let rows = table_in(CODE_MAP, "| part | owns");
     // The crate's root has these two for all.
     let layers: Vec<_> =
         ["error", "REDIS_VERSION"].into_iter().chain(rows.iter().map(|cells| cells[0].as_str())).collect();
     assert!(!wrong_imports(&layers, "commands/lists.rs", "use crate::engine::Engine;").is_empty());
     let wrong = sources_of("engine").into_iter().flat_map(|(name, text)| wrong_imports(&layers, &name, &text));
-    complain("these imports go against the order of folders in ARCHITECTURE.md", wrong.collect());
+    complain("these imports go against the order of folders in the code map", wrong.collect());
 }
 
 #[test]
 fn the_tools_folders_import_only_those_before_them() {
-    let rows = table_in("ARCHITECTURE.md", "| tool | owns");
+    let rows = table_in(CODE_MAP, "| tool | owns");
     let layers: Vec<_> = rows.iter().flat_map(|cells| cells[0].split(", ")).collect();
     assert!(!wrong_imports(&layers, "diff/side.rs", "use crate::migrate::node::Node;").is_empty());
     let wrong = sources_of("tools").into_iter().flat_map(|(name, text)| wrong_imports(&layers, &name, &text));
-    complain("these imports go against the order of folders in ARCHITECTURE.md", wrong.collect());
+    complain("these imports go against the order of folders in the code map", wrong.collect());
 }
 
 #[test]
@@ -400,7 +402,7 @@ fn the_event_loop_is_implemented_in_one_file() {
 fn the_architecture_is_short_and_names_files_that_exist() {
     let mut text = fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
     assert!(text.lines().count() < 165);
-    text += &fs::read_to_string(root().join("docs/developers/code-map.md")).unwrap();
+    text += &fs::read_to_string(root().join(CODE_MAP)).unwrap();
     let names: Vec<_> = sources().into_iter().map(|(name, _)| format!("/{name}")).collect();
     let paths = text.split('`').skip(1).step_by(2).filter(|word| word.ends_with(".rs") || word.ends_with('/'));
     let exists = |path: &str| root().join(path).exists() || names.iter().any(|name| name.contains(&format!("/{path}")));
