@@ -401,7 +401,9 @@ fn the_event_loop_is_implemented_in_one_file() {
 #[test]
 fn the_architecture_is_short_and_names_files_that_exist() {
     let mut text = fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
-    assert!(text.lines().count() < 165);
+    assert!(text.lines().count() < 175);
+    let long = text.lines().filter(|line| line.chars().count() > 140 && !line.starts_with('|'));
+    complain("wrap these lines of ARCHITECTURE.md at 140 characters", long.map(str::to_owned).collect());
     text += &fs::read_to_string(root().join(CODE_MAP)).unwrap();
     let names: Vec<_> = sources().into_iter().map(|(name, _)| format!("/{name}")).collect();
     let paths = text.split('`').skip(1).step_by(2).filter(|word| word.ends_with(".rs") || word.ends_with('/'));
