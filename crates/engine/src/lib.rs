@@ -1,7 +1,7 @@
 //! Commands over the keyspace: dispatch, effects, transactions, Pub/Sub, blocking.
 //!
 //! See [`engine::Engine`] for the way of a request, [`store::Store`] for the data, and [`commands::Call`] for what a data command sees.
-//! ARCHITECTURE.md has the order of the folders.
+//! `docs/developers/code-map.md` has the order of the folders.
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
