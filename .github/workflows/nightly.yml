@@ -31,3 +31,13 @@ jobs:
           name: fuzz-findings-${{ matrix.share }}
           path: fuzz/artifacts
           if-no-files-found: ignore
+  advisories:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/prepare
+      - run: .ci/advisories
