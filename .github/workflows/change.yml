@@ -17,8 +17,10 @@ jobs:
       # The tests make network namespaces, mount file systems, use io_uring and start Docker daemons.
       options: --privileged --init
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - uses: ./.github/actions/prepare
+        with:
+          cache: true
       - run: .ci/run

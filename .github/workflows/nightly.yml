@@ -18,15 +18,17 @@ jobs:
       # The tests make network namespaces, mount file systems, use io_uring and start Docker daemons.
       options: --privileged --init
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           # The rolling upgrades build earlier releases.
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/prepare
+        with:
+          cache: true
       - run: .ci/nightly --share ${{ matrix.share }}/${{ strategy.job-total }}
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: fuzz-findings-${{ matrix.share }}
           path: fuzz/artifacts
@@ -36,7 +38,7 @@ jobs:
     timeout-minutes: 30
     container: rust:1.95-bookworm
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - uses: ./.github/actions/prepare
