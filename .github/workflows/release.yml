@@ -4,10 +4,11 @@ on:
     tags: ["v*"]
 permissions:
   contents: read
+# No job here takes a cache, so that nothing of another run gets into a release.
 jobs:
-  build:
+  test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 150
+    timeout-minutes: 90
     container:
       image: rust:1.95-bookworm
       # The tests make network namespaces, mount file systems, use io_uring and start Docker daemons.
@@ -18,21 +19,59 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/prepare
       - run: .ci/run
+  # Each architecture is built on its own kind of machine, so that the result can be tried there.
+  files:
+    strategy:
+      matrix:
+        include:
+          - { arch: amd64, runner: ubuntu-24.04 }
+          - { arch: arm64, runner: ubuntu-24.04-arm }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 90
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/release --tag "$GITHUB_REF_NAME"
       - uses: actions/upload-artifact@v7
         with:
-          name: published
-          path: target/published
+          name: published-files-${{ matrix.arch }}
+          path: target/published/rekindle*
+          if-no-files-found: error
+  image:
+    strategy:
+      matrix:
+        include:
+          - { arch: amd64, runner: ubuntu-24.04 }
+          - { arch: arm64, runner: ubuntu-24.04-arm }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - run: docker build --tag "rekindle:${GITHUB_REF_NAME#v}" .
+      - run: .ci/release-image "${GITHUB_REF_NAME#v}"
+      - uses: actions/upload-artifact@v7
+        with:
+          name: published-image-${{ matrix.arch }}
+          path: target/published/rekindle*
+          if-no-files-found: error
   # Only this job may write to the repository, and it runs none of the repository's code.
   draft:
-    needs: build
+    needs: [test, files, image]
     runs-on: ubuntu-24.04
+    timeout-minutes: 15
     permissions:
       contents: write
     steps:
       - uses: actions/download-artifact@v8
         with:
-          name: published
+          pattern: published-*
+          merge-multiple: true
+      - run: sha256sum -- rekindle* >SHA256SUMS
       - run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --draft --verify-tag ./*
         env:
           GH_TOKEN: ${{ github.token }}
