@@ -332,6 +332,22 @@ fn the_tools_leave_roles_histories_and_redirections_to_the_client() {
     complain("use client::group, client::reply or client::feed", places);
 }
 
+/// A rule over raw fields is soon written twice, and the copies then disagree.
+#[test]
+fn the_verdict_and_its_tools_read_info_only_as_a_typed_server() {
+    let is_in = |name: &str, folders: &[&str]| {
+        folders.iter().any(|folder| name.starts_with(folder)) && !name.contains("tests") && !name.ends_with("fuzz.rs")
+    };
+    let mut files = sources_of("client");
+    files.retain(|(name, _)| is_in(name, &["health/", "group/picture", "group/tracker", "group/election"]));
+    files.extend(
+        sources_of("tools").into_iter().filter(|(name, _)| is_in(name, &["doctor/", "group/", "init/", "top/"])),
+    );
+    let reads_fields = |text: &str| [".info.", ".info()", "report.count("].iter().any(|mark| text.contains(mark));
+    let wrong = files.into_iter().filter(|(_, text)| reads_fields(text)).map(|(name, _)| name);
+    complain("add the field to client::server::Server", wrong.collect());
+}
+
 /// Whether a line of code tells commands apart by name: it compares `spec.name`, or compares anything with a command's name.
 fn compares_command_names(line: &str) -> bool {
     let code = line.split("//").next().unwrap();
