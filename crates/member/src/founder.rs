@@ -2,7 +2,7 @@
 
 use crate::api::{HostPort, Now};
 use crate::context::Context;
-use crate::quorum::{CommandError, Force, Quorum, RemovalError, Shortfall, Sighting, SwitchError};
+use crate::quorum::{CommandError, Force, Quorum, RemovalError, Shortfall, SwitchError};
 
 /// The parts of a [`Member`](crate::Member) that these commands change. A [`Shortfall`] says what the accepted command still waits for.
 #[derive(Debug)]
@@ -26,14 +26,6 @@ impl Founder<'_> {
     /// If it knows of no group, has dropped its data, might overlook a member's data, or the group has a primary.
     pub fn force(self, now: Now, force: Force) -> Result<Option<Shortfall>, CommandError> {
         self.quorum.force(now, force, self.cx)
-    }
-
-    /// `REPLICAOF NO ONE FORCE PREVIEW`: the other members that the server knows of, and what each has.
-    ///
-    /// # Errors
-    /// If it knows of no group.
-    pub fn preview_force(self) -> Result<Vec<Sighting>, CommandError> {
-        self.quorum.sightings()
     }
 
     /// `QUORUM REMOVE`: the group keeps the machine at this address out from now on.

@@ -65,10 +65,7 @@ impl Member {
         self.check_after_event();
     }
 
-    /// Checks the rules that hold between any two calls, whatever peers, files and clients have said.
-    ///
-    /// # Panics
-    /// With the rule that is broken.
+    /// Panics if a rule is broken that holds between any two calls, whatever peers, files and clients have said.
     pub fn check_invariants(&self) {
         self.quorum.role_state.check_invariants(&self.cx);
         self.committer.gate.check_invariants();
@@ -362,6 +359,11 @@ impl Member {
     /// The state of the commit quorum.
     pub fn quorum_report(&self, now: Now) -> quorum::Report {
         self.quorum.report(now, self.committer.gate.held().bytes, &self.cx)
+    }
+
+    /// The other members that the server knows of, and what each has. It fails if the server knows of no group.
+    pub fn sightings(&self) -> Result<Vec<quorum::Sighting>, quorum::CommandError> {
+        self.quorum.sightings()
     }
 
     /// The name of the server's commit quorum, if it is in one.

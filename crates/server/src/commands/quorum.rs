@@ -135,7 +135,7 @@ pub fn introduce(services: &mut Services, e: &mut Engine, state: &[u8]) -> Resul
 /// `REPLICAOF NO ONE FORCE [PREVIEW | ANYWAY | ALONE]`. `word` is the optional last argument.
 pub fn force(services: &mut Services, e: &mut Engine, word: Option<&[u8]>) -> Result {
     if word.is_some_and(|word| word.eq_ignore_ascii_case(b"preview")) {
-        let sightings = services.membership.change(e, |member, _| member.founder().preview_force()).map_err(refused)?;
+        let sightings = services.membership.sightings().map_err(refused)?;
         let report = services.membership.quorum_report(crate::dispatch::membership::now(e));
         let data = Finding::Data { epoch: report.epoch, offset: services.membership.offset() };
         e.out().array(1 + sightings.len());

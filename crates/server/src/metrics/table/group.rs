@@ -4,6 +4,7 @@ use super::{Snapshot, Source, rows};
 use crate::dispatch::membership::client_of;
 use crate::services::NotReady;
 use crate::services::history::Event;
+use member::quorum::{Finding, Sighting};
 
 pub(super) fn group(Source { services, e, reader, .. }: Source, out: &mut Snapshot) {
     if out.is_for_prometheus() {
@@ -32,6 +33,9 @@ pub(super) fn group(Source { services, e, reader, .. }: Source, out: &mut Snapsh
             });
         }
     }
+    if let Ok(all) = services.membership.sightings() {
+        sightings(all, out);
+    }
     for (i, entry) in services.history.entries().enumerate() {
         out.record("group_event", i, |out| {
             rows!(out, "at_ms" => entry.at_ms; "event" => entry.event.name(););
@@ -50,6 +54,25 @@ pub(super) fn group(Source { services, e, reader, .. }: Source, out: &mut Snapsh
                 | Event::Demoted
                 | Event::Repointed
                 | Event::PartialSync => {}
+            }
+        });
+    }
+}
+
+/// What `REPLICAOF NO ONE FORCE PREVIEW` says in words.
+fn sightings(all: Vec<Sighting>, out: &mut Snapshot) {
+    rows!(out, "group_sightings" => all.len(););
+    for (i, Sighting { address: (host, port), finding }) in all.into_iter().enumerate() {
+        let word = match finding {
+            Finding::Silent => "silent",
+            Finding::Loading => "loading",
+            Finding::NoData => "no-data",
+            Finding::Data { .. } => "data",
+        };
+        out.record("group_sighting", i, |out| {
+            rows!(out, "host" => host; "port" => port; "finding" => word;);
+            if let Finding::Data { epoch, offset } = finding {
+                rows!(out, "epoch" => epoch; "offset" => offset;);
             }
         });
     }
