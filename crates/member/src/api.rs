@@ -58,6 +58,8 @@ pub struct Settings {
     pub min_replicas_lag_s: i64,
     /// `save` has at least one save point.
     pub has_save_points: bool,
+    /// A stop saves no snapshot for its save points if the append-only file has all data. `group` implies this.
+    pub skips_last_snapshot: bool,
     /// `stop-writes-on-bgsave-error`.
     pub stops_writes_on_save_error: bool,
     /// `shutdown-timeout`, milliseconds.

@@ -17,6 +17,7 @@ pub fn settings(config: &Config) -> Settings {
         min_replicas: min_replicas(config),
         min_replicas_lag_s: config.min_replicas_max_lag.get(),
         has_save_points: !config.save.0.is_empty() && !config.sentinel,
+        skips_last_snapshot: config.group.is_set(),
         stops_writes_on_save_error: config.stop_writes_on_bgsave_error,
         shutdown_timeout_ms: config.shutdown_timeout.get() * 1000,
     }
