@@ -424,3 +424,66 @@ tests:
       - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{alertname="RekindleArchiverGone",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'rekindle_archive_expected{group="healthy",instance="a"}', values: 1x40}
+      - {series: 'rekindle_connected_archivers{group="healthy",instance="a"}', values: 0x40}
+      - {series: 'rekindle_connected_archivers{group="healthy",instance="b"}', values: 1x40}
+      - {series: 'rekindle_archive_expected{group="sick",instance="c"}', values: 1x40}
+      - {series: 'rekindle_connected_archivers{group="sick",instance="c"}', values: 0x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleArchiverMissing",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'redis_memory_used_rss_bytes{group="healthy",instance="a"}', values: 700x40}
+      - {series: 'rekindle_memory_ceiling_bytes{group="healthy",instance="a"}', values: 1000x40}
+      - {series: 'redis_memory_used_rss_bytes{group="sick",instance="b"}', values: 800x40}
+      - {series: 'rekindle_memory_ceiling_bytes{group="sick",instance="b"}', values: 1000x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleMemoryNearCeiling",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'rekindle_disk_free_bytes{group="healthy",instance="a"}', values: 300x40}
+      - {series: 'rekindle_disk_size_bytes{group="healthy",instance="a"}', values: 1000x40}
+      - {series: 'redis_aof_base_size_bytes{group="healthy",instance="a"}', values: 90x40}
+      - {series: 'rekindle_disk_free_bytes{group="healthy",instance="large"}', values: 50000000000x40}
+      - {series: 'rekindle_disk_size_bytes{group="healthy",instance="large"}', values: 1000000000000x40}
+      - {series: 'redis_aof_base_size_bytes{group="healthy",instance="large"}', values: 90x40}
+      - {series: 'rekindle_disk_free_bytes{group="healthy",instance="cache"}', values: 1x40}
+      - {series: 'rekindle_disk_size_bytes{group="healthy",instance="cache"}', values: 1000x40}
+      - {series: 'rekindle_disk_free_bytes{group="sick",instance="b"}', values: 90x40}
+      - {series: 'rekindle_disk_size_bytes{group="sick",instance="b"}', values: 1000x40}
+      - {series: 'redis_aof_base_size_bytes{group="sick",instance="b"}', values: 1x40}
+      - {series: 'rekindle_disk_free_bytes{group="sick",instance="c"}', values: 500x40}
+      - {series: 'rekindle_disk_size_bytes{group="sick",instance="c"}', values: 1000x40}
+      - {series: 'redis_aof_base_size_bytes{group="sick",instance="c"}', values: 200x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleDiskNearlyFull",group="sick"}', value: 2}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'rekindle_tls_files_unusable{group="sick",instance="a"}', values: 1x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleCertificateUnusable",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'rekindle_quorum_damages_total{group="healthy",instance="a"}', values: 0x40}
+      - {series: 'rekindle_quorum_disk_hangs{group="healthy",instance="a"}', values: 0x40}
+      - {series: 'rekindle_quorum_damages_total{group="sick",instance="b"}', values: 1x40}
+      - {series: 'rekindle_quorum_disk_hangs{group="sick",instance="c"}', values: 1x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleDiskDamaged",group="sick"}', value: 2}]

@@ -106,6 +106,14 @@ groups:
           summary: "The group {{ $labels.group }} has lost its archiver"
           description: Later writes cannot be restored. Start the archiver, or read its log. If it is gone for good, run CONFIG RESETSTAT on the primary.
 
+      - alert: RekindleArchiverMissing
+        expr: max by (group) (rekindle_archive_expected) unless sum by (group) (rekindle_connected_archivers) > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "The group {{ $labels.group }} should have an archiver, and has none"
+          description: No write is backed up. Start the archiver, or read its log. To do without, set archive-expected to no.
+
       - alert: RekindleNoCommitQuorum
         expr: count by (group) (rekindle_quorum_epoch) unless count by (group) (rekindle_quorum_state{state=~"leading|closing"} == 1)
         for: 1m
@@ -169,6 +177,23 @@ groups:
           summary: "{{ $labels.instance }} uses more than 90 % of maxmemory"
           description: It refuses writes at the limit. Raise maxmemory or delete keys.
 
+      - alert: RekindleMemoryNearCeiling
+        expr: redis_memory_used_rss_bytes / rekindle_memory_ceiling_bytes > 0.75
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses more than 75 % of the memory of its machine or container"
+          description: The kernel kills it at that limit, and its replicas have the same data. Add memory, delete keys, or set maxmemory.
+
+      # The file doubles before its rewrite, and a rewrite and a save each write another copy.
+      - alert: RekindleDiskNearlyFull
+        expr: rekindle_disk_free_bytes < 3 * redis_aof_base_size_bytes or (rekindle_disk_free_bytes < clamp_max(rekindle_disk_size_bytes / 10, 10 * 1024 ^ 3) and redis_aof_base_size_bytes)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is nearly full"
+          description: A full disk stops its writes, and its replicas have the same data. Enlarge the disk, or delete files or keys.
+
       - alert: RekindleOutOfMemory
         expr: rate(redis_errors_total{err="OOM"}[5m]) > 0
         labels: {severity: critical}
@@ -228,6 +253,21 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has a certificate that expires within 14 days"
           description: Replace the file, then run CONFIG SET tls-cert-file.
+
+      - alert: RekindleCertificateUnusable
+        expr: rekindle_tls_files_unusable == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has certificate files that it could not start with"
+          description: It still uses those that it has read. Copy the right files there before it restarts. tls_files_error in INFO has the cause.
+
+      - alert: RekindleDiskDamaged
+        expr: rekindle_quorum_damages_total > 0 or rekindle_quorum_disk_hangs == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} hangs, or has damaged its files"
+          description: The group goes on without that disk. Check it, and read the server's log. CONFIG RESETSTAT ends the alert after a damage.
 
       - alert: RekindleSentinelSeesPrimaryDown
         expr: max without (master_status) (redis_sentinel_master_status) == 0

@@ -139,8 +139,9 @@ fn an_option_is_marked_as_without_effect_exactly_if_no_code_reads_it() {
         let access = format!(".{}", option.field);
         let goes_on = |c: char| c.is_alphanumeric() || c == '_' || c == '(';
         let reads = |text: &str| text.split(&access).skip(1).any(|after| !after.starts_with(goes_on));
-        // To repeat a value in INFO is no effect, but these two exist to change what INFO says.
-        let shapes_info = ["replica-announced", "latency-tracking-info-percentiles"].contains(&option.name);
+        // To repeat a value in INFO is no effect, but these exist to change what INFO says.
+        let shapes_info =
+            ["replica-announced", "latency-tracking-info-percentiles", "archive-expected"].contains(&option.name);
         let counts = |path: &Path| shapes_info || !path.starts_with(root().join("crates/server/src/metrics"));
         let readers: Vec<_> =
             code.iter().filter(|(path, text)| counts(path) && reads(text)).map(|(path, _)| path).collect();

@@ -196,6 +196,14 @@ pub fn remove_written(path: &Path) {
     }
 }
 
+/// The bytes that this process may still write to the file system of a folder, and those together with the bytes in use. `None` if the
+/// file system reports no size.
+pub fn room(folder: &Path) -> Option<(u64, u64)> {
+    let disk = rustix::fs::statvfs(folder).ok().filter(|disk| disk.f_blocks > 0)?;
+    let usable = disk.f_blocks.saturating_sub(disk.f_bfree).saturating_add(disk.f_bavail);
+    Some((disk.f_bavail.saturating_mul(disk.f_frsize), usable.saturating_mul(disk.f_frsize)))
+}
+
 /// The process's umask. It comes from `/proc` because the system call would change it for a moment.
 pub fn umask() -> u32 {
     process_status("Umask:", 8).map_or(0o077, |umask| umask as u32)

@@ -646,10 +646,14 @@ options! {
     group: Group = Group::default(), "group", Fixed, Works(Quorum), marks [Own];
     /// Which machine of `group` this is. The server announces that host, and listens on that port and on the next two.
     group_machine: OwnMachine = OwnMachine(None), "group-machine", Fixed, Works(Quorum), marks [Own];
-    /// The folder with the certificates and secrets that `rekindle init` has written. A relative path begins at the configuration file.
+    /// The folder with the certificates and secrets that `rekindle init` has written, and with your own options in `local.conf`. A relative
+    /// path begins at the configuration file.
     group_secrets: Text = "".into(), "group-secrets", Fixed, Works(Quorum), marks [Own];
     /// Whether `group-secrets` switches TLS on. Use `no` only on a trusted network.
     group_tls: bool = true, "group-tls", Fixed, Works(Quorum), marks [Own];
+    /// Whether the group should have an archiver, so that its verdict and its alerts report a missing one. `rekindle group found` sets it
+    /// for a group with `--archive`.
+    archive_expected: bool = false, "archive-expected", Live, Works(Replication), marks [Own, Shared];
     /// How many servers vote in a commit quorum, where the primary replies only once a majority of them has the data; 0 replicates
     /// asynchronously. Once a group exists, only `CONFIG SET` on its primary changes the number.
     quorum_voters: Voters = Voters(0), "quorum-voters", Live, Works(Quorum), hook Voters, marks [Own];

@@ -9,6 +9,7 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
+const LOCAL_FILE: &str = "local.conf";
 const SECRET_BYTES_MAX: usize = 4096;
 /// How long the start waits for the resolver of host names.
 const RESOLVER_WAIT: Duration = Duration::from_secs(2);
@@ -45,6 +46,19 @@ impl fmt::Display for GroupError {
     }
 }
 
+/// A relative path is resolved against the configuration file's folder, because that folder is copied as a whole.
+fn secrets_folder(config: &Config) -> PathBuf {
+    let beside = config.file.as_deref().and_then(|file| Path::new(file).parent()).unwrap_or(Path::new("."));
+    beside.join(config.group_secrets.get())
+}
+
+/// The file with the operator's own options, if the folder of `group-secrets` has one. No tool writes it, so it outlasts each new copy of
+/// the folder. A link that leads nowhere counts as a file, so that the start fails and the options are not dropped in silence.
+pub fn local_file(config: &Config) -> Option<PathBuf> {
+    let file = secrets_folder(config).join(LOCAL_FILE);
+    (!config.group_secrets.get().is_empty() && file.symlink_metadata().is_ok()).then_some(file)
+}
+
 /// Reads the folder of `group-secrets`, if the option is given.
 ///
 /// # Errors
@@ -53,9 +67,7 @@ pub fn read_secrets(config: &Config) -> Result<Option<Secrets>, GroupError> {
     if config.group_secrets.get().is_empty() {
         return Ok(None);
     }
-    // A relative path is resolved against the configuration file's folder, because that folder is copied as a whole.
-    let beside = config.file.as_deref().and_then(|file| Path::new(file).parent()).unwrap_or(Path::new("."));
-    let given = beside.join(config.group_secrets.get());
+    let given = secrets_folder(config);
     let folder = std::path::absolute(&given).map_err(|error| GroupError::Secret(given, error))?;
     let read = |name: &str, parse: fn(&str) -> Result<String, &'static str>| {
         let path = folder.join(name);

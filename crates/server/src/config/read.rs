@@ -109,8 +109,22 @@ fn read_file(path: &str, config: &mut Config) -> Result<(), String> {
         RealDisk.read(path.as_ref()).map_err(|e| format!("Fatal error, can't open config file '{path}': {e}"))?;
     let absolute = datafiles::disk::canonicalize(path).map_or_else(|_| path.to_owned(), |p| p.display().to_string());
     config.source = Source::File(absolute.clone());
-    config.load(&text, &mut include).map_err(|e| format!("{e}{}", files::hint_at_copy(Path::new(&absolute))))?;
+    let mut included = Vec::new();
+    let mut include_and_note = |pattern: &str| {
+        let files = include(pattern)?;
+        included.extend(files.iter().filter_map(|(name, _)| datafiles::disk::canonicalize(name).ok()));
+        Ok(files)
+    };
+    let loaded = config.load(&text, &mut include_and_note);
+    loaded.map_err(|e| format!("{e}{}", files::hint_at_copy(Path::new(&absolute))))?;
     config.file = Some(absolute);
+    let is_unread = |file: &PathBuf| !datafiles::disk::canonicalize(file).is_ok_and(|file| included.contains(&file));
+    if let Some(file) = super::group::local_file(config).filter(is_unread) {
+        let name = file.display().to_string();
+        let text = RealDisk.read(&file).map_err(|e| format!("Fatal error, can't open config file '{name}': {e}"))?;
+        config.source = Source::File(name);
+        config.load(&text, &mut include).map_err(|e| e.to_string())?;
+    }
     Ok(())
 }
 

@@ -17,6 +17,7 @@ use net::Handshake;
 use options::Config;
 use options::values::TlsAuthClients;
 use persist::Disk;
+use std::io;
 use std::sync::mpsc::{Sender, channel};
 use std::time::SystemTime;
 use tls::{
@@ -57,8 +58,27 @@ pub struct Encryption {
     validities: Vec<Validity>,
     /// When the certificate files were last modified.
     changed_at: Vec<Option<SystemTime>>,
+    /// The last trial of the certificate files.
+    trial: Trial,
     /// The channel to the thread that runs handshakes.
     worker: Option<Sender<Handshake>>,
+}
+
+/// Whether the certificate files could be used as they are now. The next start reads them, whatever the server has loaded.
+#[derive(Default)]
+struct Trial {
+    /// When each file was last modified, or `None` if it cannot be opened.
+    files: Vec<Option<SystemTime>>,
+    error: Option<String>,
+}
+
+/// A new owner or mode leaves the time of a file unchanged, so the file is opened too.
+fn readable_files(settings: &Settings) -> Vec<Option<SystemTime>> {
+    let is_denied = |path: &str| {
+        datafiles::disk::read_regular(path.as_ref(), 1)
+            .is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
+    };
+    settings.files().into_iter().zip(changed_at(settings)).map(|(path, at)| at.filter(|_| !is_denied(path))).collect()
 }
 
 /// Whether any connection is encrypted.
@@ -118,6 +138,7 @@ impl Encryption {
             certificates,
             validities: Vec::new(),
             changed_at,
+            trial: Trial::default(),
             worker: None,
         }
     }
@@ -144,6 +165,7 @@ impl Encryption {
         self.acceptor = acceptor;
         self.connector = connector;
         self.certificates = settings.certificates();
+        self.trial = Trial { files: readable_files(&settings), error: None };
         self.settings = Some(settings);
         self.changed_at = changed_at;
         Ok(())
@@ -189,6 +211,11 @@ impl Encryption {
         &self.certificates
     }
 
+    /// Why the certificate files cannot be used as they are now. They are watched only with `tls-auto-reload-interval`.
+    pub fn files_error(&self) -> Option<&str> {
+        self.trial.error.as_deref()
+    }
+
     /// Makes new connections use the settings that were loaded last.
     pub fn apply(&self, connections: &mut Connections) {
         if let Some(acceptor) = self.acceptor.clone() {
@@ -232,6 +259,11 @@ impl Encryption {
     pub fn refresh_certificates(&mut self, config: &Config, seconds: u64, now_s: i64) -> bool {
         let Some(settings) = &self.settings else { return false };
         let interval = config.tls_auto_reload_interval.get() as u64;
+        if let Some(files) = (interval > 0).then(|| readable_files(settings)).filter(|files| *files != self.trial.files)
+        {
+            let tried = settings.acceptor().and_then(|_| self.check_replacements(&settings.validities()));
+            self.trial = Trial { files, error: tried.err().map(|error| error.to_string()) };
+        }
         let is_due = interval > 0 && seconds.is_multiple_of(interval) && changed_at(settings) != self.changed_at;
         let reloaded = is_due.then(|| self.change(config));
         match &reloaded {

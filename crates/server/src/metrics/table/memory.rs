@@ -108,6 +108,8 @@ pub(super) fn memory(source: Source, out: &mut Snapshot) {
             Gauge "redis_lazyfree_pending_objects": "Values that wait to be freed in the background.";
         "lazyfreed_objects" => services.freer.counts.freed(),
             Gauge "redis_lazyfreed_objects": "Values freed in the background.";
+        "memory_ceiling" => process.container_limit.map_or(total, |limit| limit.min(total)),
+            Gauge "rekindle_memory_ceiling_bytes": "Memory of the machine, or the limit of the container if that is lower.";
     );
 }
 

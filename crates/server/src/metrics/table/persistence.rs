@@ -1,6 +1,10 @@
 //! Metrics of saving, loading and the append-only file.
 
 use super::{Snapshot, Source, Value, rows};
+use aof::AofError;
+use datafiles::disk::room;
+use std::io;
+use std::path::Path;
 
 const OK: &[&str; 2] = &["ok", "err"];
 
@@ -102,8 +106,22 @@ pub(super) fn persistence(Source { services, e, .. }: Source, out: &mut Snapshot
             "aof_loaded_without_position" => services.persistence.loading.lacks_position;
         );
         if let Some(error) = aof.failure() {
-            rows!(out, "aof_last_write_error" => error.to_string().replace(['\r', '\n'], " "););
+            let kinds = [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded];
+            rows!(out,
+                "aof_last_write_error" => error.to_string().replace(['\r', '\n'], " ");
+                "aof_disk_is_full" => matches!(error, AofError::Disk { error, .. } if kinds.contains(&error.kind()));
+            );
         }
+    }
+    // The append-only file's folder may be a mount of its own.
+    let dir = Path::new(e.config().dir.get());
+    if let Some((free, size)) = room(&dir.join(&e.config().appenddirname.0)).or_else(|| room(dir)) {
+        rows!(out,
+            "disk_free_bytes" => free,
+                Gauge "rekindle_disk_free_bytes": "Room that is left on the file system of the data.";
+            "disk_size_bytes" => size,
+                Gauge "rekindle_disk_size_bytes": "That room, together with what the file system has in use.";
+        );
     }
     let kept = services.replication.kept.summary();
     rows!(out,

@@ -172,6 +172,12 @@ pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut
         "_" => e.stats().promotions,
             Counter "rekindle_promotions_total": "Times that this server changed from replica to primary.";
     );
+    if e.config().archive_expected {
+        rows!(out,
+            "archive_expected" => true,
+                Gauge "rekindle_archive_expected": "1 if the group should have an archiver. Otherwise the series is absent.";
+        );
+    }
     archive(services.membership.replicas(), report.archive_lag, out);
     sharing::sharing(source, out);
     quorum::quorum(source, group, out);

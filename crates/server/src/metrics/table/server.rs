@@ -200,6 +200,13 @@ pub(super) fn tls(Source { services, e, .. }: Source, out: &mut Snapshot) {
             );
         });
     }
+    if let Some(error) = services.encryption.files_error() {
+        rows!(out,
+            "tls_files_error" => error.replace(['\r', '\n'], " ");
+            "_" => true,
+                Gauge "rekindle_tls_files_unusable": "1 while the certificate files cannot be used. Otherwise the series is absent.";
+        );
+    }
 }
 
 /// What the exporter takes from `CONFIG GET`.
