@@ -56,7 +56,8 @@ pub struct Options {
     /// Print the plan and change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Bring back the users and options that the group shared at that time, with their old passwords.
+    /// Bring back the users and options that the group shared at that time, with their old passwords. The users of an
+    /// admin folder keep their present ones.
     #[arg(long)]
     with_shared: bool,
     /// Leave those users and options out. For a running target this is the default.

@@ -232,10 +232,12 @@ fn check<'a>(
 fn plan_shared(needs: &Needs, target: &mut Target, options: &Options) -> Result<Shared, LiveError> {
     let Some(what) = needs.extras.shared_in_words() else { return Ok(Shared::default()) };
     if !options.with_shared {
-        println!("Leaving out {what}: the target keeps its own");
+        println!("Leaving out {what}: the target keeps its own. --with-shared would bring them back");
         return Ok(Shared::default());
     }
-    let shared = target.retry(|target| Shared::plan(&needs.extras, target))?;
+    let group = client::KnownGroup::from_env(Role::Admin).unwrap_or_default();
+    let has_admin_folder = options.into_group || client::access::is_in_group(Some(&options.into), group.as_ref());
+    let shared = target.retry(|target| Shared::plan(&needs.extras, target, has_admin_folder))?;
     println!("Bringing back {what}");
     Ok(shared)
 }

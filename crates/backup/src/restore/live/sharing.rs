@@ -1,12 +1,15 @@
 //! `--with-shared` for a running target: the users and options of the source as `ACL SETUSER` and `CONFIG SET`.
 //!
-//! Users that the source lacks stay, since the operator and the replicas may log in as one of them.
+//! Users that the source lacks stay, since the operator and the replicas may log in as one of them. For the same reason, the users
+//! whose passwords an admin folder has keep their present passwords.
 
 use super::error::LiveError;
 use super::rights;
 use super::target::Target;
 use crate::restore::part::Extras;
+use base::rights::Role;
 use client::listing::Address;
+use resp::Value;
 use shared::Kind;
 
 type Words = Vec<Vec<u8>>;
@@ -27,10 +30,24 @@ fn option(target: &mut Target, address: &Address, name: &str) -> Result<Vec<u8>,
     Ok(reply.pairs().first().and_then(|(_, value)| value.as_bytes()).unwrap_or_default().to_vec())
 }
 
+/// Replaces the passwords in the arguments of an `ACL SETUSER` by those that the user has on the target, if it has any.
+fn keep_passwords(target: &mut Target, address: &Address, words: &mut Words) -> Result<(), LiveError> {
+    let user = target.ask(address, |link| link.session.run("acl|getuser", &[&words[0]]))?;
+    let passwords = user.pairs().into_iter().find(|(field, _)| field.as_bytes() == Some(b"passwords"));
+    let hashes = passwords.map_or(&[][..], |(_, hashes)| hashes.elements()).iter().filter_map(Value::as_bytes);
+    let rules: Words = hashes.map(|hash| [b"#", hash].concat()).collect();
+    if !rules.is_empty() {
+        println!("The user {} keeps its present password", base::text::quoted(&words[0]));
+        words.push(b"resetpass".to_vec());
+        words.extend(rules);
+    }
+    Ok(())
+}
+
 impl Shared {
     /// # Errors
     /// If a change on one primary would not reach the other servers, which would then differ after a failover.
-    pub fn plan(extras: &Extras, target: &mut Target) -> Result<Self, LiveError> {
+    pub fn plan(extras: &Extras, target: &mut Target, has_admin_folder: bool) -> Result<Self, LiveError> {
         let primaries: Vec<Address> =
             target.layout().primaries().iter().map(|primary| primary.address.clone()).collect();
         for (kind, switch) in [(Kind::User, "replicate-acl"), (Kind::Option, "replicate-config")] {
@@ -52,7 +69,10 @@ impl Shared {
         let local = option(target, &primaries[0], "replicate-acl-local")?;
         for (name, rules) in extras.shared_values(&Kind::User) {
             let rules = resp::split_args(rules).map_err(|_| LiveError::BadUser(name.into()))?;
-            let words = [name.to_vec(), b"reset".to_vec()].into_iter().chain(rules).collect();
+            let mut words: Words = [name.to_vec(), b"reset".to_vec()].into_iter().chain(rules).collect();
+            if has_admin_folder && Role::ALL.iter().any(|role| role.user().as_bytes() == name) {
+                keep_passwords(target, &primaries[0], &mut words)?;
+            }
             if local.split(|byte| *byte == b' ').any(|local| local == name) {
                 println!("Leaving the user {} alone: it is local to the target", base::text::quoted(name));
             } else if name == target.user().as_bytes() {
