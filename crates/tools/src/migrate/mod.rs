@@ -114,10 +114,10 @@ fn migrate(options: &Options) -> Result<u8, String> {
         return Err("all databases are moved: take the database number out of the URI".to_owned());
     }
     let (mut from, to) = (Node::new(from), Node::new(to));
-    if options.by_copy {
-        return Ok(status(copy::run(options, &from, &to)));
-    }
     let into = group.as_ref().filter(|group| is_in_group(options.to.as_deref(), Some(group)));
+    if options.by_copy {
+        return Ok(status(copy::run(options, &from, &to, into.map(KnownGroup::folder))));
+    }
     if into.is_none() && from.address().is_loopback() && !to.address().is_loopback() {
         return Err(format!("{to} cannot reach {from}: give FROM by an address that other machines can use"));
     }

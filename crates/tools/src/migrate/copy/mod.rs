@@ -63,7 +63,8 @@ impl Progress {
     }
 }
 
-pub fn run(options: &Options, from: &Node, to: &Node) -> Result<(), Halt> {
+/// `folder` is the admin folder, if the target is its group.
+pub fn run(options: &Options, from: &Node, to: &Node, folder: Option<&client::AdminFolder>) -> Result<(), Halt> {
     let timeout = Duration::from_secs(options.timeout);
     let open = || Pair::open(from, to, timeout);
     let mut pair = open()?;
@@ -99,6 +100,8 @@ pub fn run(options: &Options, from: &Node, to: &Node) -> Result<(), Halt> {
         } else if after.from.covers_as(&pair.from) && after.to.covers_as(&pair.to) {
             Marker::remove(&mut pair.to)?;
             say(&format!("Verified: no key differs. Keys compared: {keys}."));
+            let to = folder
+                .map_or(to.to_string(), |folder| format!("the URL in {}", folder.path().join("app.url").display()));
             say(&format!(
                 "To do: Point all clients at {to}. {from} does not follow it, and later writes there are not copied."
             ));
