@@ -47,17 +47,6 @@ fn add(shop: &mut Shop, count: usize) -> Outcome {
     adding.finish()
 }
 
-/// Runs a command under a supervisor of the servers. Returns the machines whose servers have exited, in that order.
-#[track_caller]
-fn supervised(shop: &mut Shop, args: &[&str]) -> (Outcome, Vec<usize>) {
-    let (mut running, mut exits) = (shop.spawn(args), Vec::new());
-    holds_within(SILENCE_LIMIT, || {
-        exits.extend(shop.supervise());
-        running.has_ended()
-    });
-    (running.finish(), exits)
-}
-
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn a_dead_machine_is_replaced_and_stays_out_until_it_is_added_again() {
@@ -161,7 +150,7 @@ fn failovers_and_restarts_lose_no_write_and_take_the_primary_last() {
             shop.run(&["group", "failover", &shop.host(0)]).expect(0, &[text]);
             assert_eq!(shop.primary(), 0);
         }
-        let (outcome, exits) = supervised(&mut shop, &["group", "restart"]);
+        let (outcome, exits) = shop.run_supervised(&["group", "restart"]);
         outcome.expect(0, &["Handing over", &format!("is back, with version {}", env!("CARGO_PKG_VERSION"))]);
         assert_eq!(exits, [1, 2, 0]);
         drop(stop);

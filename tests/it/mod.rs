@@ -37,6 +37,8 @@ mod field_expiry;
 mod first_base;
 mod flow;
 mod foreign_text;
+mod group_folders;
+mod group_health;
 mod group_names;
 mod group_tasks;
 mod hand_overs;

@@ -2,8 +2,9 @@
 
 use crate::support::client::{Client, texts};
 use crate::support::data::assert_same;
+use crate::support::small_disk::SmallDisk;
 use crate::support::throttle::Throttle;
-use crate::support::{Folder, PATIENCE, Server, ours, redis, wait_until};
+use crate::support::{PATIENCE, Server, ours, redis, wait_until};
 use resp::Value;
 use std::time::{Duration, Instant};
 
@@ -14,29 +15,6 @@ fn write_much(primary: &Server, rounds: usize) {
     for round in 0..rounds {
         let value = format!("{round:06}").repeat(VALUE_BYTES / 6);
         client.ok(&["SET", &format!("key:{}", round % 10), &value]);
-    }
-}
-
-/// A folder with a file system of its own.
-struct SmallDisk(Folder);
-
-impl SmallDisk {
-    fn of_megabytes(size: u32) -> Option<SmallDisk> {
-        let folder = Folder::new();
-        let mut mount = std::process::Command::new("mount");
-        mount.args(["-t", "tmpfs", "-o", &format!("size={size}m"), "none"]).arg(folder.path());
-        if !mount.output().is_ok_and(|output| output.status.success()) {
-            crate::support::missing("the right to mount a file system");
-            return None;
-        }
-        Some(SmallDisk(folder))
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        // Servers may still have files open there.
-        let _ = std::process::Command::new("umount").arg("--lazy").arg(self.0.path()).status();
     }
 }
 

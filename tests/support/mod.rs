@@ -14,6 +14,7 @@ pub mod session;
 pub mod shell;
 pub mod shop;
 mod skipping;
+pub mod small_disk;
 pub mod system;
 pub mod throttle;
 pub mod waiting;

@@ -168,6 +168,28 @@ impl Shop {
         self.spawn(args).finish()
     }
 
+    /// Repeats a tool until it ends with this status and prints each of these texts. Returns what it has printed.
+    #[track_caller]
+    pub fn run_until(&self, args: &[&str], status: i32, texts: &[&str]) -> String {
+        let mut last = Outcome { status: None, printed: String::new() };
+        holds_within(PATIENCE, || {
+            last = self.run(args);
+            last.status == Some(status) && texts.iter().all(|text| last.printed.contains(text))
+        });
+        last.expect(status, texts).printed
+    }
+
+    /// Runs a tool under a supervisor of the servers. Returns the machines whose servers have exited, in that order.
+    #[track_caller]
+    pub fn run_supervised(&mut self, args: &[&str]) -> (Outcome, Vec<usize>) {
+        let (mut running, mut exits) = (self.spawn(args), Vec::new());
+        holds_within(SILENCE_LIMIT, || {
+            exits.extend(self.supervise());
+            running.has_ended()
+        });
+        (running.finish(), exits)
+    }
+
     /// Starts a machine's server, without waiting for it.
     pub fn launch(&mut self, machine: usize) {
         let log = fs::OpenOptions::new().create(true).append(true).open(self.log_file(machine)).unwrap();
@@ -202,6 +224,12 @@ impl Shop {
     /// Kills a machine's server, as `kill -9` does.
     pub fn kill(&mut self, machine: usize) {
         self.servers[machine] = None;
+    }
+
+    /// Tells a machine's server to stop, as a supervisor does.
+    pub fn terminate(&self, machine: usize) {
+        let pid = self.servers[machine].as_ref().unwrap().0.id();
+        assert!(Command::new("sh").args(["-c", &format!("kill -TERM {pid}")]).status().unwrap().success());
     }
 
     /// Kills a machine's server, and deletes its data.

@@ -5,6 +5,8 @@
  *   NO_DIR_SYNC   the sync of a folder fails as on a broken disk
  *   CLOCK_ERROR   a file with the seconds by which the time of day is wrong
  *   THREADS_MAX   so many threads can be started
+ *   BLOCKED_PORT  a connection to this IPv4 port fails as behind a firewall that drops it
+ *   LOOKUP_MS     each lookup of a name takes so long, as when the first name server is dead
  *   ADDRESSES     the IPv4 addresses of the name `many.test`, separated by spaces
  *   HOSTS         a folder with a file for each name that ends in `.group.test`: its address, or `hang`; without a file it is not found */
 #define _GNU_SOURCE
@@ -12,6 +14,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <netdb.h>
+#include <netinet/in.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -64,6 +67,14 @@ int pthread_create(pthread_t *thread, const pthread_attr_t *attributes, void *(*
     return REAL(pthread_create)(thread, attributes, run, argument);
 }
 
+int connect(int fd, const struct sockaddr *to, socklen_t len) {
+    const char *port = getenv("BLOCKED_PORT");
+    if (!port || to->sa_family != AF_INET || ntohs(((const struct sockaddr_in *)to)->sin_port) != atoi(port))
+        return syscall(SYS_connect, fd, to, len);
+    errno = ETIMEDOUT;
+    return -1;
+}
+
 static int look_up_in_folder(const char *name, const char *service, const struct addrinfo *hints, struct addrinfo **found) {
     char path[4096], address[64];
     snprintf(path, sizeof path, "%s/%s", getenv("HOSTS"), name);
@@ -76,6 +87,7 @@ static int look_up_in_folder(const char *name, const char *service, const struct
 }
 
 int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints, struct addrinfo **found) {
+    if (getenv("LOOKUP_MS")) usleep(atoi(getenv("LOOKUP_MS")) * 1000);
     if (name && getenv("HOSTS") && strstr(name, ".group.test")) return look_up_in_folder(name, service, hints, found);
     if (!name || strcmp(name, "many.test") != 0) return REAL(getaddrinfo)(name, service, hints, found);
     char *all = strdupa(getenv("ADDRESSES"));

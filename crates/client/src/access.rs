@@ -2,7 +2,7 @@
 
 use crate::topology::{Discovery, Sessions};
 use crate::uri::Target;
-use crate::{Endpoint, KnownGroup, Login, has_group};
+use crate::{AdminFolder, Endpoint, KnownGroup, Login, has_group};
 use base::rights::Role;
 use std::time::Duration;
 
@@ -200,6 +200,12 @@ impl Access {
 }
 
 impl GroupAccess {
+    /// The admin folder, if these options name its group or one of its machines.
+    pub fn folder(&self) -> Option<AdminFolder> {
+        let group = KnownGroup::from_env(Role::Admin).ok().flatten()?;
+        is_in_group(self.node.as_deref(), Some(&group)).then(|| group.folder().clone())
+    }
+
     /// The operator's discovery of the group that these options name.
     pub fn discovery(&self) -> Result<Discovery, String> {
         self.discovery_as(Role::Admin)

@@ -9,6 +9,7 @@
 //!                   founded ID         the group ID, once `rekindle group found` has finished
 //!   ca.crt          the authority's certificate, with TLS
 //!   USER.password   one line
+//!   former-addresses                   earlier load balancers that the certificates still name, one on each line
 //! ```
 //!
 //! `group.conf` has the syntax of a configuration file. The archiver's folder has the same format, with only the archiver's password.
@@ -28,6 +29,8 @@ use std::{fmt, fs};
 pub const VARIABLE: &str = "REKINDLE_GROUP";
 /// The file that describes the group.
 pub const GROUP_FILE: &str = "group.conf";
+/// The file with the earlier load balancers that the certificates still name.
+pub const FORMER_ADDRESSES: &str = "former-addresses";
 /// The largest file that is read.
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
@@ -219,6 +222,22 @@ pub fn parse_secret(bytes: &[u8]) -> Result<String, Problem> {
     if is_text { Ok(secret.to_owned()) } else { Err(Problem::NotOneLine) }
 }
 
+/// Reads a file with one `HOST` or `HOST:PORT` on each line.
+fn parse_addresses(bytes: &[u8]) -> Result<Vec<Machine>, Problem> {
+    let mut addresses = Vec::new();
+    for line in Text::new(bytes).lines() {
+        let wrong = |why| Problem::Line(line.number, why);
+        match &words(line).map_err(wrong)?[..] {
+            [] => {}
+            [word] => {
+                addresses.push(word.parse().map_err(|error| wrong(format!("'{}' is no host: {error}", as_line(word))))?)
+            }
+            [..] => return Err(wrong("write one host on each line".into())),
+        }
+    }
+    Ok(addresses)
+}
+
 /// Reads a small regular file. A pipe or a device could make the tool wait forever.
 fn read(path: &Path) -> io::Result<Vec<u8>> {
     if !fs::metadata(path)?.is_file() {
@@ -304,6 +323,15 @@ impl AdminFolder {
         self.file.archive.as_deref()
     }
 
+    /// The earlier load balancers that the certificates still name.
+    pub fn former_addresses(&self) -> Result<Vec<Machine>, FolderError> {
+        let path = self.path.join(FORMER_ADDRESSES);
+        if path.symlink_metadata().is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
+            return Ok(Vec::new());
+        }
+        parse_addresses(&self.read(FORMER_ADDRESSES)?).map_err(|problem| FolderError { path, problem })
+    }
+
     /// The secret in a file of the folder.
     pub fn secret(&self, name: &str) -> Result<String, FolderError> {
         parse_secret(&self.read(name)?).map_err(|problem| FolderError { path: self.path.join(name), problem })
@@ -316,7 +344,7 @@ impl AdminFolder {
     }
 }
 
-/// Reads any bytes as `group.conf` and as a secret.
+/// Reads any bytes as `group.conf`, as a secret and as a list of addresses.
 ///
 /// # Panics
 /// If a file that was accepted does not read the same after it was written again.
@@ -325,6 +353,7 @@ pub fn fuzz_admin_folder(data: &[u8]) {
     if let Ok(file) = GroupFile::parse(data) {
         assert_eq!(GroupFile::parse(file.to_string().as_bytes()), Ok(file));
     }
+    _ = parse_addresses(data);
     if let Ok(secret) = parse_secret(data) {
         assert!(!secret.is_empty() && !secret.contains(['\r', '\n']));
     }
@@ -369,6 +398,18 @@ mod tests {
         }
         for bytes in [&b""[..], b"\n", b"a\nb\n", b"a\0b", b"\xff"] {
             assert_eq!(parse_secret(bytes), Err(Problem::NotOneLine), "{bytes:?}");
+        }
+    }
+
+    #[test]
+    fn former_addresses_are_one_host_on_each_line() {
+        let hosts =
+            |bytes: &[u8]| parse_addresses(bytes).map(|all| all.iter().map(Machine::to_string).collect::<Vec<_>>());
+        for bytes in [&b"# old\nLB.example.com\n\n[::1]\n"[..], b"\xef\xbb\xbf lb.example.com # ours\r\n\"[::1]\""] {
+            assert_eq!(hosts(bytes).unwrap(), ["lb.example.com", "::1"]);
+        }
+        for bytes in [&b"lb\na b"[..], b"lb\nhttps://lb", b"lb\n\"a"] {
+            assert!(matches!(hosts(bytes), Err(Problem::Line(2, _))), "{bytes:?}");
         }
     }
 

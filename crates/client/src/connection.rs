@@ -4,7 +4,7 @@ use crate::uri::Target;
 use crate::{Cause, Unreached, reason};
 use resp::Value;
 use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::{SocketAddr, TcpStream};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
@@ -120,8 +120,7 @@ impl Connection {
     pub fn tcp_with(host: &str, port: u16, timeout: Option<Duration>, prefer: Prefer) -> io::Result<Self> {
         let unresolved = |why: String| Unreached::new(Cause::Unresolved, why).into_io(io::ErrorKind::NotFound);
         let mut last = unresolved(format!("{host} has no address"));
-        let found = (host, port).to_socket_addrs().map_err(|error| unresolved(reason(&error)))?;
-        let mut addresses: Vec<SocketAddr> = found.collect();
+        let mut addresses = crate::names::look_up(host, port).map_err(unresolved)?;
         prefer.sort(&mut addresses);
         for addr in addresses {
             match Self::to_address(addr, timeout) {

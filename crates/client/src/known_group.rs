@@ -1,20 +1,25 @@
 //! What `REKINDLE_GROUP` gives a tool: the group's machines, its authority and a login.
 //!
-//! The authority and the login apply only to a port of a machine that the admin folder lists. Options take precedence over both.
+//! The authority and the login apply only to a port of one of the group's machines. The admin folder may be an old copy, so a machine
+//! that it does not list counts if the group names it, or if it has a certificate of the group's authority. Options take precedence.
 
 use crate::admin_folder::{VARIABLE, address_of};
 use crate::listing::Address;
 use crate::server::{QuorumState, Server};
 use crate::uri::Target;
-use crate::{AdminFolder, Endpoint, Failure, Link, Login, group};
+use crate::{AdminFolder, Connection, Endpoint, Failure, Link, Login, group};
+use base::machine::MACHINES_MAX;
 use base::rights::Role;
-use std::sync::mpsc;
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
 /// How long a tool waits for the group to elect a primary.
 const ELECTION_WAIT: Duration = Duration::from_secs(10);
 /// How long one machine may take to answer.
 const ANSWER_WAIT: Duration = Duration::from_secs(5);
+/// How long the group may take to say whether it has a machine, and that machine to show its certificate.
+const MEMBERSHIP_WAIT: Duration = Duration::from_secs(2);
 /// The pause between two questions to the same machine.
 const POLL: Duration = Duration::from_millis(100);
 
@@ -54,12 +59,46 @@ impl KnownGroup {
 
     /// Whether a target is the ordinary port or the `primary-port` of one of the machines.
     pub fn contains(&self, target: &Target) -> bool {
-        let mut machines = self.folder.file().machines.iter();
-        target.socket.is_none()
-            && machines.any(|machine| {
-                machine.host().eq_ignore_ascii_case(&target.host)
-                    && [machine.port(), machine.app_port()].contains(&target.port)
-            })
+        /// The answers for unlisted addresses, since each takes a question to the group.
+        static KNOWN: Mutex<BTreeMap<Address, bool>> = Mutex::new(BTreeMap::new());
+        if target.socket.is_some() {
+            return false;
+        } else if self.folder.machines().iter().any(|machine| is_port_of(target, machine)) {
+            return true;
+        }
+        let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+        self.folder.file().founded.is_some()
+            && *known.entry(target.address()).or_insert_with(|| self.has_unlisted(target))
+    }
+
+    /// Asks the group whether it has this machine. Only if no member answers, as after a disaster, the machine itself gets a handshake.
+    fn has_unlisted(&self, target: &Target) -> bool {
+        let Ok(endpoint) = self.first(&Target::default()).map(|first| self.endpoint(first)) else { return false };
+        let names_it = |server: &Server| named_by(server).any(|machine| is_port_of(target, machine));
+        let answer = self.ask_machines(&endpoint, MEMBERSHIP_WAIT, |answers| {
+            let mut members = answers.iter().flatten().filter(|server| self.is_member(server));
+            match members.clone().any(names_it) {
+                true => Some(Some(true)),
+                // Only the primary knows all spares.
+                false if members.any(|server| server.led_epoch().is_some()) => Some(Some(false)),
+                false => (!answers.iter().any(|answer| matches!(answer, Err(Failure::NotAsked)))).then_some(None),
+            }
+        });
+        answer.decision.flatten().unwrap_or_else(|| {
+            let Some(tls) = self.folder.tls() else { return false };
+            let secure = Target { is_secure: true, tls, ..Target::default() };
+            Connection::target(&secure.at(&target.address()), MEMBERSHIP_WAIT).is_ok()
+        })
+    }
+
+    fn is_member(&self, server: &Server) -> bool {
+        server.group_id().is_some() && server.group_name.as_deref() == Some(self.folder.name())
+    }
+
+    /// Prefers the admin folder's login, because the user in the options may not be allowed to run `INFO`.
+    fn endpoint(&self, target: Target) -> Endpoint {
+        let login = self.folder.login(self.role).ok().or_else(|| target.login());
+        Endpoint { target, login, timeout: ANSWER_WAIT }
     }
 
     /// Adds the group's TLS and login to a target in the group, where the options have given none. Another target stays as it is.
@@ -95,35 +134,15 @@ impl KnownGroup {
 
     /// The primary, completed as by [`KnownGroup::complete`]. It waits for an election, but not for a machine that is silent.
     pub fn primary(&self, options: &Target) -> Result<Target, String> {
-        let target = self.first(options)?;
-        // Prefer the admin folder's login, because the user in the options may not be allowed to run `INFO`.
-        let login = self.folder.login(self.role).ok().or_else(|| target.login());
-        let endpoint = Endpoint { target, login, timeout: ANSWER_WAIT };
-        Ok(endpoint.target.at(self.find_primary(&endpoint)?))
-    }
-
-    fn find_primary(&self, endpoint: &Endpoint) -> Result<&Address, String> {
-        let (machines, (sender, news)) = (self.folder.machines(), mpsc::channel());
-        for (at, machine) in machines.iter().enumerate() {
-            let (mut link, sender) = (Link::new(endpoint.at(machine)), sender.clone());
-            let ask = move || {
-                while sender.send((at, link.retry(ANSWER_WAIT, |session| session.info(&["replication"])))).is_ok() {
-                    std::thread::sleep(POLL);
-                }
-            };
-            let thread = std::thread::Builder::new().name("rk-discovery".into()).spawn(ask);
-            thread.map_err(|error| format!("cannot start a thread: {error}"))?;
-        }
-        let (deadline, mut answers) = (Instant::now() + ELECTION_WAIT, vec![Err(Failure::NotAsked); machines.len()]);
-        while let Some(left) = deadline.checked_duration_since(Instant::now())
-            && let Ok((at, answer)) = news.recv_timeout(left)
-        {
-            answers[at] = answer.map(|info| Server::of(&info));
-            match group::elected(&answers) {
-                group::Election::Won(at) => return Ok(&machines[at]),
-                group::Election::Open => {}
-                group::Election::Hopeless => break,
-            }
+        let endpoint = self.endpoint(self.first(options)?);
+        let Survey { machines, answers, decision } =
+            self.ask_machines(&endpoint, ELECTION_WAIT, |answers| match group::elected(answers) {
+                group::Election::Won(at) => Some(Some(at)),
+                group::Election::Open => None,
+                group::Election::Hopeless => Some(None),
+            });
+        if let Some(at) = decision.flatten() {
+            return Ok(endpoint.target.at(&machines[at]));
         }
         let state = |answer: &Result<Server, Failure>| match answer.as_ref().map(Server::quorum_state) {
             Ok(Some(QuorumState::Founding)) => "it waits for rekindle group found".to_owned(),
@@ -136,4 +155,65 @@ impl KnownGroup {
             .map(|(machine, answer)| format!(" {}: {}.", machine.bracketed(), state(answer)));
         Err(format!("no primary of {} answers.{}", self.folder.name(), states.collect::<String>()))
     }
+
+    /// Keeps asking the folder's machines, and those that members name, until `decide` has a decision or the time is over.
+    fn ask_machines<T>(
+        &self,
+        endpoint: &Endpoint,
+        limit: Duration,
+        decide: impl Fn(&[Result<Server, Failure>]) -> Option<T>,
+    ) -> Survey<T> {
+        let mut survey = Survey { machines: self.folder.machines().to_vec(), answers: Vec::new(), decision: None };
+        crate::names::prepare(survey.machines.iter().map(|machine| machine.host.as_str()));
+        let (deadline, (sender, news)) = (Instant::now() + limit, mpsc::channel());
+        loop {
+            while let Some(machine) = survey.machines.get(survey.answers.len()) {
+                let (at, mut link, sender) = (survey.answers.len(), Link::new(endpoint.at(machine)), sender.clone());
+                let ask = move || {
+                    while sender
+                        .send((at, link.retry(ANSWER_WAIT, |session| session.info(&["server", "replication"]))))
+                        .is_ok()
+                    {
+                        std::thread::sleep(POLL);
+                    }
+                };
+                let thread = std::thread::Builder::new().name("rk-discovery".into()).spawn(ask);
+                survey.answers.push(Err(thread.map_or_else(Failure::from, |_| Failure::NotAsked)));
+            }
+            survey.decision = decide(&survey.answers);
+            let left = deadline.checked_duration_since(Instant::now()).filter(|_| survey.decision.is_none());
+            let Some((at, answer)) = left.and_then(|left| news.recv_timeout(left).ok()) else { return survey };
+            survey.answers[at] = answer.map(|info| Server::of(&info));
+            for machine in survey.answers[at].iter().filter(|server| self.is_member(server)).flat_map(may_lead) {
+                if !survey.machines.contains(machine) && survey.machines.len() < 2 * MACHINES_MAX {
+                    survey.machines.push(machine.clone());
+                }
+            }
+        }
+    }
+}
+
+/// The machines that were asked, the latest answer of each, and what was decided from those.
+struct Survey<T> {
+    machines: Vec<Address>,
+    answers: Vec<Result<Server, Failure>>,
+    decision: Option<T>,
+}
+
+/// Whether a target is the ordinary port of this machine, or the `primary-port` after it.
+fn is_port_of(target: &Target, machine: &Address) -> bool {
+    machine.host.eq_ignore_ascii_case(&target.host)
+        && [machine.port, machine.port.saturating_add(1)].contains(&target.port)
+}
+
+/// The machines of which a member's record or link says that they may be the primary.
+fn may_lead(server: &Server) -> impl Iterator<Item = &Address> {
+    let voters = server.quorum.iter().flat_map(|quorum| &quorum.voters).map(|voter| &voter.address);
+    voters.chain(&server.replication.source)
+}
+
+/// The machines of the group that a member knows of.
+fn named_by(server: &Server) -> impl Iterator<Item = &Address> {
+    let residents = server.quorum.iter().flat_map(|quorum| &quorum.sites.members).map(|(_, address)| address);
+    may_lead(server).chain(residents).chain(server.replication.replicas.iter().map(|replica| &replica.address))
 }

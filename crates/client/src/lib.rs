@@ -17,6 +17,7 @@ mod known_group;
 mod link;
 pub mod listing;
 pub mod mutants;
+pub mod names;
 pub mod reply;
 pub mod server;
 mod session;

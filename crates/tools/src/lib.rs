@@ -12,6 +12,7 @@ pub mod init;
 mod jobs;
 pub mod links;
 pub mod migrate;
+mod set_up;
 mod table;
 pub mod top;
 pub mod up;

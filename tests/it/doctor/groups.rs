@@ -106,7 +106,7 @@ fn a_commit_quorum_is_examined_while_it_loses_its_voters() {
     group.0[2].kill();
     expect(&[&address], &["warning unreachable", "warning quorum-degraded"]);
     group.0[0].kill();
-    expect(&[&address], &["critical unreachable", "warning unreachable", "critical quorum-lost", "critical link-down"]);
+    expect(&[&address], &["critical unreachable", "warning unreachable", "critical quorum-lost", "warning link-down"]);
 }
 
 #[test]

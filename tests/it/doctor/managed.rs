@@ -1,21 +1,10 @@
 //! The verdict on a group that `rekindle init` has made, and the messages about its machines.
 
-use crate::support::shop::{Outcome, Running, Shop};
+use crate::support::shop::{Running, Shop};
 use crate::support::system::System;
-use crate::support::{PATIENCE, holds_within, wait_until};
+use crate::support::{PATIENCE, wait_until};
 use serde_json::Value as Json;
 use std::fs;
-
-/// Repeats a tool until it ends with this status and prints each of these texts.
-#[track_caller]
-fn wait_for(shop: &Shop, args: &[&str], status: i32, texts: &[&str]) -> String {
-    let mut last = Outcome { status: None, printed: String::new() };
-    holds_within(PATIENCE, || {
-        last = shop.run(args);
-        last.status == Some(status) && texts.iter().all(|text| last.printed.contains(text))
-    });
-    last.expect(status, texts).printed
-}
 
 #[test]
 fn a_new_group_is_told_to_be_founded_and_then_has_no_finding_but_its_one_host() {
@@ -23,25 +12,25 @@ fn a_new_group_is_told_to_be_founded_and_then_has_no_finding_but_its_one_host() 
     shop.options = ["--quorum-failover-after", "20000", "--quorum-timeout", "20000"].map(String::from).into();
     shop.start(&[0, 1, 2]);
     let text =
-        wait_for(&shop, &["group"], 2, &["shop is in a critical state: not founded.", "run rekindle group found"]);
+        shop.run_until(&["group"], 2, &["shop is in a critical state: not founded.", "run rekindle group found"]);
     assert_eq!(text.matches("Reason:").count(), 1, "{text}");
 
     shop.found();
-    let text = wait_for(&shop, &["group"], 0, &["shop is healthy, and survives the loss of 1 machine.\n"]);
+    let text = shop.run_until(&["group"], 0, &["shop is healthy, and survives the loss of 1 machine.\n"]);
     assert!(text.lines().count() == 5 && text.matches(" 364 days\n").count() == 3, "{text}");
     let json: Json = serde_json::from_str(&shop.run(&["doctor", "--json"]).printed).unwrap();
     let checks: Vec<&Json> = json["findings"].as_array().unwrap().iter().map(|finding| &finding["check"]).collect();
-    assert_eq!(checks, ["servers-on-one-host", "voters-on-one-host"], "{json:#}");
+    assert_eq!(checks, ["servers-on-one-host", "voters-on-one-host", "no-memory-limit"], "{json:#}");
 
     let replica = (shop.primary() + 1) % 3;
     shop.kill(replica);
     let closed = format!("open port {}", shop.port(replica));
-    wait_for(&shop, &["group"], 1, &["The next failure could stop it.", &closed]);
+    shop.run_until(&["group"], 1, &["The next failure could stop it.", &closed]);
     // The admin port of this server now listens at another address than the machine's.
     shop.options.extend(["--admin-bind", "127.0.0.2"].map(String::from));
     shop.start(&[replica]);
     let closed = format!("Port {} of {}, its admin-port, is closed", shop.port(replica) + 2, shop.host(replica));
-    wait_for(&shop, &["group"], 0, &["shop is healthy", &closed]);
+    shop.run_until(&["group"], 0, &["shop is healthy", &closed]);
 }
 
 #[test]
@@ -54,9 +43,9 @@ fn a_wrong_folder_and_an_expired_certificate_are_named_with_their_machines() {
     fs::write(shop.file(1, "rekindle.conf"), text + &own).unwrap();
     shop.start(&[1]);
     let wrong = format!("The server on {} runs from the folder that was written for {}.", shop.host(1), shop.host(0));
-    wait_for(&shop, &["group"], 2, &["a folder on the wrong machine", &wrong]);
+    shop.run_until(&["group"], 2, &["a folder on the wrong machine", &wrong]);
 
-    // A server does not start with an expired certificate. So machine 2 gets one that was made two days ago for one day, and a slow clock.
+    // Machine 2 gets a certificate that was made two days ago for one day, and a slow clock.
     let (system, clock) = (System::new(), shop.folder.file("clock"));
     fs::write(&clock, "-172800").unwrap();
     let certificates =
@@ -71,5 +60,5 @@ fn a_wrong_folder_and_an_expired_certificate_are_named_with_their_machines() {
         "unreachable {}\n  Reason: The server cannot be examined, because its certificate has expired",
         shop.host(2)
     );
-    wait_for(&shop, &["group"], 2, &[&heading, "rekindle init --renew"]);
+    shop.run_until(&["group"], 2, &[&heading, "rekindle init --renew"]);
 }

@@ -12,6 +12,9 @@ use std::collections::BTreeSet;
 /// A replica whose data is older than this has not caught up, milliseconds.
 const LAG_MS_MAX: u64 = 1000;
 
+/// For this long after a change of any member, the voters may not have reported whom they reach, milliseconds.
+const SETTLING_MS: u64 = 5000;
+
 /// What is known of a group before its servers are asked.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Known {
@@ -50,6 +53,8 @@ pub struct Voter {
 pub enum Presence {
     /// The server with the voter's ID answers, and may have lost this much of its files.
     Running(Doubt),
+    /// The server is still reading its files, so it does not know its ID yet.
+    Loading,
     /// The machine could not be examined, and is not known to be down.
     Unseen,
     /// The machine is down.
@@ -141,6 +146,22 @@ impl<'a> Picture<'a> {
         (lead.voters_up.saturating_add(full) >= leader.quorum.majority()).then_some(leader)
     }
 
+    /// If no server that answers leads, the node that members follow although it could not be examined. A standby may follow another.
+    pub fn hidden_leader(&self) -> Option<&Node> {
+        let source = |member: Member| {
+            let at = member.node.link.filter(|link| link.state == LinkState::Up)?.primary;
+            let node = &self.topology.nodes[at];
+            let may_lead = node.is_voter || !member.quorum.sites.is_standby;
+            (node.report.is_err() && !self.topology.is_down(at) && may_lead).then_some(node)
+        };
+        self.members().find_map(source).filter(|_| self.leader.is_none())
+    }
+
+    /// Whether a member has just started, changed its role or resumed its link.
+    pub fn is_settling(&self) -> bool {
+        self.members().any(|member| member.server.unchanged_ms.is_some_and(|ms| ms < SETTLING_MS))
+    }
+
     /// Whether the machine at this address is the [primary](Picture::primary).
     pub fn is_primary(&self, address: &Address) -> bool {
         self.primary().is_some() && self.topology.find(address) == self.leader
@@ -165,6 +186,7 @@ impl<'a> Picture<'a> {
                 return Voter { address: self.announced(address), presence, is_ready: self.is_ready(address) };
             }
             let presence = match self.topology.find(&listed.address) {
+                Some(at) if self.topology.nodes[at].server().is_some_and(Server::is_starting) => Presence::Loading,
                 Some(at) if self.topology.nodes[at].report.is_ok() => Presence::Replaced,
                 Some(at) if self.topology.is_down(at) => Presence::Down,
                 Some(_) | None => Presence::Unseen,
@@ -198,7 +220,8 @@ impl<'a> Picture<'a> {
             return Some(0);
         }
         // The leader counts a voter for a moment after that voter has failed.
-        let is_lost = |voter: &&Voter| matches!(voter.presence, Presence::Down | Presence::Replaced);
+        let is_lost =
+            |voter: &&Voter| matches!(voter.presence, Presence::Down | Presence::Replaced | Presence::Loading);
         let left = leader.quorum.voter_count.saturating_sub(self.voters().iter().filter(is_lost).count() as u64);
         Some(lead.voters_up.min(left).saturating_sub(leader.quorum.majority()))
     }
@@ -233,6 +256,18 @@ impl<'a> Picture<'a> {
             }
         }
         machines
+    }
+
+    /// The group's machines that the admin folder lacks. A replica that runs from no folder of `rekindle init` is none of them.
+    pub fn unlisted(&self) -> Vec<Address> {
+        let listed: Vec<Address> = self.listed().iter().map(|address| self.announced(address)).collect();
+        let has_folder = |address: &Address| self.server(address).is_none_or(|server| server.machine.is_some());
+        self.machines().into_iter().filter(|address| !listed.contains(address) && has_folder(address)).collect()
+    }
+
+    /// Whether `QUORUM REMOVE` keeps the machine at this address out.
+    pub fn is_removed(&self, address: &Address) -> bool {
+        self.removed().contains(&self.announced(address))
     }
 
     /// The members that the newest record lists, each with its site. A group in one site has none.

@@ -1,7 +1,7 @@
 //! The one verdict on a group's health, which `rekindle group`, `doctor`, `top` and the page all show. This module has no I/O.
 //!
-//! The verdict rests on a [`Topology`] alone, so it needs no more than `INFO`, and describes the group's present state. `doctor` adds
-//! findings about the set-up, for which it reads options and users. Each check has a row in docs/reference/checks.md.
+//! The verdict rests on a [`Topology`], and on the admin folder where a tool has one ([`SetUp`]). It describes the group's present
+//! state. `doctor` adds findings about options and users. Each check has a row in docs/reference/checks.md.
 //!
 //! Texts quote other machines: escape them for the place where they are shown.
 
@@ -12,6 +12,7 @@ mod quorum;
 mod replication;
 mod sentinels;
 mod server;
+mod set_up;
 mod sharing;
 mod sites;
 
@@ -21,6 +22,7 @@ pub use nodes::{login_cure, report_unexamined};
 pub use replication::LAG_S;
 pub use sentinels::needed_sentinels;
 pub use server::archive_lag_in_words;
+pub use set_up::SetUp;
 pub use sites::DisasterCost;
 
 use crate::group::Picture;
@@ -33,7 +35,7 @@ use std::collections::BTreeMap;
 /// How well a group is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
-    /// Nothing was found.
+    /// Nothing but notes was found.
     Healthy,
     /// No fault was found, but some nodes could not be examined.
     PartlyKnown,
@@ -87,33 +89,42 @@ pub struct Health {
 }
 
 impl Health {
-    /// Judges a group.
+    /// Judges a group by the answers of its servers alone.
     pub fn of(topology: &Topology) -> Self {
-        Self::with_drifts(topology, &topology.drifts())
+        Self::against(topology, &SetUp::default())
+    }
+
+    /// Judges a group, and compares it with its set-up.
+    pub fn against(topology: &Topology, set_up: &SetUp) -> Self {
+        Self::with_drifts(topology, set_up, &topology.drifts())
     }
 
     /// Judges a group, with `drifts` (differences in shared users and options) that the caller has confirmed by asking twice.
-    pub fn with_drifts(topology: &Topology, drifts: &[(usize, Drift)]) -> Self {
+    pub fn with_drifts(topology: &Topology, set_up: &SetUp, drifts: &[(usize, Drift)]) -> Self {
         // Causes come before their effects, because the first finding of the highest severity gives the summary.
         let (groups, mut found) = (Picture::all_in(topology), Findings::default());
         nodes::misplaced_folders(topology, &mut found);
         quorum::missing_rights(topology, &mut found);
         quorum::missing_primaries(topology, &groups, &mut found);
         cluster::examine(topology, &mut found);
-        nodes::failures(topology, &mut found);
+        nodes::failures(topology, &groups, &mut found);
+        nodes::loading(topology, &mut found);
         groups.iter().for_each(|group| quorum::examine_leader(group, &mut found));
         let disaster_cost = groups.iter().find_map(|group| sites::examine(group, &mut found));
         replication::examine(topology, &mut found);
         server::examine(topology, &mut found);
         sentinels::examine(topology, &mut found);
         sharing::examine(topology, drifts, &mut found);
+        set_up::examine(topology, &groups, set_up, &mut found);
 
         let findings = found.into_sorted();
         let fault = findings.iter().find_map(|finding| Some((finding.severity, finding.summary.clone()?)));
         let (level, summary) = match fault {
             Some((Severity::Critical, summary)) => (Level::Critical, summary),
             Some((Severity::Warning | Severity::Note, summary)) => (Level::Degraded, summary),
-            None if findings.is_empty() => (Level::Healthy, "Healthy".into()),
+            None if findings.iter().all(|finding| finding.severity == Severity::Note) => {
+                (Level::Healthy, "Healthy".into())
+            }
             None => (Level::PartlyKnown, "Partly known".into()),
         };
         let group_name = topology.servers().find_map(|seen| seen.server.group_name.as_deref());

@@ -3,22 +3,29 @@
 use super::Severity::{Critical, Warning};
 use super::{Findings, counted, machine_name};
 use crate::admin_folder::address_of;
+use crate::group::Picture;
+use crate::tool::size;
 use crate::topology::{NODES_MAX, Node, Role, Standing, Topology};
 use crate::{Cause, Failure, Unreached};
 use base::machine::Machine;
 use tls::Distrust;
 
-pub(super) fn failures(topology: &Topology, found: &mut Findings) {
-    let down: Vec<usize> = (0..topology.nodes.len()).filter(|at| topology.is_down(*at)).collect();
+pub(super) fn failures(topology: &Topology, groups: &[Picture], found: &mut Findings) {
+    // An old copy of the admin folder may still list a machine that has been removed and switched off.
+    let is_removed = |at: usize| groups.iter().any(|group| group.is_removed(&topology.nodes[at].address));
+    let down: Vec<usize> = (0..topology.nodes.len()).filter(|at| topology.is_down(*at) && !is_removed(*at)).collect();
+    let can_change = groups.iter().any(|group| group.primary().is_some());
     for (at, node) in topology.nodes.iter().enumerate() {
         match &node.report {
             Ok(_) => {}
-            Err(failure) if down.contains(&at) => unreachable(topology, at, failure, &down, found),
+            Err(_) if is_removed(at) => {}
+            Err(failure) if down.contains(&at) => unreachable(topology, at, failure, &down, can_change, found),
             Err(Failure::Unreachable(why)) => {
                 let reason = format!(
-                    "The replica follows its primary, but was not examined: the address that it announces fails from here ({why})."
+                    "Other servers are in touch with this one, but it was not examined: the address that it announces fails from here ({why})."
                 );
-                let cure = "Behind NAT, run the tool inside the group's network. If clients or sentinels are outside too, set replica-announce-ip and replica-announce-port.";
+                let cure = "Check the way from this machine, and its firewall. Behind NAT, run the tool inside the group's network. \
+                    If clients or sentinels are outside too, set replica-announce-ip and replica-announce-port.";
                 found.add(Warning, "not-examined", &[at], &reason, cure);
             }
             Err(failure) => report_unexamined(at, node, failure, found),
@@ -31,11 +38,31 @@ pub(super) fn failures(topology: &Topology, found: &mut Findings) {
     }
 }
 
-fn unreachable(topology: &Topology, at: usize, failure: &Failure, down: &[usize], found: &mut Findings) {
+/// Reports the servers that are reading their files. That is work in progress, and the other rules leave its effects out.
+pub(super) fn loading(topology: &Topology, found: &mut Findings) {
+    for seen in topology.servers().filter(|seen| seen.server.is_starting()) {
+        let reason =
+            format!("The server is loading its data, and has read {}.", size(seen.server.loaded_bytes.unwrap_or(0)));
+        found.add(Warning, "loading", &[seen.at], &reason, "Wait.").summarize("A server is loading");
+    }
+}
+
+/// `can_change` says that a commit quorum has a primary, without which no machine can be added or removed.
+fn unreachable(
+    topology: &Topology,
+    at: usize,
+    failure: &Failure,
+    down: &[usize],
+    can_change: bool,
+    found: &mut Findings,
+) {
     let node = &topology.nodes[at];
     let kind = if node.role == Role::Unknown { "server" } else { node.role.name() };
     let why = if let Failure::Unreachable(why) = failure { why } else { &Unreached::from("a sentinel finds it down") };
-    let if_gone = if (node.is_voter || super::is_managed(topology)) && node.is_server() && !topology.is_cluster() {
+    let is_of_quorum = (node.is_voter || super::is_managed(topology)) && node.is_server() && !topology.is_cluster();
+    let if_gone = if is_of_quorum && !can_change {
+        String::new()
+    } else if is_of_quorum {
         format!(
             "If it is gone for good, run {}, then rekindle group remove {}",
             super::add_command(topology),
@@ -83,7 +110,7 @@ fn unreachable(topology: &Topology, at: usize, failure: &Failure, down: &[usize]
         format!("{} down", counted(down.len() as u64, "node", "nodes"))
     };
     let severity = if is_needed || !has_answer { Critical } else { Warning };
-    found.add(severity, "unreachable", &[at], &reason, &cure).summarize(summary);
+    found.add(severity, "unreachable", &[at], &reason, cure.trim_end()).summarize(summary);
 }
 
 /// How to renew the certificates of a group that `rekindle init` has made.

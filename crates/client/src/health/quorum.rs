@@ -3,8 +3,8 @@
 use super::Severity::{Critical, Warning};
 use super::{Findings, add_command, counted, machine_name, name_of};
 use crate::group::{Picture, Presence, Voter};
-use crate::server::{Doubt, QuorumState, Writes, ZoneLoss};
-use crate::topology::{LinkState, Member, Role, Topology};
+use crate::server::{Doubt, QuorumState, Server, Writes, ZoneLoss};
+use crate::topology::{Member, Role, Topology};
 
 /// How many machines a reason or a cure names.
 const NAMED_MAX: usize = 7;
@@ -24,7 +24,11 @@ pub(super) fn missing_rights(topology: &Topology, found: &mut Findings) {
             let refusing = if denial.is_own { member.at } else { peer };
             let reason = "The server refuses the other servers' login, or their user lacks +replicaof or +quorum here. \
                 So they cannot count on this server in the commit quorum.";
-            let cure = "Check masteruser and masterauth on every server, and run there: ACL SETUSER <masteruser> +replicaof +quorum";
+            let cure = if member.server.machine.is_some() {
+                "Give every machine the server.password of the admin folder, and restart the servers that had another."
+            } else {
+                "Check masteruser and masterauth on every server, and run there: ACL SETUSER <masteruser> +replicaof +quorum"
+            };
             found.add(Critical, "rights-missing", &[refusing], reason, cure).summarize("Voters refuse each other");
         }
     }
@@ -33,16 +37,12 @@ pub(super) fn missing_rights(topology: &Topology, found: &mut Findings) {
 /// Groups that have no primary, or that were never founded, and servers that wait outside their group.
 pub(super) fn missing_primaries(topology: &Topology, groups: &[Picture], found: &mut Findings) {
     for group in groups {
-        // The primary may be a server that runs, but could not be examined.
-        let has_hidden_primary = |member: Member| {
-            let link = member.node.link.filter(|link| link.state == LinkState::Up);
-            link.is_some_and(|link| topology.nodes[link.primary].report.is_err() && !topology.is_down(link.primary))
-        };
-        if group.leader().is_none() && !group.members().any(has_hidden_primary) {
+        if group.leader().is_none() && group.hidden_leader().is_none() {
             lost(group, found);
         }
     }
-    let waiting: Vec<Member> = topology.members().filter(|member| !member.quorum.has_joined()).collect();
+    let is_waiting = |member: &Member| !member.quorum.has_joined() && !member.server.is_starting();
+    let waiting: Vec<Member> = topology.members().filter(is_waiting).collect();
     if topology.is_cluster() {
         // Each shard is a group of its own. A new node that has no slots yet serves nobody.
         for shard in topology.shards.iter().filter_map(|shard| shard.primary) {
@@ -53,12 +53,22 @@ pub(super) fn missing_primaries(topology: &Topology, groups: &[Picture], found: 
             }
         }
     } else if groups.is_empty() {
-        not_founded(topology, &waiting, found);
+        // A server that is loading may have the group.
+        if !topology.servers().any(|seen| seen.server.is_starting()) {
+            not_founded(topology, &waiting, found);
+        }
     } else {
         // A replica that is receiving the group's data has the finding `link-down`.
         for server in waiting.iter().filter(|server| server.node.role == Role::Primary) {
             let reason = "The server has not joined the commit quorum, and serves no data.";
-            let cure = format!("Its log says why. To add it, run rekindle group add {}", machine_name(server.node));
+            let cure = if server.server.keys > 0 {
+                "It has keys of its own, which it would lose. Stop it, empty its data folder, and start it again."
+                    .to_owned()
+            } else if groups.iter().any(|group| group.primary().is_some()) {
+                format!("Its log says why. To add it, run rekindle group add {}", machine_name(server.node))
+            } else {
+                "It joins once the group has a primary.".to_owned()
+            };
             found.add(Warning, "quorum-not-joined", &[server.at], reason, &cure).summarize("A server has not joined");
         }
     }
@@ -79,6 +89,8 @@ fn not_founded(topology: &Topology, servers: &[Member], found: &mut Findings) {
     let lacking = wanted.saturating_sub(1 + topology.replicas_of(founder.at).len() as u64);
     let cure = if nodes.iter().any(|at| found.has(&["rights-missing"], *at)) {
         format!("Grant the missing rights first. If the group is still not founded then, run QUORUM FOUND on {name}.")
+    } else if founder.server.machine.is_some() && topology.nodes.iter().any(|node| node.report.is_err()) {
+        "Start the other machines. If the group has existed, these then join it. A new group can be founded once all answer.".into()
     } else if founder.server.machine.is_some() {
         "If the group is new, run rekindle group found. If it has existed, start its other machines, and these join it."
             .into()
@@ -102,21 +114,31 @@ fn not_founded(topology: &Topology, servers: &[Member], found: &mut Findings) {
 /// Reports a commit quorum that nobody leads.
 fn lost(group: &Picture, found: &mut Findings) {
     let members: Vec<Member> = group.members().filter(|member| member.quorum.has_joined()).collect();
-    let Some(furthest) = group.best_informed() else { return };
+    let Some(informed) = group.best_informed() else { return };
+    let position = |member: &&Member| (member.quorum.can_stand, member.quorum.epoch, member.server.replication.offset);
+    let furthest = members.iter().max_by_key(position).unwrap_or(&informed);
     let nodes: Vec<usize> = members.iter().map(|member| member.at).collect();
-    let (listed, voters, name) = (furthest.quorum.voter_count, group.voters(), machine_name(furthest.node));
+    let (listed, voters, name) = (informed.quorum.voter_count, group.voters(), machine_name(furthest.node));
     let has_data =
         |voter: &&Voter| matches!(voter.presence, Presence::Running(Doubt::None | Doubt::End) | Presence::Unseen);
     let running = voters.iter().filter(has_data).count();
     let mut reason = "No server of the commit quorum leads it, so it serves no data.".to_owned();
-    let cure = if group.can_elect() {
+    let loading = names(&voters, |voter| group.server(&voter.address).is_some_and(Server::is_starting));
+    let cure = if !loading.is_empty() {
+        format!("Wait until the data is loaded on {loading}.")
+    } else if group.can_elect() {
         reason += &format!(" A majority of the voters is running: {running} of {listed}.");
         if nodes.iter().any(|at| found.has(&["rights-missing"], *at)) {
             "Grant the missing rights.".to_owned()
         } else {
+            let otherwise = if furthest.server.machine.is_some() {
+                "Otherwise rekindle doctor names the option that keeps them from it.".to_owned()
+            } else {
+                format!("If nothing fails over by itself, run REPLICAOF NO ONE on {name}.")
+            };
             format!(
                 "An election takes a few seconds. If none ends, let the voters connect to each other: their logs name those that they cannot reach. \
-                 If nothing fails over by itself, run REPLICAOF NO ONE on {name}."
+                 {otherwise}"
             )
         }
     } else {
@@ -161,15 +183,29 @@ pub(super) fn examine_leader(group: &Picture, found: &mut Findings) {
         format!("run {}", add_command(topology))
     };
     if !lead.majority_can_store {
+        let failing: Vec<Member> =
+            group.members().filter(|member| member.quorum.is_voter && member.server.disk.append_fails).collect();
+        let are_full = !failing.is_empty() && failing.iter().all(|member| member.server.disk.is_full);
+        let machines =
+            names(&group.voters(), |voter| group.server(&voter.address).is_some_and(|server| server.disk.append_fails));
+        let machines = if machines.is_empty() { "the voters" } else { &machines };
+        let (repair, summary) = match are_full {
+            true => ("Free space on", "Writes fail: the disks are full"),
+            false => ("Check the disks of", "Writes fail: the disks fail"),
+        };
+        let or_add = if group.primary().is_some() { format!(", or {add}") } else { ".".to_owned() };
         let reason = "No majority of the voters can store writes, so the primary refuses them.";
-        let cure = format!("Free space on the voters whose aof_last_write_status is err, or {add}");
-        found.add(Critical, "quorum-cannot-store", at, reason, &cure).summarize("Writes fail: the disks are full");
+        found
+            .add(Critical, "quorum-cannot-store", at, reason, &format!("{repair} {machines}{or_add}"))
+            .summarize(summary);
     } else if up < wanted {
         let reason = format!(
             "Only {up} of {wanted} voters are up, so the commit quorum survives fewer failures than it should."
         );
         let down = names(&group.voters(), |voter| voter.presence == Presence::Down);
-        let cure = if !down.is_empty() {
+        let cure = if !down.is_empty() && group.primary().is_none() {
+            format!("Start {down}.")
+        } else if !down.is_empty() {
             format!("Start {down}, or {add}")
         } else if up < listed {
             "All voters are running, but some are catching up, cannot store, or cannot be reached by the primary. \
@@ -182,6 +218,10 @@ pub(super) fn examine_leader(group: &Picture, found: &mut Findings) {
         found.add(Warning, "quorum-degraded", at, &reason, &cure).summarize(summary);
     } else if leader.quorum.sites.is_switching {
         // The voters change faster than they report whom they reach. The finding `switch-unfinished` covers this time.
+    } else if lead.has_successor == Some(false) && group.is_settling() {
+        let reason =
+            "A server has just started or changed its role, and the voters have not all reported whom they reach.";
+        found.add(Warning, "settling", at, reason, "Wait for a few seconds.").summarize("A change is under way");
     } else if lead.has_successor == Some(false) {
         let reason = "All voters reach the primary, but without it they could elect nobody, and the group would stop.";
         let cure = "Let the voters connect to each other: their logs name those that they cannot reach. \

@@ -2,7 +2,8 @@
 
 use super::Severity::{Critical, Warning};
 use super::{Findings, counted, machine_name};
-use crate::server::Writes;
+use crate::group::Picture;
+use crate::server::{Server, Writes};
 use crate::tool::size;
 use crate::topology::{Link, LinkState, Role, Seen, Topology};
 
@@ -11,18 +12,31 @@ pub const LAG_S: u64 = 10;
 
 pub(super) fn examine(topology: &Topology, found: &mut Findings) {
     let waits = |seen: &Seen| seen.server.waits_for_quorum() && seen.server.writes != Writes::Accepted;
-    let is_primary = |seen: &Seen| seen.node.role == Role::Primary && !waits(seen);
+    // A leader that has been replaced goes on leading for a moment, but can commit nothing.
+    let is_replaced = |seen: &Seen| {
+        let is_later = |other: Seen| {
+            other.server.group_id() == seen.server.group_id() && other.server.led_epoch() > seen.server.led_epoch()
+        };
+        seen.server.led_epoch().is_some() && topology.servers().any(is_later)
+    };
+    let is_primary = |seen: &Seen| {
+        seen.node.role == Role::Primary && !waits(seen) && !seen.server.is_starting() && !is_replaced(seen)
+    };
     let primaries: Vec<usize> = topology.servers().filter(is_primary).map(|seen| seen.at).collect();
     if primaries.len() > 1 && !topology.is_cluster() {
         let reason = "Several servers of the group are primaries. All writes but those to one of them will be lost.";
-        let cure = "Unless a failover is running, choose the one with the right data, and send the others REPLICAOF.";
+        let cure = if super::is_managed(topology) {
+            "They are in different commit quorums, or in none. Stop the servers that do not belong to this group."
+        } else {
+            "Unless a failover is running, choose the one with the right data, and send the others REPLICAOF."
+        };
         found.add(Critical, "several-primaries", &primaries, reason, cure).summarize("Several primaries");
     }
     for tree in topology.trees() {
         let nodes: Vec<usize> = tree.iter().map(|(at, _)| *at).collect();
         // The members of a commit quorum often follow each other until an election, and `quorum-lost` says what that needs.
         let is_member = |at: &usize| topology.nodes[*at].quorum().is_some_and(|quorum| quorum.can_stand);
-        if topology.nodes[nodes[0]].link.is_some() && !nodes.iter().all(is_member) {
+        if topology.nodes[nodes[0]].link.is_some() && !nodes.iter().all(is_member) && !super::is_managed(topology) {
             let reason = "These replicas follow each other in a circle, so none of them takes writes.";
             let cure = "Send REPLICAOF NO ONE to the one with the right data.";
             found.add(Critical, "no-primary", &nodes, reason, cure).summarize("No primary");
@@ -34,7 +48,7 @@ pub(super) fn examine(topology: &Topology, found: &mut Findings) {
         match node.link.map(|link| link.state) {
             Some(LinkState::Up) => false,
             Some(LinkState::Syncing) => !topology.is_down(*at),
-            Some(LinkState::Down) | None => node.report.is_ok(),
+            Some(LinkState::Down) | None => node.server().is_some_and(|server| !server.is_starting()),
         }
     };
     let unlinked: Vec<usize> = topology.with_role(Role::Replica).into_iter().filter(is_unlinked).collect();
@@ -58,18 +72,37 @@ fn link_down(topology: &Topology, at: usize, count: usize, found: &mut Findings)
     let mut removed = topology.members().flat_map(|member| &member.quorum.removed);
     if removed.any(|address| topology.find(address) == Some(at)) {
         let reason = "The machine was removed from the group, so the primary refuses it.";
-        let cure = format!("Switch it off, or run rekindle group add {}", machine_name(&topology.nodes[at]));
+        let has_primary = Picture::all_in(topology).iter().any(|group| group.primary().is_some());
+        let cure = match has_primary {
+            true => format!("Switch it off, or run rekindle group add {}", machine_name(&topology.nodes[at])),
+            false => "Switch it off.".to_owned(),
+        };
         return found.add(Warning, "quorum-not-joined", &[at], reason, &cure).summarize("A removed machine still runs");
     }
     let reason = format!("The replica has no link to {primary}, so its data grows stale.");
-    let cure = if link.is_none_or(|link| topology.is_down(link.primary)) {
-        "The replica connects again when the group has a primary."
-    } else {
-        "Read the cause in the replica's log. Check masterauth, masteruser, tls-replication and the network."
+    let server = topology.nodes[at].server();
+    // One server of a site copies the data over the link between the sites, and the others then copy it from that one.
+    let is_awaited = |other: &Seen| {
+        let is_source = link.is_some_and(|link| link.primary == other.at);
+        let is_mate =
+            other.server.site.is_some() && other.server.site.as_ref() == server.and_then(|own| own.site.as_ref());
+        (is_source || is_mate) && other.server.replication.link == LinkState::Syncing
+            || is_source && other.server.is_starting()
     };
-    let is_standby = topology.nodes[at].quorum().is_some_and(|quorum| quorum.sites.is_standby);
-    let severity = if is_standby { Warning } else { Critical };
-    found.add(severity, "link-down", &[at], &reason, cure).summarize(summary);
+    let cure = if let Some(other) = topology.servers().find(is_awaited) {
+        format!("Wait: {} is still getting the data that it is to pass on.", machine_name(other.node))
+    } else if link.is_none_or(|link| topology.is_down(link.primary)) {
+        "The replica connects again when the group has a primary.".to_owned()
+    } else if server.is_some_and(|server| server.machine.is_some()) {
+        format!(
+            "If that lasts, read the cause in its log. It must be able to connect to {primary}, and have the same server.password and ca.crt."
+        )
+    } else {
+        "Read the cause in the replica's log. Check masterauth, masteruser, tls-replication and the network.".to_owned()
+    };
+    // A commit quorum promotes no stale replica, and has its own findings for a lack of voters.
+    let severity = if server.and_then(Server::quorum_state).is_some() { Warning } else { Critical };
+    found.add(severity, "link-down", &[at], &reason, &cure).summarize(summary);
 }
 
 fn lag(topology: &Topology, seen: Seen, found: &mut Findings) {

@@ -3,7 +3,7 @@
 use super::Findings;
 use super::Severity::{Critical, Warning};
 use super::nodes::RENEWAL;
-use crate::server::{ArchiveLag, Doubt, QuorumState};
+use crate::server::{ArchiveLag, Doubt, Eviction, Memory, QuorumState, Room, Writes};
 use crate::tool::size;
 use crate::topology::{Role, Seen, Topology};
 
@@ -12,11 +12,29 @@ const BASE_OVERDUE_MS_MAX: u64 = 7_200_000;
 /// A certificate is reported this many seconds before it expires. The servers' logs begin to warn at the same time.
 const EXPIRY_WARNING_S: u64 = 14 * 86_400;
 
+/// A disk must have room for this many copies of the data: the file doubles before its rewrite, and a rewrite and a save each write one.
+/// The alert `RekindleDiskNearlyFull` has the same limits.
+const COPIES_MIN: u64 = 3;
+/// A disk must also have a tenth of its size free, or else this much.
+const FREE_BYTES_MIN: u64 = 10 << 30;
+/// The share of the machine's or the container's memory from which the server is reported. A rewrite under writes needs the rest. The
+/// alert `RekindleMemoryNearCeiling` has the same limit.
+const CEILING_PERCENT: u64 = 75;
+/// The share of `maxmemory` from which a server that cannot evict is about to refuse writes.
+const FULL_PERCENT: u64 = 90;
+
 pub(super) fn examine(topology: &Topology, found: &mut Findings) {
     for seen in topology.servers() {
         persistence(seen, found);
         disk(seen, found);
-        writes(seen, found);
+        // A server that is loading has the role of a primary, whatever it is. It keeps clients waiting only if no other serves them.
+        let is_served =
+            || !topology.is_cluster() && topology.servers().any(|other| other.server.writes == Writes::Accepted);
+        if !(seen.server.is_starting() && is_served()) {
+            writes(seen, found);
+        }
+        room(seen, found);
+        memory(seen, found);
         archive(seen, found);
     }
     for at in 0..topology.nodes.len() {
@@ -31,15 +49,20 @@ fn obstacle(seen: Seen<'_>) -> Option<&str> {
 
 fn persistence(seen: Seen, found: &mut Findings) {
     let disk = &seen.server.disk;
-    for (has_failed, what) in [
-        (disk.save_fails, "save"),
-        (disk.append_fails, "write to the append-only file"),
-        (disk.rewrite_fails, "rewrite of the append-only file"),
+    for (has_failed, what, error) in [
+        (disk.save_fails, "save", &None),
+        (disk.append_fails, "write to the append-only file", &disk.append_error),
+        (disk.rewrite_fails, "rewrite of the append-only file", &None),
     ] {
         if has_failed {
+            let why = error.as_ref().map_or(String::new(), |error| format!(" ({error:.300})"));
             let reason =
-                format!("The last {what} has failed, so the files fall behind, and the server may refuse writes.");
-            let cure = "Read the cause in the server's log. Check the free space and the permissions of its folder.";
+                format!("The last {what} has failed{why}, so the files fall behind, and the server may refuse writes.");
+            let cure = if disk.is_full {
+                "Free space on its disk."
+            } else {
+                "Read the cause in the server's log. Check the disk, its free space and the permissions of the folder."
+            };
             let summary = if obstacle(seen) == Some("MISCONF") { "Writes fail: MISCONF" } else { "A disk fails" };
             found.add(Critical, "persistence-failing", &[seen.at], &reason, cure).summarize(summary);
         }
@@ -63,6 +86,42 @@ fn disk(seen: Seen, found: &mut Findings) {
         let cure = "Check the disk, and delete the files that the log names as set aside, if any. \
             Then run CONFIG RESETSTAT on the server, which ends this warning.";
         found.add(Warning, "files-damaged", at, reason, cure).summarize("Files were damaged");
+    }
+}
+
+/// The servers of a group have the same data, so their disks fill at the same time, and no failover helps then.
+fn room(seen: Seen, found: &mut Findings) {
+    let disk = &seen.server.disk;
+    let Some(Room { free_bytes, size_bytes }) = disk.room.filter(|_| disk.has_append_only_file) else { return };
+    let needed = disk.base_bytes.saturating_mul(COPIES_MIN).max(FREE_BYTES_MIN.min(size_bytes / 10));
+    if free_bytes < needed {
+        let (free, all, needed) = (size(free_bytes), size(size_bytes), size(needed));
+        let reason =
+            format!("The disk has only {free} of {all} left, and should have {needed}. A full disk stops all writes.");
+        let cure = "Enlarge the disk, or delete files or keys.";
+        found.add(Warning, "disk-low", &[seen.at], &reason, cure).summarize("A disk is nearly full");
+    }
+}
+
+fn memory(seen: Seen, found: &mut Findings) {
+    let Memory { used_bytes, counted_bytes, limit, eviction, resident_bytes, ceiling_bytes } = seen.server.memory;
+    let (at, taken) = (&[seen.at], used_bytes.max(resident_bytes));
+    if ceiling_bytes > 0 && taken >= ceiling_bytes / 100 * CEILING_PERCENT {
+        let (taken, ceiling) = (size(taken), size(ceiling_bytes));
+        let reason = format!(
+            "The server uses {taken} of the {ceiling} that its machine or container has. The kernel kills it at that limit."
+        );
+        let cure = "Add memory, or delete keys. With maxmemory, the server refuses writes or evicts keys instead.";
+        found.add(Warning, "memory-low", at, &reason, cure).summarize("Memory is nearly used up");
+    }
+    let Some(limit @ 1..) = limit.filter(|_| eviction == Eviction::Nothing) else { return };
+    if counted_bytes >= limit / 100 * FULL_PERCENT && !found.has(&["memory-full"], seen.at) {
+        let (used, limit) = (size(counted_bytes), size(limit));
+        let reason = format!(
+            "The server uses {used} of its maxmemory of {limit} and can evict nothing. At the limit a primary refuses writes."
+        );
+        let cure = "Raise maxmemory, delete data, or choose a maxmemory-policy that evicts.";
+        found.add(Warning, "memory-full", at, &reason, cure).summarize("Memory is nearly used up");
     }
 }
 
@@ -148,7 +207,14 @@ fn archive(seen: Seen, found: &mut Findings) {
 }
 
 fn certificates(topology: &Topology, at: usize, found: &mut Findings) {
-    let Some(all) = topology.nodes[at].server().map(|server| server.certificates) else { return };
+    let Some(all) = topology.nodes[at].server().map(|server| &server.certificates) else { return };
+    if let Some(error) = &all.files_error {
+        let reason = format!(
+            "The server still uses the certificates that it has read, but its next start would fail: {error:.300}."
+        );
+        let cure = "Copy the right files there, and let the server's user read them. Do not restart it before.";
+        found.add(Warning, "certificate-unusable", &[at], &reason, cure).summarize("A certificate file is unusable");
+    }
     for (what, left_s) in [("server", all.server_left_s), ("client", all.client_left_s), ("ca", all.ca_left_s)] {
         let (severity, state) = match left_s {
             Some(0) => (Critical, "has expired"),

@@ -30,8 +30,11 @@ pub(super) fn examine(topology: &Topology, drifts: &[(usize, Drift)], found: &mu
                     "The replica has the writes of {}, and yet other shared users or settings.",
                     address(primary)
                 );
-                let cure = "Compare SHARED LIST on both. A full sync brings the primary's: send the replica REPLICAOF NO ONE, then REPLICAOF again. \
-                    In a commit quorum or a cluster, restart it without its data files.";
+                let cure = if topology.is_cluster() || topology.nodes[at].quorum().is_some() {
+                    "Compare SHARED LIST on both. A full sync brings the primary's: restart the replica without its data files."
+                } else {
+                    "Compare SHARED LIST on both. A full sync brings the primary's: send the replica REPLICAOF NO ONE, then REPLICAOF again."
+                };
                 found.add(Warning, "shared-differs", &[at], &reason, cure).summarize(DIFFER);
             }
             Drift::Unapplied(count) => {

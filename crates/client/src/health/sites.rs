@@ -4,7 +4,7 @@ use super::Severity::Warning;
 use super::{Findings, counted};
 use crate::group::Picture;
 use crate::server::StandbySite;
-use crate::topology::Member;
+use crate::topology::{LinkState, Member};
 
 /// A standby site counts as behind once a disaster would cost this many seconds of writes.
 const LAG_S_MAX: u64 = 10;
@@ -65,11 +65,13 @@ pub(super) fn examine(group: &Picture, found: &mut Findings) -> Option<DisasterC
         if lag_ms >= LAG_S_MAX * 1000 {
             let reason =
                 format!("The standby site {name:.64} may lack the writes of the last {} s or more.", lag_ms / 1000);
+            let is_copying = |member: Member| {
+                member.server.site.as_ref() == Some(name) && member.server.replication.link == LinkState::Syncing
+            };
             let cure = match members_up {
+                _ if group.members().any(is_copying) => "Wait: the site is in a full sync.",
                 0 => "None of its servers reaches the primary. Start them, or repair the link between the sites.",
-                _ => {
-                    "Wait if it is in a full sync. Otherwise the link carries less than is written, or the log of its holder has the reason."
-                }
+                _ => "The link carries less than is written, or the log of the server that holds it has the reason.",
             };
             found.add(Warning, "standby-behind", at, &reason, cure).summarize("The standby site is behind");
         } else if members < wanted {

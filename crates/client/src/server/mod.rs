@@ -11,7 +11,7 @@ mod sighting;
 
 pub use quorum::{Denial, Doubt, Lead, ListedVoter, Quorum, QuorumState, Sites, StandbySite, ZoneLoss};
 pub use replication::{FullSync, LinkState, Replica, Replication};
-pub use resources::{ArchiveLag, Certificates, Disk, Eviction, KeptCopies, Memory};
+pub use resources::{ArchiveLag, Certificates, Disk, Eviction, KeptCopies, Memory, Room};
 pub use sharing::{SHARING_OPTIONS, Sharing};
 pub use sighting::{Holding, Sighting};
 
@@ -42,6 +42,8 @@ pub struct Server {
     pub has_config_file: bool,
     /// The server's clock, in Unix microseconds. 0 if it is not reported.
     pub clock_us: u64,
+    /// How long ago the server has started, changed its role or its primary, or ended a sync. Only Rekindle reports that.
+    pub unchanged_ms: Option<u64>,
     /// Commands per second, over the last second or two.
     pub ops_per_s: u64,
     /// The keys in all databases.
@@ -72,6 +74,10 @@ pub struct Server {
     pub memory: Memory,
     /// How far its archive is behind, if it has had an archiver.
     pub archive: Option<ArchiveLag>,
+    /// An archiver is connected to it.
+    pub has_archiver: bool,
+    /// The option `archive-expected`.
+    pub expects_archive: bool,
     /// The users and options that it shares with its group.
     pub sharing: Sharing,
     /// Its certificates.
@@ -138,6 +144,8 @@ impl Server {
         let (product, version) =
             versions.find(|(_, version)| !version.is_empty()).unwrap_or((Product::Redis, info.get("redis_version")));
         let memory = Memory::of(info);
+        let last_event_ms =
+            info.numbered("group_event").filter_map(|(_, field)| info.part(field, "at_ms").parse().ok()).max();
         Self {
             run_id: info.get("run_id").into(),
             product,
@@ -148,6 +156,7 @@ impl Server {
             port: info.get("tcp_port").parse().ok(),
             has_config_file: info.text("config_file").is_some(),
             clock_us: info.count("server_time_usec"),
+            unchanged_ms: last_event_ms.map(|at_ms: u64| (info.count("server_time_usec") / 1000).saturating_sub(at_ms)),
             ops_per_s: info.count("instantaneous_ops_per_sec"),
             keys: info.sum_of_databases("keys"),
             group_name: info.text("group_name"),
@@ -163,6 +172,8 @@ impl Server {
             disk: Disk::of(info),
             memory,
             archive: ArchiveLag::of(info),
+            has_archiver: info.count("connected_archivers") > 0,
+            expects_archive: info.is_on("archive_expected"),
             sharing: Sharing::of(info),
             certificates: Certificates::of(info),
         }
@@ -176,6 +187,11 @@ impl Server {
             None if !self.disk.can_store() => Condition::CannotStore,
             None => Condition::Running,
         }
+    }
+
+    /// Whether the server is reading its own files. Until it has, it knows neither its role nor its group.
+    pub fn is_starting(&self) -> bool {
+        self.loaded_bytes.is_some() && self.replication.link != LinkState::Syncing
     }
 
     /// The server's site.

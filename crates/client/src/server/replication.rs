@@ -19,6 +19,8 @@ pub struct Replication {
     pub source: Option<Address>,
     /// The link to that server. On a primary it is down.
     pub link: LinkState,
+    /// Whole seconds since that link has carried anything.
+    pub idle_s: Option<u64>,
     /// The bytes that a running full sync has received.
     pub synced_bytes: u64,
     /// The last full sync of this replica.
@@ -105,6 +107,7 @@ impl Replication {
                 _ if info.is_on("master_sync_in_progress") => LinkState::Syncing,
                 _ => LinkState::Down,
             },
+            idle_s: info.get("master_last_io_seconds_ago").parse().ok(),
             synced_bytes: info.count("master_sync_read_bytes"),
             last_full_sync: info.text("master_sync_last_reason").map(|reason| FullSync {
                 reason,

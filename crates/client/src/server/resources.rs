@@ -9,6 +9,14 @@ pub struct Disk {
     pub has_append_only_file: bool,
     /// The last write to the append-only file has failed.
     pub append_fails: bool,
+    /// The error of that write. Only Rekindle reports it.
+    pub append_error: Option<String>,
+    /// That write has failed for lack of room. Earlier releases do not say.
+    pub is_full: bool,
+    /// The size of the append-only file after its last rewrite.
+    pub base_bytes: u64,
+    /// The room on the file system. Only Rekindle reports it.
+    pub room: Option<Room>,
     /// The last snapshot has failed.
     pub save_fails: bool,
     /// The last rewrite of the append-only file has failed.
@@ -19,6 +27,15 @@ pub struct Disk {
     pub rewriting_s: Option<u64>,
     /// The copies of data that a full sync has replaced.
     pub kept_copies: Option<KeptCopies>,
+}
+
+/// The room on a file system.
+#[derive(Clone, Copy, Debug)]
+pub struct Room {
+    /// What the server may still write.
+    pub free_bytes: u64,
+    /// That, together with what is in use.
+    pub size_bytes: u64,
 }
 
 /// The copies of data that a full sync has replaced.
@@ -41,8 +58,10 @@ pub struct Memory {
     pub limit: Option<u64>,
     /// Which keys the server can evict.
     pub eviction: Eviction,
-    /// The machine's memory, or 0.
-    pub machine_bytes: u64,
+    /// The resident memory of the process.
+    pub resident_bytes: u64,
+    /// The machine's memory, or the container's limit if the server reports a lower one. 0 if unknown.
+    pub ceiling_bytes: u64,
 }
 
 /// Which keys a server can evict at its `maxmemory`.
@@ -72,7 +91,7 @@ pub struct ArchiveLag {
 }
 
 /// The seconds until each of a server's certificates expires, if the server has that certificate and reports it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Certificates {
     /// The certificate that the server shows to its clients.
     pub server_left_s: Option<u64>,
@@ -80,6 +99,8 @@ pub struct Certificates {
     pub client_left_s: Option<u64>,
     /// The authority's certificate.
     pub ca_left_s: Option<u64>,
+    /// Why the files, which have changed since the server read them, cannot be used.
+    pub files_error: Option<String>,
 }
 
 impl Disk {
@@ -88,6 +109,12 @@ impl Disk {
         Self {
             has_append_only_file: info.is_on("aof_enabled"),
             append_fails: has_failed("aof_last_write_status"),
+            append_error: info.text("aof_last_write_error"),
+            is_full: info.is_on("aof_disk_is_full"),
+            base_bytes: info.count("aof_base_size"),
+            room: info
+                .text("disk_free_bytes")
+                .map(|_| Room { free_bytes: info.count("disk_free_bytes"), size_bytes: info.count("disk_size_bytes") }),
             save_fails: has_failed("rdb_last_bgsave_status"),
             rewrite_fails: has_failed("aof_last_bgrewrite_status"),
             hangs: info.is_on("quorum_disk_hangs"),
@@ -120,7 +147,8 @@ impl Memory {
             counted_bytes: used_bytes.saturating_sub(info.count("mem_not_counted_for_evict")),
             limit: info.get("maxmemory").parse().ok(),
             eviction,
-            machine_bytes: info.count("total_system_memory"),
+            resident_bytes: info.count("used_memory_rss"),
+            ceiling_bytes: info.get("memory_ceiling").parse().unwrap_or(info.count("total_system_memory")),
         }
     }
 }
@@ -149,6 +177,11 @@ impl Certificates {
             let is_there = !["", "none"].contains(&info.get(&format!("tls_{which}_cert_serial")));
             info.get(&format!("tls_{which}_cert_expires_in_seconds")).parse().ok().filter(|_| is_there)
         };
-        Self { server_left_s: left_s("server"), client_left_s: left_s("client"), ca_left_s: left_s("ca") }
+        Self {
+            server_left_s: left_s("server"),
+            client_left_s: left_s("client"),
+            ca_left_s: left_s("ca"),
+            files_error: info.text("tls_files_error"),
+        }
     }
 }

@@ -178,7 +178,8 @@ impl fmt::Display for DiscoveryError {
 pub(super) type Visit<T> = Arc<dyn Fn(&mut Session) -> Result<T, Failure> + Send + Sync>;
 
 impl Discovery {
-    /// Discovers the group. That takes at most six timeouts, plus 2.5 seconds to listen for sentinels' hellos.
+    /// Discovers the group. That takes at most six timeouts, plus 2.5 seconds to listen for sentinels' hellos, plus
+    /// the time that slow name servers need.
     pub fn discover(&self) -> Result<Topology, DiscoveryError> {
         if !self.machines.is_empty() {
             let topology = self.revisit(&[], None);
@@ -190,6 +191,7 @@ impl Discovery {
         let mut crawl = Crawl::new(self.first.clone(), self.name.clone());
         let mut first = Err(Failure::NotAsked);
         let questions = crawl.poll_questions();
+        deadline += self.look_up_names(&questions);
         self.in_parallel(&questions, asking(crawl.name(), false), deadline, &mut |_, answer| first = answer);
         let failed = |failure| DiscoveryError::First(self.first.clone(), failure);
         let (answer, names) = first.map_err(failed)?;
@@ -201,10 +203,10 @@ impl Discovery {
                 .map_or(DiscoveryError::Name(names), |refusal| failed(refusal.clone().into())));
         }
         crawl.handle_answer(&questions[0], Ok(answer));
-        self.ask_all(&mut crawl, deadline);
+        self.ask_all(&mut crawl, &mut deadline);
         deadline += HELLO_WAIT;
         self.listen(&mut crawl, deadline);
-        self.ask_all(&mut crawl, deadline);
+        self.ask_all(&mut crawl, &mut deadline);
         Ok(crawl.finish())
     }
 
@@ -222,7 +224,7 @@ impl Discovery {
         for seed in seeds {
             crawl.add_seed(seed.clone());
         }
-        self.ask_all(&mut crawl, Instant::now() + self.timeout * TIMEOUTS_MAX);
+        self.ask_all(&mut crawl, &mut (Instant::now() + self.timeout * TIMEOUTS_MAX));
         let topology = crawl.finish();
         self.sessions.keep_only(&topology);
         topology
@@ -247,13 +249,23 @@ impl Discovery {
         Endpoint { target: target.at(address), login, timeout: self.timeout }
     }
 
-    fn ask_all(&self, crawl: &mut Crawl, deadline: Instant) {
+    /// Returns the time that the lookups have taken, which is not the servers' fault.
+    fn look_up_names(&self, questions: &[Question]) -> Duration {
+        let new: Vec<&Question> =
+            questions.iter().filter(|question| !self.sessions.lock().contains_key(question)).collect();
+        let began = Instant::now();
+        crate::names::prepare(new.into_iter().map(|question| question.address.host.as_str()));
+        began.elapsed()
+    }
+
+    fn ask_all(&self, crawl: &mut Crawl, deadline: &mut Instant) {
         loop {
             let questions = crawl.poll_questions();
             if questions.is_empty() {
                 return;
             }
-            self.in_parallel(&questions, asking(crawl.name(), false), deadline, &mut |at, answer| {
+            *deadline += self.look_up_names(&questions);
+            self.in_parallel(&questions, asking(crawl.name(), false), *deadline, &mut |at, answer| {
                 crawl.handle_answer(&questions[at], answer.map(|(answer, _)| answer));
             });
         }

@@ -28,8 +28,8 @@ pub use sharing::Drift;
 pub use survey::{Own, SURVEY_CONNECTIONS_MAX, Survey};
 
 use crate::listing::Address;
-use crate::server::{Condition, Quorum, Server};
-use crate::{Failure, Info};
+use crate::server::{Condition, Holding, Quorum, Server};
+use crate::{Cause, Failure, Info};
 use base::slots::SlotSet;
 
 /// The channel on which sentinels announce themselves.
@@ -196,11 +196,7 @@ impl Topology {
     pub fn is_down(&self, at: usize) -> bool {
         let node = &self.nodes[at];
         match &node.report {
-            // A replica acknowledges once a second.
-            // If its primary has just had an acknowledgement, the replica is running although it is unreachable.
-            Err(Failure::Unreachable(_)) => {
-                node.link.and_then(|link| link.silent_s).is_none_or(|silent_s| silent_s > 1)
-            }
+            Err(Failure::Unreachable(_)) => !self.is_heard(at) && !self.is_sighted(at),
             Err(Failure::NotAsked | Failure::Stranger) => {
                 let mut watches = self.nodes.iter().filter_map(|other| other.report.as_ref().ok()?.watch.as_ref());
                 watches.any(|watch| {
@@ -212,6 +208,37 @@ impl Topology {
             }
             Ok(_) | Err(Failure::NeedsLogin | Failure::LoginRefused | Failure::Refused(_)) => false,
         }
+    }
+
+    /// Whether the other end of one of this node's replication links has just heard from it. A replica acknowledges once a second.
+    fn is_heard(&self, at: usize) -> bool {
+        let hears_it = |seen: Seen| {
+            let is_linked = seen.node.link.is_some_and(|link| link.primary == at && link.state == LinkState::Up);
+            // An idle link carries a heartbeat only every ten seconds, but a voter also keeps asking the other voters.
+            let has_asked_it =
+                seen.node.is_voter && seen.server.quorum.as_ref().is_some_and(|quorum| self.has_sighted(quorum, at));
+            is_linked && (seen.server.replication.idle_s.is_some_and(|idle_s| idle_s <= 1) || has_asked_it)
+        };
+        self.nodes[at].link.and_then(|link| link.silent_s).is_some_and(|silent_s| silent_s <= 1)
+            || self.servers().any(hears_it)
+    }
+
+    /// Whether a voter has found this node running, where the primary is hidden too and so cannot say. A sighting can be some seconds old,
+    /// so it does not count against a port that refuses connections.
+    fn is_sighted(&self, at: usize) -> bool {
+        let is_hidden =
+            |at: usize| matches!(&self.nodes[at].report, Err(Failure::Unreachable(why)) if why.cause != Cause::Closed);
+        let has_hidden_primary = |member: &Member| {
+            member.node.link.is_some_and(|link| is_hidden(link.primary) && self.is_heard(link.primary))
+        };
+        let mut witnesses = self.members().filter(|member| member.quorum.is_voter).filter(has_hidden_primary);
+        is_hidden(at) && witnesses.any(|member| self.has_sighted(member.quorum, at))
+    }
+
+    /// Whether a server has answered this member at the node's address, when the member last asked there.
+    pub(crate) fn has_sighted(&self, member: &Quorum, at: usize) -> bool {
+        let mut sightings = member.sightings.iter().flatten();
+        sightings.any(|sighting| sighting.holding != Holding::Unknown && self.find(&sighting.address) == Some(at))
     }
 
     /// The nodes that have this role.

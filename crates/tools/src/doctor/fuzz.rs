@@ -69,7 +69,7 @@ fn users(info: &Info) -> Value {
 /// If the output could command a terminal.
 pub fn fuzz_doctor(data: &[u8]) {
     let facts = facts(data);
-    let health = rules::health(&facts);
+    let health = rules::health(&facts, &Default::default());
     let findings = rules::examine(&facts, &health);
     let json = String::from_utf8(output::json(&facts, &health, &findings)).expect("JSON is UTF-8");
     for text in [output::text(&facts, &health, &findings), json] {

@@ -51,8 +51,9 @@ fn run(options: &Options) -> Result<u8, String> {
     let began = Instant::now();
     let topology = discovery.discover().map_err(|error| error.to_string())?;
     std::thread::sleep(Duration::from_secs(options.sample));
+    let set_up = crate::set_up::read(options.group.folder().as_ref(), &discovery, &topology);
     let facts = collect(&discovery, topology, began);
-    let health = rules::health(&facts);
+    let health = rules::health(&facts, &set_up);
     let findings = rules::examine(&facts, &health);
     crate::findings::print(&if options.json {
         output::json(&facts, &health, &findings)

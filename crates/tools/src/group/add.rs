@@ -1,23 +1,26 @@
 //! `rekindle group add`: writes the folders of new machines, lets them join, and raises the number of voters.
 
 use super::choice::check_folder;
-use super::decision::{self, Decision, Order, Replies, Request, wait};
+use super::decision::{self, Decision, Next, Order, Replies, Request, wait};
 use super::error::Error;
 use super::found::warn_of_closed_ports;
 use super::pending::Pending;
 use super::remote::Remote;
 use super::voters::{self, Change};
 use super::words::{add_command, name, names};
-use crate::init::folders::Site;
+use crate::init::kit::{Place, Site};
 use crate::init::zones::Zones;
 use crate::init::{self, folders, machines};
+use crate::set_up::{self, Passwords};
 use crate::wording::{list, progress, say, warn};
 use base::machine::Machine;
+use base::rights;
 use client::admin_folder::address_of;
 use client::group::{Picture, Stage};
 use client::listing::Address;
 use client::server::{QuorumState, Role, Server};
 use client::topology::Node;
+use options::OptionSpec;
 
 /// The machines that the operator adds.
 pub(super) struct Addition {
@@ -40,6 +43,10 @@ pub fn run(remote: &mut Remote, hosts: &[String], zones: &[String], site: Option
     remote.include(&addition.addresses());
     let group = remote.await_primary()?;
     let site = addition.check(&group, site)?;
+    if let Some(admin) = &admin {
+        let hash = set_up::hash(&admin.login(rights::Role::Server)?.password);
+        remote.expect("Nothing was changed.", |group, replies| accepts_server_password(group, replies, &hash))?;
+    }
     if site.is_standby {
         remote.expect("A standby site needs every server to know sites. Nothing was changed.", all_know_sites)?;
         remote.expect("Repeat the command.", compress_between_sites)?;
@@ -55,10 +62,7 @@ pub fn run(remote: &mut Remote, hosts: &[String], zones: &[String], site: Option
     let notes = match &admin {
         Some(admin) => {
             warn_of_closed_ports(&new);
-            folders::record_machines(admin, if site.is_standby { &new } else { &[] }, |listed| {
-                let unlisted: Vec<Machine> = new.iter().filter(|machine| !listed.contains(machine)).cloned().collect();
-                listed.extend(unlisted);
-            })?
+            folders::record_machines(admin, &group, &new)?
         }
         None => rewrite_files(remote)?,
     };
@@ -75,6 +79,17 @@ pub fn run(remote: &mut Remote, hosts: &[String], zones: &[String], site: Option
     if site.is_standby && lacking > 0 {
         let command = add_command(&group, &site.name, lacking);
         warn(format_args!("{} is too small for a switch. Add more: {command}", site.name));
+    }
+    for address in addition.addresses() {
+        let options =
+            remote.require("", |group, replies| differing_options(group, replies, &address, &addition.addresses()))?;
+        if !options.is_empty() {
+            warn(format_args!(
+                "{} differs from the other machines in {}. If that is not intended, copy their local.conf there, and run rekindle group restart {0}",
+                name(&address),
+                list(options)
+            ));
+        }
     }
     notes.iter().for_each(say);
     addition.check_zones(&group)
@@ -107,7 +122,11 @@ fn prepare(
         ));
         return Ok(());
     };
-    folders::prepare(admin, &[others, &running].concat(), &silent, &addition.zones, site)?;
+    let place =
+        |machine: &Machine| Place { zone: addition.zones.get(machine).map(String::from), site: Some(site.clone()) };
+    let places: Vec<(Machine, Place)> = silent.iter().map(|machine| (machine.clone(), place(machine))).collect();
+    let former: Vec<&Machine> = silent.iter().filter(|machine| group.is_removed(&address_of(machine))).collect();
+    folders::prepare(admin, &[others, &running].concat(), &places, &former)?;
     let root = folders::root_of(admin);
     let paths = silent.iter().map(|machine| root.join(folders::name_of(machine)).display().to_string());
     say(format_args!("Prepared {}.\n   {}", list(paths), init::how_to_start(&root, &silent)));
@@ -217,6 +236,58 @@ fn needing_replicaof<'a>(group: &'a Picture, address: &Address) -> Option<&'a No
 fn is_listed_standby(group: &Picture, address: &Address) -> bool {
     let is_resident = group.residents().iter().any(|(_, listed)| *listed == group.announced(address));
     is_resident && group.quorum(address).is_some_and(|quorum| quorum.sites.complete_until_ms.is_some())
+}
+
+/// Refuses an admin folder that would give the new machines a password which the group has withdrawn.
+pub(super) fn accepts_server_password(group: &Picture, replies: &Replies, hash: &str) -> Decision<()> {
+    let users = replies.to(Request::new(decision::primary(group)?.node, "acl|list", &[]))?;
+    match set_up::compare(users, rights::Role::Server, hash) {
+        Passwords::Other => Err(Error::OldServerPassword.into()),
+        Passwords::NoUser | Passwords::Same | Passwords::More => Ok(()),
+    }
+}
+
+/// Whether an option should be the same on all machines. Secrets are never asked for.
+fn is_compared(option: &OptionSpec) -> bool {
+    let of_one_machine = ["availability-zone", "bind", "dir", "replicaof", "repl-compression", "site"]
+        .contains(&option.name)
+        || ["-port", "-file", "-ip", "-bind"].iter().any(|end| option.name.ends_with(end))
+        || ["group", "port", "quorum-group"].iter().any(|beginning| option.name.starts_with(beginning));
+    !of_one_machine && !option.mutability.is_secret()
+}
+
+/// The options in which all machines but the `new` ones agree, and the one at `address` differs, each with the two values.
+pub(super) fn differing_options(
+    group: &Picture,
+    replies: &Replies,
+    address: &Address,
+    new: &[Address],
+) -> Decision<Vec<String>> {
+    let names: Vec<&str> =
+        options::OPTIONS.iter().filter(|option| is_compared(option)).map(|option| option.name).collect();
+    let values_of = |address: &Address| match group.node(address).filter(|_| group.is_running(address)) {
+        Some(node) => match replies.to(Request::new(node, "config|get", &names)) {
+            Ok(reply) => Ok(Some(reply)),
+            Err(Next::Wait(_) | Next::Refuse(_)) => Ok(None),
+            Err(next @ (Next::Ask(_) | Next::Send(_))) => Err(next),
+        },
+        None => Ok(None),
+    };
+    let Some(own) = values_of(address)? else { return Ok(Vec::new()) };
+    let mut others = Vec::new();
+    for other in group.machines().iter().filter(|other| !new.iter().any(|new| group.announced(new) == **other)) {
+        others.extend(values_of(other)?);
+    }
+    let value = |reply: &resp::Value, name: &str| {
+        let found = reply.pairs().into_iter().find(|(own, _)| own.as_bytes() == Some(name.as_bytes()));
+        found.map(|(_, value)| client::reply::text(value))
+    };
+    let difference = |name: &&str| {
+        let (own, usual) = (value(own, name)?, value(others.first()?, name)?);
+        let all_agree = others.iter().all(|other| value(other, name).as_ref() == Some(&usual));
+        (all_agree && own != usual).then(|| format!("{name} ({own:?} instead of {usual:?})"))
+    };
+    Ok(names.iter().filter_map(difference).collect())
 }
 
 /// Checks that each server of the active site knows sites.

@@ -32,6 +32,16 @@ pub fn has_group(group: &Picture, named: &Named) -> Decision<()> {
     }
 }
 
+/// What the operator can do about a group without a primary. `recover` is named only where it would not refuse.
+pub fn advice_without_primary(group: &Picture) -> &'static str {
+    let is_loading = group.topology().servers().any(|seen| seen.server.is_starting());
+    if group.hidden_leader().is_some() || is_loading || group.can_elect() && group.leader().is_none() {
+        "rekindle group shows what the group waits for."
+    } else {
+        "Start the servers that are down. If a majority of the voters is lost for good: rekindle group recover HOST"
+    }
+}
+
 /// The machine among `candidates` that the operator means. The port may be left out if the host has only one machine.
 pub fn machine(group: &Picture, host: &str, candidates: &[Address]) -> Result<Address, Error> {
     let machine = machines::parse_one(host)?;

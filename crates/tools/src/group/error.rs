@@ -5,6 +5,7 @@ use super::words::{describe, name, names};
 use crate::init;
 use crate::wording::{count, list};
 use base::machine::Machine;
+use base::rights::Role;
 use base::text::as_line;
 use client::Refusal;
 use client::admin_folder::{FolderError, VARIABLE};
@@ -61,6 +62,8 @@ pub enum Error {
         has_primary: bool,
     },
     SeveralHaveKeys(Vec<Address>),
+    /// The group exists, and these users have passwords that the admin folder does not.
+    OtherPasswords(Vec<Role>),
 
     // `add`
     BadSite(String),
@@ -76,6 +79,8 @@ pub enum Error {
     Stranger(Address),
     CannotVote(Address),
     HasKeys(Address, u64),
+    /// The group refuses the `server.password` of the admin folder.
+    OldServerPassword,
 
     // `remove`
     /// The machine may be a spare that is down, which the group has forgotten.
@@ -86,6 +91,8 @@ pub enum Error {
     HandoverFails(Address, usize),
     /// A restart of this machine would stop the group, and this command adds another.
     TooFewVoters(Address, String),
+    /// The certificate files of this machine cannot be used, for this reason.
+    WouldNotStart(Address, String),
     NoSuchSite(String, Vec<String>),
 
     // `recover`
@@ -192,6 +199,16 @@ impl fmt::Display for Error {
                  Stop the others, empty their data folders, and start them again.",
                 names(machines)
             ),
+            Self::OtherPasswords(roles) => write!(
+                f,
+                "these servers have a group already, and other passwords than this folder's still work for {}. Nothing was changed.\n\
+                 New folders replace no password. docs/reference/admin-folder.md has the steps for a lost or leaked admin folder.",
+                list(roles.iter().map(|role| role.user()))
+            ),
+            Self::OldServerPassword => f.write_str(
+                "the group refuses the server.password of this admin folder, so a new machine could not join. \
+                 Copy the present one from a machine into the folder. Nothing was changed",
+            ),
             Self::BadSite(site) => write!(f, "'{}' cannot be a site: a name has {}", as_line(site), base::site::FORM),
             Self::SiteNeeded(active) => {
                 write!(f, "the group has several sites. Name one with --site; {} is active", as_line(active))
@@ -239,6 +256,12 @@ impl fmt::Display for Error {
                 f,
                 "a restart of {} would stop the group, which has fewer than three voters. First: {add}",
                 name(machine)
+            ),
+            Self::WouldNotStart(machine, why) => write!(
+                f,
+                "{} would not come back, so it was not stopped: {}. Copy the right files there first",
+                name(machine),
+                as_line(why)
             ),
             Self::NoSuchSite(site, sites) => write!(
                 f,

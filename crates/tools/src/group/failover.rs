@@ -33,6 +33,7 @@ pub fn run(remote: &mut Remote, host: Option<&str>) -> Result<(), Error> {
     })?;
     // The group is as safe as before only when the others follow the new primary.
     remote.wait(advice, |group, _| all_follow(&before, group))?;
+    remote.await_health(&before)?;
     say(format_args!("{} is the primary now.", name(&primary)));
     if let Some(delay_ms) = remote.require(advice, |group, replies| return_delay_ms(group, replies, &primary))? {
         warn(format_args!(

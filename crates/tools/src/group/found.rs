@@ -11,9 +11,11 @@ use super::pending::Pending;
 use super::remote::{self, Remote};
 use super::voters;
 use super::words::{describe, expired, name, names};
-use crate::init::folders::{self, APP_URL, SHARED_ROLES};
+use crate::init::folders::{self, APP_URL};
+use crate::set_up::{self, Passwords, SHARED_ROLES};
 use crate::wording::{list, say, warn};
 use base::machine::Machine;
+use base::rights;
 use client::access::Access;
 use client::admin_folder::{GroupFile, address_of};
 use client::group::{Picture, Stage};
@@ -27,7 +29,7 @@ const REPEAT: &str = "When that is mended, repeat rekindle group found.";
 
 pub fn run(patience: Duration) -> Result<(), Error> {
     let admin = remote::admin_folder(false)?;
-    let (file, users) = (admin.file(), user_commands(&admin)?);
+    let (file, users) = (admin.file(), hashes(&admin)?);
     folders::check_writable(&admin)?;
     let outdated: Vec<Address> =
         file.machines.iter().filter(|machine| folders::has_expired(&admin, machine)).map(address_of).collect();
@@ -40,6 +42,9 @@ pub fn run(patience: Duration) -> Result<(), Error> {
         advance(group, &first)
     })?;
     remote.wait(REPEAT, |group, replies| create_users(group, replies, &users))?;
+    if file.archive.is_some() {
+        remote.wait(REPEAT, expect_archive)?;
+    }
     folders::record_founding(&admin, &id)?;
     say(format_args!(
         "Founded {} with {}. The application's URL is in {}.",
@@ -169,23 +174,42 @@ fn lacks_majority(first: &Address) -> Pending {
     ))
 }
 
-/// One transaction that creates all shared users. The servers get only the hashes of the passwords.
-fn user_commands(admin: &AdminFolder) -> Result<Vec<Vec<String>>, Error> {
-    let mut commands = vec!["MULTI".to_owned()];
-    for role in SHARED_ROLES {
-        let hash = folders::hash(&admin.login(role)?.password);
-        commands.push(format!("ACL SETUSER {} reset on #{hash} {}", role.user(), role.rules()));
-    }
-    commands.push("EXEC".into());
-    Ok(commands.iter().map(|command| command.split(' ').map(String::from).collect()).collect())
+/// The shared users, each with the hash of its password. The servers get only the hashes.
+fn hashes(admin: &AdminFolder) -> Result<Vec<(rights::Role, String)>, Error> {
+    SHARED_ROLES.into_iter().map(|role| Ok((role, set_up::hash(&admin.login(role)?.password)))).collect()
 }
 
-/// Creates the users unless one of them exists. An earlier run has then created all, and the operator has deleted the missing ones.
-pub(super) fn create_users(group: &Picture, replies: &Replies, users: &[Vec<String>]) -> Decision<()> {
+/// Creates the users in one transaction, unless one of them exists. An earlier run has then created all, and the operator has deleted the
+/// missing ones. Users with other passwords are from another run of `init`, whose secrets may have leaked.
+pub(super) fn create_users(group: &Picture, replies: &Replies, users: &[(rights::Role, String)]) -> Decision<()> {
     let primary = decision::primary(group)?.node;
-    if interrupted::has_shared_user(replies, primary)? {
+    // This reply waits until all changes of users are committed.
+    let present = replies.to(Request::new(primary, "acl|list", &[]))?;
+    let with = |wanted: &[Passwords]| -> Vec<rights::Role> {
+        let matching = users.iter().filter(|(role, hash)| wanted.contains(&set_up::compare(present, *role, hash)));
+        matching.map(|(role, _)| *role).collect()
+    };
+    if let foreign @ [_, ..] = &with(&[Passwords::More, Passwords::Other])[..] {
+        return Err(Error::OtherPasswords(foreign.to_vec()).into());
+    } else if !with(&[Passwords::Same]).is_empty() {
         return Ok(());
     }
-    let request = Request { to: primary.address.clone(), name: "acl|setuser", commands: users.to_vec() };
+    let lines =
+        users.iter().map(|(role, hash)| format!("ACL SETUSER {} reset on #{hash} {}", role.user(), role.rules()));
+    let lines = ["MULTI".to_owned()].into_iter().chain(lines).chain(["EXEC".to_owned()]);
+    let commands = lines.map(|line| line.split(' ').map(String::from).collect()).collect();
+    let request = Request { to: primary.address.clone(), name: "acl|setuser", commands };
     Err(Order::new(request, format!("{} has not created the users", name(&primary.address))).into())
+}
+
+/// Tells the group that it should have an archiver. A server of an earlier release could not apply that option.
+pub(super) fn expect_archive(group: &Picture, replies: &Replies) -> Decision<()> {
+    let primary = decision::primary(group)?;
+    for member in group.members() {
+        if primary.server.expects_archive || replies.option(member.node, "archive-expected")?.is_empty() {
+            return Ok(());
+        }
+    }
+    let request = Request::new(primary.node, "config|set", &["archive-expected", "yes"]);
+    Err(Order::new(request, "the primary has not recorded that the group has an archive").into())
 }

@@ -5,7 +5,7 @@
 
 use super::decision::{Decision, Order, Replies, Request};
 use super::pending::Pending;
-use crate::init::folders::SHARED_ROLES;
+use crate::set_up::SHARED_ROLES;
 use client::group::Picture;
 use client::listing::Address;
 use client::reply::text;
@@ -70,8 +70,7 @@ pub fn resume(group: &Picture, replies: &Replies, is_stuck: bool) -> Decision<()
     Err(Order::all(requests, Pending::new("the interrupted founding is being continued")).into())
 }
 
-/// On the primary, the reply waits until all changes of users are committed.
-pub fn has_shared_user(replies: &Replies, node: &Node) -> Decision<bool> {
+fn has_shared_user(replies: &Replies, node: &Node) -> Decision<bool> {
     let users = replies.to(Request::new(node, "acl|users", &[]))?.elements().iter().map(text);
     Ok(users.into_iter().any(|user| SHARED_ROLES.iter().any(|role| role.user() == user)))
 }

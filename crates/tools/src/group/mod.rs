@@ -150,14 +150,18 @@ fn run(command: &Command) -> Result<(), Error> {
     match command {
         Command::Found { timeout } => found::run(timeout.map_or(PATIENCE, Duration::from_secs)),
         Command::Add { hosts, zones, site, reach } => {
-            add::run(&mut Remote::open(reach, PATIENCE_OF_ADD)?, hosts, zones, site.as_deref())
+            add::run(&mut Remote::open(reach, PATIENCE_OF_ADD, hosts)?, hosts, zones, site.as_deref())
         }
-        Command::Switch { site, reach } => switch::run(&mut Remote::open(reach, PATIENCE)?, site),
-        Command::Remove { hosts, unknown, reach } => remove::run(&mut Remote::open(reach, PATIENCE)?, hosts, *unknown),
-        Command::Failover { host, reach } => failover::run(&mut Remote::open(reach, PATIENCE)?, host.as_deref()),
-        Command::Restart { hosts, reach } => restart::run(&mut Remote::open(reach, PATIENCE)?, hosts),
+        Command::Switch { site, reach } => switch::run(&mut Remote::open(reach, PATIENCE, &[])?, site),
+        Command::Remove { hosts, unknown, reach } => {
+            remove::run(&mut Remote::open(reach, PATIENCE, hosts)?, hosts, *unknown)
+        }
+        Command::Failover { host, reach } => {
+            failover::run(&mut Remote::open(reach, PATIENCE, host.as_slice())?, host.as_deref())
+        }
+        Command::Restart { hosts, reach } => restart::run(&mut Remote::open(reach, PATIENCE, hosts)?, hosts),
         Command::Recover { host, yes, reach } => {
-            recover::run(&mut Remote::open(reach, PATIENCE)?, host.as_deref(), *yes)
+            recover::run(&mut Remote::open(reach, PATIENCE, host.as_slice())?, host.as_deref(), *yes)
         }
     }
 }

@@ -68,6 +68,10 @@ impl Pending {
 
     /// The wait of a group that has no primary.
     pub fn primary(group: &Picture) -> Self {
+        if let Some(hidden) = group.hidden_leader() {
+            let text = format!("the group follows {}, which this command cannot reach", name(&hidden.address));
+            return Self::machine(group, &hidden.address).because(&text);
+        }
         let mut voters: Vec<Address> = group.voters().into_iter().map(|voter| voter.address).collect();
         voters.retain(|voter| matches!(group.stage(voter), Stage::Down(_) | Stage::Loading(_) | Stage::Stranger));
         Self::with_machines("the group has no primary", group, &voters)

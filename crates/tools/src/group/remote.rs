@@ -6,7 +6,9 @@ use super::error::Error;
 use super::pending::Watch;
 use crate::wording::progress;
 use client::access::Access;
+use client::admin_folder::address_of;
 use client::group::{Named, Picture, Tracker};
+use client::health::{Health, SetUp};
 use client::listing::Address;
 use client::topology::{Discovery, Question, Sessions, Standing};
 use client::{AdminFolder, Failure, Pipeline, Refusal};
@@ -22,6 +24,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 const GRACE: Duration = Duration::from_secs(5);
 /// How long an election, or a supervisor's restart of a server, may take.
 const LONG_GRACE: Duration = Duration::from_secs(15);
+/// How long a group may take to be as healthy as before a failover.
+const SETTLING_TIME: Duration = Duration::from_secs(10);
 /// A command is sent again after this time.
 const RESEND_AFTER: Duration = Duration::from_secs(1);
 /// Most waits end by themselves, so their hints are shown only after this time without progress.
@@ -67,14 +71,17 @@ pub fn admin_folder(takes_member: bool) -> Result<AdminFolder, Error> {
 }
 
 impl Remote {
-    /// Finds a group that has been founded.
-    pub fn open(reach: &Reach, patience: Duration) -> Result<Self, Error> {
+    /// Finds a group that has been founded. If no listed machine has it, the folder may be an old copy, so the command's `hosts` are asked.
+    pub fn open(reach: &Reach, patience: Duration, hosts: &[String]) -> Result<Self, Error> {
         let patience = reach.timeout.map_or(patience, Duration::from_secs);
         let mut remote = match reach.member.as_deref() {
             Some("") => return Err(Error::EmptyMember),
             Some(member) => Self::at(member, &reach.access, patience)?,
             None => Self::of_folder(admin_folder(true)?, &reach.access, patience)?,
         };
+        if !hosts.is_empty() && remote.look()?.id().is_none() {
+            remote.seeds.extend(hosts.iter().filter_map(|host| host.parse().ok()).map(|machine| address_of(&machine)));
+        }
         let named = remote.tracker.named().clone();
         remote.require("", |group, _| choice::has_group(group, &named))?;
         Ok(remote)
@@ -161,8 +168,27 @@ impl Remote {
 
     /// Waits until the group has a primary, and returns the look that has shown it.
     pub fn await_primary(&mut self) -> Result<Picture<'static>, Error> {
-        let advice = "Start the servers that are down. If a majority of the voters is lost for good: rekindle group recover HOST";
-        self.expect(advice, |group, _| decision::primary(group).map(|_| group.clone()))
+        let mut advice = "";
+        let outcome = self.expect("", |group, _| {
+            advice = choice::advice_without_primary(group);
+            decision::primary(group).map(|_| group.clone())
+        });
+        match outcome {
+            Err(Error::Unmet { pending, stalled, .. }) => Err(Error::Unmet { pending, stalled, advice: advice.into() }),
+            outcome => outcome,
+        }
+    }
+
+    /// Waits until the verdict is as good as it was in the look `before`, since links and the archiver take a moment to follow a change.
+    /// What stays wrong has a finding in `rekindle group`, so this gives up in silence.
+    pub fn await_health(&mut self, before: &Picture) -> Result<(), Error> {
+        let set_up = SetUp { folder: self.admin.as_ref().map(|admin| admin.file().clone()), ..SetUp::default() };
+        let level = |group: &Picture| Health::against(group.topology(), &set_up).level;
+        let (wanted, began) = (level(before), Instant::now());
+        while level(&self.look()?) > wanted && began.elapsed() < SETTLING_TIME {
+            std::thread::sleep(PAUSE);
+        }
+        Ok(())
     }
 
     fn repeat<T>(&mut self, manner: Manner, advice: &str, mut decide: impl Decide<T>) -> Result<T, Error> {

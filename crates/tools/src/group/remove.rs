@@ -21,9 +21,7 @@ pub fn run(remote: &mut Remote, hosts: &[String], allows_unknown: bool) -> Resul
     remote.wait("Repeat the command to finish it.", |group, replies| advance(&before, group, replies, &leaving))?;
     let group = voters::settle(remote, Change::Shrink)?;
     let notes = match &remote.admin {
-        Some(admin) => folders::record_machines(admin, &[], |listed| {
-            listed.retain(|machine| !leaving.contains(&group.announced(&address_of(machine))));
-        })?,
+        Some(admin) => folders::record_machines(admin, &group, &[])?,
         None => add::rewrite_files(remote)?,
     };
     let (verb, pronoun) = if leaving.len() == 1 { ("is", "it") } else { ("are", "them") };

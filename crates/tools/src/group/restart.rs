@@ -13,9 +13,9 @@ use client::listing::Address;
 use client::topology::Node;
 
 pub fn run(remote: &mut Remote, hosts: &[String]) -> Result<(), Error> {
-    let group = remote.await_primary()?;
-    let mut waiting = group.machines();
-    let chosen = hosts.iter().map(|host| choice::machine(&group, host, &waiting)).collect::<Result<Vec<_>, _>>()?;
+    let before = remote.await_primary()?;
+    let mut waiting = before.machines();
+    let chosen = hosts.iter().map(|host| choice::machine(&before, host, &waiting)).collect::<Result<Vec<_>, _>>()?;
     waiting.retain(|address| hosts.is_empty() || chosen.contains(address));
     let advice = "Nothing was restarted. Start that server, or name the machines to restart.";
     remote.expect(advice, |group, _| all_run(group, &waiting))?;
@@ -27,6 +27,7 @@ pub fn run(remote: &mut Remote, hosts: &[String]) -> Result<(), Error> {
         restart(remote, &address, &waiting)?;
         done.push(address);
     }
+    remote.await_health(&before)?;
     say(format_args!("Restarted {}.", names(&done)));
     Ok(())
 }
@@ -50,7 +51,14 @@ fn restart(remote: &mut Remote, address: &Address, rest: &[Address]) -> Result<(
 
 pub(super) fn all_run(group: &Picture, machines: &[Address]) -> Decision<()> {
     let down: Vec<Address> = machines.iter().filter(|address| !group.is_running(address)).cloned().collect();
-    decision::caught_up(group, &down)
+    decision::caught_up(group, &down)?;
+    Ok(machines.iter().try_for_each(|address| would_start(group, address))?)
+}
+
+/// Refuses to stop a server whose certificate files would keep it from coming back.
+fn would_start(group: &Picture, address: &Address) -> Result<(), Error> {
+    let error = group.server(address).and_then(|server| server.certificates.files_error.clone());
+    error.map_or(Ok(()), |error| Err(Error::WouldNotStart(address.clone(), error)))
 }
 
 /// Stops the process with this run ID, and waits until another answers at its address.
@@ -78,6 +86,7 @@ pub(super) fn stop(group: &Picture, replies: &Replies, address: &Address, run_id
 pub(super) fn can_stop<'a>(group: &'a Picture, replies: &Replies, address: &Address) -> Decision<&'a Node> {
     let node = group.node(address).filter(|_| group.is_running(address));
     let node = node.ok_or_else(|| Pending::machine(group, address))?;
+    would_start(group, address)?;
     keeps_majority(group, address)?;
     if group.is_primary(address) {
         return failover::hand_over(group, replies, |other| other != address);

@@ -4,6 +4,7 @@ use super::error::Error;
 use crate::findings::{self, number, object, string};
 use base::text::as_line;
 use client::access::GroupAccess;
+use client::group::Picture;
 use client::health::{Finding, Findings, Health, Severity, counted, machine_name};
 use client::listing::Address;
 use client::reply::text;
@@ -36,6 +37,8 @@ struct Machine<'a> {
     node: &'a Node,
     /// The server's site, in a group that has several.
     site: Option<&'a str>,
+    /// The server is known to be down, and not only out of reach from here.
+    is_down: bool,
     /// False if the server has `replica-votes no`.
     offers_to_vote: bool,
     /// The ports of [`PORTS`] that are on.
@@ -46,7 +49,8 @@ struct Machine<'a> {
 pub fn run(options: &Options) -> Result<u8, Error> {
     let discovery = options.group.discovery().map_err(Error::Access)?;
     let topology = discovery.discover().map_err(Error::Discovery)?;
-    let (health, machines) = (Health::of(&topology), machines(&discovery, &topology));
+    let set_up = crate::set_up::read(options.group.folder().as_ref(), &discovery, &topology);
+    let (health, machines) = (Health::against(&topology, &set_up), machines(&discovery, &topology));
     let mut found = Findings::from(health.findings.clone());
     try_ports(&machines, discovery.timeout, &mut found);
     let found = found.into_sorted();
@@ -74,11 +78,14 @@ fn machines<'a>(discovery: &Discovery, topology: &'a Topology) -> Vec<Machine<'a
             at,
             node,
             site: site_in(topology, at),
+            is_down: topology.is_down(at),
             offers_to_vote: value(0).as_deref() != Some("no"),
             ports: [port(1), port(2)],
         }
     };
-    servers().map(machine).collect()
+    let groups = Picture::all_in(topology);
+    let is_gone = |node: &Node| node.report.is_err() && groups.iter().any(|group| group.is_removed(&node.address));
+    servers().filter(|(_, node)| !is_gone(node)).map(machine).collect()
 }
 
 /// The site that a server names, or that another server's record lists it in.
@@ -123,7 +130,8 @@ impl Machine<'_> {
     fn role(&self) -> &'static str {
         let node = self.node;
         match (&node.report, node.role, node.link.map(|link| link.state)) {
-            (Err(Failure::Unreachable(_)), ..) => "down",
+            (Err(Failure::Unreachable(_)), ..) if self.is_down => "down",
+            (Ok(report), ..) if report.server.is_starting() => "loading",
             (Err(_), ..) | (Ok(_), Role::Unknown | Role::Sentinel, _) => "unknown",
             (Ok(report), Role::Primary, _) if report.server.waits_for_quorum() => "waiting",
             (Ok(_), Role::Primary, _) => "primary",

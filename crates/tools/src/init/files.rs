@@ -85,6 +85,14 @@ pub fn read(path: &Path) -> Result<Option<Vec<u8>>, Error> {
     }
 }
 
+/// Deletes a file, if there is one.
+pub fn remove(path: &Path) -> Result<(), Error> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(cannot("delete", path, error)),
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
 /// A path as absolute text, for a configuration file.
 pub fn absolute(path: &Path) -> Result<String, Error> {
     let absolute = std::path::absolute(path).map_err(|error| cannot("find", path, error))?;

@@ -6,23 +6,24 @@
 //!   shop/admin/      group.conf     ca.crt ca.key                 USER.password admin.token  app.url prometheus.yml haproxy.cfg
 //! ```
 //!
-//! The operator may edit these files, so an update replaces single lines.
+//! The operator may have edited these files, so an update replaces single lines. No tool writes a machine's `local.conf`.
 
-use super::Error;
-use super::certificates::{self, Authority, Key};
+use super::certificates::{self, Authority};
 use super::files::{self, Entry, Folder};
+use super::kit::{Kit, Place, Refresh};
 use super::zones::Zones;
-use super::{DAYS, balancer, machines};
+use super::{DAYS, Error, balancer};
+use crate::set_up::{SHARED_ROLES, hex};
 use crate::wording::list;
 use base::config_file::{Line, Text};
-use base::machine::files::{ADMIN_HASH, ADMIN_TOKEN, AUTHORITY, CERTIFICATE, KEY, SERVER_PASSWORD};
+use base::machine::files::{ADMIN_TOKEN, AUTHORITY, CERTIFICATE, KEY, SERVER_PASSWORD};
 use base::machine::{DEFAULT_PORT, Machine};
 use base::rights::Role;
 use client::AdminFolder;
-use client::admin_folder::{GROUP_FILE, GroupFile, as_word, password_file};
+use client::admin_folder::{GROUP_FILE, GroupFile, address_of, as_word, password_file};
+use client::group::Picture;
 use client::listing::Address;
 use client::uri::Target;
-use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
 
 /// The operator's folder.
@@ -33,14 +34,8 @@ pub const ARCHIVER: &str = "archiver";
 pub const SERVER_FILE: &str = "rekindle.conf";
 /// The file with the application's URL.
 pub const APP_URL: &str = "app.url";
-/// The users that the group shares. The servers' files have the others.
-pub const SHARED_ROLES: [Role; 3] = [Role::App, Role::Archiver, Role::Monitor];
-const AUTHORITY_KEY: &str = "ca.key";
+pub(super) const AUTHORITY_KEY: &str = "ca.key";
 const PROMETHEUS: &str = "prometheus.yml";
-const ZONE: &str = "availability-zone";
-const DATA_DIR: &str = "/var/lib/rekindle";
-/// `rekindle group add` renews the certificate in an existing folder if it has fewer days left.
-const DAYS_LEFT_MIN: u32 = 30;
 
 /// The name of a machine's folder.
 pub fn name_of(machine: &Machine) -> String {
@@ -60,161 +55,14 @@ pub fn root_of(admin: &AdminFolder) -> PathBuf {
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// A password's hash, as an ACL rule has it.
-pub fn hash(password: &str) -> String {
-    hex(&Sha256::digest(password))
-}
-
 fn new_secret() -> Result<String, Error> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).map_err(Error::NoRandomBytes)?;
     Ok(hex(&bytes))
 }
 
-fn secret_file(name: &str, secret: &str) -> Entry {
+pub(super) fn secret_file(name: &str, secret: &str) -> Entry {
     Entry::secret(name, format!("{secret}\n"))
-}
-
-/// The site of machines that join a group.
-#[derive(Clone, Debug)]
-pub struct Site {
-    pub name: String,
-    /// Another site is the active one.
-    pub is_standby: bool,
-}
-
-/// All that goes into the folders of a group's machines.
-pub(super) struct Kit {
-    pub group: GroupFile,
-    /// `None` without TLS.
-    pub authority: Option<Authority>,
-    /// The zones and the site of the machines that get a folder.
-    zones: Zones,
-    site: Option<Site>,
-    root: PathBuf,
-    server_password: String,
-    admin_password: String,
-    admin_token: String,
-}
-
-impl Kit {
-    /// Reads the secrets of an existing group.
-    pub fn read(admin: &AdminFolder) -> Result<Self, Error> {
-        let secret = |name: &str| admin.secret(name);
-        Ok(Self {
-            group: admin.file().clone(),
-            authority: admin.file().has_tls.then(|| read_authority(admin)).transpose()?,
-            zones: Zones::default(),
-            site: None,
-            root: root_of(admin),
-            server_password: secret(SERVER_PASSWORD)?,
-            admin_password: secret(&password_file(Role::Admin))?,
-            admin_token: secret(ADMIN_TOKEN)?,
-        })
-    }
-
-    /// The files of a machine's folder. If the folder has a key already, the certificate is for that key.
-    fn files_of(&self, machine: &Machine, days: u32) -> Result<Vec<Entry>, Error> {
-        let mut entries = vec![
-            Entry::public(SERVER_FILE, self.server_file(machine)?),
-            secret_file(SERVER_PASSWORD, &self.server_password),
-            secret_file(ADMIN_HASH, &hash(&self.admin_password)),
-            secret_file(ADMIN_TOKEN, &self.admin_token),
-        ];
-        let Some(authority) = &self.authority else { return Ok(entries) };
-        let path = self.root.join(name_of(machine)).join(KEY);
-        let key = match files::read(&path)? {
-            Some(pem) => Key::from_pem(&pem).ok_or(Error::BadKey(path))?,
-            None => Key::generate()?,
-        };
-        let address = self.group.address.as_deref().and_then(|address| address.parse::<Machine>().ok());
-        let hosts: Vec<&str> = [machine].into_iter().chain(&address).map(Machine::host).collect();
-        entries.extend([
-            Entry::secret(KEY, key.to_pem()?),
-            Entry::public(AUTHORITY, authority.certificate_pem()?),
-            Entry::public(CERTIFICATE, authority.issue(&key, &hosts, days)?),
-        ]);
-        Ok(entries)
-    }
-
-    /// The options that say where a machine stands.
-    fn location_of(&self, machine: &Machine) -> Vec<(&str, &str)> {
-        let mut options = Vec::from_iter(self.zones.get(machine).map(|zone| (ZONE, zone)));
-        if let Some(Site { name, is_standby }) = &self.site {
-            // Earlier releases refuse the option, so the default is left out.
-            if name != base::site::DEFAULT {
-                options.push(("site", name));
-            }
-            // A standby's first full sync comes before the shared settings.
-            if *is_standby {
-                options.push(("repl-compression", "sites"));
-            }
-        }
-        options
-    }
-
-    fn server_file(&self, machine: &Machine) -> Result<String, Error> {
-        let (group, folder) = (&self.group, name_of(machine));
-        let is_local = machines::is_loopback(machine);
-        let shares_host =
-            is_local || group.machines.iter().any(|other| other != machine && other.host() == machine.host());
-        let dir = match (group.data_dir.as_deref(), shares_host) {
-            (None, _) if is_local => files::absolute(&self.root.join(&folder).join("data"))?,
-            (dir, true) => format!("{}/{folder}", dir.unwrap_or(DATA_DIR).trim_end_matches('/')),
-            (dir, false) => dir.unwrap_or(DATA_DIR).to_owned(),
-        };
-        let mut text =
-            format!("# Any option that you add here overrides what these lines switch on.\n{}\n", group.group_line());
-        text += &format!("group-machine {machine}\ngroup-secrets .\n");
-        if !group.has_tls {
-            text += "group-tls no\n";
-        }
-        for (keyword, value) in self.location_of(machine) {
-            text += &format!("{keyword} {}\n", as_word(value));
-        }
-        text += &format!("dir {}\n", as_word(&dir));
-        if is_local {
-            text += &format!("bind {}\n", machines::bound_host(machine));
-        }
-        Ok(text)
-    }
-
-    /// Writes the folders of these machines. An existing folder gets only the files that it lacks, and new certificates if its own has
-    /// fewer than `days_left_min` days left. Returns the machines that have got a new key.
-    pub fn write(&self, machines: &[Machine], days: u32, days_left_min: u32) -> Result<Vec<Machine>, Error> {
-        let (mut new_folders, mut updates, mut rekeyed) = (Vec::new(), Vec::new(), Vec::new());
-        for machine in machines {
-            let (entries, folder) = (self.files_of(machine, days)?, self.root.join(name_of(machine)));
-            let has_key = folder.join(KEY).exists();
-            rekeyed.extend((!has_key).then(|| machine.clone()));
-            if !folder.exists() {
-                new_folders.push((name_of(machine), entries));
-                continue;
-            }
-            files::check_writable(&folder)?;
-            let certificate = files::read(&folder.join(CERTIFICATE))?;
-            let is_good = has_key && certificate.is_some_and(|pem| certificates::lasts(&pem, days_left_min));
-            let is_due = |entry: &Entry| {
-                !entry.exists_in(&folder) || !is_good && [AUTHORITY, CERTIFICATE].contains(&entry.name())
-            };
-            updates.extend(entries.into_iter().filter(is_due).map(|entry| (folder.clone(), entry)));
-        }
-        if !new_folders.is_empty() {
-            files::create_folders(&self.root, &new_folders)?;
-        }
-        updates.iter().try_for_each(|(folder, entry)| entry.write_into(folder))?;
-        Ok(rekeyed)
-    }
-}
-
-fn read_authority(admin: &AdminFolder) -> Result<Authority, Error> {
-    let certificate = admin.read(AUTHORITY)?;
-    let key = admin.read(AUTHORITY_KEY).map_err(Error::NoAuthorityKey)?;
-    Authority::from_pem(&certificate, &key).map_err(|why| Error::BadAuthority(admin.path().to_owned(), why))
 }
 
 /// All folders of a new group, with new secrets. The admin folder is the last.
@@ -222,8 +70,7 @@ pub(super) fn of_new_group(group: &GroupFile, zones: Zones, root: &Path, days: u
     let kit = Kit {
         group: group.clone(),
         authority: group.has_tls.then(|| Authority::generate(&group.name, days)).transpose()?,
-        zones,
-        site: None,
+        former_addresses: Vec::new(),
         root: root.to_owned(),
         server_password: new_secret()?,
         admin_password: new_secret()?,
@@ -231,7 +78,8 @@ pub(super) fn of_new_group(group: &GroupFile, zones: Zones, root: &Path, days: u
     };
     let mut folders = Vec::new();
     for machine in &group.machines {
-        folders.push((name_of(machine), kit.files_of(machine, days)?));
+        let place = Place { zone: zones.get(machine).map(String::from), site: None };
+        folders.push((name_of(machine), kit.files_of(machine, Some(&place), days)?));
     }
     let mut admin = vec![
         Entry::public(GROUP_FILE, group.to_string()),
@@ -266,7 +114,7 @@ fn prometheus(group: &GroupFile) -> String {
         String::new()
     };
     format!(
-        "# Prometheus needs {beside} beside this file. Use it as the configuration, or name it in scrape_config_files.\n\
+        "# Prometheus needs {beside} beside this file. Use it as the configuration, or copy its job into yours.\n\
          scrape_configs:\n  - job_name: rekindle-{name}\n{tls}    authorization: {{credentials_file: {ADMIN_TOKEN}}}\n    \
          static_configs:\n      - targets: {}\n        labels: {{group: \"{name}\"}}\n",
         scrape_targets(group)
@@ -347,25 +195,28 @@ pub(super) fn record_address(admin: &AdminFolder, group: &GroupFile, address: &s
 }
 
 /// Writes the folders of machines that are to join the `others`. A new folder appears complete, because its server may start at once.
+/// The `former` machines among them have been removed, and may have left with their keys.
 pub fn prepare(
     admin: &AdminFolder,
     others: &[Machine],
-    new: &[Machine],
-    zones: &Zones,
-    site: &Site,
+    new: &[(Machine, Place)],
+    former: &[&Machine],
 ) -> Result<(), Error> {
     let _lock = files::lock(admin.path());
-    let mut kit = Kit { zones: zones.clone(), site: Some(site.clone()), ..Kit::read(admin)? };
-    kit.group.machines = others.iter().chain(new).cloned().collect();
+    let mut kit = Kit::read(admin)?;
+    kit.group.machines = others.iter().chain(new.iter().map(|(machine, _)| machine)).cloned().collect();
     let folder_of = |machine: &Machine| kit.root.join(name_of(machine));
-    let prepared_earlier: Vec<&Machine> = new.iter().filter(|machine| folder_of(machine).exists()).collect();
-    kit.write(new, DAYS, DAYS_LEFT_MIN)?;
-    for machine in prepared_earlier {
+    let prepared_earlier: Vec<_> = new.iter().filter(|(machine, _)| folder_of(machine).exists()).collect();
+    former.iter().try_for_each(|machine| files::remove(&folder_of(machine).join(KEY)))?;
+    let placed: Vec<_> = new.iter().map(|(machine, place)| (machine.clone(), Some(place.clone()))).collect();
+    kit.write(&placed, DAYS, Refresh::CertificatesAndSecrets)?;
+    for (machine, place) in prepared_earlier {
         let folder = folder_of(machine);
         set_group_line(&folder, SERVER_FILE, &kit.group)?;
         // The earlier command may have named another site.
-        change_lines(&folder, SERVER_FILE, |line| (line.keyword(0) == b"site").then(|| format!("site {}", site.name)))?;
-        for (keyword, value) in kit.location_of(machine) {
+        let site = place.site.as_ref().map_or(base::site::DEFAULT, |site| &site.name);
+        change_lines(&folder, SERVER_FILE, |line| (line.keyword(0) == b"site").then(|| format!("site {site}")))?;
+        for (keyword, value) in place.options() {
             set_line(&folder, SERVER_FILE, keyword, value)?;
         }
     }
@@ -376,18 +227,28 @@ fn set_group_line(folder: &Path, name: &str, group: &GroupFile) -> Result<(), Er
     change_lines(folder, name, |line| (line.keyword(0) == b"group").then(|| group.group_line())).map(drop)
 }
 
-/// Updates the list of machines in all files that have it. Returns what the operator has to pass on, as sentences.
-/// `standbys` are the new machines outside the active site.
-pub fn record_machines(
-    admin: &AdminFolder,
-    standbys: &[Machine],
-    change: impl FnOnce(&mut Vec<Machine>),
-) -> Result<Vec<String>, Error> {
+/// The folder's list of machines as it should be: without those that the group has removed, and with the `new` ones and all others that
+/// the group has.
+pub(super) fn present_machines(listed: &[Machine], running: &Picture, new: &[Machine]) -> Vec<Machine> {
+    let unlisted = running.unlisted().into_iter().filter_map(|address| Machine::new(&address.host, address.port).ok());
+    let mut machines: Vec<Machine> = Vec::new();
+    for machine in listed.iter().chain(new).cloned().chain(unlisted) {
+        let address = running.announced(&address_of(&machine));
+        if !running.is_removed(&address) && !machines.iter().any(|own| running.announced(&address_of(own)) == address) {
+            machines.push(machine);
+        }
+    }
+    machines
+}
+
+/// Makes the list of machines in all files that of the running group, to which the `new` ones have been added. Returns what the operator
+/// has to pass on, as sentences.
+pub fn record_machines(admin: &AdminFolder, running: &Picture, new: &[Machine]) -> Result<Vec<String>, Error> {
     let _lock = files::lock(admin.path());
     // Another command may have changed the list while this one waited.
     let admin = &AdminFolder::open(admin.path())?;
     let (mut group, root) = (admin.file().clone(), root_of(admin));
-    change(&mut group.machines);
+    group.machines = present_machines(&group.machines, running, new);
     if group.machines == admin.file().machines || group.machines.is_empty() {
         return Ok(Vec::new());
     }
@@ -405,7 +266,9 @@ pub fn record_machines(
         "The list of machines has changed in {}. Update their copies; no server needs a restart.",
         list(copies)
     )];
-    if balancer::record_machines(admin.path(), &admin.file().machines, &group.machines, standbys)? {
+    let standbys: Vec<Machine> =
+        group.machines.iter().filter(|machine| running.is_standby(&address_of(machine))).cloned().collect();
+    if balancer::record_machines(admin.path(), &admin.file().machines, &group.machines, &standbys)? {
         let path = admin.path().join(balancer::FILE);
         notes.push(format!("{} has changed too. Update its copy, and reload HAProxy.", path.display()));
     }
@@ -431,30 +294,8 @@ fn names_former_machine(admin: &AdminFolder, group: &GroupFile) -> bool {
     has_url && former.any(|machine| machine.host() == target.host && machine.app_port() == target.port)
 }
 
-/// Whether the copy of a machine's certificate that is kept here has expired. A server does not start with such a certificate.
+/// Whether the copy of a machine's certificate that is kept here has expired.
 pub fn has_expired(admin: &AdminFolder, machine: &Machine) -> bool {
     let path = root_of(admin).join(name_of(machine)).join(CERTIFICATE);
     files::read(&path).ok().flatten().is_some_and(|pem| !certificates::lasts(&pem, 0))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_first_version_of_a_server_s_file_has_its_zone_and_site() {
-        let machines: Vec<Machine> = vec!["db4".parse().unwrap()];
-        let kit = Kit {
-            group: GroupFile::new("shop".into(), machines.clone()),
-            authority: None,
-            zones: Zones::of(&machines, &["east".into()]).unwrap(),
-            site: Some(Site { name: "far".into(), is_standby: true }),
-            root: PathBuf::new(),
-            server_password: String::new(),
-            admin_password: String::new(),
-            admin_token: String::new(),
-        };
-        let text = kit.server_file(&machines[0]).unwrap();
-        assert!(text.contains("\navailability-zone east\nsite far\nrepl-compression sites\n"), "{text}");
-    }
 }

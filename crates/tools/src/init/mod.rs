@@ -1,10 +1,11 @@
-//! `rekindle init`: writes a folder for each machine of a new group, and the operator's admin folder. It contacts no server.
+//! `rekindle init`: writes a folder for each machine of a new group, and the operator's admin folder. Only `--renew` contacts a server.
 //!
 //! | file | has |
 //! |---|---|
 //! | `machines.rs` | the checks of the hosts that the operator has typed |
 //! | `zones.rs` | `--zones` |
 //! | `certificates.rs` | the authority, and the certificates that it signs |
+//! | `kit.rs` | the files of one machine |
 //! | `folders.rs` | what each folder contains, and how `rekindle group` updates that |
 //! | `balancer.rs` | the configuration of HAProxy |
 //! | `files.rs` | writing files so that an interruption leaves no partial one |
@@ -16,8 +17,9 @@ mod certificates;
 mod error;
 mod files;
 pub(crate) mod folders;
+pub(crate) mod kit;
 pub(crate) mod machines;
-mod renew;
+pub(crate) mod renew;
 pub(crate) mod zones;
 
 use crate::wording::{list, say, warn};
@@ -52,7 +54,8 @@ pub struct Options {
     /// The group's name. The files go into a new folder of this name. With --renew it may be left out if REKINDLE_GROUP is set.
     #[arg(required_unless_present = "renew")]
     name: Option<String>,
-    /// Three or five machines, each as HOST or HOST:PORT. They must reach each other by these names.
+    /// Three or five machines, each as HOST or HOST:PORT. They must reach each other by these names. With --renew, machines
+    /// that the admin folder does not list yet.
     #[arg(value_name = "HOST", required_unless_present = "renew")]
     hosts: Vec<String>,
     /// The load balancer or DNS name through which applications connect. It goes into the certificates and the application's URL,
@@ -72,7 +75,7 @@ pub struct Options {
     #[arg(long, value_name = "DIR", conflicts_with = "renew")]
     data_dir: Option<String>,
     /// Write new certificates for all machines of an existing group. Keys and passwords stay.
-    #[arg(long, conflicts_with = "hosts")]
+    #[arg(long)]
     renew: bool,
     /// How long the machines' certificates are valid.
     #[arg(long, default_value_t = DAYS, value_parser = clap::value_parser!(u32).range(1..=i64::from(DAYS_MAX)))]
@@ -84,7 +87,7 @@ pub fn main(args: &[String]) -> ExitCode {
     tool::run(args, 1, |options: &Options| {
         if options.renew {
             let address = options.address.as_deref().map(checked_address).transpose()?;
-            renew::run(options.name.as_deref(), address, options.days)?;
+            renew::run(options.name.as_deref(), &machines::parse(&options.hosts)?, address, options.days)?;
         } else {
             create(options)?;
         }

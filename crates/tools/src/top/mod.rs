@@ -3,7 +3,10 @@
 mod state;
 mod view;
 
+use crate::set_up;
+use client::AdminFolder;
 use client::access::GroupAccess;
+use client::health::SetUp;
 use client::topology::{Discovery, Topology};
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyModifiers};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
@@ -36,9 +39,11 @@ pub fn main(args: &[String]) -> ExitCode {
 
 fn run(options: &Options) -> Result<u8, String> {
     let discovery = options.group.discovery()?;
-    let state = State::new(discovery.discover().map_err(|error| error.to_string())?);
+    let (admin, topology) = (options.group.folder(), discovery.discover().map_err(|error| error.to_string())?);
+    let set_up = set_up::read(admin.as_ref(), &discovery, &topology);
+    let state = State::new(topology, &set_up);
     let shown = if io::stdout().is_terminal() {
-        show(discovery, state)
+        show(discovery, admin, state)
     } else {
         io::stdout().write_all(view::plain(&state, PLAIN_WIDTH).as_bytes())
     };
@@ -46,13 +51,17 @@ fn run(options: &Options) -> Result<u8, String> {
 }
 
 /// Asks on a thread, so that keys work while a node does not answer. The thread ends after its receiver.
-fn keep_asking(discovery: Discovery, mut last: Topology) -> io::Result<mpsc::Receiver<Topology>> {
+fn keep_asking(
+    discovery: Discovery,
+    admin: Option<AdminFolder>,
+    mut last: Topology,
+) -> io::Result<mpsc::Receiver<(Topology, SetUp)>> {
     let (sender, topologies) = mpsc::sync_channel(1);
     let body = move || {
         loop {
             std::thread::sleep(PERIOD);
             last = discovery.refresh(&last);
-            if sender.send(last.clone()).is_err() {
+            if sender.send((last.clone(), set_up::read(admin.as_ref(), &discovery, &last))).is_err() {
                 return;
             }
         }
@@ -60,18 +69,18 @@ fn keep_asking(discovery: Discovery, mut last: Topology) -> io::Result<mpsc::Rec
     std::thread::Builder::new().name("rk-top".into()).spawn(body).map(|_| topologies)
 }
 
-fn show(discovery: Discovery, mut state: State) -> io::Result<()> {
+fn show(discovery: Discovery, admin: Option<AdminFolder>, mut state: State) -> io::Result<()> {
     let stop = Arc::new(AtomicBool::new(false));
     for signal in [SIGINT, SIGQUIT, SIGTERM, SIGHUP] {
         signal_hook::flag::register(signal, stop.clone())?;
     }
-    let topologies = keep_asking(discovery, state.topology.clone())?;
+    let topologies = keep_asking(discovery, admin, state.topology.clone())?;
     let mut terminal = ratatui::try_init()?;
     let mut watch = || {
         let (mut scrolled, mut has_changed) = (0u16, true);
         while !stop.load(Ordering::Relaxed) {
-            if let Ok(topology) = topologies.try_recv() {
-                state.update(&jiff::Zoned::now().strftime("%H:%M:%S").to_string(), topology);
+            if let Ok((topology, set_up)) = topologies.try_recv() {
+                state.update(&jiff::Zoned::now().strftime("%H:%M:%S").to_string(), topology, &set_up);
                 has_changed = true;
             }
             if has_changed {

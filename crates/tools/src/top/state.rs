@@ -1,7 +1,7 @@
 //! What `top` remembers from one topology to the next: the samples of its charts, and the changes that it has seen.
 
 use crate::table::push;
-use client::health::Health;
+use client::health::{Health, SetUp};
 use client::listing::Address;
 use client::topology::{LinkState, Node, Role, Topology};
 use std::collections::{BTreeMap, VecDeque};
@@ -54,15 +54,19 @@ fn condition(topology: &Topology, node: &Node) -> String {
 }
 
 impl State {
-    pub fn new(topology: Topology) -> Self {
-        let mut state =
-            Self { health: Health::of(&topology), topology, samples: BTreeMap::new(), events: VecDeque::new() };
+    pub fn new(topology: Topology, set_up: &SetUp) -> Self {
+        let mut state = Self {
+            health: Health::against(&topology, set_up),
+            topology,
+            samples: BTreeMap::new(),
+            events: VecDeque::new(),
+        };
         state.sample();
         state
     }
 
     /// Takes the next topology, which was found at this time of day.
-    pub fn update(&mut self, time: &str, topology: Topology) {
+    pub fn update(&mut self, time: &str, topology: Topology, set_up: &SetUp) {
         let old = std::mem::replace(&mut self.topology, topology);
         for node in &self.topology.nodes {
             let now = condition(&self.topology, node);
@@ -74,7 +78,7 @@ impl State {
             self.events.push_front(format!("{time} {} is gone, and no node names it", node.address.bracketed()));
         }
         self.events.truncate(EVENTS_MAX);
-        self.health = Health::of(&self.topology);
+        self.health = Health::against(&self.topology, set_up);
         self.sample();
     }
 

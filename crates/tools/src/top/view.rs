@@ -87,7 +87,11 @@ fn picture(state: &State, width: u16) -> Buffer {
 fn finding_lines(state: &State, width: u16) -> Vec<(String, Color)> {
     let mut lines = Vec::new();
     for finding in state.health.findings.iter().take(FINDINGS_MAX) {
-        let color = if finding.severity == Severity::Critical { Color::Red } else { Color::Yellow };
+        let color = match finding.severity {
+            Severity::Critical => Color::Red,
+            Severity::Warning => Color::Yellow,
+            Severity::Note => Color::Reset,
+        };
         lines.push((findings::heading(&state.topology, finding, findings::address), color));
         let mut line = String::new();
         for word in as_line(&format!("{} {}", finding.reason, finding.cure)).split_whitespace().take(WORDS_MAX) {
@@ -215,7 +219,7 @@ mod tests {
 
     #[test]
     fn a_chain_is_a_tree_with_its_lag_and_its_silent_node() {
-        let lines = lines(&State::new(topology(&CHAIN)));
+        let lines = lines(&State::new(topology(&CHAIN), &Default::default()));
         assert_eq!(lines[0], "The group is degraded: 1 node down.");
         assert_eq!(lines[7], "warning: unreachable c:1");
         assert_eq!(lines[3..6], ["a:1 primary 7 3 1.0 kB", "└ b:1 replica 0 2.0 kB 0 0 B", "└ c:1 silent"]);
@@ -227,9 +231,9 @@ mod tests {
 
     #[test]
     fn a_failover_becomes_events_and_a_quiet_round_none() {
-        let mut state = State::new(topology(&CHAIN));
-        state.update("1", topology(&CHAIN));
-        state.update("2", topology(&["role:slave master_host:b master_port:1", "role:master"]));
+        let mut state = State::new(topology(&CHAIN), &Default::default());
+        state.update("1", topology(&CHAIN), &Default::default());
+        state.update("2", topology(&["role:slave master_host:b master_port:1", "role:master"]), &Default::default());
         assert_eq!(
             state.events,
             ["2 c:1 is gone, and no node names it", "2 b:1 is a primary", "2 a:1 has no link to b:1"]
@@ -238,7 +242,8 @@ mod tests {
 
     #[test]
     fn any_screen_and_any_number_can_be_drawn_and_scrolling_stops_at_the_end() {
-        let state = State::new(topology(&[&format!("{} used_memory:{}", CHAIN[0], u64::MAX), CHAIN[1]]));
+        let state =
+            State::new(topology(&[&format!("{} used_memory:{}", CHAIN[0], u64::MAX), CHAIN[1]]), &Default::default());
         for (width, height) in [(0, 0), (1, 1), (0, 3), (3, 0), (30, 4), (79, 9), (80, 5), (300, 90)] {
             let scrolled = draw(&state, u16::MAX, &mut Buffer::empty(Rect::new(0, 0, width, height)));
             assert_eq!(

@@ -9,9 +9,6 @@ use client::tool::size;
 use client::topology::Role;
 use std::net::IpAddr;
 
-/// The share of `maxmemory` from which a server that cannot evict is about to refuse writes.
-const FULL_PERCENT: u64 = 90;
-
 pub(super) fn examine(facts: &Facts, found: &mut Findings) {
     for server in facts.servers() {
         persistence(facts, server, found);
@@ -72,30 +69,16 @@ fn kept_copies(server: Server, found: &mut Findings) {
 }
 
 fn memory(server: Server, found: &mut Findings) {
-    let Memory { used_bytes, counted_bytes: used, limit, eviction, machine_bytes: machine } = server.own.memory;
-    let (at, limit, can_evict) = (&[server.at], limit.unwrap_or(0), eviction != Eviction::Nothing);
-    // `rekindle init` cannot know the machines' memory, so it sets no limit. The check `memory-headroom` warns as the data grows.
-    if server.own.memory.limit == Some(0) && server.own.machine.is_none() {
+    let Memory { used_bytes, limit, ceiling_bytes: machine, .. } = server.own.memory;
+    let at = &[server.at];
+    if limit == Some(0) {
         let reason = "The server has no maxmemory, so it grows until the kernel kills it.";
         found.add(Note, "no-memory-limit", at, reason, "Set maxmemory, and a maxmemory-policy that suits the data.");
-    } else if limit > 0 && !can_evict && used >= limit / 100 * FULL_PERCENT && !found.has(&["memory-full"], server.at) {
-        let reason = format!(
-            "The server uses {} of its maxmemory of {} and can evict nothing. At the limit a primary refuses writes.",
-            size(used),
-            size(limit)
-        );
-        found.add(
-            Warning,
-            "memory-full",
-            at,
-            &reason,
-            "Raise maxmemory, delete data, or choose a maxmemory-policy that evicts.",
-        );
     }
     // What changes during a save or a full sync is in memory twice. If that takes long, all the data can change, whether the server
     // forks or not. The allocator and the buffers need the rest.
     const SAFE_PERCENT: u64 = 45;
-    let (planned, safe) = (limit.max(used_bytes), machine / 100 * SAFE_PERCENT);
+    let (planned, safe) = (limit.unwrap_or(0).max(used_bytes), machine / 100 * SAFE_PERCENT);
     if machine > 0 && planned > safe {
         let reason = format!(
             "The data may take {} of the machine's {}. Under many writes, each slow save or full sync can keep another copy of it.",

@@ -11,7 +11,7 @@ const REPLICA: &str = "role:slave master_host:a master_port:1 master_link_status
 fn found(nodes: &[&str]) -> Vec<String> {
     let text = nodes.join("\n==\n").replace(' ', "\n").replace('|', " ");
     let facts = facts(text.as_bytes());
-    examine(&facts, &health(&facts))
+    examine(&facts, &health(&facts, &SetUp::default()))
         .iter()
         .map(|finding| format!("{} {}", finding.severity.name(), finding.check))
         .collect()

@@ -7,14 +7,17 @@ use crate::group::recover::{self, Diagnosis};
 use crate::group::voters::{self, Change};
 use crate::group::words::{arguments, name};
 use crate::group::{choice, failover, found, interrupted, remove, restart, switch};
+use crate::init::kit::Place;
+use crate::init::renew;
 use crate::init::zones::Zones;
+use base::rights::Role;
 use client::admin_folder::GroupFile;
 use client::group::Named;
 use client::listing::Address;
 
-const DB3_DOWN: &str = "db3 down; db1 quorum_voters_up:2 quorum_survives_primary_loss:0";
-const MAJORITY_DOWN: &str = "db1 deposed; db2 down; db3 down";
-const SITES: &str = "all far:db4,db5,db6; db4 standby; db5 standby; db6 standby";
+pub const DB3_DOWN: &str = "db3 down; db1 quorum_voters_up:2 quorum_survives_primary_loss:0";
+pub const MAJORITY_DOWN: &str = "db1 deposed; db2 down; db3 down";
+pub const SITES: &str = "all far:db4,db5,db6; db4 standby; db5 standby; db6 standby";
 
 fn done<T>(decision: Decision<T>) -> Decision<String> {
     decision.map(|_| String::new())
@@ -105,10 +108,21 @@ fn found_gathers_the_servers_and_ends_when_the_group_would_survive_its_primary()
         ("", "done g"),
     ];
     table(&rows, |shop| found::advance(&shop.picture(), &address("db1")));
-    let users = [vec!["MULTI".to_owned()]];
-    table(&[("all users:admin", "send db1: MULTI"), ("all users:admin,monitor", "done")], |shop| {
-        done(shop.decide(&[], |group, replies| found::create_users(group, replies, &users)))
-    });
+    let users = [(Role::App, "own".to_owned()), (Role::Monitor, "own".to_owned())];
+    let rows = [
+        ("all users:admin", "send db1: MULTI ACL SETUSER app reset on #own…EXEC"),
+        ("all users:admin,monitor", "done"),
+        ("all app:#leaked", "refuse OtherPasswords([App])"),
+        ("all users:app,monitor monitor:#own,#leaked", "refuse OtherPasswords([Monitor])"),
+        ("all app:nopass", "refuse OtherPasswords([App])"),
+    ];
+    table(&rows, |shop| done(shop.decide(&[], |group, replies| found::create_users(group, replies, &users))));
+    let rows = [
+        ("all archive-expected:no", "send db1: config set archive-expected yes"),
+        ("all archive-expected:yes archive_expected:1", "done"),
+        ("db1 archive-expected:no; db2 archive-expected:no", "done"),
+    ];
+    table(&rows, |shop| done(shop.decide(&[], found::expect_archive)));
 }
 
 #[test]
@@ -166,6 +180,49 @@ fn add_admits_a_machine_and_waits_until_it_has_caught_up() {
     table(&rows, |shop| done(addition("db4", &[]).join(&shop.picture(), "main")));
     let rows = [("db4 standby", "wait the primary has not listed db4"), (SITES, "done")];
     table(&rows, |shop| done(addition("db4", &[]).join(&shop.picture(), "far")));
+}
+
+#[test]
+fn add_refuses_a_withdrawn_password_and_names_the_options_in_which_a_machine_differs() {
+    let rows = [
+        ("all users:server", "done"),
+        ("all users:server server:#own,#next", "done"),
+        ("all users:server server:#next", "refuse OldServerPassword"),
+    ];
+    table(&rows, |shop| done(shop.decide(&[], |group, replies| add::accepts_server_password(group, replies, "own"))));
+    let rows = [
+        ("all hz:10; db4 spare", "done []"),
+        ("all hz:50; db4 spare hz:10", "done [\"hz (…10…instead of…50"),
+        ("all hz:50; db2 hz:20; db4 spare hz:10", "done []"),
+        ("all hz:50; db2 hz:20 down; db4 spare hz:10", "done [\"hz"),
+        ("all tls-port:1 dir:/a site:main masterauth:a; db4 spare tls-port:2 dir:/b site:far masterauth:b", "done []"),
+    ];
+    table(&rows, |shop| {
+        let new = addresses("db4");
+        shop.decide(&[], |group, replies| Ok(format!("{:?}", add::differing_options(group, replies, &new[0], &new)?)))
+    });
+}
+
+#[test]
+fn renew_takes_the_machines_and_their_places_from_the_group() {
+    let rows = [
+        ("", "done db1@main db2@main db3@main."),
+        ("db4 spare availability_zone:east; db5 spare group_machine:", "done db1@main db2@main db3@main db4@maineast."),
+        (
+            "all quorum_removed0:host=db2,port=6379 voters:db1,db3,db4; db2 down; db4 down",
+            "done db1@main db3@main db4.",
+        ),
+        (SITES, "done db1@main db2@main db3@main db4@far db5@far db6@far."),
+        ("all down", "done db1 db2 db3."),
+    ];
+    table(&rows, |shop| {
+        let group = Some(shop.picture()).filter(|group| group.id().is_some());
+        let shown = |(machine, place): (_, Option<Place>)| match place {
+            Some(Place { zone, site }) => format!("{machine}@{}{}", site.unwrap().name, zone.unwrap_or_default()),
+            None => format!("{machine}"),
+        };
+        Ok(renew::plan(&shop.file, group.as_ref(), &[]).into_iter().map(shown).collect::<Vec<_>>().join(" ") + ".")
+    });
 }
 
 #[test]
@@ -288,6 +345,7 @@ fn restart_stops_a_server_only_while_the_others_are_a_majority() {
         ("db1 quorum_settled:0", "wait the primary has not confirmed"),
         ("all follows:db2; db2 leads", "send db2: failover TO db1"),
         ("all voters:db1,db2; db3 down", "refuse TooFewVoters"),
+        ("db2 tls_files_error:garbled", "refuse WouldNotStart"),
     ];
     table(&rows, |shop| done(shop.decide(&[], |group, replies| restart::stop(group, replies, &address("db2"), "db2"))));
     let rows =

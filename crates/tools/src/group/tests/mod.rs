@@ -1,4 +1,5 @@
 //! The decisions of the commands, as tables from the state of a group to the next step.
 
+mod advice;
 mod commands;
 mod shop;

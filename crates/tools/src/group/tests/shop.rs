@@ -27,12 +27,15 @@ fn expand(word: &str) -> Option<String> {
             quorum_survives_primary_loss:1 group_writes:ok"
             .into(),
         ("follows", host) => format!(
-            "role:slave quorum_state:following master_host:{host} master_port:6379 master_link_status:up slave_priority:100"
+            "role:slave quorum_state:following master_host:{host} master_port:6379 master_link_status:up slave_priority:100 \
+             master_last_io_seconds_ago:0"
         ),
         ("unlinked", _) => "master_link_status:down".into(),
         ("deposed", _) => "role:master master_host: quorum_state:no-quorum group_writes:MASTERDOWN".into(),
         ("spare", _) => "quorum_is_voter:0".into(),
-        ("full", _) => "aof_last_write_status:err".into(),
+        ("full", _) => "aof_last_write_status:err aof_disk_is_full:1".into(),
+        ("starting", _) => "empty loading:1 group_writes:LOADING".into(),
+        ("syncing", _) => "unlinked master_sync_in_progress:1".into(),
         ("empty", _) => "role:master master_host: master_link_status: quorum_state:founding quorum_group:- quorum_id:new \
             quorum_is_voter:0 quorum_can_stand:0 quorum_voters:0 quorum_voter0: quorum_voter1: quorum_voter2: users:admin \
             group_writes:MASTERDOWN"
@@ -84,6 +87,12 @@ impl Shop {
             }
             machines.insert(host.to_owned(), fields);
         }
+        // A replica notices that its source is gone.
+        for (host, _) in machines.clone().into_iter().filter(|(_, fields)| fields.contains_key("down")) {
+            for fields in machines.values_mut().filter(|fields| fields["master_host"] == host) {
+                set_fields(fields, "unlinked");
+            }
+        }
         // Each server lists the replicas whose links are up. The field `lag` is the lag that it reports for one.
         for (at, (host, fields)) in machines.clone().into_iter().enumerate() {
             if fields["master_link_status"] == "up"
@@ -133,9 +142,18 @@ impl Shop {
             return Err(Refusal::new(request.name, b"NOPERM no permissions to run this").into());
         }
         let last = request.commands[0].last().unwrap();
+        // A field such as `app:#1,#2` has a user's passwords.
+        let passwords = |user: &str| fields.get(user).map_or("#own".to_owned(), |rules| rules.replace(',', " "));
         Ok(Value::Array(match request.name {
-            "config|get" => fields.get(last).map_or(Vec::new(), |value| vec![bulk(last), bulk(value)]),
+            "config|get" => {
+                let known =
+                    request.commands[0][2..].iter().filter_map(|name| Some([bulk(name), bulk(fields.get(name)?)]));
+                known.flatten().collect()
+            }
             "acl|users" => fields["users"].split(',').map(bulk).collect(),
+            "acl|list" => {
+                fields["users"].split(',').map(|user| bulk(&format!("user {user} on {}", passwords(user)))).collect()
+            }
             _ if last == "PREVIEW" => fields["preview"].replace('_', " ").split('|').map(bulk).collect(),
             _ => panic!("{request:?} changes the group, so it is no question"),
         }))

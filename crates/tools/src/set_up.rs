@@ -1,0 +1,69 @@
+//! Checks an admin folder's passwords against its running group, for the verdict and before a command relies on them.
+
+use base::rights::Role;
+use client::AdminFolder;
+use client::group::Picture;
+use client::health::SetUp;
+use client::reply::text;
+use client::topology::{Discovery, Topology};
+use resp::Value;
+use sha2::{Digest, Sha256};
+
+/// The users that the group shares. The servers' files have the others.
+pub const SHARED_ROLES: [Role; 3] = [Role::App, Role::Archiver, Role::Monitor];
+
+pub fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// A password's hash, as an ACL rule has it.
+pub fn hash(password: &str) -> String {
+    hex(&Sha256::digest(password))
+}
+
+/// How a user's passwords relate to the one in the admin folder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Passwords {
+    /// There is no such user.
+    NoUser,
+    /// The folder's password is the user's only one.
+    Same,
+    /// The user accepts the folder's password, and others too.
+    More,
+    /// The user refuses the folder's password.
+    Other,
+}
+
+/// Compares a user in a reply to `ACL LIST` with the hash of the folder's password.
+pub fn compare(users: &Value, role: Role, hash: &str) -> Passwords {
+    let lines: Vec<String> = users.elements().iter().map(text).collect();
+    let Some(rules) = lines.iter().find_map(|line| line.strip_prefix(&format!("user {} ", role.user()))) else {
+        return Passwords::NoUser;
+    };
+    let hashes: Vec<&str> = rules.split(' ').filter_map(|rule| rule.strip_prefix('#')).collect();
+    if hashes == [hash] {
+        Passwords::Same
+    } else if hashes.contains(&hash) || rules.split(' ').any(|rule| rule == "nopass") {
+        Passwords::More
+    } else {
+        Passwords::Other
+    }
+}
+
+/// What this tool knows of a group that it has just discovered. A user who may not list the users gets the verdict without them.
+pub fn read(admin: Option<&AdminFolder>, discovery: &Discovery, topology: &Topology) -> SetUp {
+    let mut set_up = SetUp { slow_name: client::names::slowest(), ..SetUp::default() };
+    let Some(admin) = admin else { return set_up };
+    set_up.folder = Some(admin.file().clone());
+    let groups = Picture::all_in(topology);
+    let Some(primary) = groups.iter().find_map(Picture::primary) else { return set_up };
+    let replies = discovery.call_all(&[primary.node], vec![vec!["ACL", "LIST"]]).remove(0).unwrap_or_default();
+    for role in SHARED_ROLES {
+        if let (Some(users), Ok(login)) = (replies.first(), admin.login(role))
+            && compare(users, role, &hash(&login.password)) == Passwords::Other
+        {
+            set_up.locked_out.push(role);
+        }
+    }
+    set_up
+}

@@ -1,0 +1,242 @@
+//! The group is the truth about its machines, and an admin folder is a copy that may be old, lost or leaked.
+
+use crate::support::client::{self, Client, texts};
+use crate::support::shop::{Outcome, Running, Shop};
+use crate::support::waiting::StopAtEnd;
+use crate::support::{PATIENCE, have, ours, wait_until};
+use std::fs;
+use std::process::Command;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+/// Copies the admin folder alone to `NAME/admin`, as a colleague would have it.
+fn copy_admin(shop: &Shop, name: &str) {
+    fs::create_dir(shop.folder.file(name)).unwrap();
+    assert!(
+        Command::new("cp")
+            .args(["-a", &shop.admin_file(""), &shop.folder.file(&format!("{name}/admin"))])
+            .status()
+            .unwrap()
+            .success()
+    );
+}
+
+#[track_caller]
+fn run_from(shop: &Shop, name: &str, args: &[&str]) -> Outcome {
+    Running::start(shop.command(args).env("REKINDLE_GROUP", format!("{name}/admin")), &shop.folder).finish()
+}
+
+/// Adds a machine with these flags. `prepare` runs when its folder is ready, and before its server starts.
+#[track_caller]
+fn add(shop: &mut Shop, machine: usize, flags: &[&str], prepare: impl FnOnce(&Shop)) -> Outcome {
+    let adding = shop.spawn(&[&["group", "add", &shop.host(machine)], flags].concat());
+    adding.wait_for("Prepared");
+    prepare(shop);
+    shop.start(&[machine]);
+    adding.finish()
+}
+
+#[test]
+fn an_old_copy_of_the_admin_folder_finds_renews_and_recovers_the_machines_that_it_does_not_list() {
+    let mut shop = Shop::founded(3, &[]);
+    ["old", "older"].iter().for_each(|name| copy_admin(&shop, name));
+    let (far, host) = shop.reserve();
+    add(&mut shop, far, &["--site", "far", "--zones", "moon"], |_| {}).expect(0, &["is a standby in far"]);
+    let port = shop.port(far).to_string();
+    run_from(&shop, "old", &["cli", "-p", &port, "acl", "whoami"]).expect(0, &["admin"]);
+    run_from(&shop, "old", &["group"]).expect(1, &[&format!("folder-outdated {host}")]);
+
+    run_from(&shop, "old", &["init", "--renew"]).expect(0, &[&format!("and {host}, valid for")]);
+    let written = fs::read_to_string(shop.folder.file(&format!("old/127.0.0.1-{port}/rekindle.conf"))).unwrap();
+    assert!(written.contains("\navailability-zone moon\nsite far\n"), "{written}");
+    assert!(!run_from(&shop, "old", &["group"]).printed.contains("folder-outdated"));
+
+    shop.app(0).ok(&["SET", "k", "v"]);
+    wait_until(PATIENCE, || shop.admin(far).text(&["GET", "k"]) == "v");
+    (0..3).for_each(|machine| shop.kill(machine));
+    // Without an answer, no configuration file is written that would lack a site or a zone.
+    run_from(&shop, "older", &["init", "--renew"]).expect(0, &["is unchecked", "no rekindle.conf was written"]);
+    assert!(!fs::exists(shop.folder.file(&format!("older/127.0.0.1-{}/rekindle.conf", shop.port(0)))).unwrap());
+    run_from(&shop, "older", &["group", "recover", &host, "--yes"]).expect(0, &["far is the active site now"]);
+    run_from(&shop, "older", &["cli", "-p", &port, "get", "k"]).expect(0, &["v"]);
+    // A listed machine that returns leads to a primary which the folder does not list.
+    shop.start(&[0]);
+    wait_until(PATIENCE, || run_from(&shop, "older", &["cli", "set", "k", "later"]).printed.contains("OK"));
+}
+
+#[test]
+fn a_server_outside_a_founded_group_gets_no_password_of_its_folder() {
+    let (shop, other) = (Shop::steady(3, &["--no-tls"]), ours(&[]));
+    other.ok(&["ACL", "SETUSER", "admin", "on", "nopass", "allcommands"]);
+    shop.run(&["cli", "-p", &other.port.to_string(), "acl", "whoami"]).expect(0, &["default"]);
+    let (host, url) = (format!("127.0.0.1:{}", other.port), "shop/admin/app.url");
+    other.ok(&["SET", "k", "v"]);
+    shop.run(&["migrate", &host, "--by-copy", "--yes"]).expect(0, &[&format!("Point all clients at the URL in {url}")]);
+}
+
+#[test]
+fn a_new_address_leaves_the_old_one_in_the_certificates_until_the_operator_drops_it() {
+    if !have("openssl") {
+        return;
+    }
+    let shop = Shop::init(3, &["--address", "old.example.com"]);
+    let names = || {
+        let mut openssl = Command::new("openssl");
+        let output =
+            openssl.args(["x509", "-noout", "-ext", "subjectAltName", "-in", &shop.file(1, "server.crt")]).output();
+        let text = String::from_utf8(output.unwrap().stdout).unwrap();
+        ["old.example.com", "new.example.com"].map(|name| text.contains(name))
+    };
+    for flags in [&["--address", "new.example.com"][..], &[]] {
+        shop.run(&[&["init", "--renew"], flags].concat())
+            .expect(0, &["still name old.example.com", "former-addresses"]);
+        assert_eq!(names(), [true, true]);
+    }
+    fs::write(shop.admin_file("former-addresses"), "").unwrap();
+    shop.run(&["init", "--renew"]).expect(0, &[]);
+    assert_eq!(names(), [false, true]);
+}
+
+#[test]
+fn a_machine_under_a_used_name_gets_the_present_secrets_and_its_other_options_are_named() {
+    let mut shop = Shop::init(3, &[]);
+    (0..3).for_each(|machine| fs::write(shop.file(machine, "local.conf"), "hz 25\n").unwrap());
+    shop.found();
+    let (machine, host) = shop.reserve();
+    let outcome = add(&mut shop, machine, &[], |_| {}).expect(0, &[]);
+    let difference = format!("{host} differs from the other machines in hz (\"10\" instead of \"25\"). If");
+    assert!(outcome.printed.contains(&difference), "{}", outcome.printed);
+    shop.run(&["group", "remove", &host]).expect(0, &[]);
+    shop.lose_disk(machine);
+
+    // The machine has left with its key and the servers' password, which is then changed.
+    let old_key = fs::read(shop.file(machine, "server.key")).unwrap();
+    for other in 0..3 {
+        fs::write(shop.file(other, "server.password"), "next\n").unwrap();
+        let mut admin = shop.admin(other);
+        admin.ok(&["SHARED", "FORCE"]);
+        admin.ok(&["ACL", "SETUSER", "server", "resetpass", ">next"]);
+    }
+    shop.run(&["group", "add", &host]).expect(1, &["refuses the server.password of this admin folder"]);
+    fs::write(shop.admin_file("server.password"), "next\n").unwrap();
+    let own_options = |shop: &Shop| fs::write(shop.file(machine, "local.conf"), "hz 25\n").unwrap();
+    assert!(!add(&mut shop, machine, &[], own_options).expect(0, &["has caught up"]).printed.contains("differs"));
+    assert_eq!(fs::read_to_string(shop.file(machine, "server.password")).unwrap(), "next\n");
+    assert_ne!(fs::read(shop.file(machine, "server.key")).unwrap(), old_key);
+    shop.run(&["init", "--renew"]).expect(0, &[]);
+    assert!((0..4).all(|machine| fs::read(shop.file(machine, "local.conf")).unwrap() == b"hz 25\n"));
+}
+
+/// Runs `init` again in the folder `new`.
+fn init_again(shop: &Shop, flags: &[&str]) {
+    fs::create_dir(shop.folder.file("new")).unwrap();
+    let mut init = shop.command(&["init", "shop", &shop.host(0), &shop.host(1), &shop.host(2)]);
+    Running::start(init.args(flags).current_dir(shop.folder.file("new")), &shop.folder).finish().expect(0, &[]);
+}
+
+/// Copies files from the new folder of a machine to the one from which its server runs.
+fn install(shop: &Shop, machine: usize, names: &[&str]) {
+    for name in names {
+        let from = shop.folder.file(&format!("new/shop/127.0.0.1-{}/{name}", shop.port(machine)));
+        fs::copy(from, shop.file(machine, name)).unwrap();
+    }
+}
+
+/// Makes the new admin folder the one that the tools use, and keeps the old one as `leaked`.
+fn use_new_admin_folder(shop: &Shop) {
+    fs::rename(shop.admin_file(""), shop.folder.file("leaked")).unwrap();
+    fs::rename(shop.folder.file("new/shop/admin"), shop.folder.file("shop/admin")).unwrap();
+}
+
+#[test]
+fn new_folders_do_not_pass_for_a_change_of_the_passwords() {
+    let mut shop = Shop::steady(3, &["--no-tls"]);
+    init_again(&shop, &["--no-tls"]);
+    use_new_admin_folder(&shop);
+    for machine in 0..3 {
+        shop.kill(machine);
+        install(&shop, machine, &["server.password", "admin.sha256", "admin.token"]);
+    }
+    shop.options.clear();
+    shop.start(&[0, 1, 2]);
+    shop.run_until(&["group"], 1, &["the password of app.url is refused"]);
+    shop.run(&["group", "found"]).expect(1, &["still work for app, archiver and monitor", "admin-folder.md"]);
+    assert!(!fs::exists(shop.admin_file("app.url")).unwrap());
+}
+
+/// The steps are those of "Replace a lost or leaked admin folder" in docs/reference/admin-folder.md. They use nothing of the old folder.
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_lost_or_leaked_admin_folder_is_replaced_while_the_group_serves() {
+    let mut shop = Shop::founded(3, &[]);
+    let (old_ca, old_logins) =
+        (shop.read("ca.crt"), ["admin", "app", "server"].map(|user| (user, shop.read(&format!("{user}.password")))));
+    let (ports, bundle) = ([0, 1, 2].map(|machine| shop.port(machine) + 1), shop.folder.file("bundle.crt"));
+    // Step 1.
+    init_again(&shop, &[]);
+    use_new_admin_folder(&shop);
+    let new_ca = shop.read("ca.crt");
+    fs::write(&bundle, format!("{new_ca}\n{old_ca}\n")).unwrap();
+    fs::copy(&bundle, shop.admin_file("ca.crt")).unwrap();
+    let (password, is_over) = (Mutex::new(old_logins[1].1.clone()), AtomicBool::new(false));
+    let write = |number: usize| {
+        let authority = tls::Authority { file: bundle.clone(), folder: String::new() };
+        let mut client =
+            Client::secure(ports[number % 3], &tls::ClientSettings { authority, ..Default::default() }).ok()?;
+        let password = password.lock().unwrap().clone();
+        client.try_call(&["AUTH", "app", &password]).ok()?;
+        (client::text(&client.try_call(&["SET", &number.to_string(), "v"]).ok()?) == "OK").then_some(number)
+    };
+    let acknowledged = std::thread::scope(|scope| {
+        let stop = StopAtEnd(&is_over);
+        let writer = scope.spawn(|| {
+            let numbers = (0..).take_while(|_| !is_over.load(Ordering::Relaxed));
+            numbers.inspect(|_| std::thread::sleep(Duration::from_millis(50))).filter_map(write).collect::<Vec<usize>>()
+        });
+        // Step 2.
+        for machine in 0..3 {
+            fs::copy(&bundle, shop.file(machine, "ca.crt")).unwrap();
+            install(&shop, machine, &["admin.sha256"]);
+            shop.terminate(machine);
+            wait_until(PATIENCE, || shop.supervise() == [machine]);
+            wait_until(PATIENCE, || shop.info(machine, "master_link_status") == "up");
+        }
+        // Step 3.
+        for machine in 0..3 {
+            shop.admin(machine).ok(&["ACL", "SETUSER", "server", &format!(">{}", shop.read("server.password"))]);
+        }
+        let set_passwords = |shop: &Shop, rule: &str| {
+            for user in ["app", "archiver", "monitor"] {
+                let password = format!(">{}", shop.read(&format!("{user}.password")));
+                shop.run(&["cli", "acl", "setuser", user, rule, &password]).expect(0, &["OK"]);
+            }
+        };
+        set_passwords(&shop, "on");
+        *password.lock().unwrap() = shop.read("app.password");
+        // Step 4.
+        (0..3).for_each(|machine| {
+            install(&shop, machine, &["server.crt", "server.key", "server.password", "admin.token"])
+        });
+        shop.run_supervised(&["group", "restart"]).0.expect(0, &["Restarted"]);
+        // Step 5.
+        set_passwords(&shop, "resetpass");
+        (0..3).for_each(|machine| install(&shop, machine, &["ca.crt"]));
+        fs::write(shop.admin_file("ca.crt"), &new_ca).unwrap();
+        shop.run_supervised(&["group", "restart"]).0.expect(0, &["Restarted"]);
+        shop.run(&["group", "found"]).expect(0, &["Founded shop"]);
+        drop(stop);
+        writer.join().unwrap()
+    });
+    // Three attempts in a row try each machine. The longest pause is that of a handover on a busy machine.
+    let longest_gap = acknowledged.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap();
+    assert!(longest_gap <= 40, "{longest_gap} writes in a row have failed");
+    let mut app = shop.app(0);
+    assert!(acknowledged.iter().all(|number| app.text(&["GET", &number.to_string()]) == "v"));
+    for (machine, (user, password)) in (0..3).flat_map(|machine| old_logins.iter().map(move |login| (machine, login))) {
+        assert!(shop.admin(machine).text(&["AUTH", user, password]).starts_with("WRONGPASS"), "{user}");
+        let trusted = texts(&shop.admin(machine).call(&["CONFIG", "GET", "tls-ca-cert-file"])).remove(1);
+        assert_eq!(fs::read_to_string(trusted).unwrap().trim_end(), new_ca);
+    }
+    shop.run_until(&["group"], 0, &["shop is healthy"]);
+}
