@@ -100,7 +100,7 @@ fn what_only_the_operator_cannot_see_and_a_server_that_loads_are_no_emergency() 
     let primary = shop.primary();
     let blocked = |args: &[&str]| {
         let port = shop.port(primary).to_string();
-        Running::start(shop.command(args).envs(system.with("BLOCKED_PORT", &port)), &shop.folder).finish()
+        Running::start(shop.command(args).envs(system.with("BLOCKED_PORTS", &port)), &shop.folder).finish()
     };
     // The links are idle, so their last use says nothing.
     wait_until(PATIENCE, || {

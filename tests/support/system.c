@@ -5,7 +5,7 @@
  *   NO_DIR_SYNC   the sync of a folder fails as on a broken disk
  *   CLOCK_ERROR   a file with the seconds by which the time of day is wrong
  *   THREADS_MAX   so many threads can be started
- *   BLOCKED_PORT  a connection to this IPv4 port fails as behind a firewall that drops it
+ *   BLOCKED_PORTS a connection to one of these IPv4 ports, separated by spaces, fails as behind a firewall that drops it
  *   LOOKUP_MS     each lookup of a name takes so long, as when the first name server is dead
  *   ADDRESSES     the IPv4 addresses of the name `many.test`, separated by spaces
  *   HOSTS         a folder with a file for each name that ends in `.group.test`: its address, or `hang`; without a file it is not found */
@@ -68,11 +68,13 @@ int pthread_create(pthread_t *thread, const pthread_attr_t *attributes, void *(*
 }
 
 int connect(int fd, const struct sockaddr *to, socklen_t len) {
-    const char *port = getenv("BLOCKED_PORT");
-    if (!port || to->sa_family != AF_INET || ntohs(((const struct sockaddr_in *)to)->sin_port) != atoi(port))
-        return syscall(SYS_connect, fd, to, len);
-    errno = ETIMEDOUT;
-    return -1;
+    char *ports = to->sa_family == AF_INET ? getenv("BLOCKED_PORTS") : NULL;
+    while (ports && *ports) {
+        if (strtol(ports, &ports, 10) != ntohs(((const struct sockaddr_in *)to)->sin_port)) continue;
+        errno = ETIMEDOUT;
+        return -1;
+    }
+    return syscall(SYS_connect, fd, to, len);
 }
 
 static int look_up_in_folder(const char *name, const char *service, const struct addrinfo *hints, struct addrinfo **found) {

@@ -3,6 +3,7 @@
 //! | question | answer |
 //! |---|---|
 //! | Who leads a commit quorum, can it commit, what does it survive, and what is each machine doing? | [`Picture`] |
+//! | Which members cannot call each other? | [`broken_paths`] |
 //! | Which commit quorum does the operator mean, from one look to the next? | [`Tracker`] |
 //! | Which servers belong to the group that was met before, and which is the primary to follow? | [`Identity`] |
 //! | Which servers may take writes now? | [`Layout`] |
@@ -13,6 +14,7 @@ mod election;
 mod history;
 mod identity;
 mod layout;
+mod paths;
 mod picture;
 mod stage;
 mod tracker;
@@ -21,6 +23,7 @@ pub use election::{Election, elected};
 pub use history::History;
 pub use identity::{Identity, Objection, Verdict};
 pub use layout::{Layout, Primary, Unsettled, covers_slots_once, most_common, slot_owners};
+pub use paths::{BrokenPath, broken_paths};
 pub use picture::{Picture, Presence, Voter};
 pub use stage::Stage;
 pub use tracker::{Named, SeveralGroups, Tracker};

@@ -4,7 +4,7 @@
 
 use super::Stage;
 use crate::listing::Address;
-use crate::server::{Condition, Doubt, Lead, LinkState, ListedVoter, Quorum, QuorumState, Role, Server};
+use crate::server::{Condition, Doubt, Lead, LinkState, ListedVoter, Miss, Quorum, QuorumState, Role, Server};
 use crate::topology::{Member, Node, Topology};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -203,9 +203,15 @@ impl<'a> Picture<'a> {
     }
 
     /// Whether the voters that may be running with their data suffice for an election. One whose files may have lost their end counts only
-    /// if there is a vote to spare, or if all vote.
+    /// if there is a vote to spare, or if all vote. Voters that have heard of a later `FORCE` elect nobody.
     pub fn can_elect(&self) -> bool {
         let Some(record) = self.best_informed().map(|member| member.quorum) else { return false };
+        if self
+            .members()
+            .any(|member| member.quorum.is_voter && member.quorum.is_abandoned() && member.quorum.epoch == record.epoch)
+        {
+            return false;
+        }
         let voters = self.voters();
         let count = |presence| voters.iter().filter(|voter| voter.presence == presence).count() as u64;
         let sure = count(Presence::Running(Doubt::None)) + count(Presence::Unseen);
@@ -307,7 +313,17 @@ impl<'a> Picture<'a> {
 
     /// Whether the primary could make a voter of this machine now.
     pub fn is_spare(&self, address: &Address) -> bool {
-        self.is_ready(address) && !self.votes(address) && !self.is_chained(address) && !self.is_standby(address)
+        let mut unreached = self.leader().into_iter().flat_map(|(_, lead)| &lead.unreached);
+        let is_unreached = unreached.any(|(own, miss)| *miss != Miss::OtherId && *own == self.announced(address));
+        let may_vote = !self.is_chained(address) && !self.is_standby(address) && !is_unreached;
+        self.is_ready(address) && !self.votes(address) && may_vote
+    }
+
+    /// Whether each running voter has had an answer from the machine at this address. An earlier release does not say, and counts as yes.
+    pub fn is_sighted_by_voters(&self, address: &Address) -> bool {
+        let Some(at) = self.topology.find(address) else { return false };
+        let mut voters = self.members().filter(|member| member.quorum.is_voter && member.at != at);
+        voters.all(|voter| voter.quorum.sightings.is_none() || self.topology.has_sighted(voter.quorum, at))
     }
 
     /// Whether the machine leads, or has caught up with the leader.

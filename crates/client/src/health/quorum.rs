@@ -2,8 +2,8 @@
 
 use super::Severity::{Critical, Warning};
 use super::{Findings, add_command, counted, machine_name, name_of};
-use crate::group::{Picture, Presence, Voter};
-use crate::server::{Doubt, QuorumState, Server, Writes, ZoneLoss};
+use crate::group::{Picture, Presence, Voter, broken_paths};
+use crate::server::{Doubt, Miss, QuorumState, Server, Writes, ZoneLoss};
 use crate::topology::{Member, Role, Topology};
 
 /// How many machines a reason or a cure names.
@@ -115,7 +115,7 @@ fn not_founded(topology: &Topology, servers: &[Member], found: &mut Findings) {
 fn lost(group: &Picture, found: &mut Findings) {
     let members: Vec<Member> = group.members().filter(|member| member.quorum.has_joined()).collect();
     let Some(informed) = group.best_informed() else { return };
-    let position = |member: &&Member| (member.quorum.can_stand, member.quorum.epoch, member.server.replication.offset);
+    let position = |member: &&Member| (member.quorum.has_data, member.quorum.epoch, member.server.replication.offset);
     let furthest = members.iter().max_by_key(position).unwrap_or(&informed);
     let nodes: Vec<usize> = members.iter().map(|member| member.at).collect();
     let (listed, voters, name) = (informed.quorum.voter_count, group.voters(), machine_name(furthest.node));
@@ -142,7 +142,13 @@ fn lost(group: &Picture, found: &mut Findings) {
             )
         }
     } else {
-        reason += &format!(" Only {running} of {listed} voters are running with their data.");
+        reason += &match informed.quorum.is_abandoned() {
+            true => {
+                " The group was recovered elsewhere, and the servers that answer have only the data from before that."
+                    .to_owned()
+            }
+            false => format!(" Only {running} of {listed} voters are running with their data."),
+        };
         let torn = names(&voters, |voter| voter.presence == Presence::Running(Doubt::End));
         if !torn.is_empty() {
             reason += &format!(
@@ -154,7 +160,11 @@ fn lost(group: &Picture, found: &mut Findings) {
         } else {
             format!("rekindle group recover {name}")
         };
-        let down = names(&voters, |voter| voter.presence == Presence::Down);
+        let down = if informed.quorum.is_abandoned() {
+            "the machines on which it was recovered".to_owned()
+        } else {
+            names(&voters, |voter| voter.presence == Presence::Down)
+        };
         let start = if down.is_empty() { String::new() } else { format!("Start {down}. ") };
         format!("{start}Only if a majority is lost for good, run {last_resort}")
     };
@@ -177,6 +187,7 @@ pub(super) fn examine_leader(group: &Picture, found: &mut Findings) {
         let cure = "One of the two runs on a copy of the other's folder. Stop it, delete its file quorum-PORT.voter, and start it again.";
         found.add(Critical, "duplicate-voter", at, &reason, cure).summarize("Two servers have one voter ID");
     }
+    calls(group, found);
     let add = if topology.is_cluster() {
         "add a replica to the shard".into()
     } else {
@@ -229,6 +240,24 @@ pub(super) fn examine_leader(group: &Picture, found: &mut Findings) {
         found.add(Critical, "no-election-possible", at, reason, cure).summarize("No election is possible");
     } else if let ZoneLoss::Stops(zone) = &lead.zone_loss {
         critical_zone(group, leader, zone.as_deref(), found);
+    }
+}
+
+/// Reports the members that run, and that others cannot call.
+fn calls(group: &Picture, found: &mut Findings) {
+    // A call that has failed during a restart is repeated within seconds.
+    let paths = if group.is_settling() { Vec::new() } else { broken_paths(group) };
+    for path in paths.iter().take(NAMED_MAX) {
+        let cure = match path.miss {
+            Some(Miss::OtherId) => "A machine that was replaced has probably started again. Switch it off.",
+            Some(Miss::Unresolved) => "Add the name to DNS or /etc/hosts on all machines.",
+            Some(Miss::Refused | Miss::Silent) | None => {
+                "Let all machines resolve each other's names, and open the port between them."
+            }
+        };
+        let reason = format!("A machine could take no part in an election, because {path}.");
+        let nodes = Vec::from_iter(group.topology().find(&path.to));
+        found.add(Warning, "not-callable", &nodes, &reason, cure).summarize("A machine cannot be called");
     }
 }
 

@@ -1,8 +1,8 @@
 //! One node alone: whether it takes and stores writes, its archive, and its certificates.
 
-use super::Findings;
 use super::Severity::{Critical, Warning};
 use super::nodes::RENEWAL;
+use super::{Findings, counted};
 use crate::server::{ArchiveLag, Doubt, Eviction, Memory, QuorumState, Room, Writes};
 use crate::tool::size;
 use crate::topology::{Role, Seen, Topology};
@@ -33,6 +33,7 @@ pub(super) fn examine(topology: &Topology, found: &mut Findings) {
         if !(seen.server.is_starting() && is_served()) {
             writes(seen, found);
         }
+        kept_copies(seen, found);
         room(seen, found);
         memory(seen, found);
         archive(seen, found);
@@ -87,6 +88,24 @@ fn disk(seen: Seen, found: &mut Findings) {
             Then run CONFIG RESETSTAT on the server, which ends this warning.";
         found.add(Warning, "files-damaged", at, reason, cure).summarize("Files were damaged");
     }
+}
+
+/// After a recovery, a kept copy may be the only place that has some acknowledged writes. `doctor` reports the copies of other groups.
+fn kept_copies(seen: Seen, found: &mut Findings) {
+    let was_forced = seen.server.quorum.as_ref().is_some_and(|quorum| quorum.was_forced());
+    let Some(copies) = seen.server.disk.kept_copies.as_ref().filter(|_| was_forced) else { return };
+    let reason = format!(
+        "A recovery has replaced this server's data, so the group may lack writes that were acknowledged. \
+         Its data folder has {} of that data, {} in all, and the newest is {:.200}.",
+        counted(copies.count, "copy", "copies"),
+        size(copies.bytes),
+        copies.newest
+    );
+    let cure = "On that machine, rekindle restore FILE --into DIR --without-shared opens a copy for a separate server. \
+        Fetch what you need as docs/replaced-data.md shows, and delete the copy.";
+    found
+        .add(Warning, "replaced-data-kept", &[seen.at], &reason, cure)
+        .summarize("Replaced writes are only in a kept copy");
 }
 
 /// The servers of a group have the same data, so their disks fill at the same time, and no failover helps then.

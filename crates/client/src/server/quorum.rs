@@ -1,8 +1,11 @@
 //! A server's place in its commit quorum, and its record of that group.
 
-use super::{Sighting, address_in};
+use super::{Sighting, address, address_in};
 use crate::Info;
 use crate::listing::Address;
+
+/// Only a `FORCE` advances the epoch by more than this (rule 14 of the protocol).
+const ELECTIONS_MAX: u64 = 1 << 19;
 
 /// What a server says of its commit quorum.
 #[derive(Clone, Debug)]
@@ -15,6 +18,8 @@ pub struct Quorum {
     pub id: String,
     /// The epoch of the last record in the server's data.
     pub epoch: u64,
+    /// The latest epoch that the server has heard of.
+    pub promised_epoch: u64,
     /// The offset that the server knows to be committed.
     pub commit_offset: u64,
     /// The list of voters in that record.
@@ -27,6 +32,8 @@ pub struct Quorum {
     pub is_voter: bool,
     /// The server has the group's data, and may become its primary.
     pub can_stand: bool,
+    /// The server has data of the group. It may be from before a `FORCE`, and then only another `FORCE` continues with it.
+    pub has_data: bool,
     /// What the server may have lost of its files.
     pub doubt: Doubt,
     /// How often the server has found its files damaged.
@@ -35,6 +42,8 @@ pub struct Quorum {
     pub removed: Vec<Address>,
     /// The servers that refuse this one, or that this one refuses.
     pub denials: Vec<Denial>,
+    /// The pairs of members of which the server knows that the first cannot call the second.
+    pub unlinked: Vec<(Address, Address)>,
     /// The other members that the server knows of. `None` for an earlier release, and for a server that knows of no group.
     pub sightings: Option<Vec<Sighting>>,
     /// What the server knows as the leader, if it leads its epoch.
@@ -108,6 +117,23 @@ pub struct Lead {
     pub zone_loss: ZoneLoss,
     /// A server that is refused for having the voter ID of another.
     pub duplicate_voter: Option<String>,
+    /// The running replicas that vote or offer to, and that the leader cannot call at the addresses that they announce.
+    pub unreached: Vec<(Address, Miss)>,
+    /// Why the leader has called the last switch off.
+    pub switch_called_off: Option<String>,
+}
+
+/// What the leader has met at the address of a replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Miss {
+    /// The host name has no address.
+    Unresolved,
+    /// The connection or the login is refused.
+    Refused,
+    /// Another server answers.
+    OtherId,
+    /// Nothing answers, or the cause is one of a later release.
+    Silent,
 }
 
 /// What the loss of one zone would do to a group.
@@ -162,17 +188,27 @@ impl Quorum {
             |(_, field)| Some(ListedVoter { id: info.part(field, "id").into(), address: address_in(info, field)? });
         let denial =
             |(_, field)| Some(Denial { peer: address_in(info, field)?, is_own: info.part(field, "by") == "self" });
+        let pair = |(_, field)| {
+            let end = |host, port| address(info.part(field, host), info.part(field, port));
+            end("from_host", "from_port").zip(end("to_host", "to_port"))
+        };
+        let (epoch, promised_epoch) = (info.count("quorum_epoch"), info.count("quorum_promised_epoch"));
+        // Earlier releases tell only whether a server can stand, which one with data from before a `FORCE` cannot.
+        let has_older_data =
+            epoch > 0 && state != QuorumState::Joining && promised_epoch > epoch.saturating_add(ELECTIONS_MAX);
         Some(Self {
             state,
             group: info.text("quorum_group").filter(|id| id != "-"),
             id: info.get("quorum_id").into(),
-            epoch: info.count("quorum_epoch"),
+            epoch,
+            promised_epoch,
             commit_offset: info.count("quorum_commit_offset"),
             voters: info.numbered("quorum_voter").filter_map(voter).collect(),
             voter_count: info.count("quorum_voters"),
             voters_wanted: info.count("quorum_voters_wanted"),
             is_voter: info.is_on("quorum_is_voter"),
             can_stand: info.is_on("quorum_can_stand"),
+            has_data: info.flag("quorum_has_data").unwrap_or(info.is_on("quorum_can_stand") || has_older_data),
             doubt: match info.get("quorum_doubt") {
                 "" | "none" => Doubt::None,
                 "end" => Doubt::End,
@@ -181,6 +217,7 @@ impl Quorum {
             damages: info.count("quorum_damages"),
             removed: info.numbered("quorum_removed").filter_map(|(_, field)| address_in(info, field)).collect(),
             denials: info.numbered("quorum_denial").filter_map(denial).collect(),
+            unlinked: info.numbered("quorum_unlinked").filter_map(pair).collect(),
             sightings: Sighting::all_in(info),
             lead: matches!(state, QuorumState::Leading | QuorumState::Closing).then(|| Lead::of(info)),
             sites: Sites::of(info),
@@ -190,6 +227,16 @@ impl Quorum {
     /// Whether the server has been a member of a group that was founded. It has the group's record, and data up to some offset.
     pub fn has_joined(&self) -> bool {
         !matches!(self.state, QuorumState::Founding | QuorumState::Joining)
+    }
+
+    /// Whether the server has heard of a `FORCE` that is later than its data. No election of its voters can succeed then.
+    pub fn is_abandoned(&self) -> bool {
+        self.promised_epoch > self.epoch.saturating_add(ELECTIONS_MAX)
+    }
+
+    /// Whether the group has ever been recovered by `FORCE`, which is the only way in which it can lose acknowledged writes.
+    pub fn was_forced(&self) -> bool {
+        self.epoch.max(self.promised_epoch) > ELECTIONS_MAX
     }
 
     /// The number of voters that are a majority of the server's list.
@@ -226,6 +273,15 @@ impl QuorumState {
 
 impl Lead {
     fn of(info: &Info) -> Self {
+        let unreached = |(_, field)| {
+            let miss = match info.part(field, "cause") {
+                "unresolved" => Miss::Unresolved,
+                "refused" => Miss::Refused,
+                "other-id" => Miss::OtherId,
+                _ => Miss::Silent,
+            };
+            Some((address_in(info, field)?, miss))
+        };
         Self {
             voters_up: info.count("quorum_voters_up"),
             majority_can_store: info.flag("quorum_can_store") != Some(false),
@@ -237,6 +293,8 @@ impl Lead {
                 Some(false) => ZoneLoss::Stops(info.text("quorum_critical_zone")),
             },
             duplicate_voter: info.text("quorum_duplicate_voter").filter(|address| address != "-"),
+            unreached: info.numbered("quorum_unreached").filter_map(unreached).collect(),
+            switch_called_off: info.text("site_switch_called_off"),
         }
     }
 }

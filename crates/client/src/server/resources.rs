@@ -41,6 +41,8 @@ pub struct Room {
 /// The copies of data that a full sync has replaced.
 #[derive(Clone, Debug)]
 pub struct KeptCopies {
+    /// How many there are.
+    pub count: u64,
     /// The size of all copies.
     pub bytes: u64,
     /// The file name of the newest.
@@ -120,6 +122,7 @@ impl Disk {
             hangs: info.is_on("quorum_disk_hangs"),
             rewriting_s: info.is_on("aof_rewrite_in_progress").then(|| info.count("aof_current_rewrite_time_sec")),
             kept_copies: (info.count("kept_copies") > 0).then(|| KeptCopies {
+                count: info.count("kept_copies"),
                 bytes: info.count("kept_copies_bytes"),
                 newest: info.get("kept_copy_newest").into(),
             }),

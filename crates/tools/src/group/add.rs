@@ -21,6 +21,10 @@ use client::listing::Address;
 use client::server::{QuorumState, Role, Server};
 use client::topology::Node;
 use options::OptionSpec;
+use std::time::{Duration, Instant};
+
+/// Within this time after a machine has caught up, each voter has called it, and a call that fails has ended.
+const CALLS_TIME: Duration = Duration::from_secs(6);
 
 /// The machines that the operator adds.
 pub(super) struct Addition {
@@ -58,6 +62,8 @@ pub fn run(remote: &mut Remote, hosts: &[String], zones: &[String], site: Option
         hosts.join(" ")
     );
     remote.wait(&advice, |group, _| addition.join(group, &site.name))?;
+    let began = Instant::now();
+    remote.wait(&advice, |group, _| addition.is_callable(group, began.elapsed()))?;
     let group = voters::settle(remote, Change::Grow)?;
     let notes = match &admin {
         Some(admin) => {
@@ -217,6 +223,19 @@ impl Addition {
         match new.iter().find(|address| group.is_standby(address) && !is_listed_standby(group, address)) {
             Some(address) => wait(format!("the primary has not listed {} yet", name(address))),
             None => Ok(()),
+        }
+    }
+
+    /// Waits until the new machines and the others can call each other. `waited` is the time since the new ones have caught up. Without
+    /// that wait, a first call that is still under way would pass for one that has succeeded.
+    pub fn is_callable(&self, group: &Picture, waited: Duration) -> Decision<()> {
+        let new: Vec<Address> = self.addresses().iter().map(|address| group.announced(address)).collect();
+        voters::can_call_each_other(group, &[&group.machines()[..], &new].concat(), |address| new.contains(address))?;
+        match new.iter().find(|address| !group.is_standby(address) && !group.is_sighted_by_voters(address)) {
+            Some(address) if waited < CALLS_TIME => {
+                wait(format!("the voters have not all called {} yet", name(address)))
+            }
+            Some(_) | None => Ok(()),
         }
     }
 }

@@ -94,6 +94,8 @@ pub enum Error {
     /// The certificate files of this machine cannot be used, for this reason.
     WouldNotStart(Address, String),
     NoSuchSite(String, Vec<String>),
+    /// The primary has called the switch off, for this reason.
+    CalledOff(String),
 
     // `recover`
     /// The operator has to choose among these running machines.
@@ -268,6 +270,12 @@ impl fmt::Display for Error {
                 "no machine is in the site '{}'. The group has {}. To add a site: rekindle group add --site NAME HOST HOST HOST",
                 as_line(site),
                 list(sites.iter().map(|site| as_line(site)))
+            ),
+            Self::CalledOff(why) => write!(
+                f,
+                "the group has called the switch off, and stays in its site: {}. No write was lost. \
+                 A switch puts a copy of the writes on the link for each machine, so repeat it when less is written",
+                as_line(why)
             ),
             Self::SurvivorNeeded(running) => write!(
                 f,

@@ -13,6 +13,7 @@ use client::listing::Address;
 use client::server::{Doubt, Holding, Quorum, Sighting};
 use client::tool::size;
 use client::topology::Node;
+use std::collections::BTreeSet;
 use std::io::{self, BufRead, Read, Write};
 
 /// What the survivor knows, and how the group would continue.
@@ -24,6 +25,10 @@ pub(super) struct Plan {
     has_data: bool,
     /// Too few servers are running for the list of voters, so the survivor begins as the only voter.
     is_alone: bool,
+    /// Without data of the group, the keys that the survivor has all the same. It keeps them.
+    own_keys: u64,
+    /// The standby sites of which no machine answers. Another operator may have promoted one.
+    unseen_sites: Vec<String>,
     /// The survivor's site, if that is a standby which becomes the active site.
     promoted_site: Option<String>,
 }
@@ -73,7 +78,7 @@ pub fn run(remote: &mut Remote, host: Option<&str>, is_confirmed: bool) -> Resul
 
 /// Whether the server on a machine has the group's data.
 fn has_data(group: &Picture, address: &Address) -> bool {
-    group.is_running(address) && group.quorum(address).is_some_and(|quorum| quorum.can_stand)
+    group.is_running(address) && group.quorum(address).is_some_and(|quorum| quorum.has_data)
 }
 
 /// The machine that the operator has named. The default is the primary if there is one, and otherwise the machine with the best priority
@@ -148,10 +153,19 @@ pub(super) fn diagnose(group: &Picture, replies: &Replies, survivor: &Address) -
     let plan = Plan {
         silent: silent.map(|sighting| sighting.address.clone()).collect(),
         has_data: holder.is_some(),
+        own_keys: node.server().filter(|_| holder.is_none()).map_or(0, |server| server.keys),
+        unseen_sites: unseen_sites(group),
         is_alone: group.machines_in(site).iter().filter(|address| group.is_running(address)).count() < wanted,
         promoted_site: group.is_standby(survivor).then(|| site.to_owned()),
     };
     Ok(Diagnosis::Lost(plan, sightings))
+}
+
+fn unseen_sites(group: &Picture) -> Vec<String> {
+    let sites: BTreeSet<&str> = group.residents().iter().map(|(site, _)| site.as_str()).collect();
+    let is_unseen =
+        |site: &&str| *site != group.active_site() && !group.machines_in(site).iter().any(|at| group.is_running(at));
+    sites.into_iter().filter(is_unseen).map(String::from).collect()
 }
 
 /// What the survivor and each member that it knows of has. It waits until the survivor reaches all running members that have data.
@@ -213,10 +227,20 @@ fn finding(group: &Picture, Sighting { address, holding }: &Sighting) -> String 
     format!("{} {holding}{note}", name(address))
 }
 
-fn explanation(title: &str, survivor: &Address, plan: &Plan, findings: &[String], complete_until: &str) -> String {
+pub(super) fn explanation(
+    title: &str,
+    survivor: &Address,
+    plan: &Plan,
+    findings: &[String],
+    complete_until: &str,
+) -> String {
     let (survivor, silent) = (name(survivor), names(&plan.silent));
     let mut text = format!("A majority of the voters of {title} is lost:\n  {}\n", findings.join("\n  "));
     text += &match (plan.has_data, plan.silent.is_empty()) {
+        (false, _) if plan.own_keys > 0 => format!(
+            "No running server has the group's record. {survivor} continues with the {} that it has, and all other writes are lost.\n",
+            count(plan.own_keys as usize, "key")
+        ),
         (false, _) => "No running server has any data, so ALL DATA IS LOST and the group begins empty.\n".to_owned(),
         (true, true) => format!(
             "{survivor} continues with the newest of this data. Acknowledged writes that were only on lost disks are lost.\n"
@@ -227,6 +251,13 @@ fn explanation(title: &str, survivor: &Address, plan: &Plan, findings: &[String]
     };
     if let Some(site) = &plan.promoted_site {
         text += &format!("The site {} becomes the active one. {complete_until}\n", as_line(site));
+    }
+    for site in &plan.unseen_sites {
+        text += &format!(
+            "Warning: no machine of the site {0} answers here. If {0} has been promoted, it is taking writes, and this recovery \
+             replaces them when the link returns. Ask before you go on: those writes would then be only in kept copies.\n",
+            as_line(site)
+        );
     }
     if !plan.silent.is_empty() {
         text += &format!(

@@ -104,6 +104,9 @@ pub(super) fn plan(group: &Picture, leaving: &[Address]) -> Decision<Vec<Address
     }
     // Removing a dead machine costs nothing, but a running one is what lets three machines survive a failure.
     let running = order.iter().find(|address| group.is_ready(address) && !group.is_standby(address));
+    if running.is_some() {
+        voters::can_call_each_other(group, &staying, |_| true)?;
+    }
     if let Some(running) = running.filter(|_| staying.len() < 3) {
         return wait(format!(
             "without {}, the next failure would stop the group. First add a machine: {add}. \

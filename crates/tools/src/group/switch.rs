@@ -26,6 +26,7 @@ pub fn run(remote: &mut Remote, site: &str) -> Result<(), Error> {
     progress(format_args!("Moving the voters and the primary to {site}."));
     let primary = remote.wait(&advice, |group, _| advance(group, site))?;
     voters::await_reports(remote)?;
+    remote.await_health(&before)?;
     say(format_args!("{site} is the active site now, and {} is the primary. No write was lost.", name(&primary)));
     say("Applications work through the machines of any site, but each request to another site crosses the link.");
     Ok(())
@@ -55,6 +56,11 @@ fn order(group: &Picture, site: &str) -> Decision<()> {
 
 /// Returns the primary once it and all voters are in the site.
 pub(super) fn advance(group: &Picture, site: &str) -> Decision<Address> {
+    if let Some(why) =
+        group.leader().and_then(|(_, lead)| lead.switch_called_off.clone()).filter(|_| group.active_site() != site)
+    {
+        return Err(Error::CalledOff(why).into());
+    }
     // A primary that fails at once takes the order with it.
     order(group, site)?;
     let primary = decision::primary(group)?;

@@ -6,8 +6,9 @@ use super::pending::Pending;
 use super::remote::Remote;
 use super::words::{add_command, arguments, names};
 use crate::wording::{count, say, warn};
-use client::group::{Picture, Voter};
+use client::group::{BrokenPath, Picture, Voter, broken_paths};
 use client::listing::Address;
+use client::server::Miss;
 use options::voters_for;
 use std::time::{Duration, Instant};
 
@@ -65,6 +66,22 @@ fn willing(group: &Picture, replies: &Replies) -> Decision<Vec<Address>> {
         }
     }
     Ok(machines)
+}
+
+/// Waits until the running machines among these can call each other. A second server under one of their names is not their fault.
+pub fn can_call_each_other(group: &Picture, machines: &[Address], concerns: impl Fn(&Address) -> bool) -> Decision<()> {
+    let is_among = |end: &Address| machines.iter().any(|address| group.announced(address) == *end);
+    let counts = |path: &&BrokenPath| {
+        path.miss != Some(Miss::OtherId)
+            && is_among(&path.from)
+            && is_among(&path.to)
+            && (concerns(&path.from) || concerns(&path.to))
+    };
+    let lines: Vec<String> = broken_paths(group).iter().filter(counts).map(BrokenPath::to_string).collect();
+    if lines.is_empty() {
+        return Ok(());
+    }
+    Err(Pending::new(lines.join(".\n  ")).because("an election needs each machine to reach each other one").into())
 }
 
 /// Waits until the list of voters is committed, and the primary counts all voters that have caught up.

@@ -58,7 +58,8 @@ fn persistence(facts: &Facts, server: Server, found: &mut Findings) {
 }
 
 fn kept_copies(server: Server, found: &mut Findings) {
-    let Some(copies) = &server.own.disk.kept_copies else { return };
+    let is_new = !found.has(&["replaced-data-kept"], server.at);
+    let Some(copies) = server.own.disk.kept_copies.as_ref().filter(|_| is_new) else { return };
     let reason = format!(
         "A full sync has replaced data that the primary may lack. The copies take {}, and the newest is {:.200}.",
         size(copies.bytes),

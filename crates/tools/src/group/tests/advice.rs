@@ -1,6 +1,8 @@
 //! The verdict on a group from `rekindle init`, and whether the commands accept what it advises.
 
-use super::commands::{DB3_DOWN, MAJORITY_DOWN, SITES, addition, recovery, sightings};
+use super::commands::{
+    DB3_DOWN, MAJORITY_DOWN, SECOND_DISASTER, SITES, UNRESOLVED, addition, recovery, sightings, unlinked,
+};
 use super::shop::{Shop, shown};
 use crate::group::decision::{self, Decision};
 use crate::group::{choice, found, remove, switch};
@@ -83,6 +85,14 @@ fn states() -> Vec<(String, u8, &'static str)> {
         (far("members=2,up=2,is_known=1,lag_ms=5"), 1, "standby-too-small"),
         (format!("{SITES}; db1 site_switching:1"), 1, "switch-unfinished"),
         (format!("{SITES}; all group_sightings:0; db1 down; db2 down; db3 down"), 2, "quorum-lost unreachable link-down"),
+        (SECOND_DISASTER.into(), 2, "quorum-lost unreachable link-down"),
+        ("all quorum_epoch:2000000; db2 kept_copies:2".into(), 1, "replaced-data-kept"),
+        ("db2 kept_copies:2".into(), 0, ""),
+        // Machines that cannot be called.
+        (format!("db4 spare; db1 {UNRESOLVED}"), 1, "not-callable"),
+        ("db1 quorum_unreached0:host=db3,port=6379,cause=other-id".into(), 1, "not-callable"),
+        (format!("db4 spare; db2 {}", unlinked("db2", "db4")), 1, "not-callable"),
+        (format!("{DB3_DOWN}; db2 {}", unlinked("db2", "db3")), 1, "unreachable quorum-degraded"),
         // Shared users.
         ("db3 replicate_config:0".into(), 1, "sharing-off"),
         ("all shared_acl:1 shared_digest:a; db3 shared_digest:b".into(), 1, "shared-differs"),

@@ -14,10 +14,20 @@ use base::rights::Role;
 use client::admin_folder::GroupFile;
 use client::group::Named;
 use client::listing::Address;
+use std::time::Duration;
 
 pub const DB3_DOWN: &str = "db3 down; db1 quorum_voters_up:2 quorum_survives_primary_loss:0";
 pub const MAJORITY_DOWN: &str = "db1 deposed; db2 down; db3 down";
 pub const SITES: &str = "all far:db4,db5,db6; db4 standby; db5 standby; db6 standby";
+
+/// The site `far` was promoted and then lost, and `main` has heard of the promotion.
+pub const SECOND_DISASTER: &str = "all far:db4 group_sightings:1 group_sighting0:host=db4,port=6379,finding=silent follows:db4 \
+    quorum_promised_epoch:2000000 quorum_can_stand:0; db4 down";
+pub const UNRESOLVED: &str = "quorum_unreached0:host=db4,port=6379,cause=unresolved";
+
+pub fn unlinked(from: &str, to: &str) -> String {
+    format!("quorum_unlinked0:from_host={from},from_port=6379,to_host={to},to_port=6379")
+}
 
 fn done<T>(decision: Decision<T>) -> Decision<String> {
     decision.map(|_| String::new())
@@ -180,6 +190,36 @@ fn add_admits_a_machine_and_waits_until_it_has_caught_up() {
     table(&rows, |shop| done(addition("db4", &[]).join(&shop.picture(), "main")));
     let rows = [("db4 standby", "wait the primary has not listed db4"), (SITES, "done")];
     table(&rows, |shop| done(addition("db4", &[]).join(&shop.picture(), "far")));
+}
+
+#[test]
+fn add_ends_only_when_the_voters_can_call_the_new_machine() {
+    let sighted = "all group_sightings:1 group_sighting0:host=db4,port=6379,finding=data; db4 spare";
+    let rows = [
+        (sighted, "done"),
+        ("db4 spare", "done"),
+        (
+            &format!("{sighted}; db3 group_sighting0:host=db4,port=6379,finding=silent"),
+            "wait the voters have not all called db4",
+        ),
+        (&format!("{sighted}; db1 {UNRESOLVED}"), "wait …db1 cannot call db4: that name does not resolve on db1"),
+        (&format!("{sighted}; db2 {}", unlinked("db2", "db4")), "wait …db2 cannot call db4"),
+        (&format!("{sighted}; db4 {}", unlinked("db4", "db3")), "wait …db4 cannot call db3"),
+        (&format!("{sighted}; db4 {}; db3 down", unlinked("db4", "db3")), "done"),
+        (&format!("{sighted}; db1 {}", unlinked("db2", "db3")), "done"),
+        (&format!("{sighted}; db1 quorum_unreached0:host=db4,port=6379,cause=other-id"), "done"),
+    ];
+    table(&rows, |shop| done(addition("db4", &[]).is_callable(&shop.picture(), Duration::ZERO)));
+    table(&[(rows[2].0, "done"), rows[3]], |shop| {
+        done(addition("db4", &[]).is_callable(&shop.picture(), Duration::MAX))
+    });
+    let rows = [
+        (&*format!("db4 spare; db1 {UNRESOLVED}"), "wait …db1 cannot call db4"),
+        (&format!("db4 spare; db2 {}", unlinked("db2", "db4")), "wait …db2 cannot call db4"),
+        (&format!("db4 spare; db3 {}", unlinked("db3", "db4")), "done db3"),
+        (&format!("{DB3_DOWN}; db4 spare; db1 {UNRESOLVED}"), "done db3"),
+    ];
+    table(&rows, |shop| Ok(arguments(&remove::plan(&shop.picture(), &addresses("db3"))?)));
 }
 
 #[test]
@@ -359,6 +399,7 @@ fn switch_orders_once_and_waits_for_all_voters() {
     let rows = [
         ("", "refuse NoSuchSite"),
         (SITES, "send db1: failover SITE far"),
+        (&format!("{SITES}; db1 site_switch_called_off:slow"), "refuse CalledOff"),
         (&format!("{SITES}; all site_active:far"), "wait far does not have all voters"),
         (&format!("{SITES}; {moved} quorum_settled:0"), "wait the primary has not confirmed"),
         (&format!("{SITES}; {moved}"), "done db4"),
@@ -406,6 +447,7 @@ fn recover_forces_only_when_no_election_is_possible() {
             "wait db2 is running and has data, but db1 does not",
         ),
         ("db1 deposed; db2 empty loading:1; db3 down", "wait db2 is loading"),
+        (SECOND_DISASTER, "send db1: replicaof NO ONE FORCE ANYWAY"),
         ("db1 empty; db2 deposed; db3 down", "refuse SurvivorLacksData"),
         ("db1 down; db2 deposed; db3 down", "wait db1 refuses connections"),
     ];
@@ -416,6 +458,26 @@ fn recover_forces_only_when_no_election_is_possible() {
         recovery(shop, None)
     });
     table(&[(SITES, "refuse SiteNotLost")], |shop| recovery(shop, Some("db4")));
+}
+
+#[test]
+fn recover_announces_no_loss_of_what_it_keeps_and_warns_of_a_site_that_it_cannot_see() {
+    let (lost, unseen) = ("ALL DATA IS LOST", "no machine of the site far answers");
+    let alone = format!("{MAJORITY_DOWN}; {}", sightings("silent", "silent"));
+    for (description, says, omits) in [
+        (SECOND_DISASTER.to_owned(), unseen, lost),
+        (format!("{SECOND_DISASTER}; all quorum_has_data:0"), lost, "continues with"),
+        (format!("{alone}; db1 quorum_can_stand:0 db0:keys=2"), "continues with the 2 keys", lost),
+        (format!("all far:db4; {alone}; db4 down"), unseen, lost),
+        (format!("all far:db4; {alone}; db4 standby unlinked"), "continues with the newest", unseen),
+    ] {
+        let survivor = address("db1");
+        let diagnosis =
+            Shop::new(&description).decide(&[], |group, replies| recover::diagnose(group, replies, &survivor));
+        let Ok(Diagnosis::Lost(plan, _)) = diagnosis else { panic!("{description}: {diagnosis:?}") };
+        let text = recover::explanation("shop", &survivor, &plan, &[], "");
+        assert!(text.contains(says) && !text.contains(omits), "{description}: {text}");
+    }
 }
 
 #[test]
