@@ -40,7 +40,7 @@ fn add(shop: &mut Shop, machine: usize, flags: &[&str], prepare: impl FnOnce(&Sh
 #[test]
 fn an_old_copy_of_the_admin_folder_finds_renews_and_recovers_the_machines_that_it_does_not_list() {
     let mut shop = Shop::founded(3, &[]);
-    ["old", "older"].iter().for_each(|name| copy_admin(&shop, name));
+    ["old", "older", "oldest"].iter().for_each(|name| copy_admin(&shop, name));
     let (far, host) = shop.reserve();
     add(&mut shop, far, &["--site", "far", "--zones", "moon"], |_| {}).expect(0, &["is a standby in far"]);
     let port = shop.port(far).to_string();
@@ -58,11 +58,14 @@ fn an_old_copy_of_the_admin_folder_finds_renews_and_recovers_the_machines_that_i
     // Without an answer, no configuration file is written that would lack a site or a zone.
     run_from(&shop, "older", &["init", "--renew"]).expect(0, &["is unchecked", "no rekindle.conf was written"]);
     assert!(!fs::exists(shop.folder.file(&format!("older/127.0.0.1-{}/rekindle.conf", shop.port(0)))).unwrap());
+    run_from(&shop, "older", &["group", "recover", "--yes", "--timeout", "1"])
+        .expect(1, &["name a machine that it lacks"]);
     run_from(&shop, "older", &["group", "recover", &host, "--yes"]).expect(0, &["far is the active site now"]);
-    run_from(&shop, "older", &["cli", "-p", &port, "get", "k"]).expect(0, &["v"]);
+    run_from(&shop, "older", &["cli", "get", "k"]).expect(0, &["v"]);
+    run_from(&shop, "oldest", &["cli", "-p", &port, "get", "k"]).expect(0, &["v"]);
     // A listed machine that returns leads to a primary which the folder does not list.
     shop.start(&[0]);
-    wait_until(PATIENCE, || run_from(&shop, "older", &["cli", "set", "k", "later"]).printed.contains("OK"));
+    wait_until(PATIENCE, || run_from(&shop, "oldest", &["cli", "set", "k", "later"]).printed.contains("OK"));
 }
 
 #[test]
@@ -119,6 +122,8 @@ fn a_machine_under_a_used_name_gets_the_present_secrets_and_its_other_options_ar
         admin.ok(&["ACL", "SETUSER", "server", "resetpass", ">next"]);
     }
     shop.run(&["group", "add", &host]).expect(1, &["refuses the server.password of this admin folder"]);
+    copy_admin(&shop, "old");
+    run_from(&shop, "old", &["init", "--renew"]).expect(1, &["refuses the server.password of this admin folder"]);
     fs::write(shop.admin_file("server.password"), "next\n").unwrap();
     let own_options = |shop: &Shop| fs::write(shop.file(machine, "local.conf"), "hz 25\n").unwrap();
     assert!(!add(&mut shop, machine, &[], own_options).expect(0, &["has caught up"]).printed.contains("differs"));
@@ -169,12 +174,21 @@ fn new_folders_do_not_pass_for_a_change_of_the_passwords() {
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn a_lost_or_leaked_admin_folder_is_replaced_while_the_group_serves() {
-    let mut shop = Shop::founded(3, &[]);
-    let (old_ca, old_logins) =
-        (shop.read("ca.crt"), ["admin", "app", "server"].map(|user| (user, shop.read(&format!("{user}.password")))));
+    let mut shop = Shop::founded(3, &["--archive", "archive"]);
+    let start_archiver = |shop: &Shop| {
+        let mut archiver = shop.command(&["archive", "run", "--spool", "spool"]);
+        let archiver = Running::start(archiver.env("REKINDLE_GROUP", "shop/archiver"), &shop.folder);
+        archiver.wait_for("Following");
+        archiver
+    };
+    let mut archiver = Some(start_archiver(&shop));
+    let (old_ca, old_logins) = (
+        shop.read("ca.crt"),
+        ["admin", "app", "server", "archiver", "monitor"].map(|user| (user, shop.read(&format!("{user}.password")))),
+    );
     let (ports, bundle) = ([0, 1, 2].map(|machine| shop.port(machine) + 1), shop.folder.file("bundle.crt"));
     // Step 1.
-    init_again(&shop, &[]);
+    init_again(&shop, &["--archive", &shop.folder.file("archive")]);
     use_new_admin_folder(&shop);
     let new_ca = shop.read("ca.crt");
     fs::write(&bundle, format!("{new_ca}\n{old_ca}\n")).unwrap();
@@ -195,6 +209,7 @@ fn a_lost_or_leaked_admin_folder_is_replaced_while_the_group_serves() {
             numbers.inspect(|_| std::thread::sleep(Duration::from_millis(50))).filter_map(write).collect::<Vec<usize>>()
         });
         // Step 2.
+        fs::copy(&bundle, shop.folder.file("shop/archiver/ca.crt")).unwrap();
         for machine in 0..3 {
             fs::copy(&bundle, shop.file(machine, "ca.crt")).unwrap();
             install(&shop, machine, &["admin.sha256"]);
@@ -214,6 +229,12 @@ fn a_lost_or_leaked_admin_folder_is_replaced_while_the_group_serves() {
         };
         set_passwords(&shop, "on");
         *password.lock().unwrap() = shop.read("app.password");
+        wait_until(PATIENCE, || {
+            shop.run(&["group"]).printed.contains("The user archiver also accepts another password")
+        });
+        fs::copy(shop.admin_file("archiver.password"), shop.folder.file("shop/archiver/archiver.password")).unwrap();
+        archiver.take();
+        archiver = Some(start_archiver(&shop));
         // Step 4.
         (0..3).for_each(|machine| {
             install(&shop, machine, &["server.crt", "server.key", "server.password", "admin.token"])

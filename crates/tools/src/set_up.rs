@@ -58,11 +58,13 @@ pub fn read(admin: Option<&AdminFolder>, discovery: &Discovery, topology: &Topol
     let groups = Picture::all_in(topology);
     let Some(primary) = groups.iter().find_map(Picture::primary) else { return set_up };
     let replies = discovery.call_all(&[primary.node], vec![vec!["ACL", "LIST"]]).remove(0).unwrap_or_default();
-    for role in SHARED_ROLES {
-        if let (Some(users), Ok(login)) = (replies.first(), admin.login(role))
-            && compare(users, role, &hash(&login.password)) == Passwords::Other
-        {
-            set_up.locked_out.push(role);
+    for role in SHARED_ROLES.into_iter().chain([Role::Server]) {
+        let (Some(users), Ok(login)) = (replies.first(), admin.login(role)) else { continue };
+        match compare(users, role, &hash(&login.password)) {
+            Passwords::Other => set_up.locked_out.push(role),
+            // A server drops the further passwords of its own user when it restarts.
+            Passwords::More if role != Role::Server => set_up.with_more_passwords.push(role),
+            Passwords::NoUser | Passwords::Same | Passwords::More => {}
         }
     }
     set_up

@@ -12,9 +12,6 @@ use std::collections::BTreeSet;
 /// A replica whose data is older than this has not caught up, milliseconds.
 const LAG_MS_MAX: u64 = 1000;
 
-/// For this long after a change of any member, the voters may not have reported whom they reach, milliseconds.
-const SETTLING_MS: u64 = 5000;
-
 /// What is known of a group before its servers are asked.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Known {
@@ -159,7 +156,7 @@ impl<'a> Picture<'a> {
 
     /// Whether a member has just started, changed its role or resumed its link.
     pub fn is_settling(&self) -> bool {
-        self.members().any(|member| member.server.unchanged_ms.is_some_and(|ms| ms < SETTLING_MS))
+        self.members().any(|member| member.server.has_just_changed())
     }
 
     /// Whether the machine at this address is the [primary](Picture::primary).
@@ -219,9 +216,9 @@ impl<'a> Picture<'a> {
         sure >= record.majority() || all > record.majority() || all > 0 && all == record.voter_count
     }
 
-    /// How many more voters the group can lose and still serve. `None` if nobody leads it.
+    /// How many more voters the group can lose and still serve. `None` if nobody leads it, or if it cannot store writes.
     pub fn survivable_losses(&self) -> Option<u64> {
-        let (leader, lead) = self.leader()?;
+        let (leader, lead) = self.leader().filter(|(_, lead)| lead.majority_can_store)?;
         if lead.has_successor == Some(false) {
             return Some(0);
         }

@@ -93,6 +93,8 @@ fn link_down(topology: &Topology, at: usize, count: usize, found: &mut Findings)
         format!("Wait: {} is still getting the data that it is to pass on.", machine_name(other.node))
     } else if link.is_none_or(|link| topology.is_down(link.primary)) {
         "The replica connects again when the group has a primary.".to_owned()
+    } else if server.is_some_and(|server| server.quorum.is_some() && server.has_just_changed()) {
+        "Wait: it has only just started or changed its primary.".to_owned()
     } else if server.is_some_and(|server| server.machine.is_some()) {
         format!(
             "If that lasts, read the cause in its log. It must be able to connect to {primary}, and have the same server.password and ca.crt."

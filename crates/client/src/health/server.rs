@@ -211,7 +211,11 @@ fn archive(seen: Seen, found: &mut Findings) {
             return;
         }
         let reason = format!("No archiver is connected. {reason}");
-        let cure = "Start rekindle archive run, or read its log. If it is gone for good, CONFIG RESETSTAT makes the server forget it.";
+        let cure = if seen.server.machine.is_some() {
+            "Start rekindle archive run from the archiver's folder, or read its log."
+        } else {
+            "Start rekindle archive run, or read its log. If it is gone for good, CONFIG RESETSTAT makes the server forget it."
+        };
         found.add(Warning, "archiver-gone", at, &reason, cure).summarize("The archiver is gone");
     } else if lag.is_stalled() {
         let cure = "Read the archiver's log: its store may be slow, full or away, or refuse the login.";

@@ -16,6 +16,8 @@ pub struct SetUp {
     pub folder: Option<GroupFile>,
     /// The users that refuse the password which that folder has for them.
     pub locked_out: Vec<Role>,
+    /// The users that accept that password, and another too.
+    pub with_more_passwords: Vec<Role>,
     /// A name that this machine has been slow to look up, and the time that it took.
     pub slow_name: Option<(String, Duration)>,
 }
@@ -33,15 +35,26 @@ pub(super) fn examine(topology: &Topology, groups: &[Picture], set_up: &SetUp, f
     for role in &set_up.locked_out {
         let user = role.user();
         let reason = format!("The user {user} refuses the password in this admin folder's {user}.password.");
-        let cure = format!(
-            "If the folder is an old copy, put the present password there. \
-             Otherwise: rekindle cli acl setuser {user} on \">$(cat $REKINDLE_GROUP/{user}.password)\""
-        );
+        let cure = if *role == Role::Server {
+            "Copy the present one from a machine into the folder.".to_owned()
+        } else {
+            format!(
+                "If the folder is an old copy, put the present password there. \
+                 Otherwise: rekindle cli acl setuser {user} on \">$(cat $REKINDLE_GROUP/{user}.password)\""
+            )
+        };
         if *role == Role::App {
             found.add(Warning, "password-differs", &[], &reason, &cure).summarize("The password of app.url is refused");
         } else {
             found.add(Note, "password-differs", &[], &reason, &cure);
         }
+    }
+    for user in set_up.with_more_passwords.iter().map(|role| role.user()) {
+        let reason = format!("The user {user} also accepts another password than the one in this admin folder.");
+        let cure = format!(
+            "Once no client needs the other: rekindle cli acl setuser {user} resetpass \">$(cat $REKINDLE_GROUP/{user}.password)\""
+        );
+        found.add(Note, "password-differs", &[], &reason, &cure);
     }
     if let Some((name, time)) = &set_up.slow_name {
         let reason = format!("This machine has needed {:.1} s to look the name {name} up.", time.as_secs_f64());
@@ -78,7 +91,7 @@ fn machines(group: &Picture, found: &mut Findings) {
         let cure = format!("To update the folder, run rekindle group add {}", name_of(address));
         found.add(Note, "folder-outdated", &nodes(address), reason, &cure);
     }
-    for address in group.listed().iter().filter(|address| group.is_removed(address)) {
+    for address in group.listed().iter().filter(|address| group.is_removed(address) && !group.is_running(address)) {
         let reason = "The machine has been removed from the group, but this admin folder still lists it.";
         let cure = format!("To update the folder, run rekindle group remove {}", name_of(address));
         found.add(Note, "folder-outdated", &nodes(address), reason, &cure);

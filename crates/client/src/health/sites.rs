@@ -62,14 +62,17 @@ pub(super) fn examine(group: &Picture, found: &mut Findings) -> Option<DisasterC
     for &StandbySite { ref name, members, members_up, lag_ms, is_lag_known } in sites.standbys.iter().take(SITES_MAX) {
         let wanted = leader.quorum.voters_wanted;
         lags.push(is_lag_known.then_some(lag_ms));
-        if lag_ms >= LAG_S_MAX * 1000 {
+        let is_arriving = |member: Member| {
+            let is_new = member.server.replication.link == LinkState::Syncing || member.server.has_just_changed();
+            member.server.site.as_ref() == Some(name) && is_new
+        };
+        if lag_ms >= LAG_S_MAX * 1000 && group.topology().members().any(is_arriving) {
+            let reason = format!("The standby site {name:.64} is copying the data, or has only just started.");
+            found.add(Warning, "standby-behind", at, &reason, "Wait.").summarize("The standby site is catching up");
+        } else if lag_ms >= LAG_S_MAX * 1000 {
             let reason =
                 format!("The standby site {name:.64} may lack the writes of the last {} s or more.", lag_ms / 1000);
-            let is_copying = |member: Member| {
-                member.server.site.as_ref() == Some(name) && member.server.replication.link == LinkState::Syncing
-            };
             let cure = match members_up {
-                _ if group.members().any(is_copying) => "Wait: the site is in a full sync.",
                 0 => "None of its servers reaches the primary. Start them, or repair the link between the sites.",
                 _ => "The link carries less than is written, or the log of the server that holds it has the reason.",
             };

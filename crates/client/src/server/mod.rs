@@ -21,6 +21,9 @@ use crate::{Failure, Info};
 /// The longest name that DNS allows.
 const HOST_BYTES_MAX: usize = 253;
 
+/// For this long after a change, the other servers may not have caught up with it, milliseconds.
+const SETTLING_MS: u64 = 5000;
+
 /// A server or a sentinel, as it describes itself.
 #[derive(Clone, Debug)]
 pub struct Server {
@@ -192,6 +195,11 @@ impl Server {
     /// Whether the server is reading its own files. Until it has, it knows neither its role nor its group.
     pub fn is_starting(&self) -> bool {
         self.loaded_bytes.is_some() && self.replication.link != LinkState::Syncing
+    }
+
+    /// Whether the server has just started, changed its role or its primary, or ended a sync.
+    pub fn has_just_changed(&self) -> bool {
+        self.unchanged_ms.is_some_and(|ms| ms < SETTLING_MS)
     }
 
     /// The server's site.

@@ -261,7 +261,7 @@ fn is_listed_standby(group: &Picture, address: &Address) -> bool {
 pub(super) fn accepts_server_password(group: &Picture, replies: &Replies, hash: &str) -> Decision<()> {
     let users = replies.to(Request::new(decision::primary(group)?.node, "acl|list", &[]))?;
     match set_up::compare(users, rights::Role::Server, hash) {
-        Passwords::Other => Err(Error::OldServerPassword.into()),
+        Passwords::Other => Err(Error::from(init::Error::OldServerPassword).into()),
         Passwords::NoUser | Passwords::Same | Passwords::More => Ok(()),
     }
 }

@@ -79,8 +79,6 @@ pub enum Error {
     Stranger(Address),
     CannotVote(Address),
     HasKeys(Address, u64),
-    /// The group refuses the `server.password` of the admin folder.
-    OldServerPassword,
 
     // `remove`
     /// The machine may be a spare that is down, which the group has forgotten.
@@ -204,12 +202,8 @@ impl fmt::Display for Error {
             Self::OtherPasswords(roles) => write!(
                 f,
                 "these servers have a group already, and other passwords than this folder's still work for {}. Nothing was changed.\n\
-                 New folders replace no password. docs/reference/admin-folder.md has the steps for a lost or leaked admin folder.",
+                 New folders replace no password, and rekindle group names the command that does. docs/reference/admin-folder.md has the steps for a lost or leaked admin folder.",
                 list(roles.iter().map(|role| role.user()))
-            ),
-            Self::OldServerPassword => f.write_str(
-                "the group refuses the server.password of this admin folder, so a new machine could not join. \
-                 Copy the present one from a machine into the folder. Nothing was changed",
             ),
             Self::BadSite(site) => write!(f, "'{}' cannot be a site: a name has {}", as_line(site), base::site::FORM),
             Self::SiteNeeded(active) => {

@@ -6,7 +6,8 @@ use super::error::Error;
 use super::pending::Pending;
 use super::remote::Remote;
 use super::words::{add_command, arguments, name, names};
-use crate::wording::{count, progress, say};
+use crate::init::folders;
+use crate::wording::{count, progress, say, warn};
 use base::text::as_line;
 use client::group::{Picture, Presence};
 use client::listing::Address;
@@ -71,6 +72,12 @@ pub fn run(remote: &mut Remote, host: Option<&str>, is_confirmed: bool) -> Resul
     say(format_args!("Recovered {}. {} is the primary, and accepts writes.", remote.title(), name(&primary)));
     if let Some(site) = &plan.promoted_site {
         say(format_args!("{} is the active site now. {complete_until}", as_line(site)));
+    }
+    // An old copy of the admin folder may list none of the survivors. The recovery is done, whether the folder can be written or not.
+    match remote.admin.as_ref().map(|admin| folders::record_machines(admin, &group, &[])) {
+        Some(Ok(notes)) => notes.iter().for_each(say),
+        Some(Err(error)) => warn(format_args!("the admin folder keeps its old list of machines: {error}")),
+        None => {}
     }
     advise(&group);
     Ok(())

@@ -83,7 +83,13 @@ impl Remote {
             remote.seeds.extend(hosts.iter().filter_map(|host| host.parse().ok()).map(|machine| address_of(&machine)));
         }
         let named = remote.tracker.named().clone();
-        remote.require("", |group, _| choice::has_group(group, &named))?;
+        let advice = match named {
+            Named::Folder(_) => {
+                "If the admin folder is an old copy, name a machine that it lacks, or give one with --member."
+            }
+            Named::Member(_) => "",
+        };
+        remote.require(advice, |group, _| choice::has_group(group, &named))?;
         Ok(remote)
     }
 

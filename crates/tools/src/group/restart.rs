@@ -34,14 +34,15 @@ pub fn run(remote: &mut Remote, hosts: &[String]) -> Result<(), Error> {
 
 /// Restarts one server. `rest` are the machines that come after it.
 fn restart(remote: &mut Remote, address: &Address, rest: &[Address]) -> Result<(), Error> {
-    let advice = match rest {
+    let advice_for = |rest: &[Address]| match rest {
         [] => String::new(),
         _ => format!("Not restarted yet: {}. To continue: rekindle group restart {}", names(rest), arguments(rest)),
     };
-    let run_id = remote.wait(&advice, |group, replies| {
+    let run_id = remote.wait(&advice_for(&[std::slice::from_ref(address), rest].concat()), |group, replies| {
         let server = can_stop(group, replies, address)?.server();
         Ok(server.expect("a server that can stop has answered").run_id.clone())
     })?;
+    let advice = advice_for(rest);
     progress(format_args!("Restarting {}.", name(address)));
     remote.wait(&advice, |group, replies| stop(group, replies, address, &run_id))?;
     let version = remote.wait(&advice, |group, _| is_back(group, address))?;

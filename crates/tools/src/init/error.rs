@@ -57,6 +57,8 @@ pub enum Error {
     NoGroup(Option<PathBuf>),
     /// This group has no TLS.
     NothingToRenew(String),
+    /// The group refuses the `server.password` of the admin folder.
+    OldServerPassword,
     Folder(FolderError),
     NoAuthorityKey(FolderError),
     BadAuthority(PathBuf, BadAuthority),
@@ -184,6 +186,10 @@ impl fmt::Display for Error {
             Self::NothingToRenew(name) => {
                 write!(f, "{name} was made with --no-tls, so it has no certificates to renew")
             }
+            Self::OldServerPassword => f.write_str(
+                "the group refuses the server.password of this admin folder, so a machine with a new folder could not join. \
+                 Copy the present one from a machine into the admin folder. Nothing was changed",
+            ),
             Self::Folder(error) => error.fmt(f),
             Self::NoAuthorityKey(error) => write!(f, "{error}. Only that key can sign a machine's certificate"),
             Self::BadAuthority(folder, why) => {

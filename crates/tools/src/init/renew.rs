@@ -4,13 +4,15 @@ use super::files::{self, Entry};
 use super::folders::{self, ADMIN, APP_URL, ARCHIVER, SERVER_FILE};
 use super::kit::{Kit, Place, Refresh, Site};
 use super::{Error, certificates};
+use crate::set_up;
 use crate::wording::{count, list, say, warn};
 use base::machine::Machine;
-use base::machine::files::{AUTHORITY, CERTIFICATE, KEY};
+use base::machine::files::{AUTHORITY, CERTIFICATE, KEY, SERVER_PASSWORD};
 use base::rights::Role;
 use client::AdminFolder;
 use client::admin_folder::{FORMER_ADDRESSES, GroupFile, address_of};
 use client::group::{Named, Picture, Tracker};
+use client::health::SetUp;
 use client::topology::{Discovery, Sessions};
 use std::path::Path;
 use std::time::Duration;
@@ -29,7 +31,7 @@ fn find(name: Option<&str>) -> Result<AdminFolder, Error> {
 }
 
 /// The running group, if a server of it answers. It does not when its certificates have expired, and `--renew` has to work then.
-fn ask_group(admin: &AdminFolder, named: &[Machine]) -> Option<Picture<'static>> {
+fn ask_group(admin: &AdminFolder, named: &[Machine]) -> Option<(Picture<'static>, SetUp)> {
     admin.file().founded.as_ref()?;
     let discovery = Discovery {
         first: admin.machines()[0].clone(),
@@ -42,7 +44,8 @@ fn ask_group(admin: &AdminFolder, named: &[Machine]) -> Option<Picture<'static>>
         sessions: Sessions::default(),
     };
     let group = Tracker::new(Named::Folder(admin.file().clone())).picture(discovery.revisit(&[], None)).ok()?;
-    group.id().is_some().then_some(group)
+    let set_up = set_up::read(Some(admin), &discovery, group.topology());
+    group.id().is_some().then_some((group, set_up))
 }
 
 /// The machines that get a certificate, each with its place if that is known. The admin folder does not record zones and sites, so in a
@@ -89,7 +92,14 @@ pub fn run(name: Option<&str>, named: &[Machine], address: Option<String>, days:
     if !Kit::read(&admin)?.group.has_tls && address.is_none() {
         return Err(Error::NothingToRenew(admin.name().to_owned()));
     }
-    let running = ask_group(&admin, named);
+    let (running, set_up) = ask_group(&admin, named).unzip();
+    let lacks_password = |(machine, _): &(Machine, _)| {
+        !folders::root_of(&admin).join(folders::name_of(machine)).join(SERVER_PASSWORD).exists()
+    };
+    let is_withdrawn = set_up.is_some_and(|set_up| set_up.locked_out.contains(&Role::Server));
+    if is_withdrawn && plan(admin.file(), running.as_ref(), named).iter().any(lacks_password) {
+        return Err(Error::OldServerPassword);
+    }
     let mut notes = Vec::new();
     match &running {
         Some(group) => notes.extend(folders::record_machines(&admin, group, &[])?),

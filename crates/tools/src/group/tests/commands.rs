@@ -44,8 +44,8 @@ fn a_leader_is_the_primary_only_while_it_can_commit() {
         ("db1 quorum_voters_up:1", "done db1 - Some(0)"),
         ("db1 quorum_state:closing", "done db1 - "),
         // Voters with full disks still commit records.
-        ("db1 quorum_voters_up:1 quorum_can_store:0; db2 full; db3 full", "done db1 db1 Some(0)"),
-        ("db1 quorum_voters_up:1 quorum_can_store:0; db2 full unlinked; db3 down", "done db1 - Some(0)"),
+        ("db1 quorum_voters_up:1 quorum_can_store:0; db2 full; db3 full", "done db1 db1 None"),
+        ("db1 quorum_voters_up:1 quorum_can_store:0; db2 full unlinked; db3 down", "done db1 - None"),
         ("db2 leads quorum_epoch:2; db3 follows:db2", "done db2 db2"),
         ("db3 leads quorum_group:other quorum_epoch:9", "done db1 db1"),
         (MAJORITY_DOWN, "done - - None"),
@@ -227,7 +227,7 @@ fn add_refuses_a_withdrawn_password_and_names_the_options_in_which_a_machine_dif
     let rows = [
         ("all users:server", "done"),
         ("all users:server server:#own,#next", "done"),
-        ("all users:server server:#next", "refuse OldServerPassword"),
+        ("all users:server server:#next", "refuse Init(OldServerPassword)"),
     ];
     table(&rows, |shop| done(shop.decide(&[], |group, replies| add::accepts_server_password(group, replies, "own"))));
     let rows = [
