@@ -1,16 +1,47 @@
 //! Moments, as operators type and read them.
 
 use jiff::Timestamp;
-use jiff::civil::DateTime;
+use jiff::civil::{self, DateTime};
+use jiff::fmt::temporal::{Pieces, PiecesOffset};
 use jiff::tz::TimeZone;
+use std::fmt;
 
-/// What to say about a time that [looks like milliseconds](Time::looks_like_milliseconds).
-pub const USE_SECONDS: &str = "the time looks like Unix milliseconds. Give seconds, such as 1772366403.250";
+/// The least Unix seconds with thirteen digits, as the milliseconds of our days have.
+const MILLISECONDS_MIN: i64 = 1_000_000_000_000;
 
-const EXPECTED: &str = "expected '2026-03-01 12:00:03' in local time or with ' UTC', 2026-03-01T12:00:03.250Z, '10 minutes ago', or Unix seconds";
-const UNKNOWN_ZONE: &str = "the time zone in TZ is unknown, perhaps because this system has no zone files. Add ' UTC' or an offset such as +01:00 to the time";
-const AMBIGUOUS: &str =
-    "the clocks were changed then, so this local time occurs twice or never. Add ' UTC' or an offset such as +01:00";
+/// Why a text names no moment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BadTime {
+    Unreadable,
+    UnknownLocalZone,
+    UnknownZone,
+    /// Two of the offset, the zone in brackets and ` UTC` are given, and may mean different moments.
+    TwoZones,
+    Ambiguous,
+    /// See [`Time::looks_like_milliseconds`].
+    Milliseconds,
+    TooManyDigits,
+    DateAsNumber,
+    Signed,
+}
+
+impl fmt::Display for BadTime {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Unreadable => "expected '2026-03-01 12:00:03' in local time or with ' UTC', 2026-03-01T12:00:03.250Z, '10 minutes ago', or Unix seconds",
+            Self::UnknownLocalZone => "the time zone in TZ is unknown, perhaps because this system has no zone files. Add ' UTC' or an offset such as +01:00 to the time",
+            Self::UnknownZone => "the time zone in brackets is unknown, perhaps because this system has no zone files. Give an offset such as +01:00 instead",
+            Self::TwoZones => "the time has two zones or offsets that may disagree. Leave one of them out",
+            Self::Ambiguous => "the clocks were changed then, so this local time occurs twice or never. Add ' UTC' or an offset such as +01:00",
+            Self::Milliseconds => "the time looks like Unix milliseconds. Give seconds, such as 1772366403.250",
+            Self::TooManyDigits => "the number is too large for Unix seconds. Give seconds, such as 1772366403.250",
+            Self::DateAsNumber => "the number looks like a date, but would count as Unix seconds. Write it as '2026-03-01 12:00:03'",
+            Self::Signed => "Unix seconds have no sign. To count back from now, write '10 minutes ago'",
+        })
+    }
+}
+
+impl std::error::Error for BadTime {}
 
 /// A moment, to the millisecond.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,19 +50,18 @@ pub struct Time {
 }
 
 impl Time {
-    /// Reads Unix seconds, a time with an offset or in UTC, a local time, or a duration and `ago`. Each may have a fraction of a second.
-    pub fn parse(text: &str) -> Result<Self, &'static str> {
-        if let Some(unix_ms) = parse_unix(text) {
-            return Ok(Self { unix_ms });
+    /// Reads Unix seconds, a time with an offset or a zone, a local time, or a duration and `ago`. Each may have a fraction of a second.
+    pub fn parse(text: &str) -> Result<Self, BadTime> {
+        let is_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
+        let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
+        let unsigned = seconds.strip_prefix(['+', '-']).unwrap_or(seconds);
+        if !unsigned.is_empty() && is_digits(unsigned) && is_digits(fraction) {
+            return if unsigned == seconds { parse_unix(seconds, fraction) } else { Err(BadTime::Signed) };
         }
         let time = if text.ends_with(" ago") {
-            parse_ago(text, Timestamp::now()).ok_or(EXPECTED)?
-        } else if let Some(civil) = text.strip_suffix(" UTC") {
-            in_zone(parse_civil(civil)?, &TimeZone::UTC)?
-        } else if let Ok(time) = text.parse() {
-            time
+            parse_ago(text, Timestamp::now()).ok_or(BadTime::Unreadable)?
         } else {
-            in_zone(parse_civil(text)?, &local_zone()?)?
+            parse_date(text)?
         };
         Ok(Self { unix_ms: time.as_millisecond() })
     }
@@ -43,7 +73,7 @@ impl Time {
 
     /// Whether its Unix seconds have thirteen digits, as the milliseconds of our days do.
     pub fn looks_like_milliseconds(self) -> bool {
-        (1_000_000_000_000..10_000_000_000_000).contains(&self.second())
+        self.second() >= MILLISECONDS_MIN
     }
 }
 
@@ -52,32 +82,54 @@ fn parse_ago(text: &str, now: Timestamp) -> Option<Timestamp> {
     now.checked_add(span.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok()?).ok()
 }
 
-/// A date and time without an offset. The library would drop an offset without a word.
-fn parse_civil(text: &str) -> Result<DateTime, &'static str> {
-    text.parse().ok().filter(|_| text.parse::<Timestamp>().is_err()).ok_or(EXPECTED)
+/// Reads the pieces one by one, because each of the library's types silently drops the pieces that it has no use for.
+fn parse_date(text: &str) -> Result<Timestamp, BadTime> {
+    let in_utc = text.strip_suffix(" UTC");
+    let pieces = Pieces::parse(in_utc.unwrap_or(text)).map_err(|_| BadTime::Unreadable)?;
+    let time = pieces.date().to_datetime(pieces.time().unwrap_or(civil::Time::midnight()));
+    let zone = pieces.to_time_zone().map_err(|_| BadTime::UnknownZone);
+    match (pieces.offset(), in_utc) {
+        (None, None) => in_zone(time, &zone?.map_or_else(local_zone, Ok)?),
+        (None, Some(_)) if pieces.time_zone_annotation().is_none() => in_zone(time, &TimeZone::UTC),
+        (_, Some(_)) => Err(BadTime::TwoZones),
+        (Some(offset), None) => {
+            let moment = offset.to_numeric_offset().to_timestamp(time).map_err(|_| BadTime::Unreadable)?;
+            // By RFC 9557, `Z` says nothing of the zone's offset. A zone that this system lacks cannot be checked, and the offset is enough.
+            let differs = |zone: TimeZone| zone.to_offset(moment) != offset.to_numeric_offset();
+            let is_contradicted = offset != PiecesOffset::Zulu && zone.ok().flatten().is_some_and(differs);
+            if is_contradicted { Err(BadTime::TwoZones) } else { Ok(moment) }
+        }
+    }
 }
 
 /// A system that names no zone is in UTC. One that names an unknown zone is not.
-fn local_zone() -> Result<TimeZone, &'static str> {
+fn local_zone() -> Result<TimeZone, BadTime> {
     match TimeZone::try_system() {
         Ok(zone) => Ok(zone),
-        Err(_) if std::env::var_os("TZ").is_some_and(|name| name != "UTC" && name != "Etc/UTC") => Err(UNKNOWN_ZONE),
+        Err(_) if std::env::var_os("TZ").is_some_and(|name| name != "UTC" && name != "Etc/UTC") => {
+            Err(BadTime::UnknownLocalZone)
+        }
         Err(_) => Ok(TimeZone::UTC),
     }
 }
 
-fn in_zone(time: DateTime, zone: &TimeZone) -> Result<Timestamp, &'static str> {
+fn in_zone(time: DateTime, zone: &TimeZone) -> Result<Timestamp, BadTime> {
     let time = zone.to_ambiguous_timestamp(time);
-    if time.is_ambiguous() { Err(AMBIGUOUS) } else { time.unambiguous().map_err(|_| EXPECTED) }
+    if time.is_ambiguous() { Err(BadTime::Ambiguous) } else { time.unambiguous().map_err(|_| BadTime::Unreadable) }
 }
 
-fn parse_unix(text: &str) -> Option<i64> {
-    let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
-    if !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
+/// Both arguments are digits.
+fn parse_unix(seconds: &str, fraction: &str) -> Result<Time, BadTime> {
+    if is_date(seconds) {
+        return Err(BadTime::DateAsNumber);
     }
-    let ms: i64 = format!("{fraction:0<3.3}").parse().ok()?;
-    Some(seconds.parse::<i64>().ok()?.saturating_mul(1000).saturating_add(ms))
+    let unix_ms = format!("{seconds}{fraction:0<3.3}").parse().map_err(|_| BadTime::TooManyDigits)?;
+    Some(Time { unix_ms }).filter(|time| time.second() < 10 * MILLISECONDS_MIN).ok_or(BadTime::TooManyDigits)
+}
+
+/// Whether digits spell a day of this century, perhaps with minutes or seconds. As Unix seconds they would be in 1970 or after 8000.
+fn is_date(digits: &str) -> bool {
+    matches!(digits.len(), 8 | 12 | 14) && digits.starts_with("20") && digits[..8].parse::<civil::Date>().is_ok()
 }
 
 /// A Unix time for people, in a form that `--to` takes.
@@ -106,6 +158,59 @@ mod tests {
         }
     }
 
+    /// 2026-03-01T12:00:03Z is 20,513 days and 43,203 seconds after 1970.
+    const NOON_MS: i64 = (20_513 * 86_400 + 43_203) * 1000;
+
+    #[test]
+    fn each_offset_and_zone_counts_or_is_refused() {
+        let hours = |hours: i64| Ok(Time { unix_ms: NOON_MS - hours * 3_600_000 });
+        let mut table = vec![
+            ("[+09:00]", hours(9)),
+            ("[!-03:00]", hours(-3)),
+            ("[UTC]", hours(0)),
+            ("[+09:00][u-ca=iso8601]", hours(9)),
+            ("+09:00[+09:00]", hours(9)),
+            ("+09:00[Nowhere/Tokyo]", hours(9)),
+            ("Z[+09:00]", hours(0)),
+            ("[Nowhere/Tokyo]", Err(BadTime::UnknownZone)),
+            ("+01:00[+09:00]", Err(BadTime::TwoZones)),
+            ("[+09:00] UTC", Err(BadTime::TwoZones)),
+            ("[Nowhere/Tokyo] UTC", Err(BadTime::TwoZones)),
+            ("+09:00 UTC", Err(BadTime::TwoZones)),
+            ("[+09:00][+01:00]", Err(BadTime::Unreadable)),
+            (" JST", Err(BadTime::Unreadable)),
+            (" PM", Err(BadTime::Unreadable)),
+        ];
+        if TimeZone::get("Asia/Tokyo").is_ok() {
+            table.extend([("[Asia/Tokyo]", hours(9)), ("+01:00[Asia/Tokyo]", Err(BadTime::TwoZones))]);
+            assert_eq!(Time::parse("2026-10-25T02:30[Europe/Berlin]"), Err(BadTime::Ambiguous));
+        }
+        for time in ["2026-03-01T12:00:03", "2026-03-01 12:00:03.000", "20260301T120003"] {
+            for (suffix, expected) in &table {
+                assert_eq!(Time::parse(&format!("{time}{suffix}")), *expected, "{time}{suffix}");
+            }
+        }
+        assert_eq!(Time::parse("2026-03-01[+09:00]"), Ok(Time { unix_ms: NOON_MS - (43_203 + 9 * 3600) * 1000 }));
+    }
+
+    #[test]
+    fn a_number_that_is_not_meant_as_unix_seconds_is_refused() {
+        for (text, cause) in [
+            ("20260301", BadTime::DateAsNumber),
+            ("202603011200", BadTime::DateAsNumber),
+            ("20260301120003.250", BadTime::DateAsNumber),
+            ("1772366403250000", BadTime::TooManyDigits),
+            ("1772366403250000000", BadTime::TooManyDigits),
+            ("99999999999999999999999", BadTime::TooManyDigits),
+            ("-600", BadTime::Signed),
+            ("+0.5", BadTime::Signed),
+        ] {
+            assert_eq!(Time::parse(text), Err(cause), "{text}");
+        }
+        assert_eq!(Time::parse("2026030112"), Ok(Time { unix_ms: 2_026_030_112_000 }), "that is a second of 2034");
+        assert!(Time::parse("1772366403250").unwrap().looks_like_milliseconds());
+    }
+
     #[test]
     fn a_duration_counts_back_from_now() {
         let now = Timestamp::from_second(1_000_000).unwrap();
@@ -117,7 +222,7 @@ mod tests {
     #[test]
     fn a_local_time_that_occurs_twice_is_refused() {
         let berlin = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
-        assert_eq!(in_zone("2026-10-25 02:30".parse().unwrap(), &berlin), Err(AMBIGUOUS));
+        assert_eq!(in_zone("2026-10-25 02:30".parse().unwrap(), &berlin), Err(BadTime::Ambiguous));
         assert_eq!(in_zone("2026-10-25 03:30".parse().unwrap(), &berlin).ok(), "2026-10-25T02:30Z".parse().ok());
     }
 }

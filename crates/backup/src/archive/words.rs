@@ -1,6 +1,6 @@
 //! Times, durations and holes, as operators type and read them.
 
-use crate::time::{Time, USE_SECONDS};
+use crate::time::{BadTime, Time};
 use archive::Name;
 use archive::catalog::Hole;
 use archive::name::short;
@@ -86,13 +86,13 @@ pub fn quote_text(bytes: &[u8], out: &mut Vec<u8>) {
 }
 
 /// Unix milliseconds of a time with a zone, a local time, or Unix seconds.
-pub fn parse_time(text: &str) -> Result<i64, &'static str> {
+pub fn parse_time(text: &str) -> Result<i64, BadTime> {
     let time = Time::parse(text)?;
-    if time.looks_like_milliseconds() { Err(USE_SECONDS) } else { Ok(time.unix_ms) }
+    if time.looks_like_milliseconds() { Err(BadTime::Milliseconds) } else { Ok(time.unix_ms) }
 }
 
 /// As [`parse_time`], but a time without a fraction means the end of its second.
-pub fn parse_end_time(text: &str) -> Result<i64, &'static str> {
+pub fn parse_end_time(text: &str) -> Result<i64, BadTime> {
     Ok(parse_time(text)?.saturating_add(if text.contains(['.', ',']) { 0 } else { 999 }))
 }
 

@@ -5,7 +5,7 @@ use super::error::RestoreError;
 use super::part::Part;
 use super::{Options, counted, files};
 use crate::archive::recover::{self, Pin, Plan};
-use crate::time::{Time, USE_SECONDS, shown};
+use crate::time::{BadTime, Time, shown};
 use crate::tool::{file_error, progress_bar};
 use base::slots::{SLOTS, Slot, SlotSet};
 use client::tool::size;
@@ -38,7 +38,7 @@ impl Source {
         let is_in_ms = options.to.is_some_and(Time::looks_like_milliseconds);
         if recover::is_archive(&options.source) {
             if is_in_ms {
-                return Err(RestoreError::Usage(format!("--to: {USE_SECONDS}")));
+                return Err(RestoreError::Usage(format!("--to: {}", BadTime::Milliseconds)));
             }
             let to_ms = options.to.map(|to| to.unix_ms);
             return Ok(Self::Archive(Box::new(recover::plan(
@@ -55,7 +55,7 @@ impl Source {
             ));
         }
         if is_in_ms {
-            eprintln!("Warning: --to: {USE_SECONDS}");
+            eprintln!("Warning: --to: {}", BadTime::Milliseconds);
         }
         if options.choice.is_given() {
             return Err(RestoreError::Usage("the source is no archive, so only --to can choose the moment".into()));
