@@ -7,6 +7,12 @@ pub enum Mutant {
     StrangersAreMembers,
     /// Only a known replication ID or node ID makes a server a member.
     OnlyHistoryCounts,
+    /// A promoted standby counts for no more than a server at an unknown address.
+    StandbysAreUnlisted,
+    /// A forced server wins although the group's record has never listed it.
+    UnlistedCopyWins,
+    /// The old site is followed again while the promoted one has no leader.
+    AbandonedSiteWins,
 }
 
 impl Mutant {

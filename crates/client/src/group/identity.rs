@@ -10,12 +10,16 @@
 //! | the same group ID or `group-name` | a member |
 //! | a remembered address, and the group has no ID and no name, and is no cluster | a member, unless another primary has the history |
 //! | none of these | a stranger |
+//!
+//! A `FORCE` keeps the group ID, so it can leave a commit quorum with two primaries. The latest epoch wins among the servers that the
+//! group's record has listed: see [`Succession`].
 
 use super::most_common;
 use crate::Failure;
 use crate::listing::Address;
 use crate::mutants::{Mutant, breaks};
-use crate::topology::{ClusterView, Node, Question, Role, Standing, Topology};
+use crate::server::Quorum;
+use crate::topology::{ClusterView, Member, Node, Question, Role, Standing, Topology};
 use base::text::as_line;
 use std::fmt;
 
@@ -24,6 +28,8 @@ const FORMER_IDS_MAX: usize = 64;
 /// How many former addresses are remembered. The limit is lower, because an address's new owner may be sent the group's password.
 const FORMER_PLACES_MAX: usize = 8;
 const WORD_BYTES_MAX: usize = 300;
+/// Two epochs that differ by more than this have a `FORCE` between them (rule 14 of the quorum protocol).
+const FORCE_GAP: u64 = 1 << 19;
 
 /// What is known of a group. `Display` writes it as lines of text, which [`Identity::parse`] reads.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,6 +48,36 @@ pub struct Identity {
     places: Vec<Question>,
     /// The group's last primary, and that primary's replication ID.
     primary: Option<(Address, String)>,
+    /// The voters and standbys that the record of the commit quorum has listed and has not removed, oldest first.
+    listed: Vec<Address>,
+    /// The epoch of the last leader that the record had listed.
+    epoch: Option<u64>,
+}
+
+/// What one survey and the memory say of the right to lead a commit quorum.
+struct Succession {
+    /// The addresses that the group's record has listed. The record of a copy, which lists the copy, adds nothing.
+    listed: Vec<Address>,
+    /// The latest epoch of a listed server, if one is known.
+    epoch: Option<u64>,
+    /// Whether a listed server answers with the group's data.
+    has_witness: bool,
+}
+
+impl Succession {
+    fn lists(&self, node: &Node) -> bool {
+        self.listed.iter().any(|address| has_address(node, address))
+    }
+
+    /// Whether a server was forced without the group: it is a copy, or a spare that has outlived all listed servers.
+    fn is_offshoot(&self, member: Member) -> bool {
+        !self.lists(member.node)
+            && self.epoch.is_some_and(|epoch| member.quorum.epoch.saturating_sub(epoch) > FORCE_GAP)
+    }
+
+    fn is_abandoned(&self, member: Member) -> bool {
+        self.epoch.is_some_and(|epoch| epoch.saturating_sub(member.quorum.epoch) > FORCE_GAP)
+    }
 }
 
 /// What shows that a server is a member, in rising order of strength.
@@ -61,6 +97,10 @@ pub enum Objection {
     OtherName(String),
     /// Nothing connects the server with the group.
     Unrelated,
+    /// The server has the group's ID and a history that a promotion has replaced.
+    Abandoned,
+    /// The server has the group's ID by a `FORCE`, and the group's record has never listed it.
+    Copy,
 }
 
 impl fmt::Display for Objection {
@@ -69,6 +109,8 @@ impl fmt::Display for Objection {
             Self::OtherId(id) => write!(f, "it belongs to another commit quorum, {}", as_line(id)),
             Self::OtherName(name) => write!(f, "it has another group-name, '{}'", as_line(name)),
             Self::Unrelated => f.write_str("its history is unrelated to the group's"),
+            Self::Abandoned => f.write_str("the group has abandoned its history, because another server was promoted"),
+            Self::Copy => f.write_str("it is a forced copy, which the group has never listed"),
         }
     }
 }
@@ -78,7 +120,7 @@ impl fmt::Display for Objection {
 pub struct Verdict {
     /// The group's primary, or all primaries of a cluster, as indices into the topology's nodes.
     pub primaries: Vec<usize>,
-    /// The primaries of other groups.
+    /// The primaries of other groups, of copies, and of histories that the group has abandoned.
     pub strangers: Vec<(Address, Objection)>,
     /// At least one server is a member by stronger evidence than its address.
     pub has_members: bool,
@@ -118,6 +160,13 @@ fn histories(node: &Node) -> impl Iterator<Item = &str> {
 
 fn has_address(node: &Node, address: &Address) -> bool {
     node.asked_at == *address || node.address == *address || node.aliases.contains(address)
+}
+
+/// The voters and the members of all sites in a server's record.
+fn listed_in(quorum: &Quorum) -> impl Iterator<Item = &Address> {
+    let voters = quorum.voters.iter().map(|voter| &voter.address);
+    let members = quorum.sites.members.iter().filter(|_| !breaks(Mutant::StandbysAreUnlisted));
+    voters.chain(members.map(|(_, address)| address))
 }
 
 /// The replication chain upwards from a server: the server itself, the server that it replicates from, and so on.
@@ -208,12 +257,19 @@ impl Identity {
             self.remove_strangers(topology, &mut verdict);
         }
         let nodes = &topology.nodes;
-        let is_cluster = topology.is_cluster();
+        let (is_cluster, succession) = (topology.is_cluster(), self.succession(topology));
         if is_cluster {
             let is_shard = |node: &Node| is_primary(node) && node.info().is_clustered();
             verdict.primaries.extend((0..nodes.len()).filter(|at| is_shard(&nodes[*at])));
         } else {
-            verdict.primaries.extend(self.choose_primary(topology, given));
+            let objection = |at: usize| self.objection_to(topology.member(at)?, &succession);
+            let primaries = (0..nodes.len()).filter(|at| is_primary(&nodes[*at]));
+            verdict.strangers.extend(primaries.filter_map(|at| Some((nodes[at].address.clone(), objection(at)?))));
+            let chosen = self.choose_leader(topology, &succession).or_else(|| self.choose_primary(topology, given));
+            verdict.primaries.extend(chosen.filter(|at| objection(*at).is_none()));
+            if let Some(leader) = verdict.primaries.first().and_then(|at| topology.member(*at)) {
+                self.learn_record(topology, leader, &succession);
+            }
         }
         if !verdict.primaries.is_empty() {
             self.learn(topology, &verdict.primaries, is_cluster);
@@ -293,22 +349,84 @@ impl Identity {
         }
     }
 
-    /// Chooses the primary, in this order: the leader of a commit quorum, the server that most sentinels name, and the last primary or its
-    /// successor.
+    fn is_own(&self, member: &Member) -> bool {
+        self.id.is_some() && self.id.as_deref() == group_id(member.node)
+    }
+
+    fn is_listed(&self, node: &Node) -> bool {
+        self.listed.iter().any(|address| has_address(node, address))
+    }
+
+    fn succession(&self, topology: &Topology) -> Succession {
+        let members = || topology.members().filter(|member| self.is_own(member) && member.quorum.has_joined());
+        let mut witnesses: Vec<Member> = members().filter(|member| self.is_listed(member.node)).collect();
+        if self.listed.is_empty() {
+            // The note of an earlier release has only addresses, at which a copy may run by now. A copy never has the earliest epoch.
+            let remembered = members().filter(|member| self.remembers(member.node) && !member.quorum.voters.is_empty());
+            witnesses.extend(remembered.min_by_key(|member| member.quorum.epoch));
+        }
+        let records = witnesses.iter().flat_map(|witness| listed_in(witness.quorum));
+        // A witness that lags may still list a machine that was removed.
+        let stays = |address: &&Address| !witnesses.iter().any(|witness| witness.quorum.removed.contains(address));
+        let listed = self.listed.iter().chain(records.filter(stays)).cloned().collect();
+        let mut succession = Succession { listed, epoch: None, has_witness: !witnesses.is_empty() };
+        let epochs = members().filter(|member| succession.lists(member.node)).map(|member| member.quorum.epoch);
+        succession.epoch = epochs.max().max(self.epoch);
+        succession
+    }
+
+    /// Why a server with the group's ID must not be its primary.
+    fn objection_to(&self, member: Member, succession: &Succession) -> Option<Objection> {
+        let is_last_primary = self.primary.as_ref().is_some_and(|(address, _)| has_address(member.node, address));
+        if !self.is_own(&member) {
+            None
+        } else if succession.is_abandoned(member) && !breaks(Mutant::AbandonedSiteWins) {
+            Some(Objection::Abandoned)
+        } else {
+            let is_copy = succession.is_offshoot(member) && succession.has_witness && !is_last_primary;
+            (is_copy && !breaks(Mutant::UnlistedCopyWins)).then_some(Objection::Copy)
+        }
+    }
+
+    /// Chooses among the leaders of a commit quorum: the listed ones first, then those at remembered addresses, and of these the one with
+    /// the latest epoch.
+    fn choose_leader(&self, topology: &Topology, succession: &Succession) -> Option<usize> {
+        let leaders = topology.members().filter(|member| member.quorum.lead.is_some());
+        if self.is_blank() || breaks(Mutant::StrangersAreMembers) {
+            return leaders.max_by_key(|leader| leader.quorum.epoch).map(|leader| leader.at);
+        }
+        let rank = |leader: &Member| {
+            let is_listed = succession.lists(leader.node);
+            (is_listed, is_listed || self.remembers(leader.node), leader.quorum.epoch)
+        };
+        let leaders = leaders.filter(|leader| self.is_own(leader) && self.objection_to(*leader, succession).is_none());
+        leaders.max_by_key(rank).map(|leader| leader.at)
+    }
+
+    /// Remembers the record and the epoch of the chosen primary, if it leads a commit quorum.
+    fn learn_record(&mut self, topology: &Topology, leader: Member, succession: &Succession) {
+        if leader.quorum.lead.is_none() {
+            return;
+        }
+        // An offshoot is followed only for want of a listed server, so it must not get the right to displace one that returns.
+        if !succession.is_offshoot(leader) {
+            let mut present = Vec::new();
+            for address in listed_in(leader.quorum).filter(|address| word(&address.bracketed()).is_some()) {
+                if !present.contains(address) {
+                    present.push(address.clone());
+                }
+            }
+            remember(&mut self.listed, &present, FORMER_IDS_MAX);
+            self.epoch = Some(leader.quorum.epoch);
+        }
+        // A machine that was removed is the operator's to use for a copy.
+        let is_reused = |address: &Address| topology.find(address).is_some_and(|at| is_stranger(&topology.nodes[at]));
+        self.listed.retain(|address| !leader.quorum.removed.contains(address) && !is_reused(address));
+    }
+
+    /// Chooses the primary where no commit quorum has a leader: the server that most sentinels name, or the last primary or its successor.
     fn choose_primary(&self, topology: &Topology, given: Option<&Address>) -> Option<usize> {
         let nodes = &topology.nodes;
-        let epoch = |at: &usize| nodes[*at].server()?.led_epoch();
-        let leaders = (0..nodes.len()).filter(|at| epoch(at).is_some());
-        let leader = if self.is_blank() || breaks(Mutant::StrangersAreMembers) {
-            leaders.max_by_key(epoch)
-        } else {
-            // A copy of the group has the same group ID and may have a higher epoch, so prefer a leader at a remembered address.
-            let is_own = |at: &usize| self.id.is_some() && self.id.as_deref() == group_id(&nodes[*at]);
-            leaders.filter(is_own).max_by_key(|at| (self.remembers(&nodes[*at]), epoch(at)))
-        };
-        if leader.is_some() {
-            return leader;
-        }
         let mut votes: Vec<usize> = nodes.iter().filter_map(|node| vote(topology, node)).collect();
         votes.retain(|at| !is_stranger(&nodes[*at]));
         if let Some(chosen) = most_common(&votes) {
@@ -360,7 +478,9 @@ impl Identity {
                 Standing::First | Standing::Member => Standing::Member,
                 Standing::Sentinel | Standing::Hearsay => Standing::Hearsay,
             };
-            if follows && !is_stranger(node) {
+            // A standby without its link follows nobody, and is the one to ask after a disaster.
+            let is_listed = self.is_listed(node) && node.quorum().is_some();
+            if (follows || is_listed) && !is_stranger(node) {
                 self.places.retain(|place| place.address != node.asked_at || place.standing == standing);
                 present.push(Question { address: node.asked_at.clone(), standing });
             } else if is_stranger(node) || (node.is_server() && node.report.is_ok()) {
@@ -386,6 +506,8 @@ impl Identity {
                 ["watched-as", name] => identity.watched_as = Some(name.to_owned()),
                 ["history", id] => identity.histories.push(id.to_owned()),
                 ["node", id] => identity.node_ids.push(id.to_owned()),
+                ["listed", address] => identity.listed.extend(Address::parse(address)),
+                ["epoch", epoch] => identity.epoch = epoch.parse().ok(),
                 ["primary", address, id] => identity.primary = Address::parse(address).zip(Some(id.to_owned())),
                 _ => {}
             }
@@ -409,6 +531,8 @@ impl fmt::Display for Identity {
             };
             writeln!(f, "{key} {}", address.bracketed())?;
         }
+        self.listed.iter().try_for_each(|address| writeln!(f, "listed {}", address.bracketed()))?;
+        self.epoch.iter().try_for_each(|epoch| writeln!(f, "epoch {epoch}"))?;
         self.primary.iter().try_for_each(|(address, id)| writeln!(f, "primary {} {id}", address.bracketed()))
     }
 }

@@ -99,3 +99,73 @@ fn a_cluster_is_known_by_its_nodes_and_by_those_that_agree_with_them() {
     assert_eq!(chosen(&cluster, &[(1, "is:x node:a,a"), (2, "is:y node:d,d"), (3, "is:z node:c,a")]), [1, 3]);
     assert_eq!(chosen(&cluster, &[(1, "is:y node:d,d")]), []);
 }
+
+/// An epoch that a `FORCE` has begun.
+const FORCED: u64 = 1 << 50;
+
+/// A member of the commit quorum `g` whose record has these voters and standbys. It follows nobody.
+fn member(state: &str, epoch: u64, voters: &[u16], standbys: &[u16]) -> String {
+    let role = if state == "leading" { format!("is:h{epoch} master_replid2:h1") } else { "role:slave".into() };
+    let mut info = format!("{role} quorum_group:g quorum_state:{state} quorum_epoch:{epoch}");
+    for (index, port) in voters.iter().enumerate() {
+        info += &format!(" quorum_voter{index}:id={port},host=host,port={port}");
+    }
+    for (index, port) in standbys.iter().enumerate() {
+        info += &format!(" site_member{index}:site=far,host=host,port={port}");
+    }
+    info
+}
+
+/// The port that is chosen in each survey, or 0. The identity passes through its text each time, as at a restart.
+fn followed(mut identity: Identity, surveys: &[&[(u16, &str)]]) -> Vec<u16> {
+    let follow = |nodes: &&[(u16, &str)]| {
+        let mut topology = survey(nodes);
+        let verdict = identity.judge_and_learn(&mut topology, None);
+        identity = Identity::parse(&identity.to_string());
+        verdict.primaries.first().map_or(0, |at| topology.nodes[*at].address.port)
+    };
+    surveys.iter().map(follow).collect()
+}
+
+#[test]
+fn the_latest_epoch_wins_among_the_listed_servers() {
+    let texts = [
+        member("leading", 1, &[1, 2], &[4]),
+        member("no-quorum", 1, &[1, 2], &[4]),
+        member("leading", FORCED, &[4], &[1, 2]),
+        member("no-quorum", FORCED, &[4], &[1, 2]),
+        member("leading", 2 * FORCED, &[1], &[4]),
+        member("leading", 3 * FORCED, &[7], &[1, 4]),
+        member("leading", 2, &[1, 2], &[]) + " quorum_removed0:host=host,port=4",
+        member("leading", 2, &[1, 2], &[4]),
+    ];
+    let (main, voter, standby) = ((1, &*texts[0]), (2, &*texts[1]), (4, &*texts[1]));
+    let (far, far_electing, recovered) = ((4, &*texts[2]), (4, &*texts[3]), (1, &*texts[4]));
+    let (copy, without_far, later) = ((7, &*texts[5]), (1, &*texts[6]), (2, &*texts[7]));
+    let spare = (7, "follows:1 quorum_group:g quorum_state:following quorum_epoch:1");
+    let check = |what: &str, surveys: &[&[(u16, &str)]], expected: &[u16]| {
+        assert_eq!(followed(Identity::default(), surveys), expected, "{what}");
+    };
+    check("a standby that was cut off", &[&[main, standby], &[main, far]], &[1, 4]);
+    check("a standby that never answered", &[&[main], &[main, far]], &[1, 4]);
+    check("no way back", &[&[main], &[main, far], &[main, far_electing], &[main], &[far]], &[1, 4, 0, 0, 4]);
+    check("a promotion without a leader", &[&[main], &[main, far_electing]], &[1, 0]);
+    check("a second promotion", &[&[main], &[far], &[recovered, far]], &[1, 4, 1]);
+    check("a copy", &[&[main, spare], &[main, copy], &[voter, copy], &[far, copy]], &[1, 1, 0, 4]);
+    check("a spare as the last survivor", &[&[main], &[copy], &[voter, copy], &[main, copy]], &[1, 7, 7, 1]);
+    check("a machine that was removed", &[&[main], &[without_far], &[without_far, far]], &[1, 1, 1]);
+    check("a restart from older files", &[&[later], &[main]], &[2, 1]);
+
+    let earlier_note = || Identity::parse("id g\nhistory h1\nserver host:1\nserver host:7\nprimary host:1 h1\n");
+    assert_eq!(followed(earlier_note(), &[&[main, far, copy]]), [4]);
+    assert_eq!(followed(earlier_note(), &[&[main, copy]]), [1]);
+    assert_eq!(followed(Identity::of_quorum("g"), &[&[main, far], &[main, far]]), [4, 4]);
+}
+
+#[test]
+fn a_standby_without_its_link_stays_among_the_addresses_to_ask() {
+    let (main, standby) = (member("leading", 1, &[1], &[4]), member("no-quorum", 1, &[1], &[4]));
+    let mut identity = Identity::default();
+    identity.judge_and_learn(&mut survey(&[(1, &main), (4, &standby)]), None);
+    assert!(identity.places().iter().any(|place| place.address == address(4)));
+}

@@ -6,7 +6,7 @@ use super::source::{Source, failures};
 use crate::archive::error::ArchiveError;
 use archive::catalog::Catalog;
 use archive::note::{Note, Notes};
-use client::group::{Identity, Verdict};
+use client::group::{Identity, Objection, Verdict};
 use client::topology::{Discovery, DiscoveryError, Node, Question, Topology};
 use client::{Admission, Failure};
 use sha2::{Digest, Sha256};
@@ -147,7 +147,11 @@ impl Start<'_> {
                     let why = format!("{} is no member: {objection}", address.bracketed());
                     return Err(ArchiveError::Unrelated(self.dest.to_owned(), why));
                 }
-                Some(_) | None => {
+                Some((address, objection @ (Objection::Abandoned | Objection::Copy))) => complaint.raise(format!(
+                    "Waiting to start, and not archiving {}: {objection}. If it has replaced the group, add --accept-new-history",
+                    address.bracketed()
+                )),
+                Some((_, Objection::OtherId(_) | Objection::OtherName(_) | Objection::Unrelated)) | None => {
                     complaint.raise(format!("Waiting to start: no primary answers{}", failures(&topology)))
                 }
             }
