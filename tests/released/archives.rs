@@ -1,7 +1,7 @@
 //! Archives that released builds wrote.
 
 use super::{FIXTURES, assert_holds, fixtures, run_file};
-use crate::it::archive::{Archive, address, clocks};
+use crate::it::archive::{Archive, address, clocks, promotions};
 use crate::it::cluster::nodes::{Nodes, ok};
 use crate::support::sentinel::Group;
 use crate::support::{PATIENCE, Product, Server, ours, wait_until};
@@ -66,6 +66,32 @@ fn stopped_archives_are_continued_by_their_own_server_and_by_no_other() {
             (3, 0)
         );
     }
+}
+
+#[test]
+fn archives_that_have_stayed_with_an_abandoned_site_restore_it_with_a_warning() {
+    for fixture in fixtures("archive-abandoned") {
+        let archive = open(&fixture);
+        let log = archive.ok("archive log", &["--keys", "discarded"]);
+        let moment = log.lines().find(|line| line.contains("discarded")).unwrap().split(' ').next().unwrap();
+        assert_eq!(archive.keys_among(&promotions::KEYS, &["--to", moment]), ["shared", "cut-off", "discarded"]);
+        promotions::assert_warns(&archive, moment);
+        assert_eq!(archive.keys_among(&promotions::KEYS, &[]), ["shared", "real"]);
+    }
+}
+
+/// Only a release whose archiver stays with the old site can record this.
+#[test]
+#[ignore = "writes the fixtures of a release"]
+fn record_the_abandoned_archive_of_a_release() {
+    let into = Path::new(FIXTURES).join(std::env::var("RELEASE").expect("RELEASE names the folder"));
+    let mut archive = Archive::new();
+    archive.dest = into.join("archive-abandoned").display().to_string();
+    let disaster = promotions::Disaster::strike(&mut archive);
+    archive.wait_for_key("discarded");
+    disaster.repair_the_link();
+    crate::support::wait_until(2 * crate::support::PATIENCE, || archive.objects("base").len() > 1);
+    archive.stop();
 }
 
 /// Records an archive of a server that has a name, and the RDB file of that server.

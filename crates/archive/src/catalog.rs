@@ -7,6 +7,7 @@
 //!
 //! A route to a position leads back through the segments of its history, and through their links to parents, to the nearest base.
 
+use crate::MISDATED_MS;
 use crate::mutants::{Mutant, breaks};
 use crate::name::{Base, Name, Position, Segment};
 use crate::store::{Entry, Store, StoreError};
@@ -340,12 +341,19 @@ impl Catalog {
                     .peekable();
                 // After a full sync, the stream begins with its base.
                 let is_start = |base: &Base| {
-                    base.position.offset == before.start && first().any(|segment| base.at_ms <= segment.period.first_ms)
+                    // The run that has taken the base may have had a clock that was ahead.
+                    let is_first = |segment: Segment| {
+                        base.at_ms <= segment.period.first_ms || base.at_ms > segment.period.last_ms + MISDATED_MS
+                    };
+                    base.position.offset == before.start && first().any(is_first)
                 };
                 if inside.peek().is_some() && !inside.any(is_start) {
                     let after =
                         segments().filter(|segment| segment.end < before.start).max_by_key(|segment| segment.end);
-                    tears.push(Hole { before, after });
+                    // Retention keeps the segments of a clock that was ahead for longer than those that follow them.
+                    if after.is_none_or(|after| after.period.last_ms <= before.period.last_ms + MISDATED_MS) {
+                        tears.push(Hole { before, after });
+                    }
                 }
             }
         }

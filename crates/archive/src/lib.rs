@@ -11,6 +11,7 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
+pub mod abandoned;
 mod archiver;
 pub mod catalog;
 mod clock;
@@ -45,3 +46,5 @@ pub use tenure::Tenure;
 
 /// A restore to a moment contains every write that is at least this much older than that moment.
 pub const SLACK_MS: i64 = 2000;
+/// If later data is dated this long before earlier data, a clock was wrong. A lagging archiver explains smaller differences.
+const MISDATED_MS: i64 = 60_000;

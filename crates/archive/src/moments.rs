@@ -1,6 +1,8 @@
 //! The moments that an archive offers, and the gaps between them.
 
+use crate::SLACK_MS;
 use crate::catalog::Catalog;
+use crate::mutants::{Mutant, breaks};
 use crate::name::{Name, Period, Position, Scope, Segment};
 
 /// A stretch of time in which each moment can be restored.
@@ -34,7 +36,14 @@ impl Catalog {
         match name {
             Name::Base(base) => (base.scope == Scope::Server).then_some((period, Some(base.position))),
             Name::Segment(segment) if segment.scope == Scope::Server => {
-                let first_ms = period.first_ms.max(self.reachable_from_ms(segment.last())?);
+                let mut first_ms = period.first_ms.max(self.reachable_from_ms(segment.last())?);
+                // A base that leads to the segment's start has none of its writes, whatever time a wrong clock has given that base.
+                if first_ms > period.first_ms
+                    && self.reaches(segment.first(), i64::MAX)
+                    && !breaks(Mutant::FutureBaseHidesMoments)
+                {
+                    first_ms = period.first_ms;
+                }
                 (first_ms <= period.last_ms).then_some((Period { first_ms, ..period }, Some(segment.last())))
             }
             Name::Segment(_) => None,
@@ -119,6 +128,20 @@ impl Catalog {
         let is_continued = |tip: Position| ends.iter().any(|end| end.id == tip.id || self.leads(tip, *end));
         let abandoned = tips.into_values().filter(|(tip, last_ms)| *last_ms <= begun_ms && !is_continued(*tip));
         abandoned.max_by_key(|(_, last_ms)| *last_ms)
+    }
+
+    /// Shows that a clock was wrong around this moment: a segment that has the moment, and one with later writes and an earlier time.
+    /// Nothing in the archive tells which of the two has the right time.
+    pub fn misdated(&self, at_ms: i64) -> Option<(&Segment, &Segment)> {
+        let timely = || self.segments().filter(|segment| segment.period.is_timely);
+        timely().filter(|own| own.period.contains(at_ms)).find_map(|own| {
+            let is_before = |other: &&Segment| other.period.first_ms + SLACK_MS < own.period.last_ms;
+            // To follow the failovers of each shard would take too long in a large cluster.
+            let continues = |other: &Segment| {
+                other.id == own.id || (own.scope == Scope::Server && self.leads(own.last(), other.first()))
+            };
+            Some((own, timely().take_while(is_before).find(|other| other.start > own.end && continues(other))?))
+        })
     }
 
     /// Whether the archive has only objects of a cluster's shards, and no cut that joins them.

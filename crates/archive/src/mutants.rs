@@ -64,11 +64,15 @@ pub enum Mutant {
     EndedChainExpires,
     /// A restore to just before a write replays the other shards up to the next cut.
     OtherShardsRunOn,
+    /// A base that is dated in the future leads to no earlier moment.
+    FutureBaseHidesMoments,
+    /// Data that a later history lacks is restored without a warning.
+    AbandonedIsSilent,
 }
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 29] = [
+    pub const ALL: [Self; 31] = [
         Self::MarkInTransaction,
         Self::HalfCommandStays,
         Self::ForkKeepsId,
@@ -98,6 +102,8 @@ impl Mutant {
         Self::NewestChainWins,
         Self::EndedChainExpires,
         Self::OtherShardsRunOn,
+        Self::FutureBaseHidesMoments,
+        Self::AbandonedIsSilent,
     ];
 }
 

@@ -1,5 +1,6 @@
 //! The plan of a restore, and the reading of its objects.
 
+use crate::MISDATED_MS;
 use crate::catalog::{Catalog, Hole, Route, Step};
 use crate::cut::{Cut, Share};
 use crate::mutants::{Mutant, breaks};
@@ -15,6 +16,8 @@ use std::ops::ControlFlow;
 
 /// The maximum number of fruitless listings in search of vanished objects. A listing that finds a merge's output does not count.
 const LISTINGS_MAX: usize = 8;
+/// How many objects of cuts are read in search of one that is later than a misdated one.
+const CUTS_TRIED_MAX: usize = 16;
 
 /// What to restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -393,7 +396,7 @@ impl<'a> View<'a> {
         let end = match self.farthest(newest)?.ok_or(Refusal::Empty)? {
             Name::Base(base) => base.position,
             Name::Segment(segment) => segment.last(),
-            Name::Cuts(period) => return self.of_cut(self.cut_at(period, i64::MAX)?, at_ms),
+            Name::Cuts(period) => return self.plan_latest_cut(period),
         };
         // Of two archivers, the one that wrote last may be behind.
         let offsets = self.ends(Some(end.id)).filter_map(|(_, end)| Some(end?.offset));
@@ -413,7 +416,47 @@ impl<'a> View<'a> {
                 return Err(Refusal::Ambiguous(ends));
             }
         }
-        self.single(end, at_ms, i64::MAX)
+        // The newest object may have earlier data under a wrong time, by which keys would seem to have expired.
+        let times = self.ends(Some(end.id)).filter(|(_, own)| *own == Some(end)).map(|(name, _)| name.period().last_ms);
+        let reached_ms = times.max().filter(|reached_ms| reached_ms + MISDATED_MS < at_ms);
+        self.single(end, reached_ms.unwrap_or(at_ms), i64::MAX)
+    }
+
+    /// Plans the last cut of the object with the `newest` time, unless a clock that was ahead has dated it, and another cut is further.
+    fn plan_latest_cut(&self, newest: Period) -> Result<Plan, Refusal> {
+        let cut = self.cut_at(newest, i64::MAX)?;
+        if let Some(misdated_ms) = cut.shares.iter().filter_map(|share| self.misdated_since_ms(share.position.id)).min()
+        {
+            let is_ahead = |later: &Cut, earlier: &Cut| {
+                let passes =
+                    |a: Position, b: Position| a.offset > b.offset && (a.id == b.id || self.catalog.leads(b, a));
+                // A shard has two shares while a slot moves, so only the further one counts.
+                let is_furthest =
+                    |own: &Share| !earlier.shares.iter().any(|other| passes(other.position, own.position));
+                let mut furthest = earlier.shares.iter().filter(|own| is_furthest(own));
+                furthest.any(|own| later.shares.iter().any(|other| passes(other.position, own.position)))
+            };
+            let cuts = self.ends(None).filter(|(_, end)| end.is_none()).map(|(name, _)| name.period());
+            let mut periods: Vec<Period> = cuts.filter(|period| period.last_ms < misdated_ms).collect();
+            periods.sort_by_key(|period| period.last_ms);
+            for period in periods.into_iter().rev().take(CUTS_TRIED_MAX) {
+                let other = self.cut_at(period, i64::MAX)?;
+                if is_ahead(&other, &cut) && !is_ahead(&cut, &other) {
+                    return self.of_cut(other, period.last_ms);
+                }
+            }
+        }
+        self.of_cut(cut, newest.last_ms)
+    }
+
+    /// The first time of a history's timely objects that are dated long after its furthest segment, although they have earlier data.
+    fn misdated_since_ms(&self, id: ReplicationId) -> Option<i64> {
+        let furthest = self.catalog.segments().filter(|segment| segment.id == id).max_by_key(|segment| segment.end)?;
+        let is_misdated = |name: &Name| {
+            let is_earlier = name.end().is_some_and(|(end, _)| end.id == id && end.offset < furthest.end);
+            is_earlier && name.period().is_timely && name.period().last_ms > furthest.period.last_ms + MISDATED_MS
+        };
+        self.catalog.entries().iter().map(|entry| entry.name).find(is_misdated).map(|name| name.period().first_ms)
     }
 
     fn plan_time(&self, at_ms: i64, chain: Option<ReplicationId>) -> Result<Plan, Refusal> {
@@ -435,7 +478,9 @@ impl<'a> View<'a> {
                 })?;
                 // Prefer a base that is ahead of the lagging stream, if it was taken before the moment: it holds no later write either.
                 let base = self.catalog.base_of(segment.last(), at_ms).map(|base| base.position);
-                self.single(base.filter(|base| base.offset > end.offset).unwrap_or(end), at_ms, at_ms)
+                let end = base.filter(|base| base.offset > end.offset).unwrap_or(end);
+                // The only base on the way may be misdated.
+                self.single(end, at_ms, if self.catalog.reaches(end, at_ms) { at_ms } else { i64::MAX })
             }
             None => {
                 let holes = self.catalog.holes();

@@ -2,6 +2,7 @@
 //!
 //! No object is deleted before its replacement has been read back. So a round may stop anywhere, and two rounds may run at once.
 
+use crate::MISDATED_MS;
 use crate::catalog::Catalog;
 use crate::holding::{held_moment, held_tips};
 use crate::mutants::{Mutant, breaks};
@@ -89,6 +90,7 @@ pub struct Upkeep {
     /// The objects that are not known to be damaged, with their sizes.
     entries: BTreeMap<Name, u64>,
     damaged: Vec<Name>,
+    now_ms: i64,
     needs: RetentionNeeds,
     tasks: VecDeque<Task>,
     verified: BTreeSet<Name>,
@@ -167,6 +169,7 @@ impl Upkeep {
         Self {
             entries: catalog.entries().iter().map(|entry| (entry.name, entry.bytes)).collect(),
             damaged,
+            now_ms,
             needs,
             tasks,
             verified: BTreeSet::new(),
@@ -271,8 +274,9 @@ impl Upkeep {
     /// Plans the deletions. Retention keeps the bases that the kept moments begin with, and all segments that those bases lead to.
     fn plan_retention(&mut self, store: &dyn Store) -> Result<(), Fault> {
         let intact = self.catalog();
-        // The last moment that can be restored stays, however old it is.
-        let offered = self.entries.keys().filter_map(|name| intact.offered(name));
+        // The last moment that can be restored stays, however old it is. One in the future is from a wrong clock, and is not the last.
+        let has_begun = |name: &&Name| name.period().first_ms <= self.now_ms.saturating_add(MISDATED_MS);
+        let offered = self.entries.keys().filter(has_begun).filter_map(|name| intact.offered(name));
         let last_ms = offered.map(|(period, _)| period.last_ms).max().unwrap_or(i64::MIN);
         let horizon_ms =
             if breaks(Mutant::LastMomentExpires) { self.needs.horizon_ms } else { self.needs.horizon_ms.min(last_ms) };

@@ -17,7 +17,13 @@ pub enum Mutant {
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 2] = [Self::StrangersAreMembers, Self::OnlyHistoryCounts];
+    pub const ALL: [Self; 5] = [
+        Self::StrangersAreMembers,
+        Self::OnlyHistoryCounts,
+        Self::StandbysAreUnlisted,
+        Self::UnlistedCopyWins,
+        Self::AbandonedSiteWins,
+    ];
 }
 
 base::mutant_switch!(Mutant);

@@ -7,9 +7,13 @@ mod faults;
 mod groups;
 mod ledger;
 mod minio;
+pub mod promotions;
 mod sources;
 mod stores;
+mod wrong_times;
 
+use crate::support::client::text;
+use crate::support::shop::Shop;
 use crate::support::{Folder, Killed, PATIENCE, Product, Server, holds_within, program};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -28,6 +32,13 @@ fn parse_time(text: &str) -> Option<i64> {
 
 pub fn address(server: &Server) -> String {
     format!("127.0.0.1:{}", server.port)
+}
+
+/// Sets a key through a machine of a group, which may be electing its primary.
+#[track_caller]
+fn set_key(shop: &Shop, machine: usize, key: &str) {
+    let set = || shop.connect(shop.port(machine) + 1, "app").ok()?.try_call(&["SET", key, "1"]).ok();
+    assert!(holds_within(PATIENCE, || set().is_some_and(|reply| text(&reply) == "OK")), "{key} cannot be set");
 }
 
 /// A destination, and the archiver that writes to it.
@@ -53,6 +64,29 @@ impl Archive {
         archive.start(&address(server), options);
         archive.wait_for_log("Following");
         archive
+    }
+
+    /// Starts the archiver of a group from `rekindle init`, and waits until it follows.
+    #[track_caller]
+    pub fn follow(&mut self, shop: &Shop) {
+        self.env.push(("REKINDLE_GROUP", shop.admin_file("")));
+        self.start(&shop.host(0), &[]);
+        self.wait_for_log("Following");
+    }
+
+    /// Which of these keys a restore of a group has.
+    #[track_caller]
+    pub fn keys_among<'a>(&self, keys: &[&'a str], options: &[&str]) -> Vec<&'a str> {
+        let restored = self.restored(&[options, &["--without-shared"]].concat());
+        keys.iter().copied().filter(|key| restored.int(&["EXISTS", key]) == 1).collect()
+    }
+
+    /// Sets a key through a machine of a group, and returns a time at which the archive has it.
+    #[track_caller]
+    pub fn store_key(&self, shop: &Shop, machine: usize, key: &str) -> i64 {
+        set_key(shop, machine, key);
+        self.wait_for_key(key);
+        now_ms()
     }
 
     pub fn command(&self, words: &[&str]) -> Command {

@@ -4,6 +4,7 @@ use crate::source::{Data, Key, Source, all_keys, apply};
 use crate::store::Memory;
 use crate::world::Seen;
 use archive::ReplicationId;
+use archive::abandoned::Histories;
 use archive::catalog::{Catalog, Route};
 use archive::restore::{Goal, Part, Plan, Refusal, Snapshot, View, read_steps};
 use archive::store::Fault;
@@ -28,6 +29,12 @@ pub enum Broken {
     Stranger,
     /// The latest data is that of a copy of the source, and the restore does not ask.
     SilentChoice(Plan),
+    /// The archiver follows a site that a promotion has replaced.
+    AbandonedSite,
+    /// The source has gone on without this data, and the restore does not say so.
+    SilentlyAbandoned(Plan),
+    /// A restore would warn of a wrong clock, or of data that the source has in fact kept.
+    FalseAlarm(Plan),
     /// The last data from before this time is gone, although the source has lost it.
     LastCopyDeleted(i64),
     /// The faults have ended, and the present is not offered.
@@ -144,9 +151,38 @@ impl<'a> Checker<'a> {
             if !agrees_with_system(self.source, at_ms, &data) {
                 return Err(Broken::WrongData(Goal::Time(at_ms), plan, data));
             }
+            if self.trusts_times {
+                self.check_warnings(&plan, seen)?;
+            }
             positions.extend(plan.ends());
         }
         Ok(positions)
+    }
+
+    /// Data that the present primary has never had needs a warning, once the archive has that primary's history.
+    fn check_warnings(&self, plan: &Plan, seen: &mut Seen) -> Result<(), Broken> {
+        if self.catalog.misdated(plan.at_ms).is_some() {
+            return Err(Broken::FalseAlarm(plan.clone()));
+        } else if self.source.is_cluster {
+            return Ok(());
+        }
+        let (end, present) = (plan.ends()[0], &self.source.primaries[0]);
+        let stream = &self.source.history(end.id).unwrap().stream[..end.offset as usize];
+        let is_stored =
+            self.catalog.segments().any(|own| own.id == present.id && own.period.last_ms > plan.at_ms + SLACK_MS);
+        // A group with sites records its forks in each base, and any other source does not.
+        let has_sites = self.source.network.is_some_and(|network| network.sites.is_some());
+        let forks_of = |base: &archive::name::Base| {
+            let second = self.source.history(base.position.id).unwrap().second;
+            second.filter(|_| has_sites).into_iter().collect()
+        };
+        let successor = Histories::of(&self.catalog).successor(end, &[], &forks_of);
+        seen.note("abandoned", successor.is_some());
+        match successor {
+            None if is_stored && !present.stream.starts_with(stream) => Err(Broken::SilentlyAbandoned(plan.clone())),
+            Some(_) if self.source.former.is_empty() => Err(Broken::FalseAlarm(plan.clone())),
+            None | Some(_) => Ok(()),
+        }
     }
 
     /// Whether a cluster's moment now stands for other positions than these.
@@ -188,6 +224,9 @@ impl<'a> Checker<'a> {
         };
         for (plan, data) in restored {
             seen.note("before", true);
+            if self.trusts_times {
+                self.check_warnings(&plan, seen)?;
+            }
             let has_write = |end: Position| end != write && self.catalog.leads(write, end);
             let is_right = if self.source.is_cluster {
                 !plan.parts.iter().any(|part| has_write(part.route.end()))

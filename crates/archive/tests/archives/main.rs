@@ -42,6 +42,10 @@ fn random_archives_restore_every_moment_that_they_offer() {
         "stranger",
         "data loss",
         "overlap",
+        "promotion",
+        "forced copy",
+        "abandoned",
+        "misdated run",
     ] {
         assert!(count < 20 || seen.count(what) > 0, "no world has had this: {what}");
     }
@@ -66,6 +70,13 @@ fn is_found(fault: &dyn std::fmt::Debug, planted: impl Fn(&dyn Fn() -> bool) -> 
 #[test]
 fn worlds_that_have_found_faults_with_strangers_copies_and_lost_data_hold() {
     for seed in [100, 135, 154, 285, 376, 492, 582] {
+        World::in_one_site(seed).run(&mut Seen::default()).unwrap();
+    }
+}
+
+#[test]
+fn worlds_that_have_found_faults_after_a_misdated_run_hold() {
+    for seed in [66, 293, 324, 405] {
         World::new(seed).run(&mut Seen::default()).unwrap();
     }
 }

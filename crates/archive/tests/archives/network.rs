@@ -1,12 +1,20 @@
-//! The addresses of a group of three servers, with another group beside it, as a survey finds them.
+//! The addresses of a group of three servers, with another group beside it and perhaps a standby site, as a survey finds them.
 
 use crate::source::Source;
+use archive::ReplicationId;
 use client::listing::Address;
 use client::topology::{Answer, Crawl, Question, Topology};
 use client::{Admission, Failure};
 
 /// The port of the other group's primary.
 const STRANGER: u16 = 9;
+/// The port of a replica that the group's record does not list.
+const SPARE: u16 = 7;
+/// The first ports of the two sites, which have three servers each.
+const MAIN: u16 = 1;
+const FAR: u16 = 4;
+/// What a `FORCE` adds to the epoch.
+const FORCED: usize = 1 << 40;
 
 /// What tells the two groups apart, besides their histories.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -26,8 +34,32 @@ pub enum Defection {
     AddressTaken,
 }
 
+/// The stages of a disaster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Sites {
+    Linked,
+    Cut,
+    /// The far site is promoted, and the old primary still leads its epoch.
+    Split {
+        port: u16,
+        id: ReplicationId,
+        epoch: usize,
+    },
+    Reunited,
+}
+
+/// What has become of the spare.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Spare {
+    Following,
+    /// It was forced to lead a copy of this history.
+    Forced(ReplicationId),
+}
+
 #[derive(Clone, Copy)]
 pub struct Network {
+    pub sites: Option<Sites>,
+    pub spare: Option<Spare>,
     pub label: Label,
     primary: u16,
     defector: Option<(u16, Defection)>,
@@ -39,7 +71,7 @@ fn address(port: u16) -> Address {
 
 impl Network {
     pub fn new(label: Label) -> Self {
-        Self { label, primary: 1, defector: None }
+        Self { label, primary: MAIN, defector: None, sites: None, spare: None }
     }
 
     /// The address that the operator gives.
@@ -51,8 +83,55 @@ impl Network {
         address.port == self.primary
     }
 
+    /// The first port of the site that has the primary.
+    fn active(&self) -> u16 {
+        if self.primary < FAR { MAIN } else { FAR }
+    }
+
+    /// Promotes the far site. The old primary stays with its history `id` and its epoch.
+    pub fn promote(&mut self, id: ReplicationId, epoch: usize) {
+        (self.sites, self.primary) = (Some(Sites::Split { port: self.primary, id, epoch }), FAR);
+    }
+
+    pub fn is_far(address: &Address) -> bool {
+        (FAR..SPARE).contains(&address.port)
+    }
+
+    /// Whether the address is in a site that a promotion has replaced.
+    pub fn is_abandoned(&self, address: &Address) -> bool {
+        self.active() == FAR && address.port < FAR
+    }
+
+    /// The fields of a record whose voters are the site that begins with this port.
+    fn record(&self, active: u16) -> String {
+        let voters = (0..3).map(|index| format!(" quorum_voter{index}:host=host,port={}", active + index));
+        let members = (0..6).map(|index| format!(" site_member{index}:host=host,port={}", MAIN + index));
+        if self.sites.is_some() { voters.chain(members).collect() } else { String::new() }
+    }
+
+    /// The `INFO` of a server that has no part in the active site's history at present.
+    fn info_apart(&self, source: &Source, port: u16) -> Option<String> {
+        let member = |state, epoch| format!("{}{}", self.labels("own", state, epoch), self.record(MAIN));
+        let detached =
+            |id: ReplicationId, epoch| format!("role:slave master_replid:{id} {}", member("no-quorum", epoch));
+        if let (SPARE, Some(Spare::Forced(id))) = (port, self.spare) {
+            let (own, labels) = ("c".repeat(40), self.labels("own", "leading", 2 * FORCED));
+            return Some(format!(
+                "role:master master_replid:{own} master_replid2:{id} {labels} quorum_voter0:host=host,port={port}"
+            ));
+        }
+        match self.sites? {
+            Sites::Cut if (FAR..SPARE).contains(&port) => Some(detached(source.primaries[0].id, source.former.len())),
+            Sites::Split { port: old, id, epoch } if port == old => {
+                Some(format!("role:master master_replid:{id} {}", member("leading", epoch)))
+            }
+            Sites::Split { id, epoch, .. } if port < FAR => Some(detached(id, epoch)),
+            Sites::Linked | Sites::Cut | Sites::Split { .. } | Sites::Reunited => None,
+        }
+    }
+
     fn replicas(&self) -> impl Iterator<Item = u16> {
-        let ports = [self.primary % 3 + 1, (self.primary + 1) % 3 + 1].into_iter();
+        let ports = [1, 2].map(|step| self.active() + (self.primary - self.active() + step) % 3).into_iter();
         ports.filter(|port| self.defector.is_none_or(|(defector, _)| defector != *port))
     }
 
@@ -77,7 +156,8 @@ impl Network {
 
     /// A server's `INFO`, with spaces for line breaks.
     fn info(&self, now_ms: i64, source: &Source, port: u16) -> Option<String> {
-        let (primary, epoch, foreign) = (&source.primaries[0], source.former.len(), "f".repeat(40));
+        let epoch = source.former.len() + if self.active() == FAR { FORCED } else { 0 };
+        let (primary, foreign, record) = (&source.primaries[0], "f".repeat(40), self.record(self.active()));
         let defection = self.defector.filter(|(defector, _)| *defector == port).map(|(_, defection)| defection);
         let follows = |port, id: &str| format!("role:slave master_host:host master_port:{port} master_replid:{id}");
         let stranger = format!("role:master master_replid:{foreign} {}", self.labels("other", "leading", 1000));
@@ -86,18 +166,21 @@ impl Network {
             Some(Defection::Retired) => None,
             Some(Defection::AddressTaken) => Some(stranger),
             Some(Defection::FollowsStranger) => Some(follows(STRANGER, &foreign)),
+            None if self.info_apart(source, port).is_some() => self.info_apart(source, port),
             None if port != self.primary => Some(format!(
-                "{} {}",
+                "{} {}{record}",
                 follows(self.primary, primary.id.as_str()),
                 self.labels("own", "following", epoch)
             )),
             None => {
                 let second = primary.second.map_or("0".repeat(40), |second| second.id.to_string());
                 let mut info = format!("role:master master_replid:{} master_replid2:{second}", primary.id);
-                for (index, port) in self.replicas().enumerate() {
+                let spare = (self.spare == Some(Spare::Following)).then_some(SPARE);
+                for (index, port) in self.replicas().chain(spare).enumerate() {
                     info += &format!(" slave{index}:ip=host,port={port},state=online");
                 }
-                (primary.down_until_ms <= now_ms).then(|| format!("{info} {}", self.labels("own", "leading", epoch)))
+                (primary.down_until_ms <= now_ms)
+                    .then(|| format!("{info} {}{record}", self.labels("own", "leading", epoch)))
             }
         }
     }

@@ -63,6 +63,7 @@ impl Process {
     /// `None` while the store does not answer, or the archive's group is not found.
     pub fn start(
         now_ms: i64,
+        clock_error_ms: i64,
         place: u64,
         settings: Settings,
         files: &Files,
@@ -75,8 +76,8 @@ impl Process {
         let left: Vec<(FileId, Entry)> = files.iter().map(entry).collect();
         let (left, catalog) = archive::recover(&Catalog::new(store.list().ok()?), left);
         let watch = Watch::start(now_ms, place, source, &catalog, &Notes::load(store).ok()?)?;
-        let mut clock = Clock::new(now_ms, now_ms);
-        let now = clock.read(now_ms, now_ms);
+        let mut clock = Clock::new(now_ms + clock_error_ms, now_ms);
+        let now = clock.read(now_ms + clock_error_ms, now_ms);
         if let Some(newest_ms) = catalog.entries().iter().map(|entry| entry.name.period().last_ms).max() {
             clock.resume_from(newest_ms);
         }
@@ -92,7 +93,7 @@ impl Process {
             watch,
             clock,
             now,
-            clock_error_ms: 0,
+            clock_error_ms,
             drafts: BTreeMap::new(),
             files,
             links,

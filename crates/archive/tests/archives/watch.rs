@@ -10,7 +10,7 @@ use archive::{Archiver, Now, ReplicationId, Store};
 use base::slots::{SLOTS, Slot};
 use client::group::Identity;
 use client::listing::Address;
-use client::topology::Question;
+use client::topology::{Node, Question};
 
 const SURVEY_MS: i64 = 400;
 
@@ -21,6 +21,8 @@ pub struct Watch {
     /// The server that the archiver takes for the primary, and the history that it had.
     pub chosen: Option<(Address, Option<ReplicationId>)>,
     survey_ms: i64,
+    /// The last survey has chosen the old site, although the promoted one has answered.
+    pub follows_abandoned_site: bool,
     pub note: Note,
     stored: Option<Note>,
     /// The runs that this one replaces, and then this one.
@@ -45,6 +47,7 @@ impl Watch {
             identity,
             chosen: None,
             survey_ms: now_ms,
+            follows_abandoned_site: false,
             note: Note { run, place, keyless: (0..SLOTS as Slot).collect(), ..Note::default() },
             stored: None,
             own_runs: predecessors.chain([run]).collect(),
@@ -62,6 +65,9 @@ impl Watch {
         let verdict = self.identity.judge_and_learn(&mut topology, given);
         if let Some(at) = verdict.primaries.first() {
             let node = &topology.nodes[*at];
+            let is_promoted = |other: &Node| other.quorum().is_some() && Network::is_far(&other.asked_at);
+            self.follows_abandoned_site =
+                network.is_abandoned(&node.asked_at) && topology.nodes.iter().any(is_promoted);
             self.chosen =
                 Some((node.asked_at.clone(), ReplicationId::parse(node.info().get("master_replid").as_bytes())));
         }

@@ -1,12 +1,13 @@
 //! One simulated minute: a source, one or two archivers and a store, with faults until shortly before the end.
 
 use crate::checker::{Broken, Checker};
-use crate::network::{Defection, Label, Network};
+use crate::network::{Defection, Label, Network, Sites, Spare};
 use crate::process::{Files, Process, Weather};
 use crate::source::Source;
 use crate::store::Memory;
 use archive::catalog::Hole;
-use archive::restore::Goal;
+use archive::moments::Span;
+use archive::restore::{Goal, Plan};
 use archive::upkeep::Policy;
 use archive::{Ask, Position, ReplicationId, Scope, Settings, ShardId};
 use base::rng::Rng;
@@ -14,6 +15,8 @@ use std::collections::BTreeMap;
 
 const START_MS: i64 = 22_000_000;
 const STEP_MS: i64 = 50;
+/// The error of a clock that is wrong for a whole run.
+const AHEAD_MS: i64 = 7_200_000;
 const CALM_MS: i64 = START_MS + 45_000;
 const SILENT_MS: i64 = CALM_MS + 20_000;
 const END_MS: i64 = SILENT_MS + 10_000;
@@ -42,6 +45,8 @@ struct Hazards {
     clock_steps: bool,
     data_loss: bool,
     copy: bool,
+    /// The first run of the archiver has a clock that is ahead.
+    misdated_run: bool,
 }
 
 /// The source has lost its data.
@@ -75,6 +80,10 @@ pub struct World {
     staging: Option<Staging>,
     /// The hazards draw from a generator of their own, so that a seed without them gives the same faults as ever.
     fate: Rng,
+    /// The same for the disasters and the misdated runs.
+    doom: Rng,
+    /// The error of the clock with which the next run starts.
+    next_clock_error_ms: i64,
     now_ms: i64,
     source: Source,
     store: Memory,
@@ -93,14 +102,33 @@ pub struct World {
 
 impl World {
     pub fn new(seed: u64) -> Self {
+        let mut world = Self::in_one_site(seed);
+        if let Some(network) = world.source.network.as_mut().filter(|network| network.label == Label::QuorumId) {
+            (network.sites, network.spare) = (Some(Sites::Linked), Some(Spare::Following));
+        }
+        let Hazards { clock_steps, data_loss, copy, .. } = world.hazards;
+        if world.archivers.len() == 1 && !(clock_steps || data_loss || copy) && world.doom.below(2) == 0 {
+            (world.hazards.misdated_run, world.next_clock_error_ms) = (true, AHEAD_MS);
+        }
+        world
+    }
+
+    /// A world without disasters and misdated runs.
+    pub fn in_one_site(seed: u64) -> Self {
         let mut world = Self::plain(seed);
         let mut one_in = |count| world.fate.below(count) == 0;
         // Two archivers whose clocks differ offer different data for one moment.
         let clock_steps = one_in(3) && world.archivers.len() == 1;
         let spools_bases = !one_in(3);
         let copy = one_in(3) && !clock_steps && !world.source.is_cluster;
-        world.hazards =
-            Hazards { full_store: one_in(4), old_saves: one_in(4), clock_steps, data_loss: one_in(3), copy };
+        world.hazards = Hazards {
+            full_store: one_in(4),
+            old_saves: one_in(4),
+            clock_steps,
+            data_loss: one_in(3),
+            copy,
+            misdated_run: false,
+        };
         world.weather.spools_bases = spools_bases;
         if copy {
             world.policy.keep_ms = 40_000;
@@ -148,6 +176,8 @@ impl World {
             loss: None,
             staging: None,
             fate: Rng::new(!seed),
+            doom: Rng::new(seed.rotate_left(32)),
+            next_clock_error_ms: 0,
             source,
             rng,
         }
@@ -177,6 +207,7 @@ impl World {
             self.step_room(seen);
             self.step_clock(seen);
             self.step_network(seen);
+            self.step_sites(seen);
             self.step_loss(seen);
             self.step_source();
             let is_changed = self.step_archivers(seen)? | self.step_staging(seen);
@@ -245,6 +276,13 @@ impl World {
             process.clock_error_ms = if process.clock_error_ms == 0 { error_ms } else { 0 };
             seen.note("clock step", true);
         }
+        if let (true, Slot::Running(process)) = (self.hazards.misdated_run, &self.archivers[0])
+            && process.clock_error_ms != 0
+            && ((self.doom.below(200) == 0 && process.watch.has_stored_note()) || !self.weather.is_rough)
+        {
+            self.archivers[0] = Slot::Down(self.now_ms, process.files.clone());
+            seen.note("misdated run", true);
+        }
     }
 
     fn step_network(&mut self, seen: &mut Seen) {
@@ -258,6 +296,28 @@ impl World {
             network.defect(kind);
             seen.note("stranger", kind != Defection::Retired);
         }
+    }
+
+    /// Cuts the link between the sites, promotes the far one, and perhaps repairs the link. At any time the spare may be forced.
+    fn step_sites(&mut self, seen: &mut Seen) {
+        let Some(mut network) = self.source.network.filter(|_| self.weather.is_rough) else { return };
+        let (id, epoch) = (self.source.primaries[0].id, self.source.former.len());
+        if network.spare == Some(Spare::Following) && self.doom.below(600) == 0 {
+            network.spare = Some(Spare::Forced(id));
+            seen.note("forced copy", true);
+        }
+        let (dice, has_keys) = (self.doom.below(600), self.source.primaries[0].empty_until_ms <= self.now_ms);
+        match network.sites {
+            Some(Sites::Linked) if dice < 3 => network.sites = Some(Sites::Cut),
+            Some(Sites::Cut) if dice < 10 && has_keys => {
+                self.source.fail_over(self.now_ms, &mut self.doom);
+                network.promote(id, epoch);
+                seen.note("promotion", true);
+            }
+            Some(Sites::Split { .. }) if dice == 0 => network.sites = Some(Sites::Reunited),
+            Some(Sites::Linked | Sites::Cut | Sites::Split { .. } | Sites::Reunited) | None => {}
+        }
+        self.source.network = Some(network);
     }
 
     /// Once, a primary is down for up to 20 seconds, and returns empty.
@@ -280,7 +340,7 @@ impl World {
         let is_known = matches!(&self.archivers[0], Slot::Running(process) if process.watch.has_stored_note());
         if self.strikes(self.hazards.copy && is_known && self.staging.is_none(), 10_000) {
             let (source, until_ms) = (self.source.copy(&mut self.fate), self.now_ms + self.fate.below(30_000) as i64);
-            let process = Process::start(self.now_ms, 9, self.settings, &Files::new(), &source, &self.store);
+            let process = Process::start(self.now_ms, 0, 9, self.settings, &Files::new(), &source, &self.store);
             self.staging = process.map(|process| Staging { source, process, until_ms });
         }
         let Some(Staging { source, process, .. }) =
@@ -324,10 +384,16 @@ impl World {
         for (place, slot) in (0..).zip(&mut self.archivers) {
             match slot {
                 Slot::Down(start_ms, files) if *start_ms <= self.now_ms => {
-                    if let Some(process) =
-                        Process::start(self.now_ms, place, self.settings, files, &self.source, &self.store)
-                    {
-                        *slot = Slot::Running(Box::new(process));
+                    if let Some(process) = Process::start(
+                        self.now_ms,
+                        self.next_clock_error_ms,
+                        place,
+                        self.settings,
+                        files,
+                        &self.source,
+                        &self.store,
+                    ) {
+                        (*slot, self.next_clock_error_ms) = (Slot::Running(Box::new(process)), 0);
                     }
                 }
                 Slot::Down(..) => {}
@@ -337,6 +403,8 @@ impl World {
                     process.watch.step(process.now, &self.source, &process.core, self.policy, &self.store);
                     if process.watch.has_strayed(&self.source) {
                         return Err(Broken::Stranger);
+                    } else if process.watch.follows_abandoned_site {
+                        return Err(Broken::AbandonedSite);
                     }
                     is_changed |= process.step_upkeep(
                         self.now_ms,
@@ -360,7 +428,7 @@ impl World {
     fn check(&mut self, seen: &mut Seen) -> Result<(), Broken> {
         let Self { store, source, rng, promised, archivers, now_ms, policy, weather, hazards, loss, .. } = self;
         store.calmly(|| {
-            let checker = Checker::new(store, source, !hazards.clock_steps);
+            let checker = Checker::new(store, source, !hazards.clock_steps && !hazards.misdated_run);
             if let Some(loss) = loss.as_ref().filter(|loss| *now_ms < loss.until_ms) {
                 checker.check_last_copy(loss.last_ms, loss.at_ms, &loss.histories)?;
             }
@@ -378,10 +446,14 @@ impl World {
             }
             let is_kept =
                 |tear: &Hole| tear.after.is_some_and(|after| after.period.last_ms >= *now_ms - policy.keep_ms);
-            if let Some(tear) = checker.catalog.tears().into_iter().find(is_kept) {
+            // A misdated run deletes by its own time.
+            let is_dated = |tear: &Hole| !hazards.misdated_run || tear.before.period.first_ms < START_MS + AHEAD_MS;
+            if let Some(tear) = checker.catalog.tears().into_iter().filter(is_dated).find(is_kept) {
                 return Err(Broken::Hole(tear));
             }
-            let spans = checker.catalog.spans();
+            let mut spans = checker.catalog.spans();
+            // The moments of a misdated run have not come yet.
+            spans.retain(|span| !hazards.misdated_run || span.first_ms < AHEAD_MS + START_MS);
             if let Some(span) = spans.get(rng.below(spans.len().max(1) as u64) as usize) {
                 let inside = span.first_ms + rng.below((span.last_ms - span.first_ms + 1) as u64) as i64;
                 let at_ms = [span.first_ms, span.last_ms, inside, inside][rng.below(4) as usize];
@@ -391,7 +463,7 @@ impl World {
                     Err(broken) => return Err(broken),
                 }
             }
-            if !promised.is_empty() && spans.is_empty() {
+            if !promised.is_empty() && checker.catalog.spans().is_empty() {
                 return Err(Broken::Behind);
             }
             if let Some((at_ms, positions)) = promised
@@ -430,10 +502,22 @@ impl World {
         let checker = Checker::new(&self.store, &self.source, true);
         let (last_ms, truth) = self.source.truth.last().unwrap();
         let has_wrong_clock = matches!(&self.archivers[0], Slot::Running(process) if !process.now.agrees_with_system);
-        if !has_wrong_clock && !checker.catalog.spans().iter().any(|span| span.last_ms >= *last_ms) {
+        let has_last_writes =
+            |span: &Span| span.last_ms >= *last_ms && (!self.hazards.misdated_run || span.first_ms <= self.now_ms);
+        if !has_wrong_clock && !checker.catalog.spans().iter().any(has_last_writes) {
             return Err(Broken::Behind);
         }
+        // If the misdated chain has ended, no time shows that another one is newer. The restore must then warn or ask.
+        let is_doubted = |restored: &[(Plan, _)]| {
+            let (plan, _) = &restored[0];
+            let has_ended = plan.ends().iter().any(|end| !self.source.primaries.iter().any(|own| own.id == end.id));
+            has_ended
+                && (restored.len() > 1
+                    || checker.catalog.abandoned_chain(&plan.ends()).is_some()
+                    || plan.at_ms > self.now_ms)
+        };
         match checker.restore(Goal::Latest, seen) {
+            Ok(restored) if self.hazards.misdated_run && is_doubted(&restored) => Ok(()),
             Ok(restored) => restored
                 .into_iter()
                 .take(1)

@@ -1,5 +1,6 @@
 //! `rekindle archive`: continuous backup. The rules are in the crate `archive`; this is their I/O and the command line.
 
+pub(crate) mod doubts;
 mod error;
 mod flush;
 mod list;

@@ -1,9 +1,9 @@
 //! What `rekindle restore` needs of an archive: the plan for a moment, and the data that it gives.
 
-use super::flush;
 use super::rebuild::{Failure, rebuild};
 use super::store::Destination;
 use super::words::{count, duration, time};
+use super::{doubts, flush};
 use archive::catalog::Catalog;
 use archive::name::short;
 use archive::note::Notes;
@@ -175,6 +175,8 @@ fn plan_goal(
         view.faults().iter().map(|fault| format!("{fault}. Other objects take its place")).collect();
     let catalog = view.catalog().without(&[]);
     warnings.extend(warnings_of(&catalog, &notes, &plan, goal, choice.is_given()));
+    // This holds for a chain that the operator has named too, since no list says which chain the group has kept.
+    warnings.extend(doubts::abandoned(&*store, &catalog, &plan));
     let (pin, gap_start_ms) = match goal {
         Goal::Latest => (pin_latest(&mut view, &plan, chain), None),
         Goal::Time(at_ms) => (Pin::Time(at_ms), None),
@@ -235,6 +237,7 @@ pub(super) fn warnings_of(
         warnings.extend(overlap(catalog, notes, plan, goal));
     }
     warnings.extend(new_history(catalog, plan));
+    warnings.extend(doubts::wrong_clock(catalog, plan, goal));
     warnings
 }
 

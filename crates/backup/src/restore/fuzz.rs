@@ -1,4 +1,4 @@
-//! Fuzzes what a restore parses itself: `nodes.json`, `--to`, the target's replies, and the framing of a snapshot.
+//! Fuzzes what a restore parses itself: `nodes.json`, `--to`, the record in a base, the target's replies, and the framing of a snapshot.
 //! The target `doctor` has the discovery.
 
 use super::cluster_backup;
@@ -19,6 +19,7 @@ pub fn fuzz_restore(data: &[u8]) {
     if let Ok(time) = time::Time::parse(&text) {
         _ = (time.second(), time::shown(time.unix_ms));
     }
+    _ = crate::archive::doubts::forks_in(&text);
     let refusal = Refusal::new("restore", data);
     assert!(!refusal.text.contains(|c: char| c.is_control() && c != '\t'));
     _ = (refusal.redirection("sender"), refusal.is_transient());

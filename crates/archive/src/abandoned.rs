@@ -1,0 +1,204 @@
+//! Whether the data of a restore lies on a history that its source has abandoned.
+//!
+//! ```text
+//!   A   base ──────┬─── abandoned ───┤
+//!   B              └ ─ ─ ─ ─ ─ ─ ─ ─ base ───►
+//! ```
+//!
+//! An archiver stays with a replaced primary until it learns of the successor, and the names do not show where the two histories have
+//! parted. So each later history that is not known to continue the data is a reason for a warning.
+
+use crate::SLACK_MS;
+use crate::catalog::Catalog;
+use crate::mutants::{Mutant, breaks};
+use crate::name::{Base, Name, Position, Scope};
+use repl::ReplicationId;
+use std::collections::BTreeMap;
+
+/// A history that has taken the place of the one that a restore uses, or may have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Successor {
+    /// Its replication ID.
+    pub id: ReplicationId,
+    /// The time of its first object, Unix milliseconds. Its server may have been the primary long before.
+    pub first_ms: i64,
+    /// The last position that both histories have. If that is known, the restore is certain to go beyond it.
+    pub fork: Option<Position>,
+}
+
+/// What the names say of one replication ID.
+struct Outline {
+    id: ReplicationId,
+    scope: Scope,
+    first_ms: i64,
+    last_ms: i64,
+    base: Option<Base>,
+    parents: Vec<Position>,
+}
+
+/// The histories of an archive.
+pub struct Histories(BTreeMap<String, Outline>);
+
+fn has_id(positions: &[Position], id: ReplicationId) -> bool {
+    positions.iter().any(|position| position.id == id)
+}
+
+/// `start`, and one position of each history that `next` leads to.
+fn closure(start: Position, next: impl Fn(Position) -> Vec<Position>) -> Vec<Position> {
+    let (mut found, mut index) = (vec![start], 0);
+    while let Some(&position) = found.get(index) {
+        for position in next(position) {
+            if !has_id(&found, position.id) {
+                found.push(position);
+            }
+        }
+        index += 1;
+    }
+    found
+}
+
+impl Histories {
+    /// The histories that have an object in the catalog.
+    pub fn of(catalog: &Catalog) -> Self {
+        let mut outlines = BTreeMap::new();
+        for name in catalog.entries().iter().map(|entry| entry.name) {
+            let Some((Position { id, .. }, scope)) = name.end() else { continue };
+            let (first_ms, last_ms) = (name.period().first_ms, name.period().last_ms);
+            let new = || Outline { id, scope, first_ms, last_ms, base: None, parents: Vec::new() };
+            let outline = outlines.entry(id.to_string()).or_insert_with(new);
+            outline.last_ms = outline.last_ms.max(last_ms);
+            match name {
+                Name::Base(base) => outline.base = outline.base.or(Some(base)),
+                Name::Segment(segment) => {
+                    outline.parents.extend(segment.parent.map(|id| Position { id, offset: segment.start }))
+                }
+                Name::Cuts(_) => {}
+            }
+        }
+        Self(outlines)
+    }
+
+    /// The positions that lead to `end`, one for each history.
+    fn lineage(&self, end: Position) -> Vec<Position> {
+        closure(end, |at| {
+            let parents = self.0.get(at.id.as_str()).into_iter().flat_map(|outline| &outline.parents);
+            parents.copied().filter(|parent| parent.offset <= at.offset).collect()
+        })
+    }
+
+    /// The histories that continue `end`. One replication ID is one history, also where the archive lacks a part of it.
+    fn heirs(&self, end: Position) -> Vec<Position> {
+        closure(end, |at| {
+            let continues = |parent: &Position| parent.id == at.id && parent.offset >= at.offset;
+            let children = self.0.values().filter(|outline| outline.parents.iter().any(continues));
+            children.map(|child| Position { id: child.id, ..at }).collect()
+        })
+    }
+
+    /// The history that lacks the data at `end`, or else the first one that may lack it.
+    ///
+    /// `latest` has the positions of a cluster's latest data. `forks_of` gives the positions at which the server of a base has left its
+    /// former histories, as far as the base records them.
+    pub fn successor(
+        &self,
+        end: Position,
+        latest: &[Position],
+        forks_of: &dyn Fn(&Base) -> Vec<Position>,
+    ) -> Option<Successor> {
+        let own = self.0.get(end.id.as_str()).filter(|_| !breaks(Mutant::AbandonedIsSilent))?;
+        let (lineage, heirs) = (self.lineage(end), self.heirs(end));
+        let ended_ms = heirs.iter().map(|heir| self.0[heir.id.as_str()].last_ms).max()?;
+        let is_later = |other: &Outline| match own.scope {
+            // Two archivers may leave an earlier history at slightly different times.
+            Scope::Server => other.first_ms >= own.first_ms || other.last_ms > own.first_ms + SLACK_MS,
+            // Most other histories are those of other shards.
+            Scope::Shard => {
+                let has_begun_anew = other.parents.is_empty() && other.first_ms + SLACK_MS >= ended_ms;
+                let has_forked = other.parents.iter().any(|parent| has_id(&lineage, parent.id));
+                (has_begun_anew || has_forked) && !latest.iter().any(|share| has_id(&heirs, share.id))
+            }
+        };
+        let is_rival = |other: &&Outline| {
+            other.scope == own.scope && !has_id(&lineage, other.id) && !has_id(&heirs, other.id) && is_later(other)
+        };
+        let mut rivals: Vec<&Outline> = self.0.values().filter(is_rival).collect();
+        rivals.sort_by_key(|rival| rival.first_ms);
+        let mut doubt = None;
+        for (index, rival) in rivals.iter().enumerate() {
+            // A history that continues an earlier rival has what that one has.
+            if rivals[..index].iter().any(|earlier| has_id(&rival.parents, earlier.id)) {
+                continue;
+            }
+            let forks = rival.base.as_ref().map(forks_of).unwrap_or_default();
+            let is_passed = |fork: &Position| lineage.iter().any(|own| own.id == fork.id && own.offset > fork.offset);
+            let successor =
+                Successor { id: rival.id, first_ms: rival.first_ms, fork: forks.iter().copied().find(is_passed) };
+            if successor.fork.is_some() {
+                return Some(successor);
+            } else if !has_id(&forks, end.id) {
+                doubt = doubt.or(Some(successor));
+            }
+        }
+        doubt
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::name::{Period, Segment};
+    use crate::store::Entry;
+
+    /// `a5` is the offset 5 of the history `a`.
+    fn at(text: &str) -> Position {
+        Position { id: ReplicationId::from_random([text.as_bytes()[0]; 20]), offset: text[1..].parse().unwrap() }
+    }
+
+    /// Each word is one chain, ten seconds after the one before: `a0-9` is a base and a segment, and `a<b5-9` continues `a5` as `b`.
+    fn histories(scope: Scope, chains: &str) -> Histories {
+        let mut names = Vec::new();
+        for (first_ms, chain) in (0..).step_by(10_000).zip(chains.split(' ')) {
+            let (parent, chain) =
+                chain.split_once('<').map_or((None, chain), |(id, rest)| (Some(at(&format!("{id}0")).id), rest));
+            let (first, end) = chain.split_once('-').unwrap();
+            let (position, period) = (at(first), Period { first_ms, last_ms: first_ms + 9000, is_timely: true });
+            let (id, start, end) = (position.id, position.offset, end.parse().unwrap());
+            names.push(Name::Segment(Segment { period, scope, id, start, end, parent }));
+            names.extend(parent.is_none().then_some(Name::Base(Base {
+                at_ms: first_ms,
+                scope,
+                position,
+                is_timely: true,
+            })));
+        }
+        Histories::of(&Catalog::new(names.into_iter().map(|name| Entry { name, bytes: 1 })))
+    }
+
+    #[test]
+    fn data_has_a_successor_unless_all_later_histories_are_known_to_continue_it() {
+        for (chains, forks, end, expected) in [
+            ("a0-9 a<b9-12", "", "a5", None),
+            ("a0-9 a20-29", "", "a5", None),
+            ("a0-9 b7-12", "", "b8", None),
+            ("a0-9 b7-12", "", "a5", Some(("b0", None))),
+            ("a0-9 b7-12 b<c12-20", "a5", "a5", None),
+            ("a0-9 b7-12", "a5", "a6", Some(("b0", Some("a5")))),
+            ("a0-9 a<c9-12 b7-12", "a5", "c10", Some(("b0", Some("a5")))),
+            ("a0-9 a<b5-12", "", "a5", None),
+            ("a0-9 a<b5-12", "", "a6", Some(("b0", None))),
+            ("a0-9 b7-12 a20-29", "a5", "a25", Some(("b0", Some("a5")))),
+        ] {
+            let forks_of = |_: &Base| forks.split_whitespace().map(at).collect();
+            let found = histories(Scope::Server, chains).successor(at(end), &[], &forks_of);
+            let expected = expected.map(|(id, fork): (_, Option<&str>)| (at(id).id, fork.map(at)));
+            assert_eq!(found.map(|found| (found.id, found.fork)), expected, "{end} in {chains}");
+        }
+    }
+
+    #[test]
+    fn another_shard_is_no_successor() {
+        let histories = histories(Scope::Shard, "a0-9 x0-9 x<y9-12 b0-9");
+        let successor = |end| histories.successor(at(end), &[at("y12"), at("b9")], &|_| Vec::new());
+        assert!(successor("a5").is_some() && successor("x5").is_none());
+    }
+}
