@@ -72,6 +72,8 @@ pub struct Shop {
     ports: Vec<u16>,
     /// Further options for each server that is started.
     pub options: Vec<String>,
+    /// Further environment variables for each server that is started.
+    pub env: Vec<(&'static str, String)>,
     /// The disks of the first machines, if they can fail.
     pub disks: Vec<FaultyDisk>,
     /// The folder in which `init` has run.
@@ -86,6 +88,7 @@ impl Shop {
             servers: Vec::new(),
             ports: Vec::new(),
             options: Vec::new(),
+            env: Vec::new(),
             disks: Vec::new(),
             folder: Folder::new(),
         };
@@ -195,7 +198,7 @@ impl Shop {
         let log = fs::OpenOptions::new().create(true).append(true).open(self.log_file(machine)).unwrap();
         let mut command = self.command(&["server", &self.file(machine, "rekindle.conf")]);
         command.envs(self.disks.get(machine).map(FaultyDisk::env).unwrap_or_default());
-        command.args(&self.options).stdout(log.try_clone().unwrap()).stderr(log);
+        command.envs(self.env.clone()).args(&self.options).stdout(log.try_clone().unwrap()).stderr(log);
         self.servers[machine] = Some(Killed(command.spawn().unwrap()));
     }
 

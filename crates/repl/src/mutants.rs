@@ -318,6 +318,8 @@ pub enum Mutant {
     QuorumFullDiskCostsId,
     /// A voter with a full disk keeps its ID although it acknowledges a record from memory.
     QuorumKeepsIdWithoutRecord,
+    /// A primary makes a voter of a replica that has answered none of its calls.
+    QuorumAddsUnreached,
 }
 
 base::mutant_switch!(Mutant);

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod bad_disks;
+mod calls;
 mod disks;
 mod founding;
 mod identity;

@@ -97,6 +97,8 @@ pub enum Event {
     Closed {
         /// The link.
         link: u64,
+        /// The kind of failure.
+        miss: Miss,
         /// The cause, for the log.
         why: String,
     },
@@ -109,6 +111,31 @@ pub enum Event {
         /// The change is on the disk.
         is_stored: bool,
     },
+}
+
+/// Why a call to another member has not reached it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Miss {
+    /// The host name has no address.
+    Unresolved,
+    /// The connection, the login or the request is refused.
+    Refused,
+    /// Nothing comes back.
+    Silent,
+    /// Another server answers.
+    OtherId,
+}
+
+impl Miss {
+    /// The value of `cause` in `INFO`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Unresolved => "unresolved",
+            Self::Refused => "refused",
+            Self::Silent => "silent",
+            Self::OtherId => "other-id",
+        }
+    }
 }
 
 /// What the cluster asks for.

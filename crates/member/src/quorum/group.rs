@@ -13,12 +13,12 @@ use super::inputs::newcomer::Newcomer;
 use super::inputs::upstream::{self, Upstream};
 use super::inputs::{requests, shard, startup};
 use super::membership::departure::Departure;
-use super::membership::founding;
 use super::membership::removal::{self, RemovalError};
 use super::membership::returns::Returns;
 use super::membership::seeds::SeedSearch;
 use super::membership::shortfall::Shortfall;
 use super::membership::voters::Voters;
+use super::membership::{calls, founding};
 use super::role::{Intent, Role, RoleState};
 use super::sites::standby::Standby;
 use super::sites::switch::{self, Switch, SwitchError};
@@ -345,7 +345,7 @@ impl Quorum {
                 let Some(exchange) = self.role_state.local.peers.answered(cx, link, &line) else { return };
                 self.hear_answer(now, exchange, cx);
             }
-            Event::Closed { link, why } => self.role_state.local.peers.closed(cx, link, &why),
+            Event::Closed { link, miss, why } => self.role_state.local.peers.closed(cx, link, miss, &why),
             Event::Shard(order) => shard::carry_out(&mut self.role_state, now, order, cx),
             Event::DamagedVoterFile => {
                 cx.warn("Commit quorum: the voter file is damaged, and is written again. Check the disk");
@@ -472,6 +472,7 @@ impl Quorum {
         }
         let newcomer = Newcomer { client, state, from };
         newcomer.admit(now, &mut self.role_state, &mut self.voters, &mut self.complaints, cx)?;
+        self.call_spares(now.fresh(), cx);
         Ok(self.role_state.peer_state(now.fresh(), cx).without_doubt().to_string())
     }
 
@@ -677,6 +678,7 @@ impl Quorum {
         local.identity.observe_aof(now_ms, aof);
         local.expire_refusal(now_ms);
         local.addresses.survey(now_ms, local.identity.id(), &local.affiliation, &mut local.peers, cx);
+        self.call_spares(now_ms, cx);
         if self.role_state.leads() {
             self.switch.tick(now, &mut self.role_state, &self.voters, cx);
             self.tick_leader(now, is_awake, cx);
@@ -691,6 +693,13 @@ impl Quorum {
             self.seed_search.tick(now, &mut self.role_state, cx);
         }
         self.notifier.update(now_ms, self.role_state.leads(), &self.role_state.local, cx);
+    }
+
+    /// Rules 12 and 13. A founder calls even before `QUORUM FOUND`, whose reply names the replicas that refuse the request.
+    fn call_spares(&mut self, now_ms: FreshTime, cx: &mut Context) {
+        if self.role_state.leads() || !self.role_state.is_bound() && !cx.node.is_replica() && self.role_state.size > 0 {
+            calls::call_spares(now_ms, &self.voters, &mut self.role_state.local, cx);
+        }
     }
 
     fn tick_follower(&mut self, now: Now, state: &PeerState, is_awake: bool, cx: &mut Context) {
@@ -722,11 +731,12 @@ impl Quorum {
             if stage == Stage::InProgress && now_ms - self.role_state.stepped_down_ms > Timer::Handover.ms() {
                 cx.node.abort_failover(now.ms, "the target has not won in time");
             }
-        } else if !cx.node.is_replica() && self.role_state.size > 0 {
-            founding::call_offers(now_ms, &mut self.role_state.local, &self.voters, cx);
-            if stage == Stage::None && !self.role_state.gives_up && self.role_state.may_found(cx) {
-                founding::found(now, &mut self.role_state, &self.voters, cx);
-            }
+        } else if !cx.node.is_replica()
+            && stage == Stage::None
+            && !self.role_state.gives_up
+            && self.role_state.may_found(cx)
+        {
+            founding::found(now, &mut self.role_state, &self.voters, cx);
         }
     }
 

@@ -39,7 +39,8 @@ mod status;
 mod timers;
 
 pub use api::{
-    Action, BusyNotice, CommandError, Counts, Event, Introduction, PeerAnswer, PeerRequest, Reads, Settings, ShardOrder,
+    Action, BusyNotice, CommandError, Counts, Event, Introduction, Miss, PeerAnswer, PeerRequest, Reads, Settings,
+    ShardOrder,
 };
 pub use election::force::{Finding, Force, Sighting};
 pub use formats::voter_file::StoredVoter;

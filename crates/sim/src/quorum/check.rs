@@ -10,6 +10,7 @@
 //! | no write is acknowledged while the disks of a majority have been full since before it ran | every reply |
 //! | a list changes by one id, when a majority has had the record before | every record |
 //! | a removed machine wins no epoch and becomes no voter | every record |
+//! | an id becomes a voter only after it has answered a call of the primary | every record |
 //! | no group is founded by a server that has met one | `REPLCONF quorum`, and the record |
 //! | an id gives an epoch to one candidate, and is silent for earlier epochs afterwards | `PROMISE`, `ACK`, `ALIVE` |
 //! | an id never reports less than it has acknowledged, unless its disk is bad, nor more than it has | `ACK`, `PROMISE`, and each start |
@@ -30,7 +31,7 @@ use crate::shards::check::NodeChecker;
 use crate::sharing::Tables;
 use crate::{Time, Violation};
 use member::quorum::Holding;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Only `FORCE` raises the epoch by more than this.
 const FORCE_STEP: u64 = 1 << 19;
@@ -255,6 +256,8 @@ pub struct Checker {
     voters: BTreeMap<(usize, u64), Voter>,
     /// The server that has each id.
     pub homes: BTreeMap<u64, usize>,
+    /// Each server, with the ids that have answered its calls.
+    pub calls: BTreeSet<(usize, u64)>,
     /// The servers whose append-only files take nothing, each with the number of the first call since.
     pub full_disks: BTreeMap<usize, u32>,
     /// The server that has won the latest epoch.
@@ -362,6 +365,7 @@ impl Checker {
         };
         let voters: Vec<_> = words[4..].iter().take_while(|word| !word.starts_with("deed=")).map(voter).collect();
         self.judge_removed(server, text, &voters, store);
+        self.judge_added(server, &voters, store);
         let before = store.record.filter(|before| self.groups[self.records[*before].group].name == name);
         let is_step = epoch > before.map_or(0, |before| self.records[before].epoch) + FORCE_STEP;
         let is_forced = is_step && voters.len() <= 1 || voters.is_empty() && size > 0 && is_winner;
@@ -415,6 +419,17 @@ impl Checker {
             if voters.iter().any(|voter| voter.1 == removed && !before.contains(voter)) {
                 self.fail(format!("server {removed} becomes a voter although it is removed"));
             }
+        }
+    }
+
+    /// No record adds a voter that its author has never reached. `store` has the record before.
+    fn judge_added(&mut self, author: usize, voters: &[(String, usize)], store: &Store) {
+        let before = store.record.map_or(&[][..], |before| &self.records[before].voters);
+        let has_answered =
+            |id| self.calls.contains(&(author, u64::from_str_radix(id, 16).expect("an id is hexadecimal")));
+        let mut added = voters.iter().filter(|(id, server)| *server != author && before.iter().all(|old| old.0 != *id));
+        if let Some((_, server)) = added.find(|(id, _)| !has_answered(id)) {
+            self.fail(format!("server {server} becomes a voter although server {author} has never reached it"));
         }
     }
 

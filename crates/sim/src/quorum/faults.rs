@@ -91,6 +91,11 @@ pub enum FaultKind {
     Isolate(u32, Way),
     /// It is cut off from the server so many places after it.
     Cut(usize, Way),
+    /// It can call other servers, and they cannot call it. Their attempts vanish, or else are refused.
+    Uncallable {
+        /// The attempts vanish.
+        is_silent: bool,
+    },
     /// Its stream stands still, or those of its replicas do, while all else flows.
     Lag,
     /// Each of its connections carries only this many bytes in a millisecond.
@@ -285,6 +290,14 @@ impl World {
         match kind {
             FaultKind::Isolate(with, way) => self.cut(with | 1 << s, !(with | 1 << s), way, ms),
             FaultKind::Cut(places, way) => self.cut(1 << s, 1 << ((s + places) % count) & !(1 << s), way, ms),
+            FaultKind::Uncallable { is_silent } => {
+                self.wire.uncallable[s] = (self.wire.now + ms, is_silent);
+                for socket in self.wire.sockets(s) {
+                    if self.wire.is_called_by_server(socket) {
+                        self.wire.break_connection(socket);
+                    }
+                }
+            }
             FaultKind::Lag => {
                 let links = self.servers.iter().filter_map(|server| server.process.as_ref()?.link_socket());
                 for socket in links {

@@ -1,4 +1,5 @@
-//! Groups whose servers find each other through seeds, and operators who remove machines and admit them again.
+//! Groups whose servers find each other through seeds, operators who remove machines and admit them again, and machines
+//! that nobody can call.
 
 use super::driver::Order;
 use super::faults::{Fault, FaultKind, Moment, Target};
@@ -32,6 +33,20 @@ pub(super) fn mix_in(rng: &mut Rng, plan: &mut Plan) {
             _ => continue,
         };
         plan.faults.push(next);
+    }
+}
+
+/// In a quarter of the plans, nobody can call one machine for a while. It may lose its disk meanwhile, and then asks for a new seat.
+pub(super) fn mix_in_uncallable(rng: &mut Rng, plan: &mut Plan) {
+    if rng.below(4) > 0 {
+        return;
+    }
+    let (target, at) =
+        (Target::Server(rng.below(plan.servers.len() as u64) as usize), between(rng, 0, plan.heal_at - 1000));
+    let fault = |at, ms, kind| Fault { at, waits_for: None, ms, target, kind };
+    plan.faults.push(fault(at, between(rng, 1000, 5000), FaultKind::Uncallable { is_silent: rng.below(2) == 0 }));
+    if rng.below(2) == 0 {
+        plan.faults.push(fault(at + between(rng, 0, 500), 100, FaultKind::Crash(super::Loss::Disk)));
     }
 }
 

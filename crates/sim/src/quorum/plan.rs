@@ -210,6 +210,7 @@ impl Plan {
         let mut plan = Self::without_procedures(seed);
         procedures::mix_in(&mut Rng::new(seed ^ 0xF0_4CE), &mut plan);
         machines::mix_in(&mut Rng::new(seed ^ 0x5EED5), &mut plan);
+        machines::mix_in_uncallable(&mut Rng::new(seed ^ 0xCA11), &mut plan);
         if Rng::new(seed ^ 0xA2E).below(8) == 0 { plan.with_zones() } else { plan }
     }
 

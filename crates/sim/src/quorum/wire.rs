@@ -145,6 +145,8 @@ pub struct Wire {
     places: [usize; NODES],
     /// The node that each node's name leads to.
     pub named: [NodeId; NODES],
+    /// Until when no server can connect to each node, and whether the attempts vanish without a reset.
+    pub uncallable: [(Time, bool); NODES],
     /// The bytes that each connection of a node carries in a millisecond, if that is limited.
     pub bandwidths: [Option<u64>; NODES],
     /// How long a parcel waits at most behind those of its sender's other connections.
@@ -175,6 +177,7 @@ impl Wire {
             moves: [0; NODES],
             places,
             named,
+            uncallable: [(0, false); NODES],
             bandwidths: [None; NODES],
             queue_ms: 0,
             zones: [None; NODES],
@@ -249,6 +252,11 @@ impl Wire {
     /// Whether nobody has the address of this end any more, so that it swallows all.
     pub fn is_void(&self, socket: Socket) -> bool {
         self.ends[socket.0].moves != self.moves[self.node(socket)]
+    }
+
+    /// Whether a server has opened the connection to this end.
+    pub fn is_called_by_server(&self, socket: Socket) -> bool {
+        socket.0 % 2 == 1 && self.node(socket.peer()) < FIRST_SENTINEL
     }
 
     /// All later sockets have this [number](Socket::number) or a higher one.

@@ -191,6 +191,9 @@ impl World {
             FIRST_SENTINEL..FIRST_CLIENT => (self.sentinels[node - FIRST_SENTINEL].runs(), false),
             FIRST_CLIENT.. => (true, false),
         };
+        let (until, is_silent) = self.wire.uncallable[node];
+        let is_barred = self.wire.now < until && self.wire.is_called_by_server(socket);
+        let (runs, is_off) = (runs && !is_barred, is_off || is_barred && is_silent);
         let is_end = matches!(parcel, Parcel::End);
         if runs && matches!(parcel, Parcel::Syn) {
             self.wire.accept(socket);
@@ -389,6 +392,11 @@ impl World {
         self.wire.named[s] = to;
     }
 
+    /// A stopped server announces the name of server `like`.
+    pub fn rename(&mut self, s: usize, like: usize) {
+        self.servers[s].machine.name = format!("{NAME_PREFIX}{like}");
+    }
+
     /// The operator rewrites the configuration of a stopped server: whom it follows, and `quorum-voters`.
     pub fn configure(&mut self, s: usize, follows: Option<usize>, voters: u8) {
         let machine = &mut self.servers[s].machine;
@@ -417,6 +425,7 @@ impl World {
         self.wire.tell(|| "the network is HEALED".into());
         self.wire.net.heal();
         self.wire.bandwidths.fill(None);
+        self.wire.uncallable.fill((0, false));
         self.wire.flush();
     }
 

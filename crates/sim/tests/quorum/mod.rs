@@ -2,6 +2,7 @@
 
 mod addresses;
 mod bad_disks;
+mod calls;
 mod disks;
 mod last_resorts;
 mod local_reads;
@@ -45,6 +46,11 @@ fn the_worlds_elect_write_change_voters_and_recover() {
     let mut all = Counts::default();
     for seed in 1..=200 {
         all += run(&Plan::from_seed(seed), false).expect("it holds").1;
+    }
+    // Only a replica that has fallen out of a short backlog reads from the files, and few of those worlds have one.
+    for seed in 1..=20 {
+        let plan = Plan { backlog_bytes: 300, ..Plan::without_procedures(seed).with_bad_disk() };
+        all.reads_from_files += run(&plan, false).expect("it holds").1.reads_from_files;
     }
     eprintln!("{all:?}");
     assert!(all.foundings >= 150 && all.elections >= 100 && all.recoveries >= 100, "{all:?}");

@@ -14,12 +14,12 @@ const BY_SEED: &[(Mutant, u64)] = &[
     (Mutant::QuorumAmnesiacKeepsId, 11),
     (Mutant::QuorumAcksOldEpoch, 2),
     (Mutant::QuorumReplyBeforeMajority, 1),
-    (Mutant::QuorumCommitsInheritedTail, 1013),
+    (Mutant::QuorumCommitsInheritedTail, 1797),
     (Mutant::QuorumPromisesTwice, 62),
     (Mutant::QuorumForgetsPromise, 494),
-    (Mutant::QuorumWinsWithoutCatchUp, 37),
+    (Mutant::QuorumWinsWithoutCatchUp, 46),
     (Mutant::QuorumSwapsVoter, 1),
-    (Mutant::QuorumChangesOverlap, 25),
+    (Mutant::QuorumChangesOverlap, 27),
     (Mutant::QuorumChangesBeforeOwnRecord, 496),
     (Mutant::QuorumBootBelieved, 129),
     (Mutant::QuorumAcksBeforeAppend, 94),
@@ -35,22 +35,23 @@ const BY_SEED: &[(Mutant, u64)] = &[
     (Mutant::QuorumTakesCongestionForSilence, 47),
     (Mutant::QuorumStepsDownUnderCongestion, 38),
     (Mutant::GateIgnoresRemovals, 5),
-    (Mutant::GateLetsReadsPass, 1),
+    (Mutant::GateLetsReadsPass, 2),
 ];
 
 /// The same for the rules that only disasters, retirements and full disks need.
 const BY_PROCEDURE: &[(Mutant, u64)] = &[
     (Mutant::QuorumUndoesForce, 140),
     (Mutant::QuorumStopsBeforeReplacement, 113),
-    (Mutant::QuorumDropsRunningVoter, 29),
+    (Mutant::QuorumDropsRunningVoter, 166),
     (Mutant::QuorumRepliesFromMemory, 22),
     (Mutant::QuorumFetchStopsAtFullDisk, 52),
+    (Mutant::QuorumAddsUnreached, 40),
 ];
 
 /// The same for the rules about bad disks.
 const BY_BAD_DISK: &[(Mutant, u64)] = &[
     (Mutant::QuorumServesUncheckedBytes, 114),
-    (Mutant::QuorumDoubtCountsInFull, 106),
+    (Mutant::QuorumDoubtCountsInFull, 196),
     (Mutant::QuorumFixedTimers, 1),
     (Mutant::QuorumHungDiskCounts, 5),
 ];

@@ -103,6 +103,7 @@ fn a_spare_that_restarts_often_or_cannot_be_probed_replaces_no_voter() -> Verdic
 
     let mut stage = Stage::new(Plan { announces_names: true, ..plan(3, &[(0, 100), (0, 100), (1, 100), (2, 100)]) })?;
     stage.point_name(3, 15);
+    stage.strike(3, FaultKind::Reset, 0);
     let changes = stage.finish()?.list_changes;
     stage.run_for(20_000);
     assert_eq!((stage.follows(3), stage.finish()?.list_changes), (Some(0), changes));

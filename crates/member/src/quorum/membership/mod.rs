@@ -3,6 +3,7 @@
 //! | file | has |
 //! |---|---|
 //! | `voters.rs` | the replicas that could vote, and each change of the list |
+//! | `calls.rs` | the primary's calls to those replicas |
 //! | `spread.rs` | the voters' zones |
 //! | `returns.rs` | the handover to a better priority |
 //! | `founding.rs` | the first record of a group |
@@ -11,6 +12,7 @@
 //! | `departure.rs` | a voter that lets a spare replace it before it stops |
 //! | `removal.rs` | the commands that take a machine out of the group, and let it in again |
 
+pub mod calls;
 pub mod departure;
 pub mod founding;
 pub mod removal;

@@ -1,5 +1,6 @@
 //! The replicas that could vote, and how a primary changes the list of voters (rules 12, 13, 39 and 46).
 
+use super::calls;
 use super::removal::RemovalError;
 use super::shortfall::Shortfall;
 use super::spread::{Placement, Spread, rank};
@@ -11,6 +12,7 @@ use crate::quorum::formats::record::{Id, Record, VOTERS_MAX, Voter, is_address};
 use crate::quorum::formats::sites::Resident;
 use crate::quorum::formats::wire::{PeerState, Request};
 use crate::quorum::state::local::LocalVoter;
+use crate::quorum::state::peers::Call;
 use crate::quorum::timers::Timer;
 use repl::mutants::{Mutant, breaks};
 use repl::{Node, Progress, ReplicaId, ReplicaState};
@@ -53,6 +55,14 @@ impl Removal {
             Self::Surplus => "the list is too long",
         }
     }
+}
+
+fn is_reached(call: Call) -> bool {
+    call == Call::Reached
+}
+
+fn may_answer(call: Call) -> bool {
+    !matches!(call, Call::Missed(_))
 }
 
 #[derive(Debug)]
@@ -163,7 +173,7 @@ impl Voters {
         local: &LocalVoter,
         cx: &Context,
     ) -> Result<Record, RemovalError> {
-        let review = self.review(now_ms, self.mark, leader, local, cx);
+        let review = self.review(now_ms, self.mark, is_reached, leader, local, cx);
         let rest = review.without(voter).ok_or(RemovalError::NoMajority)?;
         // A voter whose machine has just failed still counts as up, so demand a recent answer.
         let answers = |id| {
@@ -191,8 +201,8 @@ impl Voters {
             return false;
         }
         // A spare need not have reached `self.mark`, a commit offset that may be only a moment old.
-        // A spare that is still acknowledging will reach it, and is worth the wait.
-        let mut review = self.review(now_ms, 0, leader, local, cx);
+        // A spare that is still acknowledging will reach it, and is worth the wait. So is one whose first call is open.
+        let mut review = self.review(now_ms, 0, may_answer, leader, local, cx);
         review.offers.retain(|offer| match leader.acknowledged(offer.id) {
             _ if offer.id == local.id() => true,
             Some(last) => last.offset >= self.mark || now_ms - last.at_ms < Timer::VoterUp.ms(),
@@ -264,6 +274,11 @@ impl Voters {
     /// The newest connection of a server. An older one may be dead.
     pub fn replica_of(&self, id: Id) -> Option<ReplicaId> {
         self.introduced.iter().rev().find(|(_, replica)| replica.state.id == id).map(|(client, _)| *client)
+    }
+
+    /// When a server introduced itself on its newest connection.
+    pub fn introduced_ms(&self, id: Id) -> Option<FreshTime> {
+        self.replica_of(id).map(|client| self.introduced[&client].since_ms)
     }
 
     pub fn is_connected(&self, id: Id) -> bool {
@@ -374,8 +389,10 @@ impl Voters {
         let mut offers: Vec<(u32, Voter)> = Vec::new();
         let mut seen: Vec<Voter> = Vec::new();
         for (state, progress, voter) in self.replicas(node) {
-            let is_new =
-                voter.id != local.id() && !seen.iter().any(|old| old.id == voter.id || old.address == voter.address);
+            // A replaced machine may still announce the name of its successor, and must not hide it.
+            let has_address = local.peers.is_at(voter.id, &voter.address) && !breaks(Mutant::QuorumAddsUnreached);
+            let is_hidden = |old: &Voter| old.address == voter.address && !has_address;
+            let is_new = voter.id != local.id() && !seen.iter().any(|old| old.id == voter.id || is_hidden(old));
             let is_removed =
                 local.affiliation.record().is_some_and(|record| record.has_removed(voter.id, &voter.address));
             let contact = self.replica_of(voter.id).and_then(|client| node.replicas().contact(client));
@@ -391,18 +408,31 @@ impl Voters {
         offers.into_iter().map(|(_, voter)| voter).collect()
     }
 
-    /// The replicas that offer to vote and get the stream.
-    pub fn streaming_offers(&self, local: &LocalVoter, node: &Node) -> Vec<Voter> {
-        self.offers(local, node, |_, _| true)
+    /// The servers that have introduced themselves, and vote or could, whether or not they have caught up.
+    pub fn willing(&self, local: &LocalVoter, node: &Node) -> Vec<Voter> {
+        let record = local.affiliation.record();
+        let willing = |(&client, Introduced { state, .. }): (&ReplicaId, &Introduced)| {
+            let contact = node.replicas().contact(client).filter(|_| self.replica_of(state.id) == Some(client))?;
+            let server = Voter { id: state.id, address: (contact.ip().to_owned(), contact.port) };
+            let is_barred = local.takes_for_standby(state.id, contact.site())
+                || record.is_some_and(|record| record.has_removed(state.id, &server.address));
+            let votes = state.votes && !is_barred || record.is_some_and(|record| record.lists(state.id));
+            (votes && is_address(&server.address)).then_some(server)
+        };
+        self.introduced.iter().filter_map(willing).collect()
     }
 
     /// The first list of a group with `size` voters. The error is the number of replicas that are ready so far.
     pub fn first_list(&self, now: Now, size: u8, local: &LocalVoter, cx: &Context) -> Result<Vec<Voter>, usize> {
         let is_ready = |_, replica: &Progress| replica.has_all(0) && replica.lag_ms(now.ms) <= Timer::CaughtUp.ms();
-        let offers = self.offers(local, &cx.node, is_ready);
+        let call = |offer: &Voter| calls::outcome(now.fresh(), offer, self, local);
+        let mut offers = self.offers(local, &cx.node, is_ready);
+        offers.retain(|offer| may_answer(call(offer)));
         let mut list = vec![self.own_voter(local).ok_or(offers.len())?];
         while list.len() < size.into() {
-            list.push(self.best_offer(offers.iter(), &list, local, cx).ok_or(offers.len())?.clone());
+            // The list waits for an open call, so that the order of the answers does not beat zones and priorities.
+            let best = self.best_offer(offers.iter(), &list, local, cx).filter(|offer| is_reached(call(offer)));
+            list.push(best.ok_or(offers.len())?.clone());
         }
         Ok(list)
     }
@@ -436,7 +466,7 @@ impl Voters {
         if size != record.size {
             return Some((Record { size, ..record.clone() }, format!("quorum-voters is now {size}")));
         }
-        let review = self.review(now.fresh(), mark, leader, local, cx);
+        let review = self.review(now.fresh(), mark, is_reached, leader, local, cx);
         let change = review.change_address().or_else(|| review.remove_voter()).or_else(|| review.add_voter());
         if change.is_some() {
             return change;
@@ -466,11 +496,12 @@ impl Voters {
         None
     }
 
-    /// Begins a review of the list of voters. A spare is ready if it has acknowledged `mark`.
+    /// Begins a review of the list of voters. A spare is ready if it has acknowledged `mark`, and the call to it `counts`.
     fn review<'a>(
         &'a self,
         now_ms: FreshTime,
         mark: u64,
+        counts: fn(Call) -> bool,
         leader: &'a Leader,
         local: &'a LocalVoter,
         cx: &'a Context,
@@ -481,7 +512,8 @@ impl Voters {
             |id, _: &Progress| can_store(id) && leader.acknowledged(id).is_some_and(|last| last.offset >= mark);
         let offers_to_vote = cx.settings.quorum.votes && can_store(local.id()) && !local.is_standby_by_record();
         let own_offer = self.own_voter(local).filter(|_| offers_to_vote || local.is_listed());
-        let offers = own_offer.into_iter().chain(self.offers(local, &cx.node, has_mark)).collect();
+        let mut offers: Vec<Voter> = own_offer.into_iter().chain(self.offers(local, &cx.node, has_mark)).collect();
+        offers.retain(|offer| record.lists(offer.id) || counts(calls::outcome(now_ms, offer, self, local)));
         Review { now_ms, record, offers, voters: self, leader, local, cx }
     }
 }
@@ -618,9 +650,12 @@ impl Review<'_> {
     /// Whether a new server has the voter's address, and the voter answers nowhere else.
     fn is_replaced(&self, voter: &Voter) -> bool {
         let peers = &self.local.peers;
-        let offering = self.offers.iter().find(|offer| offer.address == voter.address).map(|offer| offer.id);
+        let offering = || self.offers.iter().filter(|offer| offer.address == voter.address).map(|offer| offer.id);
+        // Of several servers that announce the address, the one that answers there has it.
+        let answering = peers.id_at(&voter.address);
+        let owner = offering().min_by_key(|id| (*id != self.local.id(), Some(*id) != answering)).or(answering);
         // If another listed voter has the address, the voters have merely swapped addresses.
-        let has_newcomer = offering.or(peers.id_at(&voter.address)).is_some_and(|id| !self.record.lists(id));
+        let has_newcomer = owner.is_some_and(|id| !self.record.lists(id));
         let located = peers.locate(voter);
         let has_moved = located != &voter.address && peers.is_at(voter.id, located);
         has_newcomer && !has_moved
@@ -692,7 +727,7 @@ impl Review<'_> {
     /// Whether a spare has been connected for a while. One that keeps restarting must not keep changing the list.
     /// A primary that is not listed counts as a spare too.
     fn is_steady(&self, id: Id) -> bool {
-        let since_ms = self.voters.replica_of(id).map(|client| self.voters.introduced[&client].since_ms);
+        let since_ms = self.voters.introduced_ms(id);
         id == self.local.id() || since_ms.is_some_and(|since_ms| self.now_ms - since_ms >= Timer::Steady.ms())
     }
 

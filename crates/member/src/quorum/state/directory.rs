@@ -50,6 +50,8 @@ pub struct Directory {
     hints: BTreeMap<Id, Told<HostPort>>,
     /// The voters that each member reaches, and where.
     reaches: BTreeMap<Id, Told<Vec<Voter>>>,
+    /// In how many reports in a row one voter has not reached another.
+    misses: BTreeMap<(Id, Id), u8>,
     /// When each address was last asked.
     asked_ms: BTreeMap<HostPort, FreshTime>,
 }
@@ -68,6 +70,11 @@ impl Directory {
         for voter in &found {
             self.add_hint(now_ms, voter.clone(), record);
         }
+        for voter in record.filter(|record| record.lists(from)).map_or(&[][..], |record| &record.voters) {
+            let misses = self.misses.entry((from, voter.id)).or_default();
+            let is_found = voter.id == from || found.iter().any(|found| found.id == voter.id);
+            *misses = if is_found { 0 } else { misses.saturating_add(1) };
+        }
         self.reaches.insert(from, Told { what: found, at_ms: now_ms });
     }
 
@@ -85,6 +92,17 @@ impl Directory {
     /// Whether one member reaches another. A member of an earlier release does not report that, and is assumed to reach everybody.
     fn reaches(&self, from: Id, to: Id) -> bool {
         self.reaches.get(&from).is_none_or(|told| told.what.iter().any(|voter| voter.id == to))
+    }
+
+    /// Whether one voter has said twice in a row that it does not reach another. One report may be older than its first call.
+    pub fn keeps_missing(&self, from: Id, to: Id) -> bool {
+        self.misses.get(&(from, to)).is_some_and(|misses| *misses >= 2)
+    }
+
+    /// The members outside the list that have made themselves known, and that the operator has not removed.
+    pub fn unlisted_members(&self, record: &Record) -> impl Iterator<Item = Voter> {
+        let hinted = self.hints.iter().map(|(id, told)| Voter { id: *id, address: told.what.clone() });
+        hinted.filter(|member| !record.lists(member.id) && !record.has_removed(member.id, &member.address))
     }
 
     /// Whether the other voters could elect one of themselves and commit, if this server were lost now.
@@ -108,6 +126,8 @@ impl Directory {
     pub fn survey(&mut self, now_ms: FreshTime, survey: Survey, peers: &mut Peers, cx: &mut Context) {
         self.hints.retain(|id, told| now_ms - told.at_ms < Timer::Hint.ms() && *id != survey.own_id);
         self.reaches.retain(|_, told| now_ms - told.at_ms < Timer::Hint.ms());
+        let lists = |id: &Id| survey.record.is_some_and(|record| record.lists(*id));
+        self.misses.retain(|(from, to), _| self.reaches.contains_key(from) && lists(from) && lists(to));
         let addresses = self.addresses_to_ask(&survey, peers, cx);
         self.asked_ms.retain(|address, _| addresses.contains(address));
         for address in addresses {
@@ -135,6 +155,10 @@ impl Directory {
         // Rule 37: the primary may have become a voter after this server's last record.
         let seeks_primary = !survey.seeds.is_empty() && cx.node.is_replica() && !cx.node.is_linked();
         if !voters.is_empty() && !seeks_primary && others().all(|voter| peers.is_at(voter.id, &voter.address)) {
+            // Rule 26: the operator must know whether the voters reach a spare before it replaces one of them.
+            if let Some(record) = survey.record.filter(|record| record.lists(survey.own_id) && cx.node.is_replica()) {
+                addresses.extend(self.unlisted_members(record).map(|member| member.address));
+            }
             addresses.retain(|address| Some(address) != survey.own_address.as_ref());
         } else {
             addresses.extend(others().map(|voter| peers.locate(voter).clone()));

@@ -4,7 +4,7 @@ use super::patience::Patience;
 use crate::api::{self, HostPort};
 use crate::clocks::FreshTime;
 use crate::context::Context;
-use crate::quorum::api::Action;
+use crate::quorum::api::{Action, Miss};
 use crate::quorum::formats::record::{Id, Voter, is_address};
 use crate::quorum::formats::wire::{PeerState, Reply, Request};
 use crate::quorum::timers::Timer;
@@ -24,6 +24,16 @@ pub enum Contact {
     Answers(PeerState),
 }
 
+/// What the calls to one server have shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Call {
+    /// Nothing so far.
+    Open,
+    /// The server answers with its ID.
+    Reached,
+    Missed(Miss),
+}
+
 #[derive(Debug, Default)]
 struct Peer {
     link: Option<u64>,
@@ -40,8 +50,8 @@ struct Peer {
     is_earlier_release: bool,
     /// The peer has refused this server's credentials or permissions, and has not answered since.
     denies_right: bool,
-    /// A failure of this peer has been logged, and the peer has not answered since.
-    is_reported: bool,
+    /// How the last request has failed, and when it was sent, unless the peer has answered since.
+    failure: Option<(Miss, FreshTime)>,
 }
 
 /// A request, together with its reply.
@@ -65,9 +75,9 @@ fn push(cx: &mut Context, action: Action) {
 }
 
 impl Peer {
-    fn report(&mut self, cx: &mut Context, (host, port): &HostPort, what: &str) {
+    fn report(&mut self, cx: &mut Context, (host, port): &HostPort, failure: (Miss, FreshTime), what: &str) {
         self.contact = Contact::Silent;
-        if !std::mem::replace(&mut self.is_reported, true) {
+        if self.failure.replace(failure).is_none() {
             cx.warn(format!("Commit quorum: {host}:{port} {what}"));
         }
     }
@@ -111,7 +121,7 @@ impl Peers {
 
     /// Whether the last request to this peer has failed.
     pub fn is_failing(&self, address: &HostPort) -> bool {
-        self.all.get(address).is_some_and(|peer| peer.is_reported)
+        self.all.get(address).is_some_and(|peer| peer.failure.is_some())
     }
 
     /// The voter ID that last answered at this address.
@@ -162,7 +172,7 @@ impl Peers {
 
     /// An address at which this id answers.
     pub fn address_of(&self, id: Id) -> Option<&HostPort> {
-        self.all.iter().find(|(_, peer)| peer.id == Some(id) && !peer.is_reported).map(|(address, _)| address)
+        self.all.iter().find(|(_, peer)| peer.id == Some(id) && peer.failure.is_none()).map(|(address, _)| address)
     }
 
     /// Where to reach a voter (rule 25): at its address in the record, unless it answers elsewhere and not there.
@@ -180,6 +190,29 @@ impl Peers {
     pub fn has_lost(&self, voter: &Voter) -> bool {
         let address = self.locate(voter);
         self.is_failing(address) || self.id_at(address).is_some_and(|id| id != voter.id)
+    }
+
+    /// What the requests that were sent at `since_ms` or later have shown of a server. It may answer at any address (rule 25).
+    pub fn call_to(&self, server: &Voter, since_ms: FreshTime, now_ms: FreshTime) -> Call {
+        let recent_ms = since_ms.max(now_ms + -Timer::Hint.ms());
+        let answers = |address| self.live_state_since(recent_ms, address).is_some_and(|state| state.id == server.id);
+        if self.all.keys().any(|address| self.is_at(server.id, address) && answers(address)) {
+            return Call::Reached;
+        }
+        match self.all.get(&server.address).and_then(|peer| peer.failure) {
+            Some((miss, sent_ms)) if sent_ms >= since_ms => Call::Missed(miss),
+            None if self.state_since(since_ms, &server.address).is_some()
+                && !self.is_at(server.id, &server.address) =>
+            {
+                Call::Missed(Miss::OtherId)
+            }
+            Some(_) | None => Call::Open,
+        }
+    }
+
+    /// When the last request was sent that has failed, or has returned a state.
+    pub fn last_call_ms(&self, address: &HostPort) -> Option<FreshTime> {
+        self.all.get(address).map(|peer| peer.failure.map_or(peer.asked_ms, |(_, sent_ms)| sent_ms))
     }
 
     /// Whether a link to a voter is open, and has not failed. It closes at once when the voter's process ends.
@@ -208,7 +241,12 @@ impl Peers {
         let (address, peer) = self.all.iter_mut().find(|(_, peer)| peer.link == Some(link))?;
         let shown = || base::private::reply_of_peer(&line[..line.len().min(200)]).escape_debug().to_string();
         let Some((request, sent_ms)) = peer.open.pop_front() else {
-            peer.report(cx, address, &format!("sends '{}' without being asked", shown()));
+            peer.report(
+                cx,
+                address,
+                (Miss::Refused, peer.used_ms),
+                &format!("sends '{}' without being asked", shown()),
+            );
             peer.close(cx);
             return None;
         };
@@ -223,7 +261,7 @@ impl Peers {
             } else {
                 let hint = if lacks_right { " (check masterauth and masteruser)" } else { "" };
                 let what = format!("was to answer QUORUM {}, and said '{}'{hint}", request.words()[1], shown());
-                peer.report(cx, address, &what);
+                peer.report(cx, address, (Miss::Refused, sent_ms), &what);
             }
             peer.denies_right = lacks_right;
             if lacks_right {
@@ -233,7 +271,7 @@ impl Peers {
             return None;
         };
         peer.denies_right = false;
-        if std::mem::take(&mut peer.is_reported) {
+        if peer.failure.take().is_some() {
             cx.notice(format!("Commit quorum: {}:{} answers again", address.0, address.1));
         }
         if let Some(state) = reply.state() {
@@ -246,11 +284,11 @@ impl Peers {
         Some(Exchange { address: address.clone(), request, sent_ms, reply })
     }
 
-    pub fn closed(&mut self, cx: &mut Context, link: u64, why: &str) {
+    pub fn closed(&mut self, cx: &mut Context, link: u64, miss: Miss, why: &str) {
         let Some((address, peer)) = self.all.iter_mut().find(|(_, peer)| peer.link == Some(link)) else { return };
         peer.link = None;
-        if !std::mem::take(&mut peer.open).is_empty() {
-            peer.report(cx, address, &format!("cannot be reached: {why}"));
+        if let Some((_, sent_ms)) = std::mem::take(&mut peer.open).pop_back() {
+            peer.report(cx, address, (miss, sent_ms), &format!("cannot be reached: {why}"));
         }
     }
 
@@ -262,7 +300,7 @@ impl Peers {
             let limit_ms =
                 Timer::Answer.ms() + if owes_promise { patience.for_promise_ms() } else { patience.for_answer_ms() };
             if peer.open.front().is_some_and(|&(_, sent_ms)| now_ms - sent_ms > limit_ms) {
-                peer.report(cx, address, &format!("has not answered for {limit_ms} ms"));
+                peer.report(cx, address, (Miss::Silent, peer.used_ms), &format!("has not answered for {limit_ms} ms"));
                 peer.close(cx);
             } else if is_unused {
                 peer.close(cx);

@@ -2,18 +2,21 @@
 
 use super::reach::Reach;
 use crate::api::{HostPort, Now};
+use crate::clocks::FreshTime;
 use crate::context::Context;
-use crate::quorum::api::Counts;
+use crate::quorum::api::{Counts, Miss};
 use crate::quorum::commit::leader::Leader;
 use crate::quorum::election::campaign::Election;
 use crate::quorum::election::follower::Follower;
 use crate::quorum::formats::record::{Record, Voter};
+use crate::quorum::membership::calls;
 use crate::quorum::membership::spread::ZoneLoss;
 use crate::quorum::membership::voters::Voters;
 use crate::quorum::role::{Intent, Role, RoleState};
 use crate::quorum::sites::standby::Standby;
 use crate::quorum::state::affiliation::Affiliation;
 use crate::quorum::state::local::LocalVoter;
+use crate::quorum::state::peers::Call;
 use aof::Doubt;
 
 /// A server's part in a commit quorum, as `INFO` names it.
@@ -130,6 +133,10 @@ pub struct Report {
     pub lacks_storage: bool,
     /// On the primary, the last server that was refused for having a duplicate voter ID, for as long as that server keeps trying.
     pub duplicate: Option<HostPort>,
+    /// On the primary, the running replicas that vote or offer to, and that its calls do not reach.
+    pub unreached: Vec<(HostPort, Miss)>,
+    /// The pairs of members in which the first is known not to reach the second.
+    pub unlinked: Vec<(HostPort, HostPort)>,
     /// The servers that refuse this server's login, or deny it the commands of the quorum.
     pub denied_by: Vec<HostPort>,
     /// The replicas that offer to vote, but whose user lacks the permission on this server.
@@ -219,6 +226,8 @@ pub fn report(
         sites: sites(role_state, standby, now, cx),
         lacks_storage: role_state.lacks_storage(),
         duplicate: replicas.duplicate(now.fresh()),
+        unreached: if cx.node.is_replica() { Vec::new() } else { calls::unreached(now, replicas, local, cx) },
+        unlinked: unlinked(role_state, replicas, now.fresh()),
         denied_by: local.peers.denying_addresses(),
         denied: replicas.addresses_without_right(&cx.node),
         is_voter: local.is_listed(),
@@ -235,6 +244,26 @@ pub fn report(
         held_bytes: figures.held_bytes,
         counts: figures.counts,
     }
+}
+
+/// Rule 26. The primary has the voters' reports about each other. No report names a spare, so each other member shows its own calls.
+fn unlinked(role_state: &RoleState, replicas: &Voters, now_ms: FreshTime) -> Vec<(HostPort, HostPort)> {
+    let (local, mut pairs) = (&role_state.local, Vec::new());
+    let (Some(record), directory) = (local.affiliation.record(), local.addresses.directory()) else { return pairs };
+    let call = |member: &Voter| local.peers.call_to(member, FreshTime::EARLIEST, now_ms);
+    if role_state.leads() {
+        // Nobody reaches a voter that is down, which says nothing of the links.
+        for to in record.voters.iter().filter(|to| to.id == local.id() || call(to) == Call::Reached) {
+            let missing = record.voters.iter().filter(|from| directory.keeps_missing(from.id, to.id));
+            pairs.extend(missing.map(|from| (from.address.clone(), to.address.clone())));
+        }
+    } else if let Some(own) = replicas.own_voter(local) {
+        let unlisted = directory.unlisted_members(record).filter(|_| local.is_listed());
+        let others = record.voters.iter().cloned().chain(unlisted).filter(|to| to.id != own.id);
+        let missed = others.filter(|to| matches!(call(to), Call::Missed(_)));
+        pairs.extend(missed.map(|to| (own.address.clone(), to.address)));
+    }
+    pairs
 }
 
 fn sites(role_state: &RoleState, standby: &Standby, now: Now, cx: &Context) -> Option<SiteReport> {

@@ -8,7 +8,7 @@ use crate::os::dialer::{self, Age};
 use crate::os::log::log;
 use crate::os::worker::LoopHandle;
 use member::HostPort;
-use member::quorum::Event;
+use member::quorum::{Event, Miss};
 use net::{ConnId, DataSlot, SendFlags};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -57,6 +57,11 @@ fn report(cx: &mut Context, event: Event) {
     cx.handle(member::Event::Quorum(event));
 }
 
+fn miss_of(error: &io::Error) -> Miss {
+    use io::ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
+    if [HostUnreachable, NetworkUnreachable, TimedOut].contains(&error.kind()) { Miss::Silent } else { Miss::Refused }
+}
+
 impl Links {
     pub(super) fn new(threads: LoopHandle<Resolved>) -> Self {
         Self { threads, all: BTreeMap::new() }
@@ -97,13 +102,14 @@ impl Links {
         let Some(link) = self.all.get_mut(&number) else { return };
         let (host, config) = (&link.address.0, cx.engine.config());
         let connector = cx.encryption.connector(config).map(|all| all.for_host(host));
-        let connected = addresses.and_then(|addresses| {
-            link.dialed = Some(addresses[0]);
-            cx.connections.connect(Peer::Voter, addresses[0], config.bind_source_addr.0, connector.as_ref())
-        });
-        match connected {
+        let address = match addresses {
+            Ok(addresses) => addresses[0],
+            Err(error) => return self.fail(cx, number, Miss::Unresolved, error.to_string()),
+        };
+        link.dialed = Some(address);
+        match cx.connections.connect(Peer::Voter, address, config.bind_source_addr.0, connector.as_ref()) {
             Ok(conn) => link.conn = Some(conn),
-            Err(error) => self.fail(cx, number, error.to_string()),
+            Err(error) => self.fail(cx, number, miss_of(&error), error.to_string()),
         }
     }
 
@@ -115,7 +121,7 @@ impl Links {
     pub fn connected(&mut self, cx: &mut Context, conn: ConnId, result: io::Result<()>) {
         let Some(number) = self.number_of(conn) else { return };
         if let Err(error) = result {
-            return self.fail(cx, number, error.to_string());
+            return self.fail(cx, number, miss_of(&error), error.to_string());
         }
         if let Err(error) = cx.connections.connected(conn) {
             log!(Verbose, "Can't set TCP_NODELAY on a link to a voter: {error}");
@@ -171,11 +177,16 @@ impl Links {
             let error = line.strip_prefix(b"-");
             match link.awaited.pop_front() {
                 Some(Awaited::Login) if error.is_some() => {
-                    return self.fail(cx, number, format!("AUTH gets {} (check masterauth and masteruser)", shown()));
+                    return self.fail(
+                        cx,
+                        number,
+                        Miss::Refused,
+                        format!("AUTH gets {} (check masterauth and masteruser)", shown()),
+                    );
                 }
                 Some(Awaited::Name) if !error.is_none_or(base::group_name::is_unknown_request) => {
                     self.avoid(number);
-                    return self.fail(cx, number, format!("REPLCONF group-name gets {}", shown()));
+                    return self.fail(cx, number, Miss::OtherId, format!("REPLCONF group-name gets {}", shown()));
                 }
                 Some(Awaited::Login | Awaited::Name) => {}
                 Some(Awaited::NewLogin(login)) if error.is_none() => {
@@ -196,14 +207,17 @@ impl Links {
         }
         link.input.drain(..at);
         if link.input.len() > LINE_BYTES_MAX {
-            self.fail(cx, number, "its reply does not end".into());
+            self.fail(cx, number, Miss::Refused, "its reply does not end".into());
         }
     }
 
     /// The peer has closed a connection, or it broke.
     pub fn lost(&mut self, cx: &mut Context, conn: ConnId, error: Option<io::Error>) {
+        let miss = error.as_ref().map_or(Miss::Refused, miss_of);
         match self.number_of(conn) {
-            Some(number) => self.fail(cx, number, error.map_or("Connection closed".into(), |error| error.to_string())),
+            Some(number) => {
+                self.fail(cx, number, miss, error.map_or("Connection closed".into(), |error| error.to_string()))
+            }
             None => cx.discard(conn),
         }
     }
@@ -224,8 +238,8 @@ impl Links {
         }
     }
 
-    fn fail(&mut self, cx: &mut Context, link: u64, why: String) {
+    fn fail(&mut self, cx: &mut Context, link: u64, miss: Miss, why: String) {
         self.close(cx, link);
-        report(cx, Event::Closed { link, why });
+        report(cx, Event::Closed { link, miss, why });
     }
 }

@@ -98,6 +98,16 @@ pub(super) fn quorum(Source { e, .. }: Source, report: Report, out: &mut Snapsho
             rows!(out, "host" => host; "port" => port; "by" => by;);
         });
     }
+    for (i, ((host, port), miss)) in report.unreached.into_iter().enumerate() {
+        out.record("quorum_unreached", i, |out| {
+            rows!(out, "host" => host; "port" => port; "cause" => miss.name(););
+        });
+    }
+    for (i, (from, to)) in report.unlinked.into_iter().enumerate() {
+        out.record("quorum_unlinked", i, |out| {
+            rows!(out, "from_host" => from.0; "from_port" => from.1; "to_host" => to.0; "to_port" => to.1;);
+        });
+    }
     for (i, (id, (host, port))) in report.voters.into_iter().enumerate() {
         out.record("quorum_voter", i, |out| {
             rows!(out, "id" => id; "host" => host; "port" => port;);

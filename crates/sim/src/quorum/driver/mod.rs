@@ -484,7 +484,11 @@ impl Driver<'_> {
                 self.handle(Event::Quorum(quorum::Event::Answered { link, line }));
             } else if matches!(parcel, Parcel::End) {
                 self.p.peers.remove(at);
-                self.handle(Event::Quorum(quorum::Event::Closed { link, why: "it ended".into() }));
+                self.handle(Event::Quorum(quorum::Event::Closed {
+                    link,
+                    miss: quorum::Miss::Refused,
+                    why: "it ended".into(),
+                }));
             }
             return None;
         }

@@ -129,6 +129,7 @@ impl Driver<'_> {
         session.is_server = true;
         let socket = session.socket;
         self.p.outbox.push((socket, Parcel::Bytes(line.into_bytes())));
+        self.check.calls.insert((self.wire.node(socket.peer()), self.id()));
     }
 
     fn judge_answer(&mut self, request: &[String], line: &str) {
