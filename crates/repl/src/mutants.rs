@@ -320,6 +320,8 @@ pub enum Mutant {
     QuorumKeepsIdWithoutRecord,
     /// A primary makes a voter of a replica that has answered none of its calls.
     QuorumAddsUnreached,
+    /// A primary does not probe a listed member of a site that has lost its data.
+    QuorumLeavesEmptySite,
 }
 
 base::mutant_switch!(Mutant);

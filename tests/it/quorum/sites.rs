@@ -1,5 +1,7 @@
 //! A standby site with real servers, 30 ms and 5 MB/s away. With `SWITCH_PAUSE_MS`, a switch may pause the writes for at most so long.
 
+mod empty_site;
+
 use crate::it::monitoring::get_with;
 use crate::support::client::{encoded, text};
 use crate::support::data::Random;
@@ -19,11 +21,19 @@ struct Sites {
     shop: Shop,
     link: LongLink,
     real_ports: Vec<u16>,
+    /// Further options for each server.
+    timers: &'static str,
 }
 
 impl Sites {
+    /// A group in which a busy machine causes no failover.
     fn found() -> Self {
-        let mut sites = Self { shop: Shop::init(3, &["--no-tls"]), link: LongLink::default(), real_ports: Vec::new() };
+        Self::found_with("--quorum-failover-after 20000 --quorum-timeout 20000")
+    }
+
+    fn found_with(timers: &'static str) -> Self {
+        let mut sites =
+            Self { shop: Shop::init(3, &["--no-tls"]), link: LongLink::default(), real_ports: Vec::new(), timers };
         let hosts = FAR.map(|_| sites.shop.reserve().1);
         for machine in 0..6 {
             sites.real_ports.push(free_port());
@@ -42,13 +52,12 @@ impl Sites {
     fn start(&mut self, machines: &[usize]) {
         for &machine in machines {
             let (port, announced, source) = (self.real_ports[machine], self.shop.port(machine), source_of(machine / 3));
-            // A busy machine must cause no failover.
             let options = format!(
-                "--port {port} --replica-announce-port {announced} --primary-port {} --admin-port {} --bind-source-addr {source} --quorum-failover-after 20000 --quorum-timeout 20000",
+                "--port {port} --replica-announce-port {announced} --primary-port {} --admin-port {} --bind-source-addr {source}",
                 announced + 1,
                 announced + 2,
             );
-            self.shop.options = options.split(' ').map(String::from).collect();
+            self.shop.options = options.split(' ').chain(self.timers.split_whitespace()).map(String::from).collect();
             self.shop.start(&[machine]);
         }
     }

@@ -67,6 +67,8 @@ pub struct Counts {
     pub switches: u64,
     /// Healthy groups whose standby site had to take over after a disaster, and to take the other site back.
     pub disasters: u64,
+    /// Those in which the promoted site was lost on the way back, and the old site had to serve again.
+    pub second_disasters: u64,
     /// Healthy groups whose standby site had to resume after several elections.
     pub resumed_sites: u64,
     /// Batches after which a standby's time was checked against the answers.
@@ -145,6 +147,7 @@ impl std::ops::AddAssign for Counts {
         self.settled_returns += other.settled_returns;
         self.switches += other.switches;
         self.disasters += other.disasters;
+        self.second_disasters += other.second_disasters;
         self.resumed_sites += other.resumed_sites;
         self.standby_claims += other.standby_claims;
         self.elections += other.elections;

@@ -11,6 +11,7 @@ use super::standbys::UNIX_ORIGIN_MS;
 use super::world::World;
 use crate::Time;
 use base::rng::Rng;
+use member::quorum::State;
 
 /// The names of the sites.
 pub const SITES: [&str; 2] = [base::site::DEFAULT, "far"];
@@ -30,6 +31,9 @@ pub enum SiteTrial {
     /// The link fails. So many milliseconds later the active site crashes in this way, or keeps serving. The standby site is promoted, and
     /// the other site returns.
     Disaster(u64, Option<Loss>),
+    /// The active site crashes in this way, and the standby site is promoted. So many milliseconds after the old site's return the
+    /// promoted one loses its power, and later returns too.
+    SecondDisaster(Loss, u64),
     /// The primary changes three times while the link is down, and then the standby site's holder restarts.
     Elections,
 }
@@ -56,7 +60,10 @@ impl Plan {
         if self.sentinels == Sentinels::None && self.failover_after_ms > 0 {
             let loss = pick(rng, &[None, Some(Loss::Process), Some(Loss::Power), Some(Loss::Disk)]);
             let disaster = SiteTrial::Disaster(pick(rng, &[0, 50, 700]), loss);
-            self.site_trial = Some(pick(rng, &[SiteTrial::Switch, SiteTrial::Elections, disaster, disaster]));
+            let trial = pick(rng, &[SiteTrial::Switch, SiteTrial::Elections, disaster, disaster]);
+            let longest_ms = pick(rng, &[500, 2500, 6000]);
+            let second = SiteTrial::SecondDisaster(loss.unwrap_or(Loss::Power), between(rng, 0, longest_ms));
+            self.site_trial = Some(if rng.below(4) == 0 { second } else { trial });
         }
         self
     }
@@ -136,7 +143,7 @@ impl World {
         (is_whole && !report.sites?.is_switching && standbys.iter().all(keeps_up)).then_some(holder)
     }
 
-    fn fail_sites(&mut self, what: &str) -> Option<()> {
+    fn fail_sites<T>(&mut self, what: &str) -> Option<T> {
         if self.check.violations.is_empty() {
             self.check.fail(format!("{SITES_FAIL}: {what}"));
         }
@@ -177,7 +184,12 @@ impl World {
             self.plan.heal_at = Time::MAX;
             _ = match trial {
                 SiteTrial::Switch => self.switch_sites(),
-                SiteTrial::Disaster(after_ms, loss) => self.promote_standby(after_ms, loss),
+                SiteTrial::Disaster(after_ms, loss) => {
+                    self.promote_standby(after_ms, loss).and_then(|lost| self.return_to(&lost, loss))
+                }
+                SiteTrial::SecondDisaster(loss, back_ms) => {
+                    self.promote_standby(0, Some(loss)).and_then(|lost| self.lose_promoted_site(&lost, back_ms))
+                }
                 SiteTrial::Elections => self.elect_behind_cut(),
             };
         }
@@ -207,7 +219,8 @@ impl World {
         self.plan.backlog_bytes >= 1 << 20
     }
 
-    fn promote_standby(&mut self, after_ms: u64, loss: Option<Loss>) -> Option<()> {
+    /// Returns the servers of the old site.
+    fn promote_standby(&mut self, after_ms: u64, loss: Option<Loss>) -> Option<Vec<usize>> {
         let primary = self.leader()?;
         let (lost, survivors) = (self.running_in(self.site_of(primary)), self.running_in(1 - self.site_of(primary)));
         let group = self.check.group_of(&self.servers[primary].process.as_ref()?.store)?;
@@ -249,11 +262,23 @@ impl World {
             return self
                 .fail_sites("the promoted site lacks writes that a member had, or from before the time that it named");
         }
-        let (snapshots, elections) = (self.wire.crossed.1, self.check.groups[group].latest_win);
+        Some(lost)
+    }
+
+    /// The way back after a promotion.
+    fn return_to(&mut self, lost: &[usize], loss: Option<Loss>) -> Option<()> {
+        let old_wins = |world: &Self| Vec::from_iter(world.check.groups.iter().rev().skip(1).map(|old| old.latest_win));
+        let (snapshots, elections) = (self.wire.crossed.1, old_wins(self));
         self.heal_network();
         lost.iter().for_each(|s| self.start(*s));
+        // The operator does not help here, as it does while the sites settle.
+        let has_joined =
+            |world: &mut Self| lost.iter().all(|s| world.report(*s).is_some_and(|report| report.group != "-"));
+        if self.plan.has_seeds && loss == Some(Loss::Disk) && !self.run_until(SETTLING_MS, 50, has_joined) {
+            return self.fail_sites("the old site stays outside the group");
+        }
         self.settle_sites()?;
-        if loss.is_some() && self.check.groups[group].latest_win != elections {
+        if loss.is_some() && old_wins(self) != elections {
             return self.fail_sites("the old site elects a primary when it returns");
         }
         if self.wire.crossed.1 > snapshots + 1 && self.has_long_backlog() {
@@ -261,6 +286,41 @@ impl World {
         }
         self.check.counts.disasters += 1;
         self.switch_sites()
+    }
+
+    /// The promoted site is lost `back_ms` after the old one has started. If the old site has any data then, it must serve again.
+    fn lose_promoted_site(&mut self, old: &[usize], back_ms: u64) -> Option<()> {
+        let (primary, home) = (self.leader()?, self.site_of(*old.first()?));
+        let promoted = self.running_in(1 - home);
+        self.heal_network();
+        old.iter().for_each(|s| self.start(*s));
+        self.run_for(back_ms / 2);
+        self.point_at_leader();
+        self.run_for(back_ms / 2);
+        // It is refused unless the old site has caught up.
+        self.order(primary, Order::Switch(home));
+        let switching_ms = pick(&mut self.wire.rng, &[0, 100, 400]);
+        self.run_for(switching_ms);
+        self.strike(primary, FaultKind::SiteOutage(Loss::Power), FOR_EVER_MS);
+        self.run_for(SELF_FAILOVER_BOUND_MS / 2);
+        let has_data = |s: &&usize| {
+            self.servers[**s]
+                .process
+                .as_ref()
+                .is_some_and(|p| p.store.record.is_some() && p.member().position().is_some())
+        };
+        if let Some(&chosen) = old.iter().find(has_data) {
+            let leader = |world: &Self| old.iter().copied().find(|s| world.is(*s, State::Leading));
+            // `FORCE` is refused if the old site has elected a primary by itself.
+            self.order(chosen, Order::ForceAlone);
+            if !self.run_until(SELF_FAILOVER_BOUND_MS, 50, |world| leader(world).is_some()) {
+                return self.fail_sites("the old site does not serve after a second disaster");
+            }
+            self.check.counts.second_disasters += 1;
+        }
+        promoted.iter().for_each(|s| self.start(*s));
+        self.run_until(SELF_FAILOVER_BOUND_MS, 50, |world| world.can_recover());
+        self.settle_sites()
     }
 
     fn elect_behind_cut(&mut self) -> Option<()> {

@@ -2,6 +2,7 @@
 
 use super::stage::{ALWAYS, FOR_EVER, Stage, Verdict};
 use member::quorum::State;
+use repl::mutants::{self, Mutant};
 use sim::Violation;
 use sim::explore::{self, Explored, Outcome};
 use sim::quorum::{Command, Counts, FaultKind, Loss, Order, Persistence, Plan, SiteTrial, Way, World, run};
@@ -54,6 +55,16 @@ fn the_worlds_switch_promote_and_resume() {
         all += run(&TwoSites::from_seed(seed).0, false).expect("it holds").1;
     }
     assert!(all.switches >= 3 && all.disasters >= 2 && all.resumed_sites >= 1 && all.standby_claims >= 1000, "{all:?}");
+    assert!(all.second_disasters >= 1, "{all:?}");
+}
+
+#[test]
+fn the_worlds_find_a_site_that_stays_outside() {
+    let returns_empty =
+        |plan: &Plan| plan.has_seeds && matches!(plan.site_trial, Some(SiteTrial::Disaster(_, Some(Loss::Disk))));
+    let finding = |plan: Plan| mutants::with(Mutant::QuorumLeavesEmptySite, || run(&plan, false).err());
+    let plans = (1..5000).map(|seed| TwoSites::from_seed(seed).0).filter(returns_empty);
+    assert!(plans.filter_map(finding).any(|violation| violation.what.contains("stays outside")));
 }
 
 const HOME: [usize; 3] = [0, 1, 2];
@@ -359,4 +370,18 @@ fn a_voter_that_was_down_during_a_switch_becomes_a_standby_and_deposes_nobody() 
         assert_eq!(stage.finish()?.elections, elections);
     }
     Ok(())
+}
+
+/// The seeds name only the old site.
+#[test]
+pub fn an_old_site_that_returns_empty_joins_the_promoted_one() -> Verdict {
+    let (mut stage, holder) = settled(plan(3, ALWAYS).with_seeds())?;
+    stage.strike(0, FaultKind::SiteOutage(Loss::Disk), FOR_EVER);
+    promote(&mut stage, holder)?;
+    let (value, snapshots) = (stage.write(holder, 1)?, stage.crossed().1);
+    HOME.into_iter().for_each(|s| stage.start(s));
+    stage.expect_soon(|world| HOME.iter().all(|s| world.value(*s, 1) == value), "the old site stays outside")?;
+    await_holder(&mut stage)?;
+    assert_eq!((stage.crossed().1 - snapshots, stage.listed_servers()), (1, FAR.into()));
+    stage.end()
 }

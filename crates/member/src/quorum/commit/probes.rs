@@ -133,6 +133,8 @@ impl Probes {
         let (own_address, mut addresses) = (local.address(), local.voter_addresses());
         let abandoned = local.addresses.abandoned().reachable().iter();
         addresses.extend(abandoned.filter(|address| local.peers.id_at(address) != Some(local.id())).cloned());
+        // The seeds of a site that returns empty may name only that site. A probe tells it of the group (rule 27).
+        addresses.extend(local.empty_site_members().cloned());
         self.sent.retain(|address, _| addresses.contains(address));
         let primary = own_address.unwrap_or_else(|| (SEEN_HOST.into(), local.addresses.announced().1));
         for address in addresses {

@@ -6,7 +6,7 @@ use super::addresses::Addresses;
 use super::affiliation::Affiliation;
 use super::identity::{Identity, is_forced_since};
 use super::patience::Patience;
-use super::peers::Peers;
+use super::peers::{Contact, Peers};
 use super::place::Place;
 use super::silence::Silence;
 use crate::api::{self, HostPort};
@@ -131,6 +131,17 @@ impl LocalVoter {
     /// The addresses of the other members that the record lists with their sites.
     pub fn site_addresses(&self) -> Vec<HostPort> {
         self.addresses.of_site_members(self.id(), &self.affiliation, &self.peers)
+    }
+
+    /// Rule 48: the addresses of listed members of the sites at which a server answers that is in no group.
+    pub fn empty_site_members(&self) -> impl Iterator<Item = &HostPort> {
+        let sites = self.affiliation.record().and_then(|record| record.sites.as_ref());
+        let members =
+            sites.filter(|_| !breaks(Mutant::QuorumLeavesEmptySite)).into_iter().flat_map(|sites| &sites.members);
+        let addresses = members.map(|member| &member.server.address);
+        addresses.filter(
+            move |address| matches!(self.peers.contact(address), Contact::Answers(state) if state.group.is_none()),
+        )
     }
 
     /// Where others reach this server, if it knows.
