@@ -50,6 +50,17 @@ impl Running {
         fs::read_to_string(&self.output).unwrap()
     }
 
+    /// Sends a signal such as `STOP`.
+    pub fn signal(&self, name: &str) {
+        assert!(
+            Command::new("kill")
+                .args([format!("-{name}"), self.process.0.id().to_string()])
+                .status()
+                .unwrap()
+                .success()
+        );
+    }
+
     pub fn has_ended(&mut self) -> bool {
         self.process.0.try_wait().unwrap().is_some()
     }

@@ -183,8 +183,11 @@ fn a_second_server_with_the_id_of_a_running_voter_is_refused() {
     group.0[2].restart();
     group.0[0].signal("CONT");
     group.0[2].wait_for_link();
+    // The copy keeps the ID only while it cannot ask the original. Open connections stay logged in.
+    let id = group.0[2].info("quorum_id");
+    group.0[2].ok(&["CONFIG", "SET", "requirepass", "unknown"]);
     twin.signal("CONT");
-    assert_eq!(twin.info("quorum_id"), group.0[2].info("quorum_id"));
+    assert_eq!(twin.info("quorum_id"), id);
 
     group.wait(|| group.0[0].info("quorum_duplicate_voter") == format!("127.0.0.1:{}", twin.port));
     group.wait(|| twin.log().contains("another running server has this voter ID"));

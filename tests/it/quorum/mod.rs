@@ -13,6 +13,7 @@ mod roles;
 mod seeds;
 mod sites;
 mod slow_work;
+mod twins;
 mod upgrades;
 mod zones;
 

@@ -391,6 +391,7 @@ impl Quorum {
 
     /// Handles another member's answer to a request from this server.
     fn hear_answer(&mut self, now: Now, exchange: Exchange, cx: &mut Context) {
+        upstream::yield_to_twin(&exchange, &mut self.role_state, cx);
         if let Some(state) = exchange.reply.state() {
             self.role_state.observe_peer(now, state, cx);
         }

@@ -30,6 +30,8 @@ pub struct Machine {
     pub aof: AofFiles,
     rdb: Option<(Snapshot, SnapshotHeader)>,
     pub voter_file: Option<String>,
+    /// The server whose configuration file it has, if it is a clone.
+    pub original: Option<usize>,
     pub commit_note: String,
     pub sentinels_file: Option<String>,
     /// It is a node of a cluster. No loss takes this away, so that a node can come back with its id and without its data.
@@ -101,6 +103,7 @@ impl Machine {
             aof: AofFiles::default(),
             rdb: None,
             voter_file: None,
+            original: None,
             commit_note: String::new(),
             sentinels_file: None,
             node: None,
@@ -248,7 +251,7 @@ impl Machine {
             voter_file: self.voter_file.clone().map(String::into_bytes),
             group: self.group.clone(),
             site: self.site(),
-            owner: format!("files-{s}"),
+            owner: format!("files-{}", self.original.unwrap_or(s)),
             boot_id: Some(format!("boot-{}", self.boots)),
             ..quorum::Start::default()
         }

@@ -375,6 +375,12 @@ impl World {
         (machine.aof.disk, machine.voter_file) = (backup.0.clone().resume(), backup.1.clone());
     }
 
+    /// Gives a stopped server a copy of the files of another stopped one, as a cloned volume does.
+    pub fn clone_files(&mut self, original: usize, clone: usize) {
+        self.put_back(clone, &self.back_up(original));
+        self.servers[clone].machine.original = Some(original);
+    }
+
     /// The text of a server's voter file.
     pub fn voter_file(&self, s: usize) -> Option<String> {
         self.servers[s].machine.voter_file.clone()

@@ -15,6 +15,7 @@ mod scenarios;
 mod sites;
 mod slow_work;
 mod stage;
+mod twins;
 mod zones;
 
 use sim::explore;

@@ -1,7 +1,9 @@
 //! The worlds can fail: whichever rule is broken, a scenario or a seed shows it.
 
 use super::stage::Verdict;
-use super::{addresses, bad_disks, disks, last_resorts, machines, operations, scenarios, sites, slow_work, zones};
+use super::{
+    addresses, bad_disks, disks, last_resorts, machines, operations, scenarios, sites, slow_work, twins, zones,
+};
 use repl::mutants::{self, Mutant};
 use sim::quorum::{NO_RECOVERY, Plan, run};
 
@@ -258,6 +260,8 @@ const BY_SCENARIO: &[Directed] = &[
     ),
     (Mutant::QuorumStaysBehindOldPrimary, machines::a_spare_does_not_stay_behind_the_former_primary, "stays behind"),
     (Mutant::QuorumLeavesEmptySite, sites::an_old_site_that_returns_empty_joins_the_promoted_one, "stays outside"),
+    (Mutant::QuorumCloneKeepsId, twins::a_refused_clone_helps_no_minority_to_elect, "second primary"),
+    (Mutant::QuorumTakesItselfForTwin, twins::a_voter_that_has_only_moved_keeps_its_id, "new ID"),
     (Mutant::QuorumObeysVerdictOnBusyPrimary, crate::shards::scenarios::a_busy_primary_keeps_its_shard, "is deposed"),
 ];
 

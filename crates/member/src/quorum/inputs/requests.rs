@@ -202,6 +202,7 @@ fn answer_peers(
     let state = role_state.peer_state(now.fresh(), cx);
     let local = &mut role_state.local;
     if local.affiliation.group() != Some(group) {
+        local.twins.note_request(group);
         return Reply::Refused(state);
     }
     if sender.address.0 == SEEN_HOST {

@@ -8,6 +8,8 @@ use crate::quorum::formats::wire::{PeerRole, PeerState};
 use crate::quorum::role::{Role, RoleState};
 use crate::quorum::state::affiliation::Affiliation;
 use crate::quorum::state::local::LocalVoter;
+use crate::quorum::state::peers::Exchange;
+use crate::quorum::state::twins::TwinSearch;
 use crate::quorum::timers::Timer;
 use repl::SourceVerdict;
 use repl::mutants::{Mutant, breaks};
@@ -16,6 +18,8 @@ use repl::mutants::{Mutant, breaks};
 const REMOVED: &[u8] = b"-NOMEMBER";
 /// The same for `PeerError::NotHolder`.
 const NOT_HOLDER: &[u8] = b"-BUSYSITE";
+/// The same for `PeerError::DuplicateId`.
+const DUPLICATE_ID: &[u8] = b"-BUSYID";
 
 /// Whether the data still equals the primary's stream.
 #[derive(Debug, Default)]
@@ -103,7 +107,14 @@ pub fn judge_source(now: Now, role_state: &mut RoleState, cx: &mut Context) {
     if line.starts_with(NOT_HOLDER) {
         role_state.local.place.note_told_standby(now.fresh());
     }
+    let is_duplicate = line.starts_with(DUPLICATE_ID);
+    if !is_duplicate {
+        role_state.local.twins = TwinSearch::default();
+    }
     if let Some(verdict) = judge_error(line, role_state.is_bound()) {
+        if is_duplicate && !breaks(Mutant::QuorumCloneKeepsId) {
+            role_state.local.seek_twin(now.fresh(), cx);
+        }
         return cx.node.judge_source(now.ms, verdict);
     }
     // Another product answers with an error, and has no state.
@@ -118,6 +129,20 @@ pub fn judge_source(now: Now, role_state: &mut RoleState, cx: &mut Context) {
         SourceVerdict::Resume
     };
     cx.node.judge_source(now.ms, verdict);
+}
+
+/// Rule 36: takes a new ID if this answer shows that another server runs with the present one. Both could vote under it otherwise.
+pub fn yield_to_twin(exchange: &Exchange, role_state: &mut RoleState, cx: &mut Context) {
+    let RoleState { role: Role::Follower(_, election), local, .. } = role_state else { return };
+    // A candidate has promised an epoch to its present ID. It is refused again when it follows.
+    if !local.twins.has_found(local.id(), exchange) || election.is_candidate() {
+        return;
+    }
+    let (old, new, (host, port)) = (local.id(), local.random_id(), &exchange.address);
+    cx.warn(format!(
+        "Commit quorum: taking the new id {new}, since the server at {host}:{port} runs with the id {old}"
+    ));
+    local.identity.renew(new, true);
 }
 
 /// The verdict on an error that any product may give, and which therefore says nothing of the primary's group.

@@ -9,13 +9,14 @@ use super::patience::Patience;
 use super::peers::{Contact, Peers};
 use super::place::Place;
 use super::silence::Silence;
+use super::twins::TwinSearch;
 use crate::api::{self, HostPort};
 use crate::clocks::FreshTime;
 use crate::context::Context;
 use crate::quorum::api::Action;
 use crate::quorum::formats::record::{Id, Position, Voter};
 use crate::quorum::formats::voter_file::{Durability, VoterFile};
-use crate::quorum::formats::wire::{Holding, PeerRole, PeerState};
+use crate::quorum::formats::wire::{Holding, PeerRole, PeerState, SEEN_HOST};
 use crate::quorum::timers::Timer;
 use aof::Aof;
 use base::rng::Rng;
@@ -31,6 +32,7 @@ pub struct LocalVoter {
     pub peers: Peers,
     pub silence: Silence,
     pub patience: Patience,
+    pub twins: TwinSearch,
     /// When a member last refused this server as removed, unless a handshake has succeeded since or [`Timer::Refused`] has passed.
     refused_ms: Option<FreshTime>,
     rng: Rng,
@@ -48,6 +50,7 @@ impl LocalVoter {
             peers: Peers::default(),
             silence: Silence::default(),
             patience: Patience::default(),
+            twins: TwinSearch::default(),
             refused_ms: None,
             rng,
         }
@@ -99,6 +102,18 @@ impl LocalVoter {
     /// A source has answered this server's handshake, and may have refused the server as removed.
     pub fn note_handshake(&mut self, now_ms: FreshTime, is_refused_as_removed: bool) {
         self.refused_ms = is_refused_as_removed.then_some(now_ms);
+    }
+
+    /// Rule 36: the primary has refused this server's ID, so it calls the addresses at which the group has that ID. Its own record may be
+    /// too old to name the other holder.
+    pub fn seek_twin(&mut self, now_ms: FreshTime, cx: &mut Context) {
+        let Some(sender) = self.addresses.as_sender().map(|address| Voter { id: self.id(), address }) else { return };
+        let listed = self.affiliation.voters().iter().filter(|voter| voter.id == sender.id).map(|voter| &voter.address);
+        let reported = self.addresses.directory().reported_addresses(sender.id);
+        for address in Vec::from_iter(listed.chain(reported).filter(|(host, _)| host != SEEN_HOST).cloned()) {
+            let group = self.random_id();
+            self.twins.call(now_ms, address, group, sender.clone(), &mut self.peers, cx);
+        }
     }
 
     /// Forgets a refusal after [`Timer::Refused`], because the refusal may rest on a record that never commits.

@@ -13,6 +13,7 @@
 //! | `directory.rs` | what other members report of addresses |
 //! | `abandoned.rs` | the members that `FORCE` has left behind |
 //! | `peers.rs` | the links to other members |
+//! | `twins.rs` | the search for another server with this one's ID |
 //! | `silence.rs` | how long the server has not heard its primary |
 //! | `patience.rs` | what slow disks add to the timers |
 
@@ -29,3 +30,4 @@ pub mod peers;
 pub mod place;
 pub mod silence;
 pub mod start;
+pub mod twins;
