@@ -326,6 +326,8 @@ pub enum Mutant {
     QuorumCloneKeepsId,
     /// A voter that has moved gives its ID up when it answers its own call.
     QuorumTakesItselfForTwin,
+    /// A server that follows another product answers its replicas like any server outside a group.
+    QuorumHidesStranger,
 }
 
 base::mutant_switch!(Mutant);

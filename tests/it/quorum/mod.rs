@@ -3,6 +3,7 @@
 mod addresses;
 mod bad_disks;
 mod calls;
+mod chains;
 mod disks;
 mod founding;
 mod identity;

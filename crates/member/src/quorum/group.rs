@@ -438,7 +438,7 @@ impl Quorum {
 
     /// Judges the primary's answer to the introduction, if it has come.
     pub fn judge_source(&mut self, now: Now, cx: &mut Context) {
-        upstream::judge_source(now, &mut self.role_state, cx);
+        upstream::judge_source(now, &mut self.role_state, &self.voters, cx);
     }
 
     /// Notes whether the current options let the data differ from the primary's stream. Called before the options change.

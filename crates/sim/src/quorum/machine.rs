@@ -27,6 +27,8 @@ pub struct Machine {
     pub group: String,
     /// `replica-announce-ip` outside a cluster.
     pub name: String,
+    /// Its replicas take it for another product: it does not know `REPLCONF quorum`.
+    pub is_other_product: bool,
     pub aof: AofFiles,
     rdb: Option<(Snapshot, SnapshotHeader)>,
     pub voter_file: Option<String>,
@@ -100,6 +102,7 @@ impl Machine {
             voters,
             group: String::new(),
             name: String::new(),
+            is_other_product: false,
             aof: AofFiles::default(),
             rdb: None,
             voter_file: None,

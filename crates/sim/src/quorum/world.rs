@@ -398,6 +398,11 @@ impl World {
         self.wire.named[s] = to;
     }
 
+    /// From now on a server answers handshakes as another product does.
+    pub fn disguise(&mut self, s: usize) {
+        self.servers[s].machine.is_other_product = true;
+    }
+
     /// A stopped server announces the name of server `like`.
     pub fn rename(&mut self, s: usize, like: usize) {
         self.servers[s].machine.name = format!("{NAME_PREFIX}{like}");

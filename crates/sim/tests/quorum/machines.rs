@@ -187,3 +187,26 @@ pub fn a_spare_does_not_stay_behind_the_former_primary() -> Verdict {
     stage.expect_soon(|world| world.follows(3) == Some(1), "the spare stays behind")?;
     stage.end()
 }
+
+/// The chain is the group, another product, and two of our servers.
+#[test]
+pub fn no_server_behind_another_product_takes_itself_for_a_member() -> Verdict {
+    let mut plan = Plan::quiet(3, 6, ALWAYS);
+    plan.servers[3..].iter_mut().for_each(|server| server.votes = false);
+    let mut stage = Stage::new(plan)?;
+    stage.disguise(3);
+    for s in [4, 5] {
+        stage.kill(s, Loss::Disk);
+        stage.configure(s, Some(s - 1), 0);
+        stage.start(s);
+    }
+    stage.run_for(3000);
+    for primary in [1, 2] {
+        stage.elect(primary)?;
+        let value = stage.write(primary, 1)?;
+        let has_arrived = stage.run_until(10_000, 10, |world| world.value(5, 1) == value);
+        stage.expect(stage.is(4, State::Off) && stage.is(5, State::Off), "a server takes itself for a member")?;
+        assert!(has_arrived && stage.follows(5) == Some(4));
+    }
+    stage.end()
+}

@@ -262,6 +262,11 @@ const BY_SCENARIO: &[Directed] = &[
     (Mutant::QuorumLeavesEmptySite, sites::an_old_site_that_returns_empty_joins_the_promoted_one, "stays outside"),
     (Mutant::QuorumCloneKeepsId, twins::a_refused_clone_helps_no_minority_to_elect, "second primary"),
     (Mutant::QuorumTakesItselfForTwin, twins::a_voter_that_has_only_moved_keeps_its_id, "new ID"),
+    (
+        Mutant::QuorumHidesStranger,
+        machines::no_server_behind_another_product_takes_itself_for_a_member,
+        "takes itself for a member",
+    ),
     (Mutant::QuorumObeysVerdictOnBusyPrimary, crate::shards::scenarios::a_busy_primary_keeps_its_shard, "is deposed"),
 ];
 

@@ -363,6 +363,8 @@ pub enum PeerError {
     Removed,
     /// The sender is in a standby site, and another member holds that site's link, or is about to.
     NotHolder,
+    /// This server follows another product, and passes its records on without keeping their rules.
+    BehindStranger,
 }
 
 impl fmt::Display for PeerError {
@@ -381,6 +383,7 @@ impl fmt::Display for PeerError {
                 "BUSYID another running server has this voter ID. If this server's folder is a copy, stop it and delete its voter file",
             ),
             Self::NotHolder => f.write_str("BUSYSITE this server feeds one member of each standby site, and the others follow that member"),
+            Self::BehindStranger => f.write_str("ERR this server follows one that knows no commit quorum"),
             Self::Loading => f.write_str("LOADING Redis is loading the dataset in memory"),
         }
     }

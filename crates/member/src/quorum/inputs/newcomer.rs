@@ -1,7 +1,7 @@
 //! A replica that introduces itself in its handshake: whether it counts as a member, and whether it gets any data.
 
 use super::complaints::Complaints;
-use super::requests;
+use super::{requests, upstream};
 use crate::api::{HostPort, Now};
 use crate::context::Context;
 use crate::quorum::api::Introduction;
@@ -20,7 +20,7 @@ pub struct Newcomer<'a> {
 }
 
 impl Newcomer<'_> {
-    /// Takes note of the client. An error means that it may not even follow.
+    /// Takes note of the client. An error other than `BehindStranger` means that it may not even follow.
     pub fn admit(
         &self,
         now: Now,
@@ -33,6 +33,10 @@ impl Newcomer<'_> {
         let mut complain = |error: PeerError, cx: &mut Context| {
             complaints.log(cx, from.seen_ip, error.to_string(), &[b"REPLCONF quorum", from.state]);
         };
+        if upstream::is_behind_stranger(role_state, cx) {
+            // Rule 2: the replica then follows this server as it would follow the other product.
+            return Err(PeerError::BehindStranger);
+        }
         if let Some(error) = self.why_no_member(role_state) {
             // The replica still gets the answer, since it may follow without being a voter.
             if role_state.size > 0 {

@@ -1,10 +1,11 @@
 //! What arrives over a follower's link to its primary: the answer to the handshake, records, and full syncs (rules 1 and 2).
 
 use super::complaints::Complaints;
-use crate::api::Now;
+use crate::api::{self, Now};
 use crate::context::Context;
 use crate::quorum::formats::record::{CONFIG_FORM, Record, is_address};
 use crate::quorum::formats::wire::{PeerRole, PeerState};
+use crate::quorum::membership::voters::Voters;
 use crate::quorum::role::{Role, RoleState};
 use crate::quorum::state::affiliation::Affiliation;
 use crate::quorum::state::local::LocalVoter;
@@ -101,7 +102,7 @@ pub fn accept_record(
 }
 
 /// Rule 2: judges the primary's answer to the introduction, if it has come.
-pub fn judge_source(now: Now, role_state: &mut RoleState, cx: &mut Context) {
+pub fn judge_source(now: Now, role_state: &mut RoleState, replicas: &Voters, cx: &mut Context) {
     let Some(line) = cx.node.source() else { return };
     role_state.local.note_handshake(now.fresh(), line.starts_with(REMOVED));
     if line.starts_with(NOT_HOLDER) {
@@ -123,12 +124,24 @@ pub fn judge_source(now: Now, role_state: &mut RoleState, cx: &mut Context) {
         leave_unless_voter(role_state, cx);
     }
     note_source(source, role_state, cx);
+    if is_behind_stranger(role_state, cx) {
+        // These replicas would believe the records that come from there. Their next handshake tells them not to.
+        for replica in replicas.clients() {
+            cx.push(api::Action::Replication(repl::Action::CloseReplica(replica)));
+        }
+    }
     let verdict = if cx.settings.quorum.is_exact || role_state.is_bound() {
         judge_as_member(now, source, role_state, cx)
     } else {
         SourceVerdict::Resume
     };
     cx.node.judge_source(now.ms, verdict);
+}
+
+/// Rule 2: whether this server is in no group, and follows another product, directly or through other servers.
+pub fn is_behind_stranger(role_state: &RoleState, cx: &Context) -> bool {
+    let follows_stranger = matches!(&role_state.role, Role::Follower(follower, _) if follower.follows_stranger(cx));
+    follows_stranger && cx.node.is_replica() && !role_state.is_bound() && !breaks(Mutant::QuorumHidesStranger)
 }
 
 /// Rule 36: takes a new ID if this answer shows that another server runs with the present one. Both could vote under it otherwise.

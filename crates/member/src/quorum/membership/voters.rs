@@ -109,6 +109,10 @@ impl Voters {
         self.without_right.remove(&client);
     }
 
+    pub fn clients(&self) -> impl Iterator<Item = ReplicaId> {
+        self.introduced.keys().copied()
+    }
+
     pub fn note_missing_right(&mut self, client: ReplicaId) {
         self.without_right.insert(client);
     }

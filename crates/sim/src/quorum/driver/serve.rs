@@ -158,6 +158,7 @@ impl Driver<'_> {
             ["PSYNC", ..] if self.p.node.cluster().is_some_and(|core| !core.serves_replicas()) => {
                 format!("-{}", member::SyncError::StartedEmpty)
             }
+            ["REPLCONF", "quorum", _] if self.machine.is_other_product => "-ERR Unrecognized REPLCONF option".into(),
             ["REPLCONF", "quorum", state] => {
                 let own_ip = &self.wire.ip(self.s).to_string();
                 let introduction = Introduction { state: state.as_bytes(), seen_ip, own_ip, has_right: true };
