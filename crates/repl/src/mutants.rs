@@ -328,6 +328,8 @@ pub enum Mutant {
     QuorumTakesItselfForTwin,
     /// A server that follows another product answers its replicas like any server outside a group.
     QuorumHidesStranger,
+    /// A primary never calls a switch off by itself.
+    QuorumSwitchHangs,
 }
 
 base::mutant_switch!(Mutant);

@@ -1,6 +1,7 @@
 //! A standby site with real servers, 30 ms and 5 MB/s away. With `SWITCH_PAUSE_MS`, a switch may pause the writes for at most so long.
 
 mod empty_site;
+mod full_link;
 
 use crate::it::monitoring::get_with;
 use crate::support::client::{encoded, text};

@@ -179,6 +179,7 @@ impl Quorum {
     /// `FAILOVER SITE`.
     pub fn switch(&mut self, now: Now, site: &str, cx: &mut Context) -> Result<(), SwitchError> {
         switch::begin(now, site, &mut self.role_state, &self.voters, cx)?;
+        self.switch.review(&self.role_state.local);
         self.mark_standbys(cx);
         Ok(())
     }
@@ -227,7 +228,7 @@ impl Quorum {
 
     pub fn report(&self, now: Now, held_bytes: usize, cx: &Context) -> Report {
         let reach = self.absence.reach_of(now, &self.role_state, cx);
-        let figures = Figures { reach, held_bytes, counts: self.counts };
+        let figures = Figures { reach, held_bytes, counts: self.counts, called_off: self.switch.called_off().cloned() };
         report::report(&self.role_state, &self.voters, &self.standby, figures, now, cx)
     }
 
@@ -680,8 +681,8 @@ impl Quorum {
         local.expire_refusal(now_ms);
         local.addresses.survey(now_ms, local.identity.id(), &local.affiliation, &mut local.peers, cx);
         self.call_spares(now_ms, cx);
+        self.switch.tick(now, &mut self.role_state, &self.voters, cx);
         if self.role_state.leads() {
-            self.switch.tick(now, &mut self.role_state, &self.voters, cx);
             self.tick_leader(now, is_awake, cx);
         } else {
             self.standby.tick(now_ms, state, &mut self.role_state.local, cx);

@@ -51,6 +51,7 @@ pub use inputs::shard::ShardRole;
 pub use membership::removal::RemovalError;
 pub use membership::shortfall::Shortfall;
 pub use membership::spread::ZoneLoss;
+pub use sites::stall::CallOff;
 pub use sites::switch::SwitchError;
 pub use state::start::Start;
 pub use status::reach::Reach;

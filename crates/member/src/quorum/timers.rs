@@ -74,6 +74,10 @@ pub enum Timer {
     SiteLag,
     /// The pause between two attempts to hand over to the active site.
     SwitchRetry,
+    /// A switch is called off if it has taken no step for this long, and a member of the new site lags by as much.
+    SwitchLag,
+    /// A switch is called off if it has taken no step for this long, for whatever reason.
+    SwitchStall,
     /// How long a voter that has started waits for the other sites before it campaigns.
     OtherSites,
 
@@ -161,6 +165,8 @@ impl Timer {
             Self::HolderGrace => 1000,
             Self::SiteLag => 1000,
             Self::SwitchRetry => 3000,
+            Self::SwitchLag => 3000,
+            Self::SwitchStall => 10_000,
             Self::OtherSites => 1500,
             Self::Answer => 2000,
             Self::Reopen => 40,
@@ -221,6 +227,9 @@ const _: () = {
     assert!(Timer::HolderStart.outlasts(Timer::StandbyReport, 2));
     // Writers run between two attempts of a switch.
     assert!(Timer::SwitchRetry.outlasts(Timer::ReturnWait, 2));
+    // A switch that was accepted has room to fall behind for a moment, and to repeat its handover.
+    assert!(Timer::SwitchLag.outlasts(Timer::SiteLag, 2));
+    assert!(Timer::SwitchStall.outlasts(Timer::SwitchRetry, 3));
     // A candidate notices a dead source by its link before the fetch stalls.
     assert!(Timer::FetchStall.ms() > Timer::SourceCheck.ms() + Timer::Answer.ms());
     // The successor of a handover has time for a whole poll.

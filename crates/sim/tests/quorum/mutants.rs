@@ -267,6 +267,7 @@ const BY_SCENARIO: &[Directed] = &[
         machines::no_server_behind_another_product_takes_itself_for_a_member,
         "takes itself for a member",
     ),
+    (Mutant::QuorumSwitchHangs, sites::a_switch_that_cannot_end_is_called_off_and_the_lag_stays_visible, "hangs"),
     (Mutant::QuorumObeysVerdictOnBusyPrimary, crate::shards::scenarios::a_busy_primary_keeps_its_shard, "is deposed"),
 ];
 

@@ -1,7 +1,7 @@
 //! Groups with a standby site. `SITES_SEEDS=n` runs n worlds, from seed `SITES_FIRST` on; `SITES_SEED=s` shows one.
 
 use super::stage::{ALWAYS, FOR_EVER, Stage, Verdict};
-use member::quorum::State;
+use member::quorum::{CallOff, State};
 use repl::mutants::{self, Mutant};
 use sim::Violation;
 use sim::explore::{self, Explored, Outcome};
@@ -384,4 +384,41 @@ pub fn an_old_site_that_returns_empty_joins_the_promoted_one() -> Verdict {
     await_holder(&mut stage)?;
     assert_eq!((stage.crossed().1 - snapshots, stage.listed_servers()), (1, FAR.into()));
     stage.end()
+}
+
+#[test]
+pub fn a_switch_that_cannot_end_is_called_off_and_the_lag_stays_visible() -> Verdict {
+    let slow = (FaultKind::SlowLink(1), CallOff::Lagging("far".into()));
+    for (fault, why) in [slow, (FaultKind::Uncallable { is_silent: true }, CallOff::Stalled("far".into()))] {
+        let (mut stage, holder) = settled(Plan { replication_timeout_ms: 60_000, ..plan(3, ALWAYS).with_seeds() })?;
+        let sites = |world: &World| world.report(0).unwrap().sites.unwrap();
+        // The holder takes the seat of a voter at home, and the others never become ready.
+        FAR.into_iter().filter(|s| *s != holder).for_each(|s| stage.strike(s, fault, FOR_EVER));
+        stage.order(0, Order::Switch(1));
+        let (began, mut has_spanned) = (stage.now(), false);
+        while sites(&stage).called_off.is_none() {
+            stage.expect(stage.now() - began < 15_000, "the switch hangs")?;
+            stage.write(0, 1)?;
+            has_spanned |= stage.listed_servers().contains(&holder);
+            let far = &sites(&stage).standbys[0];
+            assert!(
+                far.members_up > 0
+                    && (stage.now() - began < 2000
+                        || far.direct_lag_ms.is_some_and(|ms| ms < 1500)
+                        || sites(&stage).called_off.is_some())
+            );
+        }
+        assert_eq!((sites(&stage).called_off, has_spanned), (Some(why), true));
+        stage.wait(|world| world.listed_servers() == HOME)?;
+        stage.heal_network();
+        stage.run_for(10_000);
+        await_holder(&mut stage)?;
+        assert!(sites(&stage).called_off.is_some());
+        stage.order(0, Order::Switch(1));
+        stage.run_for(10);
+        assert_eq!(sites(&stage).called_off, None);
+        stage.wait(|world| world.listed_servers() == FAR)?;
+        stage.end()?;
+    }
+    Ok(())
 }

@@ -4,6 +4,8 @@
 //! |---|---|
 //! | `standby.rs` | a member of a standby site, and its reports to the primary |
 //! | `switch.rs` | how the primary lists the sites, and moves the group to another one |
+//! | `stall.rs` | when it calls that move off |
 
+pub mod stall;
 pub mod standby;
 pub mod switch;

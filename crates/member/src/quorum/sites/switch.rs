@@ -2,6 +2,7 @@
 //!
 //! The goal of a switch is in the record, and each step follows from the record and the members that run. So any later primary continues.
 
+use super::stall::{CallOff, Watch};
 use crate::api::Now;
 use crate::clocks::FreshTime;
 use crate::context::Context;
@@ -67,16 +68,33 @@ impl fmt::Display for SwitchError {
 
 impl std::error::Error for SwitchError {}
 
-/// When a primary last did each of its periodic tasks for the sites.
+/// A primary's periodic tasks for the sites, and how its last switch has gone.
 #[derive(Debug, Default)]
 pub struct Switch {
     heartbeat_ms: Option<FreshTime>,
     handover_ms: Option<FreshTime>,
+    watch: Watch,
+    /// Why this server has called the last switch off, until it learns of another one.
+    called_off: Option<CallOff>,
 }
 
 impl Switch {
-    /// Call it with each tick.
+    pub fn called_off(&self) -> Option<&CallOff> {
+        self.called_off.as_ref()
+    }
+
+    /// Call it after each order to switch, so that the outcome of an earlier one is not taken for this one's.
+    pub fn review(&mut self, local: &LocalVoter) {
+        if local.place.site() == local.active_site() {
+            self.watch = Watch::default();
+        } else {
+            self.called_off = None;
+        }
+    }
+
+    /// Call it with each tick, in any role.
     pub fn tick(&mut self, now: Now, role_state: &mut RoleState, voters: &Voters, cx: &mut Context) {
+        self.review(&role_state.local);
         let RoleState { role: Role::Leader(leader), local, .. } = role_state else { return };
         let now_ms = now.fresh();
         leader.holders.tick(now_ms, leader.commit().unwrap_or(0), |id| voters.is_linked(now, id, &cx.node));
@@ -86,11 +104,20 @@ impl Switch {
             self.heartbeat_ms = Some(now_ms);
             cx.node.append_heartbeat();
         }
+        let target = Some(local.active_site()).filter(|site| *site != local.place.site());
+        let call_off = target.and_then(|site| self.watch.check(now, site, record, voters, cx));
         if !is_free(leader, record, cx) {
             return;
         }
         let sites = current_sites(now_ms, leader, local, voters, cx);
-        if sites.as_ref() != record.sites.as_deref() {
+        if let (Some(why), Some(sites)) = (call_off, &sites) {
+            let active = local.place.site().to_owned();
+            cx.warn(format!("Commit quorum: the switch is called off and {active} stays active, since {why}"));
+            let record = Record { sites: Some(Arc::new(Sites { active, ..sites.clone() })), ..record.clone() };
+            leader.append(now_ms, record, local, cx);
+            self.called_off = Some(why);
+            self.review(local);
+        } else if sites.as_ref() != record.sites.as_deref() {
             let record = Record { sites: sites.map(Arc::new), ..record.clone() };
             cx.notice(format!("Commit quorum: the members of the sites have changed: {}", describe(&record)));
             leader.append(now_ms, record, local, cx);

@@ -13,6 +13,7 @@ use crate::quorum::membership::calls;
 use crate::quorum::membership::spread::ZoneLoss;
 use crate::quorum::membership::voters::Voters;
 use crate::quorum::role::{Intent, Role, RoleState};
+use crate::quorum::sites::stall::CallOff;
 use crate::quorum::sites::standby::Standby;
 use crate::quorum::state::affiliation::Affiliation;
 use crate::quorum::state::local::LocalVoter;
@@ -75,7 +76,7 @@ pub struct StandbySite {
     pub name: String,
     /// How many members the record lists there.
     pub members: usize,
-    /// How many of them have just reported.
+    /// How many of them have just reported or acknowledged.
     pub members_up: usize,
     /// The member that holds the link.
     pub holder: Option<HostPort>,
@@ -83,6 +84,8 @@ pub struct StandbySite {
     pub complete_until_ms: Option<i64>,
     /// For how long this server has been the primary, milliseconds. A site that has named no time lacks at least the writes since then.
     pub leading_ms: i64,
+    /// During a switch the members follow the primary, and name no time. The best of them lacks at most the writes of so many milliseconds.
+    pub direct_lag_ms: Option<i64>,
 }
 
 /// The sites of a group that has more than one.
@@ -100,7 +103,9 @@ pub struct SiteReport {
     pub missing_bytes: Option<u64>,
     /// The site and the address of each member.
     pub members: Vec<(String, HostPort)>,
-    /// On the primary, the sites that are neither active nor its own.
+    /// On the primary, why it has called the last switch off.
+    pub called_off: Option<CallOff>,
+    /// On the primary, the sites other than its own.
     pub standbys: Vec<StandbySite>,
 }
 
@@ -178,6 +183,7 @@ pub struct Figures {
     pub reach: Reach,
     pub held_bytes: usize,
     pub counts: Counts,
+    pub called_off: Option<CallOff>,
 }
 
 pub fn report(
@@ -223,7 +229,7 @@ pub fn report(
         voters_up,
         survives_primary_loss: record.is_some_and(survives),
         zone_loss,
-        sites: sites(role_state, standby, now, cx),
+        sites: sites(role_state, replicas, standby, figures.called_off, now, cx),
         lacks_storage: role_state.lacks_storage(),
         duplicate: replicas.duplicate(now.fresh()),
         unreached: if cx.node.is_replica() { Vec::new() } else { calls::unreached(now, replicas, local, cx) },
@@ -266,22 +272,42 @@ fn unlinked(role_state: &RoleState, replicas: &Voters, now_ms: FreshTime) -> Vec
     pairs
 }
 
-fn sites(role_state: &RoleState, standby: &Standby, now: Now, cx: &Context) -> Option<SiteReport> {
+fn sites(
+    role_state: &RoleState,
+    replicas: &Voters,
+    standby: &Standby,
+    called_off: Option<CallOff>,
+    now: Now,
+    cx: &Context,
+) -> Option<SiteReport> {
     let (local, now_ms) = (&role_state.local, now.fresh());
     let record = local.affiliation.record()?;
     let sites = record.sites.as_ref()?;
     let mut standbys = Vec::new();
     if let Role::Leader(leader) = &role_state.role {
-        for name in sites.names().into_iter().filter(|name| *name != sites.active && *name != local.place.site()) {
+        for name in sites.names().into_iter().filter(|name| *name != local.place.site()) {
             let is_listed = |id| sites.members_of(name).any(|member| member.id == id);
             let reports = || leader.holders.all().filter(|heard| is_listed(heard.report.state.id));
+            let direct = |member: &Voter| {
+                let replica = cx.node.replicas().get(replicas.replica_of(member.id)?)?;
+                // A member without a position, or with one of an earlier epoch, has acknowledged nothing that counts.
+                let has_acknowledged = replicas.acknowledges(member.id) && leader.acknowledged(member.id).is_some();
+                (has_acknowledged && !replica.is_standby())
+                    .then(|| replica.acknowledged_ms())
+                    .map(|at_ms| replica.lag_ms(at_ms) + (now.ms - at_ms).max(0))
+            };
+            let is_up = |member: &&Voter| {
+                reports().any(|heard| heard.report.state.id == member.id && heard.is_recent(now_ms))
+                    || direct(member).is_some() && replicas.is_linked(now, member.id, &cx.node)
+            };
             standbys.push(StandbySite {
                 name: name.to_owned(),
                 members: sites.members_of(name).count(),
-                members_up: reports().filter(|heard| heard.is_recent(now_ms)).count(),
+                members_up: sites.members_of(name).filter(is_up).count(),
                 holder: leader.holders.holder_of(now_ms, name).map(|holder| holder.address),
                 complete_until_ms: reports().filter_map(|heard| heard.report.complete_until_ms).max(),
                 leading_ms: now_ms - leader.since_ms(),
+                direct_lag_ms: sites.members_of(name).filter_map(direct).min(),
             });
         }
     }
@@ -295,6 +321,7 @@ fn sites(role_state: &RoleState, standby: &Standby, now: Now, cx: &Context) -> O
         complete_until_ms: standby.complete_until_ms().filter(|_| has_data),
         missing_bytes: standby.missing_bytes(cx.node.offset()).filter(|_| has_data),
         members: sites.members.iter().map(|member| (member.site.clone(), member.server.address.clone())).collect(),
+        called_off: called_off.filter(|_| role_state.leads()),
         standbys,
     })
 }

@@ -140,10 +140,15 @@ fn sites(report: SiteReport, unix_ms: i64, out: &mut Snapshot) {
     if let Some(bytes) = report.missing_bytes {
         rows!(out, "site_missing_bytes" => bytes;);
     }
+    if let Some(why) = report.called_off {
+        rows!(out, "site_switch_called_off" => why.to_string(););
+    }
     for (i, site) in report.standbys.into_iter().enumerate() {
-        let lag_ms = site.complete_until_ms.map_or(site.leading_ms, |until_ms| unix_ms.saturating_sub(until_ms).max(0));
+        let named_ms = site.complete_until_ms.map(|until_ms| unix_ms.saturating_sub(until_ms).max(0));
+        let known_ms = named_ms.into_iter().chain(site.direct_lag_ms).min();
+        let lag_ms = known_ms.unwrap_or(site.leading_ms);
         // The site may have fallen behind long before this primary's election, which must not silence an alert.
-        let bound_s = if site.complete_until_ms.is_some() { lag_ms as f64 / 1e3 } else { f64::INFINITY };
+        let bound_s = if known_ms.is_some() { lag_ms as f64 / 1e3 } else { f64::INFINITY };
         out.record("site_standby", i, |out| {
             rows!(out,
                 "name" => site.name;
@@ -151,7 +156,7 @@ fn sites(report: SiteReport, unix_ms: i64, out: &mut Snapshot) {
                 "up" => site.members_up,
                     Gauge "rekindle_site_members_up" by SITE: "On the primary, the members of a standby site that report to it.";
                 "holder" => site.holder.map_or("-".into(), |(host, port)| format!("{host}:{port}"));
-                "is_known" => site.complete_until_ms.is_some();
+                "is_known" => known_ms.is_some();
                 "lag_ms" => lag_ms;
                 "_lag_s" => Value::Fixed(bound_s, 3),
                     Gauge "rekindle_site_lag_seconds" by SITE: "On the primary, how many seconds of writes the loss of the active site would cost now, at most.";
