@@ -131,14 +131,18 @@ impl World {
         report.voters_up >= willing.min(size.into()) && report.voters.len() <= size.into() && report.removed.is_empty()
     }
 
+    /// A primary that has missed the founding serves outside the promise, until it reads the option from its file.
+    fn restart_outsiders(&mut self) {
+        for s in self.processes().filter(|(_, process)| process.serves_outside()).map(|(s, _)| s).collect::<Vec<_>>() {
+            self.crash(s, Loss::Process, 0);
+        }
+    }
+
     /// Ends the faults, and waits for the group. Returns how long it took to acknowledge a write, if it had to.
     fn recover(&mut self) -> Option<Time> {
         self.heal_network();
         self.servers.iter_mut().filter_map(|server| server.process.as_mut()).for_each(|p| p.disarm_faults());
-        // A primary that has missed the founding serves outside the promise, until it reads the option from its file.
-        for s in self.processes().filter(|(_, process)| process.serves_outside()).map(|(s, _)| s).collect::<Vec<_>>() {
-            self.crash(s, Loss::Process, 0);
-        }
+        self.restart_outsiders();
         let is_automatic = self.plan.failover_after_ms > 0;
         if self.plan.sentinels == Sentinels::Unaware && is_automatic {
             // They would undo each election, which is safe and useless.
@@ -157,6 +161,10 @@ impl World {
         let bound_ms = if self.plan.sentinels == Sentinels::None { SELF_FAILOVER_BOUND_MS } else { SENTINEL_BOUND_MS };
         let mut next_order_at = healed_at + 500;
         let serves = self.run_until(healed_at + bound_ms - self.now(), LOOK_MS, |world| {
+            // Such sentinels may promote the next server that has missed the founding, and are then content.
+            if world.plan.sentinels == Sentinels::Unaware && world.can_recover() {
+                world.restart_outsiders();
+            }
             if is_manual && world.now() >= next_order_at && world.leader().is_none() {
                 next_order_at = world.now() + PATIENCE_MS;
                 world.promote_somebody();
