@@ -206,7 +206,11 @@ impl World {
         self.run_for(2000);
         // That election may have begun a change of the voters, in which the list is too short to lose one.
         if let Some(primary) = self.leader().filter(|primary| self.has_all_voters(*primary)) {
-            self.strike(primary, blow, FOR_EVER);
+            // A scrub may have begun a rewrite, and the trial allows the time for only one.
+            let is_rewriting = self.servers[primary].process.as_ref().is_some_and(|p| p.member().aof().is_rewriting());
+            if !is_rewriting || blow != FaultKind::Order(Order::Rewrite) {
+                self.strike(primary, blow, FOR_EVER);
+            }
         }
         self.expect_writes(trial);
     }
