@@ -2,6 +2,7 @@
 
 mod empty_site;
 mod full_link;
+mod promotions;
 
 use crate::it::monitoring::get_with;
 use crate::support::client::{encoded, text};

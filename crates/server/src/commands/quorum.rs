@@ -139,7 +139,7 @@ pub fn force(services: &mut Services, e: &mut Engine, word: Option<&[u8]>) -> Re
         let report = services.membership.quorum_report(crate::dispatch::membership::now(e));
         let data = Finding::Data { epoch: report.epoch, offset: services.membership.offset() };
         e.out().array(1 + sightings.len());
-        let mut own = format!("this server {}", if report.can_stand { data } else { Finding::NoData });
+        let mut own = format!("this server {}", if report.has_data { data } else { Finding::NoData });
         if let Some(sites) = &report.sites {
             if let Some(time) = sites.complete_until_ms.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok()) {
                 own += &format!(", with all writes from before {time:.3}");

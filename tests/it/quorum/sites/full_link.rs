@@ -46,6 +46,9 @@ fn a_switch_that_overfills_the_link_is_called_off_and_the_lag_stays_visible() {
             assert!(lag.is_some_and(|seconds| seconds.parse::<f64>().unwrap().is_finite()), "{metrics}");
             shop.info(primary, "site_switch_called_off").contains("far has fallen behind")
         });
+        wait_until(SILENCE_LIMIT, || shop.info(primary, "site_switching") == "0");
+        let refused = || shop.run(&["group", "switch", "far"]).expect(1, &[]).printed;
+        wait_until(SILENCE_LIMIT, || refused().contains("called the switch off"));
     });
     assert!(shop.log(primary).contains("the switch is called off and main stays active"));
     wait_until(SILENCE_LIMIT, || MAIN.iter().all(|machine| sites.number(*machine, "quorum_is_voter") == 1));

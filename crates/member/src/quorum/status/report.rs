@@ -158,6 +158,8 @@ pub struct Report {
     pub doubt: Doubt,
     /// This server's disk has stopped answering.
     pub disk_hangs: bool,
+    /// This server has data of the group, if only from before a `FORCE`.
+    pub has_data: bool,
     /// `REPLICAOF NO ONE` would make this server a candidate.
     pub can_stand: bool,
     /// It is safe to restart another server: this server is in the committed list of voters, or that list does not need it.
@@ -242,6 +244,7 @@ pub fn report(
         is_record_committed: matches!(&role_state.role, Role::Leader(leader) if leader.is_settled()),
         doubt: local.identity.doubt(),
         disk_hangs: local.identity.disk_hangs(),
+        has_data: local.has_data(cx),
         can_stand: local.has_data(cx) && !local.is_abandoned() && !local.is_removed(),
         is_settled: progress.is_settled
             && (record.is_none() || local.identity.can_store())

@@ -52,6 +52,7 @@ pub(super) fn quorum(Source { e, .. }: Source, report: Report, out: &mut Snapsho
             Gauge "rekindle_quorum_is_voter": "1 if the list has this server's id.";
         "quorum_abandoned" => report.abandoned.len(),
             Gauge "rekindle_quorum_abandoned": "Members that FORCE has left behind, which this server keeps calling.";
+        "quorum_has_data" => report.has_data;
         "quorum_can_stand" => report.can_stand;
         "quorum_doubt" => doubt;
         "quorum_disk_hangs" => report.disk_hangs,
