@@ -27,6 +27,7 @@
 
 mod alarm;
 mod blocking;
+mod ends;
 mod epoll;
 mod lent;
 mod outgoing;
@@ -46,6 +47,7 @@ use std::time::Duration;
 use bytes::BufMut;
 
 pub use blocking::{BlockingReader, BlockingWriter, STALLED, Stall};
+pub use ends::PeerEnd;
 pub use lent::Lent;
 pub use outgoing::Outgoing;
 pub use secure::{Handshake, HandshakeTurn};

@@ -21,7 +21,7 @@ pub use limits::{close_for_input, close_for_output, evict_client, evict_clients}
 pub use membership::Membership;
 
 use crate::io::threads::StartError;
-use crate::io::{Batch, Conn, Connections, Decoded, Part, Peer, PeerEnd, Rules, Value, Wait};
+use crate::io::{Batch, Conn, Connections, Decoded, Part, Peer, Rules, Value, Wait};
 use crate::os::log::log;
 use crate::os::worker::LoopHandle;
 use context::{key_of, wait_of};
@@ -494,7 +494,7 @@ impl Dispatcher {
     #[cold]
     fn cancel_if_gone(&mut self, cx: &mut Context, id: ConnId, is_broken: bool) {
         let Some(key) = cx.key(id) else { return };
-        if is_broken || cx.connections.peer_end(id) == Some(PeerEnd::Reset) {
+        if is_broken || cx.connections.net().peer_end(id) == Some(net::PeerEnd::Reset) {
             cx.engine.cancel_big_read(key);
         } else if cx.engine.begin_big_reply(key) {
             self.late_replies.note(id);

@@ -56,15 +56,6 @@ pub enum Departure {
     Relay(ConnId, Option<io::Error>),
 }
 
-/// How a peer has ended a connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PeerEnd {
-    /// An orderly close, after all of the peer's bytes.
-    Closed,
-    /// A reset: some of the peer's bytes may be missing.
-    Reset,
-}
-
 /// All connections, with their buffers.
 pub struct Connections {
     net: Net,
@@ -219,9 +210,11 @@ impl Connections {
 
     /// Shuts down the sending side of a connection, unless a send is under way. Returns whether it did.
     pub fn shut_output(&mut self, id: ConnId) -> bool {
-        let fd = self.net.fd(id).filter(|_| !self.table.get(id).is_some_and(Conn::is_sending));
-        // Errors are ignored: they mean that the peer is already gone.
-        fd.inspect(|fd| _ = rustix::net::shutdown(fd, rustix::net::Shutdown::Write)).is_some()
+        let may_shut = self.table.get(id).is_some_and(|conn| !conn.is_sending());
+        if may_shut {
+            self.net.shut_output(id);
+        }
+        may_shut
     }
 
     /// Removes a connection, to hand it to a thread.
@@ -251,24 +244,9 @@ impl Connections {
     }
 
     /// Makes the coming close send a TCP reset, if the peer has not taken all output. An orderly close would queue behind that output.
-    pub fn reset_if_unread(&self, id: ConnId) {
-        let is_sending = self.table.get(id).is_some_and(Conn::is_sending);
-        if let Some(fd) = self.net.fd(id).filter(|fd| is_sending || net::queued_bytes(fd) > 0) {
-            // Errors are ignored: they mean that the peer is already gone.
-            let _ = rustix::net::sockopt::set_socket_linger(fd, Some(Duration::ZERO));
-        }
-    }
-
-    /// How the peer has ended a connection, if it has. A connection that is not being read reports no end by itself.
-    pub fn peer_end(&self, id: ConnId) -> Option<PeerEnd> {
-        use rustix::event::{PollFd, PollFlags, Timespec, poll};
-        let mut polled = [PollFd::from_borrowed_fd(self.net.fd(id)?, PollFlags::RDHUP)];
-        poll(&mut polled, Some(&Timespec::default())).ok()?;
-        let events = polled[0].revents();
-        if events.contains(PollFlags::ERR) {
-            Some(PeerEnd::Reset)
-        } else {
-            events.intersects(PollFlags::RDHUP | PollFlags::HUP).then_some(PeerEnd::Closed)
+    pub fn reset_if_unread(&mut self, id: ConnId) {
+        if self.table.get(id).is_some_and(Conn::is_sending) || self.net.queued_bytes(id) > 0 {
+            self.net.reset_on_close(id);
         }
     }
 
@@ -516,7 +494,7 @@ impl Connections {
         let mut left = self.net.unsent(id);
         if left > 0 {
             // The kernel takes more only when a third of its buffer is free, so the kernel's queue shows a slow reader's progress sooner.
-            left += self.net.fd(id).map_or(0, net::queued_bytes);
+            left += self.net.queued_bytes(id);
         }
         let before = self.table.get_mut(id).map(|conn| std::mem::replace(&mut conn.unsent_bytes, left));
         left > 0 && before != Some(left)

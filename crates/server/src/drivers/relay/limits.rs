@@ -2,9 +2,9 @@
 //! enough: the primary may be gone, or have nothing left to send.
 
 use crate::dispatch::stuck::STUCK_MS;
-use crate::io::PeerEnd;
 use engine::clients::OUTPUT_LIMIT_BYTES_MIN;
 use engine::clients::transit::counted_bytes_max;
+use net::PeerEnd;
 use options::Config;
 use relay::Usage;
 use std::fmt;

@@ -16,7 +16,7 @@ mod pacing;
 pub use names::Resolved;
 
 use crate::dispatch::{self, Context, Membership, sessions};
-use crate::io::{Conn, Connections, Peer, PeerEnd};
+use crate::io::{Conn, Connections, Peer};
 use crate::listening::is_local;
 use crate::listening::reserve::Limits;
 use crate::os::log::log;
@@ -29,7 +29,7 @@ use engine::clients::{ClientFlags, ClientKey};
 use engine::engine::Engine;
 use limits::{Breach, Stalled};
 use names::Names;
-use net::{ConnId, DataSlot, SendFlags};
+use net::{ConnId, DataSlot, PeerEnd, SendFlags};
 use options::values::PrimaryPortReads;
 use outflow::Outflow;
 use pacing::Pacing;
@@ -335,7 +335,7 @@ impl Relay {
             return None;
         }
         let link_end = match sockets.link {
-            Link::Open { conn, .. } => cx.connections.peer_end(conn),
+            Link::Open { conn, .. } => cx.connections.net().peer_end(conn),
             Link::None | Link::Resolving(_) | Link::Connecting(..) => {
                 self.core.is_closing(id).then_some(PeerEnd::Closed)
             }
