@@ -9,6 +9,7 @@
 mod contacts;
 mod data;
 mod limits;
+mod links;
 mod names;
 mod outflow;
 mod pacing;
@@ -18,7 +19,6 @@ pub use names::Resolved;
 use crate::dispatch::{self, Context, Membership, sessions};
 use crate::io::{Conn, Connections, Peer};
 use crate::listening::is_local;
-use crate::listening::reserve::Limits;
 use crate::os::log::log;
 use crate::os::worker::LoopHandle;
 use contacts::Contacts;
@@ -28,18 +28,15 @@ use engine::clients::sessions::Leaving;
 use engine::clients::{ClientFlags, ClientKey};
 use engine::engine::Engine;
 use limits::{Breach, Stalled};
-use names::Names;
+use links::Links;
 use net::{ConnId, DataSlot, PeerEnd, SendFlags};
 use options::values::PrimaryPortReads;
 use outflow::Outflow;
-use pacing::Pacing;
 use relay::{Action, Arrival, CONTACT, Event, HostPort, Place, QUESTIONS, SessionId, SessionToken, Settings, View};
 use repl::ReplicationId;
 use std::collections::VecDeque;
 use std::io;
-use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
-use tls::Priority;
 
 /// How long another relay has to read its session's report, milliseconds. Closing first could reset the connection and lose the report.
 const LINGER_MS: i64 = 10_000;
@@ -48,26 +45,11 @@ const MEASURE_EVERY_MS: i64 = 100;
 /// Flags for a send whose completion need not wake the event loop. The relay asks for completions when more is to be sent.
 const QUIETLY: SendFlags = SendFlags { quiet: true, more: false };
 
-/// A session's link to the primary.
-#[derive(Debug)]
-enum Link {
-    None,
-    /// It waits for the address, or for its turn in [`Pacing`].
-    Resolving(HostPort),
-    Connecting(ConnId, SocketAddr),
-    Open {
-        conn: ConnId,
-        address: SocketAddr,
-        is_shut: bool,
-    },
-}
-
-/// The sockets of a session, whose id is the index of `client`.
+/// The client's side of a session, whose id is the index of `client`.
 #[derive(Debug)]
 struct Sockets {
     client: ConnId,
     is_encrypted: bool,
-    link: Link,
     outflow: Outflow,
     /// When the client was last seen to make progress, or to have nothing to read.
     progress_ms: i64,
@@ -79,9 +61,9 @@ impl Sockets {
     }
 
     /// The memory of the session's buffers outside the core, in bytes.
-    fn memory_bytes(&self, connections: &Connections) -> usize {
+    fn memory_bytes(&self, connections: &Connections, link: Option<ConnId>) -> usize {
         let spare = connections.get(self.client).map_or(0, Conn::spare_capacity);
-        let link = if let Link::Open { conn, .. } = self.link { connections.get(conn) } else { None };
+        let link = link.and_then(|conn| connections.get(conn));
         let of_link = link.map_or(0, |link| link.spare_capacity() + link.sending_len());
         self.outflow.memory_bytes(self.is_sending(connections)) + spare + of_link
     }
@@ -103,20 +85,13 @@ struct ViewInputs {
 /// The state machine of `primary-port`, with the sockets of its sessions.
 pub struct Relay {
     core: relay::Relay,
-    names: Names,
-    pacing: Pacing,
     sessions: Vec<Option<Sockets>>,
-    /// The link on which local reads send their questions to the primary.
-    questions: Link,
-    /// The link that keeps up the contact with the primary of a commit quorum.
-    contact: Link,
+    links: Links,
     /// As a primary, the contacts with other relays.
     pub contacts: Contacts,
     run_id: String,
     /// The bytes that replication had brought at the last round.
     replicated_bytes: u64,
-    /// The session of each link, by the link's index.
-    owners: Vec<SessionId>,
     view_inputs: Option<ViewInputs>,
     /// The links of other relays that have been sent their session's report, each with the time at which it is closed.
     reported: VecDeque<(ConnId, i64)>,
@@ -128,18 +103,13 @@ pub struct Relay {
 impl Relay {
     /// No session yet.
     pub fn new(threads: LoopHandle<Resolved>, run_id: String) -> Self {
-        let (core, names) = (relay::Relay::default(), Names::new(threads));
         Self {
-            core,
-            names,
-            pacing: Pacing::default(),
+            core: relay::Relay::default(),
             sessions: Vec::new(),
-            questions: Link::None,
-            contact: Link::None,
+            links: Links::new(threads),
             contacts: Contacts::default(),
             run_id,
             replicated_bytes: 0,
-            owners: Vec::new(),
             view_inputs: None,
             reported: VecDeque::new(),
             memory_bytes: 0,
@@ -311,7 +281,7 @@ impl Relay {
     }
 
     fn memory_of(&self, connections: &Connections, id: SessionId) -> usize {
-        self.core.usage(id).memory_bytes + self.sockets(id).memory_bytes(connections)
+        self.core.usage(id).memory_bytes + self.sockets(id).memory_bytes(connections, self.links.conn(id))
     }
 
     fn close_stalled(&mut self, cx: &mut Context) {
@@ -334,11 +304,9 @@ impl Relay {
             sockets.progress_ms = now_ms;
             return None;
         }
-        let link_end = match sockets.link {
-            Link::Open { conn, .. } => cx.connections.net().peer_end(conn),
-            Link::None | Link::Resolving(_) | Link::Connecting(..) => {
-                self.core.is_closing(id).then_some(PeerEnd::Closed)
-            }
+        let link_end = match self.links.conn(id) {
+            Some(conn) => cx.connections.net().peer_end(conn),
+            None => self.core.is_closing(id).then_some(PeerEnd::Closed),
         };
         let output_bytes = usage.reply_bytes + sockets.outflow.bytes(is_sending);
         Some(Stalled { for_ms: now_ms - sockets.progress_ms, usage, output_bytes, memory_bytes, link_end })
@@ -414,7 +382,7 @@ impl Relay {
             self.sessions.resize_with(id + 1, || None);
         }
         self.sessions[id] =
-            Some(Sockets { client: conn, is_encrypted, link: Link::None, outflow, progress_ms: now_ms });
+            Some(Sockets { client: conn, is_encrypted, outflow, progress_ms: now_ms });
         self.configure(cx);
         let arrival = Arrival { is_local: is_local(&address), address, origin, token, requests: replay, replies };
         self.core.add(now_ms, id, arrival);
@@ -472,22 +440,9 @@ impl Relay {
     fn session_of(&self, cx: &Context, conn: ConnId) -> Option<(SessionId, bool)> {
         match cx.connections.get(conn)?.peer {
             Peer::Relayed => Some((conn.index(), true)),
-            Peer::Relay => Some((self.owners[conn.index()], false)),
+            Peer::Relay => Some((self.links.owner(conn), false)),
             Peer::Client | Peer::Replica | Peer::Primary | Peer::Watched | Peer::Voter | Peer::Node => None,
         }
-    }
-
-    /// The link of a session that still exists, or one of the two links without a client.
-    fn link(&mut self, id: SessionId) -> Option<&mut Link> {
-        match id {
-            QUESTIONS => Some(&mut self.questions),
-            CONTACT => Some(&mut self.contact),
-            _ => Some(&mut self.sessions[id].as_mut()?.link),
-        }
-    }
-
-    fn set_link(&mut self, id: SessionId, link: Link) {
-        *self.link(id).expect("a session has its sockets") = link;
     }
 
     /// Bytes have come from either side.
@@ -517,17 +472,9 @@ impl Relay {
         if let Err(error) = result {
             return self.lost(cx, conn, Some(error));
         }
-        let keepalive = cx.engine.config().tcp_keepalive.get();
-        let set = cx.connections.connected(conn).and_then(|()| match cx.connections.net().fd(conn) {
-            Some(fd) if keepalive > 0 => net::set_keepalive(fd, keepalive as u64),
-            Some(_) | None => Ok(()),
-        });
-        if let Err(error) = set {
-            log!(Verbose, "Can't set options of a relay's socket: {error}");
+        if self.links.connected(cx, id) {
+            self.report(cx, id, Event::Connected);
         }
-        let Some(&mut Link::Connecting(_, address)) = self.link(id) else { return };
-        self.set_link(id, Link::Open { conn, address, is_shut: false });
-        self.report(cx, id, Event::Connected);
     }
 
     /// The peer on either side has closed its connection, or that broke.
@@ -537,7 +484,7 @@ impl Relay {
             (Some((id, true)), None) => self.report(cx, id, Event::ClientEnded),
             (Some((id, true)), Some(_)) => self.close(cx, id),
             (Some((id, false)), error) => {
-                self.disconnect(cx, id);
+                self.links.disconnect(cx, id);
                 let why = error.map_or("it has closed the connection".into(), |error| error.to_string());
                 self.report(cx, id, Event::LinkLost(&why));
             }
@@ -546,12 +493,8 @@ impl Relay {
 
     /// A name has been resolved.
     pub fn resolved(&mut self, cx: &mut Context, resolved: Resolved) {
-        let target = self.names.resolved(cx.engine.steady_ms(), resolved);
-        for id in (0..self.sessions.len()).chain([QUESTIONS, CONTACT]) {
-            if matches!(self.link(id), Some(Link::Resolving(name)) if *name == target) {
-                self.connect(cx, id, target.clone());
-                self.run(cx);
-            }
+        for id in self.links.resolved(cx.engine.steady_ms(), resolved) {
+            self.connect_again(cx, id);
         }
     }
 
@@ -574,17 +517,9 @@ impl Relay {
                         self.update_notice(cx, false);
                     }
                 }
-                Action::Abort(id) => {
-                    if let Some(&mut Link::Open { conn, .. }) = self.link(id) {
-                        cx.connections.reset_if_unread(conn);
-                    }
-                }
-                Action::Avoid(id) => {
-                    if let Some(Sockets { link: Link::Open { address, .. }, .. }) = self.sessions[id] {
-                        self.names.failed(address);
-                    }
-                }
-                Action::Disconnect(id) => self.disconnect(cx, id),
+                Action::Abort(id) => self.links.abort(cx, id),
+                Action::Avoid(id) => self.links.avoid(id),
+                Action::Disconnect(id) => self.links.disconnect(cx, id),
                 Action::Poll(id) => self.poll_session(cx, id),
                 Action::RunHere { id, address, token, requests, replies } => {
                     self.run_here(cx, id, address, &token, [requests, replies]);
@@ -604,65 +539,27 @@ impl Relay {
 
     /// Opens the links whose turn has come.
     fn connect_waiting(&mut self, cx: &mut Context) {
-        while let Some(id) =
-            self.pacing.next_turn(|id| matches!(self.sessions[id], Some(Sockets { link: Link::Connecting(..), .. })))
-        {
-            if let Some(Link::Resolving(target)) = self.link(id) {
-                let target = target.clone();
-                self.connect(cx, id, target);
-                self.run(cx);
-            }
+        while let Some(id) = self.links.next_turn() {
+            self.connect_again(cx, id);
+        }
+    }
+
+    /// Continues with a link that has waited, unless its session has given it up.
+    fn connect_again(&mut self, cx: &mut Context, id: SessionId) {
+        if let Some(target) = self.links.awaited_target(id).cloned() {
+            self.connect(cx, id, target);
+            self.run(cx);
         }
     }
 
     fn connect(&mut self, cx: &mut Context, id: SessionId, target: HostPort) {
-        let config = cx.engine.config();
-        // An ID beyond the sessions names one of the relay's own links.
-        let priority = if id < self.sessions.len() { Priority::Crowd } else { Priority::Group };
-        let limits = Limits::of(config, cx.membership.group().is_some());
-        if cx.connections.len() >= if priority == Priority::Crowd { limits.shared } else { limits.all } {
-            self.set_link(id, Link::None);
-            return self.core.handle(cx.engine.steady_ms(), id, Event::NoRoom);
-        }
-        let Some(address) = self.names.find(cx.engine.steady_ms(), &target, cx.membership.group().is_some()) else {
-            self.set_link(id, Link::Resolving(target));
-            return;
-        };
-        if priority == Priority::Crowd && cx.membership.group().is_some() && !self.pacing.admit(id) {
-            return self.set_link(id, Link::Resolving(target));
-        }
-        let connector = cx.encryption.connector(config).map(|all| all.for_host(&target.0).with_priority(priority));
-        let link = address.and_then(|address| {
-            let conn = cx.connections.connect(Peer::Relay, address, config.bind_source_addr.0, connector.as_ref());
-            conn.map(|conn| (conn, address)).inspect_err(|_| self.names.failed(address)).map_err(|e| e.to_string())
-        });
-        match link {
-            Ok((conn, address)) => {
-                self.owners.resize(self.owners.len().max(conn.index() + 1), 0);
-                self.owners[conn.index()] = id;
-                self.set_link(id, Link::Connecting(conn, address));
-            }
-            Err(why) => {
-                self.set_link(id, Link::None);
-                self.core.handle(cx.engine.steady_ms(), id, Event::LinkLost(&why));
-            }
-        }
-    }
-
-    fn disconnect(&mut self, cx: &mut Context, id: SessionId) {
-        let Some(link) = self.link(id) else { return };
-        match std::mem::replace(link, Link::None) {
-            Link::Connecting(conn, address) => {
-                self.names.failed(address);
-                cx.discard(conn);
-            }
-            Link::Open { conn, .. } => cx.discard(conn),
-            Link::None | Link::Resolving(_) => {}
+        if let Some(outcome) = self.links.connect(cx, id, target) {
+            self.core.handle(cx.engine.steady_ms(), id, outcome.event());
         }
     }
 
     fn close(&mut self, cx: &mut Context, id: SessionId) {
-        self.disconnect(cx, id);
+        self.links.disconnect(cx, id);
         if let Some(sockets) = self.sessions[id].take() {
             cx.discard(sockets.client);
         }
@@ -674,7 +571,7 @@ impl Relay {
     /// Sends what waits for one of the links without a client.
     fn send_own_output(&mut self, cx: &mut Context, id: SessionId) {
         let has_output = self.core.has_output(id);
-        let (Some(&mut Link::Open { conn: link, .. }), true) = (self.link(id), has_output) else { return };
+        let (Some(link), true) = (self.links.conn(id), has_output) else { return };
         match cx.connections.get_mut(link).filter(|conn| !conn.is_sending()) {
             Some(conn) => {
                 let mut output = conn.take_spare();
@@ -714,20 +611,19 @@ impl Relay {
             }
             awaits_send = true;
         }
-        if let Link::Open { conn: link, is_shut, .. } = &mut sockets.link {
+        if let Some(link) = self.links.conn(id) {
             if core.has_requests(id)
-                && let Some(conn) = connections.get_mut(*link).filter(|conn| !conn.is_sending())
+                && let Some(conn) = connections.get_mut(link).filter(|conn| !conn.is_sending())
             {
                 let mut requests = conn.take_spare();
                 core.take_requests(id, &mut requests);
-                connections.send(*link, requests, QUIETLY);
+                connections.send(link, requests, QUIETLY);
             }
-            if core.is_drained(id) && !*is_shut {
-                *is_shut = connections.shut_output(*link);
-                awaits_send |= !*is_shut;
+            if core.is_drained(id) {
+                awaits_send |= !self.links.shut_output(connections, id);
             }
             awaits_send |= core.has_requests(id);
-            connections.set_reading(*link, core.wants_input(id).1);
+            connections.set_reading(link, core.wants_input(id).1);
         }
         connections.set_reading(client, core.wants_input(id).0);
         if awaits_send {
