@@ -56,7 +56,7 @@ fn main() -> Result<(), Box<dyn Error>> {
                     net.close(conn);
                 }
                 Event::AcceptFailed { error, .. } => eprintln!("accept: {error}"),
-                Event::Connected { .. } | Event::Woken | Event::Handshake(_) | Event::Secured { .. } => {}
+                Event::Connected { .. } | Event::Woken | Event::Handshake(_) | Event::Secured { .. } | Event::Opened { .. } => {}
             }
         }
         for conn in touched.drain(..) {

@@ -16,7 +16,9 @@ pub enum PeerEnd {
 impl Net {
     /// Tells the peer that nothing more will be sent. No send may be under way.
     pub fn shut_output(&mut self, conn: ConnId) {
-        if let Some(fd) = self.fd(conn) {
+        if conn.is_channel() {
+            self.trunks.shut_output(conn);
+        } else if let Some(fd) = self.fd(conn) {
             // Errors are ignored: they mean that the peer is already gone.
             let _ = rustix::net::shutdown(fd, rustix::net::Shutdown::Write);
         }
@@ -29,7 +31,9 @@ impl Net {
 
     /// Makes the coming [`Net::close`] a reset, which drops all that the peer has not received.
     pub fn reset_on_close(&mut self, conn: ConnId) {
-        if let Some(fd) = self.fd(conn) {
+        if conn.is_channel() {
+            self.trunks.reset_on_close(conn);
+        } else if let Some(fd) = self.fd(conn) {
             // Errors are ignored: they mean that the peer is already gone.
             let _ = rustix::net::sockopt::set_socket_linger(fd, Some(Duration::ZERO));
         }
@@ -37,6 +41,9 @@ impl Net {
 
     /// How the peer has ended a connection, if it has. A paused connection reports no end by itself.
     pub fn peer_end(&self, conn: ConnId) -> Option<PeerEnd> {
+        if conn.is_channel() {
+            return self.trunks.peer_end(conn);
+        }
         let mut polled = [PollFd::from_borrowed_fd(self.fd(conn)?, PollFlags::RDHUP)];
         poll(&mut polled, Some(&Timespec::default())).ok()?;
         let events = polled[0].revents();

@@ -6,7 +6,8 @@
 //! A send is written at once; only what the socket does not take waits for it to become writable.
 //!
 //! Slots are taken from the start of the pool at each poll, so a few busy connections use the same few cached pages.
-//! Limits: `Limits::slots` events per poll, one slot per connection and poll; see [`sock::accept_waiting`] for listeners.
+//! Limits: `Limits::slots` events per poll, one slot per connection and poll, and more for a trunk; see [`sock::accept_waiting`] for
+//! listeners.
 
 use std::io::{self, IoSlice};
 use std::mem;
@@ -32,6 +33,9 @@ const WAKER: u64 = 2 << TAG_SHIFT;
 /// The epoll data of the alarm.
 const ALARM: u64 = 4 << TAG_SHIFT;
 
+/// The most slots of a trunk in one poll, as with io_uring. It stands for many connections, so one slot would starve its channels.
+const WIDE_SLOTS: usize = 32;
+
 /// A buffer that the socket has not yet taken entirely.
 struct Sending {
     buf: Outgoing,
@@ -50,13 +54,14 @@ struct Conn {
     ended: bool,
     /// An error was delivered or is about to be: nothing more is sent either.
     broken: bool,
+    is_wide: bool,
     sending: Option<Sending>,
 }
 
 impl Conn {
     fn new(fd: Arc<OwnedFd>, connecting: bool) -> Conn {
         let watched = EventFlags::empty();
-        Conn { fd, watched, noted: false, receiving: false, connecting, ended: false, broken: false, sending: None }
+        Conn { fd, watched, noted: false, receiving: false, connecting, ended: false, broken: false, is_wide: false, sending: None }
     }
 
     fn wanted(&self) -> EventFlags {
@@ -90,6 +95,8 @@ pub(crate) struct Epoll {
     ready: Vec<epoll::Event>,
     pool: MmapMut,
     used: u32,
+    /// The slots of this poll beyond one for each ready socket that are still free.
+    extra_slots: usize,
     polls: u32,
 }
 
@@ -126,6 +133,7 @@ impl Epoll {
             // Zeroed memory comes from the kernel page by page as it is used, so a big pool costs only what is in use.
             pool: MmapMut::map_anon(usize::from(limits.slots) * limits.slot_bytes as usize).map_err(no_memory)?,
             used: 0,
+            extra_slots: 0,
             polls: 0,
         })
     }
@@ -161,6 +169,22 @@ impl Epoll {
 
     pub(crate) fn adopt(&mut self, fd: Arc<OwnedFd>) -> u64 {
         self.conns.insert(Conn::new(fd, false))
+    }
+
+    /// From now on the connection gets up to [`WIDE_SLOTS`] slots in a poll.
+    pub(crate) fn widen(&mut self, key: u64) {
+        if let Some(conn) = self.conns.get_mut(key) {
+            conn.is_wide = true;
+        }
+    }
+
+    /// A key for a connection that has no socket.
+    pub(crate) fn reserve(&mut self) -> u64 {
+        self.conns.reserve()
+    }
+
+    pub(crate) fn unreserve(&mut self, key: u64) {
+        self.conns.unreserve(key);
     }
 
     pub(crate) fn connecting(&mut self, fd: OwnedFd) -> u64 {
@@ -298,6 +322,7 @@ impl Epoll {
             Ok(_) | Err(Errno::INTR) => {}
             Err(error) => return Err(error.into()),
         }
+        self.extra_slots = usize::from(self.limits.slots).saturating_sub(ready.len());
         for event in &ready {
             let (data, flags) = (event.data.u64(), event.flags);
             if data == WAKER {
@@ -406,17 +431,23 @@ impl Epoll {
         };
         let bytes = self.limits.slot_bytes as usize;
         let start = self.used as usize * bytes;
-        match rustix::net::recv(&conn.fd, &mut self.pool[start..start + bytes], RecvFlags::DONTWAIT) {
+        let slots = if conn.is_wide { WIDE_SLOTS.min(1 + self.extra_slots) } else { 1 };
+        match rustix::net::recv(&conn.fd, &mut self.pool[start..start + slots * bytes], RecvFlags::DONTWAIT) {
             Ok((0, _)) => {
                 conn.ended = true;
                 events.push(Event::Eof { conn: ConnId(key) });
                 self.note(key);
             }
-            Ok((len, _)) => {
-                let slot = DataSlot { index: self.used, len: len as u32, poll: self.polls };
+            Ok((mut left, _)) => loop {
+                let slot = DataSlot { index: self.used, len: left.min(bytes) as u32, poll: self.polls };
                 self.used += 1;
                 events.push(Event::Data { conn: ConnId(key), slot });
-            }
+                if left <= bytes {
+                    break;
+                }
+                left -= bytes;
+                self.extra_slots -= 1;
+            },
             Err(Errno::AGAIN | Errno::INTR) => {}
             Err(error) => self.fail(key, error.into(), events),
         }

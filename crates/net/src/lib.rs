@@ -19,6 +19,8 @@
 //!
 //! Connections may be encrypted ([`secure`]); for the caller that changes nothing but that it runs their handshakes on another thread.
 //!
+//! One connection can carry many others ([`trunks`]).
+//!
 //! A `Net` stays on the thread that made it, but can delegate connections to I/O threads ([`threads`]).
 //! All limits are in [`Limits`] or named constants of the backends.
 //! It knows nothing of what the bytes mean.
@@ -35,6 +37,7 @@ mod secure;
 mod slab;
 mod sock;
 mod threads;
+mod trunks;
 mod uring;
 mod waker;
 
@@ -55,6 +58,9 @@ pub use sock::{
     listen_tcp, listen_unix, local_addr, peer_addr, queued_bytes, raise_nofile, set_keepalive, set_nodelay,
 };
 pub use threads::{Link, Noted, Notes, Plan, ThreadCounts, Worker};
+#[cfg(feature = "fuzz")]
+pub use trunks::fuzz;
+pub use trunks::{Side, TrunkLoad};
 pub use waker::Waker;
 
 /// How long accepting rests after it failed, mostly for want of descriptors, unless a connection is closed before.
@@ -123,13 +129,22 @@ pub struct ConnId(u64);
 impl ConnId {
     /// A small number, unique among the connections that are open now: fit to index a table.
     pub fn index(self) -> usize {
-        (self.0 & 0xffff_ffff) as usize
+        (self.0 & slab::INDEX_MASK) as usize
+    }
+
+    /// Whether a trunk carries this connection.
+    #[inline]
+    pub fn is_channel(self) -> bool {
+        self.0 & trunks::CHANNEL != 0
     }
 }
 
 /// Names a listening socket of one [`Net`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ListenerId(u64);
+
+/// The bits of a slot that is not the backend's own. The highest of them says whose it is.
+const IN_LAYER: u32 = secure::PLAIN | threads::IN_PARCEL | trunks::IN_TRUNK;
 
 /// Where the bytes of an [`Event::Data`] are; see [`Net::data`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -198,6 +213,13 @@ pub enum Event {
         /// Which connection.
         conn: ConnId,
     },
+    /// The peer of a trunk has opened a channel. Its first bytes may follow even before [`Net::recv`].
+    Opened {
+        /// Which trunk.
+        trunk: ConnId,
+        /// The new connection; close it if it is not wanted.
+        conn: ConnId,
+    },
 }
 
 impl Event {
@@ -210,6 +232,7 @@ impl Event {
             | Self::Eof { conn }
             | Self::Error { conn, .. }
             | Self::Sent { conn, .. }
+            | Self::Opened { conn, .. }
             | Self::Secured { conn } => Some(*conn),
             Self::AcceptFailed { .. } | Self::Woken | Self::Handshake(_) => None,
         }
@@ -268,7 +291,16 @@ pub struct Net {
     threads: Option<Box<threads::Threads>>,
     backend: Backend,
     secure: secure::Layer,
+    trunks: trunks::Layer,
     limits: Limits,
+}
+
+impl Drop for Net {
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            self.drain_trunks();
+        }
+    }
 }
 
 /// Calls the method of whichever backend is in use.
@@ -303,7 +335,7 @@ impl Net {
                 Err(error) => (epoll()?, Some(error.to_string())),
             },
         };
-        Ok((Net { threads: None, backend, secure: secure::Layer::default(), limits }, why))
+        Ok((Net { threads: None, backend, secure: secure::Layer::default(), trunks: trunks::Layer::default(), limits }, why))
     }
 
     /// `io_uring` or `epoll`.
@@ -355,12 +387,14 @@ impl Net {
 
     /// Whether the connection is there: neither closed nor given away.
     pub fn is_open(&self, conn: ConnId) -> bool {
-        self.fd(conn).is_some()
+        self.fd(conn).is_some() || self.trunks.has_channel(conn)
     }
 
     /// Starts receiving; data keeps coming as [`Event::Data`] until [`Net::pause`].
     pub fn recv(&mut self, conn: ConnId) {
-        if !self.threads.as_mut().is_some_and(|threads| threads.set_receiving(conn, true))
+        if conn.is_channel() {
+ self.trunks.set_receiving(conn, true);
+ } else if !self.threads.as_mut().is_some_and(|threads| threads.set_receiving(conn, true))
             && self.secure.receives(conn, true)
         {
             backend!(self, b => b.recv(conn.0));
@@ -369,9 +403,9 @@ impl Net {
 
     /// Receives what follows the bytes of `after`, a slot of this poll, straight into the next chunks of `rooms`, one after another, and
     /// returns how much that is. It never waits. What it leaves comes as events: everything, if `after` is not the connection's last slot,
-    /// or if the connection is encrypted or delegated. With multishot receives it takes a few polls until a call succeeds.
+    /// or if the connection is encrypted, delegated or a channel. With multishot receives it takes a few polls until a call succeeds.
     pub fn read_more(&mut self, conn: ConnId, after: DataSlot, rooms: &mut [&mut dyn BufMut]) -> usize {
-        if after.index & (secure::PLAIN | threads::IN_PARCEL) != 0 {
+        if after.index & IN_LAYER != 0 {
             return 0;
         }
         backend!(self, b => b.read_more(conn.0, after, rooms))
@@ -380,7 +414,9 @@ impl Net {
     /// Stops the delivery of data, of the end of the stream and of errors of receiving: polls after this call give none.
     /// What arrives meanwhile is kept, most of it in the kernel, so that the peer is slowed down.
     pub fn pause(&mut self, conn: ConnId) {
-        if !self.threads.as_mut().is_some_and(|threads| threads.set_receiving(conn, false))
+        if conn.is_channel() {
+ self.trunks.set_receiving(conn, false);
+ } else if !self.threads.as_mut().is_some_and(|threads| threads.set_receiving(conn, false))
             && self.secure.receives(conn, false)
         {
             backend!(self, b => b.pause(conn.0));
@@ -406,7 +442,10 @@ impl Net {
     }
 
     fn send_outgoing(&mut self, conn: ConnId, mut buf: Outgoing, how: SendFlags) -> Option<Vec<u8>> {
-        if buf.left() == 0 || !self.is_open(conn) {
+        if conn.is_channel() {
+            return self.trunks.send(conn, buf);
+        }
+        if buf.left() == 0 || self.fd(conn).is_none() {
             return Some(buf.into_spare());
         }
         if let Some(threads) = &mut self.threads {
@@ -423,6 +462,9 @@ impl Net {
 
     /// How many bytes of the buffer that is being sent the socket has not taken yet. It may take up to 256 KiB more than this tells.
     pub fn unsent(&mut self, conn: ConnId) -> usize {
+        if conn.is_channel() {
+            return self.trunks.unsent(conn);
+        }
         if let Some(left) = self.threads.as_mut().and_then(|threads| threads.unsent(conn)) {
             return left;
         }
@@ -470,7 +512,7 @@ impl Net {
         Some(self.secure.detach(conn, fd, received))
     }
 
-    /// The socket, to ask or set its options or to duplicate it. `None` for a stale id.
+    /// The socket, to ask or set its options or to duplicate it. `None` for a stale id, and for a channel.
     pub fn fd(&self, conn: ConnId) -> Option<BorrowedFd<'_>> {
         match &self.backend {
             Backend::Uring(b) => b.fd(conn.0),
@@ -481,6 +523,10 @@ impl Net {
     /// Closes the connection. No later poll delivers an event of it. The kernel still sends what it has taken over;
     /// of a buffer that is being sent, the rest is dropped, and the socket is closed as soon as the kernel is done with it.
     pub fn close(&mut self, conn: ConnId) {
+        if conn.is_channel() {
+            return self.close_channel(conn);
+        }
+        self.trunks.close_trunk(conn);
         if let Some(threads) = &mut self.threads {
             threads.close(conn);
         }
@@ -497,6 +543,12 @@ impl Net {
     /// When the kernel refuses to wait; the `Net` is then of no more use.
     pub fn poll(&mut self, timeout: Option<Duration>, events: &mut Vec<Event>) -> io::Result<()> {
         events.clear();
+        if self.trunks.is_idle() { self.poll_sockets(timeout, events) } else { self.poll_trunks(timeout, events) }
+    }
+
+    /// Polls the connections that have sockets.
+    #[inline]
+    fn poll_sockets(&mut self, timeout: Option<Duration>, events: &mut Vec<Event>) -> io::Result<()> {
         if self.threads.is_some() { self.poll_threads(timeout, events) } else { self.poll_here(timeout, events) }
     }
 
@@ -513,10 +565,11 @@ impl Net {
     /// # Panics
     /// When there was a poll since.
     pub fn data(&self, slot: DataSlot) -> &[u8] {
-        if slot.index & (secure::PLAIN | threads::IN_PARCEL) != 0 {
+        if slot.index & IN_LAYER != 0 {
             return match &self.threads {
                 Some(threads) if slot.index & threads::IN_PARCEL != 0 => threads.data(slot),
-                _ => self.secure.data(slot),
+                _ if slot.index & secure::PLAIN != 0 => self.secure.data(slot),
+                _ => self.data_in_trunk(slot),
             };
         }
         match &self.backend {

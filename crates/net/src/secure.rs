@@ -475,6 +475,9 @@ impl Net {
     /// Sends a few bytes if the socket has room for them, and else forgets them; nothing may be being sent. A stale id is ignored, and
     /// so is a connection that is delegated or whose handshake is not over.
     pub fn send_if_room(&mut self, conn: ConnId, bytes: &[u8]) {
+        if conn.is_channel() {
+            return self.trunks.send_if_room(conn, bytes);
+        }
         if self.is_delegated(conn) {
             return;
         }
@@ -683,7 +686,8 @@ impl Net {
             | Event::Sent { .. }
             | Event::Woken
             | Event::Handshake(_)
-            | Event::Secured { .. } => events.push(event),
+            | Event::Secured { .. }
+            | Event::Opened { .. } => events.push(event),
         }
     }
 

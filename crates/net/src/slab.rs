@@ -16,7 +16,7 @@
 
 /// Bits 28 to 31 of a key are always zero: a user of the table may keep a tag there.
 pub(crate) const TAG_SHIFT: u32 = 28;
-const INDEX_MASK: u64 = (1 << TAG_SHIFT) - 1;
+pub(crate) const INDEX_MASK: u64 = (1 << TAG_SHIFT) - 1;
 
 struct Place<T> {
     generation: u32,
@@ -37,6 +37,13 @@ impl<T> Slab<T> {
 
     /// Puts `value` in and returns its key.
     pub(crate) fn insert(&mut self, value: T) -> u64 {
+        let key = self.reserve();
+        self.places[(key & INDEX_MASK) as usize].value = Some(value);
+        key
+    }
+
+    /// A key that finds nothing, and whose index no other key has until [`Slab::unreserve`].
+    pub(crate) fn reserve(&mut self) -> u64 {
         let index = match self.free.pop() {
             Some(index) => index,
             None => {
@@ -46,10 +53,17 @@ impl<T> Slab<T> {
                 index as u32
             }
         };
-        let place = &mut self.places[index as usize];
+        let place = &self.places[index as usize];
         assert!(place.value.is_none(), "a free place is empty");
-        place.value = Some(value);
         u64::from(place.generation) << 32 | u64::from(index)
+    }
+
+    /// Frees the place of a key from [`Slab::reserve`].
+    pub(crate) fn unreserve(&mut self, key: u64) {
+        let place = &mut self.places[(key & INDEX_MASK) as usize];
+        assert!(place.generation == (key >> 32) as u32 && place.value.is_none(), "the key is reserved");
+        place.generation = place.generation.wrapping_add(1);
+        self.free.push((key & INDEX_MASK) as u32);
     }
 
     /// The value of `key`, unless it is gone.

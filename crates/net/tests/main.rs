@@ -7,5 +7,6 @@ mod secure;
 mod skipping;
 mod support;
 mod threads;
+mod trunks;
 #[path = "../../../tests/support/watchdog.rs"]
 mod watchdog;

@@ -335,7 +335,7 @@ impl Net {
     /// Gives an established connection that is being received to the I/O thread that has the fewest. Without I/O threads, or if the
     /// connection ends first, it stays here.
     pub fn delegate(&mut self, id: ConnId) {
-        let is_open = self.is_open(id);
+        let is_open = self.fd(id).is_some();
         let Some(threads) = self.threads.as_mut().filter(|threads| is_open && !threads.links.is_empty()) else {
             return;
         };

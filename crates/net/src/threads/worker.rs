@@ -266,7 +266,8 @@ impl Worker {
             | Event::Connected { .. }
             | Event::Woken
             | Event::Handshake(_)
-            | Event::Secured { .. } => unreachable!("an I/O thread has only connections that are established"),
+            | Event::Secured { .. }
+            | Event::Opened { .. } => unreachable!("an I/O thread has only sockets that are established"),
         };
         conn.stay = Stay::Ended;
         self.returning.retain(|other| *other != own);

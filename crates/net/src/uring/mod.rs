@@ -247,6 +247,15 @@ impl Uring {
         self.conns.insert(Conn::new(fd, false))
     }
 
+    /// A key for a connection that has no socket.
+    pub(crate) fn reserve(&mut self) -> u64 {
+        self.conns.reserve()
+    }
+
+    pub(crate) fn unreserve(&mut self, key: u64) {
+        self.conns.unreserve(key);
+    }
+
     pub(crate) fn connecting(&mut self, fd: OwnedFd) -> u64 {
         let raw = Fd(fd.as_raw_fd());
         let key = self.conns.insert(Conn::new(Arc::new(fd), true));
