@@ -1,5 +1,5 @@
 //! The fuzz target. It feeds arbitrary bytes in as a primary's output, as a relay's introduction, as requests with local reads,
-//! and as the answers on the contact link.
+//! and as the answers on the contact link and on a new trunk.
 
 use crate::{Action, Arrival, Event, Introduction, Origin, Place, Relay, SessionToken, Settings, State, View};
 use crate::{Applied, CONTACT, Data, History, Kind, Position, QUESTIONS, Read, Reason, UsedKey};
@@ -65,6 +65,13 @@ pub fn fuzz_relay(data: &[u8]) {
     }
     assert!(replies_len <= 3 * data.len() + 200);
     fuzz_local_reads(usize::from(*piece) + 1, data);
+
+    let mut trunks = crate::Trunks::default();
+    trunks.add(0, (), (), &Settings { password: if piece % 2 == 0 { "secret" } else { "" }.into(), ..Settings::default() });
+    let answer = data.chunks(usize::from(*piece) + 1).find_map(|bytes| trunks.receive(0, (), bytes));
+    if let Some(crate::TrunkAnswer::Refused(why)) = answer {
+        assert!(!why.contains(['\r', '\n']), "{why:?}");
+    }
 }
 
 /// A replica on which each request whose name begins with `G` is a read, whose reply is one byte.

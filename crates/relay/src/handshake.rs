@@ -184,6 +184,6 @@ fn later(why: String) -> Outcome {
 }
 
 /// A peer's error, for the log.
-fn shown(line: &[u8]) -> String {
+pub fn shown(line: &[u8]) -> String {
     format!("{:?}", base::private::reply_of_peer(&line[..line.len().min(200)]))
 }

@@ -8,6 +8,7 @@
 //! After a handover, the relay takes that state and the remaining bytes to the next primary, so no request runs twice.
 //!
 //! `reads/` lets the replica answer some reads itself. `contact/` ends the links between two members of a commit quorum that lose each other.
+//! `trunks/` lets the links share a few connections.
 //!
 //! Begin with [`Relay`]; `api.rs` has all that goes in and out. `docs/developers/relay-protocol.md` describes the wire format.
 #![no_std]
@@ -33,6 +34,7 @@ mod session;
 mod state;
 #[cfg(test)]
 mod tests;
+mod trunks;
 mod unreported;
 
 pub use api::{
@@ -50,3 +52,4 @@ pub use relay::{OTHER_NAME, Relay, STRANGER};
 pub use requests::KEPT_BYTES_MAX;
 pub use session::BUFFER_BYTES;
 pub use state::{Login, NO_EVICT_SWITCH, STATE_BYTES_MAX, State};
+pub use trunks::{Load, NO_TRUNK, TRUNK_OPTION, TRUNK_VERSION, TrunkAnswer, Trunks, Way};

@@ -74,6 +74,11 @@ impl Relay {
         self.settings = settings;
     }
 
+    /// The options.
+    pub fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
     /// The next action. The driver takes all actions after each call into the relay.
     #[inline]
     pub fn poll(&mut self) -> Option<Action> {

@@ -1,0 +1,191 @@
+//! Which trunk carries a session's link. A *trunk* is a lasting connection to a server, whose *channels* take the place of sockets.
+//!
+//! The frames are those of the crate `net`. The rest of the relay does not know whether a link is a socket or a channel.
+
+mod opening;
+#[cfg(test)]
+mod tests;
+
+pub use opening::{NO_TRUNK, TRUNK_OPTION, TRUNK_VERSION, TrunkAnswer};
+
+use crate::api::Settings;
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use opening::Opening;
+
+/// A trunk that has owed an answer for this long gets no further link. After a partition, TCP would wait ever longer before it tries
+/// again, while a new connection works at once.
+const SILENCE_MS: i64 = 1000;
+/// A trunk without a channel is closed after this time.
+const UNUSED_MS: i64 = 60_000;
+/// A server without trunks is asked again after this time.
+const UNSUPPORTED_MS: i64 = 60_000;
+
+/// What an open trunk carries.
+#[derive(Clone, Copy, Debug)]
+pub struct Load {
+    /// The channels that are open.
+    pub channels: usize,
+    /// Whether another can be opened.
+    pub has_room: bool,
+    /// All bytes that the server has sent.
+    pub received_bytes: u64,
+}
+
+/// How a new link reaches its server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Way<C> {
+    /// As a channel of this trunk.
+    Channel(C),
+    /// It waits for the answer of this trunk, until [`Trunks::stop_waiting`].
+    Await(C),
+    /// The driver connects, calls [`Trunks::add`], and asks again.
+    NewTrunk,
+    /// By a socket of its own.
+    Socket,
+}
+
+/// An answer that an open trunk owes.
+#[derive(Clone, Copy, Debug)]
+struct Debt {
+    since_ms: i64,
+    /// Any bytes beyond these pay it.
+    received_bytes: u64,
+}
+
+#[derive(Debug)]
+enum Phase {
+    Opening { opening: Box<Opening>, since_ms: i64, waiting: usize },
+    Open { debt: Option<Debt>, used_ms: i64 },
+}
+
+#[derive(Debug)]
+struct Trunk<D, C> {
+    destination: D,
+    conn: C,
+    phase: Phase,
+}
+
+/// The trunks that a relay has opened. `D` says where and how a connection is made, and `C` names one.
+#[derive(Debug)]
+pub struct Trunks<D, C> {
+    all: Vec<Trunk<D, C>>,
+    /// The servers that take no trunk, each with the time of that answer.
+    unsupported: Vec<(D, i64)>,
+}
+
+impl<D, C> Default for Trunks<D, C> {
+    fn default() -> Self {
+        Self { all: Vec::new(), unsupported: Vec::new() }
+    }
+}
+
+impl<D: PartialEq + Clone, C: PartialEq + Copy> Trunks<D, C> {
+    /// Chooses the way of a new link. The oldest trunk that fits is taken, so that the others fall out of use.
+    pub fn choose(&mut self, now_ms: i64, destination: &D, load_of: impl Fn(C) -> Load) -> Way<C> {
+        self.unsupported.retain(|(_, since_ms)| now_ms - since_ms < UNSUPPORTED_MS);
+        if self.unsupported.iter().any(|(other, _)| other == destination) {
+            return Way::Socket;
+        }
+        for trunk in self.all.iter_mut().filter(|trunk| trunk.destination == *destination) {
+            let Phase::Open { debt, used_ms } = &mut trunk.phase else { continue };
+            let Load { has_room, received_bytes, .. } = load_of(trunk.conn);
+            debt.take_if(|debt| received_bytes > debt.received_bytes);
+            if has_room && now_ms - debt.get_or_insert(Debt { since_ms: now_ms, received_bytes }).since_ms < SILENCE_MS {
+                *used_ms = now_ms;
+                return Way::Channel(trunk.conn);
+            }
+        }
+        for trunk in self.all.iter_mut().filter(|trunk| trunk.destination == *destination) {
+            if let Phase::Opening { since_ms, waiting, .. } = &mut trunk.phase
+                && now_ms - *since_ms < SILENCE_MS
+            {
+                *waiting += 1;
+                return Way::Await(trunk.conn);
+            }
+        }
+        Way::NewTrunk
+    }
+
+    /// The driver has begun to connect a trunk.
+    pub fn add(&mut self, now_ms: i64, destination: D, conn: C, settings: &Settings) {
+        let phase = Phase::Opening { opening: Box::new(Opening::new(settings)), since_ms: now_ms, waiting: 0 };
+        self.all.push(Trunk { destination, conn, phase });
+    }
+
+    fn find(&mut self, conn: C) -> Option<&mut Trunk<D, C>> {
+        self.all.iter_mut().find(|trunk| trunk.conn == conn)
+    }
+
+    /// Where a trunk leads.
+    pub fn destination(&self, conn: C) -> Option<&D> {
+        self.all.iter().find(|trunk| trunk.conn == conn).map(|trunk| &trunk.destination)
+    }
+
+    /// What a trunk sends when it is connected. It is returned once.
+    pub fn take_requests(&mut self, conn: C) -> Vec<u8> {
+        match self.find(conn).map(|trunk| &mut trunk.phase) {
+            Some(Phase::Opening { opening, .. }) => core::mem::take(&mut opening.output),
+            Some(Phase::Open { .. }) | None => Vec::new(),
+        }
+    }
+
+    /// Whether a trunk is still being connected.
+    pub fn is_connecting(&self, conn: C) -> bool {
+        let has_requests = |phase: &Phase| matches!(phase, Phase::Opening { opening, .. } if !opening.output.is_empty());
+        self.all.iter().any(|trunk| trunk.conn == conn && has_requests(&trunk.phase))
+    }
+
+    /// Reads bytes of a trunk that is being opened. After any answer but [`TrunkAnswer::Accepted`], the driver closes the trunk.
+    pub fn receive(&mut self, now_ms: i64, conn: C, bytes: &[u8]) -> Option<TrunkAnswer> {
+        let trunk = self.find(conn)?;
+        let Phase::Opening { opening, .. } = &mut trunk.phase else { return None };
+        let answer = opening.receive(bytes)?;
+        match answer {
+            TrunkAnswer::Accepted => trunk.phase = Phase::Open { debt: None, used_ms: now_ms },
+            TrunkAnswer::Unsupported => {
+                let destination = trunk.destination.clone();
+                self.unsupported.push((destination, now_ms));
+            }
+            TrunkAnswer::Full | TrunkAnswer::Refused(_) => {}
+        }
+        Some(answer)
+    }
+
+    /// A link no longer waits for this trunk. Returns true if it was the last. The driver then closes the trunk, so that the next link
+    /// begins a new attempt.
+    pub fn stop_waiting(&mut self, conn: C) -> bool {
+        let Some(Phase::Opening { waiting, .. }) = self.find(conn).map(|trunk| &mut trunk.phase) else { return false };
+        *waiting -= 1;
+        *waiting == 0
+    }
+
+    /// The driver has closed a trunk.
+    pub fn remove(&mut self, conn: C) {
+        self.all.retain(|trunk| trunk.conn != conn);
+    }
+
+    /// The replication link has broken. So a trunk may be cut off too, and another release may run at an address.
+    pub fn doubt(&mut self, now_ms: i64, load_of: impl Fn(C) -> Load) {
+        self.unsupported.clear();
+        for trunk in &mut self.all {
+            if let Phase::Open { debt, .. } = &mut trunk.phase {
+                *debt = Some(Debt { since_ms: now_ms - SILENCE_MS, received_bytes: load_of(trunk.conn).received_bytes });
+            }
+        }
+    }
+
+    /// The trunks that the driver is to close for want of channels. It asks once a second.
+    pub fn unused(&mut self, now_ms: i64, load_of: impl Fn(C) -> Load) -> Vec<C> {
+        let mut unused = Vec::new();
+        for trunk in &mut self.all {
+            let Phase::Open { used_ms, .. } = &mut trunk.phase else { continue };
+            if load_of(trunk.conn).channels > 0 {
+                *used_ms = now_ms;
+            } else if now_ms - *used_ms >= UNUSED_MS {
+                unused.push(trunk.conn);
+            }
+        }
+        unused
+    }
+}
