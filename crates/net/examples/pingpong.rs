@@ -56,7 +56,11 @@ fn main() -> Result<(), Box<dyn Error>> {
                     net.close(conn);
                 }
                 Event::AcceptFailed { error, .. } => eprintln!("accept: {error}"),
-                Event::Connected { .. } | Event::Woken | Event::Handshake(_) | Event::Secured { .. } | Event::Opened { .. } => {}
+                Event::Connected { .. }
+                | Event::Woken
+                | Event::Handshake(_)
+                | Event::Secured { .. }
+                | Event::Opened { .. } => {}
             }
         }
         for conn in touched.drain(..) {

@@ -61,7 +61,17 @@ struct Conn {
 impl Conn {
     fn new(fd: Arc<OwnedFd>, connecting: bool) -> Conn {
         let watched = EventFlags::empty();
-        Conn { fd, watched, noted: false, receiving: false, connecting, ended: false, broken: false, is_wide: false, sending: None }
+        Conn {
+            fd,
+            watched,
+            noted: false,
+            receiving: false,
+            connecting,
+            ended: false,
+            broken: false,
+            is_wide: false,
+            sending: None,
+        }
     }
 
     fn wanted(&self) -> EventFlags {

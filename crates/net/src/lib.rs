@@ -335,7 +335,10 @@ impl Net {
                 Err(error) => (epoll()?, Some(error.to_string())),
             },
         };
-        Ok((Net { threads: None, backend, secure: secure::Layer::default(), trunks: trunks::Layer::default(), limits }, why))
+        Ok((
+            Net { threads: None, backend, secure: secure::Layer::default(), trunks: trunks::Layer::default(), limits },
+            why,
+        ))
     }
 
     /// `io_uring` or `epoll`.
@@ -393,8 +396,8 @@ impl Net {
     /// Starts receiving; data keeps coming as [`Event::Data`] until [`Net::pause`].
     pub fn recv(&mut self, conn: ConnId) {
         if conn.is_channel() {
- self.trunks.set_receiving(conn, true);
- } else if !self.threads.as_mut().is_some_and(|threads| threads.set_receiving(conn, true))
+            self.trunks.set_receiving(conn, true);
+        } else if !self.threads.as_mut().is_some_and(|threads| threads.set_receiving(conn, true))
             && self.secure.receives(conn, true)
         {
             backend!(self, b => b.recv(conn.0));
@@ -415,8 +418,8 @@ impl Net {
     /// What arrives meanwhile is kept, most of it in the kernel, so that the peer is slowed down.
     pub fn pause(&mut self, conn: ConnId) {
         if conn.is_channel() {
- self.trunks.set_receiving(conn, false);
- } else if !self.threads.as_mut().is_some_and(|threads| threads.set_receiving(conn, false))
+            self.trunks.set_receiving(conn, false);
+        } else if !self.threads.as_mut().is_some_and(|threads| threads.set_receiving(conn, false))
             && self.secure.receives(conn, false)
         {
             backend!(self, b => b.pause(conn.0));

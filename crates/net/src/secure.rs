@@ -491,6 +491,11 @@ impl Net {
         }
     }
 
+    /// Whether the connection has TLS of its own.
+    pub fn is_encrypted(&mut self, conn: ConnId) -> bool {
+        self.secure.has(conn)
+    }
+
     /// Whom the certificate of an encrypted connection names; `None` where there is no certificate.
     pub fn peer(&mut self, conn: ConnId) -> Option<Peer> {
         let line = self.secure.get(conn).filter(|line| matches!(line.phase, Phase::Open))?;

@@ -147,7 +147,8 @@ pub fn queued_bytes(fd: impl AsFd) -> usize {
 pub(crate) fn limit_unsent(fd: impl AsFd, bytes: u32) -> io::Result<()> {
     let (fd, len) = (std::os::fd::AsRawFd::as_raw_fd(&fd.as_fd()), size_of::<u32>() as libc::socklen_t);
     // SAFETY: the option is an `int`, which the kernel reads from `bytes` during the call.
-    let result = unsafe { libc::setsockopt(fd, libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, (&raw const bytes).cast(), len) };
+    let result =
+        unsafe { libc::setsockopt(fd, libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, (&raw const bytes).cast(), len) };
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 

@@ -94,7 +94,8 @@ fn channels_carry_their_own_bytes_both_ways_and_have_no_descriptor() {
             pair.until(|pair| pair.seen[conn].bytes.len() >= expected.len() && (at < 2 || pair.seen[conn].sent == 1));
             assert!(pair.seen[conn].bytes == expected);
         }
-        let mut indices: Vec<usize> = ends.iter().chain([&pair.opening, &pair.accepting]).map(|conn| conn.index()).collect();
+        let mut indices: Vec<usize> =
+            ends.iter().chain([&pair.opening, &pair.accepting]).map(|conn| conn.index()).collect();
         indices.sort_unstable();
         indices.dedup();
         assert_eq!(indices.len(), 10);
@@ -144,7 +145,10 @@ fn the_end_of_a_paused_channel_waits_and_can_be_asked_for() {
             }
             pair.net.close(near);
             pair.open();
-            assert_eq!((pair.net.peer_end(far), pair.seen[&far].has_eof, pair.seen[&far].error), (Some(how), false, None));
+            assert_eq!(
+                (pair.net.peer_end(far), pair.seen[&far].has_eof, pair.seen[&far].error),
+                (Some(how), false, None)
+            );
             pair.net.recv(far);
             pair.until(|pair| match how {
                 PeerEnd::Closed => pair.seen[&far].has_eof,
@@ -179,9 +183,10 @@ fn bytes_that_are_no_frame_end_the_trunk_with_the_cause() {
         net.recv(trunk);
         net.begin_trunk(trunk, Side::Accepting, Vec::new(), false);
         peer.write_all(b"*1\r\n$4\r\nPING\r\n").unwrap();
-        drive(&mut net, |_, event| {
-            matches!(event, Event::Error { conn, error } if conn == trunk && error.to_string().contains("no frame"))
-        });
+        drive(
+            &mut net,
+            |_, event| matches!(event, Event::Error { conn, error } if conn == trunk && error.to_string().contains("no frame")),
+        );
     });
 }
 

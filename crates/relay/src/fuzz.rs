@@ -67,7 +67,12 @@ pub fn fuzz_relay(data: &[u8]) {
     fuzz_local_reads(usize::from(*piece) + 1, data);
 
     let mut trunks = crate::Trunks::default();
-    trunks.add(0, (), (), &Settings { password: if piece % 2 == 0 { "secret" } else { "" }.into(), ..Settings::default() });
+    trunks.add(
+        0,
+        (),
+        (),
+        &Settings { password: if piece % 2 == 0 { "secret" } else { "" }.into(), ..Settings::default() },
+    );
     let answer = data.chunks(usize::from(*piece) + 1).find_map(|bytes| trunks.receive(0, (), bytes));
     if let Some(crate::TrunkAnswer::Refused(why)) = answer {
         assert!(!why.contains(['\r', '\n']), "{why:?}");

@@ -184,6 +184,7 @@ impl EventLoop {
                 net::Event::Woken => self.take_reports(),
                 net::Event::Handshake(handshake) => self.services.encryption.run_handshake(handshake),
                 net::Event::Secured { conn } => accept::secured(context!(self), conn),
+                net::Event::Opened { trunk, conn } => accept::opened(context!(self), trunk, conn),
             }
         }
         self.dispatcher.decode_stream(context!(self));
@@ -341,7 +342,7 @@ impl EventLoop {
                 Link::Received(slot) => driver.received(cx, conn, slot),
                 Link::Sent => driver.sent(conn),
             }),
-            (Some(Peer::Relayed | Peer::Relay), _, event) => match event {
+            (Some(Peer::Relayed | Peer::Relay | Peer::Trunk), _, event) => match event {
                 Link::Connected(result) => self.services.relay.connected(cx, conn, result),
                 Link::Received(slot) => self.services.relay.received(cx, conn, slot),
                 Link::Sent => self.services.relay.sent(cx, conn),

@@ -320,8 +320,7 @@ impl Layer {
 
 impl Net {
     /// Makes a trunk of an established connection that is being received. `first_bytes` are sent before any frame. `is_sending` says that
-    /// a buffer of the caller has not come back, and it will not. The caller hears no more of the connection than its end, and then
-    /// closes it.
+    /// a buffer of the caller has not come back. Later polls report no more of the connection than its end, and the caller then closes it.
     pub fn begin_trunk(&mut self, conn: ConnId, side: Side, first_bytes: Vec<u8>, is_sending: bool) {
         assert!(!conn.is_channel() && self.trunks.trunk(conn).is_none(), "a trunk is made of a plain connection");
         let Some(fd) = self.fd(conn) else { return };
@@ -342,6 +341,13 @@ impl Net {
         self.trunks.open.push(conn);
     }
 
+    /// The caller has met an [`Event::Sent`] of the last poll after it has begun a trunk. Any other connection is ignored.
+    pub fn note_sent_before_trunk(&mut self, conn: ConnId) {
+        if let Some(trunk) = find_trunk(&mut self.trunks.trunks, conn) {
+            trunk.is_sending = false;
+        }
+    }
+
     /// Opens a channel on a trunk of the side [`Side::Opening`], if that has room. The channel may send at once.
     pub fn open_channel(&mut self, trunk: ConnId) -> Option<ConnId> {
         let name = find_trunk(&mut self.trunks.trunks, trunk)?.multiplexer.open()?;
@@ -356,7 +362,11 @@ impl Net {
     /// What a trunk carries. `None` for any other connection.
     pub fn trunk_load(&self, conn: ConnId) -> Option<TrunkLoad> {
         let Trunk { multiplexer, received_bytes, .. } = self.trunks.trunk(conn)?;
-        Some(TrunkLoad { channels: multiplexer.channels(), has_room: multiplexer.has_room(), received_bytes: *received_bytes })
+        Some(TrunkLoad {
+            channels: multiplexer.channels(),
+            has_room: multiplexer.has_room(),
+            received_bytes: *received_bytes,
+        })
     }
 
     /// The memory of the trunks' frames.

@@ -67,7 +67,9 @@ impl End {
                 Report::Data(name, range) => {
                     let stream = self.streams.get_mut(&name).unwrap();
                     assert!(!stream.is_closed && !stream.has_peer_ended);
-                    assert!(bytes[range.clone()].iter().zip(stream.received..).all(|(byte, at)| *byte == byte_at(name, at)));
+                    assert!(
+                        bytes[range.clone()].iter().zip(stream.received..).all(|(byte, at)| *byte == byte_at(name, at))
+                    );
                     stream.received += range.len();
                     assert!(stream.paused_at.is_none_or(|at| stream.received - at <= WINDOW_BYTES_MAX));
                 }
@@ -87,7 +89,8 @@ impl End {
 }
 
 fn pair() -> (End, End) {
-    let end = |side| End { multiplexer: Multiplexer::new(side, Vec::new()), streams: BTreeMap::new(), wire: VecDeque::new() };
+    let end =
+        |side| End { multiplexer: Multiplexer::new(side, Vec::new()), streams: BTreeMap::new(), wire: VecDeque::new() };
     (end(Side::Opening), end(Side::Accepting))
 }
 

@@ -91,7 +91,8 @@ impl<D: PartialEq + Clone, C: PartialEq + Copy> Trunks<D, C> {
             let Phase::Open { debt, used_ms } = &mut trunk.phase else { continue };
             let Load { has_room, received_bytes, .. } = load_of(trunk.conn);
             debt.take_if(|debt| received_bytes > debt.received_bytes);
-            if has_room && now_ms - debt.get_or_insert(Debt { since_ms: now_ms, received_bytes }).since_ms < SILENCE_MS {
+            if has_room && now_ms - debt.get_or_insert(Debt { since_ms: now_ms, received_bytes }).since_ms < SILENCE_MS
+            {
                 *used_ms = now_ms;
                 return Way::Channel(trunk.conn);
             }
@@ -132,7 +133,8 @@ impl<D: PartialEq + Clone, C: PartialEq + Copy> Trunks<D, C> {
 
     /// Whether a trunk is still being connected.
     pub fn is_connecting(&self, conn: C) -> bool {
-        let has_requests = |phase: &Phase| matches!(phase, Phase::Opening { opening, .. } if !opening.output.is_empty());
+        let has_requests =
+            |phase: &Phase| matches!(phase, Phase::Opening { opening, .. } if !opening.output.is_empty());
         self.all.iter().any(|trunk| trunk.conn == conn && has_requests(&trunk.phase))
     }
 
@@ -170,7 +172,8 @@ impl<D: PartialEq + Clone, C: PartialEq + Copy> Trunks<D, C> {
         self.unsupported.clear();
         for trunk in &mut self.all {
             if let Phase::Open { debt, .. } = &mut trunk.phase {
-                *debt = Some(Debt { since_ms: now_ms - SILENCE_MS, received_bytes: load_of(trunk.conn).received_bytes });
+                *debt =
+                    Some(Debt { since_ms: now_ms - SILENCE_MS, received_bytes: load_of(trunk.conn).received_bytes });
             }
         }
     }

@@ -27,9 +27,12 @@ fn links_share_a_trunk_to_their_own_server_while_it_has_room() {
 #[test]
 fn a_silent_trunk_gets_no_link_until_it_is_heard_again() {
     let mut trunks = opened();
-    for (now_ms, received_bytes, way) in
-        [(9000, 7, Way::Channel(1)), (9999, 7, Way::Channel(1)), (10_000, 7, Way::NewTrunk), (20_000, 8, Way::Channel(1))]
-    {
+    for (now_ms, received_bytes, way) in [
+        (9000, 7, Way::Channel(1)),
+        (9999, 7, Way::Channel(1)),
+        (10_000, 7, Way::NewTrunk),
+        (20_000, 8, Way::Channel(1)),
+    ] {
         assert_eq!(trunks.choose(now_ms, &"db1", load(1, received_bytes)), way, "at {now_ms}");
     }
     trunks.doubt(30_000, load(1, 50));

@@ -1,12 +1,15 @@
 //! The options of `REPLCONF` for `primary-port`. With `relay` a replica introduces a client, with `read-offset` it asks for the primary's
 //! offset before it answers that client's reads, and `relay-contact` and `relay-busy` keep up the contact between the two servers.
+//! `relay-trunk` lets the links of many clients share one connection.
 
 use super::replication::seen_ip;
 use crate::dispatch::{accept, sessions};
 use crate::services::Services;
+use engine::clients::ClientFlags;
 use engine::clients::sessions::Unfit;
 use engine::engine::Engine;
 use engine::error::{self, Error, Result};
+use options::values::TlsAuthClientsUser;
 use relay::{Answer, History, Introduction, Lapsed, Position, ReadOffset, Reason, Script, Support, Terms, Tie};
 use resp::Args;
 
@@ -14,16 +17,41 @@ use resp::Args;
 pub fn introduce(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     admit_relay(e, "relay")?;
     let introduction = Introduction::parse(&a.iter_from(1).collect::<Vec<_>>()).ok_or(error::SYNTAX)?;
-    if services.sockets.reserve.has(e.client().id) {
-        e.stats_mut().refused_connections += 1;
-        return Err(Error::fixed("ERR max number of clients reached"));
-    }
+    refuse_reserve(services, e)?;
     services.membership.catch_up(e);
     let answer = admit(services, e, introduction);
     answer.encode(e.out());
     if let Answer::Relaying { support, .. } = answer {
         let answer_end = e.out().buf.len();
         e.clients_mut().begin_frames(answer_end, support != Support::Basic);
+    }
+    Ok(())
+}
+
+/// `REPLCONF relay-trunk 1 login password|none`: the connection stops being a client at the end of the round, and carries channels.
+pub fn open_trunk(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
+    admit_relay(e, relay::TRUNK_OPTION)?;
+    let no_trunk = |why: &str| Err(Error::new(format!("{} {why}", relay::NO_TRUNK)));
+    if a[2] != *relay::TRUNK_VERSION.as_bytes() {
+        return no_trunk("This server knows only version 1 of the frames");
+    }
+    // A trunk outlasts the removal of a user and the revocation of a certificate, so its certificate must not log its channels in.
+    let has_password = a.get(4).is_some_and(|login| login == b"password");
+    let may_be_certified = e.config().tls_auth_clients_user != TlsAuthClientsUser::Off;
+    if !has_password && may_be_certified && e.client().flags.any(ClientFlags::TLS) {
+        return no_trunk("A certificate logs in only the connection that has shown it");
+    }
+    refuse_reserve(services, e)?;
+    services.relay.accept_trunk(e.client().id);
+    e.out().ok();
+    Ok(())
+}
+
+/// The reserve of `maxclients` is not for the clients of relays.
+fn refuse_reserve(services: &Services, e: &mut Engine) -> Result {
+    if services.sockets.reserve.has(e.client().id) {
+        e.stats_mut().refused_connections += 1;
+        return Err(Error::fixed("ERR max number of clients reached"));
     }
     Ok(())
 }

@@ -221,6 +221,9 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if a.get(1).is_some_and(|option| is(option, "relay")) {
         return super::relay::introduce(services, e, a);
     }
+    if a.get(1).is_some_and(|option| is(option, relay::TRUNK_OPTION)) {
+        return super::relay::open_trunk(services, e, a);
+    }
     if a.get(1).is_some_and(|option| is(option, relay::QUESTION)) {
         return super::relay::tell_offset(services, e, a);
     }

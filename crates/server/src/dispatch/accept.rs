@@ -12,8 +12,10 @@ use engine::clients::{ClientFlags, ClientKey};
 use engine::engine::Engine;
 use net::ConnId;
 use options::values::TlsAuthClientsUser;
+use std::os::fd::AsRawFd;
 use tls::Priority;
 
+const FULL: &[u8] = b"-ERR max number of clients reached\r\n";
 const PROTECTED_MODE: &[u8] = b"-DENIED Redis is running in protected mode because protected mode is enabled and no password is set for the default user. In this mode connections are only accepted from the loopback interface. If you want to connect from external computers to Redis you may adopt one of the following solutions: 1) Just disable protected mode sending the command 'CONFIG SET protected-mode no' from the loopback interface by connecting to Redis from the same host the server is running, however MAKE SURE Redis is not publicly accessible from internet if you do so. Use CONFIG REWRITE to make this change permanent. 2) Alternatively you can just disable the protected mode by editing the Redis configuration file, and setting the protected mode option to 'no', and then restarting the server. 3) If you started the server manually just for testing, restart it with the '--protected-mode no' option. 4) Set up an authentication password for the default user. NOTE: You only need to do one of the above things in order for the server to start accepting connections from the outside.\r\n";
 
 /// A connection has come in.
@@ -35,7 +37,7 @@ pub fn accepted(cx: &mut Context, reserve: &mut Reserve, id: ConnId, socket: Lis
     };
     if is_refused {
         engine.stats_mut().refused_connections += 1;
-        return connections.refuse(id, b"-ERR max number of clients reached\r\n");
+        return connections.refuse(id, FULL);
     }
     if !is_unix && is_protected_from(engine, &addr) {
         engine.stats_mut().refused_connections += 1;
@@ -51,11 +53,8 @@ pub fn accepted(cx: &mut Context, reserve: &mut Reserve, id: ConnId, socket: Lis
         }
     }
     log!(Verbose, "Accepted {addr}");
-    let key = engine.add_client(addr, laddr, fd.map_or(-1, |fd| std::os::fd::AsRawFd::as_raw_fd(&fd)));
+    let key = add_client(engine, connections, id, (addr, laddr));
     engine.clients_mut()[key].flags.set(ClientFlags::UNIX, is_unix);
-    engine.clients_mut()[key].takes_shared = true;
-    engine.become_default_user(key);
-    connections.add_client(id, key.0);
     if is_in_reserve {
         reserve.add(engine, key);
     }
@@ -72,6 +71,28 @@ pub fn accepted(cx: &mut Context, reserve: &mut Reserve, id: ConnId, socket: Lis
         Listening::Tcp | Listening::Unix => connections.net_mut().delegate(id),
         Listening::Tls | Listening::Bus => {}
     }
+}
+
+/// A relay has opened a channel. It becomes a client as a socket from that relay would, but never enters the reserve.
+pub fn opened(cx: &mut Context, trunk: ConnId, id: ConnId) {
+    let Context { engine, connections, membership, .. } = cx;
+    engine.stats_mut().connections += 1;
+    let (addr, laddr) = connections.addresses(id);
+    let is_full = connections.len() >= Limits::of(engine.config(), membership.group().is_some()).shared;
+    if is_full || is_protected_from(engine, &addr) {
+        engine.stats_mut().refused_connections += 1;
+        return connections.refuse(id, if is_full { FULL } else { PROTECTED_MODE });
+    }
+    let key = add_client(engine, connections, id, (addr, laddr));
+    engine.clients_mut()[key].flags.set(ClientFlags::TLS, connections.net_mut().is_encrypted(trunk));
+}
+
+fn add_client(engine: &mut Engine, connections: &mut Connections, id: ConnId, ends: (String, String)) -> ClientKey {
+    let key = engine.add_client(ends.0, ends.1, connections.socket(id).map_or(-1, |fd| fd.as_raw_fd()));
+    engine.clients_mut()[key].takes_shared = true;
+    engine.become_default_user(key);
+    connections.add_client(id, key.0);
+    key
 }
 
 /// Closes a connection of the reserve that has not logged in. Returns whether there was one.

@@ -222,7 +222,9 @@ impl Context<'_> {
             (Peer::Watched, error) => return self.connections.report(Departure::Watched(id, error)),
             (Peer::Voter, error) => return self.connections.report(Departure::Voter(id, error)),
             (Peer::Node, error) => return self.connections.report(Departure::Node(id, error)),
-            (Peer::Relayed | Peer::Relay, error) => return self.connections.report(Departure::Relay(id, error)),
+            (Peer::Relayed | Peer::Relay | Peer::Trunk, error) => {
+                return self.connections.report(Departure::Relay(id, error));
+            }
             (Peer::Replica, error) => {
                 let replica = key_of(conn).and_then(|key| replica_id(self.engine, key));
                 if let Some(contact) = replica.and_then(|id| self.membership.replicas().contact(id)) {

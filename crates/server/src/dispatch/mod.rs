@@ -504,7 +504,7 @@ impl Dispatcher {
 
     // Memory.
 
-    /// The memory of the batch and of the TLS buffers that `maxmemory` does not count.
+    /// The memory of the batch, the TLS buffers and the trunks that `maxmemory` does not count.
     pub fn exempt_bytes(&mut self, engine: &Engine, connections: &Connections) -> usize {
         if engine.client_memory().is_watched() {
             self.measure(connections);
@@ -515,7 +515,8 @@ impl Dispatcher {
     /// Updates `exempt_bytes`, and returns by how many bytes it has grown.
     fn measure(&mut self, connections: &Connections) -> usize {
         let all = self.batch.allocations().map(engine::store::effects::allocated).sum::<usize>()
-            + connections.net().tls_buffer_bytes();
+            + connections.net().tls_buffer_bytes()
+            + connections.net().trunk_buffer_bytes();
         let before = std::mem::replace(&mut self.exempt_bytes, all.saturating_sub(COUNTED_BYTES));
         self.exempt_bytes.saturating_sub(before)
     }

@@ -26,6 +26,8 @@ pub enum Peer {
     Relayed,
     /// The primary, on the link that carries the requests of one `Relayed` client.
     Relay,
+    /// A primary or a relay, on a connection that carries the links of many clients.
+    Trunk,
 }
 
 /// Why the next request of a connection does not run.
@@ -212,11 +214,17 @@ impl Conn {
     }
 }
 
+/// Whether a connection counts for `maxclients`. A relay's channel does not, since its client's socket has counted.
+fn counts(id: ConnId, peer: Peer) -> bool {
+    !(peer == Peer::Relay && id.is_channel())
+}
+
 /// All connections, by socket and by client.
 #[derive(Debug, Default)]
 pub(super) struct Table {
     by_index: Vec<Option<Box<Conn>>>,
     by_client: Vec<Option<ConnId>>,
+    /// See [`counts`].
     count: usize,
 }
 
@@ -226,7 +234,7 @@ impl Table {
         if self.by_index.len() <= index {
             self.by_index.resize_with(index + 1, || None);
         }
-        self.count += 1;
+        self.count += usize::from(counts(id, peer));
         debug_assert!(self.by_index[index].is_none(), "a connection's index is free again only after it was removed");
         self.by_index[index] = Some(Box::new(Conn {
             id,
@@ -286,7 +294,7 @@ impl Table {
 
     pub fn remove(&mut self, id: ConnId) -> Option<Box<Conn>> {
         let conn = self.by_index.get_mut(id.index())?.take_if(|conn| conn.id == id)?;
-        self.count -= 1;
+        self.count -= usize::from(counts(id, conn.peer));
         if let Some(client) = conn.client {
             self.by_client[client as usize] = None;
         }

@@ -24,10 +24,11 @@ pub use values::Value;
 use base::text::as_word;
 use conn::Table;
 use input::KEPT_BYTES_MAX;
-use net::{ConnId, DataSlot, Detached, Event, Lent, Net, Outgoing, SendFlags};
+use net::{ConnId, DataSlot, Detached, Event, Lent, Net, Outgoing, SendFlags, Side};
 use resp::{Args, Limits};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
 /// Input above which a connection is no longer read while it waits, or while whole requests are left for the next round.
@@ -52,7 +53,7 @@ pub enum Departure {
     Voter(ConnId, Option<io::Error>),
     /// Like `Primary`, for a link of the cluster bus.
     Node(ConnId, Option<io::Error>),
-    /// Like `Primary`, for either connection of a relayed session.
+    /// Like `Primary`, for either connection of a relayed session, and for a trunk.
     Relay(ConnId, Option<io::Error>),
 }
 
@@ -122,14 +123,19 @@ impl Connections {
         self.table.of_client(client)
     }
 
-    /// The number of connections.
+    /// The number of connections that count for `maxclients`.
     pub fn len(&self) -> usize {
         self.table.len()
     }
 
+    /// The socket that carries a connection: its own, or that of its trunk.
+    pub fn socket(&self, id: ConnId) -> Option<BorrowedFd<'_>> {
+        self.net.fd(self.net.trunk_of(id).unwrap_or(id))
+    }
+
     /// Both ends of a connection, as clients see them: the peer's, then ours.
     pub fn addresses(&self, id: ConnId) -> (String, String) {
-        let Some(fd) = self.net.fd(id) else { return Default::default() };
+        let Some(fd) = self.socket(id) else { return Default::default() };
         [net::peer_addr(fd), net::local_addr(fd)].map(|addr| as_word(&addr.unwrap_or_default()).into_owned()).into()
     }
 
@@ -179,6 +185,21 @@ impl Connections {
     pub fn connected(&mut self, id: ConnId) -> io::Result<()> {
         self.net.recv(id);
         self.net.fd(id).map_or(Ok(()), |fd| net::set_nodelay(fd, true))
+    }
+
+    /// Opens a relay's link on a trunk that has room, and reads it.
+    pub fn open_channel(&mut self, trunk: ConnId) -> Option<ConnId> {
+        let id = self.net.open_channel(trunk)?;
+        self.table.add(id, Peer::Relay);
+        self.net.recv(id);
+        Some(id)
+    }
+
+    /// From now on a connection of [`Peer::Trunk`] carries channels. `first_bytes` are sent before any frame.
+    pub fn begin_trunk(&mut self, id: ConnId, side: Side, first_bytes: Vec<u8>) {
+        let Some(conn) = self.table.get_mut(id) else { return };
+        self.net.begin_trunk(id, side, first_bytes, conn.sending.take().is_some());
+        self.set_reading(id, true);
     }
 
     /// From now on the connection's input runs as this client's requests, beginning with `input`.

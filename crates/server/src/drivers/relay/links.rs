@@ -1,14 +1,20 @@
 //! The links from this relay to primaries: one for each session, and the two without a client.
+//!
+//! A session's link is a channel of a trunk if the primary takes trunks, and otherwise a socket. The other two are always sockets, so that
+//! they wait behind no client's bytes.
 
 use super::names::{Names, Resolved};
 use super::pacing::Pacing;
+use super::trunks::{Destination, Trunks};
 use crate::dispatch::Context;
 use crate::io::{Connections, Peer};
 use crate::listening::reserve::Limits;
 use crate::os::log::log;
 use crate::os::worker::LoopHandle;
-use net::ConnId;
-use relay::{CONTACT, Event, HostPort, QUESTIONS, SessionId};
+use net::{ConnId, DataSlot};
+use relay::{CONTACT, Event, HostPort, QUESTIONS, SessionId, Settings, TrunkAnswer, Way};
+use std::collections::VecDeque;
+use std::io;
 use std::net::SocketAddr;
 use tls::Priority;
 
@@ -19,6 +25,8 @@ enum Link {
     None,
     /// It waits for the address, or for its turn in [`Pacing`].
     Resolving(HostPort),
+    /// It waits until this trunk is open.
+    AwaitingTrunk(ConnId, HostPort),
     Connecting(ConnId, SocketAddr),
     Open {
         conn: ConnId,
@@ -27,32 +35,43 @@ enum Link {
     },
 }
 
-/// How the opening of a link has ended.
+/// Why a link could not be opened.
 #[derive(Clone, Debug)]
-pub enum Outcome {
+pub enum Failure {
     NoRoom,
-    Failed(String),
+    Broken(String),
 }
 
-impl Outcome {
+impl Failure {
     /// The same for the relay's core.
     pub fn event(&self) -> Event<'_> {
         match self {
             Self::NoRoom => Event::NoRoom,
-            Self::Failed(why) => Event::LinkLost(why),
+            Self::Broken(why) => Event::LinkLost(why),
         }
     }
+}
+
+/// What the end of a trunk's opening means for the links that have waited.
+#[derive(Debug, Default)]
+pub struct Waiters {
+    pub ids: Vec<SessionId>,
+    /// `None` if they are to connect again.
+    pub failure: Option<Failure>,
 }
 
 /// All links of a relay.
 pub struct Links {
     names: Names,
     pacing: Pacing,
+    trunks: Trunks,
     of_sessions: Vec<Link>,
     /// The link on which local reads send their questions to the primary.
     questions: Link,
     /// The link that keeps up the contact with the primary of a commit quorum.
     contact: Link,
+    /// The channels that are open, and whose sessions have not been told.
+    opened: VecDeque<(SessionId, ConnId)>,
     /// The session of each link, by the link's index.
     owners: Vec<SessionId>,
 }
@@ -62,9 +81,11 @@ impl Links {
         Self {
             names: Names::new(threads),
             pacing: Pacing::default(),
+            trunks: Trunks::default(),
             of_sessions: Vec::new(),
             questions: Link::None,
             contact: Link::None,
+            opened: VecDeque::new(),
             owners: Vec::new(),
         }
     }
@@ -106,36 +127,67 @@ impl Links {
         if let Link::Open { conn, .. } = self.get(id) { Some(*conn) } else { None }
     }
 
-    /// Begins to open a link. Returns the outcome, unless the link has to wait for something.
-    pub fn connect(&mut self, cx: &mut Context, id: SessionId, target: HostPort) -> Option<Outcome> {
-        *self.get_mut(id) = Link::None;
-        let (config, is_member) = (cx.engine.config(), cx.membership.group().is_some());
-        let priority = if id == QUESTIONS || id == CONTACT { Priority::Group } else { Priority::Crowd };
-        let limits = Limits::of(config, is_member);
-        if cx.connections.len() >= if priority == Priority::Crowd { limits.shared } else { limits.all } {
-            return Some(Outcome::NoRoom);
+    /// Begins to open a link. Returns why that has failed, if it has at once.
+    pub fn connect(
+        &mut self,
+        cx: &mut Context,
+        id: SessionId,
+        target: HostPort,
+        settings: &Settings,
+    ) -> Option<Failure> {
+        if let Link::AwaitingTrunk(trunk, _) = std::mem::take(self.get_mut(id))
+            && self.trunks.stop_waiting(trunk)
+        {
+            self.trunks.close(cx, trunk);
         }
-        let found = self.names.find(cx.engine.steady_ms(), &target, is_member);
-        let address = match found {
-            Some(Err(why)) => return Some(Outcome::Failed(why)),
-            Some(Ok(address)) if priority == Priority::Group || !is_member || self.pacing.admit(id) => address,
-            Some(Ok(_)) | None => {
+        let address = match self.names.find(cx.engine.steady_ms(), &target, cx.membership.group().is_some()) {
+            Some(Ok(address)) => address,
+            Some(Err(why)) => return Some(Failure::Broken(why)),
+            None => {
                 *self.get_mut(id) = Link::Resolving(target);
                 return None;
             }
         };
-        let connector = cx.encryption.connector(config).map(|all| all.for_host(&target.0).with_priority(priority));
-        match cx.connections.connect(Peer::Relay, address, config.bind_source_addr.0, connector.as_ref()) {
-            Ok(conn) => {
+        let destination = Destination { target, address, is_encrypted: cx.engine.config().tls_replication };
+        self.reach(cx, id, destination, settings).unwrap_or_else(|error| {
+            self.names.failed(address);
+            Some(Failure::Broken(error.to_string()))
+        })
+    }
+
+    fn reach(
+        &mut self,
+        cx: &mut Context,
+        id: SessionId,
+        to: Destination,
+        settings: &Settings,
+    ) -> io::Result<Option<Failure>> {
+        let (is_own, is_member) = (id == QUESTIONS || id == CONTACT, cx.membership.group().is_some());
+        let (limits, open) = (|| Limits::of(cx.engine.config(), is_member), cx.connections.len());
+        match if is_own { Way::Socket } else { self.trunks.choose(cx, &to) } {
+            Way::Channel(trunk) => {
+                let conn = cx.connections.open_channel(trunk).expect("the trunk has room");
                 self.set_owner(conn, id);
-                *self.get_mut(id) = Link::Connecting(conn, address);
-                None
+                *self.get_mut(id) = Link::Open { conn, address: to.address, is_shut: false };
+                self.opened.push_back((id, conn));
             }
-            Err(error) => {
-                self.names.failed(address);
-                Some(Outcome::Failed(error.to_string()))
+            Way::Await(trunk) => *self.get_mut(id) = Link::AwaitingTrunk(trunk, to.target),
+            Way::NewTrunk | Way::Socket if open >= limits().all => return Ok(Some(Failure::NoRoom)),
+            Way::NewTrunk => {
+                self.trunks.open(cx, &to, settings)?;
+                return self.reach(cx, id, to, settings);
+            }
+            Way::Socket if !is_own && open >= limits().shared => return Ok(Some(Failure::NoRoom)),
+            Way::Socket if !is_own && is_member && !self.pacing.admit(id) => {
+                *self.get_mut(id) = Link::Resolving(to.target)
+            }
+            Way::Socket => {
+                let conn = to.dial(cx, Peer::Relay, if is_own { Priority::Group } else { Priority::Crowd })?;
+                self.set_owner(conn, id);
+                *self.get_mut(id) = Link::Connecting(conn, to.address);
             }
         }
+        Ok(None)
     }
 
     /// The connection of a link has been made. Returns whether the link was waiting for that.
@@ -146,11 +198,22 @@ impl Links {
         true
     }
 
+    /// A session whose link has opened without a wait, as a channel does.
+    #[inline]
+    pub fn next_opened(&mut self) -> Option<SessionId> {
+        loop {
+            let (id, conn) = self.opened.pop_front()?;
+            if self.conn(id) == Some(conn) {
+                return Some(id);
+            }
+        }
+    }
+
     /// Stores the result of a lookup, and returns the links that may have waited for it.
     pub fn resolved(&mut self, now_ms: i64, resolved: Resolved) -> Vec<SessionId> {
         let target = self.names.resolved(now_ms, resolved);
         let ids = (0..self.of_sessions.len()).chain([QUESTIONS, CONTACT]);
-        ids.filter(|id| self.awaited_target(*id) == Some(&target)).collect()
+        ids.filter(|id| matches!(self.get(*id), Link::Resolving(name) if *name == target)).collect()
     }
 
     /// A link whose turn to connect may have come.
@@ -160,7 +223,7 @@ impl Links {
 
     /// The target of a link that waits for another call of [`Links::connect`].
     pub fn awaited_target(&self, id: SessionId) -> Option<&HostPort> {
-        if let Link::Resolving(target) = self.get(id) { Some(target) } else { None }
+        if let Link::Resolving(target) | Link::AwaitingTrunk(_, target) = self.get(id) { Some(target) } else { None }
     }
 
     /// Tells the primary that the client sends nothing more. Returns false if a send has to end first.
@@ -177,10 +240,15 @@ impl Links {
         }
     }
 
-    /// See [`relay::Action::Abort`].
+    /// See [`relay::Action::Abort`]. Bytes that a trunk has taken cannot be withdrawn one by one, so the whole trunk is reset.
     pub fn abort(&mut self, cx: &mut Context, id: SessionId) {
-        if let Some(conn) = self.conn(id) {
-            cx.connections.reset_if_unread(conn);
+        let Some(conn) = self.conn(id) else { return };
+        match cx.connections.net().trunk_of(conn) {
+            Some(trunk) => {
+                cx.connections.net_mut().reset_on_close(trunk);
+                self.trunks.close(cx, trunk);
+            }
+            None => cx.connections.reset_if_unread(conn),
         }
     }
 
@@ -191,8 +259,75 @@ impl Links {
                 cx.discard(conn);
             }
             Link::Open { conn, .. } => cx.discard(conn),
+            Link::AwaitingTrunk(trunk, _) => {
+                if self.trunks.stop_waiting(trunk) {
+                    self.give_up(cx, trunk);
+                }
+            }
             Link::None | Link::Resolving(_) => {}
         }
+    }
+
+    // Trunks.
+
+    fn give_up(&mut self, cx: &mut Context, trunk: ConnId) {
+        if let Some(address) = self.trunks.unreached_address(trunk) {
+            self.names.failed(address);
+        }
+        self.trunks.close(cx, trunk);
+    }
+
+    /// The links that wait for a trunk and pass this test.
+    fn waiting(&self, is_meant: impl Fn(ConnId, &HostPort) -> bool) -> Vec<SessionId> {
+        let waits =
+            |id: &SessionId| matches!(self.get(*id), Link::AwaitingTrunk(trunk, target) if is_meant(*trunk, target));
+        (0..self.of_sessions.len()).filter(waits).collect()
+    }
+
+    pub fn trunk_connected(&mut self, cx: &mut Context, trunk: ConnId) {
+        begin_reading(cx, trunk);
+        self.trunks.connected(cx, trunk);
+    }
+
+    /// Bytes have come over a trunk that is being opened.
+    pub fn trunk_received(&mut self, cx: &mut Context, trunk: ConnId, slot: DataSlot) -> Waiters {
+        let Some(target) = self.trunks.destination(trunk).map(|to| to.target.clone()) else {
+            return Waiters::default();
+        };
+        let failure = match self.trunks.received(cx, trunk, slot) {
+            None => return Waiters::default(),
+            // The links of an earlier attempt need not wait for that one any more.
+            Some(TrunkAnswer::Accepted | TrunkAnswer::Unsupported) => {
+                return Waiters { ids: self.waiting(|_, other| *other == target), failure: None };
+            }
+            Some(TrunkAnswer::Full) => Failure::NoRoom,
+            Some(TrunkAnswer::Refused(why)) => Failure::Broken(why),
+        };
+        Waiters { ids: self.waiting(|other, _| other == trunk), failure: Some(failure) }
+    }
+
+    /// A trunk of either side could not be made, or has ended. Its channels have their own events.
+    pub fn trunk_lost(&mut self, cx: &mut Context, trunk: ConnId, why: String) -> Waiters {
+        self.give_up(cx, trunk);
+        Waiters { ids: self.waiting(|other, _| other == trunk), failure: Some(Failure::Broken(why)) }
+    }
+
+    /// Returns whether a link was still waiting for its trunk. It is not open afterwards.
+    pub fn stop_awaiting_trunk(&mut self, cx: &mut Context, id: SessionId, trunk: ConnId) -> bool {
+        let is_waiting = matches!(self.get(id), Link::AwaitingTrunk(other, _) if *other == trunk);
+        if is_waiting {
+            self.disconnect(cx, id);
+        }
+        is_waiting
+    }
+
+    /// See [`relay::Trunks::doubt`].
+    pub fn doubt_trunks(&mut self, cx: &Context) {
+        self.trunks.doubt(cx);
+    }
+
+    pub fn close_unused_trunks(&mut self, cx: &mut Context) {
+        self.trunks.close_unused(cx);
     }
 }
 

@@ -13,6 +13,7 @@ mod links;
 mod names;
 mod outflow;
 mod pacing;
+mod trunks;
 
 pub use names::Resolved;
 
@@ -28,7 +29,7 @@ use engine::clients::sessions::Leaving;
 use engine::clients::{ClientFlags, ClientKey};
 use engine::engine::Engine;
 use limits::{Breach, Stalled};
-use links::Links;
+use links::{Links, Waiters};
 use net::{ConnId, DataSlot, PeerEnd, SendFlags};
 use options::values::PrimaryPortReads;
 use outflow::Outflow;
@@ -87,6 +88,8 @@ pub struct Relay {
     core: relay::Relay,
     sessions: Vec<Option<Sockets>>,
     links: Links,
+    /// The IDs of the clients that become trunks at the end of the round.
+    promised_trunks: Vec<u64>,
     /// As a primary, the contacts with other relays.
     pub contacts: Contacts,
     run_id: String,
@@ -107,6 +110,7 @@ impl Relay {
             core: relay::Relay::default(),
             sessions: Vec::new(),
             links: Links::new(threads),
+            promised_trunks: Vec::new(),
             contacts: Contacts::default(),
             run_id,
             replicated_bytes: 0,
@@ -144,6 +148,13 @@ impl Relay {
         self.contacts.hear_busy(now_ms, run_id);
     }
 
+    /// The client with this ID has been told that it carries a trunk from now on.
+    pub fn accept_trunk(&mut self, client_id: u64) {
+        if !self.promised_trunks.contains(&client_id) {
+            self.promised_trunks.push(client_id);
+        }
+    }
+
     /// Ends the sessions before the server stops, and returns whether they have their last replies. The caller repeats the call until then.
     pub fn stop(&mut self, cx: &mut Context) -> bool {
         let deadline_ms = self.core.stop(cx.engine.steady_ms());
@@ -177,6 +188,9 @@ impl Relay {
         if !self.core.is_empty() || !cx.engine.sessions().moving.is_empty() {
             self.advance(cx);
         }
+        if !self.promised_trunks.is_empty() {
+            self.promised_trunks.retain(|client_id| !trunks::accept(cx, *client_id));
+        }
         if !self.contacts.is_empty() {
             self.contacts.check(cx);
             self.update_notice(cx, false);
@@ -203,7 +217,11 @@ impl Relay {
             self.core.hear_replication(now_ms);
         }
         let view_inputs = ViewInputs { serves, attempt: member.attempt(), is_linked, history, group, reads };
-        if self.view_inputs.replace(view_inputs) != Some(view_inputs) {
+        let old_inputs = self.view_inputs.replace(view_inputs);
+        if old_inputs != Some(view_inputs) {
+            if old_inputs.is_some_and(|old| old.is_linked && (!is_linked || old.attempt != view_inputs.attempt)) {
+                self.links.doubt_trunks(cx);
+            }
             let place = if serves { Place::Here } else { member.primary().cloned().map_or(Place::Unknown, Place::Via) };
             let view = View {
                 place,
@@ -242,6 +260,7 @@ impl Relay {
     /// Applies the current options and the limits of clients, and closes the links that other relays have left open.
     pub fn each_second(&mut self, cx: &mut Context) {
         self.update_notice(cx, true);
+        self.links.close_unused_trunks(cx);
         if !self.core.is_empty() {
             self.configure(cx);
             self.close_stalled(cx);
@@ -381,8 +400,7 @@ impl Relay {
         if self.sessions.len() <= id {
             self.sessions.resize_with(id + 1, || None);
         }
-        self.sessions[id] =
-            Some(Sockets { client: conn, is_encrypted, outflow, progress_ms: now_ms });
+        self.sessions[id] = Some(Sockets { client: conn, is_encrypted, outflow, progress_ms: now_ms });
         self.configure(cx);
         let arrival = Arrival { is_local: is_local(&address), address, origin, token, requests: replay, replies };
         self.core.add(now_ms, id, arrival);
@@ -441,13 +459,18 @@ impl Relay {
         match cx.connections.get(conn)?.peer {
             Peer::Relayed => Some((conn.index(), true)),
             Peer::Relay => Some((self.links.owner(conn), false)),
-            Peer::Client | Peer::Replica | Peer::Primary | Peer::Watched | Peer::Voter | Peer::Node => None,
+            Peer::Client | Peer::Replica | Peer::Primary | Peer::Watched | Peer::Voter | Peer::Node | Peer::Trunk => {
+                None
+            }
         }
     }
 
     /// Bytes have come from either side.
     pub fn received(&mut self, cx: &mut Context, conn: ConnId, slot: DataSlot) {
-        let Some((id, is_client)) = self.session_of(cx, conn) else { return };
+        let Some((id, is_client)) = self.session_of(cx, conn) else {
+            let waiters = self.links.trunk_received(cx, conn, slot);
+            return self.continue_after_trunk(cx, conn, waiters);
+        };
         // A client may write a whole pipeline before it reads.
         if is_client && let Some(sockets) = &mut self.sessions[id] {
             sockets.progress_ms = cx.engine.steady_ms();
@@ -461,32 +484,41 @@ impl Relay {
 
     /// The kernel has taken a buffer for either side.
     pub fn sent(&mut self, cx: &mut Context, conn: ConnId) {
-        if let Some((id, _)) = self.session_of(cx, conn) {
-            self.poll_session(cx, id);
+        match self.session_of(cx, conn) {
+            Some((id, _)) => self.poll_session(cx, id),
+            None => cx.connections.net_mut().note_sent_before_trunk(conn),
         }
     }
 
     /// A link is made, or could not be.
     pub fn connected(&mut self, cx: &mut Context, conn: ConnId, result: io::Result<()>) {
-        let Some((id, false)) = self.session_of(cx, conn) else { return };
-        if let Err(error) = result {
-            return self.lost(cx, conn, Some(error));
-        }
-        if self.links.connected(cx, id) {
-            self.report(cx, id, Event::Connected);
+        match (self.session_of(cx, conn), result) {
+            (_, Err(error)) => self.lost(cx, conn, Some(error)),
+            (None, Ok(())) => self.links.trunk_connected(cx, conn),
+            (Some((id, _)), Ok(())) => {
+                if self.links.connected(cx, id) {
+                    self.report(cx, id, Event::Connected);
+                }
+            }
         }
     }
 
     /// The peer on either side has closed its connection, or that broke.
     pub fn lost(&mut self, cx: &mut Context, conn: ConnId, error: Option<io::Error>) {
         match (self.session_of(cx, conn), error) {
+            (None, error) if cx.connections.get(conn).is_some_and(|conn| conn.peer == Peer::Trunk) => {
+                if let Some(error) = error.as_ref().filter(|error| error.kind() == io::ErrorKind::InvalidData) {
+                    log!(Warning, "primary-port drops its trunk with {}: {error}", cx.connections.addresses(conn).0);
+                }
+                let waiters = self.links.trunk_lost(cx, conn, cause_of(error));
+                self.continue_after_trunk(cx, conn, waiters);
+            }
             (None, _) => {}
             (Some((id, true)), None) => self.report(cx, id, Event::ClientEnded),
             (Some((id, true)), Some(_)) => self.close(cx, id),
             (Some((id, false)), error) => {
                 self.links.disconnect(cx, id);
-                let why = error.map_or("it has closed the connection".into(), |error| error.to_string());
-                self.report(cx, id, Event::LinkLost(&why));
+                self.report(cx, id, Event::LinkLost(&cause_of(error)));
             }
         }
     }
@@ -495,6 +527,16 @@ impl Relay {
     pub fn resolved(&mut self, cx: &mut Context, resolved: Resolved) {
         for id in self.links.resolved(cx.engine.steady_ms(), resolved) {
             self.connect_again(cx, id);
+        }
+    }
+
+    fn continue_after_trunk(&mut self, cx: &mut Context, trunk: ConnId, Waiters { ids, failure }: Waiters) {
+        for id in ids {
+            match &failure {
+                None => self.connect_again(cx, id),
+                Some(failure) if self.links.stop_awaiting_trunk(cx, id, trunk) => self.report(cx, id, failure.event()),
+                Some(_) => {}
+            }
         }
     }
 
@@ -508,6 +550,17 @@ impl Relay {
 
     #[inline]
     fn run(&mut self, cx: &mut Context) {
+        self.run_actions(cx);
+        // Only now, because a later action may have given the link up.
+        while let Some(id) = self.links.next_opened() {
+            self.core.handle(cx.engine.steady_ms(), id, Event::Connected);
+            self.poll_session(cx, id);
+            self.run_actions(cx);
+        }
+    }
+
+    #[inline]
+    fn run_actions(&mut self, cx: &mut Context) {
         while let Some(action) = self.core.poll() {
             match action {
                 Action::Connect(id, target) => {
@@ -553,8 +606,8 @@ impl Relay {
     }
 
     fn connect(&mut self, cx: &mut Context, id: SessionId, target: HostPort) {
-        if let Some(outcome) = self.links.connect(cx, id, target) {
-            self.core.handle(cx.engine.steady_ms(), id, outcome.event());
+        if let Some(failure) = self.links.connect(cx, id, target, self.core.settings()) {
+            self.core.handle(cx.engine.steady_ms(), id, failure.event());
         }
     }
 
@@ -630,4 +683,9 @@ impl Relay {
             connections.net_mut().want_completions();
         }
     }
+}
+
+/// Why a connection to a primary has ended.
+fn cause_of(error: Option<io::Error>) -> String {
+    error.map_or("it has closed the connection".into(), |error| error.to_string())
 }

@@ -1,4 +1,4 @@
-//! Limits how many links of clients are being opened at once.
+//! Limits how many links of clients are being opened at once, to a primary that takes no trunk.
 //!
 //! After a failover every session wants a link. Thousands of connections would overflow the primary's `tcp-backlog`, where the kernel
 //! drops a voter's connection as readily as any other, and the voter's next attempt comes only after a second.
