@@ -11,6 +11,7 @@ pub mod failover;
 pub mod families;
 pub mod floor;
 pub mod growth;
+mod init;
 pub mod instructions;
 pub mod latency;
 pub mod memory;

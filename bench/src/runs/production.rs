@@ -6,31 +6,16 @@
 //! ```
 //! The load comes from three processes of `rekindle benchmark`, which speaks TLS.
 
+use super::init::{Case, Folders, MACHINES, Running, load, start_ours};
 use super::results::Results;
 use super::sync::until;
 use super::{Plan, note};
 use crate::figure::Better::{Less, More};
 use crate::figure::Figure;
 use crate::haproxy;
-use crate::process::Folder;
-use crate::server::{Helper, Product, Server, cpu, first_thread_cpu};
+use crate::server::{Product, Server, cpu, first_thread_cpu};
 use crate::table::median;
-use anyhow::{Context, Result, ensure};
-use std::net::{TcpListener, TcpStream};
-use std::path::Path;
-use std::time::Duration;
-
-const MACHINES: usize = 3;
-const LIMIT: Duration = Duration::from_secs(120);
-
-/// What each of the three processes sends.
-#[derive(Clone, Copy)]
-struct Case {
-    command: &'static str,
-    clients: u64,
-    pipeline: u64,
-    requests: u64,
-}
+use anyhow::{Context, Result};
 
 const CASES: [Case; 5] = [
     Case { command: "SET", clients: 1, pipeline: 1, requests: 2000 },
@@ -39,77 +24,6 @@ const CASES: [Case; 5] = [
     Case { command: "GET", clients: 16, pipeline: 1, requests: 40_000 },
     Case { command: "GET", clients: 16, pipeline: 16, requests: 400_000 },
 ];
-
-/// The folders that `rekindle init` has written. The peers use its certificates too.
-struct Folders {
-    folder: Folder,
-    /// The first of each machine's three ports.
-    ports: Vec<u16>,
-    password: String,
-}
-
-/// Runs a program to its end, and returns what it has printed.
-fn output_of(program: &Path, words: &[&str]) -> Result<String> {
-    Helper::start(program, words)?.output(LIMIT)
-}
-
-/// The first of so many free ports in a row. They lie below the ports that the system gives to outgoing connections.
-fn free_ports(count: u16) -> Result<u16> {
-    let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    (7100..8000).step_by(count.into()).find(|first| (*first..first + count).all(is_free)).context("no ports are free")
-}
-
-impl Folders {
-    fn write(ours: &Product) -> Result<Folders> {
-        let (folder, first) = (Folder::new()?, free_ports(3 * MACHINES as u16)?);
-        let ports: Vec<u16> = (first..).step_by(3).take(MACHINES).collect();
-        let (at, program) = (folder.path().display().to_string(), ours.path.display().to_string());
-        let hosts: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-        let words = ["-C", &at, &program, "init", "group", &hosts[0], &hosts[1], &hosts[2], "--data-dir", &at];
-        let output = output_of(Path::new("env"), &words)?;
-        let password = std::fs::read_to_string(folder.path().join("group/admin/app.password")).context(output)?;
-        Ok(Folders { folder, ports, password: password.trim().to_owned() })
-    }
-
-    fn file(&self, name: &str) -> String {
-        self.folder.path().join("group").join(name).display().to_string()
-    }
-
-    fn of_machine(&self, machine: usize, name: &str) -> String {
-        self.file(&format!("127.0.0.1-{}/{name}", self.ports[machine]))
-    }
-}
-
-/// Three servers that run, the primary first.
-struct Running {
-    /// Where the three processes of the load connect.
-    ports: Vec<u16>,
-    servers: Vec<u32>,
-    proxy: Option<Helper>,
-    _processes: (Vec<Helper>, Vec<Server>),
-}
-
-fn await_port(port: u16) -> Result<()> {
-    until("the start", || Ok(TcpStream::connect(("127.0.0.1", port)).is_ok()))
-}
-
-fn start_ours(product: &Product, folders: &Folders, options: &[&str]) -> Result<Running> {
-    let mut servers = Vec::new();
-    for (machine, port) in folders.ports.iter().enumerate() {
-        let file = folders.of_machine(machine, "rekindle.conf");
-        servers.push(Helper::start(&product.path, &[&["server", &file], options].concat())?);
-        await_port(*port)?;
-    }
-    let (variable, program) = (format!("REKINDLE_GROUP={}", folders.file("admin")), product.path.display().to_string());
-    let output = output_of(Path::new("env"), &[&variable, &program, "group", "found"])?;
-    ensure!(output.contains("Founded"), "the group was not founded: {output}");
-    Ok(Running {
-        ports: folders.ports.iter().map(|port| port + 1).collect(),
-        servers: servers.iter().map(Helper::id).collect(),
-        proxy: None,
-        _processes: (servers, Vec::new()),
-    })
-}
 
 fn start_peer(product: &Product, folders: &Folders) -> Result<Running> {
     let [certificate, key, authority] = ["server.crt", "server.key", "ca.crt"].map(|name| folders.of_machine(0, name));
@@ -133,40 +47,6 @@ fn start_peer(product: &Product, folders: &Folders) -> Result<Running> {
         proxy: Some(proxy),
         _processes: (Vec::new(), servers),
     })
-}
-
-/// What one process of the load reports.
-#[derive(Debug, PartialEq)]
-struct Report {
-    per_second: f64,
-    median_ms: f64,
-    p99_ms: f64,
-}
-
-/// Reads the output of `--csv`, whose columns are test, rate, mean, least, p50, p95, p99 and longest.
-fn parse_report(output: &str) -> Option<Report> {
-    let cells: Vec<&str> = output.lines().last()?.split(',').map(|cell| cell.trim_matches('"')).collect();
-    let number = |at: usize| cells.get(at)?.parse().ok();
-    Some(Report { per_second: number(1)?, median_ms: number(4)?, p99_ms: number(6)? })
-}
-
-/// Runs one process of the load for each port, all at once.
-fn load(plan: &Plan, folders: &Folders, ports: &[u16], case: Case) -> Result<Vec<Report>> {
-    let (authority, mut processes) = (folders.file("admin/ca.crt"), Vec::new());
-    let Case { command, clients, pipeline, requests } = case;
-    for port in ports {
-        let numbers =
-            format!("-p {port} -t {command} -c {clients} -P {pipeline} -n {} -d 64 -r 100000", plan.scaled(requests));
-        let mut words =
-            vec!["benchmark", "--csv", "--tls", "--cacert", &authority, "--user", "app", "-a", &folders.password];
-        words.extend(numbers.split(' '));
-        processes.push(Helper::start(&plan.products[0].path, &words)?);
-    }
-    let report = |process: Helper| {
-        let output = process.output(LIMIT)?;
-        parse_report(&output).with_context(|| format!("the load has failed: {output}"))
-    };
-    processes.into_iter().map(report).collect()
 }
 
 fn measure(plan: &Plan, product: usize, results: &mut Results) -> Result<()> {
@@ -225,16 +105,4 @@ pub fn run(plan: &Plan) -> Result<Vec<Figure>> {
         measure_io_threads(plan, &mut results)?;
     }
     Ok(results.print(plan, "The group of rekindle init; the peers have two replicas, TLS and HAProxy"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_report_is_the_last_line_and_an_error_is_none() {
-        let output = "\"test\",\"rps\"\n\"SET\",\"1500.50\",\"0.6\",\"0.1\",\"0.5\",\"0.9\",\"1.25\",\"3.0\"\n";
-        assert_eq!(parse_report(output), Some(Report { per_second: 1500.5, median_ms: 0.5, p99_ms: 1.25 }));
-        assert_eq!(parse_report("Error from server: NOAUTH\n"), None);
-    }
 }

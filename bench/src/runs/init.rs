@@ -1,0 +1,139 @@
+//! The group that `rekindle init` sets up, and a load on it from processes of `rekindle benchmark`.
+
+use super::Plan;
+use super::sync::until;
+use crate::process::Folder;
+use crate::server::{Helper, Product, Server};
+use anyhow::{Context, Result, ensure};
+use std::net::{TcpListener, TcpStream};
+use std::path::Path;
+use std::time::Duration;
+
+pub const MACHINES: usize = 3;
+const LIMIT: Duration = Duration::from_secs(120);
+
+/// What each of the three processes sends.
+#[derive(Clone, Copy)]
+pub struct Case {
+    pub command: &'static str,
+    pub clients: u64,
+    pub pipeline: u64,
+    pub requests: u64,
+}
+
+/// The folders that `rekindle init` has written. The peers use its certificates too.
+pub struct Folders {
+    folder: Folder,
+    /// The first of each machine's three ports.
+    pub ports: Vec<u16>,
+    pub password: String,
+}
+
+/// Runs a program to its end, and returns what it has printed.
+fn output_of(program: &Path, words: &[&str]) -> Result<String> {
+    Helper::start(program, words)?.output(LIMIT)
+}
+
+/// The first of so many free ports in a row. They lie below the ports that the system gives to outgoing connections.
+fn free_ports(count: u16) -> Result<u16> {
+    let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
+    (7100..8000).step_by(count.into()).find(|first| (*first..first + count).all(is_free)).context("no ports are free")
+}
+
+impl Folders {
+    pub fn write(ours: &Product) -> Result<Folders> {
+        let (folder, first) = (Folder::new()?, free_ports(3 * MACHINES as u16)?);
+        let ports: Vec<u16> = (first..).step_by(3).take(MACHINES).collect();
+        let (at, program) = (folder.path().display().to_string(), ours.path.display().to_string());
+        let hosts: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
+        let words = ["-C", &at, &program, "init", "group", &hosts[0], &hosts[1], &hosts[2], "--data-dir", &at];
+        let output = output_of(Path::new("env"), &words)?;
+        let password = std::fs::read_to_string(folder.path().join("group/admin/app.password")).context(output)?;
+        Ok(Folders { folder, ports, password: password.trim().to_owned() })
+    }
+
+    pub fn file(&self, name: &str) -> String {
+        self.folder.path().join("group").join(name).display().to_string()
+    }
+
+    pub fn of_machine(&self, machine: usize, name: &str) -> String {
+        self.file(&format!("127.0.0.1-{}/{name}", self.ports[machine]))
+    }
+}
+
+/// Three servers that run, the primary first.
+pub struct Running {
+    /// Where the three processes of the load connect.
+    pub ports: Vec<u16>,
+    pub servers: Vec<u32>,
+    pub proxy: Option<Helper>,
+    pub _processes: (Vec<Helper>, Vec<Server>),
+}
+
+fn await_port(port: u16) -> Result<()> {
+    until("the start", || Ok(TcpStream::connect(("127.0.0.1", port)).is_ok()))
+}
+
+pub fn start_ours(product: &Product, folders: &Folders, options: &[&str]) -> Result<Running> {
+    let mut servers = Vec::new();
+    for (machine, port) in folders.ports.iter().enumerate() {
+        let file = folders.of_machine(machine, "rekindle.conf");
+        servers.push(Helper::start(&product.path, &[&["server", &file], options].concat())?);
+        await_port(*port)?;
+    }
+    let (variable, program) = (format!("REKINDLE_GROUP={}", folders.file("admin")), product.path.display().to_string());
+    let output = output_of(Path::new("env"), &[&variable, &program, "group", "found"])?;
+    ensure!(output.contains("Founded"), "the group was not founded: {output}");
+    Ok(Running {
+        ports: folders.ports.iter().map(|port| port + 1).collect(),
+        servers: servers.iter().map(Helper::id).collect(),
+        proxy: None,
+        _processes: (servers, Vec::new()),
+    })
+}
+
+/// What one process of the load reports.
+#[derive(Debug, PartialEq)]
+pub struct Report {
+    pub per_second: f64,
+    pub median_ms: f64,
+    pub p99_ms: f64,
+}
+
+/// Reads the output of `--csv`, whose columns are test, rate, mean, least, p50, p95, p99 and longest.
+fn parse_report(output: &str) -> Option<Report> {
+    let cells: Vec<&str> = output.lines().last()?.split(',').map(|cell| cell.trim_matches('"')).collect();
+    let number = |at: usize| cells.get(at)?.parse().ok();
+    Some(Report { per_second: number(1)?, median_ms: number(4)?, p99_ms: number(6)? })
+}
+
+/// Runs one process of the load for each port, all at once.
+pub fn load(plan: &Plan, folders: &Folders, ports: &[u16], case: Case) -> Result<Vec<Report>> {
+    let (authority, mut processes) = (folders.file("admin/ca.crt"), Vec::new());
+    let Case { command, clients, pipeline, requests } = case;
+    for port in ports {
+        let numbers =
+            format!("-p {port} -t {command} -c {clients} -P {pipeline} -n {} -d 64 -r 100000", plan.scaled(requests));
+        let mut words =
+            vec!["benchmark", "--csv", "--tls", "--cacert", &authority, "--user", "app", "-a", &folders.password];
+        words.extend(numbers.split(' '));
+        processes.push(Helper::start(&plan.products[0].path, &words)?);
+    }
+    let report = |process: Helper| {
+        let output = process.output(LIMIT)?;
+        parse_report(&output).with_context(|| format!("the load has failed: {output}"))
+    };
+    processes.into_iter().map(report).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_report_is_the_last_line_and_an_error_is_none() {
+        let output = "\"test\",\"rps\"\n\"SET\",\"1500.50\",\"0.6\",\"0.1\",\"0.5\",\"0.9\",\"1.25\",\"3.0\"\n";
+        assert_eq!(parse_report(output), Some(Report { per_second: 1500.5, median_ms: 0.5, p99_ms: 1.25 }));
+        assert_eq!(parse_report("Error from server: NOAUTH\n"), None);
+    }
+}
