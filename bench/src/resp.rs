@@ -130,8 +130,8 @@ fn number(line: &[u8]) -> i64 {
 
 /// A blocking connection for commands one at a time.
 #[derive(Debug)]
-pub struct Control {
-    stream: BufReader<TcpStream>,
+pub struct Control<S = TcpStream> {
+    stream: BufReader<S>,
     /// The wire form of the command being sent.
     out: Vec<u8>,
 }
@@ -139,7 +139,14 @@ pub struct Control {
 impl Control {
     /// Connects to a server on this machine. No answer may take longer than a minute.
     pub fn connect(port: u16) -> Result<Control> {
-        Ok(Control { stream: BufReader::new(connect(port)?), out: Vec::new() })
+        Ok(Control::over(connect(port)?))
+    }
+}
+
+impl<S: Read + Write> Control<S> {
+    /// Takes any connection, such as an encrypted one.
+    pub fn over(stream: S) -> Self {
+        Control { stream: BufReader::new(stream), out: Vec::new() }
     }
 
     /// Sends a command of words between spaces and gives the answer's text: a status, a number or a string as

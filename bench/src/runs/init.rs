@@ -3,8 +3,10 @@
 use super::Plan;
 use super::sync::until;
 use crate::process::Folder;
+use crate::resp::{self, Control};
 use crate::server::{Helper, Product, Server};
 use anyhow::{Context, Result, ensure};
+use openssl::ssl::{SslConnector, SslMethod, SslStream};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::time::Duration;
@@ -21,12 +23,16 @@ pub struct Case {
     pub requests: u64,
 }
 
+/// An encrypted connection.
+pub type Client = Control<SslStream<TcpStream>>;
+
 /// The folders that `rekindle init` has written. The peers use its certificates too.
 pub struct Folders {
     folder: Folder,
     /// The first of each machine's three ports.
     pub ports: Vec<u16>,
     pub password: String,
+    connector: SslConnector,
 }
 
 /// Runs a program to its end, and returns what it has printed.
@@ -49,7 +55,23 @@ impl Folders {
         let words = ["-C", &at, &program, "init", "group", &hosts[0], &hosts[1], &hosts[2], "--data-dir", &at];
         let output = output_of(Path::new("env"), &words)?;
         let password = std::fs::read_to_string(folder.path().join("group/admin/app.password")).context(output)?;
-        Ok(Folders { folder, ports, password: password.trim().to_owned() })
+        let mut connector = SslConnector::builder(SslMethod::tls_client())?;
+        connector.set_ca_file(folder.path().join("group/admin/ca.crt"))?;
+        Ok(Folders { folder, ports, password: password.trim().to_owned(), connector: connector.build() })
+    }
+
+    /// Connects, and logs in as the application.
+    pub fn client(&self, port: u16) -> Result<Client> {
+        let mut client = Control::over(self.connector.connect("127.0.0.1", resp::connect(port)?)?);
+        client.ask_args(&["AUTH", "app", &self.password])?;
+        Ok(client)
+    }
+
+    /// Runs `rekindle group` with these words, and returns what it has printed.
+    pub fn run_group(&self, product: &Product, words: &[&str]) -> Result<String> {
+        let (variable, program) =
+            (format!("REKINDLE_GROUP={}", self.file("admin")), product.path.display().to_string());
+        output_of(Path::new("env"), &[&[&variable, &program, "group"], words].concat())
     }
 
     pub fn file(&self, name: &str) -> String {
@@ -81,8 +103,7 @@ pub fn start_ours(product: &Product, folders: &Folders, options: &[&str]) -> Res
         servers.push(Helper::start(&product.path, &[&["server", &file], options].concat())?);
         await_port(*port)?;
     }
-    let (variable, program) = (format!("REKINDLE_GROUP={}", folders.file("admin")), product.path.display().to_string());
-    let output = output_of(Path::new("env"), &[&variable, &program, "group", "found"])?;
+    let output = folders.run_group(product, &["found"])?;
     ensure!(output.contains("Founded"), "the group was not founded: {output}");
     Ok(Running {
         ports: folders.ports.iter().map(|port| port + 1).collect(),

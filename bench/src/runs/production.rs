@@ -50,8 +50,9 @@ fn start_peer(product: &Product, folders: &Folders) -> Result<Running> {
 }
 
 fn measure(plan: &Plan, product: usize, results: &mut Results) -> Result<()> {
-    let folders = Folders::write(&plan.products[0])?;
-    let group = if plan.products[product].is_ours() {
+    let is_ours = plan.products[product].is_ours();
+    let folders = Folders::write(&plan.products[if is_ours { product } else { 0 }])?;
+    let group = if is_ours {
         start_ours(&plan.products[product], &folders, &[])?
     } else {
         start_peer(&plan.products[product], &folders)?

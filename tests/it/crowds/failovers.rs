@@ -4,7 +4,7 @@ use super::{connector, has_files_for, hello};
 use crate::support::client::{encoded, text};
 use crate::support::shop::Shop;
 use crate::support::waiting::{StopAtEnd, connection};
-use crate::support::{Client, PATIENCE, holds_within};
+use crate::support::{Client, PATIENCE, holds_within, wait_until};
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -59,14 +59,21 @@ fn a_primary_is_elected_while_thousands_of_handshakes_wait() {
 }
 
 #[test]
-fn more_sessions_than_open_their_links_at_once_all_move() {
-    let shop = Shop::steady(3, &["--no-tls"]);
-    let primary = shop.primary();
-    let mut sessions: Vec<Client> = (0..350).map(|_| shop.app((primary + 1) % 3)).collect();
-    shop.run(&["group", "failover", &shop.host((primary + 2) % 3)]).expect(0, &[]);
-    for session in &mut sessions {
-        assert_eq!(session.text(&["PING"]), "PONG");
+fn more_sessions_than_one_trunk_carries_all_move_and_each_counts_once() {
+    const IDLE: usize = 5000;
+    if !has_files_for(IDLE) {
+        return;
     }
+    let shop = Shop::steady(3, &["--no-tls"]);
+    let (relay, successor) = ((shop.primary() + 1) % 3, (shop.primary() + 2) % 3);
+    let mut idle: Vec<Client> = (0..IDLE).map(|_| shop.app(relay)).collect();
+    let mut workers: Vec<Client> = (0..200).map(|_| shop.app(relay)).collect();
+    workers.iter_mut().for_each(|worker| worker.send(&["BLPOP", "jobs", "0"]));
+    wait_until(PATIENCE, || shop.info(shop.primary(), "blocked_clients") == "200");
+    shop.run(&["group", "failover", &shop.host(successor)]).expect(0, &[]);
+    assert!(idle.iter_mut().all(|session| session.text(&["PING"]) == "PONG"));
+    idle[0].call(&[&["RPUSH", "jobs"][..], &["job"; 200]].concat());
+    assert!(workers.iter_mut().all(|worker| text(&worker.reply().elements()[1]) == "job"));
 }
 
 /// A client that logs in and writes. Like a library, it connects again after an error, or when it has waited too long.

@@ -12,6 +12,7 @@ mod rights;
 mod stopping;
 mod stuck;
 mod subscribers;
+mod trunks;
 
 use crate::support::{Client, PATIENCE, Server, free_port, ours, wait_until};
 

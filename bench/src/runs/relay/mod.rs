@@ -1,6 +1,7 @@
 //! `primary-port`: what relaying costs beside HAProxy, and how long its clients wait when the primary changes.
 
 mod cost;
+mod crowd;
 mod outage;
 
 use super::Plan;
@@ -17,6 +18,10 @@ pub enum Row {
     Handover,
     /// From the first direct write after kill -9 to the first through the port
     Kill,
+    /// 5200 clients of one relay of `rekindle init`: their cost, and a planned failover
+    Crowd,
+    /// CPU of 48 writers and latency of one relayed client, in the group of `rekindle init`
+    Writers,
 }
 
 /// Measures these rows, or all, and prints them.
@@ -27,6 +32,8 @@ pub fn run(plan: &Plan, only: &[Row]) -> Result<()> {
             Row::Cost => cost::measure(plan),
             Row::Handover => outage::hand_over(plan),
             Row::Kill => outage::kill(plan),
+            Row::Crowd => crowd::hold(plan),
+            Row::Writers => crowd::write(plan),
         };
         measured.with_context(|| format!("{row:?}"))?;
     }
