@@ -52,3 +52,17 @@ fn the_folders_of_init_found_a_group_and_renew_its_certificates() {
         assert!(!renewal.printed.contains("The key of"), "{}", renewal.printed);
     }
 }
+
+#[test]
+fn the_former_addresses_of_a_folder_stay_in_its_certificates() {
+    for (former, init) in fixtures("former-addresses").into_iter().zip(fixtures("init")) {
+        let folder = Folder::new();
+        for name in ["admin", "archiver", "127.0.0.1", "127.0.0.2", "127.0.0.3"] {
+            copy_folder(&init.join(name), &folder.path().join(name));
+        }
+        fs::copy(former, folder.file("admin/former-addresses")).unwrap();
+        let mut command = Command::new(program());
+        command.args(["init", "--renew"]).env("REKINDLE_GROUP", folder.file("admin"));
+        Running::start(&mut command, &folder).finish().expect(0, &["still name old.example.com"]);
+    }
+}
