@@ -8,7 +8,8 @@
  *   BLOCKED_PORTS a connection to one of these IPv4 ports, separated by spaces, fails as behind a firewall that drops it
  *   LOOKUP_MS     each lookup of a name takes so long, as when the first name server is dead
  *   ADDRESSES     the IPv4 addresses of the name `many.test`, separated by spaces
- *   HOSTS         a folder with a file for each name that ends in `.group.test`: its address, or `hang`; without a file it is not found */
+ *   HOSTS         a folder with a file for each name that ends in `.group.test`: its address, or `hang`; without a file it is not found
+ *   NO_LOCALHOST  while this file exists, the name `localhost` is not found */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -90,6 +91,7 @@ static int look_up_in_folder(const char *name, const char *service, const struct
 
 int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints, struct addrinfo **found) {
     if (getenv("LOOKUP_MS")) usleep(atoi(getenv("LOOKUP_MS")) * 1000);
+    if (name && getenv("NO_LOCALHOST") && !strcmp(name, "localhost") && access(getenv("NO_LOCALHOST"), F_OK) == 0) return EAI_AGAIN;
     if (name && getenv("HOSTS") && strstr(name, ".group.test")) return look_up_in_folder(name, service, hints, found);
     if (!name || strcmp(name, "many.test") != 0) return REAL(getaddrinfo)(name, service, hints, found);
     char *all = strdupa(getenv("ADDRESSES"));

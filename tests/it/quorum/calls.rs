@@ -79,25 +79,25 @@ fn a_replaced_machine_that_starts_again_does_not_take_its_seat_back() {
 
 #[test]
 fn add_and_remove_wait_for_a_machine_that_the_servers_cannot_resolve_and_the_verdict_names_it() {
-    let (system, hosts, name) = (System::new(), Folder::new(), "db4.group.test");
-    let mut shop = Shop::init(3, &["--no-tls"]);
-    shop.env = system.with("HOSTS", hosts.path().to_str().unwrap());
+    let (system, mut shop) = (System::new(), Shop::init(3, &["--no-tls"]));
+    // The name resolves only for the operator.
+    let switch = shop.folder.file("no-localhost");
+    fs::write(&switch, "").unwrap();
+    shop.env = system.with("NO_LOCALHOST", &switch);
     shop.found();
-    let new = add(&mut shop, &["--replica-announce-ip", name]);
-    await_cause(&shop, name, shop.port(new), "unresolved");
-    // The name resolves for the operator.
-    let (own_hosts, host, leaving) = (Folder::new(), shop.host(new), shop.host((shop.primary() + 1) % 3));
-    fs::write(own_hosts.file(name), "127.0.0.1").unwrap();
+    let new = add(&mut shop, &["--replica-announce-ip", "localhost"]);
+    await_cause(&shop, "localhost", shop.port(new), "unresolved");
+    let (host, leaving) = (shop.host(new), shop.host((shop.primary() + 1) % 3));
     let run = |words: &[&str]| {
         let mut command = shop.command(&[&["group"], words].concat());
-        Running::start(command.envs(system.with("HOSTS", &own_hosts.file(""))), &shop.folder).finish()
+        Running::start(command.env_remove("NO_LOCALHOST"), &shop.folder).finish()
     };
-    let cause = format!("cannot call {name}:{}: that name does not resolve", shop.port(new));
+    let cause = format!("cannot call localhost:{}: that name does not resolve", shop.port(new));
     run(&["add", &host, "--timeout", "1"]).expect(1, &[&cause]);
     run(&["remove", &leaving, "--timeout", "1"]).expect(1, &[&cause, "Nothing was changed"]);
     wait_until(PATIENCE, || run(&[]).printed.contains(&cause));
 
-    fs::write(hosts.file(name), "127.0.0.1").unwrap();
+    fs::remove_file(&switch).unwrap();
     run(&["add", &host]).expect(0, &["is a spare"]);
     run(&["remove", &leaving]).expect(0, &["survives the loss of 1"]);
 }

@@ -206,7 +206,7 @@ fn a_disaster_and_the_way_back_take_two_commands_and_one_full_copy() {
     sites.shop.run(&["group", "failover", &sites.shop.host(1)]).expect(0, &[]);
     assert!(metrics(&sites, 1).contains("\nrekindle_site_lag_seconds{site=\"far\"} +Inf\n"));
     MAIN.into_iter().for_each(|machine| sites.shop.kill(machine));
-    sites.shop.run(&["group"]).expect(2, &["the active site does not answer", "all writes that are older than"]);
+    sites.shop.run_until(&["group"], 2, &["the active site does not answer", "all writes that are older than"]);
     let printed = sites
         .shop
         .run(&["group", "recover", "--yes"])

@@ -39,16 +39,21 @@ fn a_switch_that_overfills_the_link_is_called_off_and_the_lag_stays_visible() {
         let (_stop, offset) = (StopAtEnd(&is_over), sites.number(primary, "master_repl_offset"));
         scope.spawn(|| write(&sites, primary, &is_over));
         wait_until(PATIENCE, || sites.number(primary, "master_repl_offset") > offset + 5_000_000);
-        wait_until(PATIENCE, || shop.admin(primary).text(&["FAILOVER", "SITE", "far"]) == "OK");
+        let mut switch = shop.spawn(&["group", "switch", "far"]);
+        wait_until(PATIENCE, || {
+            // It is refused while the far site is a second behind.
+            if switch.has_ended() {
+                switch = shop.spawn(&["group", "switch", "far"]);
+            }
+            shop.info(primary, "site_switching") == "1"
+        });
         wait_until(SILENCE_LIMIT, || {
             let metrics = get_with(shop.port(primary) + 2, "/metrics", &header).1;
             let lag = metrics.lines().find_map(|line| line.strip_prefix("rekindle_site_lag_seconds{site=\"far\"} "));
             assert!(lag.is_some_and(|seconds| seconds.parse::<f64>().unwrap().is_finite()), "{metrics}");
             shop.info(primary, "site_switch_called_off").contains("far has fallen behind")
         });
-        wait_until(SILENCE_LIMIT, || shop.info(primary, "site_switching") == "0");
-        let refused = || shop.run(&["group", "switch", "far"]).expect(1, &[]).printed;
-        wait_until(SILENCE_LIMIT, || refused().contains("called the switch off"));
+        switch.finish().expect(1, &["called the switch off", "far has fallen behind"]);
     });
     assert!(shop.log(primary).contains("the switch is called off and main stays active"));
     wait_until(SILENCE_LIMIT, || MAIN.iter().all(|machine| sites.number(*machine, "quorum_is_voter") == 1));
