@@ -158,13 +158,24 @@ impl Replica {
     }
 
     fn run_actions(&mut self, around: &mut Surroundings) {
+        let mut broken = BTreeMap::new();
         while let Some(action) = self.core.poll() {
             match action {
                 Action::Connect(id, (host, _)) => {
                     let link = Link { socket: around.wire.dial(around.s, &host), is_accepted: false, covered_by: None };
                     assert!(self.links.insert(id, link).is_none(), "a session has one link");
                 }
-                Action::Abort(id) => around.wire.abort(self.links[&id].socket),
+                // The driver resets the link's trunk, and with it the links of all sessions to that server.
+                Action::Abort(id) => {
+                    let server = around.wire.node(self.links[&id].socket.peer());
+                    let is_known = broken.contains_key(&id);
+                    for (other, link) in self.links.iter().filter(|(other, _)| **other != CONTACT && !is_known) {
+                        if around.wire.node(link.socket.peer()) == server {
+                            around.wire.abort(link.socket);
+                            broken.insert(*other, link.socket);
+                        }
+                    }
+                }
                 Action::Disconnect(id) => {
                     if let Some(link) = self.links.remove(&id) {
                         around.wire.close(link.socket);
@@ -173,6 +184,14 @@ impl Replica {
                 Action::Lapse(..) => around.note_lapse(),
                 // A client of the primary itself is outside this world.
                 Action::RunHere { .. } | Action::Avoid(_) | Action::Poll(_) | Action::Warn(_) | Action::Note(_) => {}
+            }
+        }
+        for (id, socket) in broken {
+            if self.owns(socket) {
+                self.links.remove(&id);
+                around.wire.close(socket);
+                self.core.handle(around.now_ms, id, Event::LinkLost("its trunk was closed"));
+                self.run_actions(around);
             }
         }
     }
