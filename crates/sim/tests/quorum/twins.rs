@@ -29,6 +29,26 @@ pub fn a_refused_clone_helps_no_minority_to_elect() -> Verdict {
     stage.end()
 }
 
+/// A copy of a whole machine has the original's `replica-announce-ip` too.
+#[test]
+pub fn a_clone_that_announces_the_name_of_the_original_takes_a_new_id() -> Verdict {
+    let mut stage = Stage::new(Plan { announces_names: true, ..Plan::quiet(3, 4, ALWAYS) })?;
+    let original = id(&stage, 2);
+    [2, 3].into_iter().for_each(|s| stage.kill(s, Loss::Process));
+    stage.clone_files(2, 3);
+    stage.rename(3, 2);
+    stage.split(&[3], &[0, 1, 2]);
+    [3, 2].into_iter().for_each(|s| stage.start(s));
+    stage.run_for(500);
+    assert!(id(&stage, 2) == original && id(&stage, 3) == original);
+    stage.heal_network();
+    stage.run_for(8000);
+    stage.expect(id(&stage, 2) == original && id(&stage, 3) != original, "two servers have one ID")?;
+    stage.kill(3, Loss::Process);
+    stage.rename(3, 3);
+    stage.end()
+}
+
 /// The voter announces another name after a power loss, and its old name still leads to it.
 #[test]
 pub fn a_voter_that_has_only_moved_keeps_its_id() -> Verdict {

@@ -222,10 +222,13 @@ impl Voters {
     pub fn check_duplicate(&mut self, now: Now, client: ReplicaId, id: Id, local: &LocalVoter, node: &Node) -> bool {
         let Some(contact) = node.replicas().contact(client) else { return false };
         let address = (contact.ip().to_owned(), contact.port);
-        let is_twin = |(state, progress, voter): (&PeerState, &Progress, Voter)| {
-            state.id == id && voter.address != address && now.ms - progress.acknowledged_ms() < Timer::VoterUp.ms()
+        let is_twin = |(other, earlier): (&ReplicaId, &Introduced)| {
+            let answers = |progress: &Progress| now.ms - progress.acknowledged_ms() < Timer::VoterUp.ms();
+            earlier.state.id == id
+                && node.replicas().get(*other).is_some_and(answers)
+                && are_apart(node, client, *other)
         };
-        let is_duplicate = id == local.id() || self.replicas(node).any(is_twin);
+        let is_duplicate = id == local.id() || self.introduced.iter().any(is_twin);
         if is_duplicate && is_address(&address) {
             self.duplicate = Some((address, now.fresh()));
         } else {
@@ -238,14 +241,13 @@ impl Voters {
     /// Rule 36: finds the later of two replicas with the same voter ID.
     /// The later one was admitted while the earlier one was silent, and is returned once the earlier one answers again.
     pub fn later_twin(&self, node: &Node) -> Option<ReplicaId> {
-        let address = |client| node.replicas().contact(client).map(|contact| (contact.ip(), contact.port));
         for (&client, later) in &self.introduced {
             for (&other, earlier) in self.introduced.range(..client).filter(|(_, at)| at.state.id == later.state.id) {
                 // Ignore acknowledgements from just after the introduction: if one server has merely moved, its last one may still have
                 // been on its way.
                 let since_ms = later.at_ms.max(earlier.at_ms) + Timer::Late.ms();
                 let answers = node.replicas().get(other).is_some_and(|progress| progress.acknowledged_ms() > since_ms);
-                if answers && address(other) != address(client) {
+                if answers && are_apart(node, client, other) {
                     return Some(client);
                 }
             }
@@ -751,4 +753,10 @@ impl Review<'_> {
         };
         Some(Swap { spare: spare.clone(), record, why: format!("{what}, since {why}") })
     }
+}
+
+/// Whether two clients announce different addresses, or connect from different ones. A copy of a machine announces the original's name.
+fn are_apart(node: &Node, one: ReplicaId, other: ReplicaId) -> bool {
+    let place = |client| node.replicas().contact(client).map(|contact| (contact.ip(), contact.port, &contact.seen_ip));
+    place(one) != place(other)
 }
