@@ -270,7 +270,7 @@ fn new_history(catalog: &Catalog, plan: &archive::restore::Plan) -> Option<Strin
         None => "The archive has no moment before that".to_owned(),
     };
     Some(format!(
-        "this data does not continue the chain {}, which ended at {}: a server may have lost data then. {cure}",
+        "this data does not continue the chain {}, which ended at {}: a server may have lost data then, or a recovery has abandoned that chain. {cure}",
         short(&old.id),
         time(last_ms)
     ))

@@ -28,7 +28,9 @@ pub fn broken_paths(group: &Picture) -> Vec<BrokenPath> {
         .collect();
     for (from, to) in group.members().flat_map(|member| &member.quorum.unlinked) {
         let is_known = paths.iter().any(|path| path.from == *from && path.to == *to);
-        if !is_known && group.is_ready(from) && group.is_ready(to) {
+        // With two servers under one name, it is unknown which of them is meant.
+        let has_twin = |end: &Address| lead.unreached.contains(&(end.clone(), Miss::OtherId));
+        if !is_known && !has_twin(from) && !has_twin(to) && group.is_ready(from) && group.is_ready(to) {
             paths.push(BrokenPath { from: from.clone(), to: to.clone(), miss: None });
         }
     }

@@ -187,6 +187,7 @@ pub(super) fn examine_leader(group: &Picture, found: &mut Findings) {
         let cure = "One of the two runs on a copy of the other's folder. Stop it, delete its file quorum-PORT.voter, and start it again.";
         found.add(Critical, "duplicate-voter", at, &reason, cure).summarize("Two servers have one voter ID");
     }
+    abandoned_primaries(group, leader, found);
     calls(group, found);
     let add = if topology.is_cluster() {
         "add a replica to the shard".into()
@@ -236,10 +237,27 @@ pub(super) fn examine_leader(group: &Picture, found: &mut Findings) {
     } else if lead.has_successor == Some(false) {
         let reason = "All voters reach the primary, but without it they could elect nobody, and the group would stop.";
         let cure = "Let the voters connect to each other: their logs name those that they cannot reach. \
-            One of them needs a working disk and CONFIG SET replica-priority 100";
+            One of them needs a working disk. If all have replica-priority 0, give one CONFIG SET replica-priority 100";
         found.add(Critical, "no-election-possible", at, reason, cure).summarize("No election is possible");
     } else if let ZoneLoss::Stops(zone) = &lead.zone_loss {
         critical_zone(group, leader, zone.as_deref(), found);
+    }
+}
+
+/// Reports a primary that a recovery has replaced. It has a majority of its own, and keeps it until it reaches the recovered side.
+fn abandoned_primaries(group: &Picture, leader: Member, found: &mut Findings) {
+    let is_abandoned =
+        |member: &Member| member.quorum.lead.is_some() && member.quorum.is_replaced_by(leader.quorum.epoch);
+    for member in group.members().filter(is_abandoned) {
+        let (old, new) = (machine_name(member.node), machine_name(leader.node));
+        let reason = format!(
+            "The group was recovered on {new}, but {old} has not heard of that and still accepts writes. \
+             When the two reach each other, {old} and its replicas give those writes up, and keep a copy."
+        );
+        let cure = format!(
+            "Keep all applications away from {old} and its replicas, or stop those servers. Then repair the link."
+        );
+        found.add(Critical, "abandoned-primary", &[member.at], &reason, &cure).summarize("Two primaries accept writes");
     }
 }
 

@@ -101,8 +101,8 @@ fn kept_copies(seen: Seen, found: &mut Findings) {
         size(copies.bytes),
         copies.newest
     );
-    let cure = "On that machine, rekindle restore FILE --into DIR --without-shared opens a copy for a separate server. \
-        Fetch what you need as docs/replaced-data.md shows, and delete the copy.";
+    let cure = "rekindle restore FILE --keys PATTERN --into-group brings keys back, and rekindle restore FILE --into DIR --without-shared \
+        opens a copy for a separate server. Fetch what you need as docs/replaced-data.md shows, and delete the copy.";
     found
         .add(Warning, "replaced-data-kept", &[seen.at], &reason, cure)
         .summarize("Replaced writes are only in a kept copy");
@@ -202,7 +202,8 @@ pub fn archive_lag_in_words(lag: ArchiveLag) -> String {
 const ARCHIVER_RETURNS_MS: u64 = 12_000;
 
 fn archive(seen: Seen, found: &mut Findings) {
-    let Some(lag) = seen.server.archive else { return };
+    // The archiver follows the primary that has replaced an abandoned one.
+    let Some(lag) = seen.server.archive.filter(|_| !found.has(&["abandoned-primary"], seen.at)) else { return };
     let at = &[seen.at];
     let reason = format!("The archive is {}, and later writes cannot be restored.", archive_lag_in_words(lag));
     if !lag.has_archiver {

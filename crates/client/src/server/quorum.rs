@@ -231,7 +231,12 @@ impl Quorum {
 
     /// Whether the server has heard of a `FORCE` that is later than its data. No election of its voters can succeed then.
     pub fn is_abandoned(&self) -> bool {
-        self.promised_epoch > self.epoch.saturating_add(ELECTIONS_MAX)
+        self.is_replaced_by(self.promised_epoch)
+    }
+
+    /// Whether a `FORCE` lies between this server's data and a later epoch.
+    pub fn is_replaced_by(&self, epoch: u64) -> bool {
+        epoch > self.epoch.saturating_add(ELECTIONS_MAX)
     }
 
     /// Whether the group has ever been recovered by `FORCE`, which is the only way in which it can lose acknowledged writes.

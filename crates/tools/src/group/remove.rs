@@ -26,6 +26,16 @@ pub fn run(remote: &mut Remote, hosts: &[String], allows_unknown: bool) -> Resul
     };
     let (verb, pronoun) = if leaving.len() == 1 { ("is", "it") } else { ("are", "them") };
     say(format_args!("{} {verb} removed. You may switch {pronoun} off.", names(&leaving)));
+    for address in &leaving {
+        if let Some(copies) = before.server(address).and_then(|server| server.disk.kept_copies.as_ref()) {
+            say(format_args!(
+                "Warning: {} has a kept copy of replaced data, {:.200}, which the verdict no longer reports. \
+                 Fetch what you need before you erase its disk: see docs/replaced-data.md",
+                names(std::slice::from_ref(address)),
+                copies.newest
+            ));
+        }
+    }
     voters::summarize(remote, &group);
     notes.iter().for_each(say);
     Ok(())

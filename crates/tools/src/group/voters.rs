@@ -81,7 +81,7 @@ pub fn can_call_each_other(group: &Picture, machines: &[Address], concerns: impl
     if lines.is_empty() {
         return Ok(());
     }
-    Err(Pending::new(lines.join(".\n  ")).because("an election needs each machine to reach each other one").into())
+    Err(Pending::new(lines.join(".\n  ")).because("an election needs each machine to reach each other one, and a spare that the primary reaches may get a vote").into())
 }
 
 /// Waits until the list of voters is committed, and the primary counts all voters that have caught up.

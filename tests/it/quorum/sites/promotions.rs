@@ -49,6 +49,7 @@ fn a_second_promotion_is_warned_of_and_the_writes_that_it_replaces_are_reported_
     recover(&sites, 3, MAIN).expect(0, &["far is the active site now"]);
     sites.shop.app(3).ok(&["SET", "only-in-far", "1"]);
     recover(&sites, 0, FAR).expect(0, &["Warning: no machine of the site far answers here", "Recovered shop"]);
+    sites.shop.run_until(&["group"], 2, &["abandoned-primary"]);
 
     sites.link.state.is_cut.store(false, Relaxed);
     let reported = |machine: usize| {
@@ -64,4 +65,5 @@ fn a_second_promotion_is_warned_of_and_the_writes_that_it_replaces_are_reported_
     fs::remove_file(copy(3)).unwrap();
     wait_until(PATIENCE, || !reported(3));
     assert!(reported(4));
+    sites.shop.run(&["group", "remove", &sites.shop.host(4)]).expect(0, &["has a kept copy of replaced data"]);
 }

@@ -184,10 +184,7 @@ pub fn run(options: &Options, args: &[String]) -> Result<(), ArchiveError> {
         clock::resume_from(last_ms);
     }
     if let Some(newest_ms) = newest_ms.filter(|newest_ms| *newest_ms > clock::now().ms + archive::SLACK_MS) {
-        say(format_args!(
-            "Check the clock: the archive has data from {}, and a restore takes that for the latest",
-            time(newest_ms)
-        ));
+        say(format_args!("Check the clock: the archive has data from {}, which is in the future", time(newest_ms)));
     }
     if !left.is_empty() {
         say(format_args!("Uploading {} that an earlier run has left in the spool", count(left.len(), "object")));

@@ -45,6 +45,7 @@ fn states() -> Vec<(String, u8, &'static str)> {
         ("db1 quorum_survives_primary_loss:0 group_event0:at_ms=9000 server_time_usec:10000000".into(), 1, "settling"),
         ("db1 quorum_survives_primary_loss:0 group_event0:at_ms=1000 server_time_usec:10000000".into(), 2, "no-election-possible"),
         ("db2 leads quorum_epoch:2; db3 follows:db2".into(), 0, ""),
+        ("db2 leads quorum_epoch:2000000; db3 follows:db2; db1 archive_lag_ms:5 archive_lag_bytes:1".into(), 2, "abandoned-primary"),
         ("db3 unlinked".into(), 1, "link-down"),
         ("db3 deposed".into(), 1, "quorum-not-joined"),
         (format!("{}; db4 syncing; db5 follows:db4 unlinked", far("members=3,up=0,lag_ms=20000")), 1, "standby-behind link-down"),
