@@ -137,7 +137,7 @@ fn no_handshake_is_run_for_clients_that_have_given_up() {
 }
 
 #[test]
-fn a_replica_tells_its_own_link_from_that_of_a_client() {
+fn neither_the_link_of_a_replica_nor_its_trunk_waits_behind_a_crowd() {
     let primary = TcpListener::bind("127.0.0.1:0").unwrap();
     let (primary_port, port) = (primary.local_addr().unwrap().port().to_string(), free_port());
     let _door = Door::open(&["--replicaof", "127.0.0.1", &primary_port, "--primary-port", &port.to_string()]);
@@ -150,6 +150,5 @@ fn a_replica_tells_its_own_link_from_that_of_a_client() {
     assert_eq!(class, Priority::Group);
     let mut client = connection(port);
     client.write_all(b"PING\r\n").unwrap();
-    // On a slow machine the replica may try its own link again first.
-    wait_until(PATIENCE, || next_link().1 == Priority::Crowd);
+    assert_eq!(next_link().1, Priority::Group);
 }

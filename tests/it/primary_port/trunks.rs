@@ -3,6 +3,7 @@
 use super::{Node, assert_cut, group, runs_on};
 use crate::support::client::{bulk, encoded, text};
 use crate::support::{Client, PATIENCE, ours, wait_until};
+use resp::Value;
 use std::collections::BTreeSet;
 
 /// The values of one field in the lines of `CLIENT LIST` whose names begin with `app`.
@@ -39,7 +40,7 @@ fn relayed_clients_have_their_own_lines_and_users_and_no_socket_on_the_primary()
         sessions[0].ok(&["AUTH", "reader", "secret"]);
         assert!(sessions[0].text(&["SET", "k", "v"]).starts_with("NOPERM"));
         sessions[1].ok(&["SET", "k", "v"]);
-        assert_eq!(nodes[0].text(&["CLIENT", "KILL", "USER", "reader"]), "1");
+        assert_eq!(nodes[0].call(&["CLIENT", "KILL", "USER", "reader"]), Value::Int(1));
         assert_cut(&mut sessions[0]);
         assert!(sessions[1..].iter_mut().all(|session| session.text(&["GET", "k"]) == "v"));
     }
@@ -74,7 +75,7 @@ fn short_connections_find_the_trunk_open() {
     };
     let before = links_to_primary();
     for count in 1..=300 {
-        assert_eq!(nodes[1].session().text(&["INCR", "n"]), count.to_string());
+        assert_eq!(nodes[1].session().call(&["INCR", "n"]), Value::Int(count));
     }
     assert!(links_to_primary() < before + 5, "closed sockets linger in this table");
 }
@@ -102,7 +103,7 @@ fn a_client_that_never_reads_one_that_blocks_and_one_that_moves_much_leave_the_o
         drop(mover);
         // What the relay holds for the deaf client: 256 KB and the largest window, in a buffer that waits and one that is being sent.
         wait_until(PATIENCE, || nodes[1].info("mem_clients_normal").parse::<usize>().unwrap() < 10 << 20);
-        assert_eq!(other.text(&["RPUSH", "jobs", "job"]), "1");
+        assert_eq!(other.call(&["RPUSH", "jobs", "job"]), Value::Int(1));
         assert_eq!(blocked.reply().elements()[1], bulk("job"));
         assert!((0..10).all(|_| deaf.reply() == bulk(&value)));
     }
@@ -120,7 +121,7 @@ fn frames_in_a_request_or_a_value_reach_no_other_client() {
     assert_eq!(sessions[2].reply().as_bytes(), Some(&forged[..]));
     sessions[2].raw(&forged).unwrap();
     sessions[2].try_reply().ok();
-    assert!(sessions[..2].iter_mut().all(|session| session.text(&["EXISTS", "forged"]) == "0"));
+    assert!(sessions[..2].iter_mut().all(|session| session.call(&["EXISTS", "forged"]) == Value::Int(0)));
     assert!(sessions[0].text(&["REPLCONF", "relay-trunk", "1"]).starts_with("ERR"));
 }
 
@@ -131,7 +132,11 @@ fn a_trunk_outlasts_the_connections_of_the_replication_user() {
     let relay = Node::replica_of(&primary, &["--masteruser", "server", "--masterauth", "secret"]);
     let mut session = relay.session();
     assert_eq!(runs_on(&mut session), primary.port);
-    assert_eq!(primary.text(&["CLIENT", "KILL", "USER", "server"]), "1", "only the replication link has that user");
+    assert_eq!(
+        primary.call(&["CLIENT", "KILL", "USER", "server"]),
+        Value::Int(1),
+        "only the replication link has that user"
+    );
     assert_eq!(runs_on(&mut session), primary.port);
 }
 
