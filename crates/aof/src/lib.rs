@@ -39,7 +39,7 @@ pub use damage::{Claim, ClaimedEnd, is_damage, is_damaged_rdb, set_aside, verify
 pub use directory::{Directory, Location};
 pub use doubt::Doubt;
 pub use error::{AofError, Damage, Operation};
-pub use group_commit::GroupCommit;
+pub use group_commit::{GroupCommit, Writer};
 pub use manifest::{Entry, Manifest, ManifestFault};
 pub use reader::{End, Preamble, Refusal, Replay, Scan, has_preamble, read_file};
 pub use record::{Position, crc32c, timestamp};

@@ -338,6 +338,11 @@ impl Aof {
         }
     }
 
+    /// Replies up to this sequence number no longer wait for the file.
+    pub fn decided(&self) -> CommitSeq {
+        self.decided
+    }
+
     /// Asks for everything to be verified, written and synced now, whatever the policy.
     pub fn flush(&mut self) {
         self.is_flushing = true;

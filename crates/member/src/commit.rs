@@ -22,7 +22,7 @@ use crate::api::Action;
 use crate::clocks::FreshTime;
 use crate::context::Context;
 use ahash::AHasher;
-use aof::{Aof, CommitSeq, Verdict};
+use aof::{Aof, CommitSeq, Verdict, Writer};
 use repl::mutants::{Mutant, breaks};
 use std::collections::{HashMap, VecDeque};
 use std::hash::BuildHasherDefault;
@@ -192,6 +192,31 @@ impl CommitGate {
     /// How many clients have pending replies.
     pub fn waiting(&self) -> usize {
         self.waiting.len()
+    }
+
+    /// The clients that a sync has covered, which has taken [`Aof::decided`] from `before` to `after`; and how many others wait for the
+    /// next sync.
+    pub fn writers_of_sync(&self, before: CommitSeq, after: CommitSeq) -> (impl Iterator<Item = u32>, usize) {
+        let is_covered = move |client: &u32| self.seqs(*client).any(|seq| before < seq && seq <= after);
+        let later =
+            self.waiting.iter().filter(|client| !is_covered(client) && self.seqs(**client).any(|seq| seq > after));
+        (self.waiting.iter().copied().filter(is_covered), later.count())
+    }
+
+    /// What has become of a client that a sync has covered.
+    pub fn writer(&self, client: u32, aof: &Aof) -> Writer {
+        if self.pending[client as usize].is_empty() {
+            Writer::Answered
+        } else if self.seqs(client).any(|seq| seq > aof.decided()) {
+            Writer::Back
+        } else {
+            Writer::Uncommitted
+        }
+    }
+
+    /// The changes that a client's replies wait for, the last reply's first.
+    fn seqs(&self, client: u32) -> impl Iterator<Item = CommitSeq> {
+        self.pending[client as usize].iter().rev().map(|pending| pending.barrier.change.seq)
     }
 
     #[inline]

@@ -6,6 +6,7 @@ use crate::commit::{CommitGate, CommitPoint, Gate, ReplyBarrier};
 use crate::context::Context;
 use crate::quorum::{Process, Quorum};
 use aof::{Aof, AofError, CommitSeq, GroupCommit, Outcome};
+use repl::Stage;
 
 /// The commit gate and the append-only file, which together decide when a reply may leave.
 #[derive(Debug, Default)]
@@ -103,9 +104,11 @@ impl Committer {
         outcome: Outcome,
         sync_ns: Option<u64>,
     ) {
+        let decided = self.aof.decided();
         self.aof.job_done(outcome, &aof_context(now, cx, false));
         if let Some(sync_ns) = sync_ns {
-            self.group_commit.synced(now.ns, sync_ns, self.gate.waiting());
+            let (covered, later) = self.gate.writers_of_sync(decided, self.aof.decided());
+            self.group_commit.synced(now.ns, sync_ns, covered, later);
             quorum.role_state.local.patience.note_sync((sync_ns / 1_000_000) as i64);
         }
         self.gate.release(now.ns, &self.aof, quorum.role_state.commit_point(), cx);
@@ -118,9 +121,17 @@ impl Committer {
     }
 
     /// Appends what is due and starts the next job.
-    pub fn append(&mut self, now: Now, commit_point: CommitPoint, cx: &mut Context, can_snapshot: bool) {
+    pub fn append(&mut self, now: Now, quorum: &Quorum, cx: &mut Context, can_snapshot: bool, is_stopping: bool) {
+        let commit_point = quorum.role_state.commit_point();
         let mut context = aof_context(now, cx, can_snapshot && !self.is_flushing);
-        context.expects_writers = self.group_commit.expects_more(now.ns, self.gate.waiting()) && !self.is_flushing;
+        if self.is_flushing
+            || is_stopping
+            || cx.node.failover_stage() != Stage::None
+            || quorum.role_state.awaits_record()
+        {
+            self.group_commit.cancel();
+        }
+        context.expects_writers = self.group_commit.expects_more(now.ns, |client| self.gate.writer(client, &self.aof));
         // An action since `commit` may have put a heartbeat into the log.
         self.aof.observe(&mut cx.node, &mut Vec::new(), &context);
         self.aof.advance(&mut cx.node, &context);

@@ -173,7 +173,7 @@ impl Member {
             Event::Append => {
                 if !committer.aof.is_idle() || !quorum.is_active() {
                     let can_snapshot = !Loading::of(cx, restart).awaits_data() && !self.stop.is_exiting();
-                    committer.append(now, quorum.role_state.commit_point(), cx, can_snapshot);
+                    committer.append(now, quorum, cx, can_snapshot, self.stop.deadline_ms().is_some());
                 }
                 if quorum.is_active() {
                     committer.advance_quorum(now, quorum, self.stop.deadline_ms().is_some(), cx);

@@ -21,7 +21,7 @@ use rustix::time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, 
 
 use crate::waker::empty;
 
-/// How much later than wanted the alarm may be due and still do.
+/// How much later than wanted the alarm may be due and still do. A short wait allows a quarter of its length.
 const SLACK: Duration = Duration::from_millis(1);
 
 /// A timer that ends the event loop's wait, and stays set from one wait to the next.
@@ -40,7 +40,7 @@ impl Alarm {
     /// Sees to it that a wait that begins now ends after `timeout`, which is above zero. One of more than centuries has no end.
     pub(crate) fn set(&mut self, timeout: Duration) {
         let Some(until) = Instant::now().checked_add(timeout) else { return };
-        if self.due.is_some_and(|due| due <= until + SLACK) {
+        if self.due.is_some_and(|due| due <= until + SLACK.min(timeout / 4)) {
             return;
         }
         let time = Timespec { tv_sec: timeout.as_secs() as i64, tv_nsec: timeout.subsec_nanos().into() };

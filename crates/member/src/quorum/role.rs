@@ -140,6 +140,12 @@ impl RoleState {
         matches!(self.role, Role::Leader(_))
     }
 
+    /// Whether this server leads, and its last record is not committed.
+    #[inline]
+    pub fn awaits_record(&self) -> bool {
+        matches!(&self.role, Role::Leader(leader) if !leader.is_settled())
+    }
+
     /// Whether the server cannot commit although clients may take it for the primary.
     #[inline]
     pub fn lacks_quorum(&self, cx: &Context) -> bool {
