@@ -59,6 +59,8 @@ pub struct Context {
     pub is_saving: bool,
     /// More writers are about to join the next sync: see [`GroupCommit`](crate::GroupCommit).
     pub expects_writers: bool,
+    /// Both thresholds of an automatic rewrite are lower by so many percent.
+    pub rewrite_lead_percent: u64,
 }
 
 /// Names all changes up to some moment. Unlike an offset it also counts local writes and never goes back.
@@ -88,7 +90,7 @@ pub enum Action {
         /// Whether the base is RDB data, or commands.
         rdb: bool,
     },
-    /// Write the snapshot into the file, sync it, and report to [`Aof::base_written`](crate::Aof::base_written).
+    /// Write the snapshot into the file, call [`finish_base`](crate::finish_base), and report to [`Aof::base_written`](crate::Aof::base_written).
     WriteBase {
         /// The number to report.
         rewrite: u64,

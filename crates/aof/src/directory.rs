@@ -2,10 +2,11 @@
 //!
 //! ```text
 //!   prepare   sync incr.1 ─► create base.2, incr.2 ─► manifest: base.1 incr.1 incr.2
-//!   install   sync base.2, incr.2 ─► manifest: base.2 incr.2, history ─► remove the history ─► manifest: base.2 incr.2
+//!   (a thread writes and syncs base.2)
+//!   install   sync incr.2 ─► manifest: base.2 incr.2, history ─► remove the history ─► manifest: base.2 incr.2
 //! ```
 //! Replacing the manifest is the only commit point. A file is durable before the manifest lists it, and the manifest is durable before
-//! a file that it no longer needs is removed.
+//! a file that it no longer needs is removed. Writers wait for each sync of a job, so a job leaves out those that an earlier one has made.
 
 use crate::api::{Done, Increment, Job, Keep, Outcome, Work};
 use crate::doubt;
@@ -14,6 +15,7 @@ use crate::manifest::{Entry, Manifest};
 use crate::record::{Checksum, Position};
 use crate::scrub::Scrub;
 use crate::tail::Tail;
+use persist::SinkError;
 use persist::disk::{Disk, Handle, Mode, found, parent};
 use repl::mutants::{Mutant, breaks};
 use std::io;
@@ -81,6 +83,17 @@ impl Location {
     }
 }
 
+/// Makes a new base durable. Its writer calls this, so that no write of a client waits for it.
+///
+/// # Errors
+/// If the sync fails.
+pub fn finish_base(file: &Handle) -> Result<(), SinkError> {
+    if breaks(Mutant::AofBaseUnsynced) {
+        return Ok(());
+    }
+    file.sync().map_err(|error| SinkError::new(error.to_string()))
+}
+
 /// A file that is open for writing. The manifest may not list it yet.
 #[derive(Clone, Debug)]
 struct OpenFile {
@@ -96,6 +109,8 @@ pub struct Directory {
     lock: Option<Handle>,
     requires_lock: bool,
     manifest: Manifest,
+    /// No power loss can bring an earlier manifest back.
+    is_manifest_durable: bool,
     /// The base of the rewrite that is under way.
     base: Option<OpenFile>,
     /// The incremental file that is being appended to.
@@ -112,6 +127,7 @@ impl Directory {
             lock: None,
             requires_lock: true,
             manifest: Manifest::default(),
+            is_manifest_durable: false,
             base: None,
             increment: None,
             removed: Vec::new(),
@@ -152,7 +168,7 @@ impl Directory {
             return Ok(());
         }
         self.removed.extend([self.base.take(), self.increment.take()].into_iter().flatten().map(|open| open.file));
-        self.lock = None;
+        (self.lock, self.is_manifest_durable) = (None, false);
         let (dir, path) = (&self.location.dir, self.location.manifest());
         self.disk.create_dir(dir).map_err(Operation::Open.on(dir))?;
         self.sync_dir(parent(dir))?;
@@ -277,14 +293,11 @@ impl Directory {
         tail
     }
 
-    /// Makes the new base current and returns its size in bytes.
+    /// Makes the new base current, after [`finish_base`], and returns its size in bytes.
     pub(crate) fn install(&mut self) -> Result<u64, AofError> {
         let base = self.base.clone().expect("a rewrite is prepared before it is installed");
         for open in self.increment.iter().chain([&base]) {
             self.check_name(&open.file, &self.path(&open.entry))?;
-        }
-        if !breaks(Mutant::AofBaseUnsynced) {
-            self.sync(&self.base)?;
         }
         self.sync(&self.increment)?;
         let bytes = base.file.stat().map_err(Operation::Read.on(&self.path(&base.entry)))?.len;
@@ -292,7 +305,12 @@ impl Directory {
         let mut history: Vec<_> = self.manifest.files().filter(|entry| !increments.contains(entry)).cloned().collect();
         history.reverse();
         history.extend_from_slice(&self.manifest.history);
-        self.store(Manifest { base: Some(base.entry), increments, history, is_outdated: false })?;
+        // The manifest that has listed the new incremental file has made the base's name durable too.
+        if !increments.first().is_some_and(|entry| self.manifest.lists(&entry.name)) {
+            self.sync_names()?;
+        }
+        self.switch_to(Manifest { base: Some(base.entry), increments, history, is_outdated: false })?;
+        self.sync_manifest()?;
         self.base = None;
         let _ = self.disk.remove(&self.location.first_base_marker());
         Ok(bytes)
@@ -306,8 +324,9 @@ impl Directory {
             return Ok(());
         }
         self.check_lock()?;
-        // The sync after the last change of the manifest may have failed.
-        self.sync_dir(&self.location.dir)?;
+        if !self.is_manifest_durable {
+            self.sync_manifest()?;
+        }
         // Another server may share the directory, so a foreign name leaves the manifest but its file stays.
         for entry in unwanted.iter().filter(|entry| self.location.owns(&entry.name) || entry.name == self.location.stem)
         {
@@ -315,7 +334,9 @@ impl Directory {
             self.removed.extend(self.disk.open(&path, Mode::Read));
             found(self.disk.remove(&path)).map_err(Operation::Remove.on(&path))?;
         }
-        self.store(Manifest { history, ..self.manifest.clone() })
+        // The manifest forgets only files that are gone for good. It need not be durable itself: the earlier one differs only in naming them.
+        self.sync_names()?;
+        self.switch_to(Manifest { history, ..self.manifest.clone() })
     }
 
     /// Removes what an abandoned rewrite left. A file that cannot be removed is replaced by the next rewrite.
@@ -332,15 +353,31 @@ impl Directory {
 
     /// Replaces the manifest. After an error from a sync, either version may be the durable one.
     pub(crate) fn store(&mut self, manifest: Manifest) -> Result<(), AofError> {
-        // The names of new files must be durable before a manifest that lists them can be.
-        if !breaks(Mutant::AofListsUnsyncedName) {
-            self.sync_dir(&self.location.dir)?;
+        self.sync_names()?;
+        self.switch_to(manifest)?;
+        self.sync_manifest()
+    }
+
+    /// The names of new files must be durable before a manifest that lists them can be.
+    fn sync_names(&self) -> Result<(), AofError> {
+        if breaks(Mutant::AofListsUnsyncedName) {
+            return Ok(());
         }
+        self.sync_dir(&self.location.dir)
+    }
+
+    fn switch_to(&mut self, manifest: Manifest) -> Result<(), AofError> {
+        self.is_manifest_durable = false;
         self.replace_manifest(manifest.text().as_bytes())?;
         self.manifest = manifest;
+        Ok(())
+    }
+
+    fn sync_manifest(&mut self) -> Result<(), AofError> {
         if !breaks(Mutant::AofNoDirectorySync) {
             self.sync_dir(&self.location.dir)?;
         }
+        self.is_manifest_durable = true;
         Ok(())
     }
 

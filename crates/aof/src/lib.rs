@@ -36,7 +36,7 @@ mod writer;
 pub use api::{Action, CommitSeq, Context, Fsync, Job, Outcome, Settings, Stats, Verdict};
 pub use archive::Archive;
 pub use damage::{Claim, ClaimedEnd, is_damage, is_damaged_rdb, set_aside, verify_marks};
-pub use directory::{Directory, Location};
+pub use directory::{Directory, Location, finish_base};
 pub use doubt::Doubt;
 pub use error::{AofError, Damage, Operation};
 pub use group_commit::{GroupCommit, Writer};

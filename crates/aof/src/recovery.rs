@@ -349,7 +349,7 @@ pub fn create(
     write_base: impl FnOnce(Handle) -> Result<(), SinkError>,
 ) -> Result<Opened, AofError> {
     let (base, tail) = directory.prepare(Increment::AfterGap { was_off: false }, rdb, None)?;
-    write_base(base).map_err(AofError::Base)?;
+    write_base(base.clone()).and_then(|()| crate::finish_base(&base)).map_err(AofError::Base)?;
     let (closed_bytes, tail) = (directory.install()?, tail.expect("an incremental file was asked for"));
     Ok(Opened {
         position: None,

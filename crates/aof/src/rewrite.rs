@@ -108,7 +108,7 @@ impl Aof {
                 self.rewrites.stage = Some(Stage::Installing);
                 Some(Work::Install(self.kept_history()))
             }
-            None if context.can_snapshot && self.is_rewrite_due(context.now_ms) => {
+            None if context.can_snapshot && self.is_rewrite_due(context) => {
                 if self.is_healthy()
                     && self.unsynced_bytes() > SWITCH_BYTES_MAX
                     && self.rewrites.early_syncs < EARLY_SYNCS_MAX
@@ -123,7 +123,8 @@ impl Aof {
         }
     }
 
-    fn is_rewrite_due(&self, now_ms: i64) -> bool {
+    fn is_rewrite_due(&self, &Context { now_ms, rewrite_lead_percent, .. }: &Context) -> bool {
+        let lowered = |threshold: u64| threshold - threshold.saturating_mul(rewrite_lead_percent) / 100;
         // Closing the file cancels a running rewrite, so a request waits for that.
         if self.state != State::Off && !self.settings.enabled {
             return false;
@@ -133,8 +134,8 @@ impl Aof {
                 State::Off => false,
                 State::Starting { .. } => now_ms >= self.rewrites.retry_ms,
                 State::On => {
-                    let is_large = self.size() > self.settings.rewrite_min_bytes;
-                    let has_grown = || (1..=self.growth_percent()).contains(&self.settings.rewrite_percent);
+                    let is_large = self.size() > lowered(self.settings.rewrite_min_bytes);
+                    let has_grown = || (1..=self.growth_percent()).contains(&lowered(self.settings.rewrite_percent));
                     is_large && has_grown() && self.failure.is_none() && now_ms >= self.rewrites.automatic_ms
                 }
             }

@@ -33,7 +33,7 @@ const UNSYNCED_MS_MAX: i64 = 2000;
 const RETRY_MS: i64 = 100;
 /// A replica's stream continues while its disk is full. Beyond this many unwritten bytes it waits for a new base instead.
 const UNWRITTEN_BYTES_MAX: u64 = 64 << 20;
-/// A member's disk hangs when one job has run for this long, milliseconds. The longest job has nine syncs.
+/// A member's disk hangs when one job has run for this long, milliseconds. The longest job has six syncs.
 const HANG_MS: i64 = 10_000;
 /// A longer time between two rounds was spent in a slow command, while the job's outcome may have been waiting.
 const ROUND_MS_MAX: i64 = 1000;

@@ -171,6 +171,6 @@ impl Base {
             self.unix_s.map_or(Ok(()), |unix_s| sink.write(aof::timestamp(unix_s).as_bytes()))?;
             engine::rdb::rewrite::write_commands(self.snapshot, &mut sink, &self.options)?;
         }
-        sink.0.file().sync().map_err(|error| SinkError::new(error.to_string()))
+        aof::finish_base(sink.0.file())
     }
 }

@@ -8,6 +8,9 @@ use crate::quorum::{Process, Quorum};
 use aof::{Aof, AofError, CommitSeq, GroupCommit, Outcome};
 use repl::Stage;
 
+/// The last voter of the list rewrites its files this much earlier than the options say, and the first one as they say.
+const REWRITE_LEAD_PERCENT_MAX: usize = 30;
+
 /// The commit gate and the append-only file, which together decide when a reply may leave.
 #[derive(Debug, Default)]
 pub(crate) struct Committer {
@@ -34,7 +37,16 @@ pub(crate) fn aof_context(now: Now, cx: &Context, can_snapshot: bool) -> aof::Co
         can_snapshot: can_snapshot && !cx.engine.script_suspended,
         is_saving: cx.saving.is_running,
         expects_writers: false,
+        rewrite_lead_percent: 0,
     }
+}
+
+/// The voters' files grow alike. If all rewrote them at the same size, each commit would wait for the slowest of those rewrites.
+fn rewrite_lead_percent(quorum: &Quorum) -> u64 {
+    let local = &quorum.role_state.local;
+    let Some(record) = local.affiliation.record() else { return 0 };
+    let place = record.voters.iter().position(|voter| voter.id == local.id());
+    place.map_or(0, |place| (place * REWRITE_LEAD_PERCENT_MAX / (record.voters.len() - 1).max(1)) as u64)
 }
 
 impl Committer {
@@ -132,6 +144,7 @@ impl Committer {
             self.group_commit.cancel();
         }
         context.expects_writers = self.group_commit.expects_more(now.ns, |client| self.gate.writer(client, &self.aof));
+        context.rewrite_lead_percent = rewrite_lead_percent(quorum);
         // An action since `commit` may have put a heartbeat into the log.
         self.aof.observe(&mut cx.node, &mut Vec::new(), &context);
         self.aof.advance(&mut cx.node, &context);

@@ -69,7 +69,7 @@ impl AofFiles {
     /// Writes the base that is due.
     pub fn write_base(&mut self) -> Option<(u64, Result<(), SinkError>)> {
         let ((rewrite, file), commands) = (self.base.take()?, self.snapshot.take()?);
-        Some((rewrite, write_base(&file, &commands)))
+        Some((rewrite, write_base(&file, &commands).and_then(|()| aof::finish_base(&file))))
     }
 
     /// The manifest, and then the incremental files that it lists.

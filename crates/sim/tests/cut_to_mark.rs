@@ -102,7 +102,7 @@ impl Voter {
                 Action::Snapshot { .. } => self.snapshot.clone_from(&self.data),
                 Action::WriteBase { rewrite, file } => {
                     file.write_at(&self.snapshot, 0).unwrap();
-                    self.aof.base_written(rewrite, Ok(()), &context);
+                    self.aof.base_written(rewrite, aof::finish_base(&file), &context);
                 }
                 Action::CancelBase | Action::Scrub(_) | Action::Close(_) | Action::Log(..) => {}
             }
