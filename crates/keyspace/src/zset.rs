@@ -396,10 +396,20 @@ impl ZSet {
                 listpack.remove_range(2 * ranks.start, 2 * count);
             }
             FormMut::Table(table) => {
-                table.remove_ranks(ranks.start, count, &mut |member, score| take(Elem::Bytes(member), score));
+                table.remove_ranks(ranks.start..end, false, &mut |member, score| take(Elem::Bytes(member), score));
             }
         }
         count
+    }
+
+    /// Removes up to `count` members from the highest score down, after `take` has seen each.
+    pub fn remove_highest(&mut self, count: usize, mut take: impl FnMut(Elem<'_>, f64)) {
+        let ranks = self.len().saturating_sub(count)..self.len();
+        if let FormMut::Table(table) = self.form_mut() {
+            table.remove_ranks(ranks, true, &mut |member, score| take(Elem::Bytes(member), score));
+        } else {
+            ranks.for_each(|_| _ = self.pop_max(&mut take));
+        }
     }
 
     /// Removes the member with the lowest score after `take` has seen it.

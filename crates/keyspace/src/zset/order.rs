@@ -15,6 +15,7 @@ use crate::btree::{self, BTree, Item};
 use crate::defrag::Mover;
 use crate::entry::Entry;
 use crate::memory::Usage;
+use std::ops::Range;
 
 /// A block between two others has more members than this, unless it was just cut off.
 const SPARSE: usize = if cfg!(test) { 2 } else { 8 };
@@ -181,6 +182,18 @@ impl Order {
         if left <= SPARSE {
             self.thin_out(start, left);
         }
+    }
+
+    /// Takes out the page with the member at a rank, if all of its members lie within these ranks.
+    pub(super) fn take_page_within(&mut self, rank: usize, ranks: &Range<usize>) -> Option<Page> {
+        let (block, inside) = self.0.get(rank as u64)?;
+        let start = rank - inside as usize;
+        if start < ranks.start || start + block.page.len() > ranks.end {
+            return None;
+        }
+        let Block { page, .. } = self.0.remove_at(start as u64).expect("the block was just found");
+        page.note_if_kept();
+        Some(page)
     }
 
     /// Takes out the block at `start`, which has `left` members after a removal, unless it is at an end and has some.

@@ -5,10 +5,11 @@
 use base::listpack::Elem;
 use base::num::I64_TEXT_MAX;
 use std::cmp::Ordering;
+use std::ops::Range;
 
 use super::Change;
 use super::order::Order;
-use super::page::{SHORT_MAX, Scored};
+use super::page::{Page, SHORT_MAX, Scored};
 use crate::defrag::Mover;
 use crate::entry::record::{Plain, Scalar};
 use crate::entry::{Entry, EntryRef};
@@ -17,6 +18,9 @@ use crate::memory::Usage;
 use crate::packed::PackedError;
 use crate::trie::{Slot, Trie};
 use crate::value::ValueRef;
+
+/// How many members are looked up in the trie together. Fewer than so many are removed one by one.
+const BATCH: usize = 32;
 
 /// Orders by score, then by the member's bytes. Scores are never NaN, and −0 equals 0.
 pub(super) fn compare(left: (f64, &[u8]), right: (f64, &[u8])) -> Ordering {
@@ -161,17 +165,49 @@ impl Table {
         self.order.partition(|scored| before(scored.member(), scored.score))
     }
 
-    pub(super) fn remove_ranks(&mut self, start: usize, count: usize, take: &mut dyn FnMut(&[u8], f64)) {
-        for _ in 0..count {
+    /// Removes the members at these ranks, which exist: from the lowest on, or `backwards`.
+    pub(super) fn remove_ranks(&mut self, mut ranks: Range<usize>, backwards: bool, take: &mut dyn FnMut(&[u8], f64)) {
+        while !ranks.is_empty() {
+            let rank = if backwards { ranks.end - 1 } else { ranks.start };
+            if ranks.len() >= BATCH
+                && let Some(page) = self.order.take_page_within(rank, &ranks)
+            {
+                ranks.end -= page.len();
+                self.remove_page(page, backwards, take);
+                continue;
+            }
             let mut boxed = None;
-            self.order.remove_at(start, &mut |scored| {
+            self.order.remove_at(rank, &mut |scored| {
                 let member = scored.member();
                 let removed = self.members.remove_seen(hash(member), member, score_in);
                 boxed = removed.expect("a member is in the order and in the trie").1;
                 take(member, scored.score);
             });
             boxed.inspect(Entry::note_if_kept);
+            ranks.end -= 1;
         }
+    }
+
+    /// Removes the members of a page that has left the order. Their places in the trie are scattered, so those are fetched in batches.
+    #[inline(never)]
+    fn remove_page(&mut self, page: Page, backwards: bool, take: &mut dyn FnMut(&[u8], f64)) {
+        let (len, mut boxed) = (page.len(), Vec::new());
+        let scored_at = |at: usize| page.get(if backwards { len - 1 - at } else { at });
+        for first in (0..len).step_by(BATCH) {
+            let (batch, mut hashes) = (first..len.min(first + BATCH), [0; BATCH]);
+            batch.clone().for_each(|at| scored_at(at).ask());
+            batch.clone().for_each(|at| hashes[at - first] = hash(scored_at(at).member()));
+            self.members.prefetch(&hashes[..batch.len()], &());
+            for at in batch {
+                let scored = scored_at(at);
+                let removed = self.members.remove_seen(hashes[at - first], scored.member(), |_| ());
+                boxed.extend(removed.expect("a member is in the order and in the trie").1);
+                take(scored.member(), scored.score);
+            }
+        }
+        // The page shares the long members, so only now does a second holder mean a snapshot.
+        drop(page);
+        boxed.iter().for_each(Entry::note_if_kept);
     }
 
     pub(super) fn scan(&self, cursor: u64, count: usize, mut give: impl FnMut(&[u8], f64)) -> u64 {

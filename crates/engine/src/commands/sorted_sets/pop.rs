@@ -81,11 +81,7 @@ fn take(e: &mut WriteCall, key: &[u8], end: End, wanted: usize, shape: Shape) ->
         End::Min => {
             zset.remove_ranks(0..n, &mut reply);
         }
-        End::Max => {
-            for _ in 0..n {
-                zset.pop_max(&mut reply);
-            }
-        }
+        End::Max => zset.remove_highest(n, &mut reply),
     }
     let emptied = ZSet::is_empty(zset);
     took_out(e, key, end.event(), n as u64, emptied);

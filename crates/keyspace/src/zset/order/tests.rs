@@ -75,6 +75,19 @@ fn write(zset: &mut ZSet, model: &mut Model, rng: &mut Rng, score: i64, is_growi
             zset.remove_ranks(ranks.clone(), |member, score| taken.push((score as i64, member.to_vec())));
             assert!(model.drain(ranks).eq(taken));
         }
+        25 if below(rng, 4) == 0 => {
+            // Enough for whole pages.
+            let (count, mut taken) = (below(rng, 250), Model::new());
+            let take = |member: base::listpack::Elem<'_>, score| taken.push((score as i64, member.to_vec()));
+            if below(rng, 2) == 0 {
+                zset.remove_highest(count, take);
+                assert!(model.drain(model.len().saturating_sub(count)..).rev().eq(taken));
+            } else {
+                let start = [0, below(rng, model.len() + 1)][below(rng, 2)];
+                zset.remove_ranks(start..start + count, take);
+                assert!(model.drain(start..model.len().min(start + count)).eq(taken));
+            }
+        }
         _ => assert_eq!(zset.remove(&member), found.map(|rank| model.remove(rank).0 as f64)),
     }
 }
