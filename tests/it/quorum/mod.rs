@@ -10,6 +10,7 @@ mod identity;
 mod last_resorts;
 mod messages;
 mod replies;
+mod rewrites;
 mod roles;
 mod seeds;
 mod sites;
