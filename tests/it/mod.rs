@@ -8,6 +8,7 @@ mod admin;
 pub mod archive;
 mod archivers;
 pub mod big_reads;
+mod big_restores;
 mod causes;
 mod cli_cluster;
 mod cli_terminal;

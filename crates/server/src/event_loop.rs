@@ -115,6 +115,7 @@ impl EventLoop {
 
     fn start(&mut self) {
         self.engine.set_clocks(clock::unix_us(), clock::steady_ms());
+        self.engine.decode_on_threads();
         let quorum = self.services.quorum.file.recall(self.engine.config());
         let claim = quorum.claim();
         let start = member::Start { quorum, ..discovery::recall(&self.engine) };
@@ -706,7 +707,7 @@ impl RoundHost for EventLoop {
 
     #[inline]
     fn finish_commands(&mut self) {
-        if self.engine.is_cluster() {
+        if self.engine.is_cluster() || self.engine.has_decodings() {
             self.advance_migrations();
         }
         if self.services.big_reads.is_due(&self.engine) {

@@ -263,7 +263,7 @@ impl Engine {
         }
         let request = Request::new(command, args);
         let is_special = client.flags.any(ClientFlags::SPECIAL);
-        if (self.conditions != Conditions::default() || is_special)
+        if (self.conditions != Conditions::default() || is_special || crate::routing::is_big_restore(command, args))
             && (self.conditions != Conditions::CLUSTER || is_special || !self.router().is_stable_here(command, args))
             && let Some(flow) = self.admit(&request)
         {

@@ -80,6 +80,7 @@ impl ScriptRoutes {
 }
 
 /// Whether a request is a `RESTORE` that is worth a thread.
+#[inline]
 pub(crate) fn is_big_restore(command: &Command, args: &Args) -> bool {
     command.routed_by == RoutedBy::Payload && args[3].len() >= BIG_PAYLOAD_BYTES
 }

@@ -1,9 +1,10 @@
-//! Keys whose value is with a thread: on its way to another node (`MIGRATE`), or being decoded (`RESTORE`). Only a cluster has them.
+//! Keys whose value is with a thread: on its way to another node (`MIGRATE`), or being decoded (`RESTORE`). Only a cluster holds keys.
 //!
 //! Requests that may write such a key are postponed, and all others run. So writers see one step, as if the command had blocked the
 //! server. Keys are held by name, in all databases. They still expire and are evicted, which no writer can observe.
 //!
 //! A big `RESTORE` is postponed too, until its value is decoded. It is then admitted again, and judged by the state of that moment.
+//! Outside a cluster nobody waits for it, since no node has given the key up meanwhile.
 
 use crate::clients::{Client, ClientFlags, ClientKey};
 use crate::commands::dump::{Decoded, Decoder, Refusal};
@@ -75,6 +76,8 @@ pub(crate) struct Holds {
     unstarted: Vec<Decoding>,
     /// A blocked client was not served, because it would have written a held key.
     has_passed_over: bool,
+    /// The host takes [`Engine::next_decoding`] outside a cluster too.
+    has_threads: bool,
 }
 
 impl Holds {
@@ -101,7 +104,7 @@ impl Engine {
         let id = HoldId(holds.next_id);
         holds.next_id += 1;
         holds.all.push(Hold { id, client: self.clients.client().id, slot, keys, bytes, stage });
-        self.conditions.set(Conditions::HELD_KEYS, true);
+        self.conditions.set(Conditions::HELD_KEYS, self.is_cluster());
         Some(id)
     }
 
@@ -124,7 +127,7 @@ impl Engine {
         if let Stage::Decoded(result) = self.cluster.holds.all.remove(at).stage {
             self.discard_decoded(result);
         }
-        self.conditions.set(Conditions::HELD_KEYS, !self.cluster.holds.all.is_empty());
+        self.conditions.set(Conditions::HELD_KEYS, self.is_cluster() && !self.cluster.holds.all.is_empty());
         self.clients.actions.push_back(Action::ResumePostponed);
     }
 
@@ -218,7 +221,9 @@ impl Engine {
     /// Whether a request that could run now is a `RESTORE` that waits for a thread.
     #[inline]
     pub(crate) fn waits_for_decoding(&mut self, request: &Request) -> bool {
-        is_big_restore(request.command, request.args) && self.is_cluster() && self.decode_on_thread(request.args)
+        is_big_restore(request.command, request.args)
+            && (self.is_cluster() || self.cluster.holds.has_threads)
+            && self.decode_on_thread(request.args)
     }
 
     #[cold]
@@ -236,6 +241,17 @@ impl Engine {
             Decoding { id, decoder: Decoder::new(&self.store, &self.config), key: key.into(), payload: payload.into() };
         self.cluster.holds.unstarted.push(decoding);
         true
+    }
+
+    /// From now on the host runs the work of [`Engine::next_decoding`]. The host of a cluster always does.
+    pub fn decode_on_threads(&mut self) {
+        self.cluster.holds.has_threads = true;
+    }
+
+    /// Whether [`Engine::next_decoding`] has work.
+    #[inline]
+    pub fn has_decodings(&self) -> bool {
+        !self.cluster.holds.unstarted.is_empty()
     }
 
     /// Work for a thread.
