@@ -25,19 +25,19 @@ Start:
 Operate:
   group         show a commit quorum's health; found, grow, shrink, restart and recover it
   cli           send commands to a server, interactively or one by one (redis-cli's options)
-  doctor        examine a whole group or cluster, and say what is wrong and how to cure it
+  doctor        examine a whole group or cluster, and say what is wrong and how to fix it
   top           show a running group or cluster live
   archive       back up a server, a group or a cluster continuously, and examine that backup
   backup        copy a running server's data into an RDB file
-  restore       bring an archive, a backup or an append-only file back, into a folder or into running servers
+  restore       bring an archive, a backup or an append-only file back, into a directory or into running servers
   diff          list the keys that differ between two servers
 
 Reference and other tools:
-  manuals       write man pages and shell completions into a folder
+  manuals       write man pages and shell completions into a directory
   benchmark     measure a server's throughput and latency (redis-benchmark's options)
   check-rdb     read an RDB file and say whether it is good
   check-aof     read an append-only file, say whether it is good, and repair its end
-  links         create links named redis-server, redis-cli and so on in a folder
+  links         create links named redis-server, redis-cli and so on in a directory
 
 A link to this program named redis-server, valkey-server or rekindle-server acts as the command after the dash;
 so do links for the other commands.

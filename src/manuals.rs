@@ -27,7 +27,7 @@ use tools::{benchmark, cli, diff, doctor, group, init, links, migrate, top, up};
 #[command(name = "rekindle manuals")]
 struct Options {
     /// Where to put them, laid out like /usr/share.
-    #[arg(required_unless_present = "update_page")]
+    #[arg(value_name = "DIR", required_unless_present = "update_page")]
     folder: Option<PathBuf>,
     /// Regenerate the reference of options in this page, which is docs/reference/configuration.md in the source tree.
     #[arg(long, value_name = "FILE")]

@@ -27,7 +27,7 @@ services:
     hostname: db3
     volumes: ["./shop/db3:/machine:ro", "db3:/data"]
 
-  # The operator's machine. Only this container has the admin folder.
+  # The operator's machine. Only this container has the admin directory.
   admin:
     image: rekindle
     container_name: admin

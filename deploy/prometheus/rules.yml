@@ -222,7 +222,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot write a snapshot"
-          description: Check the free space and the permissions of its data folder.
+          description: Check the free space and the permissions of its data directory.
 
       - alert: RekindleAppendFails
         expr: redis_aof_last_write_status == 0

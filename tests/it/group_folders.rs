@@ -121,9 +121,9 @@ fn a_machine_under_a_used_name_gets_the_present_secrets_and_its_other_options_ar
         admin.ok(&["SHARED", "FORCE"]);
         admin.ok(&["ACL", "SETUSER", "server", "resetpass", ">next"]);
     }
-    shop.run(&["group", "add", &host]).expect(1, &["refuses the server.password of this admin folder"]);
+    shop.run(&["group", "add", &host]).expect(1, &["refuses the server.password of this admin directory"]);
     copy_admin(&shop, "old");
-    run_from(&shop, "old", &["init", "--renew"]).expect(1, &["refuses the server.password of this admin folder"]);
+    run_from(&shop, "old", &["init", "--renew"]).expect(1, &["refuses the server.password of this admin directory"]);
     fs::write(shop.admin_file("server.password"), "next\n").unwrap();
     let own_options = |shop: &Shop| fs::write(shop.file(machine, "local.conf"), "hz 25\n").unwrap();
     assert!(!add(&mut shop, machine, &[], own_options).expect(0, &["has caught up"]).printed.contains("differs"));

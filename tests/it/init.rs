@@ -148,15 +148,15 @@ fn bad_input_is_named_and_nothing_is_written() {
         ("shop db1 db2 db1:6381", "db1 and db1:6381 are on one host and need the same port"),
         ("shop localhost 127.0.0.1 127.0.0.2", "localhost and 127.0.0.1 are on one host"),
         ("shop db1 db2 127.0.0.1", "db1 could not reach 127.0.0.1"),
-        ("shop db1 db2 admin", "the machine admin would share its folder"),
-        ("shop db1 db2:7000 db2-7000", "would share the folder db2-7000"),
+        ("shop db1 db2 admin", "the machine admin would share its directory"),
+        ("shop db1 db2:7000 db2-7000", "would share the directory db2-7000"),
         ("../shop db1 db2 db3", "'../shop' cannot be the group's name"),
         (".. db1 db2 db3", "'..' cannot be the group's name"),
         ("192.0.2.1 db1 db2 db3", "it is an address"),
         ("shop db1 db2 db3 --address https://db", "--address takes one NAME"),
-        ("shop db1 db2 db3 --archive gs://bucket", "--archive takes a folder or s3://"),
+        ("shop db1 db2 db3 --archive gs://bucket", "--archive takes a directory or s3://"),
         ("shop db1 db2 db3 --data-dir data", "--data-dir needs an absolute path"),
-        ("shop --renew", "shop/admin is no admin folder"),
+        ("shop --renew", "shop/admin is no admin directory"),
     ] {
         desk.run(&format!("init {words}")).expect(1, &[cause]);
         assert_eq!(fs::read_dir(desk.folder.path()).unwrap().count(), 0, "{words}");
@@ -245,8 +245,8 @@ fn found_names_each_machine_that_is_not_right_and_changes_nothing() {
 
     let causes = [
         format!("{} refuses connections on port {}", shop.host(1), shop.port(1)),
-        format!("the server at {} runs from the folder of {}", shop.host(2), shop.host(1)),
-        format!("the certificate of {} is from another authority", shop.host(3)),
+        format!("the server at {} runs from the directory of {}", shop.host(2), shop.host(1)),
+        format!("the certificate of {} is from another CA", shop.host(3)),
         format!("the certificate of {} has expired", shop.host(4)),
     ];
     shop.run(&["group", "found", "--timeout", "1"]).expect(1, &causes.each_ref().map(String::as_str));

@@ -118,7 +118,7 @@ fn a_tool_says_why_it_cannot_use_the_group() {
     let with = |folder: &str, args: &[&str]| {
         Running::start(shop.command(args).env("REKINDLE_GROUP", folder), &shop.folder).finish()
     };
-    with("shop", &["top"]).expect(1, &["shop is no admin folder"]);
+    with("shop", &["top"]).expect(1, &["shop is no admin directory"]);
     with("", &["top"]).expect(1, &["required arguments", "<NODE>"]);
     with("", &["restore", "a.rdb", "--into-group"]).expect(1, &["needs REKINDLE_GROUP"]);
 }

@@ -420,7 +420,7 @@ fn it_serves_the_live_picture_on_request_and_names_its_address() {
     let mut command = up(port, &["--plain", "--seconds", "60", "--page", &page.to_string()]);
     let mut running = Running(command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap());
     let mut lines = BufReader::new(running.0.stdout.take().unwrap()).lines();
-    assert_eq!(lines.nth(1).unwrap().unwrap(), format!("the live picture is at http://127.0.0.1:{}/", page + 1));
+    assert_eq!(lines.nth(1).unwrap().unwrap(), format!("the dashboard is at http://127.0.0.1:{}/", page + 1));
     let get = crate::it::monitoring::get;
     wait_until(PATIENCE, || get(page + 1, "/topology").1.contains(&format!("127.0.0.1:{port}")));
     assert_eq!([page, page + 2].map(|page| get(page, "/").0), [200; 2]);

@@ -93,7 +93,7 @@ impl fmt::Display for FolderError {
         match &self.problem {
             Problem::NoAdminFolder => write!(
                 f,
-                "{path} is no admin folder: it has no {GROUP_FILE}. Set {VARIABLE} to the folder NAME/admin that rekindle init has written"
+                "{path} is no admin directory: it has no {GROUP_FILE}. Set {VARIABLE} to the directory NAME/admin that rekindle init has written"
             ),
             Problem::Unreadable(why) => write!(f, "cannot read {path}: {why}"),
             Problem::Line(number, why) => write!(f, "{path}, line {number}: {why}"),

@@ -548,7 +548,7 @@ options! {
     /// Whether a replica connects to its primary with TLS, and a sentinel to servers and other sentinels. Both then announce `tls-port` as their
     /// own.
     tls_replication: bool = false, "tls-replication", Live, Works(Tls), hook Tls, marks [Sentinel];
-    /// Whether TLS clients must present a certificate from a trusted authority. `optional` verifies one only if it is presented.
+    /// Whether TLS clients must present a certificate from a trusted CA. `optional` verifies one only if it is presented.
     tls_auth_clients: TlsAuthClients = TlsAuthClients::Yes, "tls-auth-clients", Live, Works(Tls), hook Tls, marks [Sentinel];
     /// Which field of a client's certificate names the ACL user that it is logged in as, without a password.
     tls_auth_clients_user: TlsAuthClientsUser = TlsAuthClientsUser::Off, "tls-auth-clients-user", Live, Works(Tls), hook Tls, marks [Sentinel];
@@ -576,9 +576,9 @@ options! {
     tls_client_key_file_pass: Text = "".into(), "tls-client-key-file-pass", Secret, Works(Tls), hook Tls, marks [Sentinel];
     /// A PEM file with Diffie-Hellman parameters for DHE ciphers; empty lets OpenSSL choose them.
     tls_dh_params_file: Text = "".into(), "tls-dh-params-file", Live, Works(Tls), hook Tls, marks [NamesFile, Sentinel];
-    /// The PEM file with the authorities whose certificates are trusted, for clients and for servers.
+    /// The PEM file with the CAs whose certificates are trusted, for clients and for servers.
     tls_ca_cert_file: Text = "".into(), "tls-ca-cert-file", Live, Works(Tls), hook Tls, marks [NamesFile, Sentinel];
-    /// A directory of trusted authorities, indexed by `openssl rehash`.
+    /// A directory of trusted CAs, indexed by `openssl rehash`.
     tls_ca_cert_dir: Text = "".into(), "tls-ca-cert-dir", Live, Works(Tls), hook Tls, marks [NamesFile, Sentinel];
     /// The allowed versions in one quoted value, out of `TLSv1`, `TLSv1.1`, `TLSv1.2` and `TLSv1.3`; empty for the last two.
     tls_protocols: Text = "".into(), "tls-protocols", Live, Works(Tls), hook Tls, marks [Sentinel];
@@ -607,13 +607,13 @@ options! {
     notify_keyspace_events: Events = Events::default(), "notify-keyspace-events", Live, Works(Clients), marks [Shared];
     /// The addresses to listen on: `*` is every IPv4 address and `::*` every IPv6 one. A leading `-` skips an address that this machine lacks.
     bind: Words = Words(vec!["*".into(), "-::*".into()]), "bind", Live, Works(Network), hook Bind, marks [Sentinel];
-    /// The HTTP port for `/metrics`, the probes and the live picture; 0 for none. With `tls-port` it speaks HTTPS.
+    /// The HTTP port for `/metrics`, the probes and the dashboard; 0 for none. With `tls-port` it speaks HTTPS.
     admin_port: Port = Int(0), "admin-port", Fixed, Works(Monitoring), marks [Own, Sentinel];
     /// The addresses of `admin-port`, written as for `bind`.
     admin_bind: Words = Words(vec!["127.0.0.1".into(), "-::1".into()]), "admin-bind", Fixed, Works(Monitoring), marks [Own, Sentinel];
     /// Further names under which browsers may open `admin-port`, or `*` for all. Addresses, `localhost` and the machine's name always work.
     admin_hosts: Words = Words(Vec::new()), "admin-hosts", Live, Works(Monitoring), hook AdminToken, marks [Own, Sentinel];
-    /// The bearer token that `/metrics` and the live picture demand; empty for none. Passwords and ACL users do not apply to that port.
+    /// The bearer token that `/metrics` and the dashboard demand; empty for none. Passwords and ACL users do not apply to that port.
     admin_token: Text = "".into(), "admin-token", HiddenSecret, Works(Monitoring), hook AdminToken, marks [Own, Sentinel];
     /// A TCP port that always acts as the primary; 0 for none. A replica relays its connections to the primary.
     primary_port: Port = Int(0), "primary-port", Fixed, Works(Failover), marks [Own];
@@ -646,7 +646,7 @@ options! {
     group: Group = Group::default(), "group", Fixed, Works(Quorum), marks [Own];
     /// Which machine of `group` this is. The server announces that host, and listens on that port and on the next two.
     group_machine: OwnMachine = OwnMachine(None), "group-machine", Fixed, Works(Quorum), marks [Own];
-    /// The folder with the certificates and secrets that `rekindle init` has written, and with your own options in `local.conf`. A relative
+    /// The directory with the certificates and secrets that `rekindle init` has written, and with your own options in `local.conf`. A relative
     /// path begins at the configuration file.
     group_secrets: Text = "".into(), "group-secrets", Fixed, Works(Quorum), marks [Own];
     /// Whether `group-secrets` switches TLS on. Use `no` only on a trusted network.

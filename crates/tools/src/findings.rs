@@ -23,7 +23,7 @@ pub fn heading(topology: &Topology, finding: &Finding, name: fn(&Node) -> String
 /// A finding as three lines.
 pub fn paragraph(topology: &Topology, finding: &Finding, name: fn(&Node) -> String) -> String {
     let (reason, cure) = (as_line(&finding.reason), as_line(&finding.cure));
-    format!("{}\n  Reason: {reason}\n  Cure:   {cure}\n", heading(topology, finding, name))
+    format!("{}\n  Reason: {reason}\n  Fix:    {cure}\n", heading(topology, finding, name))
 }
 
 pub fn address(node: &Node) -> String {

@@ -12,7 +12,7 @@ pub const LINKED: [&str; 6] = ["server", "sentinel", "cli", "benchmark", "check-
 #[derive(Parser, Debug)]
 #[command(name = "rekindle links")]
 pub struct Options {
-    /// The folder for the links, such as /usr/local/bin. It is created if it is missing.
+    /// The directory for the links, such as /usr/local/bin. It is created if it is missing.
     dir: PathBuf,
     /// Replace links of these names that point elsewhere. Files that are not links are never replaced.
     #[arg(long)]

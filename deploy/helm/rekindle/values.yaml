@@ -66,7 +66,7 @@ metrics:
 # Continuous backup, by a pod of its own. docs/archive.md explains it.
 archive:
   enabled: false
-  # s3://BUCKET/PREFIX. Empty for a folder on the archiver's volume, which does not survive the loss of all volumes.
+  # s3://BUCKET/PREFIX. Empty for a directory on the archiver's volume, which does not survive the loss of all volumes.
   destination: ""
   # A Secret whose keys become the archiver's environment: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and if needed AWS_REGION and
   # AWS_ENDPOINT_URL. For the role of a service account, give --cloud-credentials below instead.

@@ -42,8 +42,9 @@ fn a_wrong_folder_and_an_expired_certificate_are_named_with_their_machines() {
     let own = format!("tls-port {}\ndir {}\n", shop.port(1), shop.file(1, "data"));
     fs::write(shop.file(1, "rekindle.conf"), text + &own).unwrap();
     shop.start(&[1]);
-    let wrong = format!("The server on {} runs from the folder that was written for {}.", shop.host(1), shop.host(0));
-    shop.run_until(&["group"], 2, &["a folder on the wrong machine", &wrong]);
+    let wrong =
+        format!("The server on {} runs from the directory that was written for {}.", shop.host(1), shop.host(0));
+    shop.run_until(&["group"], 2, &["a directory on the wrong machine", &wrong]);
 
     // Machine 2 gets a certificate that was made two days ago for one day, and a slow clock.
     let (system, clock) = (System::new(), shop.folder.file("clock"));

@@ -170,7 +170,7 @@ impl fmt::Display for ArchiveError {
                 time(*until_ms)
             ),
             Self::Spool(path, error) => {
-                write!(f, "the spool {}: {error}. --spool names another folder", path.display())
+                write!(f, "the spool {}: {error}. --spool names another directory", path.display())
             }
             Self::Unsent(count, path) => write!(
                 f,

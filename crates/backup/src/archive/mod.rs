@@ -39,7 +39,7 @@ enum Command {
 /// Where the archive is.
 #[derive(clap::Args, Debug)]
 struct Place {
-    /// The archive: a folder, or s3://BUCKET/PREFIX. The default is the archive of REKINDLE_GROUP.
+    /// The archive: a directory, or s3://BUCKET/PREFIX. The default is the archive of REKINDLE_GROUP.
     #[arg(id = "dest", value_name = "DEST", required = !client::has_group())]
     given: Option<String>,
     #[arg(skip)]

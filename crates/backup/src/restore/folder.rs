@@ -26,7 +26,8 @@ pub fn restore(folder: &Path, options: &Options) -> Result<(), RestoreError> {
     }
     if is_like_address(&options.into) && !folder.exists() {
         return Err(RestoreError::Usage(
-            "--into looks like an address. Write redis://HOST:PORT for a running server, or ./NAME for a folder".into(),
+            "--into looks like an address. Write redis://HOST:PORT for a running server, or ./NAME for a directory"
+                .into(),
         ));
     }
     let path = folder.join("dump.rdb");

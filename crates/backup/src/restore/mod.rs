@@ -24,11 +24,11 @@ use client::tool::counted;
 use std::path::Path;
 use std::process::ExitCode;
 
-/// Brings back the data of an archive, a backup or an append-only file, into a folder or into running servers.
+/// Brings back the data of an archive, a backup or an append-only file, into a directory or into running servers.
 #[derive(clap::Parser, Debug)]
 #[command(name = "rekindle restore", version)]
 pub struct Options {
-    /// An archive (a folder or s3://BUCKET/PREFIX), an RDB or AOF file, a data directory, an appendonlydir, a manifest, or the folder of a
+    /// An archive (a directory or s3://BUCKET/PREFIX), an RDB or AOF file, a data directory, an appendonlydir, a manifest, or the directory of a
     /// cluster's backup. The default is the archive of REKINDLE_GROUP.
     #[arg(id = "source", value_name = "SOURCE", required = !client::has_group())]
     given_source: Option<String>,
@@ -57,7 +57,7 @@ pub struct Options {
     #[arg(long)]
     dry_run: bool,
     /// Bring back the users and options that the group shared at that time, with their old passwords. The users of an
-    /// admin folder keep their present ones.
+    /// admin directory keep their present ones.
     #[arg(long)]
     with_shared: bool,
     /// Leave those users and options out. For a running target this is the default.
@@ -84,7 +84,8 @@ pub struct Options {
 fn complete(options: &mut Options) -> Result<(), String> {
     if options.into_group && !client::has_group() {
         return Err(
-            "--into-group needs REKINDLE_GROUP: set it to the folder NAME/admin that rekindle init has written".into(),
+            "--into-group needs REKINDLE_GROUP: set it to the directory NAME/admin that rekindle init has written"
+                .into(),
         );
     }
     options.source = client::KnownGroup::archive_or(options.given_source.as_deref())?;

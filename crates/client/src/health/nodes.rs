@@ -132,9 +132,12 @@ pub(super) fn misplaced_folders(topology: &Topology, found: &mut Findings) {
         let is_listed = voters.any(|voter| topology.find(&voter.address) == Some(seen.at));
         if is_listed || rightful.is_some_and(|at| topology.nodes[at].report.is_ok()) {
             let name = machine_name(seen.node);
-            let reason = format!("The server on {name} runs from the folder that was written for {machine}.");
-            let cure = format!("Stop the server on {name}, copy that machine's own folder to it, and start it again.");
-            found.add(Critical, "wrong-machine", &[seen.at], &reason, &cure).summarize("A folder on the wrong machine");
+            let reason = format!("The server on {name} runs from the directory that was written for {machine}.");
+            let cure =
+                format!("Stop the server on {name}, copy that machine's own directory to it, and start it again.");
+            found
+                .add(Critical, "wrong-machine", &[seen.at], &reason, &cure)
+                .summarize("A directory on the wrong machine");
         }
     }
 }

@@ -25,7 +25,7 @@ pub(super) fn missing_rights(topology: &Topology, found: &mut Findings) {
             let reason = "The server refuses the other servers' login, or their user lacks +replicaof or +quorum here. \
                 So they cannot count on this server in the commit quorum.";
             let cure = if member.server.machine.is_some() {
-                "Give every machine the server.password of the admin folder, and restart the servers that had another."
+                "Give every machine the server.password of the admin directory, and restart the servers that had another."
             } else {
                 "Check masteruser and masterauth on every server, and run there: ACL SETUSER <masteruser> +replicaof +quorum"
             };
@@ -62,7 +62,7 @@ pub(super) fn missing_primaries(topology: &Topology, groups: &[Picture], found: 
         for server in waiting.iter().filter(|server| server.node.role == Role::Primary) {
             let reason = "The server has not joined the commit quorum, and serves no data.";
             let cure = if server.server.keys > 0 {
-                "It has keys of its own, which it would lose. Stop it, empty its data folder, and start it again."
+                "It has keys of its own, which it would lose. Stop it, empty its data directory, and start it again."
                     .to_owned()
             } else if groups.iter().any(|group| group.primary().is_some()) {
                 format!("Its log says why. To add it, run rekindle group add {}", machine_name(server.node))
@@ -184,7 +184,7 @@ pub(super) fn examine_leader(group: &Picture, found: &mut Findings) {
     let wanted = leader.quorum.voters_wanted.max(listed);
     if let Some(duplicate) = &lead.duplicate_voter {
         let reason = format!("The server {duplicate:.300} has the voter ID of another running server, and is refused.");
-        let cure = "One of the two runs on a copy of the other's folder. Stop it, delete its file quorum-PORT.voter, and start it again.";
+        let cure = "One of the two runs on a copy of the other's directory. Stop it, delete its file quorum-PORT.voter, and start it again.";
         found.add(Critical, "duplicate-voter", at, &reason, cure).summarize("Two servers have one voter ID");
     }
     abandoned_primaries(group, leader, found);

@@ -62,7 +62,7 @@ fn persistence(seen: Seen, found: &mut Findings) {
             let cure = if disk.is_full {
                 "Free space on its disk."
             } else {
-                "Read the cause in the server's log. Check the disk, its free space and the permissions of the folder."
+                "Read the cause in the server's log. Check the disk, its free space and the permissions of the directory."
             };
             let summary = if obstacle(seen) == Some("MISCONF") { "Writes fail: MISCONF" } else { "A disk fails" };
             found.add(Critical, "persistence-failing", &[seen.at], &reason, cure).summarize(summary);
@@ -96,7 +96,7 @@ fn kept_copies(seen: Seen, found: &mut Findings) {
     let Some(copies) = seen.server.disk.kept_copies.as_ref().filter(|_| was_forced) else { return };
     let reason = format!(
         "A recovery has replaced this server's data, so the group may lack writes that were acknowledged. \
-         Its data folder has {} of that data, {} in all, and the newest is {:.200}.",
+         Its data directory has {} of that data, {} in all, and the newest is {:.200}.",
         counted(copies.count, "copy", "copies"),
         size(copies.bytes),
         copies.newest
@@ -213,7 +213,7 @@ fn archive(seen: Seen, found: &mut Findings) {
         }
         let reason = format!("No archiver is connected. {reason}");
         let cure = if seen.server.machine.is_some() {
-            "Start rekindle archive run from the archiver's folder, or read its log."
+            "Start rekindle archive run from the archiver's directory, or read its log."
         } else {
             "Start rekindle archive run, or read its log. If it is gone for good, CONFIG RESETSTAT makes the server forget it."
         };

@@ -34,12 +34,12 @@ pub(super) fn examine(topology: &Topology, groups: &[Picture], set_up: &SetUp, f
     }
     for role in &set_up.locked_out {
         let user = role.user();
-        let reason = format!("The user {user} refuses the password in this admin folder's {user}.password.");
+        let reason = format!("The user {user} refuses the password in this admin directory's {user}.password.");
         let cure = if *role == Role::Server {
-            "Copy the present one from a machine into the folder.".to_owned()
+            "Copy the present one from a machine into the directory.".to_owned()
         } else {
             format!(
-                "If the folder is an old copy, put the present password there. \
+                "If the directory is an old copy, put the present password there. \
                  Otherwise: rekindle cli acl setuser {user} on \">$(cat $REKINDLE_GROUP/{user}.password)\""
             )
         };
@@ -50,7 +50,7 @@ pub(super) fn examine(topology: &Topology, groups: &[Picture], set_up: &SetUp, f
         }
     }
     for user in set_up.with_more_passwords.iter().map(|role| role.user()) {
-        let reason = format!("The user {user} also accepts another password than the one in this admin folder.");
+        let reason = format!("The user {user} also accepts another password than the one in this admin directory.");
         let cure = format!(
             "Once no client needs the other: rekindle cli acl setuser {user} resetpass \">$(cat $REKINDLE_GROUP/{user}.password)\""
         );
@@ -74,7 +74,7 @@ fn archiver(group: &Picture, folder_has_archive: bool, found: &mut Findings) {
     let is_known = group.members().any(|member| member.server.has_archiver) || leader.server.archive.is_some();
     if (folder_has_archive || leader.server.expects_archive) && !is_known {
         let reason = "The group should have an archive, but no archiver is connected, so no write is backed up.";
-        let cure = "Start rekindle archive run from the archiver's folder. If it is running, read its log: after the loss of all disks it \
+        let cure = "Start rekindle archive run from the archiver's directory. If it is running, read its log: after the loss of all disks it \
             needs --accept-new-history. To do without a backup, delete the line archive from group.conf, and run \
             rekindle cli config set archive-expected no";
         found.add(Warning, "archiver-missing", &[leader.at], reason, cure).summarize("There is no backup");
@@ -87,13 +87,13 @@ fn machines(group: &Picture, found: &mut Findings) {
     }
     let nodes = |address: &Address| Vec::from_iter(group.topology().find(address));
     for address in group.unlisted().iter().filter(|address| group.is_running(address)) {
-        let reason = "The machine is in the group, but this admin folder does not list it.";
-        let cure = format!("To update the folder, run rekindle group add {}", name_of(address));
+        let reason = "The machine is in the group, but this admin directory does not list it.";
+        let cure = format!("To update the directory, run rekindle group add {}", name_of(address));
         found.add(Note, "folder-outdated", &nodes(address), reason, &cure);
     }
     for address in group.listed().iter().filter(|address| group.is_removed(address) && !group.is_running(address)) {
-        let reason = "The machine has been removed from the group, but this admin folder still lists it.";
-        let cure = format!("To update the folder, run rekindle group remove {}", name_of(address));
+        let reason = "The machine has been removed from the group, but this admin directory still lists it.";
+        let cure = format!("To update the directory, run rekindle group remove {}", name_of(address));
         found.add(Note, "folder-outdated", &nodes(address), reason, &cure);
     }
 }

@@ -144,7 +144,7 @@ fn a_missing_right_is_reported_on_the_server_that_refuses() {
 fn a_folder_on_the_wrong_machine_is_told_from_another_name_of_the_right_one() {
     let health = Health::of(&group(["group_machine:a:1", "group_machine:b:1", "group_machine:b:1"]));
     assert_eq!(checks(&health), ["wrong-machine"]);
-    assert_eq!(health.findings[0].reason, "The server on c:1 runs from the folder that was written for b:1.");
+    assert_eq!(health.findings[0].reason, "The server on c:1 runs from the directory that was written for b:1.");
     assert_eq!(Health::of(&topology(&["role:master group_machine:db1"])).level, Level::Healthy);
 }
 

@@ -108,10 +108,10 @@ pub struct Options {
     /// The name that the server is asked for in the handshake.
     #[arg(long, value_name = "NAME")]
     sni: Option<String>,
-    /// A file with the certificates of the authorities that are trusted; without it the system's are.
+    /// A file with the certificates of the CAs that are trusted; without it the system's are.
     #[arg(long, value_name = "FILE")]
     cacert: Option<String>,
-    /// A folder with such certificates.
+    /// A directory with such certificates.
     #[arg(long, value_name = "DIR")]
     cacertdir: Option<String>,
     /// Take any certificate.

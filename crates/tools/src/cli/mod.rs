@@ -57,8 +57,8 @@ The server
 
 Encryption
   --tls                   connect with TLS; so does a URI with rediss://
-  --cacert FILE, --cacertdir FOLDER
-                          the authorities to trust (those of the system)
+  --cacert FILE, --cacertdir DIR
+                          the CAs to trust (those of the system)
   --cert FILE, --key FILE the client's certificate and its private key
   --sni NAME              the server name to ask for
   --insecure              do not check the server's certificate

@@ -57,7 +57,7 @@ pub fn run(remote: &mut Remote, hosts: &[String], zones: &[String], site: Option
     }
     prepare(remote, &group, &addition, &others, &site)?;
     let advice = format!(
-        "A server that starts later still joins. To finish then: rekindle group add {}{}\nIf a host was mistyped, only delete its folder.",
+        "A server that starts later still joins. To finish then: rekindle group add {}{}\nIf a host was mistyped, only delete its directory.",
         if site.is_standby { format!("--site {} ", site.name) } else { String::new() },
         hosts.join(" ")
     );

@@ -136,7 +136,7 @@ impl fmt::Display for Error {
         match self {
             Self::NoAdminFolder { takes_member } => {
                 let otherwise = if *takes_member { ", or give a member's address with --member" } else { "" };
-                write!(f, "set {VARIABLE} to the admin folder that rekindle init has written, such as shop/admin{otherwise}")
+                write!(f, "set {VARIABLE} to the admin directory that rekindle init has written, such as shop/admin{otherwise}")
             }
             Self::Init(error) => error.fmt(f),
             Self::Access(why) => f.write_str(why),
@@ -172,14 +172,14 @@ impl fmt::Display for Error {
             }
             Self::Misplaced(machine, Misplacement::NoFolder) => write!(
                 f,
-                "the server on {} does not run from its folder, or is too old: it has no commit quorum. \
-                 Start it with that folder's rekindle.conf",
+                "the server on {} does not run from its directory, or is too old: it has no commit quorum. \
+                 Start it with that directory's rekindle.conf",
                 name(machine)
             ),
             Self::Misplaced(machine, Misplacement::FolderOf(owner)) => write!(
                 f,
-                "the server at {0} runs from the folder of {1}. \
-                 Copy the folder of {0} there, or check that {0} and {1} are different machines",
+                "the server at {0} runs from the directory of {1}. \
+                 Copy the directory of {0} there, or check that {0} and {1} are different machines",
                 name(machine),
                 as_line(owner)
             ),
@@ -196,13 +196,13 @@ impl fmt::Display for Error {
             Self::SeveralHaveKeys(machines) => write!(
                 f,
                 "{} have keys already, and a group can begin with the data of only one. Nothing was changed.\n\
-                 Stop the others, empty their data folders, and start them again.",
+                 Stop the others, empty their data directories, and start them again.",
                 names(machines)
             ),
             Self::OtherPasswords(roles) => write!(
                 f,
-                "these servers have a group already, and other passwords than this folder's still work for {}. Nothing was changed.\n\
-                 New folders replace no password, and rekindle group names the command that does. docs/reference/admin-folder.md has the steps for a lost or leaked admin folder.",
+                "these servers have a group already, and other passwords than this directory's still work for {}. Nothing was changed.\n\
+                 New directories replace no password, and rekindle group names the command that does. docs/reference/admin-folder.md has the steps for a lost or leaked admin directory.",
                 list(roles.iter().map(|role| role.user()))
             ),
             Self::BadSite(site) => write!(f, "'{}' cannot be a site: a name has {}", as_line(site), base::site::FORM),
@@ -230,7 +230,7 @@ impl fmt::Display for Error {
             }
             Self::HasKeys(machine, keys) => write!(
                 f,
-                "{} has {} of its own, which it would lose by joining. Stop its server, empty its data folder, and start it again",
+                "{} has {} of its own, which it would lose by joining. Stop its server, empty its data directory, and start it again",
                 name(machine),
                 count(*keys as usize, "key")
             ),

@@ -25,7 +25,7 @@ use client::topology::Node;
 use client::{AdminFolder, Connection, reason};
 use std::time::{Duration, Instant};
 
-const REPEAT: &str = "When that is mended, repeat rekindle group found.";
+const REPEAT: &str = "When that is fixed, repeat rekindle group found.";
 
 pub fn run(patience: Duration) -> Result<(), Error> {
     let admin = remote::admin_folder(false)?;

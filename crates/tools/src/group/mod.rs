@@ -50,7 +50,7 @@ const PATIENCE_OF_ADD: Duration = Duration::from_secs(900);
 #[derive(clap::Parser, Debug)]
 #[command(name = "rekindle group", version, args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 #[command(after_help = "\
-REKINDLE_GROUP names the admin folder that rekindle init has written. For any other commit quorum,
+REKINDLE_GROUP names the admin directory that rekindle init has written. For any other commit quorum,
 give a member's address: as the argument, or to a command as --member.
 
 Exit status without a command: 0 healthy, 1 a warning, 2 something critical, 3 nothing could be examined.
@@ -72,7 +72,7 @@ enum Command {
         #[arg(long, value_name = "SECONDS", value_parser = remote::seconds())]
         timeout: Option<u64>,
     },
-    /// Writes the folders of new machines, and waits until their servers have caught up.
+    /// Writes the directories of new machines, and waits until their servers have caught up.
     Add {
         /// The new machines, each as HOST or HOST:PORT.
         #[arg(value_name = "HOST", required = true)]
@@ -91,7 +91,7 @@ enum Command {
         /// The machines, as rekindle group shows them.
         #[arg(value_name = "HOST", required = true)]
         hosts: Vec<String>,
-        /// Also keep out a machine that the group does not know. The group forgets a spare that is down, unless the admin folder lists it.
+        /// Also keep out a machine that the group does not know. The group forgets a spare that is down, unless the admin directory lists it.
         #[arg(long)]
         unknown: bool,
         #[command(flatten)]
@@ -139,7 +139,7 @@ pub fn main(args: &[String]) -> ExitCode {
     }
     if args.is_empty() && !client::has_group() {
         eprintln!(
-            "rekindle group: set REKINDLE_GROUP to the admin folder that rekindle init has written, or give a member's HOST:PORT"
+            "rekindle group: set REKINDLE_GROUP to the admin directory that rekindle init has written, or give a member's HOST:PORT"
         );
         return ExitCode::from(UNKNOWN);
     }

@@ -76,7 +76,7 @@ pub fn run(remote: &mut Remote, host: Option<&str>, is_confirmed: bool) -> Resul
     // An old copy of the admin folder may list none of the survivors. The recovery is done, whether the folder can be written or not.
     match remote.admin.as_ref().map(|admin| folders::record_machines(admin, &group, &[])) {
         Some(Ok(notes)) => notes.iter().for_each(say),
-        Some(Err(error)) => warn(format_args!("the admin folder keeps its old list of machines: {error}")),
+        Some(Err(error)) => warn(format_args!("the admin directory keeps its old list of machines: {error}")),
         None => {}
     }
     advise(&group);

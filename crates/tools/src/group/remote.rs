@@ -39,7 +39,7 @@ pub fn seconds() -> clap::builder::RangedU64ValueParser {
 /// How a subcommand finds the group, and how long it waits.
 #[derive(clap::Args, Debug)]
 pub struct Reach {
-    /// Any member of the group, in place of REKINDLE_GROUP. The admin folder is then not updated.
+    /// Any member of the group, in place of REKINDLE_GROUP. The admin directory is then not updated.
     #[arg(long, value_name = "HOST:PORT")]
     member: Option<String>,
     #[command(flatten)]
@@ -85,7 +85,7 @@ impl Remote {
         let named = remote.tracker.named().clone();
         let advice = match named {
             Named::Folder(_) => {
-                "If the admin folder is an old copy, name a machine that it lacks, or give one with --member."
+                "If the admin directory is an old copy, name a machine that it lacks, or give one with --member."
             }
             Named::Member(_) => "",
         };

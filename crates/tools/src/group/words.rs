@@ -55,7 +55,7 @@ pub fn describe(address: &Address, stage: &Stage) -> String {
 /// Why a machine does not answer, and what to do about it.
 pub fn cause(address: &Address, failure: &Failure) -> String {
     let (machine, Address { host, port }) = (name(address), address);
-    let other_init = "Is its folder from another run of rekindle init?";
+    let other_init = "Is its directory from another run of rekindle init?";
     let why = match failure {
         Failure::Unreachable(why) => why,
         Failure::LoginRefused => return format!("{machine} refuses the user or the password. {other_init}"),
@@ -76,7 +76,7 @@ pub fn cause(address: &Address, failure: &Failure) -> String {
             format!("the certificate of {machine} is not valid yet. Check the clock of this machine")
         }
         Cause::Distrusted(Distrust::Other) => {
-            format!("the certificate of {machine} is from another authority. {other_init}")
+            format!("the certificate of {machine} is from another CA. {other_init}")
         }
         Cause::Tls => format!("{machine} cannot be asked: {why}"),
         Cause::Silent => format!(

@@ -130,7 +130,7 @@ impl fmt::Display for Error {
             ),
             Self::ReservedFolder(machine) => write!(
                 f,
-                "the machine {machine} would share its folder with the group's own folder {}. Use its full name or its address",
+                "the machine {machine} would share its directory with the group's own directory {}. Use its full name or its address",
                 super::folders::name_of(machine)
             ),
             Self::SamePort(one, other) => write!(
@@ -141,7 +141,7 @@ impl fmt::Display for Error {
             ),
             Self::SameFolder(one, other) => write!(
                 f,
-                "{one} and {other} would share the folder {}. Use another name for one of them",
+                "{one} and {other} would share the directory {}. Use another name for one of them",
                 super::folders::name_of(other)
             ),
             Self::ZoneCount { zones, hosts } => write!(
@@ -164,31 +164,31 @@ impl fmt::Display for Error {
                 )
             }
             Self::BadArchive(dest) => {
-                write!(f, "--archive takes a folder or s3://BUCKET/PREFIX, and not '{}'", as_line(dest))
+                write!(f, "--archive takes a directory or s3://BUCKET/PREFIX, and not '{}'", as_line(dest))
             }
             Self::RelativePath { option, path } => {
                 write!(f, "{option} needs an absolute path, and not '{}': other machines will use it", as_line(path))
             }
             Self::HasGroup(name) => write!(
                 f,
-                "the folder {name} has a group already, and init never overwrites its secrets. Nothing was written.\n\
+                "the directory {name} has a group already, and init never overwrites its secrets. Nothing was written.\n\
                  For new certificates: rekindle init {name} --renew\n\
                  For another machine:  {VARIABLE}={name}/{ADMIN} rekindle group add HOST\n\
-                 To begin again, move the folder away."
+                 To begin again, move the directory away."
             ),
             Self::Occupied(name) => {
-                write!(f, "{name} exists and is not an empty folder. Run init somewhere else, or choose another name")
+                write!(f, "{name} exists and is not an empty directory. Run init somewhere else, or choose another name")
             }
             Self::NoGroup(Some(path)) => {
-                write!(f, "there is no folder {}. Run this where you ran init, or set {VARIABLE}", path.display())
+                write!(f, "there is no directory {}. Run this where you ran init, or set {VARIABLE}", path.display())
             }
             Self::NoGroup(None) => write!(f, "name the group, as in rekindle init shop --renew, or set {VARIABLE}"),
             Self::NothingToRenew(name) => {
                 write!(f, "{name} was made with --no-tls, so it has no certificates to renew")
             }
             Self::OldServerPassword => f.write_str(
-                "the group refuses the server.password of this admin folder, so a machine with a new folder could not join. \
-                 Copy the present one from a machine into the admin folder. Nothing was changed",
+                "the group refuses the server.password of this admin directory, so a machine with a new directory could not join. \
+                 Copy the present one from a machine into the admin directory. Nothing was changed",
             ),
             Self::Folder(error) => error.fmt(f),
             Self::NoAuthorityKey(error) => write!(f, "{error}. Only that key can sign a machine's certificate"),

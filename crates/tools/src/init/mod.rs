@@ -44,22 +44,22 @@ const DAYS_MAX: u32 = 36_500;
 #[command(name = "rekindle init", version)]
 #[command(after_help = "Example:
   rekindle init shop db1 db2 db3                  writes shop/db1, shop/db2, shop/db3 and shop/admin
-  rekindle server /etc/rekindle/rekindle.conf     on each machine, from its copied folder
+  rekindle server /etc/rekindle/rekindle.conf     on each machine, from its copied directory
   export REKINDLE_GROUP=$PWD/shop/admin
   rekindle group found
 
 A machine uses three ports: its own (6379) for servers and operators, the next for applications, and the third for monitoring.
 To try it on one machine: rekindle init shop 127.0.0.1 127.0.0.2 127.0.0.3")]
 pub struct Options {
-    /// The group's name. The files go into a new folder of this name. With --renew it may be left out if REKINDLE_GROUP is set.
+    /// The group's name. The files go into a new directory of this name. With --renew it may be left out if REKINDLE_GROUP is set.
     #[arg(required_unless_present = "renew")]
     name: Option<String>,
     /// Three or five machines, each as HOST or HOST:PORT. They must reach each other by these names. With --renew, machines
-    /// that the admin folder does not list yet.
+    /// that the admin directory does not list yet.
     #[arg(value_name = "HOST", required_unless_present = "renew")]
     hosts: Vec<String>,
     /// The load balancer or DNS name through which applications connect. It goes into the certificates and the application's URL,
-    /// and the admin folder gets a configuration for HAProxy.
+    /// and the admin directory gets a configuration for HAProxy.
     #[arg(long, value_name = "NAME[:PORT]")]
     address: Option<String>,
     /// The zone of each host, in the same order, such as eu-1a,eu-1b,eu-1c. In three zones the group survives the loss of one.
@@ -68,10 +68,10 @@ pub struct Options {
     /// Encrypt nothing. Passwords and data then cross the network in the clear.
     #[arg(long, conflicts_with_all = ["renew", "days"])]
     no_tls: bool,
-    /// Prepare an archiver that stores every write in this folder or s3:// bucket.
+    /// Prepare an archiver that stores every write in this directory or s3:// bucket.
     #[arg(long, value_name = "DEST", conflicts_with = "renew")]
     archive: Option<String>,
-    /// The folder in which each server keeps its data. The default is /var/lib/rekindle. Machines on one host get a folder each in it.
+    /// The directory in which each server keeps its data. The default is /var/lib/rekindle. Machines on one host get a directory each in it.
     #[arg(long, value_name = "DIR", conflicts_with = "renew")]
     data_dir: Option<String>,
     /// Write new certificates for all machines of an existing group. Keys and passwords stay.
@@ -124,7 +124,7 @@ fn create(options: &Options) -> Result<(), Error> {
     let is_local = group.machines.iter().all(machines::is_loopback);
     if let Some(dir) = group.data_dir.as_ref().filter(|dir| is_local && !Path::new(dir).is_dir()) {
         warn(format_args!(
-            "create {} before you start the servers. Each makes only its own folder in it",
+            "create {} before you start the servers. Each makes only its own directory in it",
             as_line(dir)
         ));
     }
@@ -183,14 +183,14 @@ fn next_steps(group: &GroupFile, root: &Path) -> String {
     if group.archive.is_some() {
         let folder = root.join(ARCHIVER);
         text += &format!(
-            "3. Start the archiver, here or from a copy of its folder on another machine:\n     {VARIABLE}={} rekindle archive run\n",
+            "3. Start the archiver, here or from a copy of its directory on another machine:\n     {VARIABLE}={} rekindle archive run\n",
             folder.display()
         );
     }
     if group.address.is_some() {
         text += &format!("\n{}\n", how_to_balance(&admin, group));
     }
-    let secrets = if group.has_tls { "all passwords and the authority's key" } else { "all passwords" };
+    let secrets = if group.has_tls { "all passwords and the CA's key" } else { "all passwords" };
     text += &format!("\n{} has {secrets}. Back it up, and keep it off the servers.", admin.display());
     if group.address.is_none() && !group.machines.iter().all(machines::is_loopback) {
         text += &format!(
@@ -220,7 +220,7 @@ pub(crate) fn how_to_start(root: &Path, machines: &[Machine]) -> String {
     }
     let lines = machines.iter().map(|m| format!("\n     {}  to /etc/rekindle on {}", folder(m).display(), m.host()));
     format!(
-        "Copy each folder to its machine, for the user that runs the server:{}\n   \
+        "Copy each directory to its machine, for the user that runs the server:{}\n   \
          Start each server under a supervisor that always restarts it:\n     rekindle server /etc/rekindle/{SERVER_FILE}",
         lines.collect::<String>()
     )

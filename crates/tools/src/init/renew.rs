@@ -104,7 +104,7 @@ pub fn run(name: Option<&str>, named: &[Machine], address: Option<String>, days:
     match &running {
         Some(group) => notes.extend(folders::record_machines(&admin, group, &[])?),
         None if admin.file().founded.is_some() && admin.file().has_tls => warn(format_args!(
-            "no server of the group answers, so the list of machines in this folder is unchecked. \
+            "no server of the group answers, so the list of machines in this directory is unchecked. \
              If the group has further ones: rekindle init {} HOST… --renew",
             admin.name()
         )),
@@ -146,7 +146,7 @@ pub fn run(name: Option<&str>, named: &[Machine], address: Option<String>, days:
             let holders = [root.join(ARCHIVER), admin.path().to_owned()];
             holders.iter().filter(|folder| folder.exists()).try_for_each(|folder| authority_file.write_into(folder))?;
             notes.push(format!(
-                "The authority's certificate ends on {expiry}, so it was renewed too. \
+                "The CA's certificate ends on {expiry}, so it was renewed too. \
                  By then, give the new {AUTHORITY} to the machines, the applications, the archiver and Prometheus."
             ));
         }

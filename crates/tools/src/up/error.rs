@@ -78,7 +78,7 @@ impl fmt::Display for Error {
                 let with = if *had_it { "with" } else { "without" };
                 write!(
                     f,
-                    "the folder {} is from a run {with} {option}: choose another folder with --dir",
+                    "the directory {} is from a run {with} {option}: choose another directory with --dir",
                     path.display()
                 )
             }
@@ -90,17 +90,17 @@ impl fmt::Display for Error {
             }
             Self::OtherPorts { path, servers, sentinels } => {
                 let list = |ports: &[u16]| ports.iter().map(u16::to_string).collect::<Vec<_>>().join(", ");
-                write!(f, "the folder {} is of servers on the ports {}", path.display(), list(servers))?;
+                write!(f, "the directory {} is of servers on the ports {}", path.display(), list(servers))?;
                 if !sentinels.is_empty() {
                     write!(f, " and sentinels on {}", list(sentinels))?;
                 }
-                write!(f, ": start as many on the same ports, or choose another folder with --dir")
+                write!(f, ": start as many on the same ports, or choose another directory with --dir")
             }
             Self::Folder { path, error } => {
-                write!(f, "can't write to the folder {}: {error}; choose another one with --dir", path.display())
+                write!(f, "can't write to the directory {}: {error}; choose another one with --dir", path.display())
             }
             Self::ArchiveStalls => {
-                write!(f, "the archive does not catch up: see archive.log in the folder of this run")
+                write!(f, "the archive does not catch up: see archive.log in the directory of this run")
             }
             Self::Step(what) => write!(f, "the demonstration cannot continue: {what}"),
             Self::NothingToUndo => write!(f, "the archive has none; x runs one"),

@@ -103,16 +103,16 @@ pub struct Options {
     /// How long the primary does not answer before the sentinels, the voters or the cluster's nodes take it for dead.
     #[arg(long, value_name = "MILLISECONDS", default_value_t = 1000)]
     down_after: u64,
-    /// The folder for data and logs, one folder in it for each process. Without it a temporary one is used and removed.
+    /// The directory for data and logs, one directory in it for each process. Without it a temporary one is used and removed.
     #[arg(long)]
     dir: Option<PathBuf>,
     /// Begin with a load of this many writes a second; without it `w` switches one of 1000 on.
     #[arg(long, value_name = "WRITES", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     load: Option<u32>,
-    /// Encrypt all connections. Clients need the file tls/ca.crt in the folder: redis-cli --tls --cacert FILE.
+    /// Encrypt all connections. Clients need the file tls/ca.crt in the directory: redis-cli --tls --cacert FILE.
     #[arg(long)]
     tls: bool,
-    /// Serve the live picture to a browser: the first server on this port, and the others on the ports after it.
+    /// Serve the dashboard to a browser: the first server on this port, and the others on the ports after it.
     #[arg(long, value_name = "PORT", num_args = 0..=1, default_missing_value = "9121")]
     #[arg(value_parser = clap::value_parser!(u16).range(1..))]
     page: Option<u16>,
@@ -355,7 +355,7 @@ impl Display {
         }
         plain::print(&format!("{title}; Ctrl-C stops them"))?;
         if let Some(address) = options.page_address() {
-            plain::print(&format!("the live picture is at {address}"))?;
+            plain::print(&format!("the dashboard is at {address}"))?;
         }
         if let Some(port) = options.local_reads {
             plain::print(&format!(

@@ -68,7 +68,7 @@ pub struct Options {
     /// How often small objects are merged, and old ones are deleted.
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_duration)]
     merge_every: i64,
-    /// The folder in which objects wait for the store. The default is a private folder in TMPDIR.
+    /// The directory in which objects wait for the store. The default is a private directory in TMPDIR.
     #[arg(long, value_name = "DIR")]
     spool: Option<PathBuf>,
     /// The most that waits there. Beyond it the archive may get a gap.

@@ -66,7 +66,7 @@ impl Spool {
         if is_default
             && (!facts.is_dir() || facts.uid() != rustix::process::geteuid().as_raw() || facts.mode() & 0o077 != 0)
         {
-            return Err(io::Error::other("it is not a private folder of this user"));
+            return Err(io::Error::other("it is not a private directory of this user"));
         }
         let owner = File::options().read(true).append(true).create(true).open(path.join(OWNER))?;
         rustix::fs::flock(&owner, rustix::fs::FlockOperation::NonBlockingLockExclusive).map_err(

@@ -59,13 +59,13 @@ impl StoreOptions {
         }
         // The text is not shown, because a URL may have a password.
         if place.is_empty() || place.contains("://") {
-            return Err(ArchiveError::Usage("an archive is a folder, or s3://BUCKET/PREFIX".into()));
+            return Err(ArchiveError::Usage("an archive is a directory, or s3://BUCKET/PREFIX".into()));
         }
         if self.endpoint.is_some() {
             return Err(ArchiveError::Usage("--endpoint needs an archive of the form s3://BUCKET/PREFIX".into()));
         }
         if self.sse.is_some() || self.sse_kms_key_id.is_some() {
-            return Err(ArchiveError::Usage("a folder is not encrypted: --sse needs s3://BUCKET/PREFIX".into()));
+            return Err(ArchiveError::Usage("a directory is not encrypted: --sse needs s3://BUCKET/PREFIX".into()));
         }
         Ok(Box::new(folder::Folder::new(Path::new(place), writes)?))
     }

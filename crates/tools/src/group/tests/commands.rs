@@ -97,7 +97,7 @@ fn found_begins_on_the_only_server_with_keys_and_refuses_a_founded_group() {
         ("all empty; db2 loading:1", "wait db2 is loading"),
         (
             "all empty; db2 down; db3 group_machine:db1",
-            "wait shop cannot be founded…db2 refuses…db3 runs from the folder of db1",
+            "wait shop cannot be founded…db2 refuses…db3 runs from the directory of db1",
         ),
         ("all empty; db1 down", "wait …the certificate of db1 has expired"),
         ("all empty; db3 group_name:mail", "wait …db3 belongs to another group"),
