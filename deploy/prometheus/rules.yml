@@ -259,8 +259,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has certificate files that it could not start with"
-          description: It still uses those that it has read. Copy the right files there before it restarts. tls_files_error in INFO has the cause.
+          summary: "{{ $labels.instance }} has unusable certificate files"
+          description: It still uses those that it has read, but after a restart it would fail or be refused. Copy the right files there first. tls_files_error in INFO has the cause.
 
       - alert: RekindleDiskDamaged
         expr: rekindle_quorum_damages_total > 0 or rekindle_quorum_disk_hangs == 1

@@ -86,7 +86,7 @@ fn a_certificate_file_that_would_block_the_next_start_is_reported_and_stops_a_re
     let (file, run_id) = (shop.file(1, "server.crt"), shop.info(1, "run_id"));
     let right = fs::read(&file).unwrap();
     fs::copy(shop.file(2, "server.crt"), &file).unwrap();
-    shop.run_until(&["group"], 1, &[&format!("certificate-unusable {}", shop.host(1)), "its next start would fail"]);
+    shop.run_until(&["group"], 1, &[&format!("certificate-unusable {}", shop.host(1)), "would fail or be refused"]);
     shop.run(&["group", "restart"]).expect(1, &[&format!("{} would not come back", shop.host(1))]);
     assert_eq!(shop.info(1, "run_id"), run_id);
     fs::write(&file, right).unwrap();

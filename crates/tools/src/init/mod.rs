@@ -178,8 +178,10 @@ fn next_steps(group: &GroupFile, root: &Path) -> String {
     let admin = root.join(ADMIN);
     let mut text = format!("Wrote {}.\n\n", list(names.iter().map(|name| root.join(name).display().to_string())));
     text += &format!("1. {}\n", how_to_start(root, &group.machines));
-    text +=
-        &format!("2. Found the group:\n     export {VARIABLE}=$PWD/{}\n     rekindle group found\n", admin.display());
+    text += &format!(
+        "2. Bootstrap the group:\n     export {VARIABLE}=$PWD/{}\n     rekindle group found\n",
+        admin.display()
+    );
     if group.archive.is_some() {
         let folder = root.join(ARCHIVER);
         text += &format!(
