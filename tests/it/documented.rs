@@ -11,13 +11,20 @@ fn examples(document: &str) -> impl Iterator<Item = &str> {
     document.split("\n```conf\n").skip(1).map(|rest| rest.split("```").next().unwrap())
 }
 
-/// The pages for operators, by their paths from the repository's root.
+/// The page that lists the others.
+const INDEX: &str = "docs/README.md";
+
+/// The pages for operators without their index, by their paths from the repository's root.
 fn pages() -> Vec<String> {
     let in_folder = |folder: &'static str| {
         let entries = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)).unwrap();
         entries.map(move |entry| format!("{folder}/{}", entry.unwrap().file_name().display()))
     };
-    ["docs", "docs/reference"].into_iter().flat_map(in_folder).filter(|path| path.ends_with(".md")).collect()
+    ["docs", "docs/reference"]
+        .into_iter()
+        .flat_map(in_folder)
+        .filter(|path| path.ends_with(".md") && path != INDEX)
+        .collect()
 }
 
 #[test]
@@ -54,14 +61,16 @@ fn servers_and_sentinels_start_with_the_examples() {
 }
 
 #[test]
-fn the_readme_has_the_current_figures_and_lists_every_page() {
+fn the_readme_has_the_current_figures_and_the_index_lists_every_page() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let read = |name: &str| std::fs::read_to_string(root.join(name)).unwrap();
     let (readme, performance) = (read("README.md"), read("bench/RESULTS.md"));
     let headlines = performance.split("\n\n").find(|block| block.starts_with('|')).unwrap();
     assert!(readme.contains(headlines), "copy this table to README.md:\n{headlines}");
+    assert!(readme.contains(&format!("({INDEX})")), "README.md lacks a link to {INDEX}");
+    let index = read(INDEX);
     for page in pages() {
-        let link = format!("({page})");
-        assert!(readme.contains(&link), "README.md lacks the link {link}");
+        let link = format!("({})", page.trim_start_matches("docs/"));
+        assert!(index.contains(&link), "{INDEX} lacks the link {link}");
     }
 }
