@@ -35,7 +35,7 @@ fn other_clients_are_served_during_a_restore_which_then_sees_their_writes() {
 
 #[test]
 fn a_big_restore_keeps_its_place_in_a_pipeline_a_transaction_the_stream_and_the_file() {
-    let primary = ours(&["--appendonly", "yes"]);
+    let primary = ours(&["--appendonly", "yes", "--enable-debug-command", "yes"]);
     let replica = ours(&["--replicaof", "127.0.0.1", &primary.port.to_string()]);
     replica.wait_for_link();
     let mut client = Client::tcp(primary.port).unwrap();

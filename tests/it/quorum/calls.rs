@@ -87,7 +87,7 @@ fn add_and_remove_wait_for_a_machine_that_the_servers_cannot_resolve_and_the_ver
     shop.found();
     let new = add(&mut shop, &["--replica-announce-ip", "localhost"]);
     await_cause(&shop, "localhost", shop.port(new), "unresolved");
-    let (host, leaving) = (shop.host(new), shop.host((shop.primary() + 1) % 3));
+    let (host, leaving) = (format!("localhost:{}", shop.port(new)), shop.host((shop.primary() + 1) % 3));
     let run = |words: &[&str]| {
         let mut command = shop.command(&[&["group"], words].concat());
         Running::start(command.env_remove("NO_LOCALHOST"), &shop.folder).finish()

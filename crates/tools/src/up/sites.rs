@@ -124,7 +124,11 @@ impl Stage<'_> {
                 table.push(line.to_owned());
                 Ok(())
             })?;
-            Ok(is_healthy && table.iter().any(|line| line.contains("A disaster would cost")))
+            // After the disaster, the verdict names the old site's kept copies until somebody deletes them.
+            let mut findings =
+                table.iter().filter(|line| line.starts_with("warning: ") || line.starts_with("critical: "));
+            let is_whole = is_healthy || findings.all(|line| line.contains("replaced-data-kept"));
+            Ok(is_whole && table.iter().any(|line| line.contains("A disaster would cost")))
         })?;
         print(&table.join("\n"))
     }
