@@ -93,7 +93,7 @@ impl Group {
         let mut primary = Control::connect(port)?;
         let online = (0..2)
             .all(|i| primary.info("replication", &format!("slave{i}")).is_ok_and(|line| line.contains("state=online")));
-        Ok(online && primary.info("replication", "role")? == "master")
+        Ok(online && primary.info("replication", "role")? == "master" && primary.await_fed_replicas(2).is_ok())
     }
 
     /// Begins a fail-over by hand; words are those after the name.

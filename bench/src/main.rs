@@ -14,6 +14,7 @@ mod report;
 mod resp;
 mod runs;
 mod server;
+mod syncs;
 mod table;
 mod watch;
 mod work;
@@ -130,8 +131,16 @@ enum Run {
     },
     /// How long KEYS, HGETALL and other big reads stall the other clients
     BigReads(Common),
+    /// How long RESTORE and the removal of a range of a sorted set stall the other clients
+    BigWrites(Common),
     /// The group of `rekindle init`, beside peers with two replicas, TLS and HAProxy
-    Production(Common),
+    Production {
+        #[command(flatten)]
+        common: Common,
+        /// Only these rows
+        #[arg(long, value_delimiter = ',')]
+        only: Vec<runs::production::Row>,
+    },
     /// How fast a replica catches up that stood still for ten seconds
     Stalls(Common),
     /// What the append-only file costs under each policy, and how fast data loads
@@ -239,7 +248,7 @@ const DOWN_AFTER_MS: u32 = 30_000;
 const ROUND_LIMIT: Duration = Duration::from_secs(600);
 /// The measurements of `all`.
 const ALL: &str = "throughput floor threads cache latency messaging replicas memory families snapshot fullsync stalls \
-                   durability scrapes connections failover quorum cluster relay watching tls big-reads production";
+                   durability scrapes connections failover quorum cluster relay watching tls big-reads big-writes production";
 
 #[derive(Debug, Args)]
 struct Common {
@@ -317,7 +326,8 @@ fn measure(name: &str, run: Run, limit: Option<Duration>) -> Result<Vec<Figure>>
         Run::Snapshot(common) => runs::sync::snapshot(&plan(common)?),
         Run::Fullsync { common, how } => runs::sync::full(&plan(common)?, how),
         Run::BigReads(common) => runs::big_reads::run(&plan(common)?),
-        Run::Production(common) => runs::production::run(&plan(common)?),
+        Run::Production { common, only } => runs::production::run(&plan(common)?, &only),
+        Run::BigWrites(common) => runs::big_writes::run(&plan(common)?),
         Run::Stalls(common) => runs::sync::stalls(&plan(common)?).map(no_figures),
         Run::Durability { common, only } => runs::durability::run(&plan(common)?, &only),
         Run::Archive { common, selection } => runs::archive::run(&plan(common)?, &selection).map(no_figures),

@@ -206,6 +206,30 @@ impl<S: Read + Write> Control<S> {
         }
     }
 
+    /// Waits until a write has reached so many replicas. Valkey calls a replica online up to a second before it feeds it.
+    pub fn await_fed_replicas(&mut self, replicas: usize) -> Result<()> {
+        self.ask("SET bench:fed 1")?;
+        self.ask("DEL bench:fed")?;
+        let fed = self.ask(&format!("WAIT {replicas} 30000"))?;
+        if fed.parse::<usize>()? < replicas {
+            bail!("a write has reached only {fed} of {replicas} replicas");
+        }
+        Ok(())
+    }
+
+    /// The payload that `DUMP` gives for a key.
+    pub fn dump(&mut self, key: &str) -> Result<Vec<u8>> {
+        self.send(&["DUMP", key], 1)?;
+        let mut line = String::new();
+        self.stream.read_line(&mut line)?;
+        let len: usize =
+            line.trim_start_matches('$').trim_end().parse().with_context(|| format!("DUMP gives {line}"))?;
+        let mut payload = Vec::new();
+        (&mut self.stream).take(len as u64 + 2).read_to_end(&mut payload)?;
+        payload.truncate(len);
+        Ok(payload)
+    }
+
     /// One field of `INFO`, for example `info("replication", "master_link_status")`; empty if it is not there.
     pub fn info(&mut self, section: &str, field: &str) -> Result<String> {
         let text = self.ask(&format!("INFO {section}"))?;

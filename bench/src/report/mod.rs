@@ -80,8 +80,8 @@ pub fn run(
         let missing = missing_parts(root, &setup).join(",");
         if !missing.is_empty() {
             note(&format!(
-                "the page is not rendered until all parts are of the same builds and machine; \
-                 --resume measures the missing ones: {missing}"
+                "the page is not rendered, since some parts are of other builds or another machine. \
+                 --render-only renders it all the same, and --resume measures them: {missing}"
             ));
         }
         ensure!(failed.is_empty(), "these parts failed, and their saved results are unchanged: {}", failed.join(","));

@@ -16,7 +16,7 @@ pub type Results = BTreeMap<&'static str, Saved>;
 /// How the table of headlines begins, on the page and in the README.
 const CORNER: &str = "Less is better";
 
-/// The setup that all parts share.
+/// The setup that most parts share. The others may be of another build or machine, since each part compares the products in one run.
 fn shared_setup(results: &Results) -> Result<&Setup> {
     let mut groups: Vec<(&Setup, Vec<&str>)> = Vec::new();
     for (part, saved) in results {
@@ -26,9 +26,11 @@ fn shared_setup(results: &Results) -> Result<&Setup> {
             groups.push((&saved.setup, vec![part]));
         }
     }
-    let names: Vec<String> = groups.iter().map(|(_, parts)| parts.join(",")).collect();
-    ensure!(groups.len() <= 1, "each of these groups is of other builds or another machine: {}", names.join("; "));
-    Ok(groups.first().context("there are no results")?.0)
+    let most = groups.iter().max_by_key(|(_, parts)| parts.len()).context("there are no results")?.0;
+    if let Some((_, parts)) = groups.iter().find(|(setup, _)| setup.products != most.products) {
+        anyhow::bail!("these parts are of other versions than the rest: {}", parts.join(","));
+    }
+    Ok(most)
 }
 
 fn product_names(setup: &Setup) -> Vec<String> {
@@ -60,6 +62,12 @@ pub fn render(results: &Results) -> Result<Vec<(String, String)>> {
     for section in SECTIONS {
         let saved = results.get(section.part).with_context(|| format!("no results of {}", section.part))?;
         blocks.extend([format!("## {}", section.title), section.text.to_owned()]);
+        if saved.setup != *setup {
+            let Setup { processor, cores, .. } = &saved.setup;
+            blocks.push(format!(
+                "This section is of another build and run than most others, on {cores} cores ({processor})."
+            ));
+        }
         if !section.chart.is_empty() {
             let path = format!("charts/{}.svg", section.part);
             blocks.push(format!("![{}: a bar chart of the table below]({path})", section.title));
@@ -131,7 +139,7 @@ fn method(results: &Results, setup: &Setup) -> String {
     format!(
         r#"## Hardware and method
 
-Everything ran on {machine} with {cores} cores ({processor}), {memory_gib} GiB of memory and {file_system},
+Unless a section says otherwise, it ran on {machine} with {cores} cores ({processor}), {memory_gib} GiB of memory and {file_system},
 under {system}. The servers and the load share these cores and talk over the loopback.
 
 - Each product has its default settings, so none uses I/O threads. The exceptions: what a section names, no save points,
@@ -289,10 +297,12 @@ mod tests {
     }
 
     #[test]
-    fn mixed_or_incomplete_results_are_refused() {
+    fn a_section_of_another_machine_says_so_and_other_versions_or_incomplete_results_are_refused() {
         let mut mixed = results();
         mixed.get_mut("load").unwrap().setup.cores = 64;
-        assert!(render(&mixed).unwrap_err().to_string().contains("another machine"));
+        assert_eq!(render(&mixed).unwrap().last().unwrap().1.matches("of another build and run").count(), 1);
+        mixed.get_mut("load").unwrap().setup.products[1].1 = "1.0".into();
+        assert!(render(&mixed).unwrap_err().to_string().contains("other versions"));
         let mut incomplete = results();
         incomplete.get_mut("fullsync").unwrap().figures.clear();
         assert!(render(&incomplete).unwrap_err().to_string().contains("fullsync has no figure"));

@@ -20,6 +20,7 @@ const FAMILIES: &str = "BITCOUNT,PFADD dense,GEOSEARCH,HSETEX";
 
 /// In the order of measuring: those with a headline figure come first.
 pub const PARTS: &[Part] = &[
+    part("production", 5, &["production", "--quick", "--only", "writes,reads,two-disks"]),
     part("big-reads", 3, &["big-reads"]),
     part("quorum", 3, &["quorum"]),
     part("throughput", 3, &["throughput", "--quick", "--pipelines", "1,16", "--only", COMMANDS]),
@@ -33,7 +34,6 @@ pub const PARTS: &[Part] = &[
     part("sizes", 3, &["sizes", "--quick", "--sizes", "1K,16K,300K,1M,16M"]),
     part("threads", 2, &["threads", "--quick"]),
     part("cache", 1, &["cache"]),
-    part("production", 3, &["production", "--quick"]),
     part("cluster", 1, &["cluster", "--quick"]),
     part("families", 3, &["families", "--quick", "--only", FAMILIES]),
     part("watching", 1, &["watching", "--quick", "--down-after", "1000"]),

@@ -6,7 +6,19 @@
 /// the peers their best way to do the same, and the label names that way.
 pub const HEADLINES: &[[&str; 4]] = &[
     [
-        "A write that no failover loses, µs (peers: `WAIT`, which can lose it)",
+        "A write in the recommended set-up, 48 clients, ms (on two disks; peers: on one)",
+        "production",
+        "SET, 48 clients, pipeline 1",
+        "p50 ms",
+    ],
+    [
+        "The same where the peers wait for two disks too (`WAITAOF`), ms",
+        "production",
+        "SET on two disks (peers: WAITAOF 1 1 0), 48 clients",
+        "p50 ms",
+    ],
+    [
+        "A write in the memory of two servers, without a disk, µs (peers: `WAIT`, which a failover can lose)",
         "quorum",
         "SET, one client, confirmed",
         "p50 µs",
@@ -66,8 +78,8 @@ pub const SECTIONS: &[Section] = &[
         "Rekindle runs as `rekindle init` sets it up: a commit quorum of three with `appendfsync always`, TLS and local reads. A third of the\n\
          clients connect to each machine's `primary-port`, as behind a DNS name. A peer has two replicas, TLS and `appendfsync always`, and\n\
          its clients reach the primary through HAProxy in TCP mode. A peer answers when its own disk has a write, and Rekindle when two disks\n\
-         have it.\n\n\
-         The load comes from three processes of `rekindle benchmark`, with values of 64 bytes and 100,000 keys. The latency is that of a batch:\n\
+         have it. In the cases \"on two disks\", a peer's client follows each `SET` with `WAITAOF 1 1 0`, and the clients are threads of `bench`.\n\n\
+         The other load comes from three processes of `rekindle benchmark`, with values of 64 bytes and 100,000 keys. The latency is that of a batch:\n\
          the middle one of the processes' medians, and the worst p99. CPU is per request. All six or seven processes share the cores and one disk,\n\
          so the rates are far below those of three machines.",
     ),

@@ -5,6 +5,7 @@ use super::sync::until;
 use crate::process::Folder;
 use crate::resp::{self, Control};
 use crate::server::{Helper, Product, Server};
+use crate::syncs::Syncs;
 use anyhow::{Context, Result, ensure};
 use openssl::ssl::{SslConnector, SslMethod, SslStream};
 use std::net::{TcpListener, TcpStream};
@@ -14,13 +15,12 @@ use std::time::Duration;
 pub const MACHINES: usize = 3;
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// What each of the three processes sends.
+/// What each process of the load sends.
 #[derive(Clone, Copy)]
 pub struct Case {
     pub command: &'static str,
     pub clients: u64,
     pub pipeline: u64,
-    pub requests: u64,
 }
 
 /// An encrypted connection.
@@ -32,6 +32,8 @@ pub struct Folders {
     /// The first of each machine's three ports.
     pub ports: Vec<u16>,
     pub password: String,
+    /// All servers that run from these folders count their syncs here.
+    pub syncs: Syncs,
     connector: SslConnector,
 }
 
@@ -57,7 +59,13 @@ impl Folders {
         let password = std::fs::read_to_string(folder.path().join("group/admin/app.password")).context(output)?;
         let mut connector = SslConnector::builder(SslMethod::tls_client())?;
         connector.set_ca_file(folder.path().join("group/admin/ca.crt"))?;
-        Ok(Folders { folder, ports, password: password.trim().to_owned(), connector: connector.build() })
+        Ok(Folders {
+            folder,
+            ports,
+            password: password.trim().to_owned(),
+            syncs: Syncs::new()?,
+            connector: connector.build(),
+        })
     }
 
     /// Connects, and logs in as the application.
@@ -100,7 +108,11 @@ pub fn start_ours(product: &Product, folders: &Folders, options: &[&str]) -> Res
     let mut servers = Vec::new();
     for (machine, port) in folders.ports.iter().enumerate() {
         let file = folders.of_machine(machine, "rekindle.conf");
-        servers.push(Helper::start(&product.path, &[&["server", &file], options].concat())?);
+        let program = product.path.display().to_string();
+        servers.push(Helper::start(
+            "env",
+            &[&folders.syncs.variables()[..], &[&program, "server", &file], options].concat(),
+        )?);
         await_port(*port)?;
     }
     let output = folders.run_group(product, &["found"])?;
@@ -128,13 +140,12 @@ fn parse_report(output: &str) -> Option<Report> {
     Some(Report { per_second: number(1)?, median_ms: number(4)?, p99_ms: number(6)? })
 }
 
-/// Runs one process of the load for each port, all at once.
-pub fn load(plan: &Plan, folders: &Folders, ports: &[u16], case: Case) -> Result<Vec<Report>> {
+/// Runs one process of the load for each port, all at once. Each sends so many requests.
+pub fn load(plan: &Plan, folders: &Folders, ports: &[u16], case: Case, requests: u64) -> Result<Vec<Report>> {
     let (authority, mut processes) = (folders.file("admin/ca.crt"), Vec::new());
-    let Case { command, clients, pipeline, requests } = case;
+    let Case { command, clients, pipeline } = case;
     for port in ports {
-        let numbers =
-            format!("-p {port} -t {command} -c {clients} -P {pipeline} -n {} -d 64 -r 100000", plan.scaled(requests));
+        let numbers = format!("-p {port} -t {command} -c {clients} -P {pipeline} -n {requests} -d 64 -r 100000");
         let mut words =
             vec!["benchmark", "--csv", "--tls", "--cacert", &authority, "--user", "app", "-a", &folders.password];
         words.extend(numbers.split(' '));

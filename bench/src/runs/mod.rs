@@ -2,6 +2,7 @@
 
 pub mod archive;
 pub mod big_reads;
+pub mod big_writes;
 pub mod cache;
 pub mod cluster;
 pub mod compression;

@@ -33,6 +33,7 @@ impl Trio {
         await_info(&servers[0], |info| {
             info.matches("state=online").count() == 2 && (!has_quorum || leads_three(info))
         })?;
+        servers[0].control()?.await_fed_replicas(2)?;
         fill_keys(&servers[0], KEYS)?;
         let trio = Trio(servers);
         trio.await_replicas()?;

@@ -6,12 +6,12 @@
 use super::{Results, VOTERS, await_info, leads_three};
 use crate::figure::Better::Less;
 use crate::load::Load;
-use crate::process::Folder;
 use crate::runs::sync::until;
 use crate::runs::{Plan, overwrite};
-use crate::server::{Helper, Product, Server};
+use crate::server::{Product, Server};
+use crate::syncs::Syncs;
 use crate::work::{Number, Work};
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
@@ -19,26 +19,15 @@ const ALWAYS: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
 const KEYS: u64 = 1000;
 const WRITES: u64 = 300;
 
-/// Compiles the library that slows syncs down into a folder, and returns the variable that loads it.
-fn slow_syncs(folder: &Folder) -> Result<String> {
-    let [source, library] = ["slow_sync.c", "slow_sync.so"].map(|name| folder.path().join(name).display().to_string());
-    std::fs::write(&source, include_str!("slow_sync.c"))?;
-    let compiler =
-        Helper::start("cc", &["-shared", "-fPIC", "-o", &library, &source]).context("this needs a C compiler")?;
-    let output = compiler.output(Duration::from_secs(60))?;
-    ensure!(std::fs::exists(&library)?, "cc has failed: {output}");
-    Ok(format!("LD_PRELOAD={library}"))
-}
-
 /// A primary and so many replicas, each with a complete append-only file.
-fn start(product: &Product, variable: &str, replicas: usize) -> Result<Vec<Server>> {
+fn start(product: &Product, syncs: &Syncs, replicas: usize) -> Result<Vec<Server>> {
     let has_quorum = replicas > 0 && product.is_ours();
     let options = [&ALWAYS[..], if has_quorum { &VOTERS } else { &[] }].concat();
-    let mut servers = vec![product.start_under("env", &[variable], &options)?];
+    let mut servers = vec![product.start_under("env", &syncs.variables(), &options)?];
     let port = servers[0].port.to_string();
     for _ in 0..replicas {
         let options = [&options[..], &["--replicaof", "127.0.0.1", &port]].concat();
-        servers.push(product.start_under("env", &[variable], &options)?);
+        servers.push(product.start_under("env", &syncs.variables(), &options)?);
     }
     await_info(&servers[0], |info| {
         info.matches("state=online").count() == replicas && (!has_quorum || leads_three(info))
@@ -52,11 +41,12 @@ fn start(product: &Product, variable: &str, replicas: usize) -> Result<Vec<Serve
                 .all(|field| info.contains(field)))
         })?;
     }
+    servers[0].control()?.await_fed_replicas(replicas)?;
     Ok(servers)
 }
 
-fn median_us(product: &Product, variable: &str, replicas: usize) -> Result<f64> {
-    let servers = start(product, variable, replicas)?;
+fn median_us(product: &Product, syncs: &Syncs, replicas: usize) -> Result<f64> {
+    let servers = start(product, syncs, replicas)?;
     let work = if replicas == 0 || product.is_ours() {
         overwrite(KEYS)
     } else {
@@ -68,12 +58,13 @@ fn median_us(product: &Product, variable: &str, replicas: usize) -> Result<f64> 
 
 /// Measures one round.
 pub fn measure(plan: &Plan, round: usize, results: &mut Results) -> Result<()> {
-    let folder = Folder::new()?;
-    for (disk, variable) in [("this disk", "LD_PRELOAD=".to_owned()), ("2 ms more per sync", slow_syncs(&folder)?)] {
+    let syncs = Syncs::new()?;
+    for (disk, delay_ms) in [("this disk", 0), ("2 ms more per sync", 2)] {
+        syncs.delay(Duration::from_millis(delay_ms))?;
         let case = format!("synced SET, {disk}");
         for i in plan.order(round) {
             let product = &plan.products[i];
-            let (single, group) = (median_us(product, &variable, 0)?, median_us(product, &variable, 2)?);
+            let (single, group) = (median_us(product, &syncs, 0)?, median_us(product, &syncs, 2)?);
             results.add(&case, "p50 µs, single server", Less, i, single);
             results.add(&case, "p50 µs, on two disks", Less, i, group);
             results.add(&case, "two disks / single server", Less, i, group / single);

@@ -142,9 +142,10 @@ fn write_once(plan: &Plan, product: usize, results: &mut Results) -> Result<()> 
     let folders = Folders::write(&plan.products[product])?;
     let group = start_ours(&plan.products[product], &folders, &[])?;
     let used = || group.servers.iter().map(|id| cpu(*id)).sum::<Result<f64>>();
-    let (case, before) = (Case { command: "SET", clients: 16, pipeline: 1, requests: 20_000 }, used()?);
-    load(plan, &folders, &group.ports, case)?;
-    let per_request = (used()? - before) * 1e6 / (MACHINES as u64 * plan.scaled(case.requests)) as f64;
+    let (case, before) = (Case { command: "SET", clients: 16, pipeline: 1 }, used()?);
+    let requests = plan.scaled(20_000);
+    load(plan, &folders, &group.ports, case, requests)?;
+    let per_request = (used()? - before) * 1e6 / (MACHINES as u64 * requests) as f64;
     results.add("SET, 48 clients", "CPU µs of the three servers", Less, product, per_request);
     // `PING` needs no disk, so it shows the relay alone.
     for request in ["SET k v", "PING"] {
