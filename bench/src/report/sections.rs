@@ -34,7 +34,7 @@ pub const HEADLINES: &[[&str; 4]] = &[
     ["The same during `BGSAVE` under full write load, ms", "snapshot", "BGSAVE", "longest PING, ms"],
     ["Extra memory during that `BGSAVE`, %", "snapshot", "BGSAVE", "extra memory, %"],
     [
-        "Time without writes in a sentinel's failover that loses none, ms (`COORDINATED`)",
+        "Time without writes in a planned, lossless Sentinel failover, ms (`COORDINATED`)",
         "handover",
         "by hand, COORDINATED",
         "writes stop, ms",
