@@ -226,9 +226,19 @@ fn a_founding_waits_for_a_replica_that_has_fallen_silent() {
         member.handle(at(silent_ms), Event::Tick { has_sentinel_subscriber: false });
         // Both replicas answer on their peer links, so only the age of their acknowledgements can delay the founding.
         let actions: Vec<Action> = std::iter::from_fn(|| member.poll()).collect();
+        // The calls begin with the handshakes, and a call that has waited too long is replaced by one on a new link.
+        let closed: Vec<_> = actions
+            .iter()
+            .filter_map(
+                |action| if let Action::Quorum(quorum::Action::Close { link }) = action { Some(*link) } else { None },
+            )
+            .collect();
         let mut answers = 0;
         for action in actions {
             let Action::Quorum(quorum::Action::Open { link, address: (host, _) }) = action else { continue };
+            if closed.contains(&link) {
+                continue;
+            }
             let (client, _) = replicas.into_iter().find(|(_, ip)| *ip == host).unwrap();
             let line = format!("+{}", state_of(client)).into_bytes();
             member.handle(at(silent_ms), Event::Quorum(quorum::Event::Answered { link, line }));
