@@ -55,7 +55,8 @@ fn stopped_archives_are_continued_by_their_own_server_and_by_no_other() {
         assert!(!archive.wait_for_end() && archive.log().contains("another group"), "{}", archive.log());
         std::fs::copy(fixture.with_extension("rdb"), server.folder.file("dump.rdb")).unwrap();
         server.restart();
-        archive.start(&address(&server), &[]);
+        // The fixture's base gets older each day, and its age must not be a reason for a new one.
+        archive.start(&address(&server), &["--base-every", "5000w", "--keep", "5000w"]);
         archive.wait_for_log("Following");
         server.ok(&["SET", "continued", "1"]);
         archive.stop();
