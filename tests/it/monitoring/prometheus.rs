@@ -91,7 +91,7 @@ fn dashboards_show_data_and_alerts_fire_at_a_failover() {
             let names = words.filter(|word| word.starts_with("redis_") || word.starts_with("rekindle_"));
             names
                 .filter(|name| {
-                    !["_cluster_", "_certificate_", "_quorum_", "_site_", "_archive_"]
+                    !["_cluster_", "_certificate_", "_tls_", "_quorum_", "_site_", "_archive_"]
                         .iter()
                         .any(|part| name.contains(part) && !name.contains("_sentinel_"))
                 })

@@ -186,9 +186,11 @@ fn the_primary_tells_when_the_other_voters_cannot_reach_each_other() {
     named.point([1], 2, "127.0.0.3");
     named.point([2], 1, "127.0.0.3");
     named.group.0[1..].iter().for_each(|server| drop(server.call(&["CLIENT", "KILL", "TYPE", "normal"])));
-    named.wait_until_survival_is("0");
-    let primary = named.group.settle(3);
-    assert_eq!(named.group.0[primary].info("quorum_survives_primary_loss"), "0");
+    // The primary's own links were closed too, and for a moment that alone gives the same answer.
+    named.group.wait(|| {
+        let info = named.group.0[0].text(&["INFO", "replication"]);
+        info.contains("quorum_voters_up:3") && info.contains("quorum_survives_primary_loss:0")
+    });
     named.point([1], 2, "127.0.0.1");
     named.point([2], 1, "127.0.0.1");
     named.wait_until_survival_is("1");

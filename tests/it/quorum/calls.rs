@@ -5,11 +5,11 @@ use crate::support::system::System;
 use crate::support::{Folder, PATIENCE, free_port, wait_until};
 use std::fs;
 
-/// Prepares one more machine with `rekindle group add`, and starts it with these options.
-fn add(shop: &mut Shop, options: &[&str]) -> usize {
+/// Prepares one more machine with `rekindle group add`, and starts it under this name.
+fn add(shop: &mut Shop, name: &str) -> usize {
     let (machine, host) = shop.reserve();
     shop.spawn(&["group", "add", &host]).wait_for("Prepared");
-    shop.options = options.iter().map(|word| word.to_string()).collect();
+    shop.options = vec!["--group-machine".into(), format!("{name}:{}", shop.port(machine))];
     shop.start(&[machine]);
     shop.options.clear();
     wait_until(PATIENCE, || shop.info(machine, "master_link_status") == "up");
@@ -33,7 +33,7 @@ fn a_new_machine_gets_no_seat_until_its_name_leads_to_it() {
     let mut shop = Shop::init(3, &["--no-tls"]);
     shop.env = system.with("HOSTS", hosts.path().to_str().unwrap());
     shop.found();
-    let new = add(&mut shop, &["--replica-announce-ip", name]);
+    let new = add(&mut shop, name);
     await_cause(&shop, name, shop.port(new), "unresolved");
     let (primary, port) = (shop.primary(), shop.port(new));
     let (stays, leaves) = ((primary + 1) % 3, (primary + 2) % 3);
@@ -85,7 +85,7 @@ fn add_and_remove_wait_for_a_machine_that_the_servers_cannot_resolve_and_the_ver
     fs::write(&switch, "").unwrap();
     shop.env = system.with("NO_LOCALHOST", &switch);
     shop.found();
-    let new = add(&mut shop, &["--replica-announce-ip", "localhost"]);
+    let new = add(&mut shop, "localhost");
     await_cause(&shop, "localhost", shop.port(new), "unresolved");
     let (host, leaving) = (format!("localhost:{}", shop.port(new)), shop.host((shop.primary() + 1) % 3));
     let run = |words: &[&str]| {
