@@ -97,13 +97,18 @@ fn winners_in_a_quorum_keep_slots_and_moves() {
 
 /// The source is cut off while its keys are on the wire. They arrive when its successor has moved them again, and clients have written.
 pub fn keys_that_come_late_overwrite_nothing() -> Verdict {
-    (1..=40).try_for_each(|seed| {
-        let mut plan = Plan::quiet(&[3, 3], 3);
-        plan.stage.seed = seed;
-        let cut = Kind::Strike(FaultKind::Isolate(0, Way::Out));
-        let cut = Fault { waits_for: Some((Moment::Move, 4 + seed % 8)), ms: 950, ..fault(0, Target::Any(0), cut) };
-        hold(plan, &[cut, fault(0, Target::Any(3), Kind::MigrateKeys)])
-    })
+    // Few timings cut the keys off on the wire and also let a client write them first. The first three do.
+    let mut timings =
+        [(6, 5, 950), (7, 3, 1000), (2, 4, 1000)].into_iter().chain((1..=40).map(|seed| (seed, 4 + seed % 8, 950)));
+    timings.try_for_each(|(seed, after_ms, cut_ms)| keys_come_late(seed, after_ms, cut_ms))
+}
+
+fn keys_come_late(seed: u64, after_ms: u64, cut_ms: u64) -> Verdict {
+    let mut plan = Plan::quiet(&[3, 3], 3);
+    plan.stage.seed = seed;
+    let cut = Kind::Strike(FaultKind::Isolate(0, Way::Out));
+    let cut = Fault { waits_for: Some((Moment::Move, after_ms)), ms: cut_ms, ..fault(0, Target::Any(0), cut) };
+    hold(plan, &[cut, fault(0, Target::Any(3), Kind::MigrateKeys)])
 }
 
 #[test]
@@ -244,26 +249,31 @@ fn a_slow_command_causes_no_election_in_a_shard() {
 
 /// Server 2 is forced with the spares 3 and 4, while the other two voters of its shard are cut off and keep running.
 pub fn a_forced_shard_serves_and_the_old_side_joins_it() -> Verdict {
+    let cases = [(Order::ForceAnyway, false), (Order::ForceAlone, false), (Order::ForceAnyway, true)];
+    cases.into_iter().try_for_each(|(order, is_spare_late)| force_shard(1, order, is_spare_late))?;
+    // With this seed a spare has its new link before it has the new ownership record.
+    force_shard(4, Order::ForceAnyway, false)
+}
+
+fn force_shard(seed: u64, order: Order, is_spare_late: bool) -> Verdict {
     /// Far fewer than the clients send in the six seconds until the cut ends, and more than fit into the rest of the run.
     const WRITES_MIN: u64 = 20;
-    let cases = [(Order::ForceAnyway, false), (Order::ForceAlone, false), (Order::ForceAnyway, true)];
-    cases.into_iter().try_for_each(|(order, is_spare_late)| {
-        let mut plan = Plan { promise: Promise::Nothing, ..Plan::quiet(&[5, 3], 3) };
-        plan.stage.servers[3..5].iter_mut().for_each(|spare| spare.priority = 200);
-        let cut = Fault { ms: 9000, ..fault(0, Target::Any(0), Kind::Strike(FaultKind::Isolate(1 << 1, Way::Both))) };
-        let mut faults = vec![cut];
-        if is_spare_late {
-            // Spare 3 reaches server 2 only after the FORCE, and still has the old ownership record then.
-            faults.push(Fault { ms: 600, ..fault(2900, Target::Any(3), Kind::Strike(FaultKind::Cut(7, Way::Both))) });
-        }
-        faults.push(fault(3000, Target::Any(2), Kind::Strike(FaultKind::Order(order))));
-        let counts = count(plan, &faults)?;
-        let has_served = counts.forced_writes >= WRITES_MIN;
-        if counts.forces == 1 && counts.abandoned_returns >= 1 && counts.recoveries == 1 && has_served {
-            return Ok(());
-        }
-        Err(Violation { at: 0, what: format!("the forced shard does not serve: {counts:?}") })
-    })
+    let mut plan = Plan { promise: Promise::Nothing, ..Plan::quiet(&[5, 3], 3) };
+    plan.stage.seed = seed;
+    plan.stage.servers[3..5].iter_mut().for_each(|spare| spare.priority = 200);
+    let cut = Fault { ms: 9000, ..fault(0, Target::Any(0), Kind::Strike(FaultKind::Isolate(1 << 1, Way::Both))) };
+    let mut faults = vec![cut];
+    if is_spare_late {
+        // Spare 3 reaches server 2 only after the FORCE, and still has the old ownership record then.
+        faults.push(Fault { ms: 600, ..fault(2900, Target::Any(3), Kind::Strike(FaultKind::Cut(7, Way::Both))) });
+    }
+    faults.push(fault(3000, Target::Any(2), Kind::Strike(FaultKind::Order(order))));
+    let counts = count(plan, &faults)?;
+    let has_served = counts.forced_writes >= WRITES_MIN;
+    if counts.forces == 1 && counts.abandoned_returns >= 1 && counts.recoveries == 1 && has_served {
+        return Ok(());
+    }
+    Err(Violation { at: 0, what: format!("the forced shard does not serve: {counts:?}") })
 }
 
 #[test]
