@@ -308,7 +308,8 @@ impl Stop {
         let mode = self.0?.mode;
         // The next start would not read the snapshot, which takes time and may not fit on the disk.
         let is_needless = cx.settings.skips_last_snapshot && cx.settings.aof.enabled && files.aof.is_healthy();
-        if files.awaits_data || !(mode.save || cx.settings.has_save_points && !mode.nosave && !is_needless) {
+        let saves = mode.save || cx.settings.has_save_points && !mode.nosave && !is_needless;
+        if files.awaits_data || !saves {
             return self.finish(cx, files, false);
         }
         cx.notice("Saving the final RDB snapshot before exiting.");

@@ -233,7 +233,7 @@ fn a_late_frame_of_a_closed_channel_does_not_reach_the_next_one_in_its_slot() {
 #[test]
 fn a_peer_that_breaks_a_rule_loses_its_trunk() {
     let (open, full) = ((0, 1, Frame::Open), (0, 1, Frame::Data(PAYLOAD_BYTES_MAX)));
-    let window = vec![full; WINDOW_BYTES_MIN / PAYLOAD_BYTES_MAX];
+    let window = [full; WINDOW_BYTES_MIN / PAYLOAD_BYTES_MAX];
     let cases = [
         (vec![open, open], Violation::BadOpening),
         (vec![open, (0, 2, Frame::Open)], Violation::BadOpening),

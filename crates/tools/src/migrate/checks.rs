@@ -71,7 +71,7 @@ impl Profile {
     }
 
     /// The memory that counts against `maxmemory`.
-    fn used_bytes(&self) -> u64 {
+    fn counted_bytes(&self) -> u64 {
         self.report.server.memory.counted_bytes
     }
 
@@ -163,7 +163,7 @@ fn data(from: &Profile, to: &Profile, verdict: &mut Verdict) {
 /// Products need different amounts for the same data, so the source's use is only an estimate until the target has loaded it.
 fn memory(from: &Profile, to: &Profile, scope: Scope, verdict: &mut Verdict) {
     let (limit, machine) = (to.report.count("maxmemory"), to.report.count("total_system_memory"));
-    let need = if scope.is_synced { to.used_bytes() } else { from.used_bytes() };
+    let need = if scope.is_synced { to.counted_bytes() } else { from.counted_bytes() };
     let is_limit_kept = (1..=limit).contains(&from.report.count("maxmemory"));
     if limit > 0 && need > limit {
         let words = format!("The data takes {}, and the maxmemory of TO is {}", size(need), size(limit));

@@ -301,7 +301,7 @@ impl State {
             if seen.quorum_summary() != summary {
                 self.feed.add(format!("{}: {}", seen.address(), seen.quorum_summary()));
             }
-            let led = client::server::Server::of(&info).led_epoch().map(u64::cast_signed);
+            let led = client::server::Server::of(info).led_epoch().map(u64::cast_signed);
             self.follow_voters(now, port, led);
         } else {
             self.follow_sentinels(now, port, says_primary);
