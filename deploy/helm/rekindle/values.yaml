@@ -36,10 +36,12 @@ sharing: auto
 localReads: false
 
 auth:
-  # A Secret with the key `password`, for the user `default`. Without one the chart makes a password, and keeps it through upgrades.
-  # Tools that use `helm template`, such as Argo CD, would make a new one each time, so they need this.
+  # A Secret with the passwords. Without one the chart makes them, and keeps them through upgrades. Tools that use `helm template`, such as
+  # Argo CD, would make new ones each time, so they need this.
+  # For the users of `rekindle init`, in the layout quorum: the keys server.password, admin.password, app.password, archiver.password and
+  # monitor.password. For the one user `default`, with all rights: the key `password`.
   existingSecret: ""
-  # The key of the password in existingSecret.
+  # The key of the password of `default` in existingSecret.
   existingSecretPasswordKey: password
   # A Secret with the key `users.acl`: further users, one a line.
   aclSecret: ""

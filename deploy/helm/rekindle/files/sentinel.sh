@@ -27,7 +27,7 @@ if [ "$sharing" = auto ]; then
 fi
 logins="sentinel auth-pass $primary_name $(quoted "$REDISCLI_AUTH")"
 if [ "$sharing" = yes ]; then
-  follow_secret /run/rekindle/sentinel-password 26379
+  follow_secret default /run/rekindle/sentinel-password 26379
   logins="sentinel auth-pass-file $primary_name /run/rekindle/sentinel-password
 sentinel sentinel-pass-file /run/rekindle/sentinel-password"
 fi

@@ -4,6 +4,8 @@
 # shellcheck disable=SC2154 source-path=SCRIPTDIR source=common.sh
 . /etc/rekindle/common.sh
 cd /data
+# shellcheck source=quorum.sh
+[ "$layout" != quorum ] || . /etc/rekindle/quorum.sh
 
 is_voter() { [ -e quorum-6379.voter ]; }
 has_data() { [ -e appendonlydir ] || [ -e dump.rdb ] || is_voter; }
@@ -15,18 +17,7 @@ others_are_empty() {
   done 2>/dev/null
 }
 
-# A plain server founds the group while it serves. The rolling update could not restart it for that: it waits for the new pods to
-# be ready, and they wait for the group. A migration may have left the old server's login there.
-# A group that grows learns its new size here too, because only its primary can change that.
-switch_quorum_on() {
-  if ! ask "$1" info replication | grep -qx quorum_state:off; then
-    [ "$ordinal" -lt 3 ] || [ "$(ask "$1" config set quorum-voters "$pods")" = OK ]
-    return
-  fi
-  [ "$(printf %s "$REDISCLI_AUTH" | ask "$1" -x config set quorum-voters "$pods" masteruser '' masterauth)" = OK ]
-}
-
-# Sets `primary` to the pod to follow, or to nothing if this one is the first primary.
+# Outside a quorum: sets `primary` to the pod to follow, or to nothing if this one is the first primary.
 await_role() {
   mkdir -p /run/rekindle/waiting
   echo "$self" >/run/rekindle/waiting/empty
@@ -34,11 +25,7 @@ await_role() {
   while :; do
     # shellcheck disable=SC2046
     primary=$(find_primary $(others))
-    if [ -n "$primary" ]; then
-      if [ "$layout" != quorum ] || switch_quorum_on "$primary"; then break; fi
-    elif [ "$ordinal" = 0 ] && others_are_empty; then
-      break
-    fi
+    if [ -n "$primary" ] || { [ "$ordinal" = 0 ] && others_are_empty; }; then break; fi
     say "This volume is empty. Waiting for a primary, or for all pods to say that they are empty too."
     sleep 1
   done
@@ -71,9 +58,16 @@ if [ "$was" != "$layout" ] && [ "$was $layout" != "single quorum" ]; then
   exit 1
 fi
 
+# The volume of a single server stays with a plain server until that has founded its group. It may still be the replica of a migration.
+is_plain=false
+if [ "$was $layout" = "single quorum" ] && ! is_voter; then is_plain=true; fi
+
 role=
 if [ "$layout" = cluster ]; then
   sh /etc/rekindle/cluster.sh join &
+elif [ "$layout" = quorum ] && ! $is_plain; then
+  role="group $group $hosts
+group-machine $self"
 elif ! has_data; then
   await_role
   role=${primary:+replicaof $primary 6379}
@@ -84,6 +78,11 @@ elif [ "$ordinal" != 0 ]; then
   role="replicaof $(host_of 0) 6379"
 fi
 
+if [ "$sharing" != auto ]; then
+  rm -f sharing-guessed
+elif [ "$layout" = quorum ] && [ ! -e sharing ] && ! has_data; then
+  replace sharing-guessed </dev/null
+fi
 sharing=$(choose_sharing)
 echo "$sharing" | replace sharing
 
@@ -99,26 +98,42 @@ if [ -e unsynced ]; then
 fi
 
 voters=0
-if [ "$was $layout" = "single quorum" ] && ! is_voter; then
-  # A server that starts with the option gives its data up for any group that claims it, such as one on leftover volumes.
+if $is_plain; then
+  # A server that starts with the option serves nothing until it has a group.
   (until [ "$(ask 127.0.0.1 config set quorum-voters "$pods")" = OK ]; do sleep 1; done) &
 else
   [ "$layout" != quorum ] || voters=$pods
   echo "$layout" | replace layout
 fi
 
+more_users=
+[ ! -e /etc/rekindle-acl ] || more_users=$(cat /etc/rekindle-acl/users.acl)
 {
-  echo "user default on #$(printf %s "$REDISCLI_AUTH" | digest) ~* &* +@all"
-  [ ! -e /etc/rekindle-acl ] || cat /etc/rekindle-acl/users.acl
+  if [ -z "$init_users" ]; then
+    echo "user default on #$(printf %s "$REDISCLI_AUTH" | digest) ~* &* +@all"
+  else
+    while read -r user rules; do echo "user $user on #$(password_of "$user" | digest) $rules"; done </etc/rekindle/rights
+    printf '%s\n' "$more_users" | awk '$1 == "user" && $2 == "default" { found = 1 } END { if (!found) print "user default off" }'
+  fi
+  printf '%s\n' "$more_users"
 } >/run/rekindle/users.acl
 
 # The Secrets decide about their users at each start, so the group does not share those.
 local_users=$(awk '$1 == "user" { print $2 }' /run/rekindle/users.acl | while read -r user; do printf ' %s' "$(quoted "$user")"; done)
 
+if [ "$layout" = quorum ]; then
+  write_admin_directory
+  join_group &
+fi
+
 logins="masterauth $(quoted "$REDISCLI_AUTH")
 sentinel-hint-pass $(quoted "$REDISCLI_AUTH")"
-if [ "$sharing" = yes ]; then
-  follow_secret /run/rekindle/server-password 6379
+if [ -n "$init_users" ]; then
+  for user in $init_users; do follow_secret "$user" "$admin_directory/$user.password" 6379; done
+  logins="masteruser server
+masterauth-file $admin_directory/server.password"
+elif [ "$sharing" = yes ]; then
+  follow_secret default /run/rekindle/server-password 6379
   # A single server logs in only during a migration, which sets masterauth.
   [ "$layout" = single ] || logins="masterauth-file /run/rekindle/server-password
 sentinel-hint-pass-file /run/rekindle/server-password"

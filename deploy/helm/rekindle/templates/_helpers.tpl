@@ -31,6 +31,27 @@
 {{ and .Values.auth.existingSecret .Values.auth.existingSecretPasswordKey | default "password" }}
 {{- end -}}
 
+{{/* The Secret's keys for the users of `rekindle init`, separated by spaces. They have the names of that command's files. */}}
+{{- define "rekindle.userKeys" -}}
+{{- range .Files.Get "files/rights" | trim | splitList "\n" }} {{ splitList " " . | first }}.password{{ end -}}
+{{- end -}}
+
+{{/* Not empty if the release has the users of `rekindle init`. A release whose Secret has the password of `default` keeps that user. */}}
+{{- define "rekindle.hasInitUsers" -}}
+{{- $data := lookup "v1" "Secret" .Release.Namespace (include "rekindle.secret" .) | dig "data" dict -}}
+{{- $isNew := and .Release.IsInstall (not .Values.auth.existingSecret) -}}
+{{- if and (eq .Values.layout "quorum") (not (hasKey $data (include "rekindle.passwordKey" .))) (or $isNew (hasKey $data "admin.password")) -}}
+yes
+{{- end -}}
+{{- end -}}
+
+{{/* The variable with the password of `default`. Only a quorum can do without that user. */}}
+{{- define "rekindle.password" -}}
+{{- $key := dict "name" (include "rekindle.secret" .) "key" (include "rekindle.passwordKey" .) -}}
+{{- if eq .Values.layout "quorum" }}{{ $_ := set $key "optional" true }}{{ end -}}
+{{ dict "secretKeyRef" $key | toJson }}
+{{- end -}}
+
 {{/* Empty for the default account. `--reuse-values` from an earlier chart has no serviceAccount. */}}
 {{- define "rekindle.account" -}}
 {{- with .Values.serviceAccount -}}
@@ -93,7 +114,11 @@ env:
     valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
   {{- end }}
   - name: REDISCLI_AUTH
-    valueFrom: {secretKeyRef: {name: {{ include "rekindle.secret" . | quote }}, key: {{ include "rekindle.passwordKey" . | quote }}}}
+    valueFrom: {{ include "rekindle.password" . }}
+  {{- if eq .Values.layout "quorum" }}
+  {{- /* quorum.sh puts its own `rekindle` first. */}}
+  - {name: PATH, value: "/run/rekindle/bin:/usr/local/bin:/usr/bin:/bin"}
+  {{- end }}
   {{- with .Values.metrics.tokenSecret }}
   - name: ADMIN_TOKEN
     valueFrom: {secretKeyRef: {name: {{ quote . }}, key: token}}
@@ -112,7 +137,7 @@ volumeMounts:
   {{- with .Values.extraVolumeMounts }}
   {{- toYaml . | nindent 2 }}
   {{- end }}
-{{- /* A pod with an empty volume may wait for the others for a long time, and has no admin port meanwhile. */}}
+{{- /* Outside a quorum, a pod with an empty volume may wait for the others for a long time, and has no admin port meanwhile. */}}
 startupProbe:
   httpGet: {path: /healthz, port: {{ $port }}, scheme: {{ $scheme }}}
   periodSeconds: 2

@@ -3,7 +3,6 @@
 {{- $name := include "rekindle.name" . -}}
 {{- $own := printf "%s-archiver" (trunc 43 $name | trimSuffix "-") -}}
 {{- $archive := .Values.archive -}}
-{{- $login := dict "secretKeyRef" (dict "name" (include "rekindle.secret" .) "key" (include "rekindle.passwordKey" .)) -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -50,6 +49,12 @@ spec:
             {{- /* The archiver finds the other pods through the first one that takes a connection. */}}
             - |
               trap "exit 0" TERM
+              {{- if eq .Values.layout "quorum" }}
+              if [ -z "${REDISCLI_AUTH+set}" ]; then
+                export REDISCLI_AUTH="$(printf %s "$ARCHIVER_PASSWORD" | tr -d "\r\n")"
+                set -- "$@" --user=archiver
+              fi
+              {{- end }}
               while true; do
                 for number in $(seq 0 {{ sub (include "rekindle.pods" . | int) 1 }}); do
                   host={{ $name }}-$number.{{ include "rekindle.domain" . }}
@@ -72,9 +77,12 @@ spec:
             - {{ quote . }}
             {{- end }}
           env:
-            - {name: REDISCLI_AUTH, valueFrom: {{ toJson $login }}}
-            {{- if eq .Values.layout "sentinel" }}
-            - {name: REKINDLE_SENTINEL_AUTH, valueFrom: {{ toJson $login }}}
+            - {name: REDISCLI_AUTH, valueFrom: {{ include "rekindle.password" . }}}
+            {{- if eq .Values.layout "quorum" }}
+            - name: ARCHIVER_PASSWORD
+              valueFrom: {secretKeyRef: {name: {{ include "rekindle.secret" . | quote }}, key: archiver.password, optional: true}}
+            {{- else if eq .Values.layout "sentinel" }}
+            - {name: REKINDLE_SENTINEL_AUTH, valueFrom: {{ include "rekindle.password" . }}}
             {{- end }}
           {{- with $archive.existingSecret }}
           envFrom:

@@ -7,6 +7,7 @@
 {{- $own = print $own "|quorum-(voters|failover-after)|cluster-(enabled|config-file|port|node-timeout|allow-replica-migration|announce-[a-z-]+)" -}}
 {{- $own = print $own "|requirepass|aclfile|user|(master|primary)(auth|auth-file|user)|sentinel-hint(-user|-pass|-pass-file)?" -}}
 {{- $own = print $own "|shutdown-(on-sigterm|timeout)|replicate-(acl|acl-local|config)" -}}
+{{- if eq .Values.layout "quorum" }}{{ $own = print $own "|group(-machine|-secrets)?" }}{{ end -}}
 {{- with regexFind (printf `(?im)^\s*(%s)\s` $own) .Values.config -}}
   {{- fail (printf "config has the option %s, which the chart sets itself" (trim .)) -}}
 {{- end -}}
@@ -59,6 +60,18 @@
         {{- $unready = printf "%s-%d" $name . -}}
       {{- else if $unready -}}
         {{- fail (printf "The pod %s is not ready, and a rolling update would stop %s-%d nevertheless. Wait for it, or upgrade with updateStrategy=OnDelete and delete it first" $unready $name .) -}}
+      {{- end -}}
+    {{- end -}}
+  {{- end -}}
+  {{- if eq $.Values.layout "quorum" -}}
+    {{- /* The Secret of the running pods is that of their variable REDISCLI_AUTH. */ -}}
+    {{- range (first .spec.template.spec.containers).env -}}
+      {{- if eq .name "REDISCLI_AUTH" -}}
+        {{- $before := lookup "v1" "Secret" $.Release.Namespace .valueFrom.secretKeyRef.name | dig "data" dict -}}
+        {{- $hadInitUsers := and (hasKey $before "admin.password") (not (hasKey $before .valueFrom.secretKeyRef.key)) -}}
+        {{- if ne $hadInitUsers (include "rekindle.hasInitUsers" $ | empty | not) -}}
+          {{- fail "A rolling update cannot change between the user default and the users of rekindle init, because old and new pods could not log in to each other. Give the new Secret the keys of the old one, or delete the StatefulSet first: its volumes stay" -}}
+        {{- end -}}
       {{- end -}}
     {{- end -}}
   {{- end -}}

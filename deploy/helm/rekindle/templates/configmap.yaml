@@ -9,6 +9,7 @@ data:
   settings: |
     layout={{ .Values.layout }}
     name={{ $name }}
+    group={{ include "rekindle.group" . }}
     domain={{ include "rekindle.domain" . }}
     pods={{ include "rekindle.pods" . }}
     shards={{ .Values.cluster.shards }}
@@ -37,6 +38,8 @@ data:
     primary-port-timeout {{ add .Values.failoverAfterMs 10000 }}
     {{- if .Values.localReads }}
     primary-port-reads local
+    {{- else if eq .Values.layout "quorum" }}
+    primary-port-reads primary
     {{- end }}
     {{- if eq .Values.layout "sentinel" }}
     sentinel-hint {{ .Values.sentinel.primaryName }}{{ range until (int .Values.replicas) }} {{ $name }}-{{ . }}.{{ include "rekindle.domain" $ }}:26379{{ end }}
@@ -49,7 +52,14 @@ data:
     {{- end }}
   common.sh: | {{- .Files.Get "files/common.sh" | trim | nindent 4 }}
   server.sh: | {{- .Files.Get "files/server.sh" | trim | nindent 4 }}
-  {{- if eq .Values.layout "cluster" }}
+  {{- if eq .Values.layout "quorum" }}
+  quorum.sh: | {{- .Files.Get "files/quorum.sh" | trim | nindent 4 }}
+  rekindle.sh: | {{- .Files.Get "files/rekindle.sh" | trim | nindent 4 }}
+  rights: | {{- .Files.Get "files/rights" | trim | nindent 4 }}
+  {{- if (.Values.archive).enabled }}
+  archive: {{ .Values.archive.destination | default "/data/archive" | quote }}
+  {{- end }}
+  {{- else if eq .Values.layout "cluster" }}
   cluster.sh: | {{- .Files.Get "files/cluster.sh" | trim | nindent 4 }}
   {{- else if eq .Values.layout "sentinel" }}
   sentinel.sh: | {{- .Files.Get "files/sentinel.sh" | trim | nindent 4 }}

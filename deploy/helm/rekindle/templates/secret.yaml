@@ -1,5 +1,5 @@
 {{- if not .Values.auth.existingSecret -}}
-{{- $old := lookup "v1" "Secret" .Release.Namespace (include "rekindle.name" .) -}}
+{{- $old := lookup "v1" "Secret" .Release.Namespace (include "rekindle.name" .) | dig "data" dict -}}
 apiVersion: v1
 kind: Secret
 metadata:
@@ -9,5 +9,17 @@ metadata:
     {{- /* Like the volumes, it outlasts the release. And an upgrade to auth.existingSecret may name it. */}}
     helm.sh/resource-policy: keep
 data:
-  password: {{ dig "data" "password" (randAlphaNum 32 | b64enc) $old | quote }}
+  {{- if include "rekindle.hasInitUsers" . }}
+  {{- range include "rekindle.userKeys" . | trim | splitList " " }}
+  {{- $password := get $old . | default (randAlphaNum 32 | b64enc) }}
+  {{ . }}: {{ quote $password }}
+  {{- if eq . "app.password" }}
+  {{- $escaped := b64dec $password | replace "\n" "" | replace "\r" "" | urlquery | replace "+" "%20" }}
+  {{- $scheme := ternary "redis" "rediss" (empty $.Values.tls.existingSecret) }}
+  app.url: {{ printf "%s://app:%s@%s.%s.svc:6379" $scheme $escaped (include "rekindle.name" $) $.Release.Namespace | b64enc | quote }}
+  {{- end }}
+  {{- end }}
+  {{- else }}
+  password: {{ get $old "password" | default (randAlphaNum 32 | b64enc) | quote }}
+  {{- end }}
 {{- end }}

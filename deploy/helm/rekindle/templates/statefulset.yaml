@@ -74,7 +74,9 @@ spec:
             - {name: bus, containerPort: 16379}
             {{- else }}
             - {name: primary, containerPort: 6380}
+            {{- if ne .Values.layout "quorum" }}
             - {name: waiting, containerPort: 9122}
+            {{- end }}
             {{- end }}
         {{- if eq .Values.layout "sentinel" }}
         - name: sentinel
@@ -96,9 +98,18 @@ spec:
           emptyDir: {medium: Memory, sizeLimit: 8Mi}
         - name: config
           configMap: {name: {{ $name }}}
-        {{- $key := include "rekindle.passwordKey" . | quote }}
+        {{- $keys := list (include "rekindle.passwordKey" .) }}
         - name: password
-          secret: {secretName: {{ include "rekindle.secret" . | quote }}, items: [{key: {{ $key }}, path: {{ $key }}}]}
+          secret:
+            secretName: {{ include "rekindle.secret" . | quote }}
+            {{- if eq .Values.layout "quorum" }}
+            {{- $keys = include "rekindle.userKeys" . | trim | splitList " " | concat $keys | uniq }}
+            optional: true
+            {{- end }}
+            items:
+              {{- range $keys }}
+              - {key: {{ quote . }}, path: {{ quote . }}}
+              {{- end }}
         {{- with .Values.auth.aclSecret }}
         - name: acl
           secret: {secretName: {{ quote . }}}
