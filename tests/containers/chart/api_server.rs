@@ -113,6 +113,7 @@ fn refuses_upgrades_that_endanger_data(api: &ApiServer) {
         ("sentinel", "layout=sentinel,replicas=5", "has 3 pods"),
         ("quorum", "persistence.size=16Gi", "--cascade=orphan"),
         ("quorum", "tls.existingSecret=certificate", "cannot turn TLS on or off"),
+        ("quorum", "auth.existingSecret=login", "between the user default and the users of rekindle init"),
         ("quorum", "clusterDomain=example", "clusterDomain cannot change"),
         ("cluster", "layout=cluster,cluster.shards=4", "has 6 pods"),
         ("single", "layout=quorum", "data-single-rekindle-2 is left from an earlier group"),
@@ -137,7 +138,11 @@ fn a_real_api_server_takes_every_layout_and_only_safe_upgrades() {
     assert_eq!(api.kubectl("get statefulset single-rekindle -o jsonpath={.spec.replicas}"), "3");
     assert!(!before.is_empty() && password() == before);
 
+    let secret = || api.kubectl("get secret quorum-rekindle -o jsonpath={.data}");
+    let before = secret();
+    assert!(before.contains(r#""app.url""#) && !before.contains(r#""password""#), "{before}");
     api.tools.helm(&["upgrade", "quorum"], "replicas=5").unwrap();
+    assert_eq!(secret(), before);
     assert!(api.tools.helm(&["upgrade", "quorum"], "replicas=3").unwrap_err().contains("has 5 pods"));
     // No garbage collector runs here, so a plain deletion leaves the pods, as `--cascade=orphan` does in a real cluster.
     api.kubectl("delete statefulset quorum-rekindle");

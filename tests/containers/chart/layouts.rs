@@ -1,72 +1,43 @@
 //! Each layout's pods through failovers, rolling updates and lost volumes.
 
 use super::pods::{PASSWORD, Pods, SECURED};
+use super::writer::Writer;
 use crate::containers::engine::LIMIT;
-use crate::support::{Client, wait_until};
-use resp::Value;
-use std::sync::{Arc, Mutex, Weak};
-use std::time::Duration;
+use crate::support::wait_until;
 
-/// A client of the main Service, which adds numbers to a set. It ends when it is dropped.
-struct Writer {
-    acknowledged: Arc<Mutex<Vec<String>>>,
+/// A writer that takes the pods in turn, as the main Service would.
+fn start_writer(pods: &Pods) -> Writer {
+    let (addresses, port) = (pods.addresses.clone(), pods.service_port());
+    let address = move |number: usize| Some(format!("{}:{port}", addresses.lock().unwrap().get(&(number % 3))?));
+    Writer::start("default", PASSWORD, address)
 }
 
-fn connect(address: &str, port: u16) -> Option<Client> {
-    let socket =
-        std::net::TcpStream::connect_timeout(&format!("{address}:{port}").parse().unwrap(), Duration::from_secs(1));
-    let mut client = Client::over(socket.ok()?);
-    // A pod that is taken away closes no connection.
-    client.set_limit(Duration::from_secs(2));
-    client.try_call(&["AUTH", PASSWORD]).ok()?;
-    Some(client)
-}
-
-impl Writer {
-    fn start(pods: &Pods) -> Self {
-        let acknowledged = Arc::default();
-        let (log, addresses, port): (Weak<Mutex<Vec<_>>>, _, _) =
-            (Arc::downgrade(&acknowledged), pods.addresses.clone(), pods.service_port());
-        std::thread::spawn(move || {
-            let mut client = None;
-            for number in 0_usize.. {
-                let Some(log) = log.upgrade() else { return };
-                let address = addresses.lock().unwrap().get(&(number % 3)).cloned();
-                client = client.or_else(|| connect(&address?, port));
-                match client.as_mut().map(|client| client.try_call(&["SADD", "numbers", &number.to_string()])) {
-                    Some(Ok(Value::Int(1))) => log.lock().unwrap().push(number.to_string()),
-                    _ => client = None,
-                }
-                std::thread::sleep(Duration::from_millis(5));
-            }
-        });
-        let writer = Self { acknowledged };
-        writer.await_writes();
-        writer
-    }
-
-    #[track_caller]
-    fn await_writes(&self) {
-        let count = || self.acknowledged.lock().unwrap().len();
-        let before = count();
-        wait_until(LIMIT, || count() > before + 20);
-    }
-
-    /// Waits for more writes, and checks that the primary has all that were ever acknowledged.
-    #[track_caller]
-    fn check(&self, pods: &Pods) {
-        self.await_writes();
-        let acknowledged = self.acknowledged.lock().unwrap().clone();
-        let stored = pods.engine.run(&pods.cli(pods.primary(), "smembers numbers"));
-        let stored: std::collections::BTreeSet<&str> = stored.lines().collect();
-        let lost: Vec<&String> = acknowledged.iter().filter(|number| !stored.contains(number.as_str())).collect();
-        assert!(lost.is_empty(), "lost: {lost:?}");
-    }
+#[track_caller]
+fn check(writer: &Writer, pods: &Pods) {
+    writer.check(|| pods.engine.run(&pods.cli(pods.primary(), "smembers numbers")));
 }
 
 fn expect_waiting(pods: &Pods, ordinal: usize) {
     pods.engine.expect(&format!("docker logs server-{ordinal}"), "This volume is empty. Waiting...");
     assert!(!pods.is_ready(ordinal));
+}
+
+/// The pod's server runs, and neither has a group nor founds one.
+fn expect_no_group(pods: &Pods, ordinal: usize) {
+    pods.engine.expect(&format!("docker logs server-{ordinal}"), "...This volume has no group. Waiting...");
+    pods.expect(ordinal, "info replication | grep quorum_group", "quorum_group:-");
+    assert!(!pods.is_ready(ordinal));
+}
+
+/// Restores the data from before the archive's `FLUSHALL`, in the archiver's pod and under TLS.
+fn undo_flushall(pods: &Pods, variables: &str, login: &str) {
+    let log = "docker exec archiver rekindle archive log /data/archive --command flushall";
+    pods.engine.expect(log, r#"... db0 "flushall""#);
+    let tls = "--cacert /etc/rekindle-tls/ca.crt --cert /etc/rekindle-tls/tls.crt --key /etc/rekindle-tls/tls.key";
+    pods.engine.run(&format!(
+        "docker exec {variables} archiver rekindle restore /data/archive --before $({log} | cut -d' ' -f2) \
+         --into rediss://rekindle-0.rekindle-pods.default.svc.cluster.local {tls} {login}"
+    ));
 }
 
 /// Puts the password `new` into the Secret, and waits until these containers of all pods use it.
@@ -114,6 +85,86 @@ fn a_release_from_before_sharing_stays_without_it_also_on_a_new_volume() {
         pods.expect(ordinal, "config get replicate-acl", "replicate-acl\nno");
         pods.expect(ordinal, "config set masterauth new", "OK");
     }
+
+    // No pod answers when the new volume has to choose.
+    pods.lose_volume(1);
+    [0, 2].into_iter().for_each(|ordinal| pods.kill(ordinal));
+    pods.start(1);
+    pods.expect(1, "config get replicate-acl", "replicate-acl\nyes");
+    [0, 2].into_iter().for_each(|ordinal| pods.start(ordinal));
+    pods.expect(1, "config get replicate-acl", "replicate-acl\nno");
+    pods.engine.expect("docker exec server-1 cat /data/sharing", "no");
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn the_option_group_changes_neither_the_timers_nor_who_answers_reads() {
+    let Some(pods) = Pods::install("layout=quorum") else { return };
+    pods.wait_until_ready();
+    // The values of the chart of d87494bd.
+    for (option, value) in [
+        ("quorum-failover-after", "3000"),
+        ("primary-port-timeout", "13000"),
+        ("shutdown-timeout", "20"),
+        ("primary-port-reads", "primary"),
+        ("primary-port", "6380"),
+        ("admin-port", "9121"),
+        ("replicate-acl", "yes"),
+    ] {
+        pods.expect(1, &format!("config get {option}"), &format!("{option}\n{value}"));
+    }
+    pods.expect(1, "config get group", "group\nrekindle... rekindle-0.rekindle-pods... rekindle-1... rekindle-2...");
+    // A client without an address still reaches its own pod.
+    for ordinal in 0..3 {
+        let own = pods.engine.run(&format!("docker exec server-{ordinal} rekindle cli info group"));
+        assert!(own.contains(&format!("group_machine:rekindle-{ordinal}.")), "{own}");
+    }
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn the_users_of_init_get_new_passwords_under_tls_and_an_admin_restores_from_their_archive() {
+    let values = format!("auth.existingSecret=init,archive.enabled=true,failoverAfterMs=2000,{SECURED}");
+    let Some(mut pods) = Pods::install(&values) else { return };
+    pods.wait_until_ready();
+    pods.engine.expect("docker exec server-0 rekindle group || true", "...There is no backup...");
+    pods.start_archiver();
+    let cli = |words: &str| format!("docker exec server-1 rekindle cli {words}");
+    pods.engine.expect(&cli("acl users"), "admin\napp\narchiver\ndefault\nmonitor\nreader\nserver");
+    pods.engine.expect(&cli("acl setuser shop on '>shop' +ping"), "OK");
+    pods.engine.expect("docker exec server-0 rekindle group", "...is healthy...");
+
+    for user in ["server", "admin", "app"] {
+        pods.store("init", &format!("{user}.password"), &format!("new-{user}"));
+        for ordinal in 0..3 {
+            pods.engine.expect(&format!("docker logs server-{ordinal}"), &format!("...a new password for {user},..."));
+        }
+    }
+    let log_in = |password: &str| cli(&format!("--user app --pass {password} --no-auth-warning set greeting hello"));
+    for password in ["app-password", "new-app"] {
+        pods.engine.expect(&log_in(password), "OK");
+    }
+    for ordinal in (0..3).rev() {
+        pods.kill(ordinal);
+        pods.start(ordinal);
+        pods.wait_until_ready();
+    }
+    pods.engine.expect(&format!("{} || true", log_in("app-password")), "...WRONGPASS...");
+    pods.engine.expect(&log_in("new-app"), "OK");
+    pods.engine.expect(&cli("acl dryrun shop ping"), "OK");
+
+    pods.engine.expect(&cli("info replication | grep archive_lag_bytes"), "archive_lag_bytes:0");
+    pods.engine.expect(&cli("flushall"), "OK");
+    undo_flushall(&pods, "-e REDISCLI_AUTH=new-admin", "--user admin");
+    pods.engine.expect(&cli("get greeting"), "hello");
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_secret_that_lacks_a_password_starts_no_server() {
+    let Some(pods) = Pods::install("auth.existingSecret=token") else { return };
+    pods.engine.expect("docker logs server-0", "The Secret needs either the key password, ...lacks server.password.");
+    assert_eq!(pods.engine.run("docker wait server-0"), "1");
 }
 
 #[test]
@@ -123,7 +174,7 @@ fn voters_lose_no_write_in_a_crash_a_rolling_update_or_with_their_volumes() {
     pods.wait_until_ready();
     pods.engine.expect("docker exec server-0 env -u REDISCLI_AUTH redis-cli get key", "...NOAUTH...");
     let group = pods.engine.run(&pods.cli(0, "info replication | grep quorum_group"));
-    let writer = Writer::start(&pods);
+    let writer = start_writer(&pods);
 
     // The pod that founded the group fails, and comes back empty.
     pods.lose_volume(0);
@@ -131,10 +182,10 @@ fn voters_lose_no_write_in_a_crash_a_rolling_update_or_with_their_volumes() {
     pods.start(0);
     pods.wait_until_ready();
     pods.roll();
-    writer.check(&pods);
+    check(&writer, &pods);
 
     pods.crash_all();
-    writer.check(&pods);
+    check(&writer, &pods);
 
     // The only copy is on a pod that is down.
     drop(writer);
@@ -143,10 +194,9 @@ fn voters_lose_no_write_in_a_crash_a_rolling_update_or_with_their_volumes() {
     pods.kill(2);
     (0..2).for_each(|ordinal| pods.lose_volume(ordinal));
     (0..2).for_each(|ordinal| pods.start(ordinal));
-    (0..2).for_each(|ordinal| expect_waiting(&pods, ordinal));
+    (0..2).for_each(|ordinal| expect_no_group(&pods, ordinal));
     pods.start(2);
-    // A pod that waits with an empty volume runs no server, so it cannot say that it has no data.
-    pods.expect(2, "replicaof no one force anyway", "OK...");
+    pods.engine.expect("docker exec server-0 rekindle group recover rekindle-2 --yes", "...Recovered rekindle...");
     pods.wait_until_ready();
     for ordinal in 0..3 {
         pods.expect(ordinal, "exists numbers last", "2");
@@ -170,7 +220,7 @@ fn a_single_server_becomes_a_quorum_with_its_data_under_tls() {
     pods.expect(0, "role", "slave...");
     pods.expect(0, "config set masteruser old masterauth old", "OK");
     pods.upgrade(SECURED);
-    (1..3).for_each(|ordinal| expect_waiting(&pods, ordinal));
+    (1..3).for_each(|ordinal| expect_no_group(&pods, ordinal));
 
     pods.expect(0, "replicaof no one", "OK");
     pods.wait_until_ready();
@@ -179,6 +229,7 @@ fn a_single_server_becomes_a_quorum_with_its_data_under_tls() {
     change_password(&pods, "server");
     pods.replace(0);
     pods.expect(pods.primary(), "info replication", "...quorum_voters_up:3...");
+    pods.engine.expect("docker exec server-1 rekindle group", "...is healthy...");
     for ordinal in 0..3 {
         pods.expect(ordinal, &format!("-p {port} incr count"), &(ordinal + 1).to_string());
         pods.expect(ordinal, "--user reader --pass reader --no-auth-warning get moved", "in");
@@ -203,9 +254,9 @@ fn sentinels_lose_no_write_in_a_rolling_update_and_replace_a_primary_that_comes_
         });
     };
     await_sentinels(&pods);
-    let writer = Writer::start(&pods);
+    let writer = start_writer(&pods);
     pods.roll();
-    writer.check(&pods);
+    check(&writer, &pods);
     drop(writer);
 
     await_sentinels(&pods);
@@ -280,13 +331,13 @@ fn a_cluster_forms_by_itself_and_takes_back_a_pod_that_has_lost_its_volume() {
 fn three_voters_become_five_under_a_writer() {
     let Some(mut pods) = Pods::install("failoverAfterMs=1000") else { return };
     pods.wait_until_ready();
-    let writer = Writer::start(&pods);
+    let writer = start_writer(&pods);
     pods.upgrade("failoverAfterMs=1000,replicas=5");
     pods.wait_until_ready();
     pods.expect(pods.primary(), "info replication", "...quorum_voters_up:5...");
     pods.replace(0);
     pods.expect(pods.primary(), "info replication", "...quorum_voters_up:5...");
-    writer.check(&pods);
+    check(&writer, &pods);
 }
 
 #[test]
@@ -302,12 +353,6 @@ fn the_archiver_follows_a_quorum_under_tls_to_a_new_primary_and_its_pod_undoes_a
     pods.expect(pods.primary(), "set greeting hello", "OK");
     is_archived(&pods);
     pods.expect(pods.primary(), "flushall", "OK");
-    let log = "docker exec archiver rekindle archive log /data/archive --command flushall";
-    pods.engine.expect(log, r#"... db0 "flushall""#);
-    let tls = "--cacert /etc/rekindle-tls/ca.crt --cert /etc/rekindle-tls/tls.crt --key /etc/rekindle-tls/tls.key";
-    pods.engine.run(&format!(
-        "docker exec archiver rekindle restore /data/archive --before $({log} | cut -d' ' -f2) \
-         --into rediss://rekindle-0.rekindle-pods.default.svc.cluster.local {tls}"
-    ));
+    undo_flushall(&pods, "", "");
     (0..3).for_each(|ordinal| pods.expect(ordinal, "get greeting", "hello"));
 }

@@ -1,12 +1,16 @@
 //! The Helm chart: what it renders, what a real API server makes of that, and its pods' commands in containers.
 //!
-//! `.ci/kubernetes` installs the tools. No kubelet takes part: `pods.rs` stands in for it.
+//! `.ci/kubernetes` installs the tools. `kubelet.rs` has a real cluster, for the layout `quorum`. For the others `pods.rs` stands in for it.
 
 mod api_server;
+mod cluster;
+mod kubelet;
 mod layouts;
 mod pods;
+mod writer;
 
 use crate::support::{Folder, free_port, missing};
+use base::rights::Role;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -31,7 +35,7 @@ impl Tools {
     fn find() -> Option<Self> {
         let default = || Path::new(&std::env::var_os("HOME").unwrap_or_default()).join(".cache/kubernetes-tools");
         let bin = std::env::var_os("KUBERNETES_TOOLS").map_or_else(default, PathBuf::from).join("bin");
-        if !["helm", "kubectl", "kube-apiserver", "kube-controller-manager", "etcd"]
+        if !["helm", "kubectl", "kube-apiserver", "kube-controller-manager", "etcd", "kubelet", "coredns"]
             .iter()
             .all(|name| bin.join(name).exists())
         {
@@ -83,6 +87,13 @@ impl Tools {
 }
 
 #[test]
+fn the_charts_users_have_the_rights_of_those_of_init() {
+    let roles = Role::ALL.into_iter().filter(|role| *role != Role::Sentinel);
+    let table: String = roles.map(|role| format!("{} {}\n", role.user(), role.rules())).collect();
+    assert_eq!(std::fs::read_to_string(format!("{CHART}/files/rights")).unwrap(), table);
+}
+
+#[test]
 #[ignore = "runs in .ci/nightly"]
 fn every_layout_passes_helm_lint() {
     let Some(tools) = Tools::find() else { return };
@@ -104,6 +115,7 @@ fn values_that_cannot_work_are_refused_with_their_name() {
         ("config=maxmemory 1gb\n  ReplicaOf elsewhere 6379", "the option ReplicaOf"),
         ("config=appendonly no", "the option appendonly"),
         ("config=replicate-acl yes", "the option replicate-acl"),
+        ("config=group shop a b c", "the option group"),
         ("sharing=sometimes", "sharing"),
         ("localReads=true,sharing=false", "localReads needs sharing"),
         ("localReads=true,layout=cluster", "localReads needs sharing"),

@@ -56,6 +56,10 @@ impl Pods {
             pods.store("certificate", key, &fs::read_to_string(certificates.file(file)).unwrap());
         }
         pods.store("login", "password", PASSWORD);
+        for user in ["server", "admin", "app", "archiver", "monitor"] {
+            // As in the files of `rekindle init`, a newline follows.
+            pods.store("init", &format!("{user}.password"), &format!("{user}-password\n"));
+        }
         pods.store("users", "users.acl", "user reader on >reader ~* +get");
         pods.store("token", "token", "bearer");
         pods.upgrade(values);
@@ -102,11 +106,17 @@ impl Pods {
     fn variable(&self, variable: &Value, ordinal: usize, address: &str) -> String {
         let (field, secret) = (&variable["valueFrom"]["fieldRef"]["fieldPath"], &variable["valueFrom"]["secretKeyRef"]);
         let value = match field.as_str() {
+            None if secret.is_null() => text(&variable["value"]).to_owned(),
             Some("metadata.name") => format!("rekindle-{ordinal}"),
             Some("metadata.labels['topology.kubernetes.io/zone']") => format!("zone-{}", ordinal % 3),
             Some("status.podIP") => address.to_owned(),
-            _ => fs::read_to_string(self.tools.folder.path().join(text(&secret["name"])).join(text(&secret["key"])))
-                .unwrap(),
+            _ => {
+                let file = self.tools.folder.path().join(text(&secret["name"])).join(text(&secret["key"]));
+                if secret["optional"] == true && !file.exists() {
+                    return String::new();
+                }
+                fs::read_to_string(file).unwrap()
+            }
         };
         format!("-e '{}={value}' ", text(&variable["name"]))
     }
@@ -118,7 +128,7 @@ impl Pods {
         };
         match volume["configMap"]["name"].as_str().or(volume["secret"]["secretName"].as_str()) {
             Some(object) => format!("-v {}:{path}:ro ", self.tools.folder.file(object)),
-            None => format!("--tmpfs {path}:mode=777 "),
+            None => format!("--tmpfs {path}:mode=777,exec "),
         }
     }
 

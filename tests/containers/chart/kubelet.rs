@@ -1,0 +1,178 @@
+//! The layout `quorum` in a real cluster, with the chart's default timers, under a writer that goes through the Service.
+
+use super::CHART;
+use super::cluster::Cluster;
+use super::writer::{Writer, connect};
+use crate::containers::engine::ROOT;
+use crate::support::client::{text, texts};
+use crate::support::missing;
+use std::process::Command;
+use std::time::Instant;
+
+const ON_ONE_NODE: &str = "antiAffinity=preferred,imagePullPolicy=Never";
+
+/// A release of the chart, with a writer.
+struct Release<'a> {
+    cluster: &'a Cluster,
+    name: &'static str,
+    address: String,
+    user: &'static str,
+    password: String,
+    writer: Writer,
+}
+
+impl<'a> Release<'a> {
+    /// Waits for the pods of a release that has been installed. `key` is that of the user's password in the Secret.
+    fn open(cluster: &'a Cluster, name: &'static str, pods: usize, user: &'static str, key: &str) -> Self {
+        cluster.await_pods(name, pods);
+        let address = cluster.kubectl(&format!("get service {name} -o jsonpath={{.spec.clusterIP}}:6379"));
+        let (password, service) = (cluster.secret(name, key), address.clone());
+        let writer = Writer::start(user, &password, move |_| Some(service.clone()));
+        Self { cluster, name, address, user, password, writer }
+    }
+
+    /// The reply to a command that goes through the Service.
+    fn call(&self, words: &[&str]) -> resp::Value {
+        let mut client = connect(&self.address, self.user, &self.password).expect("the Service takes a connection");
+        client.set_limit(crate::containers::engine::LIMIT);
+        client.call(words)
+    }
+
+    /// Does something to the release, waits until it is healthy with this many pods, and checks that no acknowledged write is lost.
+    #[track_caller]
+    fn step(&self, what: &str, pods: usize, act: impl FnOnce()) {
+        let began = Instant::now();
+        act();
+        self.cluster.await_pods(self.name, pods);
+        let verdict = format!("is healthy, and survives the loss of {} machine", pods / 2);
+        self.cluster.expect(&format!("exec {}-0 -- rekindle group", self.name), &verdict);
+        let writes = self.writer.check(|| texts(&self.call(&["SMEMBERS", "numbers"])).join("\n"));
+        let (time, pause) = (began.elapsed(), self.writer.longest_pause(began));
+        println!("{}: {what}: {time:.0?}, the longest pause {pause:.1?}, none of {writes} writes lost", self.name);
+    }
+
+    fn upgrade(&self, values: &str) {
+        self.cluster.tools.run("helm", &["upgrade", self.name, CHART, "--reuse-values", "--set", values]);
+    }
+
+    /// The name of the primary's pod.
+    fn primary(&self) -> String {
+        let info = text(&self.call(&["INFO", "group"]));
+        let host = info.lines().find_map(|line| line.strip_prefix("group_machine:")).expect("a server of a group");
+        host.split('.').next().unwrap().to_owned()
+    }
+
+    /// Asks for an eviction, as `kubectl drain` does.
+    fn evict(&self, pod: &str) -> Result<String, String> {
+        let eviction = serde_json::json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}});
+        std::fs::write(self.cluster.tools.folder.file("eviction.json"), eviction.to_string()).unwrap();
+        let path = format!("/api/v1/namespaces/default/pods/{pod}/eviction");
+        self.cluster.try_kubectl(&format!("create --raw {path} -f eviction.json"))
+    }
+
+    /// Deletes the claims of pods and then the pods, as the manual says.
+    fn lose_volumes(&self, pods: &[&str]) {
+        let volume = |pod: &&str| format!("get pvc data-{pod} --ignore-not-found -o jsonpath={{.spec.volumeName}}");
+        let before: Vec<String> = pods.iter().map(|pod| self.cluster.kubectl(&volume(pod))).collect();
+        for pod in pods {
+            self.cluster.kubectl(&format!("delete pvc data-{pod} --wait=false"));
+        }
+        self.cluster.kubectl(&format!("delete pod {}", pods.join(" ")));
+        for (pod, old) in pods.iter().zip(before) {
+            self.cluster.expect(&format!("get pod {pod} -o jsonpath={{..started}}"), "true");
+            assert_ne!(self.cluster.kubectl(&volume(pod)), old);
+        }
+    }
+}
+
+fn applications_cannot_reconfigure(release: &Release) {
+    let url = release.cluster.secret("rekindle", "app.url");
+    assert_eq!(url, format!("redis://app:{}@rekindle.default.svc:6379", release.password));
+    // Only a pod can resolve the name in the URL.
+    release.cluster.expect(&format!("exec rekindle-1 -- redis-cli -u {url} --no-auth-warning acl whoami"), "app");
+    for words in [
+        &["CONFIG", "SET", "quorum-voters", "0"][..],
+        &["ACL", "SETUSER", "app", "+@all"],
+        &["REPLICAOF", "NO", "ONE"],
+        &["FAILOVER"],
+        &["SHUTDOWN"],
+    ] {
+        let reply = release.call(words);
+        assert!(matches!(&reply, resp::Value::Error(error) if error.starts_with(b"NOPERM")), "{words:?}: {reply:?}");
+    }
+    let mut client = connect(&release.address, "default", &release.password).unwrap();
+    assert!(text(&client.call(&["DBSIZE"])).starts_with("NOAUTH"));
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_new_release_loses_no_write_to_deletions_updates_evictions_lost_volumes_or_growth() {
+    let Some(cluster) = &Cluster::start(None) else { return };
+    cluster.tools.helm(&["install", "rekindle"], ON_ONE_NODE).unwrap();
+    let release = Release::open(cluster, "rekindle", 3, "app", "app.password");
+    release.step("an installation", 3, || applications_cannot_reconfigure(&release));
+    release.step("a deleted primary", 3, || _ = cluster.kubectl(&format!("delete pod {}", release.primary())));
+    release.step("a primary that stops without a handover", 3, || {
+        let primary = release.primary();
+        // The command ends with the container, so its status says nothing.
+        _ = cluster.try_kubectl(&format!("exec {primary} -- rekindle cli shutdown nosave now"));
+        cluster.expect(&format!("get pod {primary} -o jsonpath={{..restartCount}}"), "1");
+    });
+    release.step("a planned failover and an eviction", 3, || {
+        cluster.kubectl("exec rekindle-0 -- rekindle group failover rekindle-1");
+        assert_eq!(release.primary(), "rekindle-1");
+        cluster.expect("get pdb rekindle -o jsonpath={.status.disruptionsAllowed}", "1");
+        release.evict("rekindle-1").unwrap();
+        let complaint = release.evict("rekindle-2").unwrap_err();
+        assert!(complaint.contains("disruption budget"), "{complaint}");
+    });
+    release.step("a rolling update", 3, || release.upgrade("config=maxmemory 200mb"));
+    release.step("the primary's volume lost", 3, || release.lose_volumes(&[&release.primary()]));
+    release.step("three pods to five", 5, || release.upgrade("replicas=5"));
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn releases_of_the_earlier_chart_keep_their_users_ports_and_writes_through_an_upgrade() {
+    let Ok(released) = std::env::var("RELEASED_PROGRAM") else { return missing("RELEASED_PROGRAM, of d87494bd") };
+    let Some(cluster) = &Cluster::start(Some(&released)) else { return };
+    let unpack = format!("git -C '{ROOT}' archive d87494bd deploy | tar -x");
+    let status =
+        Command::new("bash").args(["-o", "pipefail", "-c", &unpack]).current_dir(cluster.tools.folder.path()).status();
+    assert!(status.unwrap().success());
+    let users = "--from-literal=users.acl=user reader on >reader ~* +scard";
+    cluster.tools.run("kubectl", &["create", "secret", "generic", "users", users]);
+    for (name, values) in [("rekindle", "auth.aclSecret=users,failoverAfterMs=4000"), ("one-rekindle", "layout=single")]
+    {
+        let values = format!("image=released,{ON_ONE_NODE},{values}");
+        cluster.tools.run("helm", &["install", name, "deploy/helm/rekindle", "--set", &values]);
+    }
+
+    let release = Release::open(cluster, "rekindle", 3, "default", "password");
+    assert_eq!(text(&release.call(&["ACL", "SETUSER", "shop", "on", ">shop", "+ping"])), "OK");
+    let set_up = || {
+        let options =
+            ["port", "primary-port", "admin-port", "quorum-failover-after", "primary-port-reads", "replicate-acl"];
+        (
+            release.call(&["ACL", "LIST"]),
+            options.map(|option| release.call(&["CONFIG", "GET", option])),
+            cluster.kubectl("get services -o jsonpath={..ports}"),
+            cluster.kubectl("get secret rekindle -o jsonpath={.data}"),
+        )
+    };
+    let before = set_up();
+    release.step("an upgrade from d87494bd", 3, || release.upgrade("image=rekindle"));
+    assert_eq!(set_up(), before);
+
+    release.step("two of three volumes lost", 3, || {
+        // The survivor must have all writes, which only the primary has for certain.
+        cluster.kubectl("exec rekindle-0 -- rekindle group failover rekindle-2");
+        release.lose_volumes(&["rekindle-0", "rekindle-1"]);
+        cluster.expect("exec rekindle-0 -- rekindle group recover rekindle-2 --yes", "is the primary");
+    });
+    drop(release);
+    cluster.tools.run("helm", &["uninstall", "rekindle"]);
+
+    let single = Release::open(cluster, "one-rekindle", 1, "default", "password");
+    single.step("single of d87494bd to quorum", 3, || single.upgrade("image=rekindle,layout=quorum"));
+}
