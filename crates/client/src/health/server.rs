@@ -95,7 +95,7 @@ fn kept_copies(seen: Seen, found: &mut Findings) {
     let was_forced = seen.server.quorum.as_ref().is_some_and(|quorum| quorum.was_forced());
     let Some(copies) = seen.server.disk.kept_copies.as_ref().filter(|_| was_forced) else { return };
     let reason = format!(
-        "A recovery has replaced this server's data, so the group may lack writes that were acknowledged. \
+        "A full sync has replaced this server's data. If a recovery was the cause, the group may lack writes that were acknowledged. \
          Its data directory has {} of that data, {} in all, and the newest is {:.200}.",
         counted(copies.count, "copy", "copies"),
         size(copies.bytes),
@@ -105,7 +105,7 @@ fn kept_copies(seen: Seen, found: &mut Findings) {
         opens a copy for a separate server. Fetch what you need as docs/replaced-data.md shows, and delete the copy.";
     found
         .add(Warning, "replaced-data-kept", &[seen.at], &reason, cure)
-        .summarize("Replaced writes are only in a kept copy");
+        .summarize("Replaced writes may be only in a kept copy");
 }
 
 /// The servers of a group have the same data, so their disks fill at the same time, and no failover helps then.

@@ -660,7 +660,7 @@ fn obstacle(poll: &Poll, is_ordered: bool, local: &LocalVoter, cx: &Context) -> 
     }
     if !local.has_data(cx) || !poll.has_majority(local, |_| true) {
         return Some(
-            "no majority of the voters answers with its id and its data. If those are lost for good, REPLICAOF NO ONE FORCE founds the group again",
+            "no majority of the voters answers with its id and its data. If those are lost for good, run `rekindle group recover`, whose REPLICAOF NO ONE FORCE founds the group again",
         );
     }
     if !is_ordered && cx.settings.quorum.priority == 0 && !poll.states().any(may_campaign) {
