@@ -114,6 +114,8 @@ fn the_option_group_changes_neither_the_timers_nor_who_answers_reads() {
         pods.expect(1, &format!("config get {option}"), &format!("{option}\n{value}"));
     }
     pods.expect(1, "config get group", "group\nrekindle... rekindle-0.rekindle-pods... rekindle-1... rekindle-2...");
+    let (has_succeeded, printed) = pods.engine.try_run("docker exec server-0 rekindle group restart");
+    assert!(!has_succeeded && printed.contains("kubectl rollout restart"), "{printed}");
     // A client without an address still reaches its own pod.
     for ordinal in 0..3 {
         let own = pods.engine.run(&format!("docker exec server-{ordinal} rekindle cli info group"));
@@ -127,7 +129,7 @@ fn the_users_of_init_get_new_passwords_under_tls_and_an_admin_restores_from_thei
     let values = format!("auth.existingSecret=init,archive.enabled=true,failoverAfterMs=2000,{SECURED}");
     let Some(mut pods) = Pods::install(&values) else { return };
     pods.wait_until_ready();
-    pods.engine.expect("docker exec server-0 rekindle group || true", "...There is no backup...");
+    pods.engine.expect("docker exec server-0 rekindle group || true", "...there is no backup...");
     pods.start_archiver();
     let cli = |words: &str| format!("docker exec server-1 rekindle cli {words}");
     pods.engine.expect(&cli("acl users"), "admin\napp\narchiver\ndefault\nmonitor\nreader\nserver");

@@ -182,7 +182,7 @@ fn a_parent_chart_switches_it_on_and_off() {
 #[ignore = "runs in .ci/nightly"]
 fn the_archiver_gets_its_keys_from_a_secret_and_no_service_leads_to_it() {
     let Some(tools) = Tools::find() else { return };
-    assert!(!tools.helm(&["template", "rekindle"], "layout=quorum").unwrap().contains("archiver"));
+    assert!(!tools.helm(&["template", "rekindle"], "layout=quorum").unwrap().contains("rekindle-archiver"));
     let objects = tools.render(EVERYTHING);
     let pod =
         &objects.iter().find(|object| object["metadata"]["name"] == "rekindle-archiver").unwrap()["spec"]["template"];

@@ -14,17 +14,32 @@ if [ "${1-}" != group ]; then
   exec $program cli $tls "$@"
 fi
 
-export REKINDLE_GROUP="${REKINDLE_GROUP-$directory}"
 login=
-[ -e $directory/admin.password ] || login='--user default'
+if [ ! -e $directory/admin.password ]; then
+  # A command that names a server or a user is complete.
+  case "$*" in *:* | *--user*) exec $program "$@" ;; esac
+  login='--user default'
+  # After a new password, the variable of the pod's start no longer fits the pods that have restarted.
+  if [ -e /run/rekindle/server-password ]; then
+    REDISCLI_AUTH=$(cat /run/rekindle/server-password && echo .)
+    export REDISCLI_AUTH="${REDISCLI_AUTH%?.}"
+  fi
+fi
+
+case ${2-} in
+  found | add | remove | restart)
+    echo "rekindle group $2: on Kubernetes the chart does that. Use helm upgrade, kubectl rollout restart or kubectl delete pod." >&2
+    exit 1
+    ;;
+esac
 for word; do
   shift
   case $word in
-    --user | --user=* | *://*) login= ;;
     --tls | --cacert* | --cert* | --key*) tls= ;;
     # The name of a pod stands for its host name.
     "$name"-[0-9]) word=$word.$domain ;;
   esac
   set -- "$@" "$word"
 done
+export REKINDLE_GROUP="${REKINDLE_GROUP-$directory}"
 exec $program "$@" $login $tls
