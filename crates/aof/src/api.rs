@@ -3,7 +3,7 @@
 use crate::error::AofError;
 use crate::record::{Checksum, Position};
 use crate::scrub::Scrub;
-use crate::tail::Tail;
+use crate::tail::{Tail, TailFile};
 use persist::disk::Handle;
 use std::path::PathBuf;
 
@@ -107,20 +107,48 @@ pub enum Action {
     Log(repl::Level, String),
 }
 
-/// Disk work that may block. One job runs at a time.
+/// Where a [`Job`] runs. Each lane runs one job at a time, and the driver runs the two lanes side by side.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lane {
+    /// Syncs of the incremental file, and the jobs that come between two of them. Under `always` writers wait for these.
+    Commit,
+    /// Changes of the manifest that no writer waits for. Meanwhile the other lane only syncs.
+    Background,
+}
+
+impl Lane {
+    /// Both lanes, in the order of their numbers.
+    pub const ALL: [Self; 2] = [Self::Commit, Self::Background];
+}
+
+/// Disk work that may block.
 #[derive(Debug)]
-pub struct Job(pub(crate) Work);
+pub struct Job {
+    pub(crate) work: Work,
+    pub(crate) lane: Lane,
+}
 
 impl Job {
     /// Whether it is a plain sync of the incremental file.
     pub fn is_sync(&self) -> bool {
-        matches!(self.0, Work::Sync)
+        matches!(self.work, Work::Sync(_))
+    }
+
+    /// Where it runs.
+    pub fn lane(&self) -> Lane {
+        self.lane
+    }
+
+    /// Runs a plain sync without the directory, which a job of the other lane may be using. Returns `None` for any other job.
+    pub fn sync(&self) -> Option<Outcome> {
+        let Work::Sync(file) = &self.work else { return None };
+        Some(Outcome { lane: self.lane, result: file.sync().map(|()| Done::Synced), removed: Vec::new() })
     }
 }
 
 #[derive(Debug)]
 pub(crate) enum Work {
-    Sync,
+    Sync(TailFile),
     /// Check that the files are still in the directory, and that the incremental one still has this many bytes.
     Verify(u64),
     /// List the files for a scrub. The incremental one has this length and checksum.
@@ -162,6 +190,7 @@ pub(crate) enum Keep {
 /// How a [`Job`] ended.
 #[derive(Debug)]
 pub struct Outcome {
+    pub(crate) lane: Lane,
     pub(crate) result: Result<Done, AofError>,
     /// Files that the job unlinked.
     pub(crate) removed: Vec<Handle>,
@@ -169,8 +198,8 @@ pub struct Outcome {
 
 impl Outcome {
     /// The outcome of a job whose thread could not start, or panicked.
-    pub fn lost() -> Self {
-        Self { result: Err(AofError::Thread), removed: Vec::new() }
+    pub fn lost(lane: Lane) -> Self {
+        Self { lane, result: Err(AofError::Thread), removed: Vec::new() }
     }
 }
 

@@ -6,9 +6,10 @@
 //!   install   sync incr.2 ─► manifest: base.2 incr.2, history ─► remove the history ─► manifest: base.2 incr.2
 //! ```
 //! Replacing the manifest is the only commit point. A file is durable before the manifest lists it, and the manifest is durable before
-//! a file that it no longer needs is removed. Writers wait for each sync of a job, so a job leaves out those that an earlier one has made.
+//! a file that it no longer needs is removed. Writers wait for `prepare`. Under `always` they do not wait for `install`, which then
+//! leaves the sync of incr.2 to the other [`Lane`].
 
-use crate::api::{Done, Increment, Job, Keep, Outcome, Work};
+use crate::api::{Done, Increment, Job, Keep, Lane, Outcome, Work};
 use crate::doubt;
 use crate::error::{AofError, Operation};
 use crate::manifest::{Entry, Manifest};
@@ -205,8 +206,8 @@ impl Directory {
 
     /// Runs a job of [`Aof`](crate::Aof).
     pub fn run(&mut self, job: Job) -> Outcome {
-        let result = match job.0 {
-            Work::Sync => self.sync_increment().map(|()| Done::Synced),
+        let result = match job.work {
+            Work::Sync(file) => file.sync().map(|()| Done::Synced),
             Work::Verify(len) => self.verify().and_then(|()| self.verify_lengths(len)).map(|()| Done::Nothing),
             Work::PlanScrub(len, checksum) => Ok(Done::Planned(Scrub::of(self, len, checksum))),
             Work::EndDoubt => doubt::remove(self).map(|()| Done::Nothing),
@@ -214,7 +215,8 @@ impl Directory {
                 self.prepare(increment, rdb, position).map(|(base, tail)| Done::Prepared { base, tail })
             }
             Work::Install(keep) => {
-                self.install().map(|base_bytes| Done::Installed { base_bytes, cleanup: self.remove_history(&keep) })
+                let installed = self.install(job.lane);
+                installed.map(|base_bytes| Done::Installed { base_bytes, cleanup: self.remove_history(&keep) })
             }
             Work::Tidy(keep) => {
                 self.remove_unlisted();
@@ -227,14 +229,7 @@ impl Directory {
                 Ok(Done::Nothing)
             }
         };
-        Outcome { result, removed: std::mem::take(&mut self.removed) }
-    }
-
-    fn sync_increment(&self) -> Result<(), AofError> {
-        if breaks(Mutant::AofNoSync) {
-            return Ok(());
-        }
-        self.sync(&self.increment)
+        Outcome { lane: job.lane, result, removed: std::mem::take(&mut self.removed) }
     }
 
     pub(crate) fn prepare(
@@ -294,12 +289,19 @@ impl Directory {
     }
 
     /// Makes the new base current, after [`finish_base`], and returns its size in bytes.
-    pub(crate) fn install(&mut self) -> Result<u64, AofError> {
+    pub(crate) fn install(&mut self, lane: Lane) -> Result<u64, AofError> {
         let base = self.base.clone().expect("a rewrite is prepared before it is installed");
         for open in self.increment.iter().chain([&base]) {
             self.check_name(&open.file, &self.path(&open.entry))?;
         }
-        self.sync(&self.increment)?;
+        match lane {
+            Lane::Commit => self.sync(&self.increment)?,
+            // The other lane syncs that file. Of two syncs at once, the kernel might report an error to the wrong one.
+            Lane::Background => assert!(
+                self.increment.as_ref().is_some_and(|open| self.manifest.lists(&open.entry.name)),
+                "the old and the new manifest lead to the same data"
+            ),
+        }
         let bytes = base.file.stat().map_err(Operation::Read.on(&self.path(&base.entry)))?.len;
         let increments: Vec<_> = self.increment.iter().map(|open| open.entry.clone()).collect();
         let mut history: Vec<_> = self.manifest.files().filter(|entry| !increments.contains(entry)).cloned().collect();

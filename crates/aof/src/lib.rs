@@ -23,6 +23,7 @@ mod error;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod group_commit;
+mod jobs;
 mod manifest;
 mod reader;
 mod record;
@@ -33,7 +34,7 @@ mod scrub;
 mod tail;
 mod writer;
 
-pub use api::{Action, CommitSeq, Context, Fsync, Job, Outcome, Settings, Stats, Verdict};
+pub use api::{Action, CommitSeq, Context, Fsync, Job, Lane, Outcome, Settings, Stats, Verdict};
 pub use archive::Archive;
 pub use damage::{Claim, ClaimedEnd, is_damage, is_damaged_rdb, set_aside, verify_marks};
 pub use directory::{Directory, Location, finish_base};

@@ -350,7 +350,8 @@ pub fn create(
 ) -> Result<Opened, AofError> {
     let (base, tail) = directory.prepare(Increment::AfterGap { was_off: false }, rdb, None)?;
     write_base(base.clone()).and_then(|()| crate::finish_base(&base)).map_err(AofError::Base)?;
-    let (closed_bytes, tail) = (directory.install()?, tail.expect("an incremental file was asked for"));
+    let (closed_bytes, tail) =
+        (directory.install(crate::Lane::Commit)?, tail.expect("an incremental file was asked for"));
     Ok(Opened {
         position: None,
         backlog: Vec::new(),

@@ -114,7 +114,7 @@ impl Aof {
                     && self.rewrites.early_syncs < EARLY_SYNCS_MAX
                 {
                     self.rewrites.early_syncs += 1;
-                    return Some(Work::Sync);
+                    return Some(self.sync_job());
                 }
                 self.rewrites.early_syncs = 0;
                 Some(self.begin_rewrite(node, context))

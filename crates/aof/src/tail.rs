@@ -4,10 +4,12 @@ use crate::archive::Archive;
 use crate::error::{AofError, Operation};
 use crate::record::{Checksum, Mark, NO_POSITION, Position, timestamp};
 use persist::disk::Handle;
+use repl::mutants::{Mutant, breaks};
 use repl::{Log, ReplicationId};
 use std::io;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// A longer append takes several writes, so that a huge value is not copied whole.
 const WRITE_BYTES: usize = 256 << 10;
@@ -38,10 +40,26 @@ pub(crate) struct Batch<'a> {
     pub unix_s: Option<i64>,
 }
 
+/// The incremental file, for the thread that syncs it.
+#[derive(Debug)]
+pub(crate) struct TailFile {
+    file: Handle,
+    path: Arc<Path>,
+}
+
+impl TailFile {
+    pub(crate) fn sync(&self) -> Result<(), AofError> {
+        if breaks(Mutant::AofNoSync) {
+            return Ok(());
+        }
+        self.file.sync().map_err(|error| Operation::Sync.on(&self.path)(error))
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Tail {
     file: Handle,
-    path: PathBuf,
+    path: Arc<Path>,
     end: End,
     buffer: Vec<u8>,
     /// The segments in the append that is under way: the bytes of each, the checksum before them, and its offsets.
@@ -50,10 +68,20 @@ pub(crate) struct Tail {
 
 impl Tail {
     pub(crate) fn new(file: Handle, path: PathBuf, len: u64, checksum: Checksum) -> Self {
-        Self { file, path, end: End { len, checksum, ..End::default() }, buffer: Vec::new(), segments: Vec::new() }
+        Self {
+            file,
+            path: path.into(),
+            end: End { len, checksum, ..End::default() },
+            buffer: Vec::new(),
+            segments: Vec::new(),
+        }
     }
 
-    pub(crate) fn path(&self) -> &std::path::Path {
+    pub(crate) fn file(&self) -> TailFile {
+        TailFile { file: self.file.clone(), path: self.path.clone() }
+    }
+
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 

@@ -11,9 +11,10 @@
 //! Under `always` the changes that arrive during one sync share the next write and the next sync (group commit). A failed sync is never
 //! retried, because the kernel may have dropped the pages: only a new base ends the failure. Rewrites are in `rewrite.rs`.
 
-use crate::api::{Action, CommitSeq, Context, Done, Fsync, Job, Outcome, Settings, Stats, Verdict, Work};
+use crate::api::{Action, CommitSeq, Context, Done, Fsync, Job, Lane, Outcome, Settings, Stats, Verdict, Work};
 use crate::archive::Archive;
 use crate::error::AofError;
+use crate::jobs::{HANG_MS, Jobs};
 use crate::record::Position;
 use crate::recovery::Opened;
 use crate::retention::Retention;
@@ -33,10 +34,6 @@ const UNSYNCED_MS_MAX: i64 = 2000;
 const RETRY_MS: i64 = 100;
 /// A replica's stream continues while its disk is full. Beyond this many unwritten bytes it waits for a new base instead.
 const UNWRITTEN_BYTES_MAX: u64 = 64 << 20;
-/// A member's disk hangs when one job has run for this long, milliseconds. The longest job has six syncs.
-const HANG_MS: i64 = 10_000;
-/// A longer time between two rounds was spent in a slow command, while the job's outcome may have been waiting.
-const ROUND_MS_MAX: i64 = 1000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum State {
@@ -53,22 +50,6 @@ pub(crate) enum State {
 pub(crate) struct Point {
     seq: CommitSeq,
     offset: u64,
-}
-
-/// The job that is running.
-#[derive(Clone, Copy, Debug)]
-struct Running {
-    /// How long the server has waited for it, and when that was last counted.
-    waited_ms: i64,
-    counted_ms: i64,
-    /// It has run for [`HANG_MS`].
-    hangs: bool,
-    /// What is durable if the job syncs.
-    covers: Point,
-    /// When the first change arrived that the job does not cover.
-    uncovered_since_ms: Option<i64>,
-    /// The files that it works on were given up meanwhile.
-    is_stale: bool,
 }
 
 /// What the directory has of a [`Doubt`](crate::Doubt).
@@ -96,7 +77,7 @@ pub struct Aof {
     pub(crate) actions: VecDeque<Action>,
     /// Files may be waiting for removal, or the directory for its release.
     pub(crate) needs_cleanup: bool,
-    running: Option<Running>,
+    jobs: Jobs,
     /// The synced offset of the listed files, while they fail only for lack of space.
     full_at: Option<u64>,
     doubt: StoredDoubt,
@@ -170,7 +151,7 @@ impl Aof {
         self.state == State::Off
             && !self.settings.enabled
             && !self.needs_cleanup
-            && self.running.is_none()
+            && self.jobs.is_empty()
             && !self.is_rewriting()
     }
 
@@ -199,12 +180,12 @@ impl Aof {
             self.full_at = None;
             self.start_over();
         }
-        self.watch_job(context);
+        self.watch_jobs(context);
         if !self.follows_log() {
             self.skip_to_end();
         }
         let gathers = context.expects_writers && !self.is_flushing;
-        let waits_for_group = (self.running.is_some() || gathers) && self.syncs_first(context);
+        let waits_for_group = (self.jobs.is_busy(Lane::Commit) || gathers) && self.syncs_first(context);
         if !waits_for_group && !self.rewrites.is_preparing() {
             self.append(node, context, false);
         }
@@ -212,19 +193,7 @@ impl Aof {
             (self.failure, self.full_at) = (None, None);
             self.enter(State::Off);
         }
-        if self.running.is_none()
-            && let Some(work) = self.next_job(node, context)
-        {
-            self.running = Some(Running {
-                waited_ms: 0,
-                counted_ms: context.now_ms,
-                hangs: false,
-                covers: self.written,
-                uncovered_since_ms: None,
-                is_stale: false,
-            });
-            self.actions.push_back(Action::Run(Job(work)));
-        }
+        self.start_jobs(node, context);
         self.release_replies(context);
         if std::mem::replace(&mut self.retention.is_in_quorum, node.is_elective()) && !node.is_elective() {
             self.needs_cleanup |= self.state != State::Off;
@@ -236,11 +205,11 @@ impl Aof {
 
     /// Takes the outcome of [`Action::Run`]. Call [`Aof::advance`] afterwards.
     pub fn job_done(&mut self, outcome: Outcome, context: &Context) {
-        let running = self.running.take().expect("an outcome belongs to a job");
+        let running = self.jobs.end(outcome.lane);
         if !outcome.removed.is_empty() {
             self.actions.push_back(Action::Close(outcome.removed));
         }
-        if running.hangs {
+        if running.hangs && !self.jobs.hangs() {
             self.log(Level::Notice, format!("The disk answers again, after {} ms", running.waited_ms));
         }
         match outcome.result {
@@ -258,21 +227,15 @@ impl Aof {
             Err(error) if self.rewrites.awaits_job() => return self.rewrite_failed(&error, context),
             Err(error) => return self.log(Level::Warning, format!("Can't tidy the append only directory: {error}")),
         }
-        self.synced = running.covers;
-        self.unsynced_since_ms = running.uncovered_since_ms;
+        if outcome.lane == Lane::Commit {
+            self.synced = running.covers;
+            self.unsynced_since_ms = running.uncovered_since_ms;
+        }
         self.release_replies(context);
     }
 
-    fn watch_job(&mut self, context: &Context) {
-        let Some(running) = &mut self.running else { return };
-        running.waited_ms += (context.now_ms - running.counted_ms).clamp(0, ROUND_MS_MAX);
-        running.counted_ms = context.now_ms;
-        if running.waited_ms >= HANG_MS
-            && !running.hangs
-            && self.retention.is_in_quorum
-            && !breaks(Mutant::QuorumHungDiskCounts)
-        {
-            running.hangs = true;
+    fn watch_jobs(&mut self, context: &Context) {
+        if self.jobs.watch(context.now_ms, self.retention.is_in_quorum && !breaks(Mutant::QuorumHungDiskCounts)) {
             let text =
                 format!("The disk has not answered for {HANG_MS} ms, so this server counts for no write until it does");
             self.log(Level::Warning, text);
@@ -358,7 +321,12 @@ impl Aof {
 
     /// Whether a job is running.
     pub fn is_busy(&self) -> bool {
-        self.running.is_some()
+        !self.jobs.is_empty()
+    }
+
+    /// Whether a job is running in this lane.
+    pub fn is_busy_in(&self, lane: Lane) -> bool {
+        self.jobs.is_busy(lane)
     }
 
     /// Whether the files are complete and take writes.
@@ -369,7 +337,7 @@ impl Aof {
     /// Whether the disk of a member of a commit quorum has stopped answering.
     #[inline]
     pub fn hangs(&self) -> bool {
-        self.running.is_some_and(|running| running.hangs)
+        self.jobs.hangs()
     }
 
     /// The offset that a restart would find, if nothing but a lack of space keeps the files from growing.
@@ -448,7 +416,29 @@ impl Aof {
         }
     }
 
-    fn next_job(&mut self, node: &Node, context: &Context) -> Option<Work> {
+    fn start_jobs(&mut self, node: &Node, context: &Context) {
+        if self.jobs.is_empty()
+            && let Some(work) = self.next_directory_job(node, context)
+        {
+            // While the files are complete, these two replace a manifest by one that leads to the same data.
+            let can_run_beside = matches!(work, Work::Install(_) | Work::Tidy(_)) && self.syncs_first(context);
+            self.start(work, if can_run_beside { Lane::Background } else { Lane::Commit }, context);
+        }
+        if !self.jobs.is_busy(Lane::Commit) && self.take_due_sync(context) {
+            self.start(self.sync_job(), Lane::Commit, context);
+        }
+    }
+
+    fn start(&mut self, work: Work, lane: Lane, context: &Context) {
+        self.jobs.start(lane, context.now_ms, self.written);
+        self.actions.push_back(Action::Run(Job { work, lane }));
+    }
+
+    pub(crate) fn sync_job(&self) -> Work {
+        Work::Sync(self.tail.as_ref().expect("a complete append-only file has a tail").file())
+    }
+
+    fn next_directory_job(&mut self, node: &Node, context: &Context) -> Option<Work> {
         if let Some(work) = self.next_rewrite_job(node, context) {
             return Some(work);
         }
@@ -472,16 +462,25 @@ impl Aof {
             self.next_verify_ms = context.now_ms + PERIOD_MS;
             return Some(Work::Verify(self.tail.as_ref().map_or(0, Tail::len)));
         }
+        None
+    }
+
+    /// Whether a sync is due. If so, the caller starts it.
+    fn take_due_sync(&mut self, context: &Context) -> bool {
+        if self.state != State::On {
+            return false;
+        }
         let is_due = match self.policy(context) {
             Fsync::Always => true,
             Fsync::EverySec => context.now_ms >= self.next_sync_ms,
             Fsync::No => false,
         };
         let is_urgent = std::mem::take(&mut self.is_flushing) || !self.settings.enabled;
-        ((is_due || is_urgent) && self.synced != self.written).then(|| {
+        let syncs = (is_due || is_urgent) && self.synced != self.written;
+        if syncs {
             self.next_sync_ms = context.now_ms + PERIOD_MS;
-            Work::Sync
-        })
+        }
+        syncs
     }
 
     /// The position to write down. A history that no other server knows needs none, so a standalone server's files equal those of Redis.
@@ -531,9 +530,7 @@ impl Aof {
     fn note_change(&mut self, context: &Context) {
         self.seen.seq.0 += 1;
         self.unsynced_since_ms.get_or_insert(context.now_ms);
-        if let Some(running) = &mut self.running {
-            running.uncovered_since_ms.get_or_insert(context.now_ms);
-        }
+        self.jobs.note_change(context.now_ms);
     }
 
     /// The changes so far are in the tail, or will be in the next base.
@@ -666,9 +663,7 @@ impl Aof {
 
     fn enter(&mut self, state: State) {
         self.cancel_rewrite();
-        if let Some(running) = &mut self.running {
-            running.is_stale = true;
-        }
+        self.jobs.make_stale();
         self.state = state;
         self.tail = None;
         self.next_retry_ms = 0;

@@ -1,7 +1,7 @@
 //! A server's append-only file on its simulated disk, and the threads that work on it.
 
 use crate::disk::SimDisk;
-use aof::{Action, Directory, Job, Location, Manifest, Outcome};
+use aof::{Action, Directory, Job, Lane, Location, Manifest, Outcome};
 use base::rng::Rng;
 use persist::SinkError;
 use persist::disk::Handle;
@@ -14,8 +14,8 @@ pub struct AofFiles {
     /// The disk. It outlives the process.
     pub disk: SimDisk,
     directory: Option<Directory>,
-    /// The job that a thread is about to run.
-    pub job: Option<Job>,
+    /// The job that each lane's thread is about to run.
+    jobs: [Option<Job>; Lane::ALL.len()],
     /// The commands of the next base.
     pub snapshot: Option<Vec<u8>>,
     /// The rewrite whose base a thread is about to write, and its file.
@@ -40,12 +40,17 @@ impl AofFiles {
     /// Notes the work that an action asks for. `base` encodes the present data.
     pub fn accept(&mut self, action: Action, base: impl FnOnce() -> Vec<u8>) {
         match action {
-            Action::Run(job) => assert!(self.job.replace(job).is_none(), "one job at a time"),
+            Action::Run(job) => self.queue(job),
             Action::Snapshot { .. } => self.snapshot = Some(base()),
             Action::WriteBase { rewrite, file } => self.base = Some((rewrite, file)),
             Action::CancelBase => (self.snapshot, self.base) = (None, None),
             Action::Scrub(_) | Action::Close(_) | Action::Log(..) => {}
         }
+    }
+
+    /// Hands a job to the thread of its lane.
+    pub fn queue(&mut self, job: Job) {
+        assert!(self.jobs[job.lane() as usize].replace(job).is_none(), "a lane runs one job at a time");
     }
 
     /// The directory of a process that starts.
@@ -54,9 +59,9 @@ impl AofFiles {
         self.directory.insert(Directory::new(Arc::new(self.disk.clone()), location()))
     }
 
-    /// Runs the job that is due, and says whether it was a sync.
-    pub fn run_job(&mut self) -> Option<(Outcome, bool)> {
-        let job = self.job.take()?;
+    /// Runs the job that is due in a lane, and says whether it was a sync.
+    pub fn run_job(&mut self, lane: Lane) -> Option<(Outcome, bool)> {
+        let job = self.jobs[lane as usize].take()?;
         // A process that started without `appendonly` has read no directory.
         let directory = match &mut self.directory {
             Some(directory) => directory,

@@ -6,7 +6,7 @@ use super::model::{
 use crate::aof_files::AofFiles;
 use crate::disk::{Fault, Image, SimDisk};
 use crate::replication::take_sendable;
-use aof::{Fsync, Outcome, RecoverOptions, Settings};
+use aof::{Fsync, Lane, Outcome, RecoverOptions, Settings};
 use base::rng::Rng;
 use member::files::SnapshotHeader;
 use member::{Access, Action, EngineState, Event, Loaded, Member, Now, Output, Start, SyncRequest};
@@ -69,7 +69,7 @@ struct Process {
     /// The database that the stream has selected.
     db: Option<usize>,
     local: Vec<(u64, Vec<u8>)>,
-    outcome: Option<Outcome>,
+    outcomes: [Option<Outcome>; Lane::ALL.len()],
     /// The unsent output of each client.
     outputs: [VecDeque<Reply>; CLIENTS],
     /// The version that last changed each key of a primary, while the file was complete.
@@ -177,7 +177,7 @@ impl Process {
             data,
             db: is_replica.then(|| opened.position.map_or(0, |(_, db)| db)),
             local: Vec::new(),
-            outcome: None,
+            outcomes: Default::default(),
             outputs: Default::default(),
             changed: [0; 2],
             save: None,
@@ -200,9 +200,9 @@ impl Process {
         member
     }
 
-    fn run_job(&mut self) {
-        if let Some((outcome, _)) = self.files.run_job() {
-            self.outcome = Some(outcome);
+    fn run_job(&mut self, lane: Lane) {
+        if let Some((outcome, _)) = self.files.run_job(lane) {
+            self.outcomes[lane as usize] = Some(outcome);
         }
     }
 }
@@ -230,7 +230,9 @@ impl RoundHost for World<'_> {
         let process = &mut self.process;
         match action {
             Action::Aof(action) => {
-                assert!(!matches!(action, aof::Action::Run(_)) || process.outcome.is_none(), "one job at a time");
+                if let aof::Action::Run(job) = &action {
+                    assert!(process.outcomes[job.lane() as usize].is_none(), "a lane runs one job at a time");
+                }
                 if matches!(action, aof::Action::Snapshot { .. }) && !process.member().is_replica() {
                     process.db = None;
                 }
@@ -262,17 +264,21 @@ impl RoundHost for World<'_> {
 
     /// The outcome of a job may take a few rounds to arrive.
     fn append(&mut self) {
-        if let Some(outcome) = self.process.outcome.take_if(|_| self.rng.below(4) > 0) {
-            self.handle(Event::JobDone { outcome, sync_ns: Some(2_000_000) });
+        for lane in Lane::ALL {
+            if let Some(outcome) = self.process.outcomes[lane as usize].take_if(|_| self.rng.below(4) > 0) {
+                self.handle(Event::JobDone { outcome, sync_ns: (lane == Lane::Commit).then_some(2_000_000) });
+            }
         }
         self.handle(Event::Append);
     }
 
     fn collect_job(&mut self, waits: bool) -> bool {
         if waits {
-            self.process.run_job();
+            for lane in Lane::ALL {
+                self.process.run_job(lane);
+            }
         }
-        waits && self.process.outcome.is_some()
+        waits && self.process.outcomes.iter().any(Option::is_some)
     }
 
     /// The disk's states so far are judged before the replica and the clients get new promises.
@@ -397,8 +403,10 @@ impl World<'_> {
             && let Some((rewrite, result)) = self.process.files.write_base()
         {
             self.input(Event::BaseWritten(rewrite, result));
+        } else if self.process.member().aof().is_busy_in(Lane::Background) && self.rng.below(3) == 0 {
+            self.process.run_job(Lane::Background);
         } else {
-            self.process.run_job();
+            self.process.run_job(Lane::Commit);
         }
     }
 

@@ -83,7 +83,7 @@ impl RoundHost for Driver<'_> {
 
     /// A job that the member waits for takes no time.
     fn collect_job(&mut self, waits: bool) -> bool {
-        waits && self.world.run_job(self.server)
+        waits && aof::Lane::ALL.into_iter().any(|lane| self.world.run_job(self.server, lane))
     }
 
     fn feed_replicas(&mut self, may_flush: bool) {
@@ -190,9 +190,9 @@ impl World {
         }
     }
 
-    /// Runs the job of the append-only file that is due. Returns whether there was one.
-    pub(super) fn run_job(&mut self, server: usize) -> bool {
-        let Some((outcome, is_sync)) = self.servers[server].aof.run_job() else { return false };
+    /// Runs the job of the append-only file that is due in a lane. Returns whether there was one.
+    pub(super) fn run_job(&mut self, server: usize, lane: aof::Lane) -> bool {
+        let Some((outcome, is_sync)) = self.servers[server].aof.run_job(lane) else { return false };
         self.report(server, Event::JobDone { outcome, sync_ns: is_sync.then_some(self.plan.sync_ms * 1_000_000) });
         true
     }
@@ -204,7 +204,7 @@ impl World {
 
     fn work_on_aof(&mut self, server: usize, action: aof::Action) {
         match &action {
-            aof::Action::Run(_) => self.plan_inside(server, self.plan.sync_ms, Inside::Job),
+            aof::Action::Run(job) => self.plan_inside(server, self.plan.sync_ms, Inside::Job(job.lane())),
             aof::Action::WriteBase { .. } => self.plan_inside(server, self.plan.save_ms, Inside::Base),
             aof::Action::Log(_, text) => self.tell(|| format!("server {server}: {text}")),
             aof::Action::Snapshot { .. } | aof::Action::CancelBase | aof::Action::Scrub(_) | aof::Action::Close(_) => {}

@@ -59,7 +59,7 @@ pub(super) enum Inside {
     /// A tenth of a second has passed.
     Tick,
     /// A thread runs the next job of the append-only file.
-    Job,
+    Job(aof::Lane),
     /// A thread writes the base of a rewrite.
     Base,
     /// A thread stores the known sentinels.
@@ -247,8 +247,8 @@ impl World {
                 self.plan_inside(server, 100, Inside::Tick);
                 self.tick(server);
             }
-            Inside::Job => {
-                self.run_job(server);
+            Inside::Job(lane) => {
+                self.run_job(server, lane);
                 self.end_round(server);
             }
             Inside::Base => {

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   event loop   appends to the file ─► Job ─► rk-aof: syncs, the manifest ─► Outcome ─► the commit gate releases replies
+//!                under `always` ────────► Job ─► rk-manifest: makes a new base current, beside the syncs
 //!                takes a snapshot ───────────► rk-rewrite: the new base ────► WorkerEvent::BaseWritten
 //!                in a commit quorum ─────────► rk-scrub: reads the files ───► WorkerEvent::Scrubbed
 //! ```
@@ -13,7 +14,7 @@ use crate::os::freer::{Freer, Size};
 use crate::os::log::{self, log};
 use crate::os::process;
 use crate::os::worker::{self, LoopHandle};
-use aof::{Action, Directory, Job, Location, Outcome, Scrub};
+use aof::{Action, Directory, Job, Lane, Location, Outcome, Scrub};
 use datafiles::disk::{self, RealDisk};
 use datafiles::replay::Base;
 use engine::engine::Engine;
@@ -44,9 +45,11 @@ impl SharedDirectory {
     }
 
     fn run(&self, job: Job) -> Finished {
-        let began_ns = job.is_sync().then(monotonic_ns);
-        let outcome = self.lock().run(job);
-        Finished { outcome, sync_ns: began_ns.map(|began_ns| monotonic_ns().saturating_sub(began_ns)) }
+        let began_ns = monotonic_ns();
+        match job.sync() {
+            Some(outcome) => Finished { outcome, sync_ns: Some(monotonic_ns().saturating_sub(began_ns)) },
+            None => Finished { outcome: self.lock().run(job), sync_ns: None },
+        }
     }
 }
 
@@ -54,6 +57,30 @@ struct Finished {
     outcome: Outcome,
     /// How long the job took, if it was a sync.
     sync_ns: Option<u64>,
+}
+
+/// The thread of one lane, which starts with its first job.
+#[derive(Default)]
+struct LaneThread {
+    channels: Option<(Sender<Job>, Receiver<Finished>)>,
+    /// The result of a job that has ended and is not yet reported to the member.
+    finished: Option<Finished>,
+}
+
+impl LaneThread {
+    /// Takes the outcome of the running job from the thread.
+    fn collect(&mut self, lane: Lane, membership: &Membership, waits: bool) {
+        let is_running = membership.aof().is_busy_in(lane) && self.finished.is_none();
+        let Some((_, outcomes)) = self.channels.as_ref().filter(|_| is_running) else { return };
+        self.finished = match if waits { outcomes.recv().map_err(TryRecvError::from) } else { outcomes.try_recv() } {
+            Ok(finished) => Some(finished),
+            Err(TryRecvError::Empty) => None,
+            Err(TryRecvError::Disconnected) => {
+                self.channels = None;
+                Some(Finished { outcome: Outcome::lost(lane), sync_ns: None })
+            }
+        };
+    }
 }
 
 /// The threads of the append-only file.
@@ -68,10 +95,7 @@ pub struct Appending {
     pub last_sync_ns: Option<u64>,
     /// `DEBUG AOF-FLUSH-SLEEP`: the pause before each write.
     pub write_delay: Duration,
-    /// The channels of the thread `rk-aof`, which starts with its first job.
-    thread: Option<(Sender<Job>, Receiver<Finished>)>,
-    /// The result of a job that has ended and is not yet reported to the member.
-    finished: Option<Finished>,
+    lanes: [LaneThread; Lane::ALL.len()],
     /// The snapshot of a rewrite whose file is not ready yet.
     base: Option<Base>,
     /// Cancels the thread `rk-rewrite`.
@@ -103,8 +127,7 @@ impl Appending {
             loop_ns: 0,
             last_sync_ns: None,
             write_delay: Duration::ZERO,
-            thread: None,
-            finished: None,
+            lanes: Default::default(),
             base: None,
             cancel: Arc::default(),
         }
@@ -118,10 +141,10 @@ impl Appending {
         self.collect(membership, false);
     }
 
-    /// Reports a job that has ended, and has the member append what is due.
+    /// Reports the jobs that have ended, and has the member append what is due.
     pub fn append(&mut self, engine: &mut Engine, membership: &mut Membership) {
         let now_s = engine.store().now_ms / 1000;
-        if let Some(Finished { outcome, sync_ns }) = self.finished.take() {
+        for Finished { outcome, sync_ns } in self.lanes.iter_mut().filter_map(|lane| lane.finished.take()) {
             membership.handle(engine, Event::JobDone { outcome, sync_ns });
             if let Some(sync_ns) = sync_ns {
                 self.last_sync_ns = Some(sync_ns);
@@ -137,26 +160,18 @@ impl Appending {
     }
 
     /// Whether a job's outcome is ready to report. Without `waits` that is only a job that ran on the event loop since the last append.
-    /// With `waits` this also waits for the job on the thread `rk-aof`.
+    /// With `waits` this also waits for the jobs on the threads.
     pub fn collect_outcome(&mut self, membership: &Membership, waits: bool) -> bool {
         if waits {
             self.collect(membership, true);
         }
-        self.finished.is_some()
+        self.lanes.iter().any(|lane| lane.finished.is_some())
     }
 
-    /// Takes the outcome of the running job from its thread.
     fn collect(&mut self, membership: &Membership, waits: bool) {
-        let is_running = membership.aof().is_busy() && self.finished.is_none();
-        let Some((_, outcomes)) = self.thread.as_ref().filter(|_| is_running) else { return };
-        self.finished = match if waits { outcomes.recv().map_err(TryRecvError::from) } else { outcomes.try_recv() } {
-            Ok(finished) => Some(finished),
-            Err(TryRecvError::Empty) => None,
-            Err(TryRecvError::Disconnected) => {
-                self.thread = None;
-                Some(Finished { outcome: Outcome::lost(), sync_ns: None })
-            }
-        };
+        for lane in Lane::ALL {
+            self.lanes[lane as usize].collect(lane, membership, waits);
+        }
     }
 
     /// Carries out an action for the append-only file. `connections` is the number of open connections.
@@ -164,7 +179,7 @@ impl Appending {
         match action {
             // With nobody else to serve, handing the sync to a thread would only add two wake-ups.
             Action::Run(job) if job.is_sync() && self.syncs_inline(membership, connections) => {
-                self.finished = Some(self.directory.run(job));
+                self.lanes[Lane::Commit as usize].finished = Some(self.directory.run(job));
             }
             Action::Run(job) => self.send_job(engine.config(), job),
             Action::Snapshot { position, rdb } => {
@@ -193,7 +208,11 @@ impl Appending {
     }
 
     fn send_job(&mut self, config: &Config, job: Job) {
-        let (jobs, _) = self.thread.get_or_insert_with(|| {
+        let name = match job.lane() {
+            Lane::Commit => "rk-aof",
+            Lane::Background => "rk-manifest",
+        };
+        let (jobs, _) = self.lanes[job.lane() as usize].channels.get_or_insert_with(|| {
             let ((jobs, inbox), (outbox, outcomes)) = (channel(), channel());
             let (directory, processors) = (self.directory.clone(), config.bio_cpulist.get().to_owned());
             let (waker, after_panic) = (self.threads.waker(), self.threads.waker());
@@ -204,8 +223,8 @@ impl Appending {
                     waker.wake();
                 }
             };
-            if let Err(error) = worker::run("rk-aof", work, move || after_panic.wake()) {
-                log!(Warning, "Can't start the thread rk-aof: {error}");
+            if let Err(error) = worker::run(name, work, move || after_panic.wake()) {
+                log!(Warning, "Can't start the thread {name}: {error}");
             }
             (jobs, outcomes)
         });

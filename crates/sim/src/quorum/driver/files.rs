@@ -82,9 +82,9 @@ impl Driver<'_> {
     pub(super) fn work_on_aof(&mut self, action: aof::Action) {
         match action {
             aof::Action::Run(job) => {
-                let delay_ms = self.disk_delay_ms(job.is_sync().into());
-                self.machine.aof.job = Some(job);
-                self.later(self.machine.slow_job_ms.unwrap_or(self.plan.sync_ms) + delay_ms, Input::JobDone);
+                let (delay_ms, lane) = (self.disk_delay_ms(job.is_sync().into()), job.lane());
+                self.machine.aof.queue(job);
+                self.later(self.machine.slow_job_ms.unwrap_or(self.plan.sync_ms) + delay_ms, Input::JobDone(lane));
             }
             aof::Action::Snapshot { position, .. } => {
                 let snapshot = self.snapshot();
@@ -111,10 +111,10 @@ impl Driver<'_> {
         }
     }
 
-    /// Runs the job of the append-only file that is due, if any.
-    pub(super) fn run_job(&mut self) -> bool {
+    /// Runs the job of the append-only file that is due in a lane, if any.
+    pub(super) fn run_job(&mut self, lane: aof::Lane) -> bool {
         let syncs_before = self.machine.aof.disk.syncs();
-        let Some((outcome, is_sync)) = self.machine.aof.run_job() else { return false };
+        let Some((outcome, is_sync)) = self.machine.aof.run_job(lane) else { return false };
         let sync_ms = self.plan.sync_ms + self.machine.slow_sync_ms.unwrap_or(0);
         let event = Event::JobDone { outcome, sync_ns: is_sync.then_some(sync_ms * 1_000_000) };
         // Only a plain sync has waited for the disk before it ran.

@@ -85,7 +85,7 @@ pub enum Input {
     /// A thread has a result that goes straight to the member.
     Member(Box<Event>),
     /// The job of the append-only file has had its time.
-    JobDone,
+    JobDone(aof::Lane),
     /// The base of a rewrite has.
     BaseWritten,
     /// A full sync to this client has.
@@ -428,7 +428,7 @@ impl Driver<'_> {
                 Input::Parcel(socket, parcel) => round::input(self, |this| batch.extend(this.read(socket, parcel))),
                 Input::Order(order) => batch.push(Request::Order(order)),
                 Input::Member(event) => round::input(self, |this| this.handle(*event)),
-                Input::JobDone => round::input(self, |this| _ = this.run_job()),
+                Input::JobDone(lane) => round::input(self, |this| _ = this.run_job(lane)),
                 Input::BaseWritten => round::input(self, Self::write_base),
                 Input::Sent(socket, snapshot) => round::input(self, |this| this.end_transfer(socket, snapshot)),
                 Input::Built(attempt) => round::input(self, |this| this.install_full_sync(attempt)),
@@ -708,7 +708,7 @@ impl RoundHost for Driver<'_> {
 
     /// A job that the member waits for takes no time.
     fn collect_job(&mut self, waits: bool) -> bool {
-        waits && self.run_job()
+        waits && aof::Lane::ALL.into_iter().any(|lane| self.run_job(lane))
     }
 
     fn feed_replicas(&mut self, may_flush: bool) {
