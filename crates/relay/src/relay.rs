@@ -9,6 +9,7 @@ use crate::handshake::Outcome;
 use crate::introduction::{Answer, Support};
 use crate::mutants::{Mutant, breaks, is_any_broken};
 use crate::reads::{Data, LocalReads, Position, ReadCounts};
+use crate::refusals::{CERTIFIED, FULL, LOOP, NO_PRIMARY, OTHER_NAME, PROTECTED, STRANGER};
 use crate::requests::Requests;
 use crate::route::Route;
 use crate::session::{BUFFER_BYTES, News, Phase, Session};
@@ -29,16 +30,6 @@ const STOP_MS: i64 = 2000;
 const WARN_MS: i64 = 10_000;
 /// A debug build checks about this many sessions per event on average, so that many sessions do not make it slow.
 const CHECKED_SESSIONS_PER_EVENT: usize = 16;
-
-const NO_PRIMARY: &str = "MASTERDOWN No primary was found within primary-port-timeout. The request did not run";
-/// Why a server with the primary's address gets no session.
-pub const STRANGER: &str = "it is not a member of the relay's commit quorum";
-/// Why a server with another `group-name` refuses a session. That server's `group-name` is appended.
-pub const OTHER_NAME: &str = "it belongs to another group, whose group-name is";
-const FULL: &str = "ERR max number of clients reached";
-const LOOP: &str = "ERR This is a primary-port. A replica has to follow the ordinary port of its primary";
-const PROTECTED: &str = "DENIED The primary has no password, so in protected mode only local clients are relayed to it";
-const CERTIFIED: &str = "DENIED The primary is not Rekindle, and cannot be told the user that a certificate names";
 
 /// The state machine of `primary-port`: all relayed sessions, and the route to the primary.
 #[derive(Debug, Default)]
