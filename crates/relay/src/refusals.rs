@@ -7,5 +7,6 @@ pub const STRANGER: &str = "it is not a member of the relay's commit quorum";
 pub const OTHER_NAME: &str = "it belongs to another group, whose group-name is";
 pub const FULL: &str = "ERR max number of clients reached";
 pub const LOOP: &str = "ERR This is a primary-port. A replica has to follow the ordinary port of its primary";
-pub const PROTECTED: &str = "DENIED The primary has no password, so in protected mode only local clients are relayed to it";
+pub const PROTECTED: &str =
+    "DENIED The primary has no password, so in protected mode only local clients are relayed to it";
 pub const CERTIFIED: &str = "DENIED The primary is not Rekindle, and cannot be told the user that a certificate names";

@@ -383,6 +383,10 @@ impl Relay {
                 session.requests.push(bytes);
                 self.begin(now_ms, id);
             }
+            (Event::FromClient(bytes), Phase::Waiting(_)) => {
+                session.requests.push(bytes);
+                self.try_link(now_ms, id);
+            }
             (Event::FromClient(bytes), _) => session.requests.push(bytes),
             (Event::ClientEnded, _) => self.end(now_ms, id),
             (Event::Connected, Phase::Opening { is_connected, .. }) => *is_connected = true,
@@ -584,6 +588,7 @@ impl Relay {
 
     fn try_link(&mut self, now_ms: i64, id: SessionId) {
         let session = self.sessions[id].as_mut().expect("the session is there");
+        let need = session.need(now_ms, self.settings.timeout_ms);
         match (&session.phase, &self.view.place, &mut self.route) {
             // Close a session whose client has half-closed its connection. As a local client, this server would never learn of that close.
             (Phase::Waiting(_), Place::Here, _) if session.has_ended => self.close(now_ms, id, None),
@@ -598,7 +603,7 @@ impl Relay {
                     replies,
                 });
             }
-            (Phase::Waiting(_), Place::Via(_), Some(route)) => match route.admit(now_ms, id) {
+            (Phase::Waiting(_), Place::Via(_), Some(route)) => match route.admit(now_ms, id, need) {
                 Some(target) => {
                     let quorum = self.view.group.clone().map(|group| (group, self.contact.tie(&self.settings)));
                     self.links += 1;
@@ -647,7 +652,7 @@ impl Relay {
             outcome,
             Outcome::Full | Outcome::Answered(Answer::Follows(_) | Answer::Later(_) | Answer::Lapsed)
         );
-        let frees_others = is_primary && route.confirm(&target);
+        let frees_others = is_primary && route.confirm(id, &target);
         if is_primary {
             self.failure.clear();
         }

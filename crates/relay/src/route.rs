@@ -1,6 +1,9 @@
 //! The route to the primary, which all sessions share. While the route is unconfirmed, one session tries it and the others wait.
+//!
+//! After a failover all sessions want a link at once. Those that nobody waits for take turns, so that a writer is behind few of them.
 
 use crate::api::{HostPort, SessionId};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::net::IpAddr;
 
@@ -8,6 +11,15 @@ use core::net::IpAddr;
 const RETRY_MS: (i64, i64) = (2, 50);
 /// The longest chain of replicas that is followed.
 const HOPS_MAX: usize = 16;
+/// How many links of idle sessions are opened at once. A primary needs about 20 ms for them. Fewer would slow a distant relay down.
+pub const IDLE_OPENINGS_MAX: usize = 256;
+
+/// Whether anybody waits for a session's link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Need {
+    Urgent,
+    Idle,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Standing {
@@ -27,11 +39,20 @@ pub struct Route {
     standing: Standing,
     /// The retry delay after the last failure, or 0 if nothing has failed since the last success.
     retry_ms: i64,
+    /// The idle sessions that are opening a link, and whether further ones wait for their turn.
+    idle_openings: BTreeSet<SessionId>,
+    has_queue: bool,
 }
 
 impl Route {
     pub fn new(followed: HostPort) -> Self {
-        Self { hops: alloc::vec![followed], standing: Standing::Doubted(i64::MIN), retry_ms: 0 }
+        Self {
+            hops: alloc::vec![followed],
+            standing: Standing::Doubted(i64::MIN),
+            retry_ms: 0,
+            idle_openings: BTreeSet::new(),
+            has_queue: false,
+        }
     }
 
     pub fn followed(&self) -> &HostPort {
@@ -50,8 +71,13 @@ impl Route {
     pub fn next_try_ms(&self) -> Option<i64> {
         match self.standing {
             Standing::Doubted(at_ms) => Some(at_ms),
+            Standing::Confirmed if self.is_queue_due() => Some(i64::MIN),
             Standing::Confirmed | Standing::Tried(_) => None,
         }
+    }
+
+    fn is_queue_due(&self) -> bool {
+        self.has_queue && self.idle_openings.len() <= IDLE_OPENINGS_MAX / 2
     }
 
     /// The session whose attempt the others wait for.
@@ -63,9 +89,14 @@ impl Route {
     }
 
     /// Where this session connects now, unless it has to wait.
-    pub fn admit(&mut self, now_ms: i64, id: SessionId) -> Option<HostPort> {
+    pub fn admit(&mut self, now_ms: i64, id: SessionId, need: Need) -> Option<HostPort> {
         match self.standing {
-            Standing::Confirmed => {}
+            Standing::Confirmed if need == Need::Urgent => {}
+            Standing::Confirmed if self.idle_openings.len() < IDLE_OPENINGS_MAX => _ = self.idle_openings.insert(id),
+            Standing::Confirmed => {
+                self.has_queue = true;
+                return None;
+            }
             Standing::Doubted(at_ms) if now_ms >= at_ms => self.standing = Standing::Tried(id),
             Standing::Doubted(_) | Standing::Tried(_) => return None,
         }
@@ -77,13 +108,16 @@ impl Route {
         target == self.target() && (self.standing == Standing::Confirmed || self.standing == Standing::Tried(id))
     }
 
-    /// Records that `target` is the primary. Returns whether this confirms a route that was unconfirmed.
-    pub fn confirm(&mut self, target: &HostPort) -> bool {
+    /// Records that `target`, which this session has reached, is the primary. Returns whether the waiting sessions should try now.
+    pub fn confirm(&mut self, id: SessionId, target: &HostPort) -> bool {
+        self.idle_openings.remove(&id);
+        let is_queue_due = self.is_queue_due();
+        self.has_queue &= !is_queue_due;
         if target != self.target() {
-            return false;
+            return is_queue_due;
         }
         self.retry_ms = 0;
-        core::mem::replace(&mut self.standing, Standing::Confirmed) != Standing::Confirmed
+        core::mem::replace(&mut self.standing, Standing::Confirmed) != Standing::Confirmed || is_queue_due
     }
 
     /// Marks the route as unconfirmed, because `target` has handed its role over.
@@ -95,6 +129,7 @@ impl Route {
 
     /// Ends this session's attempt, if it was making one, so that another session may try.
     pub fn abandon(&mut self, now_ms: i64, id: SessionId) {
+        self.idle_openings.remove(&id);
         if self.standing == Standing::Tried(id) {
             self.standing = Standing::Doubted(now_ms);
         }

@@ -14,6 +14,7 @@ use crate::handshake::{GREETING, Handshake};
 use crate::introduction::{Introduction, Support};
 use crate::reads;
 use crate::requests::{KEPT_BYTES_MAX, Requests};
+use crate::route::Need;
 use crate::state::{NO_EVICT_SWITCH, State};
 use crate::unreported::ScriptWatch;
 use alloc::boxed::Box;
@@ -226,6 +227,16 @@ impl Session {
     /// Whether the session may rely on scripts that its primary, of an earlier release, has not reported.
     pub fn may_have_unreported_scripts(&self) -> bool {
         matches!(&self.phase, Phase::Framed(Link { script_watch: Some(watch), .. }) if watch.has_found())
+    }
+
+    /// Whether the session can wait for its link behind others. Publishers wait for a subscriber, and no session waits until it times out.
+    pub fn need(&self, now_ms: i64, timeout_ms: i64) -> Need {
+        let has_time = self.deadline_ms().is_some_and(|deadline_ms| deadline_ms - now_ms > timeout_ms / 2);
+        if self.requests.is_empty() && self.token.subscriptions.is_empty() && has_time {
+            Need::Idle
+        } else {
+            Need::Urgent
+        }
     }
 
     #[inline]
