@@ -12,15 +12,17 @@ use super::order::Order;
 use super::page::{Page, SHORT_MAX, Scored};
 use crate::defrag::Mover;
 use crate::entry::record::{Plain, Scalar};
-use crate::entry::{Entry, EntryRef};
+use crate::entry::{Entry, EntryRef, GLANCE};
 use crate::hasher::hash;
-use crate::memory::Usage;
+use crate::memory::{Usage, drop_weighed, note_kept};
 use crate::packed::PackedError;
 use crate::trie::{Slot, Trie};
 use crate::value::ValueRef;
 
 /// How many members are looked up in the trie together. Fewer than so many are removed one by one.
 const BATCH: usize = 32;
+/// A removal of so many times more members than stay builds a new table of those that stay. An insertion costs more than a removal.
+const REBUILD_RATIO: usize = 3;
 
 /// Orders by score, then by the member's bytes. Scores are never NaN, and −0 equals 0.
 pub(super) fn compare(left: (f64, &[u8]), right: (f64, &[u8])) -> Ordering {
@@ -167,6 +169,9 @@ impl Table {
 
     /// Removes the members at these ranks, which exist: from the lowest on, or `backwards`.
     pub(super) fn remove_ranks(&mut self, mut ranks: Range<usize>, backwards: bool, take: &mut dyn FnMut(&[u8], f64)) {
+        if ranks.len() >= BATCH.max(REBUILD_RATIO * (self.len() - ranks.len())) {
+            return self.rebuild_without(ranks, backwards, take);
+        }
         while !ranks.is_empty() {
             let rank = if backwards { ranks.end - 1 } else { ranks.start };
             if ranks.len() >= BATCH
@@ -186,6 +191,24 @@ impl Table {
             boxed.inspect(Entry::note_if_kept);
             ranks.end -= 1;
         }
+    }
+
+    /// Removes most members. The old table is freed as a whole, which looks none of them up.
+    #[inline(never)]
+    fn rebuild_without(&mut self, ranks: Range<usize>, backwards: bool, take: &mut dyn FnMut(&[u8], f64)) {
+        let old = std::mem::replace(self, Table::from_sorted(std::iter::empty()));
+        let first = if backwards { ranks.end - 1 } else { ranks.start };
+        for scored in old.order.iter_from(first, backwards).take(ranks.len()) {
+            take(scored.member(), scored.score);
+        }
+        for scored in old.order.iter_from(0, false).take(ranks.start).chain(old.order.iter_from(ranks.end, false)) {
+            self.insert(scored.member(), scored.score);
+        }
+        let kept = old.usage(GLANCE, false).shared;
+        if kept > 0 {
+            note_kept(kept);
+        }
+        drop_weighed(old);
     }
 
     /// Removes the members of a page that has left the order. Their places in the trie are scattered, so those are fetched in batches.

@@ -141,6 +141,31 @@ fn members_keep_their_order_however_their_scores_come() {
 }
 
 #[test]
+fn a_removal_of_any_share_leaves_the_other_members_and_a_copy_whole() {
+    let (mut rng, mut full) = (Rng::new(7), ZSet::new());
+    let mut all: Model = (0..1000).map(|number| (number as i64 % 50, member(number))).collect();
+    for (score, member) in &all {
+        full.insert(member, *score as f64, &limits());
+    }
+    all.sort();
+    for count in [500, 749, 750, 751, 999, 1000] {
+        for start in [Some(0), Some((1000 - count) / 2), Some(1000 - count), None] {
+            let (mut zset, mut model, mut taken) = (full.clone(), all.clone(), Model::new());
+            let take = |member: base::listpack::Elem<'_>, score| taken.push((score as i64, member.to_vec()));
+            if let Some(start) = start {
+                zset.remove_ranks(start..start + count, take);
+                assert!(model.drain(start..start + count).eq(taken));
+            } else {
+                zset.remove_highest(count, take);
+                assert!(model.drain(1000 - count..).rev().eq(taken));
+            }
+            check(&zset, &model, &mut rng);
+        }
+    }
+    check(&full, &all, &mut rng);
+}
+
+#[test]
 fn members_that_come_in_order_leave_full_pages_behind() {
     let blocks = |zset: &ZSet| zset.table().unwrap().order().blocks().len();
     let mut loaded = crate::Elements::default();
