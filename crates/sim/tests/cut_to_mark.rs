@@ -1,8 +1,8 @@
 //! A voter's append-only file keeps its position through any crash: `RecoverOptions::claim`. It notices any flipped bit.
 
 use aof::{
-    Action, Aof, Claim, ClaimedEnd, Context, Directory, Doubt, Fsync, Location, Opened, Preamble, RecoverOptions,
-    Refusal, Replay, Settings,
+    Action, Aof, Claim, ClaimedEnd, Context, Directory, Doubt, Fsync, Job, Lane, Location, Opened, Preamble,
+    RecoverOptions, Refusal, Replay, Settings,
 };
 use base::rng::Rng;
 use persist::RdbError;
@@ -66,6 +66,8 @@ struct Voter {
     /// The length of the data at each offset between two writes.
     versions: Vec<(u64, usize)>,
     snapshot: Vec<u8>,
+    /// If set, it takes the jobs of the background lane, which then do not run.
+    held: Option<Vec<Job>>,
 }
 
 impl Voter {
@@ -77,7 +79,8 @@ impl Voter {
         let settings = Settings { enabled: true, fsync: Fsync::Always, timestamps, ..Settings::default() };
         let aof = Aof::resume(opened, settings, &mut node, &Context::default());
         let versions = vec![(START, 0)];
-        let mut voter = Self { disk, directory, node, aof, data: Vec::new(), versions, snapshot: Vec::new() };
+        let mut voter =
+            Self { disk, directory, node, aof, data: Vec::new(), versions, snapshot: Vec::new(), held: None };
         voter.sync_all();
         voter
     }
@@ -98,7 +101,10 @@ impl Voter {
         self.aof.advance(&mut self.node, &context);
         while let Some(action) = self.aof.poll_action() {
             match action {
-                Action::Run(job) => self.aof.job_done(self.directory.run(job), &context),
+                Action::Run(job) => match &mut self.held {
+                    Some(held) if job.lane() == Lane::Background => held.push(job),
+                    Some(_) | None => self.aof.job_done(self.directory.run(job), &context),
+                },
                 Action::Snapshot { .. } => self.snapshot.clone_from(&self.data),
                 Action::WriteBase { rewrite, file } => {
                     file.write_at(&self.snapshot, 0).unwrap();
@@ -268,5 +274,28 @@ fn a_power_loss_while_files_are_cut_or_set_aside_loses_no_doubt() {
             );
             assert!(at == 90 || doubt.may_lack_end);
         }
+    }
+}
+
+#[test]
+fn writes_are_synced_while_a_new_base_is_installed_and_survive_a_crash_at_any_step_of_that() {
+    let (mut voter, mut rng) = (Voter::new(false), Rng::new(1));
+    voter.write(2);
+    voter.held = Some(Vec::new());
+    voter.aof.request_rewrite();
+    voter.sync_all();
+    for _ in 0..3 {
+        voter.write(1);
+        voter.sync_all();
+    }
+    assert!(voter.aof.is_rewriting());
+    let [install] = <[Job; 1]>::try_from(voter.held.take().unwrap()).unwrap();
+    voter.disk.take_images();
+    voter.aof.job_done(voter.directory.run(install), &Context::default());
+    assert!(!voter.aof.is_rewriting());
+    let images = voter.disk.take_images();
+    assert!(images.len() > 3);
+    for image in images.iter().flat_map(|image| [image; 10]) {
+        assert_eq!(voter.offset_after(&image.clone().after_power_loss(&mut rng)).0, voter.node.offset());
     }
 }

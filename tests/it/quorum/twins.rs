@@ -7,6 +7,15 @@ use std::process::Command;
 
 #[test]
 fn a_refused_clone_takes_a_new_id_and_the_original_keeps_its_own() {
+    a_clone_takes_a_new_id(false);
+}
+
+#[test]
+fn a_clone_of_the_server_that_leads_takes_a_new_id() {
+    a_clone_takes_a_new_id(true);
+}
+
+fn a_clone_takes_a_new_id(makes_original_lead: bool) {
     let mut shop = Shop::founded(3, &["--no-tls"]);
     let (folder, port, original) = (Folder::new(), free_port(), (shop.primary() + 1) % 3);
     let (id, name) = (shop.info(original, "quorum_id"), format!("quorum-{}.voter", shop.port(original)));
@@ -27,6 +36,11 @@ fn a_refused_clone_takes_a_new_id_and_the_original_keeps_its_own() {
     clone.signal("STOP");
     shop.start(&[0, 1, 2]);
     wait_until(PATIENCE, || shop.info(shop.primary(), "quorum_voters_up") == "3");
+    if makes_original_lead {
+        wait_until(PATIENCE, || {
+            shop.primary() == original || shop.run(&["group", "failover", &shop.host(original)]).status == Some(0)
+        });
+    }
 
     clone.signal("CONT");
     clone.wait_for(&format!("since the server at {} runs with the id {id}", shop.host(original)));

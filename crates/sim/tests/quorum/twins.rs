@@ -29,6 +29,38 @@ pub fn a_refused_clone_helps_no_minority_to_elect() -> Verdict {
     stage.end()
 }
 
+/// No primary refuses this clone, since it never finds one. `original` has led before the copy, or only leads after it.
+fn a_clone_of_the_primary_takes_a_new_id(plan: Plan, original: usize) -> Verdict {
+    let mut stage = Stage::new(plan)?;
+    let first = id(&stage, original);
+    (0..4).for_each(|s| stage.kill(s, Loss::Process));
+    stage.clone_files(original, 3);
+    stage.split(&[3], &[0, 1, 2]);
+    stage.start(3);
+    stage.run_for(500);
+    (0..3).for_each(|s| stage.start(s));
+    stage.run_for(5000);
+    if !stage.is(original, State::Leading) {
+        stage.elect(original)?;
+    }
+    assert!(id(&stage, original) == first && id(&stage, 3) == first);
+    stage.heal_network();
+    stage.run_for(8000);
+    let holders = [original, 3].iter().filter(|s| id(&stage, **s) == first).count();
+    stage.expect(holders == 1, "the primary's ID has no holder, or two")?;
+    stage.end()
+}
+
+#[test]
+pub fn a_server_that_has_the_id_of_the_primary_takes_a_new_one() -> Verdict {
+    let plain = || Plan { failover_after_ms: 600, ..Plan::quiet(3, 4, ALWAYS) };
+    for original in [0, 1] {
+        a_clone_of_the_primary_takes_a_new_id(plain(), original)?;
+        a_clone_of_the_primary_takes_a_new_id(plain().with_seeds(), original)?;
+    }
+    Ok(())
+}
+
 /// A copy of a whole machine has the original's `replica-announce-ip` too.
 #[test]
 pub fn a_clone_that_announces_the_name_of_the_original_takes_a_new_id() -> Verdict {

@@ -18,6 +18,7 @@ use crate::quorum::formats::record::{Position, Record};
 use crate::quorum::formats::wire::{PeerRole, PeerState, Reply, Request};
 use crate::quorum::state::local::LocalVoter;
 use crate::quorum::state::peers::{Contact, Exchange};
+use crate::quorum::state::twins::Suspicion;
 use crate::quorum::timers::Timer;
 use repl::mutants::{Mutant, breaks};
 use std::cmp::Reverse;
@@ -390,6 +391,11 @@ impl Election {
         self.lacks_voter_ms = if self.has_seen_all { None } else { self.lacks_voter_ms.or(Some(at.now_ms)) };
         if self.is_forced() {
             return self.begin_force(at, poll, local, cx);
+        }
+        let is_primary_unseen =
+            poll.states().any(has_live_primary) && poll.states().all(|state| state.role != PeerRole::Primary);
+        if is_primary_unseen && local.is_listed() && !breaks(Mutant::QuorumCloneKeepsId) {
+            local.seek_twin(at.now_ms, Suspicion::PrimaryUnseen, cx);
         }
         let choice = whom_to_follow(at.situation, News::Poll(self.findings(poll, has_vacancy, local, cx)));
         if let Choice::Follow(source, reason) = choice {

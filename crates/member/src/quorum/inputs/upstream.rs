@@ -10,7 +10,7 @@ use crate::quorum::role::{Role, RoleState};
 use crate::quorum::state::affiliation::Affiliation;
 use crate::quorum::state::local::LocalVoter;
 use crate::quorum::state::peers::Exchange;
-use crate::quorum::state::twins::TwinSearch;
+use crate::quorum::state::twins::{Suspicion, TwinSearch};
 use crate::quorum::timers::Timer;
 use repl::SourceVerdict;
 use repl::mutants::{Mutant, breaks};
@@ -114,7 +114,7 @@ pub fn judge_source(now: Now, role_state: &mut RoleState, replicas: &Voters, cx:
     }
     if let Some(verdict) = judge_error(line, role_state.is_bound()) {
         if is_duplicate && !breaks(Mutant::QuorumCloneKeepsId) {
-            role_state.local.seek_twin(now.fresh(), cx);
+            role_state.local.seek_twin(now.fresh(), Suspicion::Refused, cx);
         }
         return cx.node.judge_source(now.ms, verdict);
     }

@@ -9,7 +9,7 @@ use super::patience::Patience;
 use super::peers::{Contact, Peers};
 use super::place::Place;
 use super::silence::Silence;
-use super::twins::TwinSearch;
+use super::twins::{Call, Suspicion, TwinSearch};
 use crate::api::{self, HostPort};
 use crate::clocks::FreshTime;
 use crate::context::Context;
@@ -106,13 +106,13 @@ impl LocalVoter {
 
     /// Rule 36: the primary has refused this server's ID, so it calls the addresses at which the group has that ID. Its own record may be
     /// too old to name the other holder.
-    pub fn seek_twin(&mut self, now_ms: FreshTime, cx: &mut Context) {
+    pub fn seek_twin(&mut self, now_ms: FreshTime, suspicion: Suspicion, cx: &mut Context) {
         let Some(sender) = self.addresses.as_sender().map(|address| Voter { id: self.id(), address }) else { return };
         let listed = self.affiliation.voters().iter().filter(|voter| voter.id == sender.id).map(|voter| &voter.address);
         let reported = self.addresses.directory().reported_addresses(sender.id);
         for address in Vec::from_iter(listed.chain(reported).filter(|(host, _)| host != SEEN_HOST).cloned()) {
-            let group = self.random_id();
-            self.twins.call(now_ms, address, group, sender.clone(), &mut self.peers, cx);
+            let call = Call { group: self.random_id(), suspicion };
+            self.twins.call(now_ms, address, call, sender.clone(), &mut self.peers, cx);
         }
     }
 
