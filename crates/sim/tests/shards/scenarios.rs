@@ -99,7 +99,7 @@ fn winners_in_a_quorum_keep_slots_and_moves() {
 pub fn keys_that_come_late_overwrite_nothing() -> Verdict {
     // Few timings cut the keys off on the wire and also let a client write them first. The first three do.
     let mut timings =
-        [(6, 5, 950), (7, 3, 1000), (2, 4, 1000)].into_iter().chain((1..=40).map(|seed| (seed, 4 + seed % 8, 950)));
+        [(10, 3, 1000), (11, 4, 1000), (27, 4, 1000)].into_iter().chain((1..=40).map(|seed| (seed, 4 + seed % 8, 950)));
     timings.try_for_each(|(seed, after_ms, cut_ms)| keys_come_late(seed, after_ms, cut_ms))
 }
 
