@@ -52,7 +52,7 @@ use bytes::BufMut;
 pub use blocking::{BlockingReader, BlockingWriter, STALLED, Stall};
 pub use ends::PeerEnd;
 pub use lent::Lent;
-pub use outgoing::Outgoing;
+pub use outgoing::{Outgoing, Watch};
 pub use secure::{Handshake, HandshakeTurn};
 pub use sock::{
     listen_tcp, listen_unix, local_addr, peer_addr, queued_bytes, raise_nofile, set_keepalive, set_nodelay,

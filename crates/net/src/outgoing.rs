@@ -2,9 +2,12 @@
 
 use bytes::{Buf, Bytes};
 use std::collections::VecDeque;
+use std::sync::{Arc, Weak};
 
 /// The most pieces in one system call; the kernel takes up to 1024.
 pub(crate) const PIECES_MAX: usize = 256;
+/// A smaller buffer is not worth the allocation of a [`Watch`].
+const WATCHED_BYTES_MIN: usize = 256 << 10;
 
 /// The bytes of [`Net::send_with`](crate::Net::send_with). A piece is let go as soon as the kernel has taken it.
 #[derive(Debug)]
@@ -14,6 +17,22 @@ pub struct Outgoing {
     done: usize,
     /// In place of `buf`, which is empty then.
     pieces: Option<Box<Pieces>>,
+    /// What a [`Watch`] looks at. It is the last field, so that the bytes are freed before it.
+    alive: Option<Arc<()>>,
+}
+
+/// Tells whether a large buffer is still being sent. After a close, the kernel or an I/O thread may keep it for a while.
+#[derive(Debug)]
+pub struct Watch {
+    alive: Weak<()>,
+    bytes: usize,
+}
+
+impl Watch {
+    /// The buffer's size, or 0 when its send is over.
+    pub fn held_bytes(&self) -> usize {
+        if self.alive.strong_count() > 0 { self.bytes } else { 0 }
+    }
 }
 
 #[derive(Debug)]
@@ -22,24 +41,39 @@ struct Pieces {
     queue: VecDeque<Bytes>,
     /// The sum of their lengths.
     len: usize,
+    /// The size of the buffer that was cut into some of them, and that nobody else holds.
+    own_bytes: usize,
 }
 
 impl From<Vec<u8>> for Outgoing {
     #[inline]
     fn from(buf: Vec<u8>) -> Self {
-        Self { buf, done: 0, pieces: None }
+        Self { buf, done: 0, pieces: None, alive: None }
     }
 }
 
 impl From<Vec<Bytes>> for Outgoing {
-    fn from(mut pieces: Vec<Bytes>) -> Self {
-        pieces.retain(|piece| !piece.is_empty());
-        let len = pieces.iter().map(Bytes::len).sum();
-        Self { buf: Vec::new(), done: 0, pieces: Some(Box::new(Pieces { queue: pieces.into(), len })) }
+    fn from(pieces: Vec<Bytes>) -> Self {
+        Self::of_pieces(pieces, 0)
     }
 }
 
 impl Outgoing {
+    /// Pieces, of which some were cut from a buffer of `own_bytes` that nobody else holds.
+    pub fn of_pieces(mut pieces: Vec<Bytes>, own_bytes: usize) -> Self {
+        pieces.retain(|piece| !piece.is_empty());
+        let len = pieces.iter().map(Bytes::len).sum();
+        let pieces = Some(Box::new(Pieces { queue: pieces.into(), len, own_bytes }));
+        Self { buf: Vec::new(), done: 0, pieces, alive: None }
+    }
+
+    /// Begins to watch the buffer, if it is large.
+    #[inline]
+    pub fn watch(&mut self) -> Option<Watch> {
+        let bytes = self.pieces.as_ref().map_or(self.buf.capacity(), |pieces| pieces.own_bytes);
+        (bytes >= WATCHED_BYTES_MIN).then(|| Watch { alive: Arc::downgrade(self.alive.insert(Arc::new(()))), bytes })
+    }
+
     /// How many bytes have not been sent.
     #[inline]
     pub fn left(&self) -> usize {

@@ -715,7 +715,7 @@ impl RoundHost for EventLoop {
                 self.dispatcher.note_late_reply(context!(self), id);
             }
         }
-        housekeeping::before_replies(&mut self.engine, &self.services.freer);
+        housekeeping::before_replies(&mut self.engine, &self.services.freer, &mut self.connections);
     }
 
     #[inline]

@@ -299,3 +299,24 @@ fn a_stuck_client_that_holds_most_of_maxmemory_is_closed_and_a_slow_one_is_not()
     assert_eq!((server.number("evicted_clients"), others(&server)), (1, 1));
     assert_whole(&server);
 }
+
+#[test]
+fn the_unsent_reply_of_a_closed_client_costs_no_key() {
+    let script =
+        "local value = redis.call('GET', '{k}0') local all = {} for i = 1, 600 do all[i] = value end return all";
+    for threads in ["1", "3"] {
+        let server = ours(&[&CACHE[..], &["--maxmemory", "48mb", "--io-threads", threads]].concat());
+        fill(&server);
+        for _ in 0..3 {
+            let (mut stuck, mut writer) = (server.client(), server.client());
+            let Value::Int(id) = stuck.call(&["CLIENT", "ID"]) else { panic!("an ID is a number") };
+            stuck.send(&["EVAL", script, "0"]);
+            stuck.writer().read_exact(&mut [0]).unwrap();
+            // So many requests take several rounds, while the reply is still being freed.
+            let writes = "SET {k}1 v\r\n".repeat(5000);
+            writer.raw(format!("CLIENT KILL ID {id}\r\n{writes}").as_bytes()).unwrap();
+            writer.writer().read_exact(&mut vec![0; ":1\r\n".len() + 5000 * "+OK\r\n".len()]).unwrap();
+            assert_whole(&server);
+        }
+    }
+}

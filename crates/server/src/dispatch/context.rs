@@ -168,7 +168,9 @@ impl Context<'_> {
         traffic.sent_bytes += len as u64;
         (traffic.sending_bytes, traffic.sending_shared_bytes) = (len, inserts.len());
         (traffic.sending_capacity, traffic.spare_bytes) = (buf.capacity(), 0);
-        let bytes: Outgoing = if inserts.is_empty() { buf.into() } else { inserts.interleave(buf).into() };
+        let capacity = buf.capacity();
+        let bytes =
+            if inserts.is_empty() { buf.into() } else { Outgoing::of_pieces(inserts.interleave(buf), capacity) };
         let is_sent = self.connections.send(id, bytes, how);
         if is_sent {
             self.note_sent(id, key);
@@ -254,6 +256,8 @@ impl Context<'_> {
         if self.is_aborted_relay_link(id) {
             self.connections.reset_if_unread(id);
         }
+        // The buffer may outlive its client for a moment, and no key must be evicted for it.
+        self.engine.add_freeing(self.connections.large_send_bytes(id));
         if let Some(slot) = self.connections.close(id, at_once) {
             self.forget(ClientKey(slot));
         }

@@ -2,6 +2,7 @@
 
 use super::context::Context;
 use super::limits;
+use crate::io::Connections;
 use crate::os::clock::{monotonic_ns, stopwatch_ns};
 use crate::os::freer::{Freer, Size};
 use crate::os::log::log;
@@ -137,8 +138,8 @@ impl Round {
 }
 
 /// After the commands of a round: notes how much memory is still being freed, and writes the invalidations that the commands caused.
-pub fn before_replies(engine: &mut Engine, freer: &Freer) {
-    engine.set_freeing(freer.counts.pending_bytes());
+pub fn before_replies(engine: &mut Engine, freer: &Freer, connections: &mut Connections) {
+    engine.set_freeing(freer.counts.pending_bytes() + connections.abandoned_bytes());
     engine.store().keyspace.forget_kept();
     engine.broadcast_invalidations();
 }

@@ -88,6 +88,8 @@ pub struct Conn {
     pub encoder: Option<Box<StreamEncoder>>,
     /// The length of the buffer that is being sent, if a send is under way.
     pub(super) sending: Option<usize>,
+    /// The last large buffer that was sent.
+    pub(super) watch: Option<net::Watch>,
     /// The bytes that the peer had not yet taken when its progress was last checked.
     pub(super) unsent_bytes: usize,
     /// The last send was a large one.
@@ -246,6 +248,7 @@ impl Table {
             decoder: None,
             encoder: None,
             sending: None,
+            watch: None,
             unsent_bytes: 0,
             sent_much: false,
             spare: Vec::new(),

@@ -70,6 +70,8 @@ pub struct Connections {
     departures: Vec<Departure>,
     /// The last link that has got a decoder. It may be closed by now.
     compressed_link: Option<ConnId>,
+    /// The large buffers that closed connections were sending.
+    abandoned: Vec<net::Watch>,
 }
 
 impl Connections {
@@ -83,6 +85,7 @@ impl Connections {
             touched: Vec::new(),
             departures: Vec::new(),
             compressed_link: None,
+            abandoned: Vec::new(),
         }
     }
 
@@ -261,7 +264,23 @@ impl Connections {
             let _ = rustix::net::shutdown(fd, rustix::net::Shutdown::Both);
         }
         self.net.close(id);
+        self.abandoned.extend(conn.watch.filter(|watch| watch.held_bytes() > 0));
         conn.client
+    }
+
+    /// The bytes of the large buffers that closed connections were sending, and that are about to be freed.
+    #[inline]
+    pub fn abandoned_bytes(&mut self) -> usize {
+        if self.abandoned.is_empty() {
+            return 0;
+        }
+        self.abandoned.retain(|watch| watch.held_bytes() > 0);
+        self.abandoned.iter().map(net::Watch::held_bytes).sum()
+    }
+
+    /// The size of the buffer that a connection is sending, if that is large.
+    pub fn large_send_bytes(&self, id: ConnId) -> usize {
+        self.table.get(id).and_then(|conn| conn.watch.as_ref()).map_or(0, net::Watch::held_bytes)
     }
 
     /// Makes the coming close send a TCP reset, if the peer has not taken all output. An orderly close would queue behind that output.
@@ -490,8 +509,11 @@ impl Connections {
     /// Sends a buffer, and returns whether the kernel has taken it at once. Otherwise [`Event::Sent`] follows.
     #[inline]
     pub fn send(&mut self, id: ConnId, buf: impl Into<Outgoing>, how: SendFlags) -> bool {
-        let (Some(conn), buf) = (self.table.get_mut(id), buf.into()) else { return false };
+        let (Some(conn), mut buf) = (self.table.get_mut(id), buf.into()) else { return false };
         conn.sending = Some(buf.left());
+        if let Some(watch) = buf.watch() {
+            conn.watch = Some(watch);
+        }
         self.net.send_with(id, buf, how).map(|buf| recycle(conn, buf)).is_some()
     }
 
