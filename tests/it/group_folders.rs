@@ -53,7 +53,7 @@ fn an_old_copy_of_the_admin_folder_finds_renews_and_recovers_the_machines_that_i
     assert!(!run_from(&shop, "old", &["group"]).printed.contains("folder-outdated"));
 
     shop.app(0).ok(&["SET", "k", "v"]);
-    wait_until(PATIENCE, || shop.admin(far).text(&["GET", "k"]) == "v");
+    wait_until(PATIENCE, || shop.admin(far).call(&["GET", "k"]).as_bytes() == Some(b"v"));
     (0..3).for_each(|machine| shop.kill(machine));
     // Without an answer, no configuration file is written that would lack a site or a zone.
     run_from(&shop, "older", &["init", "--renew"]).expect(0, &["is unchecked", "no rekindle.conf was written"]);

@@ -112,7 +112,7 @@ fn what_only_the_operator_cannot_see_and_a_server_that_loads_are_no_emergency() 
 
     let replica = (primary + 1) % 3;
     shop.admin(primary).call(&["EVAL", "for i = 1, 100 do redis.call('SET', i, i) end", "0"]);
-    wait_until(PATIENCE, || shop.admin(replica).text(&["GET", "100"]) == "100");
+    wait_until(PATIENCE, || shop.admin(replica).call(&["GET", "100"]).as_bytes() == Some(b"100"));
     shop.admin(replica).call(&["BGREWRITEAOF"]);
     wait_until(PATIENCE, || shop.info(replica, "aof_rewrite_in_progress") == "0");
     shop.kill(replica);
@@ -148,7 +148,7 @@ fn a_server_of_a_group_stops_without_a_snapshot_unless_it_is_asked_for_one() {
     let mut shop = Shop::steady(3, PLAIN);
     shop.app(0).ok(&["SET", "k", "v"]);
     for (machine, words, saves) in [(1, &["SHUTDOWN"][..], false), (2, &["SHUTDOWN", "SAVE"], true)] {
-        wait_until(PATIENCE, || shop.admin(machine).text(&["GET", "k"]) == "v");
+        wait_until(PATIENCE, || shop.admin(machine).call(&["GET", "k"]).as_bytes() == Some(b"v"));
         assert_ne!(texts(&shop.admin(machine).call(&["CONFIG", "GET", "save"]))[1], "", "the save points stay");
         let before = (shop.info(machine, "quorum_id"), shop.info(0, "sync_full"));
         // The first full sync has left one.

@@ -224,7 +224,7 @@ fn commands_that_are_killed_at_any_point_can_be_repeated() {
 fn one_survivor_recovers_after_a_confirmation_and_gets_back_to_three() {
     let mut shop = Shop::founded(3, PLAIN);
     wait_until(PATIENCE, || shop.app(0).try_call(&["SET", "k", "v"]).is_ok_and(|reply| client::text(&reply) == "OK"));
-    wait_until(PATIENCE, || shop.admin(2).text(&["GET", "k"]) == "v");
+    wait_until(PATIENCE, || shop.admin(2).call(&["GET", "k"]).as_bytes() == Some(b"v"));
     (0..2).for_each(|machine| shop.lose_disk(machine));
     let [first, second, survivor] = [0, 1, 2].map(|machine| shop.host(machine));
     shop.run(&["group", "failover", "--timeout", "1"]).expect(1, &["rekindle group recover HOST"]);
@@ -256,7 +256,7 @@ fn one_survivor_recovers_after_a_confirmation_and_gets_back_to_three() {
 fn recover_prefers_the_machine_with_data_when_the_others_are_back_empty() {
     let mut shop = Shop::steady(3, PLAIN);
     shop.app(0).ok(&["SET", "k", "v"]);
-    wait_until(PATIENCE, || shop.admin(2).text(&["GET", "k"]) == "v");
+    wait_until(PATIENCE, || shop.admin(2).call(&["GET", "k"]).as_bytes() == Some(b"v"));
     (0..2).for_each(|machine| shop.lose_disk(machine));
     shop.start(&[0, 1]);
     let advice = format!("rekindle group recover {}", shop.host(2));

@@ -18,7 +18,7 @@ fn a_database_that_the_replica_lacks_breaks_the_link_and_no_data() {
     wait_until(PATIENCE, || replica.info("master_link_status") == "up");
     client.ok(&["SELECT", "0"]);
     client.ok(&["SET", "key", "new"]);
-    wait_until(PATIENCE, || replica.text(&["GET", "key"]) == "new");
+    wait_until(PATIENCE, || replica.call(&["GET", "key"]).as_bytes() == Some(b"new"));
 }
 
 #[test]

@@ -71,7 +71,7 @@ fn a_file_system_without_locks_needs_the_option_that_the_message_names() {
         assert_eq!(check.output().unwrap().status.success(), is_allowed, "{flags:?}");
     }
     server.restart();
-    wait_until(PATIENCE, || server.text(&["GET", "k"]) == "v");
+    wait_until(PATIENCE, || server.call(&["GET", "k"]).as_bytes() == Some(b"v"));
 }
 
 #[test]

@@ -259,7 +259,7 @@ fn a_voter_comes_back_with_its_id_and_its_group() {
         assert_eq!(server.number("quorum_abandoned"), abandoned.matches(':').count() as i64);
         assert_eq!(server.number("quorum_is_voter"), 1);
         // A lone voter has to elect itself first.
-        wait_until(PATIENCE, || server.text(&["GET", "k"]) == "v");
+        wait_until(PATIENCE, || server.call(&["GET", "k"]).as_bytes() == Some(b"v"));
     }
 }
 

@@ -41,7 +41,9 @@ fn a_managed_redis_is_copied_followed_and_verified() {
     tool.wait_for("type yes");
     from.ok(&["SET", "changes", "new", "EX", "9000"]);
     from.call(&["DEL", "goes"]);
-    wait_until(PATIENCE, || to.text(&["GET", "changes"]) == "new" && to.int(&["EXISTS", "goes"]) == 0);
+    wait_until(PATIENCE, || {
+        to.call(&["GET", "changes"]).as_bytes() == Some(b"new") && to.int(&["EXISTS", "goes"]) == 0
+    });
     tool.answer("yes").ends(0, "Verified: no key differs");
     assert_same(&from, &to);
     assert_eq!(to.int(&["FCALL", "filled", "0"]), 1);

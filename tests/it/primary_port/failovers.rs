@@ -213,7 +213,7 @@ fn a_session_with_state_that_cannot_move_is_closed() {
         silent.send(&["INCR", "silent"]);
         sessions.push(silent);
     }
-    wait_until(PATIENCE, || nodes[0].text(&["GET", "silent"]) == "3");
+    wait_until(PATIENCE, || nodes[0].call(&["GET", "silent"]).as_bytes() == Some(b"3"));
     // This one has left such a state behind.
     let mut free = nodes[2].session();
     free.ok(&["WATCH", "k"]);
