@@ -593,6 +593,9 @@ impl Relay {
             // Close a session whose client has half-closed its connection. As a local client, this server would never learn of that close.
             (Phase::Waiting(_), Place::Here, _) if session.has_ended => self.close(now_ms, id, None),
             (Phase::Waiting(_), Place::Here, _) => {
+                // The session's last link may have led to this very server, which must prefer the local client to it.
+                self.links += 1;
+                session.token.link_number = self.links;
                 let Session { address, token, requests, replies, origin, .. } = *self.remove(now_ms, id);
                 self.counts.moved += u64::from(origin == Origin::Moved);
                 self.actions.push_back(Action::RunHere {

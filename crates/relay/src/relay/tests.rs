@@ -1,4 +1,4 @@
-//! The relay's own check of its invariants, and the order in which a crowd gets its links.
+//! The relay's own check of its invariants, and the order in which sessions get their links.
 
 use super::*;
 use crate::api::SessionToken;
@@ -28,6 +28,15 @@ fn an_attempt_without_a_link_is_noticed() {
     let mut relay = opening();
     relay.get_mut(0).phase = Phase::Waiting(1000);
     relay.check_invariants();
+}
+
+#[test]
+fn a_session_that_becomes_local_outranks_its_last_link() {
+    let mut relay = opening();
+    let last = relay.get(0).token.link_number;
+    relay.set_view(0, View { place: Place::Here, ..View::default() });
+    let number = |action| if let Action::RunHere { token, .. } = action { Some(token.link_number) } else { None };
+    assert!(core::iter::from_fn(|| relay.poll()).find_map(number).unwrap() > last);
 }
 
 const CROWD: usize = 1000;
