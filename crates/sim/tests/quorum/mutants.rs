@@ -261,7 +261,6 @@ const BY_SCENARIO: &[Directed] = &[
     (Mutant::QuorumStaysBehindOldPrimary, machines::a_spare_does_not_stay_behind_the_former_primary, "stays behind"),
     (Mutant::QuorumLeavesEmptySite, sites::an_old_site_that_returns_empty_joins_the_promoted_one, "stays outside"),
     (Mutant::QuorumCloneKeepsId, twins::a_refused_clone_helps_no_minority_to_elect, "second primary"),
-    (Mutant::QuorumCloneKeepsId, twins::a_server_that_has_the_id_of_the_primary_takes_a_new_one, "or two"),
     (Mutant::QuorumTakesItselfForTwin, twins::a_voter_that_has_only_moved_keeps_its_id, "new ID"),
     (
         Mutant::QuorumHidesStranger,

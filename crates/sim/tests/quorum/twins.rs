@@ -2,6 +2,7 @@
 
 use super::stage::{ALWAYS, Stage, Verdict};
 use member::quorum::State;
+use repl::mutants::{self, Mutant};
 use sim::quorum::{Loss, Plan, World};
 
 fn id(world: &World, s: usize) -> Option<String> {
@@ -59,6 +60,12 @@ pub fn a_server_that_has_the_id_of_the_primary_takes_a_new_one() -> Verdict {
         a_clone_of_the_primary_takes_a_new_id(plain().with_seeds(), original)?;
     }
     Ok(())
+}
+
+#[test]
+fn without_its_calls_a_clone_of_the_primary_keeps_the_id() {
+    let verdict = mutants::with(Mutant::QuorumCloneKeepsId, a_server_that_has_the_id_of_the_primary_takes_a_new_one);
+    assert!(verdict.is_err_and(|found| found.what.contains("or two")));
 }
 
 /// A copy of a whole machine has the original's `replica-announce-ip` too.
