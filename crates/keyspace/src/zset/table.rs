@@ -168,7 +168,13 @@ impl Table {
     }
 
     /// Removes the members at these ranks, which exist: from the lowest on, or `backwards`.
-    pub(super) fn remove_ranks(&mut self, mut ranks: Range<usize>, backwards: bool, take: &mut dyn FnMut(&[u8], f64)) {
+    #[inline]
+    pub(super) fn remove_ranks(&mut self, ranks: Range<usize>, backwards: bool, take: &mut dyn FnMut(&[u8], f64)) {
+        if ranks.len() == 1 { self.remove_at(ranks.start, take) } else { self.remove_several(ranks, backwards, take) }
+    }
+
+    #[inline(never)]
+    fn remove_several(&mut self, mut ranks: Range<usize>, backwards: bool, take: &mut dyn FnMut(&[u8], f64)) {
         if ranks.len() >= BATCH.max(REBUILD_RATIO * (self.len() - ranks.len())) {
             return self.rebuild_without(ranks, backwards, take);
         }
@@ -179,18 +185,22 @@ impl Table {
             {
                 ranks.end -= page.len();
                 self.remove_page(page, backwards, take);
-                continue;
+            } else {
+                ranks.end -= 1;
+                self.remove_at(rank, take);
             }
-            let mut boxed = None;
-            self.order.remove_at(rank, &mut |scored| {
-                let member = scored.member();
-                let removed = self.members.remove_seen(hash(member), member, score_in);
-                boxed = removed.expect("a member is in the order and in the trie").1;
-                take(member, scored.score);
-            });
-            boxed.inspect(Entry::note_if_kept);
-            ranks.end -= 1;
         }
+    }
+
+    fn remove_at(&mut self, rank: usize, take: &mut dyn FnMut(&[u8], f64)) {
+        let mut boxed = None;
+        self.order.remove_at(rank, &mut |scored| {
+            let member = scored.member();
+            let removed = self.members.remove_seen(hash(member), member, score_in);
+            boxed = removed.expect("a member is in the order and in the trie").1;
+            take(member, scored.score);
+        });
+        boxed.inspect(Entry::note_if_kept);
     }
 
     /// Removes most members. The old table is freed as a whole, which looks none of them up.
