@@ -248,7 +248,8 @@ mod tests {
     #[test]
     fn the_page_has_headlines_hardware_and_commands() {
         let page = page(&results());
-        assert!(page.contains("| Less is better | Rekindle 1.0 | Valkey 9.1 |\n|---|---|---|\n| A write that"));
+        let head = "| Less is better | Rekindle 1.0 | Valkey 9.1 |\n|---|---|---|\n| A write in the recommended set-up";
+        assert!(page.contains(head));
         assert!(page.contains("a virtual machine with 2 cores (Some CPU)"));
         assert!(page.contains("bench load --only 'SET of 300 kB' $PRODUCTS"));
         assert!(page.contains(&format!("in 0 of the {} comparisons", HEADLINES.len())) && !page.contains('▼'));
