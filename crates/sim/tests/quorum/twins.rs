@@ -34,12 +34,16 @@ pub fn a_refused_clone_helps_no_minority_to_elect() -> Verdict {
 fn a_clone_of_the_primary_takes_a_new_id(plan: Plan, original: usize) -> Verdict {
     let mut stage = Stage::new(plan)?;
     let first = id(&stage, original);
-    (0..4).for_each(|s| stage.kill(s, Loss::Process));
+    for s in 0..4 {
+        stage.kill(s, Loss::Process);
+    }
     stage.clone_files(original, 3);
     stage.split(&[3], &[0, 1, 2]);
     stage.start(3);
     stage.run_for(500);
-    (0..3).for_each(|s| stage.start(s));
+    for s in 0..3 {
+        stage.start(s);
+    }
     stage.run_for(5000);
     if !stage.is(original, State::Leading) {
         stage.elect(original)?;
