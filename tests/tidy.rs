@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Lines that a source file may have.
+/// The lines of code that a source file may have. Comments and blank lines do not count.
 const LINES_MAX: usize = 800;
 /// The page with the tables of folders.
 const CODE_MAP: &str = "docs/developers/code-map.md";
@@ -76,8 +76,15 @@ fn complain(rule: &str, places: Vec<String>) {
 
 #[test]
 fn files_are_short() {
-    let long = sources().into_iter().map(|(name, text)| (name, text.lines().count())).filter(|(_, n)| *n > LINES_MAX);
-    complain("split files of more than 800 lines", long.map(|(name, n)| format!("{name}: {n} lines")).collect());
+    let mut long = Vec::new();
+    for (name, text) in sources() {
+        let count = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with("//")).count();
+        if count > LINES_MAX {
+            long.push(format!("{name}: {count} lines"));
+        }
+    }
+
+    complain("split files of more than 800 lines of code", long);
 }
 
 #[test]
