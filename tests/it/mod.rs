@@ -36,6 +36,7 @@ mod failed_writes;
 mod failover;
 mod field_expiry;
 mod first_base;
+mod first_contact;
 mod flow;
 mod foreign_text;
 mod group_folders;

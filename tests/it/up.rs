@@ -1,6 +1,8 @@
 //! `rekindle up`: a primary, its replicas and sentinels with one command.
 
 use crate::support::client::{bulk, text};
+use crate::support::session::{Terminal, expect};
+use crate::support::shell::Shell;
 use crate::support::waiting::Ending;
 use crate::support::{Client, Folder, PATIENCE, free_range, have, holds_within, program, wait_until};
 use resp::Value;
@@ -451,14 +453,16 @@ fn a_bad_flushall_is_undone_from_the_archive() {
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn with_sites_it_shows_a_disaster_and_the_way_back() {
-    let folder = Folder::new();
-    let mut command = Command::new(program());
-    command.args(["up", "--sites", "--seconds", "1", "--port", &free_range(18).to_string()]);
-    let told = [
-        "A disaster would cost",
-        "far is the active site now. It has all writes that were acknowledged before",
-        "main is the active site now",
-        "This step has lost 0 of its",
-    ];
-    crate::support::shop::Running::start(&mut command, &folder).finish().expect(0, &told);
+    let Some(shell) = Shell::isolated() else { return };
+    shell.enter_lines("rekindle up --sites >up.log 2>&1 &");
+
+    for told in [
+        "...A disaster would cost...",
+        "...far is the active site now. It has all writes that were acknowledged before...",
+        "...main is the active site now...This step has lost 0 of its...",
+        "...The group keeps running until Ctrl-C...",
+    ] {
+        expect(&shell, "cat up.log", told);
+    }
+    assert!(shell.enter_lines("kill -INT $! && wait $!").0);
 }

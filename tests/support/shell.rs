@@ -24,11 +24,31 @@ pub struct Shell {
 impl Shell {
     /// Starts one that finds our program as `rekindle`.
     pub fn start() -> Self {
+        Self::run_by(Command::new("bash"))
+    }
+
+    /// Starts one with a network and mounts of its own, so that commands can use the default ports and paths.
+    pub fn isolated() -> Option<Self> {
+        let unshare = |words: &[&str]| {
+            let mut command = Command::new("unshare");
+            command.args(["--map-root-user", "--net", "--mount"]).args(words);
+            command
+        };
+        if !unshare(&["ip", "link", "set", "lo", "up"]).output().is_ok_and(|output| output.status.success()) {
+            super::missing("`ip`, and namespaces for a network and for mounts");
+            return None;
+        }
+
+        let shell = Self::run_by(unshare(&["bash"]));
+        shell.send("ip link set lo up; unset REKINDLE_GROUP");
+        Some(shell)
+    }
+
+    fn run_by(mut command: Command) -> Self {
         let folder = Folder::new();
         for name in ["bin", "work"] {
             fs::create_dir(folder.file(name)).unwrap();
         }
-        let mut command = Command::new("bash");
         command.env("PATH", format!("{}:{}", folder.file("bin"), std::env::var("PATH").unwrap()));
         // Clients print replies as they do on a terminal.
         command.env("FAKETTY", "1").env("LC_ALL", "C");

@@ -3,6 +3,8 @@
 use super::error::Error;
 use super::plain::print;
 use super::{Options, TICK};
+use crate::init::folders::{SERVER_FILE, name_of};
+use base::machine::Machine;
 use client::Connection;
 use resp::Value;
 use std::io::{self, BufRead, BufReader};
@@ -69,8 +71,10 @@ impl Stage<'_> {
 
     fn start(&self, machines: Range<u16>) -> Result<Vec<Process>, Error> {
         let start = |machine| {
+            let machine =
+                Machine::new("127.0.0.1", self.port(machine)).map_err(|_| Error::PortsTooHigh { option: "--port" })?;
             let mut command =
-                self.command(&format!("server shop/127.0.0.1-{}/rekindle.conf --logfile log", self.port(machine)))?;
+                self.command(&format!("server shop/{}/{SERVER_FILE} --logfile log", name_of(&machine)))?;
             // A process group of its own: Ctrl-C reaches this program, which then stops the servers.
             std::os::unix::process::CommandExt::process_group(&mut command, 0);
             command.stdout(Stdio::null()).spawn().map(Process).map_err(Error::Spawn)
