@@ -7,6 +7,7 @@ mod manuals;
 use backup::{archive, check_aof, check_rdb, restore};
 use std::ffi::OsString;
 use std::process::ExitCode;
+use tools::links::Name;
 use tools::{benchmark, cli, diff, doctor, group, init, links, migrate, top, up};
 
 #[global_allocator]
@@ -71,8 +72,10 @@ fn main() -> ExitCode {
     let mut args: Vec<OsString> = std::env::args_os().collect();
     let called =
         args.first().map_or(String::new(), |a| a.to_string_lossy().rsplit('/').next().unwrap_or("").to_owned());
-    let command =
-        ["redis-", "valkey-", "rekindle-"].iter().find_map(|prefix| called.strip_prefix(prefix)).map(str::to_owned);
+    let compatible = ["redis-", "valkey-"].iter().find_map(|prefix| called.strip_prefix(prefix));
+    let started_as = if compatible.is_some() { Name::Compatible } else { Name::Own };
+
+    let command = compatible.or_else(|| called.strip_prefix("rekindle-")).map(str::to_owned);
     let command = match command {
         Some(command) => {
             args.remove(0);
@@ -91,16 +94,16 @@ fn main() -> ExitCode {
     // `help COMMAND` is the command's own help.
     match (command.as_str(), args.first()) {
         ("help", Some(about)) if about != "help" => {
-            run(&about.to_string_lossy(), &[&["--help".into()], &args[1..]].concat())
+            run(&about.to_string_lossy(), &[&["--help".into()], &args[1..]].concat(), started_as)
         }
-        _ => run(&command, &args),
+        _ => run(&command, &args, started_as),
     }
 }
 
-fn run(command: &str, args: &[OsString]) -> ExitCode {
+fn run(command: &str, args: &[OsString], started_as: Name) -> ExitCode {
     if command == "cli" {
         // Keys and values are bytes.
-        return cli::main(args, backup::backup::save);
+        return cli::main(args, started_as, backup::backup::save);
     }
     let texts = args.iter().cloned().map(OsString::into_string).collect::<Result<Vec<String>, OsString>>();
     let args = match &texts {
@@ -120,7 +123,7 @@ fn run(command: &str, args: &[OsString]) -> ExitCode {
         "sentinel" => server::sentinel_main(args),
         "init" => init::main(args),
         "group" => group::main(args),
-        "benchmark" => benchmark::main(args),
+        "benchmark" => benchmark::main(args, started_as),
         "check-rdb" => check_rdb::main(args),
         "check-aof" => check_aof::main(args),
         "backup" => backup::backup::main(args),

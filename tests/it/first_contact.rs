@@ -2,6 +2,7 @@
 
 use crate::support::session::{Terminal, document, expect};
 use crate::support::shell::Shell;
+use crate::support::{have, program};
 use std::collections::BTreeSet;
 
 #[track_caller]
@@ -66,4 +67,58 @@ fn each_form_of_up_in_the_readme_works_as_typed() {
             });
         }
     });
+}
+
+/// A shell with a running group on the default ports of three addresses, and with `REKINDLE_GROUP`.
+fn shell_with_group() -> Option<Shell> {
+    let shell = Shell::isolated()?;
+    enter(&shell, "rekindle init shop 127.0.0.2 127.0.0.3 127.0.0.4");
+    // With these timers a busy machine causes no failover.
+    enter(
+        &shell,
+        "for machine in shop/127.*; do
+           rekindle server $machine/rekindle.conf --quorum-failover-after 20000 --quorum-timeout 20000 >$machine.log &
+         done",
+    );
+    enter(&shell, "export REKINDLE_GROUP=$PWD/shop/admin; rekindle group found");
+    Some(shell)
+}
+
+#[test]
+fn under_a_name_of_redis_or_valkey_a_tool_without_an_address_leaves_the_group_alone() {
+    let Some(shell) = shell_with_group() else { return };
+    enter(&shell, "rekindle links links; rekindle server --bind 127.0.0.1 >local.log &");
+    expect(&shell, "rekindle cli -h 127.0.0.1 ping", "PONG");
+    expect(&shell, "rekindle cli set order paid", "OK");
+
+    for family in ["redis", "valkey"] {
+        enter(&shell, &format!("links/{family}-benchmark -n 1 -c 1 set local 1"));
+        expect(&shell, "rekindle cli -h 127.0.0.1 keys '*'", "1) \"local\"");
+
+        expect(&shell, &format!("links/{family}-cli flushall"), "OK");
+        expect(&shell, "rekindle cli -h 127.0.0.1 dbsize", "(integer) 0");
+        expect(&shell, "rekindle cli keys '*'", "1) \"order\"");
+
+        expect(&shell, &format!("links/{family}-cli -h 127.0.0.3 acl whoami"), "\"admin\"");
+        expect(&shell, &format!("REKINDLE_GROUP=missing links/{family}-cli ping"), "PONG");
+    }
+
+    shell.install("rekindle-cli", program().as_ref());
+    expect(&shell, "rekindle-cli get order", "\"paid\"");
+}
+
+#[test]
+fn the_prompt_names_the_group_only_while_the_server_is_one_of_its_machines() {
+    if !have("script") {
+        return;
+    }
+    let Some(shell) = shell_with_group() else { return };
+    enter(&shell, "rekindle server --bind 127.0.0.1 >local.log &");
+
+    expect(
+        &shell,
+        r"printf 'connect 127.0.0.1 6379\nquit\n' | HOME=$PWD TERM=dumb script -qec 'rekindle cli' /dev/null |
+            grep -oE '(shop )?127[0-9.:]+>'",
+        "shop 127.0.0...:6379>\n127.0.0.1:6379>",
+    );
 }

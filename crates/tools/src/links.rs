@@ -1,12 +1,35 @@
 //! `rekindle links`: symbolic links under which this program acts as Redis's and Valkey's programs.
 
+use base::rights::Role;
 use clap::Parser;
+use client::KnownGroup;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::{env, fs, io};
 
 /// The commands that Redis installs as programs of their own.
 pub const LINKED: [&str; 6] = ["server", "sentinel", "cli", "benchmark", "check-rdb", "check-aof"];
+
+/// The kind of name by which the program was started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Name {
+    /// `rekindle`, or a link such as `rekindle-cli`.
+    Own,
+    /// A link such as `redis-cli` or `valkey-cli`.
+    Compatible,
+}
+
+impl Name {
+    /// The group of `REKINDLE_GROUP`, if it applies to this call.
+    ///
+    /// Whoever types `redis-cli flushall` means 127.0.0.1. Such a call gets neither the group's primary nor its login.
+    pub(crate) fn group(self, has_address: bool) -> Result<Option<KnownGroup>, String> {
+        if self == Self::Compatible && !has_address {
+            return Ok(None);
+        }
+        KnownGroup::from_env(Role::Admin)
+    }
+}
 
 /// Creates links named redis-server, valkey-cli and so on, which point to this program.
 #[derive(Parser, Debug)]

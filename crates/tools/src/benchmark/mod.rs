@@ -7,6 +7,7 @@ mod cluster;
 mod load;
 mod report;
 
+use crate::links::Name;
 use clap::Parser;
 use client::Connection;
 use client::uri::Target;
@@ -27,7 +28,8 @@ const PROGRESS_PERIOD: Duration = Duration::from_millis(250);
 #[derive(Parser, Debug)]
 #[command(name = "rekindle benchmark", disable_help_flag = true, version)]
 pub struct Options {
-    /// The server's name or address. The default is 127.0.0.1, or without -p, -s and -u the primary of REKINDLE_GROUP.
+    /// The server's name or address. The default is 127.0.0.1. Without -p, -s and -u it is the primary of
+    /// REKINDLE_GROUP, unless the program was started as redis-benchmark or valkey-benchmark.
     #[arg(short = 'h')]
     host: Option<String>,
     /// The server's port. The default is 6379.
@@ -152,12 +154,12 @@ impl Options {
 }
 
 /// Runs the command with these arguments.
-pub fn main(args: &[String]) -> ExitCode {
+pub fn main(args: &[String], started_as: Name) -> ExitCode {
     let options = match client::tool::parse(args, 1) {
         Ok(options) => options,
         Err(status) => return status,
     };
-    match Bench::new(options).and_then(|b| b.run()) {
+    match Bench::new(options, started_as).and_then(|b| b.run()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("{error}");
@@ -222,7 +224,7 @@ struct Bench {
 }
 
 impl Bench {
-    fn new(options: Options) -> Result<Self, String> {
+    fn new(options: Options, started_as: Name) -> Result<Self, String> {
         let mut target = Target {
             host: options.host.clone().unwrap_or(Target::default().host),
             port: options.port.unwrap_or(Target::default().port),
@@ -236,9 +238,9 @@ impl Bench {
         if let Some(uri) = &options.uri {
             target.apply_uri(uri)?;
         }
-        if let Some(group) = client::KnownGroup::from_env(base::rights::Role::Admin)? {
-            let has_address = options.port.is_some()
-                || [&options.host, &options.socket, &options.uri].iter().any(|text| text.is_some());
+        let has_address =
+            options.port.is_some() || [&options.host, &options.socket, &options.uri].iter().any(|text| text.is_some());
+        if let Some(group) = started_as.group(has_address)? {
             target = if has_address { group.complete(target) } else { group.primary(&target) }?;
         }
         if target.is_secure {

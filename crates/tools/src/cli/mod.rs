@@ -25,6 +25,7 @@ pub use fuzz::fuzz_cli;
 
 pub use repl::unlock;
 
+use crate::links::Name;
 use format::Style;
 use options::{Mode, Options, Stop};
 use session::{Ended, Session};
@@ -54,6 +55,7 @@ The server
 
   With REKINDLE_GROUP and no address, the server is the primary of that group. The group's machines get
   its TLS and its operator's login, or that of --user app, --user monitor or --user archiver.
+  Started as redis-cli or valkey-cli, the program ignores the variable unless it is given an address.
 
 Encryption
   --tls                   connect with TLS; so does a URI with rediss://
@@ -101,10 +103,10 @@ Instead of a command
 pub type SaveData = fn(client::Connection, &std::path::Path) -> Result<(), String>;
 
 /// Runs the command with these arguments.
-pub fn main(args: &[OsString], save: SaveData) -> ExitCode {
+pub fn main(args: &[OsString], started_as: Name, save: SaveData) -> ExitCode {
     let terminal = std::io::stdout().is_terminal() || std::env::var_os("FAKETTY").is_some();
     let options = match options::parse(args, terminal) {
-        Ok(options) => options,
+        Ok(options) => Options { started_as, ..options },
         Err(Stop::Help) => {
             print!("{HELP}");
             return ExitCode::SUCCESS;

@@ -3,6 +3,7 @@
 use super::cluster::ClusterOptions;
 use super::debugger::On;
 use super::format::{Delimiters, Style};
+use crate::links::Name;
 use client::Prefer;
 use client::uri::Target;
 use std::ffi::OsString;
@@ -56,6 +57,8 @@ pub struct Options {
     pub target: Target,
     /// Whether the user has named the server.
     pub has_address: bool,
+    /// The name by which the program was started.
+    pub started_as: Name,
     /// How long connecting may take; none: as long as the system tries.
     pub connect_timeout: Option<Duration>,
     /// Which addresses of a name to try first, if it is set.
@@ -129,6 +132,7 @@ pub fn parse(words: &[OsString], terminal: bool) -> Result<Options, Stop> {
     let mut o = Options {
         target: Target::default(),
         has_address: false,
+        started_as: Name::Own,
         connect_timeout: Some(CONNECT_TIMEOUT),
         prefer: None,
         ask_password: false,

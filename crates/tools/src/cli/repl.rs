@@ -7,6 +7,7 @@ use super::history::{History, is_secret};
 use super::messages::{self, Keys};
 use super::preferences::Preferences;
 use super::session::{Ended, Session};
+use crate::links::Name;
 use rustyline::completion::Completer;
 use rustyline::error::ReadlineError;
 use rustyline::highlight::{CmdKind, Highlighter};
@@ -170,6 +171,11 @@ fn prompt(session: &Session) -> String {
         return "not connected> ".into();
     }
     let mut prompt = session.options.target.shown();
+    if let Some(group) = &session.group_name
+        && session.options.started_as == Name::Own
+    {
+        prompt = format!("{group} {prompt}");
+    }
     if session.db != 0 {
         prompt += &format!("[{}]", session.db);
     }

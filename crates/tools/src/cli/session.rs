@@ -4,10 +4,9 @@
 use super::debugger::Debugger;
 use super::format::{self, Style};
 use super::options::Options;
-use base::rights::Role;
 use client::reply::Redirection;
 use client::uri::Target;
-use client::{Connection, KnownGroup, reason};
+use client::{Connection, reason};
 use resp::Value;
 use std::io::{self, Write};
 
@@ -20,6 +19,8 @@ pub struct Session {
     pub options: Options,
     /// The connection, while there is one.
     pub connection: Option<Connection>,
+    /// The name of the group of `REKINDLE_GROUP`, if the server is one of its machines.
+    pub group_name: Option<String>,
     /// Whether a MULTI is open.
     pub in_multi: bool,
     /// How many channels and patterns are subscribed.
@@ -48,6 +49,7 @@ impl Session {
         Self {
             options,
             connection: None,
+            group_name: None,
             in_multi: false,
             subscribed: 0,
             debugger: Debugger::Off,
@@ -61,14 +63,17 @@ impl Session {
     /// change the address there.
     fn choose_target(&mut self) -> Result<Target, String> {
         let (options, failed) = (&mut self.options, |why| format!("Could not connect: {why}"));
-        let group = KnownGroup::from_env(Role::Admin).map_err(failed)?;
+        let group = options.started_as.group(options.has_address).map_err(failed)?;
         let Some(group) = group.filter(|group| !options.has_address || group.contains(&options.target)) else {
+            self.group_name = None;
             return Ok(options.target.clone());
         };
         let password = options.target.password.clone().filter(|_| options.password_seen || options.ask_password);
         let given = Target { password, ..options.target.clone() };
         let target = if options.has_address { group.complete(given) } else { group.primary(&given) }.map_err(failed)?;
-        // The prompt shows this address.
+
+        // The prompt shows the name and the address.
+        self.group_name = Some(group.folder().name().to_owned());
         options.target = options.target.at(&target.address());
         Ok(target)
     }
