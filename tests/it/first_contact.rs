@@ -122,3 +122,56 @@ fn the_prompt_names_the_group_only_while_the_server_is_one_of_its_machines() {
         "shop 127.0.0...:6379>\n127.0.0.1:6379>",
     );
 }
+
+/// Replaces `/etc`, for this shell only, with the directory `etc`. Its file `hosts` has all names that resolve.
+fn use_own_etc(shell: &Shell) {
+    enter(shell, "mkdir etc && echo 'hosts: files' >etc/nsswitch.conf && touch etc/hosts && mount --bind etc /etc");
+}
+
+#[test]
+fn group_shows_the_verdict_as_status_and_on_the_machine_of_a_server() {
+    const HEALTHY: &str = "shop is healthy...\nstatus 0";
+    let Some(shell) = shell_with_group() else { return };
+    use_own_etc(&shell);
+    let shows = |command: &str, output: &str| expect(&shell, &format!("{command}; echo status $?"), output);
+
+    shows("rekindle group status", HEALTHY);
+    shows("rekindle group shop", HEALTHY);
+    shows("rekindle group status 127.0.0.3 --json", "{...\"healthy\"...status 0");
+    shows("rekindle group status --jsno", "error: ...status 3");
+    shows("REKINDLE_GROUP=shop/127.0.0.3 rekindle group", HEALTHY);
+
+    enter(&shell, "unset REKINDLE_GROUP");
+    shows("rekindle group", "rekindle group: set REKINDLE_GROUP to ...status 3");
+
+    enter(&shell, "cp -R shop/127.0.0.4 etc/rekindle");
+    shows("rekindle group", HEALTHY);
+    shows("rekindle group status", HEALTHY);
+    shows("rekindle group restart", "rekindle group: set REKINDLE_GROUP to ...status 1");
+    expect(&shell, "REKINDLE_GROUP=shop/admin rekindle cli acl log", "(empty array)");
+
+    // The last job is this machine's own server.
+    enter(&shell, "kill -KILL $!");
+    shows("rekindle group", "shop is degraded...unreachable 127.0.0.4...status 1");
+
+    enter(&shell, "rm etc/rekindle/server.password");
+    shows("rekindle group", "rekindle group: cannot read /etc/rekindle/server.password...status 3");
+}
+
+#[test]
+fn group_suggests_a_command_for_a_word_that_is_no_host() {
+    let Some(shell) = Shell::isolated() else { return };
+    use_own_etc(&shell);
+
+    for (words, output) in [
+        ("restrat", "rekindle group: 'restrat' is not a command. Did you mean 'restart'?\n3"),
+        ("fail-over db2", "...Did you mean 'failover'?\n3"),
+        ("list", "...'list' is neither a command nor a known host...\n3"),
+        ("help", "...Usage: rekindle group...\n0"),
+    ] {
+        expect(&shell, &format!("rekindle group {words}; echo $?"), output);
+    }
+
+    enter(&shell, "echo 127.0.0.1 remote >etc/hosts");
+    expect(&shell, "rekindle group remote", "...Connection refused...");
+}

@@ -190,7 +190,10 @@ impl Access {
         timeout: Duration,
     ) -> Result<Discovery, String> {
         let group = KnownGroup::from_env(role)?;
-        let named = Named::by(server, group.as_ref());
+        self.discovery_of(Named::by(server, group.as_ref()), sentinels, timeout)
+    }
+
+    fn discovery_of(&self, named: Named, sentinels: &SentinelAccess, timeout: Duration) -> Result<Discovery, String> {
         let discovery = sentinels.discovery(self.resolve(named, timeout)?)?;
         Ok(match named {
             Named::Group(group) => Discovery { machines: group.folder().machines().to_vec(), ..discovery },
@@ -209,6 +212,12 @@ impl GroupAccess {
     /// The operator's discovery of the group that these options name.
     pub fn discovery(&self) -> Result<Discovery, String> {
         self.discovery_as(Role::Admin)
+    }
+
+    /// A discovery in which `group` takes the place of `REKINDLE_GROUP`.
+    pub fn discovery_in(&self, group: &KnownGroup) -> Result<Discovery, String> {
+        let named = Named::by(self.node.as_deref(), Some(group));
+        self.access.discovery_of(named, &self.sentinels, Duration::from_secs(self.timeout))
     }
 
     /// A discovery of the group that these options name. `role` chooses the login from the admin folder.

@@ -13,6 +13,7 @@
 //! ```
 //!
 //! `group.conf` has the syntax of a configuration file. The archiver's folder has the same format, with only the archiver's password.
+//! A server's folder can stand in for it where the servers' login is enough: its `rekindle.conf` has the line `group`.
 
 use crate::listing::Address;
 use crate::{Login, reason};
@@ -29,6 +30,10 @@ use std::{fmt, fs};
 pub const VARIABLE: &str = "REKINDLE_GROUP";
 /// The file that describes the group.
 pub const GROUP_FILE: &str = "group.conf";
+/// A server's configuration file.
+pub const SERVER_FILE: &str = "rekindle.conf";
+/// The operator's own options, which a server reads last.
+const LOCAL_FILE: &str = "local.conf";
 /// The file with the earlier load balancers that the certificates still name.
 pub const FORMER_ADDRESSES: &str = "former-addresses";
 /// The largest file that is read.
@@ -159,6 +164,22 @@ impl GroupFile {
         if file.machines.is_empty() { Err(Problem::NoGroup) } else { Ok(file) }
     }
 
+    /// Takes the group from a server's configuration file, in which a later line replaces an earlier one.
+    fn take_server_options(&mut self, bytes: &[u8]) -> Result<(), Problem> {
+        for line in Text::new(bytes).lines() {
+            let keyword = match &line.keyword(0)[..] {
+                b"group" => "group",
+                b"group-tls" => "tls",
+                _ => continue,
+            };
+
+            let wrong = |why| Problem::Line(line.number, why);
+            let words = words(line).map_err(wrong)?;
+            self.take(keyword, words.get(1..).unwrap_or_default()).map_err(wrong)?;
+        }
+        Ok(())
+    }
+
     fn take(&mut self, keyword: &str, values: &[String]) -> Result<(), String> {
         let only = || match values {
             [value] if !value.is_empty() => Ok(value.clone()),
@@ -248,6 +269,10 @@ fn read(path: &Path) -> io::Result<Vec<u8>> {
     if bytes.len() as u64 > FILE_BYTES_MAX { Err(io::Error::other("it is larger than 64 kB")) } else { Ok(bytes) }
 }
 
+fn is_absent(error: &io::Error) -> bool {
+    [io::ErrorKind::NotFound, io::ErrorKind::NotADirectory].contains(&error.kind())
+}
+
 /// An admin folder whose `group.conf` has been read. Passwords are read when they are needed.
 #[derive(Clone, Debug)]
 pub struct AdminFolder {
@@ -268,12 +293,38 @@ impl AdminFolder {
         let group_file = path.join(GROUP_FILE);
         let bytes = match read(&group_file) {
             Ok(bytes) => bytes,
-            Err(error) if [io::ErrorKind::NotFound, io::ErrorKind::NotADirectory].contains(&error.kind()) => {
+            Err(error) if is_absent(&error) => {
                 return Err(FolderError { path, problem: Problem::NoAdminFolder });
             }
             Err(error) => return Err(FolderError { path: group_file, problem: Problem::Unreadable(reason(&error)) }),
         };
         let file = GroupFile::parse(&bytes).map_err(|problem| FolderError { path: group_file, problem })?;
+        Self::with_file(path, file)
+    }
+
+    /// Opens the folder that `rekindle init` has written for a server. `None` if `path` has no server's file.
+    pub(crate) fn of_server(path: &Path) -> Result<Option<Self>, FolderError> {
+        let mut file = GroupFile::new(String::new(), Vec::new());
+        for name in [SERVER_FILE, LOCAL_FILE] {
+            let path = path.join(name);
+            let taken = match read(&path) {
+                Ok(bytes) => file.take_server_options(&bytes),
+                Err(error) if is_absent(&error) && name == SERVER_FILE => return Ok(None),
+                Err(error) if is_absent(&error) => Ok(()),
+                Err(error) => Err(Problem::Unreadable(reason(&error))),
+            };
+            taken.map_err(|problem| FolderError { path, problem })?;
+        }
+
+        if file.machines.is_empty() {
+            return Err(FolderError { path: path.join(SERVER_FILE), problem: Problem::NoGroup });
+        }
+        let folder = Self::with_file(path.to_owned(), file)?;
+        folder.login(Role::Server)?;
+        Ok(Some(folder))
+    }
+
+    fn with_file(path: PathBuf, file: GroupFile) -> Result<Self, FolderError> {
         let folder = Self { addresses: file.machines.iter().map(address_of).collect(), path, file };
         if folder.file.has_tls {
             folder.read(files::AUTHORITY)?;
@@ -350,6 +401,7 @@ impl AdminFolder {
 /// If a file that was accepted does not read the same after it was written again.
 #[cfg(any(test, feature = "fuzz"))]
 pub fn fuzz_admin_folder(data: &[u8]) {
+    _ = GroupFile::new(String::new(), Vec::new()).take_server_options(data);
     if let Ok(file) = GroupFile::parse(data) {
         assert_eq!(GroupFile::parse(file.to_string().as_bytes()), Ok(file));
     }

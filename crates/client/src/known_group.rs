@@ -3,7 +3,7 @@
 //! The authority and the login apply only to a port of one of the group's machines. The admin folder may be an old copy, so a machine
 //! that it does not list counts if the group names it, or if it has a certificate of the group's authority. Options take precedence.
 
-use crate::admin_folder::{VARIABLE, address_of};
+use crate::admin_folder::{FolderError, VARIABLE, address_of};
 use crate::listing::Address;
 use crate::server::{QuorumState, Server};
 use crate::uri::Target;
@@ -11,6 +11,7 @@ use crate::{AdminFolder, Connection, Endpoint, Failure, Link, Login, group};
 use base::machine::MACHINES_MAX;
 use base::rights::Role;
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::{Mutex, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
@@ -39,6 +40,11 @@ impl KnownGroup {
     /// Opens the admin folder, if `REKINDLE_GROUP` names one.
     pub fn from_env(role: Role) -> Result<Option<Self>, String> {
         Ok(AdminFolder::from_env().map_err(|error| error.to_string())?.map(|folder| Self { folder, role }))
+    }
+
+    /// Opens a server's folder, if `path` is one. Its only login is that of the servers, which may run `INFO`.
+    pub fn of_server(path: &Path) -> Result<Option<Self>, FolderError> {
+        Ok(AdminFolder::of_server(path)?.map(|folder| Self { folder, role: Role::Server }))
     }
 
     /// The archive that an argument names, or else the group's archive.

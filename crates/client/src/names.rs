@@ -34,7 +34,7 @@ fn slow_lookups() -> MutexGuard<'static, BTreeMap<String, Slow>> {
 }
 
 /// The addresses of a host, or why there are none.
-pub(crate) fn look_up(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
+pub fn look_up(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
     let remembered = slow_lookups().get(host).map(|slow| slow.found.clone());
     let mut found = remembered.unwrap_or_else(|| {
         let began = Instant::now();

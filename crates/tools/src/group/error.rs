@@ -8,7 +8,7 @@ use base::machine::Machine;
 use base::rights::Role;
 use base::text::as_line;
 use client::Refusal;
-use client::admin_folder::{FolderError, VARIABLE};
+use client::admin_folder::{FolderError, Problem, VARIABLE};
 use client::group::{SeveralGroups, Stage};
 use client::listing::Address;
 use client::topology::DiscoveryError;
@@ -19,6 +19,16 @@ use std::{fmt, io};
 #[derive(Debug)]
 pub enum Error {
     // The group cannot be found.
+    /// Nothing names a group to show, and this machine has no server's folder.
+    NothingToShow,
+    /// The folder of this machine's server cannot be used.
+    ServerFolder(FolderError),
+    /// The first argument is no command, and no host has that name.
+    UnknownWord {
+        word: String,
+        lookup: String,
+        nearest: Option<String>,
+    },
     /// `REKINDLE_GROUP` is not set. `takes_member` says whether `--member` would do instead.
     NoAdminFolder {
         takes_member: bool,
@@ -134,6 +144,20 @@ impl From<FolderError> for Error {
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::NothingToShow => write!(
+                f,
+                "set {VARIABLE} to the admin directory that rekindle init has written, or give a member's HOST:PORT"
+            ),
+            Self::ServerFolder(error) if matches!(error.problem, Problem::Unreadable(_)) => {
+                write!(f, "{error}. Run this as root or as the server's user, or {}", Self::NothingToShow)
+            }
+            Self::ServerFolder(error) => write!(f, "{error}. To do without that file, {}", Self::NothingToShow),
+            Self::UnknownWord { word, nearest: Some(command), .. } => {
+                write!(f, "'{word}' is not a command. Did you mean '{command}'?")
+            }
+            Self::UnknownWord { word, lookup, nearest: None } => {
+                write!(f, "'{word}' is neither a command nor a known host ({lookup}). Try: rekindle help group")
+            }
             Self::NoAdminFolder { takes_member } => {
                 let otherwise = if *takes_member { ", or give a member's address with --member" } else { "" };
                 write!(f, "set {VARIABLE} to the admin directory that rekindle init has written, such as shop/admin{otherwise}")

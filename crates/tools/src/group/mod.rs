@@ -5,7 +5,7 @@
 //!
 //! | file | has |
 //! |---|---|
-//! | `status.rs` | the table and the health, without a subcommand |
+//! | `status.rs` | the table and the health, also without a subcommand |
 //! | `decision.rs` | what a decision can be: a result, a wait, a question, an order or a refusal |
 //! | `remote.rs` | the loop that looks at the group and carries decisions out |
 //! | `pending.rs`, `words.rs`, `error.rs` | what a wait waits for, the sentences about a machine, and the refusals |
@@ -32,8 +32,8 @@ mod tests;
 mod voters;
 mod words;
 
-use clap::Subcommand;
-use client::tool;
+use clap::{CommandFactory, Subcommand};
+use client::{AdminFolder, tool};
 use error::Error;
 use remote::{Reach, Remote};
 use std::process::ExitCode;
@@ -52,9 +52,10 @@ const PATIENCE_OF_ADD: Duration = Duration::from_secs(900);
 #[command(after_help = "\
 REKINDLE_GROUP names the admin directory that rekindle init has written. For any other commit quorum,
 give a member's address: as the argument, or to a command as --member.
+On a server's own machine, status needs neither: it reads /etc/rekindle.
 
-Exit status without a command: 0 healthy, 1 a warning, 2 something critical, 3 nothing could be examined.
-A command exits with 0 when its job is done, and otherwise with 1. An interrupted one can be repeated.")]
+Exit status of status: 0 healthy, 1 a warning, 2 something critical, 3 nothing could be examined.
+Any other command exits with 0 when its job is done, and otherwise with 1. An interrupted one can be repeated.")]
 pub struct Options {
     // For the help and the completions. `main` parses a subcommand by itself, since its exit statuses differ.
     #[command(subcommand)]
@@ -66,6 +67,8 @@ pub struct Options {
 #[derive(clap::Parser, Debug)]
 #[command(name = "rekindle group")]
 enum Command {
+    /// Shows the verdict on the group's health, and its machines. This is the default.
+    Status(status::Options),
     /// Founds the group, once all its servers are running, and creates its users.
     Found {
         /// Give up after this many seconds without progress. The default is 60.
@@ -134,20 +137,40 @@ enum Command {
 
 /// Runs the command with these arguments.
 pub fn main(args: &[String]) -> ExitCode {
-    if args.first().is_some_and(|word| Command::has_subcommand(word)) {
-        return tool::run(args, 1, |command: &Command| run(command).map(|()| 0));
+    let first = args.first().map_or("", String::as_str);
+    if Command::has_subcommand(first) {
+        return tool::run(args, if first == "status" { UNKNOWN } else { 1 }, run);
     }
-    if args.is_empty() && !client::has_group() {
-        eprintln!(
-            "rekindle group: set REKINDLE_GROUP to the admin directory that rekindle init has written, or give a member's HOST:PORT"
-        );
+
+    if let Err(error) = check_word(first) {
+        eprintln!("rekindle group: {error}");
         return ExitCode::from(UNKNOWN);
     }
     tool::run(args, UNKNOWN, |options: &Options| status::run(&options.status))
 }
 
-fn run(command: &Command) -> Result<(), Error> {
-    match command {
+/// Refuses a first argument that looks like a command, unless it names the group or a host.
+fn check_word(word: &str) -> Result<(), Error> {
+    let is_letter = |c: char| c.is_ascii_alphabetic();
+    let is_like_command = word.starts_with(is_letter) && word.chars().all(|c| is_letter(c) || c == '-');
+    if !is_like_command || word == "help" {
+        return Ok(());
+    }
+    if AdminFolder::from_env().ok().flatten().is_some_and(|admin| admin.name() == word) {
+        return Ok(());
+    }
+    let Err(lookup) = client::names::look_up(word, 0) else { return Ok(()) };
+
+    let parser = Command::command();
+    let commands = parser.get_subcommands().map(clap::Command::get_name);
+    let nearest = options::nearest::nearest(word, commands).map(str::to_owned);
+    Err(Error::UnknownWord { word: word.to_owned(), lookup, nearest })
+}
+
+/// Runs a subcommand, and returns the exit status.
+fn run(command: &Command) -> Result<u8, Error> {
+    let done = match command {
+        Command::Status(options) => return status::run(options),
         Command::Found { timeout } => found::run(timeout.map_or(PATIENCE, Duration::from_secs)),
         Command::Add { hosts, zones, site, reach } => {
             add::run(&mut Remote::open(reach, PATIENCE_OF_ADD, hosts)?, hosts, zones, site.as_deref())
@@ -163,5 +186,6 @@ fn run(command: &Command) -> Result<(), Error> {
         Command::Recover { host, yes, reach } => {
             recover::run(&mut Remote::open(reach, PATIENCE, host.as_slice())?, host.as_deref(), *yes)
         }
-    }
+    };
+    done.map(|()| 0)
 }

@@ -1,19 +1,23 @@
-//! `rekindle group` without a subcommand: the verdict on a group's health, and a table of its machines.
+//! `rekindle group status`, or no subcommand: the verdict on a group's health, and a table of its machines.
 
 use super::error::Error;
 use crate::findings::{self, number, object, string};
 use base::text::as_line;
 use client::access::GroupAccess;
+use client::admin_folder::{GROUP_FILE, VARIABLE};
 use client::group::Picture;
 use client::health::{Finding, Findings, Health, Severity, counted, machine_name};
 use client::listing::Address;
 use client::reply::text;
 use client::server::QuorumState;
 use client::topology::{Discovery, LinkState, Node, Role, Topology};
-use client::{Connection, Failure, reason};
+use client::{Connection, Failure, KnownGroup, reason};
 use resp::Value;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+/// Where the manual and the Debian package put the folder of a machine's server.
+const SERVER_FOLDER: &str = "/etc/rekindle";
 /// The options that name a machine's further ports, and who uses each port.
 const PORTS: [(&str, &str); 2] = [("primary-port", "Applications"), ("admin-port", "The page, probes and Prometheus")];
 /// The most machines whose further ports are tried. Each port takes a thread.
@@ -22,6 +26,7 @@ const TRIED_MACHINES_MAX: usize = base::machine::MACHINES_MAX;
 /// The options of `rekindle group` without a subcommand.
 #[derive(clap::Args, Debug)]
 #[group(skip)]
+#[command(mut_arg("node", |node| node.required(false)))]
 pub struct Options {
     #[command(flatten)]
     group: GroupAccess,
@@ -45,9 +50,27 @@ struct Machine<'a> {
     ports: [Option<u16>; 2],
 }
 
+/// The group of a server's folder: the folder that `REKINDLE_GROUP` names, or this machine's if nothing names a group.
+fn group_of_server(access: &GroupAccess) -> Result<Option<KnownGroup>, Error> {
+    let open = |path: &Path| KnownGroup::of_server(path).map_err(Error::ServerFolder);
+
+    match std::env::var_os(VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from) {
+        // A directory that cannot be searched is reported as an admin folder.
+        Some(path) if path.join(GROUP_FILE).try_exists().unwrap_or(true) => Ok(None),
+        Some(path) => open(&path),
+        None if access.node.is_some() => Ok(None),
+        None => open(Path::new(SERVER_FOLDER))?.ok_or(Error::NothingToShow).map(Some),
+    }
+}
+
 /// Prints the group, and returns the exit status.
 pub fn run(options: &Options) -> Result<u8, Error> {
-    let discovery = options.group.discovery().map_err(Error::Access)?;
+    let discovery = match group_of_server(&options.group)? {
+        Some(group) => options.group.discovery_in(&group),
+        None => options.group.discovery(),
+    };
+    let discovery = discovery.map_err(Error::Access)?;
+
     let topology = discovery.discover().map_err(Error::Discovery)?;
     let set_up = crate::set_up::read(options.group.folder().as_ref(), &discovery, &topology);
     let (health, machines) = (Health::against(&topology, &set_up), machines(&discovery, &topology));
@@ -68,7 +91,13 @@ fn machines<'a>(discovery: &Discovery, topology: &'a Topology) -> Vec<Machine<'a
     let servers = || topology.nodes.iter().enumerate().filter(|(_, node)| node.is_server());
     let answering: Vec<&Node> = servers().map(|(_, node)| node).filter(|node| node.report.is_ok()).collect();
     let commands = ["replica-votes", PORTS[0].0, PORTS[1].0].map(|option| vec!["CONFIG", "GET", option]);
-    let mut replies = discovery.call_all(&answering, commands.into()).into_iter();
+
+    // The servers' user may not read options, and each attempt would look like an attack in the ACL log.
+    let user = discovery.login.as_ref().and_then(|login| login.user.as_deref());
+    let may_ask = user != Some(base::rights::Role::Server.user());
+    let replies = if may_ask { discovery.call_all(&answering, commands.into()) } else { Vec::new() };
+    let mut replies = replies.into_iter();
+
     let machine = |(at, node): (usize, &'a Node)| {
         // A user without `+config|get` gets the table too. Every replica that does not vote then counts as a spare.
         let own = if node.report.is_ok() { replies.next().and_then(Result::ok) } else { None };

@@ -31,7 +31,7 @@ pub const ADMIN: &str = "admin";
 /// The archiver's folder.
 pub const ARCHIVER: &str = "archiver";
 /// A server's configuration file.
-pub const SERVER_FILE: &str = "rekindle.conf";
+pub const SERVER_FILE: &str = client::admin_folder::SERVER_FILE;
 /// The file with the application's URL.
 pub const APP_URL: &str = "app.url";
 pub(super) const AUTHORITY_KEY: &str = "ca.key";
