@@ -69,6 +69,8 @@ const COMMANDS: [&str; 20] = [
 ];
 
 fn main() -> ExitCode {
+    client::version::set_commit(env!("REKINDLE_COMMIT"));
+
     let mut args: Vec<OsString> = std::env::args_os().collect();
     let called =
         args.first().map_or(String::new(), |a| a.to_string_lossy().rsplit('/').next().unwrap_or("").to_owned());
@@ -141,7 +143,8 @@ fn run(command: &str, args: &[OsString], started_as: Name) -> ExitCode {
             ExitCode::SUCCESS
         }
         "-v" | "-V" | "--version" | "version" => {
-            println!("rekindle {} (compatible with Redis {})", env!("CARGO_PKG_VERSION"), engine::REDIS_VERSION);
+            let version = env!("CARGO_PKG_VERSION");
+            client::version::print(&format!("rekindle {version} (compatible with Redis {})", engine::REDIS_VERSION));
             ExitCode::SUCCESS
         }
         other => {

@@ -11,14 +11,19 @@ fn run(args: &[&str]) -> (bool, String, String) {
 
 #[test]
 fn the_version_is_told_in_each_form() {
-    let version = format!("rekindle {} (compatible with Redis 7.4.0)\n", env!("CARGO_PKG_VERSION"));
+    let commit = env!("REKINDLE_COMMIT");
+    let suffix = if commit.is_empty() { String::new() } else { format!(" (git:{commit})") };
+    let version = format!("rekindle {} (compatible with Redis 7.4.0){suffix}\n", env!("CARGO_PKG_VERSION"));
     for word in ["--version", "-V", "-v", "version"] {
         assert_eq!(run(&[word]), (true, version.clone(), String::new()), "{word}");
     }
     for command in ["server", "sentinel", "cli", "benchmark", "check-rdb"] {
         let (good, out, _) = run(&[command, "--version"]);
-        assert!(good && out.contains(env!("CARGO_PKG_VERSION")), "{command}: {out}");
+        assert!(good && out.contains(env!("CARGO_PKG_VERSION")) && out.contains(commit), "{command}: {out}");
     }
+
+    let (_, line, _) = run(&["server", "--version"]);
+    assert!(line.starts_with(&format!("Redis server v=7.4.0 sha={commit:0>8}:0 malloc=")), "{line}");
 }
 
 #[test]

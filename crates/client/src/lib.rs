@@ -25,6 +25,7 @@ pub mod tool;
 pub mod topology;
 mod unreached;
 pub mod uri;
+pub mod version;
 
 pub use admin_folder::AdminFolder;
 pub use connection::{Connection, Pipeline, Prefer};

@@ -14,6 +14,10 @@ pub fn parse<O: clap::Parser>(args: &[String], trouble: u8) -> Result<O, ExitCod
             eprintln!("{name}: -h is not the host here. Give the server as one argument, HOST:PORT");
             return ExitCode::from(trouble);
         }
+        if error.kind() == clap::error::ErrorKind::DisplayVersion {
+            crate::version::print(error.to_string().trim_end());
+            return ExitCode::SUCCESS;
+        }
         ExitCode::from(if error.print().is_ok() && !error.use_stderr() { 0 } else { trouble })
     })
 }

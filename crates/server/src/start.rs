@@ -76,7 +76,8 @@ fn run(args: &[String], sentinel: bool) -> ExitCode {
         match first.as_str() {
             "-v" | "--version" => {
                 println!(
-                    "Redis server v={REDIS_VERSION} sha=00000000:0 malloc=jemalloc bits=64 build=rekindle-{}",
+                    "Redis server v={REDIS_VERSION} sha={}:0 malloc=jemalloc bits=64 build=rekindle-{}",
+                    client::version::commit().unwrap_or("00000000"),
                     env!("CARGO_PKG_VERSION")
                 );
                 return ExitCode::SUCCESS;

@@ -112,7 +112,7 @@ pub fn main(args: &[OsString], started_as: Name, save: SaveData) -> ExitCode {
             return ExitCode::SUCCESS;
         }
         Err(Stop::Version) => {
-            println!("redis-cli 7.4.0 (rekindle {})", env!("CARGO_PKG_VERSION"));
+            client::version::print(&format!("redis-cli 7.4.0 (rekindle {})", env!("CARGO_PKG_VERSION")));
             return ExitCode::SUCCESS;
         }
         Err(Stop::Error(error)) => {
