@@ -88,6 +88,18 @@ fn files_are_short() {
 }
 
 #[test]
+fn the_shipped_program_is_fully_optimized() {
+    let manifest = include_str!("../Cargo.toml");
+    let table = |name: &str| {
+        let (_, rest) = manifest.split_once(&format!("[profile.{name}.package]\n")).unwrap();
+        rest.lines().take_while(|line| !line.starts_with('[')).filter(|line| line.contains("opt-level"))
+    };
+
+    let restored = table("release").map(|line| format!("{}.opt-level = 3", line.split(['.', ' ']).next().unwrap()));
+    assert_eq!(table("dist").collect::<Vec<_>>(), restored.collect::<Vec<_>>());
+}
+
+#[test]
 fn modules_begin_by_saying_why_they_exist() {
     let bare = sources()
         .into_iter()
