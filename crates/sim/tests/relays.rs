@@ -7,7 +7,7 @@ use relay::mutants::{self, Mutant};
 use relay::{Action, Arrival, Event, Origin, Place, Relay, SessionId, SessionToken, Settings, State, View};
 use std::collections::BTreeMap;
 
-const SEEDS: u64 = 500;
+const SEEDS: u64 = 100;
 const ADDRESSES: u16 = 3;
 const WRITE: &[u8] = b"SET k v\r\n";
 

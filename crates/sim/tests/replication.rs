@@ -6,7 +6,7 @@ use sim::replication::{Judged, Plan, Trial, TrialOutcome, World, run};
 use std::sync::Mutex;
 
 /// How many seeds a plain `cargo test` runs; CI runs 20,000.
-const SEEDS: u64 = 500;
+const SEEDS: u64 = 100;
 /// A broken rule must be found within so many.
 const SEEDS_FOR_A_MUTANT: u64 = 10_000;
 

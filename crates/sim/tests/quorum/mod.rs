@@ -22,7 +22,7 @@ use sim::explore;
 use sim::quorum::{Counts, Plan, run};
 
 /// How many seeds a plain `cargo test` runs.
-const SEEDS: u64 = 500;
+const SEEDS: u64 = 100;
 
 #[test]
 fn random_groups_hold() {

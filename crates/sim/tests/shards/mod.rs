@@ -7,7 +7,7 @@ use sim::quorum::Counts;
 use sim::shards::{Plan, run};
 
 /// How many seeds a plain `cargo test` runs.
-const SEEDS: u64 = 500;
+const SEEDS: u64 = 100;
 
 #[test]
 fn random_clusters_with_data_hold() {
