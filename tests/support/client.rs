@@ -171,7 +171,8 @@ impl Client {
         }
         let start = self.input.len();
         // Large replies are read in large steps, so that parsing does not start anew too often. Each step is zeroed first, so it has a limit.
-        self.input.resize(start + start.clamp(64 << 10, 1 << 20), 0);
+        // These tests are not optimized, so `resize` would write the zeros one by one.
+        self.input.extend_from_slice(&vec![0; start.clamp(64 << 10, 1 << 20)]);
         let result = self.socket.read(&mut self.input[start..]);
         self.input.truncate(start + *result.as_ref().unwrap_or(&0));
         match result {

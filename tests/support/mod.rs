@@ -38,13 +38,18 @@ pub const PATIENCE: Duration = Duration::from_secs(20);
 /// Looks every few milliseconds whether `condition` holds, for `limit` at most; whether it came to hold.
 pub fn holds_within(limit: Duration, mut condition: impl FnMut() -> bool) -> bool {
     let deadline = Instant::now() + limit;
-    while !condition() {
+    loop {
+        let asked = Instant::now();
+        if condition() {
+            return true;
+        }
         if Instant::now() > deadline {
             return false;
         }
-        std::thread::sleep(Duration::from_millis(5));
+
+        // A condition that runs a tool or a TLS handshake would otherwise take the processor from the servers that it waits for.
+        std::thread::sleep((2 * asked.elapsed()).clamp(Duration::from_millis(5), Duration::from_millis(60)));
     }
-    true
 }
 
 /// Waits until `condition` holds; panics where it does not within `limit`.

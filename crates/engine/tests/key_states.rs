@@ -8,7 +8,7 @@ use crate::support::{Server, show, sorted, words};
 use engine::clients::ClientKey;
 use options::notify::Classes;
 use resp::Value;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// What DUMP gives of the string `x`.
 const PAYLOAD: &[u8] = b"\x00\x01x\x0a\x00\x22\x80\x86\x5f\xbd\xe8\x48\xd0";
@@ -357,10 +357,8 @@ impl Sides {
             }
             self.ours.pass(5);
             // The peer's own clock has to pass the time.
-            let start = Instant::now();
-            while start.elapsed() < Duration::from_millis(5) {
-                self.theirs.run(&["TIME"]);
-            }
+            std::thread::sleep(Duration::from_millis(5));
+            self.theirs.run(&["TIME"]);
         }
     }
 }
@@ -422,10 +420,28 @@ fn states(two: bool) -> Vec<(State, State)> {
 
 #[test]
 fn every_command_does_to_a_key_in_any_state_what_redis_does() {
+    // Most of the time goes into waiting for keys to expire, so several peers wait at once.
+    const PEERS: usize = 12;
+    let only = std::env::var("LINE").unwrap_or_default();
+    let lines: Vec<&str> = LINES.iter().copied().filter(|line| line.contains(&only)).collect();
+    let test = std::thread::current().name().unwrap_or_default().to_owned();
+
+    std::thread::scope(|scope| {
+        for first in 0..PEERS {
+            let share = lines.iter().copied().skip(first).step_by(PEERS);
+            // The watchdog knows a test's threads by their name.
+            std::thread::Builder::new()
+                .name(test.clone())
+                .spawn_scoped(scope, || compare_in_all_states(share))
+                .unwrap();
+        }
+    });
+}
+
+fn compare_in_all_states<'a>(lines: impl Iterator<Item = &'a str>) {
     let Some(mut sides) = Sides::start() else { return };
-    let only = std::env::var("LINE").ok();
     let mut wrong = Vec::new();
-    for line in LINES.iter().filter(|line| only.as_ref().is_none_or(|only| line.contains(only.as_str()))) {
+    for line in lines {
         let mut told = 0;
         for (key, other) in states(line.split(' ').any(|word| word == "d")) {
             for line in ["UNWATCH", "FLUSHALL"] {
