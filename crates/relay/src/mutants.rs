@@ -19,6 +19,8 @@ pub enum Mutant {
     FrozenPrimaryRunsOldRequests,
     /// Busy notices do not keep a contact up.
     BusyCountsAsLapse,
+    /// A new replication link keeps the contact with an earlier process at the same address up.
+    NewStreamKeepsContact,
 }
 
 base::mutant_switch!(Mutant);

@@ -3,6 +3,7 @@
 use super::{BEAT, BEAT_MS, CONTACT_OPTION, Silence, Tie};
 use crate::api::{Action, CONTACT, Event, HostPort, Settings};
 use crate::handshake::{ANSWER_BYTES_MAX, log_in};
+use crate::mutants::{Mutant, breaks};
 use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -112,7 +113,7 @@ impl Contact {
     /// This server's replication link has ended.
     pub fn note_lost_stream(&mut self) {
         if let Some(primary) = &mut self.primary {
-            primary.has_lost_stream = true;
+            primary.has_lost_stream = !breaks(Mutant::NewStreamKeepsContact);
         }
     }
 

@@ -1,9 +1,12 @@
 //! Groups whose servers relay clients. `RELAYS_SEEDS=n` runs n worlds, from seed `RELAYS_FIRST` on; `RELAYS_SEED=s` shows one.
 
+use super::stage::{ALWAYS, Stage, Verdict};
 use relay::mutants::{Mutant, with};
 use sim::Violation;
 use sim::explore::{self, Explored, Outcome};
-use sim::quorum::{Counts, DEAD_RELAY_IS_SERVED, OLD_WRITE_RUNS, Plan, RELAY_HANGS, SLOW_WORK_LAPSES, run};
+use sim::quorum::{
+    Counts, DEAD_RELAY_IS_SERVED, Loss, OLD_WRITE_RUNS, Plan, RELAY_HANGS, Relaying, SLOW_WORK_LAPSES, run,
+};
 
 const SEEDS: u64 = 60;
 /// How far the search for a fault goes.
@@ -91,8 +94,30 @@ fn each_broken_rule_of_the_contact_is_found() {
     }
 }
 
-/// The primary's machine restarts as a replica, and the relay's server replicates from that new process.
+/// The primary's machine loses its power twice, and runs for `between_ms` in between. That run resets a relay's contact
+/// link, whose next attempt vanishes in the second outage. The relay's server then replicates from the third process.
+fn lose_power_twice(between_ms: u64) -> Verdict {
+    let relaying = Some(Relaying { has_ties: true, undisturbed_until: 0 });
+    let mut stage = Stage::new(Plan { relaying, ..Plan::quiet(3, 3, ALWAYS) })?;
+    stage.run_for(1000);
+
+    for running_ms in [between_ms, 6000] {
+        stage.kill(0, Loss::Power);
+        stage.run_for(700);
+        stage.start(0);
+        stage.run_for(running_ms);
+    }
+    stage.end()
+}
+
 #[test]
-fn the_stream_of_a_later_process_keeps_no_contact_with_the_earlier_one() {
-    sim::quorum::run(&Plan::from_seed(159).with_relays(), false).unwrap();
+fn the_stream_of_a_later_process_keeps_no_contact_with_the_earlier_one() -> Verdict {
+    // The second process must get exactly one beat, so the time depends on when the beats are due.
+    let hangs = |between_ms: &u64| {
+        let verdict = with(Mutant::NewStreamKeepsContact, || lose_power_twice(*between_ms));
+        verdict.is_err_and(|found| found.what.contains(RELAY_HANGS))
+    };
+    let between_ms = (50..1000).step_by(50).find(hangs).expect("the planted fault makes a relay hang");
+
+    lose_power_twice(between_ms)
 }
