@@ -351,7 +351,9 @@ impl Catalog {
                     let after =
                         segments().filter(|segment| segment.end < before.start).max_by_key(|segment| segment.end);
                     // Retention keeps the segments of a clock that was ahead for longer than those that follow them.
-                    if after.is_none_or(|after| after.period.last_ms <= before.period.last_ms + MISDATED_MS) {
+                    if after.is_none_or(|after| after.period.last_ms <= before.period.last_ms + MISDATED_MS)
+                        || breaks(Mutant::MisdatedSegmentTears)
+                    {
                         tears.push(Hole { before, after });
                     }
                 }

@@ -116,7 +116,9 @@ impl Cutter {
         let Some(shares) = self.shares() else { return };
         let cut = Cut { at_ms: now_ms, shares };
         // A slot move can force a cut back to an older sample. Skip such a cut as long as the current cut still covers the present moment.
-        if self.seen_ms().is_some_and(|seen_ms| cut.seen_ms() < seen_ms && now_ms <= seen_ms + SLACK_MS) {
+        if self.seen_ms().is_some_and(|seen_ms| cut.seen_ms() < seen_ms && now_ms <= seen_ms + SLACK_MS)
+            && !breaks(Mutant::OlderCutReplaces)
+        {
             return;
         }
         if cut.seen_ms() > doubted_ms {

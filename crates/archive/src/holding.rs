@@ -32,7 +32,8 @@ pub(crate) fn held_tips(catalog: &Catalog, horizon_ms: i64, needs: &RetentionNee
     let has_old_successor = |tip: &Tip| {
         let mut later = catalog.bases().filter(|base| (tip.last_ms..=horizon_ms).contains(&base.at_ms));
         // A later base may come from a copy of the server. Only an archiver's note tells when the chain's true successor began.
-        let has_young_one = needs.left.iter().any(|(id, at_ms)| *id == tip.position.id && *at_ms > horizon_ms);
+        let has_young_one = needs.left.iter().any(|(id, at_ms)| *id == tip.position.id && *at_ms > horizon_ms)
+            && !breaks(Mutant::CopyIsSuccessor);
         !has_young_one && later.any(|base| !catalog.leads(base.position, tip.position))
     };
     let held =

@@ -68,11 +68,19 @@ pub enum Mutant {
     FutureBaseHidesMoments,
     /// Data that a later history lacks is restored without a warning.
     AbandonedIsSilent,
+    /// A cut with an older sample replaces the cut in force.
+    OlderCutReplaces,
+    /// The base of a server's copy counts as the successor of a lost chain.
+    CopyIsSuccessor,
+    /// The expired segments after a misdated one are reported as missing.
+    MisdatedSegmentTears,
+    /// Retention takes a moment in the future for the last one.
+    FutureMomentIsLast,
 }
 
 impl Mutant {
-    /// All mutants.
-    pub const ALL: [Self; 31] = [
+    /// The mutants that many worlds find. The test of any other names its world.
+    pub const COMMON: [Self; 31] = [
         Self::MarkInTransaction,
         Self::HalfCommandStays,
         Self::ForkKeepsId,

@@ -275,7 +275,9 @@ impl Upkeep {
     fn plan_retention(&mut self, store: &dyn Store) -> Result<(), Fault> {
         let intact = self.catalog();
         // The last moment that can be restored stays, however old it is. One in the future is from a wrong clock, and is not the last.
-        let has_begun = |name: &&Name| name.period().first_ms <= self.now_ms.saturating_add(MISDATED_MS);
+        let has_begun = |name: &&Name| {
+            name.period().first_ms <= self.now_ms.saturating_add(MISDATED_MS) || breaks(Mutant::FutureMomentIsLast)
+        };
         let offered = self.entries.keys().filter(has_begun).filter_map(|name| intact.offered(name));
         let last_ms = offered.map(|(period, _)| period.last_ms).max().unwrap_or(i64::MIN);
         let horizon_ms =

@@ -13,11 +13,13 @@ pub enum Mutant {
     UnlistedCopyWins,
     /// The old site is followed again while the promoted one has no leader.
     AbandonedSiteWins,
+    /// The remembered addresses are not asked while no primary answers.
+    PlacesAreForgotten,
 }
 
 impl Mutant {
-    /// All mutants.
-    pub const ALL: [Self; 5] = [
+    /// The mutants that many worlds find. The test of any other names its world.
+    pub const COMMON: [Self; 5] = [
         Self::StrangersAreMembers,
         Self::OnlyHistoryCounts,
         Self::StandbysAreUnlisted,

@@ -11,8 +11,12 @@ mod watch;
 mod world;
 
 use archive::mutants::{self, Mutant};
+use checker::Broken;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use world::{Seen, World};
+
+/// How far the search for a rare fault goes.
+const SEEDS_MAX: u64 = 4000;
 
 fn variable(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().unwrap())
@@ -51,9 +55,33 @@ fn random_archives_restore_every_moment_that_they_offer() {
     }
 }
 
+/// Some world must give the `finding` when `planted` runs it, and hold otherwise. The search begins with the seed
+/// that found the fault last, and continues if the worlds have changed since.
+#[track_caller]
+fn assert_found(
+    world: fn(u64) -> World,
+    first: u64,
+    planted: impl Fn(&dyn Fn() -> bool) -> bool,
+    finding: fn(&Broken) -> bool,
+) {
+    let run = |seed| world(seed).run(&mut Seen::default());
+    let finds = |seed: &u64| planted(&|| run(*seed).is_err_and(|broken| finding(&broken)));
+
+    let seed = (first..first + SEEDS_MAX).find(finds).expect("no world finds the planted fault");
+    println!("the search from {first} has ended at {seed}");
+    run(seed).expect("the world holds without the planted fault");
+}
+
 #[test]
 fn worlds_that_have_found_faults_in_cuts_and_retention_hold() {
-    for seed in [637, 873, 884, 1287, 1383, 1472, 1892, 2908, 3257] {
+    assert_found(
+        World::plain,
+        873,
+        |run| mutants::with(Mutant::OlderCutReplaces, run),
+        |broken| matches!(broken, Broken::WrongData(..)),
+    );
+
+    for seed in [637, 884, 1287, 1383, 1472, 1892, 2908, 3257] {
         World::plain(seed).run(&mut Seen::default()).unwrap();
     }
 }
@@ -69,14 +97,40 @@ fn is_found(fault: &dyn std::fmt::Debug, planted: impl Fn(&dyn Fn() -> bool) -> 
 
 #[test]
 fn worlds_that_have_found_faults_with_strangers_copies_and_lost_data_hold() {
-    for seed in [100, 135, 154, 285, 376, 492, 582] {
+    assert_found(
+        World::in_one_site,
+        100,
+        |run| client::mutants::with(client::mutants::Mutant::PlacesAreForgotten, run),
+        |broken| matches!(broken, Broken::Behind),
+    );
+    assert_found(
+        World::in_one_site,
+        285,
+        |run| mutants::with(Mutant::CopyIsSuccessor, run),
+        |broken| matches!(broken, Broken::LastCopyDeleted(_)),
+    );
+
+    for seed in [135, 154, 376, 492, 582] {
         World::in_one_site(seed).run(&mut Seen::default()).unwrap();
     }
 }
 
 #[test]
 fn worlds_that_have_found_faults_after_a_misdated_run_hold() {
-    for seed in [66, 293, 324, 405] {
+    assert_found(
+        World::new,
+        324,
+        |run| mutants::with(Mutant::FutureMomentIsLast, run),
+        |broken| matches!(broken, Broken::Behind),
+    );
+    assert_found(
+        World::new,
+        405,
+        |run| mutants::with(Mutant::MisdatedSegmentTears, run),
+        |broken| matches!(broken, Broken::Hole(_)),
+    );
+
+    for seed in [66, 293] {
         World::new(seed).run(&mut Seen::default()).unwrap();
     }
 }
@@ -84,12 +138,12 @@ fn worlds_that_have_found_faults_after_a_misdated_run_hold() {
 #[test]
 fn every_planted_fault_is_found() {
     let is_missed = |mutant: &Mutant| !is_found(mutant, |run| mutants::with(*mutant, run));
-    assert_eq!(Mutant::ALL.into_iter().filter(is_missed).collect::<Vec<_>>(), []);
+    assert_eq!(Mutant::COMMON.into_iter().filter(is_missed).collect::<Vec<_>>(), []);
 }
 
 #[test]
 fn every_planted_fault_in_the_choice_of_the_server_is_found() {
-    for mutant in client::mutants::Mutant::ALL {
+    for mutant in client::mutants::Mutant::COMMON {
         assert!(is_found(&mutant, |run| client::mutants::with(mutant, run)), "{mutant:?}");
     }
 }

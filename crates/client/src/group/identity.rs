@@ -231,7 +231,7 @@ impl Identity {
     /// found.
     pub fn seeds(&self, last: &Topology, verdict: &Verdict) -> Vec<Question> {
         let mut seeds = last.seeds();
-        if verdict.primaries.is_empty() {
+        if verdict.primaries.is_empty() && !breaks(Mutant::PlacesAreForgotten) {
             seeds.extend_from_slice(&self.places);
         }
         seeds
