@@ -5,6 +5,7 @@
 //! ```
 //! Epoch and offset are those of the last mark of files that were set aside, or 0. Redis and earlier releases ignore the file.
 
+use crate::damage::is_bad_sector;
 use crate::directory::{Directory, Location};
 use crate::error::{AofError, Operation};
 use crate::record::crc32c;
@@ -72,8 +73,12 @@ pub(crate) fn read(directory: &Directory) -> Result<Doubt, AofError> {
     let Some(file) = found(directory.disk().open(&path, Mode::Read)).map_err(Operation::Open.on(&path))? else {
         return Ok(Doubt::default());
     };
-    let read = Cursor::new(file).take(FILE_BYTES_MAX).read_to_end(&mut bytes);
-    Ok(read.map_or(Doubt::END, |_| Doubt::from_file(&bytes)))
+    match Cursor::new(file).take(FILE_BYTES_MAX).read_to_end(&mut bytes) {
+        Ok(_) => Ok(Doubt::from_file(&bytes)),
+        Err(error) if is_bad_sector(&error) => Ok(Doubt::END),
+        // The file may be intact, and may have a last mark.
+        Err(error) => Err(Operation::Read.on(&path)(error)),
+    }
 }
 
 /// Durably adds a doubt to the stored one.

@@ -88,8 +88,8 @@ impl EventLoop {
     }
 
     /// Starts the member, and runs until it stops.
-    pub fn run(mut self) -> ExitCode {
-        self.start();
+    pub fn run(mut self, quorum: member::quorum::Start) -> ExitCode {
+        self.start(quorum);
         let mut events = Vec::new();
         loop {
             process::round();
@@ -113,10 +113,9 @@ impl EventLoop {
         }
     }
 
-    fn start(&mut self) {
+    fn start(&mut self, quorum: member::quorum::Start) {
         self.engine.set_clocks(clock::unix_us(), clock::steady_ms());
         self.engine.decode_on_threads();
-        let quorum = self.services.quorum.file.recall(self.engine.config());
         let claim = quorum.claim();
         let start = member::Start { quorum, ..discovery::recall(&self.engine) };
         round::start(self, start, |this| {
@@ -285,6 +284,7 @@ impl EventLoop {
 
     fn each_second(&mut self, seconds: u64) {
         self.services.replication.each_second(context!(self));
+        self.services.quorum.each_second(context!(self));
         housekeeping::each_second(context!(self), &mut self.services.defragmenter);
         if self.services.encryption.refresh_certificates(
             self.engine.config(),
@@ -388,7 +388,7 @@ impl EventLoop {
                     self.exit = Some(ExitCode::FAILURE);
                 }
             }
-            WorkerEvent::Quorum(event) => self.services.quorum.links.resolved(context!(self), event),
+            WorkerEvent::Quorum(event) => self.services.quorum.report(context!(self), event),
             WorkerEvent::Relay(event) => self.services.relay.resolved(context!(self), event),
             WorkerEvent::Sentinel(event) => {
                 self.services.mode.sentinel_mut().expect("only a sentinel asks").report(event)

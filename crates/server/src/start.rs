@@ -22,6 +22,7 @@ use datafiles::disk::{self, RealDisk};
 use datafiles::files;
 use engine::REDIS_VERSION;
 use engine::engine::Engine;
+use member::quorum;
 use net::{Choice, Net};
 use options::Config;
 use options::values::{IoBackend, Supervised};
@@ -102,7 +103,7 @@ fn run(args: &[String], sentinel: bool) -> ExitCode {
         }
     };
     match start(config, driver) {
-        Ok(server) => server.run(),
+        Ok((server, quorum)) => server.run(quorum),
         Err(error) => {
             log!(Warning, "{error}");
             if !error.is_empty() {
@@ -123,7 +124,10 @@ fn program() -> String {
     }
 }
 
-fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>) -> Result<EventLoop, String> {
+fn start(
+    config: Config,
+    sentinel: Option<Box<crate::drivers::sentinel::Driver>>,
+) -> Result<(EventLoop, quorum::Start), String> {
     if sentinel.is_some() {
         log::set_role(b'X');
     }
@@ -286,10 +290,13 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
         crate::config::group::check_machine(config).map_err(|error| error.to_string())?;
         let node =
             if config.is_cluster() { cluster::stored_node(config, &threads.map(WorkerEvent::Cluster)) } else { None };
-        let (connector, voter) = (services.encryption.connector(config), services.quorum.file.stored_voter());
+        let connector = services.encryption.connector(config);
+        let voter = services.quorum.stored_voter();
         copies::check(config, connector.as_ref(), node, voter).map_err(|error| error.to_string())?;
     }
     services.sockets.open(config, &mut connections, &services.encryption)?;
+    // The last run may hold the voter file's lock until its ports are free.
+    let quorum = services.quorum.recall(config).map_err(|error| error.to_string())?;
     if let Some(bus_port) = services.sockets.bus_port() {
         let (data, threads) = (persistence::find_data(&engine), threads.map(WorkerEvent::Cluster));
         let driver = cluster::Driver::open(config, &mut services.membership, bus_port, data.as_deref(), threads)?;
@@ -309,7 +316,7 @@ fn start(config: Config, sentinel: Option<Box<crate::drivers::sentinel::Driver>>
     process::set_watchdog(config.watchdog_period.get());
     log!(Warning, "Server initialized");
     let discovery = Discovery::new(threads.map(WorkerEvent::Member));
-    Ok(EventLoop::new(connections, engine, services, discovery, admin, workers))
+    Ok((EventLoop::new(connections, engine, services, discovery, admin, workers), quorum))
 }
 
 /// Creates the data folder if it is missing. That is safe for a server of a group, which gets the data from the others before it votes.

@@ -205,8 +205,10 @@ pub enum Action {
         /// The link.
         link: u64,
     },
-    /// Replace the voter file with this text, or remove it. Sync that before the next action, and report [`Event::Stored`].
+    /// Replace the voter file with this text, or remove it. Stores run in order, and each ends with [`Event::Stored`].
     Store(Option<String>),
+    /// Wait for all stores that are under way, and report them before the next action.
+    AwaitStores,
     /// Overwrite the commit note, without a sync. A failure does no harm.
     NoteCommit {
         /// All notes have the same length.
@@ -268,6 +270,8 @@ pub enum PeerAnswer {
     Error(PeerError),
     /// Store this voter file, report [`Event::Stored`], and ask once more.
     AfterStore(String),
+    /// A store is under way. Ask once more after [`Event::Stored`].
+    Later,
 }
 
 /// Why an operator's command is refused.

@@ -93,7 +93,7 @@ impl Server {
                         open.push_back(words.clone());
                     }
                 }
-                Action::Avoid { .. } => {}
+                Action::Avoid { .. } | Action::AwaitStores => {}
                 Action::Close { link } => _ = self.links.remove(&link),
                 Action::Store(text) => self.store(text),
                 Action::CloseClients | Action::NotifyWhenBusy(_) | Action::NoteCommit { .. } => {}
@@ -115,6 +115,7 @@ impl Server {
             PeerAnswer::Line(line) => assert!(has_right && !line.contains(['\r', '\n'])),
             PeerAnswer::Error(_) => assert_eq!(summary(&self.member, self.now()), before),
             PeerAnswer::AfterStore(text) => self.store(Some(text)),
+            PeerAnswer::Later => {}
         }
     }
 

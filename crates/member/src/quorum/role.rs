@@ -421,6 +421,7 @@ impl RoleState {
         self.is_congested = false;
         self.has_news = true;
         self.local.store(cx, None);
+        cx.push(api::Action::Quorum(Action::AwaitStores));
         self.local.peers.close_all(cx);
         self.local.addresses.forget_group();
         self.local.identity.forget_doubt();
@@ -492,6 +493,9 @@ impl RoleState {
             let silent_ms = (now.fresh() - self.local.silence.probed_ms()).max(0) as u64;
             let state = PeerState { silent_ms, ..self.peer_state(now.fresh(), cx) };
             return Some(PeerAnswer::Line(Reply::Promise(state).to_string()));
+        }
+        if self.local.identity.is_storing() {
+            return Some(PeerAnswer::Later);
         }
         let file = self.local.file(self.local.identity.durability());
         let may_store = self.local.identity.must_store(now.fresh(), &file);
@@ -735,6 +739,7 @@ impl RoleState {
             // Write the voter file now, not at the next tick.
             // A lone voter acknowledges writes at once, and after a crash only that file names the members that were left behind.
             self.local.store(cx, self.local.file(self.local.identity.durability()));
+            cx.push(api::Action::Quorum(Action::AwaitStores));
         }
     }
 

@@ -6,10 +6,8 @@ use crate::services::Services;
 use engine::clients::ClientFlags;
 use engine::engine::Engine;
 use engine::error::{self, Error, Result};
-use member::quorum::{
-    self, Finding, Force, Introduction, PeerAnswer, PeerError, PeerRequest, RemovalError, Shortfall, Sighting,
-};
-use member::{Event, HostPort};
+use member::HostPort;
+use member::quorum::{self, Finding, Force, Introduction, PeerError, PeerRequest, RemovalError, Shortfall, Sighting};
 use resp::Args;
 
 /// The most words in a member's request. Further words are ignored.
@@ -99,19 +97,12 @@ fn parse_address(host: &[u8], port: &[u8]) -> Option<HostPort> {
 fn answer_member(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let (words, seen_ip) = (a.iter_from(1).take(WORDS_MAX).collect::<Vec<_>>(), seen_ip(e));
     let request = PeerRequest { words: &words, seen_ip: &seen_ip, has_right: check_and_mark_voter(e) };
-    loop {
-        match services.membership.change(e, |member, now| member.answer_peer(now, request)) {
-            PeerAnswer::Line(line) => {
-                e.out().simple(&line);
-                return Ok(());
-            }
-            PeerAnswer::Error(error) => return Err(Error::new(error.to_string())),
-            PeerAnswer::AfterStore(text) => {
-                let is_stored = services.quorum.file.store(Some(&text));
-                services.membership.handle(e, Event::Quorum(quorum::Event::Stored { is_stored }));
-            }
-        }
+    let client = current(e);
+    match services.quorum.answer(e, &mut services.membership, client, request) {
+        Some(line) => e.out().simple(&line?),
+        None => e.block_for_answer(a),
     }
+    Ok(())
 }
 
 /// `FAILOVER SITE name`.

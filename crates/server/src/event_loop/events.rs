@@ -14,8 +14,8 @@ pub enum WorkerEvent {
     Replication(replication::WorkerEvent),
     /// A report from a save, a rewrite, or the load at startup.
     Persistence(persistence::WorkerEvent),
-    /// The result of resolving another quorum member's address.
-    Quorum(quorum::Resolved),
+    /// A report for the commit quorum's driver.
+    Quorum(quorum::WorkerEvent),
     /// The result of resolving the primary's address for relayed sessions.
     Relay(relay::Resolved),
     /// The result of work that the sentinel asked for.

@@ -157,6 +157,11 @@ impl Ballot {
         }
         // Rule 8: the candidate's own promise must be on its disk before it asks other voters.
         if !local.identity.is_promise_safe() {
+            // No other voter campaigns beside a candidate, so one whose disk hangs has to give up.
+            let limit_ms = Timer::Poll.ms() + local.patience.for_answer_ms() + local.patience.for_promise_ms();
+            if now_ms - self.began_ms > limit_ms {
+                return Some(Outcome::Lost("its voter file is not stored in time"));
+            }
             return (!local.identity.is_storing()).then_some(Outcome::Lost("its voter file cannot be written"));
         }
         if self.asked.is_empty() {

@@ -411,7 +411,7 @@ impl Election {
         // Rule 7: a candidacy needs a majority that answers, and does not disturb another one.
         let promised = local.identity.highest_epoch();
         let has_rival = poll.states().any(|state| state.role == PeerRole::Candidate && state.promised == promised);
-        let is_barred = local.is_abandoned() || local.is_removed();
+        let is_barred = local.is_abandoned() || local.is_removed() || local.identity.is_storing();
         if !local.has_data(cx) || is_barred || !poll.has_majority(local, |_| true) || has_rival {
             return None;
         }

@@ -56,6 +56,8 @@ struct OnDisk {
     promised: u64,
     /// The change that the driver is making.
     storing: Option<Option<VoterFile>>,
+    /// The number of earlier stores that have not ended. Their outcomes say nothing about `storing`.
+    superseded: u32,
     retry_ms: FreshTime,
 }
 
@@ -93,6 +95,7 @@ impl Identity {
             durability: Durability::Nothing,
             promised: 0,
             storing: None,
+            superseded: 0,
             retry_ms: FreshTime::EARLIEST,
         };
         Self {
@@ -307,7 +310,8 @@ impl Identity {
         self.awaits_base = self.is_writing_base(aof, settings, node);
         self.has_failed = settings.enabled && !aof.is_healthy() && (self.has_failed || is_failing(aof));
         self.hangs = aof.hangs();
-        if self.withholds_acknowledgements() || !self.has_stored_epoch(record.epoch) {
+        // The file that is being stored may be the first with this group, this ID or this durability.
+        if self.is_storing() || self.withholds_acknowledgements() || !self.has_stored_epoch(record.epoch) {
             return None;
         }
         let is_full = self.has_failed && self.lacks_only_space(aof, settings, node, record);
@@ -511,12 +515,18 @@ impl Identity {
             }
             self.disk.durability = file.durability;
         }
+        self.disk.superseded += u32::from(self.is_storing());
         self.disk.storing.insert(file).as_ref().map(VoterFile::write)
     }
 
     /// Notes that the store has ended. Returns whether the voter file must now be removed, after a failed store. Removing works even on a
     /// full disk, and a missing file states no durability.
     pub fn end_store(&mut self, now_ms: FreshTime, is_stored: bool) -> bool {
+        if self.disk.superseded > 0 {
+            self.disk.superseded -= 1;
+            return false;
+        }
+
         let Some(file) = self.disk.storing.take() else { return false };
         if !is_stored {
             self.disk.known = None;
@@ -546,5 +556,25 @@ fn covered(durability: Durability, aof: &Aof, node: &Node) -> Option<u64> {
         Durability::Boot(_) => aof.written_offset_in(node),
         Durability::Synced => aof.synced_offset_in(node),
         Durability::Stopped(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_end_of_an_earlier_store_does_not_make_a_later_promise_safe() {
+        let mut identity = Identity::new(Id(1));
+        for epoch in [1, 2] {
+            assert!(identity.grant_promise(epoch, Id(2)));
+            identity.begin_store(Some(identity.file(Durability::Synced, Id(9), Vec::new(), Vec::new())));
+        }
+
+        identity.end_store(FreshTime::EARLIEST, true);
+        assert!(identity.is_storing() && !identity.is_promise_safe());
+
+        identity.end_store(FreshTime::EARLIEST, true);
+        assert!(!identity.is_storing() && identity.is_promise_safe());
     }
 }

@@ -253,5 +253,9 @@ impl LocalVoter {
 
     pub fn store(&mut self, cx: &mut Context, file: Option<VoterFile>) {
         cx.push(api::Action::Quorum(Action::Store(self.identity.begin_store(file))));
+        // A stop must not exit before this file is stored. After a start, the data must not change until it is replaced.
+        if matches!(self.identity.durability(), Durability::Stopped(_)) {
+            cx.push(api::Action::Quorum(Action::AwaitStores));
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! The commit note, `quorum-PORT.commit` beside the voter file. It changes ten times a second under load, so the thread `rk-commit`
 //! writes it and nothing syncs it. `member/src/quorum/state/known_commit.rs` says what it is for.
 
+use super::file::Unreadable;
 use crate::os::log::log;
 use crate::os::worker;
 use datafiles::disk::RealDisk;
@@ -23,9 +24,13 @@ impl CommitNote {
         Self { path: voter_file.with_extension("commit"), thread: None }
     }
 
-    /// The note of the last run. Empty if the file is missing or unreadable.
-    pub(super) fn read(&self) -> Vec<u8> {
-        datafiles::disk::read_regular(&self.path, FILE_BYTES_MAX).unwrap_or_default()
+    /// The note of the last run. Empty if the file is missing or damaged. Only the note reveals an append-only file
+    /// that was cut at a mark, so other errors stop the start.
+    pub(super) fn read(&self) -> Result<Vec<u8>, Unreadable> {
+        match datafiles::disk::read_regular(&self.path, FILE_BYTES_MAX).map_err(Unreadable::at(&self.path)) {
+            Err(unreadable) if !unreadable.stops_start() => Ok(Vec::new()),
+            outcome => outcome,
+        }
     }
 
     pub(super) fn write(&mut self, text: String, at_once: bool) {

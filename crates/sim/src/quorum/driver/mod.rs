@@ -600,6 +600,7 @@ impl Driver<'_> {
             }
             quorum::Action::NoteCommit { text, .. } => self.machine.commit_note = text,
             quorum::Action::Store(text) => self.store_voter_file(text),
+            quorum::Action::AwaitStores => {}
             quorum::Action::CloseClients => self.close_clients(),
             quorum::Action::NotifyWhenBusy(notice) => self.p.set_busy_notice(notice),
         }

@@ -117,6 +117,7 @@ impl Driver<'_> {
                 PeerAnswer::Line(line) => break format!("+{line}"),
                 PeerAnswer::Error(error) => break format!("-{error}"),
                 PeerAnswer::AfterStore(text) => self.store_voter_file(Some(text)),
+                PeerAnswer::Later => break "-ERR the voter file is being stored".into(),
             }
         };
         if !line.starts_with("+ALIVE") && !line.starts_with("+PEERS") && !["BUSY", "STANDBY"].contains(&&*words[1]) {
