@@ -17,6 +17,7 @@ use crate::drivers::replication::Received;
 use crate::drivers::{cluster, persistence, replication};
 use crate::io::{Connections, Departure, Peer};
 use crate::listening::sockets::Listening;
+use crate::os::hangs::{self, HangGuard};
 use crate::os::log::{self, log};
 use crate::os::{clock, process, signals};
 use crate::services::{Mode, Services};
@@ -43,6 +44,7 @@ pub struct EventLoop {
     /// The HTTP port for metrics and probes, if it is on.
     admin: Option<AdminPort>,
     timers: Timers,
+    hang_guard: HangGuard,
     workers: Receiver<WorkerEvent>,
     /// Reports that wait for the end of a script.
     held: Vec<WorkerEvent>,
@@ -81,6 +83,7 @@ impl EventLoop {
             discovery,
             admin,
             timers,
+            hang_guard: HangGuard::default(),
             workers,
             held: Vec::new(),
             exit: None,
@@ -116,6 +119,7 @@ impl EventLoop {
     fn start(&mut self, quorum: member::quorum::Start) {
         self.engine.set_clocks(clock::unix_us(), clock::steady_ms());
         self.engine.decode_on_threads();
+        self.hang_guard.update(self.engine.config());
         let claim = quorum.claim();
         let start = member::Start { quorum, ..discovery::recall(&self.engine) };
         round::start(self, start, |this| {
@@ -299,6 +303,7 @@ impl EventLoop {
         self.services.relay.each_second(context!(self));
         self.renew_logins();
         self.services.migration.targets.close_idle(self.engine.steady_ms());
+        self.hang_guard.update(self.engine.config());
         process::reap_orphans();
     }
 
@@ -526,7 +531,7 @@ impl EventLoop {
                 cx.handle(Event::Stop(StopEvent::Command(crate::config::member::stop_mode(cx.engine.config(), mode))));
             }
             EngineAction::SettingChanged(hook) => self.setting_changed(hook),
-            EngineAction::Sleep(time) => std::thread::sleep(time),
+            EngineAction::Sleep(time) => hangs::excused(|| std::thread::sleep(time)),
         }
     }
 

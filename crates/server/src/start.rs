@@ -103,7 +103,11 @@ fn run(args: &[String], sentinel: bool) -> ExitCode {
         }
     };
     match start(config, driver) {
-        Ok((server, quorum)) => server.run(quorum),
+        Ok((server, quorum)) => {
+            let code = server.run(quorum);
+            log::flush();
+            code
+        }
         Err(error) => {
             log!(Warning, "{error}");
             if !error.is_empty() {

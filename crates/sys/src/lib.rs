@@ -1,7 +1,8 @@
 //! What the server asks of the operating system that safe Rust has no words for: handlers of the signals of a crash
 //! with the stacks of all threads ([`stacks`]), the name under which `ps` shows the process ([`title`]), processes that end
 //! with the one that starts them ([`child`]), threads that compute beside others ([`scheduling`]), the processor's counter ([`counter`]),
-//! locks on files ([`lock`]), transparent huge pages ([`huge_pages`]), and a hook for failed allocations ([`allocator`]).
+//! locks on files ([`lock`]), the process's sockets ([`sockets`]),
+//! transparent huge pages ([`huge_pages`]), and a hook for failed allocations ([`allocator`]).
 //!
 //! Linux only, like the server. Nothing here knows what the server does.
 
@@ -13,5 +14,6 @@ pub mod counter;
 pub mod huge_pages;
 pub mod lock;
 pub mod scheduling;
+pub mod sockets;
 pub mod stacks;
 pub mod title;

@@ -36,7 +36,7 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             if e.actions().iter().any(|action| matches!(action, Action::Close(_))) {
                 e.defer(Action::Sleep(time));
             } else {
-                std::thread::sleep(time);
+                crate::os::hangs::excused(|| std::thread::sleep(time));
             }
             e.out().ok();
         }

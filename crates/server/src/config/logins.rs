@@ -1,6 +1,7 @@
 //! The credentials with which this process logs in to other servers. A password comes from its option, or from a file that is read each
 //! time.
 
+use crate::os::file_thread;
 use crate::os::log::log;
 use options::Config;
 use std::collections::BTreeMap;
@@ -80,8 +81,22 @@ fn choose(user: &str, password: &str, path: &str) -> Option<Login> {
     (!password.is_empty()).then(|| Login { user: user.to_owned(), password })
 }
 
-/// The password in a file. While the file is unusable, as in the middle of an edit, this returns the last password that was read from it.
+/// The password in a file. While the file is unusable, as in the middle of an edit or on a hung disk, this returns the
+/// last password that was read from it.
 pub fn password_in(path: &str) -> Option<String> {
+    let files = || FILES.lock().unwrap_or_else(PoisonError::into_inner);
+    let was_read = files().contains_key(path);
+    if was_read {
+        let path = path.to_owned();
+        file_thread::SECRETS.run(move || refresh(&path));
+    } else {
+        refresh(path);
+    }
+
+    files().get(path)?.password.clone()
+}
+
+fn refresh(path: &str) {
     let outcome = read(path);
     let mut files = FILES.lock().unwrap_or_else(PoisonError::into_inner);
     let known = files.entry(path.to_owned()).or_default();
@@ -105,7 +120,6 @@ pub fn password_in(path: &str) -> Option<String> {
             }
         }
     }
-    known.password.clone()
 }
 
 fn read(path: &str) -> io::Result<String> {

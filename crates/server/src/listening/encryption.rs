@@ -10,6 +10,7 @@
 use super::handshakes;
 use crate::io::Connections;
 use crate::os::clock;
+use crate::os::file_thread::{self, Latest};
 use crate::os::log::log;
 use crate::os::worker::{self, LoopHandle};
 use datafiles::disk::RealDisk;
@@ -70,6 +71,23 @@ struct Trial {
     /// When each file was last modified, or `None` if it cannot be opened.
     files: Vec<Option<SystemTime>>,
     error: Option<String>,
+}
+
+/// What the check of each second finds out about the certificate files.
+#[derive(Clone)]
+struct FileTimes {
+    readable: Vec<Option<SystemTime>>,
+    changed_at: Vec<Option<SystemTime>>,
+}
+
+impl FileTimes {
+    /// While the disk hangs, the files count as unchanged.
+    fn of(settings: &Settings) -> Option<Self> {
+        static TIMES: Latest<FileTimes> = Latest::new(&file_thread::SECRETS);
+
+        let settings = settings.clone();
+        TIMES.refresh(move || Self { readable: readable_files(&settings), changed_at: changed_at(&settings) })
+    }
 }
 
 /// A new owner or mode leaves the time of a file unchanged, so the file is opened too.
@@ -259,12 +277,17 @@ impl Encryption {
     pub fn refresh_certificates(&mut self, config: &Config, seconds: u64, now_s: i64) -> bool {
         let Some(settings) = &self.settings else { return false };
         let interval = config.tls_auto_reload_interval.get() as u64;
-        if let Some(files) = (interval > 0).then(|| readable_files(settings)).filter(|files| *files != self.trial.files)
+        let mut is_due = false;
+        if interval > 0
+            && let Some(FileTimes { readable, changed_at }) = FileTimes::of(settings)
         {
-            let tried = settings.acceptor().and_then(|_| self.check_replacements(&settings.validities()));
-            self.trial = Trial { files, error: tried.err().map(|error| error.to_string()) };
+            if readable != self.trial.files {
+                let tried = settings.acceptor().and_then(|_| self.check_replacements(&settings.validities()));
+                self.trial = Trial { files: readable, error: tried.err().map(|error| error.to_string()) };
+            }
+            is_due = seconds.is_multiple_of(interval) && changed_at != self.changed_at;
         }
-        let is_due = interval > 0 && seconds.is_multiple_of(interval) && changed_at(settings) != self.changed_at;
+
         let reloaded = is_due.then(|| self.change(config));
         match &reloaded {
             Some(Ok(())) => log!(Notice, "TLS: the certificates were read again"),

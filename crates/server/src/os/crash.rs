@@ -37,6 +37,8 @@ pub fn prepare(enabled: bool) {
 
 /// Logs a fatal signal.
 fn report(crash: Crash, stacks: Option<&str>) {
+    // The log's thread may be the one that has crashed.
+    log::use_thread(false);
     let Crash { signal, code, address } = crash;
     if let Some(stacks) = stacks {
         write_stacks(stacks);

@@ -5,10 +5,12 @@
 //! server runs. Line breaks and other control characters are escaped, so no client can forge a line. User data goes
 //! into a line only as [`base::private::Private`].
 
+use super::file_thread::FileThread;
 use options::values::LogLevel;
 use std::io::Write;
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Mutex, OnceLock};
+use std::time::Duration;
 
 static MINIMUM: AtomicU8 = AtomicU8::new(2);
 static ROLE: AtomicU8 = AtomicU8::new(b'M');
@@ -17,6 +19,14 @@ static IS_VALKEY: AtomicBool = AtomicBool::new(false);
 static OFFSET_S: AtomicI32 = AtomicI32::new(0);
 static FILE: Mutex<Option<String>> = Mutex::new(None);
 static SYSLOG: OnceLock<crate::os::process::Syslog> = OnceLock::new();
+
+static USES_THREAD: AtomicBool = AtomicBool::new(false);
+/// Writes the lines of a member of a commit quorum. While the log hangs, it keeps 10,000 lines.
+static THREAD: FileThread = FileThread::new("rk-log", Duration::from_millis(500), 10_000);
+/// The number of lines that were dropped, and that the log has not mentioned yet.
+static DROPPED: AtomicU64 = AtomicU64::new(0);
+/// How long the end of the process waits for a log that hangs.
+const LAST_WAIT: Duration = Duration::from_secs(2);
 
 /// Phrases of Redis's log, and what Valkey writes instead.
 const VALKEY_WORDS: [(&str, &str); 6] = [
@@ -146,7 +156,7 @@ pub fn warn_without_memory(text: std::fmt::Arguments) {
             append(file.as_deref(), line);
             break;
         }
-        std::thread::sleep(std::time::Duration::from_millis(1));
+        std::thread::sleep(Duration::from_millis(1));
     }
     if let (Some(syslog), Some((_, text))) = (SYSLOG.get(), line.trim_end().split_once("# ")) {
         syslog.send(4, text);
@@ -155,6 +165,32 @@ pub fn warn_without_memory(text: std::fmt::Arguments) {
 
 /// Writes text as it is (the banner at the start).
 pub fn raw(text: &str) {
+    if !USES_THREAD.load(Ordering::Relaxed) {
+        return write_now(text);
+    }
+
+    let dropped = DROPPED.swap(0, Ordering::Relaxed);
+    let text = if dropped == 0 {
+        text.to_owned()
+    } else {
+        format!("{} # The log has hung, and {dropped} lines are lost\n{text}", Prefix(jiff::Zoned::now().datetime()))
+    };
+    if !THREAD.run(move || write_now(&text)) {
+        DROPPED.fetch_add(dropped + 1, Ordering::Relaxed);
+    }
+}
+
+/// Chooses whether a thread writes the lines, so that a log on a hung disk does not stop the server.
+pub fn use_thread(is_on: bool) {
+    USES_THREAD.store(is_on, Ordering::Relaxed);
+}
+
+/// Waits briefly for the lines that are not written yet. Call it before the process ends.
+pub fn flush() {
+    THREAD.flush(LAST_WAIT);
+}
+
+fn write_now(text: &str) {
     append(FILE.lock().unwrap_or_else(std::sync::PoisonError::into_inner).as_deref(), text);
 }
 

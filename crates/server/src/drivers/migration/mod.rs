@@ -101,7 +101,7 @@ impl Migration {
                 return Err(CANNOT_WAIT);
             }
             let now_ms = engine.store().now_ms;
-            let outcome = exchange.run(cached, || now_ms);
+            let outcome = crate::os::hangs::excused(|| exchange.run(cached, || now_ms));
             return self.conclude(engine, outcome, !copy).map(|()| engine.out().ok());
         };
         let (turn, waiter) = exchange.destination.takes_turns.then(|| Turn::new(exchange.timeout)).unzip();

@@ -266,8 +266,8 @@ impl Saving {
             self.begin(engine, membership);
         }
         if !has_points || self.running.is_some() {
-        } else if engine.has_data() {
-            // The data written since the flush may take long to save, so save in the background.
+        } else if engine.has_data() || membership.aof().hangs() {
+            // The data written since the flush, or the disk, may make the save slow, so save in the background.
             self.begin(engine, membership);
         } else if membership.loading() == member::Loading::No {
             // The error is logged.

@@ -27,6 +27,7 @@ mod transfers;
 use crate::dispatch::membership::{client_of, replica_id};
 use crate::dispatch::{self, Context};
 use crate::io::Peer;
+use crate::os::file_thread::{self, Latest};
 use crate::os::freer::Freer;
 use crate::os::log::{self, log};
 use crate::os::worker::LoopHandle;
@@ -266,12 +267,17 @@ fn reconnect_new_voters(cx: &mut Context) {
 
 /// Tells the member the free disk space, so that old append-only files kept for replicas are removed before the disk fills.
 fn report_disk_room(cx: &mut Context) {
+    static FREE_BYTES: Latest<u64> = Latest::new(&file_thread::DATA);
+
     if cx.membership.aof().retained_bytes() == 0 {
         return;
     }
-    let folder = RealDisk.open(cx.engine.config().appenddirname.0.as_ref(), Mode::Read);
+
+    let path = cx.engine.config().appenddirname.0.clone();
     // A disk that cannot be measured counts as full.
-    let free_bytes = folder.and_then(|folder| folder.space()).unwrap_or(0);
+    let measure = move || RealDisk.open(path.as_ref(), Mode::Read).and_then(|folder| folder.space()).unwrap_or(0);
+    let Some(free_bytes) = FREE_BYTES.refresh(measure) else { return };
+
     // Reserve disk space for a save. The memory in use is an upper bound for the size of a data file.
     cx.handle(Event::DiskRoom(free_bytes.saturating_sub(cx.engine.store().meter.used() as u64)));
 }

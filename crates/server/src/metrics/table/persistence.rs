@@ -1,10 +1,12 @@
 //! Metrics of saving, loading and the append-only file.
 
 use super::{Snapshot, Source, Value, rows};
+use crate::os::file_thread::{self, Latest};
 use aof::AofError;
 use datafiles::disk::room;
+use options::Config;
 use std::io;
-use std::path::Path;
+use std::path::PathBuf;
 
 const OK: &[&str; 2] = &["ok", "err"];
 
@@ -113,9 +115,7 @@ pub(super) fn persistence(Source { services, e, .. }: Source, out: &mut Snapshot
             );
         }
     }
-    // The append-only file's folder may be a mount of its own.
-    let dir = Path::new(e.config().dir.get());
-    if let Some((free, size)) = room(&dir.join(&e.config().appenddirname.0)).or_else(|| room(dir)) {
+    if let Some((free, size)) = disk_room(e.config()) {
         rows!(out,
             "disk_free_bytes" => free,
                 Gauge "rekindle_disk_free_bytes": "Room that is left on the file system of the data.";
@@ -140,4 +140,14 @@ pub(super) fn persistence(Source { services, e, .. }: Source, out: &mut Snapshot
         "_" => &e.stats().snapshot_pauses,
             Histogram "rekindle_snapshot_pause_seconds": "Time for which the start of a save, rewrite or full sync stopped the event loop.";
     );
+}
+
+/// The free and the usable bytes on the disk of the data.
+fn disk_room(config: &Config) -> Option<(u64, u64)> {
+    static ROOM: Latest<Option<(u64, u64)>> = Latest::new(&file_thread::DATA);
+
+    let dir = PathBuf::from(config.dir.get());
+    // The append-only file's folder may be a mount of its own.
+    let aof_dir = dir.join(&config.appenddirname.0);
+    ROOM.refresh(move || room(&aof_dir).or_else(|| room(&dir))).flatten()
 }
