@@ -4,6 +4,7 @@
 
 pub mod disk;
 pub mod files;
+pub mod headroom;
 pub mod leftovers;
 #[cfg(test)]
 mod quorum_tests;

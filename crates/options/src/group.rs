@@ -158,6 +158,10 @@ impl Config {
         ] {
             self.imply(option, value);
         }
+        // A start reads the append-only file, so a failed snapshot puts no write at risk.
+        if self.appendonly {
+            self.imply("stop-writes-on-bgsave-error", "no");
+        }
         if !self.given.contains_key(backlog::OPTION) {
             self.imply_backlog();
         }
@@ -334,6 +338,12 @@ mod tests {
                 assert_eq!(option.show(&load(&text).unwrap()), option.show(&defaults), "{text}");
             }
         }
+    }
+
+    #[test]
+    fn a_failed_snapshot_stops_writes_only_without_an_append_only_file() {
+        assert!(!load(FROM_INIT).unwrap().stop_writes_on_bgsave_error);
+        assert!(load(&format!("{FROM_INIT}appendonly no\n")).unwrap().stop_writes_on_bgsave_error);
     }
 
     #[test]

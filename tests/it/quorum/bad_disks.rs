@@ -10,13 +10,13 @@ use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-const ALL: [usize; 3] = [0, 1, 2];
+pub(super) const ALL: [usize; 3] = [0, 1, 2];
 /// Several times as long as an election takes.
 const NO_ELECTION: Duration = Duration::from_secs(4);
 /// On slow disks, writes resume within this time.
 const RESUME: Duration = Duration::from_secs(15);
 
-fn on_faulty_disks() -> Shop {
+pub(super) fn on_faulty_disks() -> Shop {
     let mut shop = Shop::init(3, &[]);
     shop.disks = ALL.map(|_| FaultyDisk::new()).into();
     shop
@@ -45,19 +45,19 @@ fn flip(path: &Path, part: &str) {
 }
 
 /// Sends a command through the applications' port of a machine.
-fn ask(shop: &Shop, machine: usize, words: &[&str]) -> Option<String> {
+pub(super) fn ask(shop: &Shop, machine: usize, words: &[&str]) -> Option<String> {
     let reply = shop.connect(shop.port(machine) + 1, "app").ok()?.try_call(words).ok()?;
     reply.as_bytes().map(|_| text(&reply))
 }
 
 #[track_caller]
-fn write(shop: &Shop, machine: usize, key: &str, value: &str) {
+pub(super) fn write(shop: &Shop, machine: usize, key: &str, value: &str) {
     wait_until(PATIENCE, || ask(shop, machine, &["SET", key, value]).is_some_and(|reply| reply == "OK"));
 }
 
 /// Waits until these machines have the value in their own memory, and no doubt.
 #[track_caller]
-fn wait_for_copies(shop: &Shop, machines: &[usize], key: &str, value: &str) {
+pub(super) fn wait_for_copies(shop: &Shop, machines: &[usize], key: &str, value: &str) {
     let has_value = |machine: usize| {
         let client = shop.connect(shop.port(machine), "admin").ok();
         let reply = client.and_then(|mut client| client.try_call(&["GET", key]).ok());
@@ -68,7 +68,7 @@ fn wait_for_copies(shop: &Shop, machines: &[usize], key: &str, value: &str) {
 }
 
 /// Waits until these machines have synced all that the primary has.
-fn wait_for_disks(shop: &Shop, machines: &[usize]) {
+pub(super) fn wait_for_disks(shop: &Shop, machines: &[usize]) {
     let is_ready = |machine: &usize| shop.info(*machine, "aof_rewrite_in_progress") == "0";
     wait_until(PATIENCE, || machines.iter().all(is_ready));
     let (mut primary, replicas) = (shop.admin(shop.primary()), (machines.len() - 1).to_string());
@@ -92,7 +92,7 @@ fn wait_for_warning(shop: &Shop, code: &str) {
 }
 
 /// The primary and the two other voters.
-fn roles(shop: &Shop) -> [usize; 3] {
+pub(super) fn roles(shop: &Shop) -> [usize; 3] {
     let primary = shop.primary();
     [primary, (primary + 1) % 3, (primary + 2) % 3]
 }

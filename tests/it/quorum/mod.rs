@@ -5,6 +5,7 @@ mod bad_disks;
 mod calls;
 mod chains;
 mod disks;
+mod failed_snapshots;
 mod founding;
 mod identity;
 mod last_resorts;

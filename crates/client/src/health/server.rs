@@ -48,7 +48,22 @@ fn obstacle(seen: Seen<'_>) -> Option<&str> {
     seen.server.writes.obstacle().filter(|_| seen.node.role == Role::Primary)
 }
 
+/// Whether a member's last save has failed, while its append-only file is sound and no write is refused for that.
+fn lacks_only_snapshot(seen: Seen) -> bool {
+    let disk = &seen.server.disk;
+    let has_sound_file = disk.has_append_only_file && !disk.append_fails && !disk.rewrite_fails;
+
+    disk.save_fails && has_sound_file && seen.server.quorum.is_some() && obstacle(seen) != Some("MISCONF")
+}
+
 fn persistence(seen: Seen, found: &mut Findings) {
+    if lacks_only_snapshot(seen) {
+        let reason =
+            "The last save has failed, so the snapshot falls behind. The append-only file still has every write.";
+        let cure = "Read the cause in the server's log. Free space on its disk or repair it, and run BGSAVE.";
+        return found.add(Warning, "persistence-failing", &[seen.at], reason, cure).summarize("A snapshot has failed");
+    }
+
     let disk = &seen.server.disk;
     for (has_failed, what, error) in [
         (disk.save_fails, "save", &None),
@@ -147,14 +162,8 @@ fn memory(seen: Seen, found: &mut Findings) {
 fn writes(seen: Seen, found: &mut Findings) {
     let Some(code) = obstacle(seen) else { return };
     let (at, summary) = (&[seen.at], format!("Writes fail: {code:.30}"));
-    let explanations = [
-        "persistence-failing",
-        "quorum-lost",
-        "quorum-not-founded",
-        "quorum-not-joined",
-        "quorum-cannot-store",
-        "cluster-down",
-    ];
+    let explanations =
+        ["quorum-lost", "quorum-not-founded", "quorum-not-joined", "quorum-cannot-store", "cluster-down"];
     let cure = match code {
         "PAUSED" => {
             let reason = "Writes wait, because of CLIENT PAUSE or a handover.";
@@ -171,6 +180,7 @@ fn writes(seen: Seen, found: &mut Findings) {
             return found.add(Critical, "memory-full", at, &reason, cure).summarize(summary);
         }
         _ if found.has(&explanations, seen.at) => return,
+        _ if found.has(&["persistence-failing"], seen.at) && !lacks_only_snapshot(seen) => return,
         // A deposed primary follows its successor in a moment. A group without a successor has the finding `quorum-lost`.
         _ if seen.server.quorum_state() == Some(QuorumState::NoQuorum) => {
             let reason = "The server is a former primary of the commit quorum, and does not follow its successor yet.";

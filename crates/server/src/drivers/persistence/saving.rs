@@ -12,6 +12,7 @@ use crate::os::worker::{self, LoopHandle};
 use crate::os::{clock, process, signals};
 use datafiles::disk::{BackgroundFile, RealDisk};
 use datafiles::files;
+use datafiles::headroom::Headroom;
 use engine::engine::{Action, Engine};
 use engine::rdb::{CancelToken, SaveOptions, write_snapshot};
 use keyspace::Snapshot;
@@ -55,6 +56,14 @@ struct Running {
     cancel: Arc<CancelToken>,
     /// The number of changes that the save's snapshot covers.
     dirty: u64,
+}
+
+/// How much of the disk a save may take.
+#[derive(Clone, Copy)]
+enum Room {
+    All,
+    /// Writes continue if the save fails, so the append-only file needs room meanwhile.
+    BesideAppends,
 }
 
 impl Saving {
@@ -108,7 +117,8 @@ impl Saving {
         }
         membership.catch_up(engine);
         let (options, path) = (dataset::save_options(engine, membership), data_path(engine));
-        let result = save_snapshot(engine.store().keyspace.snapshot(), &options, &path, &temporary_path(&path, None));
+        let result =
+            save_snapshot(engine.store().keyspace.snapshot(), &options, &path, &temporary_path(&path, None), Room::All);
         self.last_try_ms = engine.steady_ms();
         match &result {
             Ok(()) => {
@@ -164,12 +174,14 @@ impl Saving {
             (engine.config().bgsave_cpulist.get().to_owned(), engine.config().background_nice.get());
         let temporary = temporary_path(&path, Some(number));
         let left_over = temporary.clone();
+        let room =
+            if engine.config().group.is_set() && engine.config().appendonly { Room::BesideAppends } else { Room::All };
         let work = move |handle: &LoopHandle<_>| {
             process::bind_to_processors(&processors);
             let _registered = keyspace::memory::register_snapshot_reader();
             process::lower_priority(nice);
             let started = Instant::now();
-            let error = save_snapshot(snapshot, &options, &path, &temporary).err();
+            let error = save_snapshot(snapshot, &options, &path, &temporary, room).err();
             handle.send(WorkerEvent::Saved { number, error, took_ms: started.elapsed().as_millis() as u64 });
         };
         let failed = move |why: &str| {
@@ -324,18 +336,26 @@ fn temporary_path(path: &Path, number: Option<u64>) -> PathBuf {
 }
 
 /// Saves a snapshot under `path`, whole or not at all.
-fn save_snapshot(snapshot: Snapshot, options: &SaveOptions, path: &Path, temporary: &Path) -> Result<(), String> {
+fn save_snapshot(
+    snapshot: Snapshot,
+    options: &SaveOptions,
+    path: &Path,
+    temporary: &Path,
+    room: Room,
+) -> Result<(), String> {
     if is_nameless(path) {
         return Err("dbfilename is empty, so there is no file to save to".into());
     }
     let replacement =
         files::Replacement::begin(path, temporary.to_owned()).map_err(|e| format!("{}: {e}", temporary.display()))?;
     let _lock = datafiles::leftovers::protect(temporary);
-    write_snapshot(
-        snapshot,
-        &mut BackgroundFile(Appender::new(replacement.file().clone(), options.syncs_incrementally)),
-        options,
-    )?;
+
+    let mut sink = BackgroundFile(Appender::new(replacement.file().clone(), options.syncs_incrementally));
+    match room {
+        Room::All => write_snapshot(snapshot, &mut sink, options)?,
+        Room::BesideAppends => write_snapshot(snapshot, &mut Headroom::new(sink, replacement.file().clone()), options)?,
+    }
+
     replacement.file().sync().map_err(|e| format!("{}: {e}", temporary.display()))?;
     if options.cancel.as_ref().is_some_and(|cancel| !cancel.commit()) {
         return Err("cancelled".into());
