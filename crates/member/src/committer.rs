@@ -80,6 +80,12 @@ impl Committer {
         }
         let needed = if quorum.is_active() { quorum.barrier(boot_ms, cx) } else { None };
         self.has_led |= needed.is_some();
+        // Such a replica makes no change of its own. Its redirects and messages must not wait for a disk that may hang.
+        let only_follows = needed.is_none() && cx.node.is_replica() && cx.settings.replica_read_only;
+        if only_follows && quorum.role_state.local.affiliation.record().is_some() {
+            return None;
+        }
+
         let latest = ReplyBarrier::new(self.latest, needed.unwrap_or(CommitPoint::NOTHING));
         self.gate.open(now.ns, &self.aof, quorum.role_state.commit_point(), latest)
     }
