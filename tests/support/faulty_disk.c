@@ -6,10 +6,14 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/filter.h>
+#include <linux/seccomp.h>
 #include <stdarg.h>
+#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -37,21 +41,69 @@ static void record(const char *name, off_t size) {
     close(fd);
 }
 
+/* Waits while the fault is on. Like a real hang, that takes almost no processor time. */
+static void hang_while(const char *fault) {
+    if (on(fault)) record("hanging", 0);
+    while (on(fault)) usleep(20000);
+}
+
+/* `hang-paths` stops each call that looks a path up, except the system's own files. */
+static void look_up(const char *path) {
+    const char *spared[] = {"/proc/", "/sys/", "/etc/", "/usr/"};
+    for (size_t i = 0; i < sizeof spared / sizeof *spared; i++)
+        if (!path || !*path || strncmp(path, spared[i], strlen(spared[i])) == 0) return;
+    hang_while("hang-paths");
+}
+
+/* `hang-statfs` stops each measurement of the free space, for good. The server makes those calls without the C library,
+ * so a filter hands them to a supervisor that never answers. The file `hanging` shows that the filter is in place. */
+static void hang_statfs(void) {
+    static _Atomic int calls;
+    if (calls++ > 0) return;
+
+    struct sock_filter steps[] = {
+        BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
+        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_statfs, 2, 0),
+        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_fstatfs, 1, 0),
+        BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
+        BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_USER_NOTIF),
+    };
+    struct sock_fprog filter = {sizeof steps / sizeof *steps, steps};
+    int flags = SECCOMP_FILTER_FLAG_NEW_LISTENER | SECCOMP_FILTER_FLAG_TSYNC | SECCOMP_FILTER_FLAG_TSYNC_ESRCH;
+    prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
+    if (syscall(SYS_seccomp, SECCOMP_SET_MODE_FILTER, flags, &filter) < 0) abort();
+    record("hanging", 0);
+}
+
+int statx(int dir, const char *path, int flags, unsigned mask, struct statx *facts) {
+    look_up(path);
+    return syscall(SYS_statx, dir, path, flags, mask, facts);
+}
+
 int open64(const char *path, int flags, ...) {
     va_list rest;
     va_start(rest, flags);
     int mode = va_arg(rest, int);
     va_end(rest);
+    if (on("hang-statfs")) hang_statfs();
+    look_up(path);
     if ((flags & O_CREAT) && on("read-only")) return fail(EROFS);
     if ((flags & O_CREAT) && on("too-many-files")) return fail(EMFILE);
     return openat(AT_FDCWD, path, flags, mode);
 }
 
 ssize_t pwrite64(int fd, const void *bytes, size_t len, off64_t at) {
+    hang_while("hang-writes");
     if (on("read-only")) return fail(EROFS);
     if (on("io-error")) return fail(EIO);
     if (on("full") && (len /= 2) < 8) return fail(ENOSPC);
     return syscall(SYS_pwrite64, fd, bytes, len, at);
+}
+
+static int is_voter_file(int fd) {
+    char link[64], path[4096] = "";
+    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    return readlink(link, path, sizeof path - 1) > 0 && strstr(path, ".voter");
 }
 
 int fdatasync(int fd) {
@@ -60,8 +112,8 @@ int fdatasync(int fd) {
     char name[64];
     fstat(fd, &before);
     dawdle();
-    if (on("hang")) record("hanging", 0);
-    while (on("hang")) usleep(1000);
+    hang_while("hang");
+    if (on("hang-voter-file") && is_voter_file(fd)) hang_while("hang-voter-file");
     if (on("failed-sync")) return fail(EIO);
     if (on("skip-sync")) return 0;
     int result = syscall(SYS_fdatasync, fd);

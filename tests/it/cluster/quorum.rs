@@ -4,6 +4,7 @@ use super::nodes::{KEYS, Nodes, flat, ok, run, view, wait_for};
 use super::own_tools::{expect, reshard};
 use super::tools::{check, cli};
 use super::traffic::{Load, Writer};
+use crate::support::faulty_disk::FaultyDisk;
 use crate::support::{Client, PATIENCE, Product, have, holds_within, wait_until};
 
 const OPTIONS: [&str; 6] = ["--quorum-voters", "3", "--repl-diskless-sync-delay", "0", "--quorum-timeout", "60000"];
@@ -61,6 +62,32 @@ fn each_kind_of_manual_failover_is_an_election_of_the_voters() {
         writer.wait_for_more();
     }
     writer.finish(&nodes);
+}
+
+#[test]
+fn a_primary_whose_disk_hangs_redirects_to_its_successor() {
+    let disk = FaultyDisk::new();
+    let mut nodes = one_shard(&["--appendonly", "yes", "--appendfsync", "always"]);
+    nodes.all[1].shutdown(&[]);
+    nodes.all[1].env = disk.env();
+    nodes.all[1].restart();
+    nodes.wait_for_replica(1, 0);
+    wait_for_voters(&nodes, 0);
+    fail_over(&nodes, [0, 1, 2], 1, " FORCE");
+    wait_for_voters(&nodes, 1);
+    wait_for(&nodes[1], "SET k v", "OK");
+    nodes.set("quorum-failover-after", "1000");
+
+    disk.set("hang", true);
+    let set = |at: usize| {
+        let reply = nodes[at].client().try_call(&["SET", "k", "w"]);
+        reply.map(|reply| crate::support::client::text(&reply)).unwrap_or_default()
+    };
+    wait_until(PATIENCE, || {
+        let reply = set(1);
+        reply.starts_with("MOVED")
+            && [0, 2].into_iter().any(|at| reply.ends_with(&nodes.address(at)) && set(at) == "OK")
+    });
 }
 
 #[test]

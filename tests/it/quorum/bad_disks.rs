@@ -27,7 +27,7 @@ fn aof_dir(shop: &Shop, machine: usize) -> PathBuf {
 }
 
 /// The base and the incremental files.
-fn listed_files(shop: &Shop, machine: usize) -> Vec<PathBuf> {
+pub(super) fn listed_files(shop: &Shop, machine: usize) -> Vec<PathBuf> {
     let manifest = fs::read_to_string(aof_dir(shop, machine).join("appendonly.aof.manifest")).unwrap();
     let listed = manifest.lines().filter(|line| line.starts_with("file ") && !line.contains(" type h"));
     listed.map(|line| aof_dir(shop, machine).join(line.split(' ').nth(1).unwrap())).collect()
@@ -153,6 +153,51 @@ fn recover_continues_a_group_with_a_torn_end_and_a_dead_machine() {
     shop.run(&["group", "recover", &shop.host(2), "--yes"]).expect(0, &[]);
     write(&shop, 2, "later", "v");
     wait_for_copies(&shop, &[1, 2], "k", "v");
+}
+
+/// Kills all machines, flips a bit in an old write of the first, tears the last write of the second, and starts all.
+fn restart_with_flipped_bit_and_torn_end(shop: &mut Shop, flipped: usize, torn: usize) {
+    ALL.into_iter().for_each(|machine| shop.kill(machine));
+    flip(&last_file(shop, flipped), "first-value");
+
+    let path = last_file(shop, torn);
+    let at = fs::read(&path).unwrap().windows(10).position(|window| window == b"last-value").unwrap();
+    fs::File::options().write(true).open(path).unwrap().set_len(at as u64).unwrap();
+    shop.start(&ALL);
+}
+
+#[test]
+fn a_flipped_bit_and_a_torn_end_need_recover_if_no_voter_has_the_last_write() {
+    let mut shop = Shop::founded(3, &[]);
+    wait_for_disks(&shop, &ALL);
+    write(&shop, 0, "k", "first-value");
+    wait_for_disks(&shop, &ALL);
+    let [flipped, torn, lagging] = roles(&shop);
+    shop.kill(lagging);
+    write(&shop, flipped, "k", "last-value");
+
+    restart_with_flipped_bit_and_torn_end(&mut shop, flipped, torn);
+    assert!(!holds_within(NO_ELECTION, || anyone_leads(&shop)), "an election has dropped an acknowledged write");
+    shop.run(&["group"]).expect(2, &["rekindle group recover"]);
+
+    shop.run(&["group", "recover", &shop.host(lagging), "--yes"]).expect(0, &[]);
+    write(&shop, lagging, "later", "v");
+    wait_for_copies(&shop, &ALL, "k", "first-value");
+}
+
+#[test]
+fn a_flipped_bit_and_a_torn_end_need_no_operator_if_the_third_voter_has_the_last_write() {
+    let mut shop = Shop::founded(3, &[]);
+    wait_for_disks(&shop, &ALL);
+    write(&shop, 0, "k", "first-value");
+    wait_for_disks(&shop, &ALL);
+    write(&shop, 0, "k", "last-value");
+    wait_for_disks(&shop, &ALL);
+
+    // Only the primary is sure to have all that the damaged files had.
+    let [_, flipped, torn] = roles(&shop);
+    restart_with_flipped_bit_and_torn_end(&mut shop, flipped, torn);
+    wait_for_copies(&shop, &ALL, "k", "last-value");
 }
 
 #[test]

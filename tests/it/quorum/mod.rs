@@ -7,6 +7,7 @@ mod chains;
 mod disks;
 mod failed_snapshots;
 mod founding;
+mod hung_disks;
 mod identity;
 mod last_resorts;
 mod messages;
@@ -17,6 +18,7 @@ mod seeds;
 mod sites;
 mod slow_work;
 mod twins;
+mod unreadable_files;
 mod upgrades;
 mod zones;
 
