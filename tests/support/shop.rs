@@ -246,6 +246,12 @@ impl Shop {
         assert!(Command::new("sh").args(["-c", &format!("kill -TERM {pid}")]).status().unwrap().success());
     }
 
+    /// Waits until a machine's server has exited by itself, and returns its exit status.
+    #[track_caller]
+    pub fn wait_for_exit(&mut self, machine: usize) -> Option<i32> {
+        self.servers[machine].take().unwrap().0.wait_for_end().code()
+    }
+
     /// Kills a machine's server, and deletes its data.
     pub fn lose_disk(&mut self, machine: usize) {
         self.kill(machine);

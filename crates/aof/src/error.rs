@@ -122,7 +122,7 @@ impl AofError {
     }
 
     /// Whether bytes that were written earlier may be missing from the disk.
-    pub(crate) fn loses_data(&self) -> bool {
+    pub fn loses_data(&self) -> bool {
         matches!(self, Self::Disk { operation: Operation::Sync, .. } | Self::Gone(_) | Self::Thread)
     }
 }

@@ -8,13 +8,16 @@
 //!
 //! The server cannot stop while the append-only file lacks its base. `SHUTDOWN` then fails, and its client can try again. A signal is
 //! usually not repeated, so a stop by signal waits for the base.
+//!
+//! A replica in a commit quorum exits despite a failed append-only file, if its files have all that it has acknowledged as
+//! stored. Any other member remembers the signal until it can exit.
 
 use crate::api::Action;
 use crate::context::Context;
 use crate::files;
 use crate::quorum::Quorum;
 use crate::status::Loading;
-use aof::Aof;
+use aof::{Aof, AofError, Fsync};
 use repl::{Progress, Stage, StopAdvice, StopPlan};
 
 /// The words of `SHUTDOWN`, or of `shutdown-on-sigterm`.
@@ -96,6 +99,8 @@ enum Phase {
     AwaitsBase,
     /// The base took longer than `shutdown-timeout`. The server serves, and begins the stop again when the base is complete.
     Deferred,
+    /// The append-only file of a commit quorum's member has failed. The stop begins again when the server may exit.
+    AwaitsDisk,
     /// The process is about to end.
     Exiting,
 }
@@ -124,17 +129,52 @@ pub(crate) struct Files<'a> {
     pub awaits_data: bool,
     /// The server is a voter whose replacement may be under way.
     pub awaits_replacement: bool,
+    /// The server is a member of a commit quorum.
+    pub is_member: bool,
+    /// The server has told its commit quorum that it has stored some of its present data.
+    pub has_claimed_storage: bool,
 }
 
 impl<'a> Files<'a> {
     pub fn of(aof: &'a Aof, loading: Loading, quorum: &Quorum) -> Self {
-        Self { aof, awaits_data: loading.awaits_data(), awaits_replacement: quorum.holds_stop() }
+        Self {
+            aof,
+            awaits_data: loading.awaits_data(),
+            awaits_replacement: quorum.holds_stop(),
+            is_member: quorum.role_state.is_bound(),
+            has_claimed_storage: quorum.role_state.local.identity.stored() > 0,
+        }
     }
 
     /// Whether the append-only file needs a base, and is going to get one.
     fn is_writing_base(self, cx: &Context) -> bool {
-        self.aof.lacks_base() && self.aof.failure().is_none() && !self.awaits_data && !cx.engine.script_suspended
+        let is_coming = self.aof.failure().is_none() && !self.awaits_data && !cx.engine.script_suspended;
+        self.aof.lacks_base() && is_coming && !self.suffice_for_group(cx)
     }
+
+    /// Whether the server is a replica in a commit quorum, and need not write more before it exits: no reply rests on the
+    /// bytes that its append-only file lacks (rule 34).
+    fn suffice_for_group(self, cx: &Context) -> bool {
+        let settings = &cx.settings.aof;
+        if !self.is_member || !cx.node.is_replica() || !settings.enabled {
+            return false;
+        }
+
+        match self.aof.failure() {
+            Some(error) => spares_acknowledged(error, settings),
+            None if self.aof.is_healthy() => true,
+            // The data of a full sync cannot be written. The files of the earlier data are still there.
+            None => self.aof.stats().failed_rewrites > 0 && !self.has_claimed_storage,
+        }
+    }
+}
+
+/// Whether the bytes that a voter has acknowledged before this error are still in its files.
+fn spares_acknowledged(error: &AofError, settings: &aof::Settings) -> bool {
+    let were_synced = settings.fsync == Fsync::Always && !settings.no_fsync_on_rewrite;
+    let are_files_gone = matches!(error, AofError::Gone(_));
+
+    !error.loses_data() || were_synced && !are_files_gone
 }
 
 /// The process may end.
@@ -200,9 +240,13 @@ impl Stop {
                 cx.notice("Calling fsync() on the AOF file.");
                 cx.push(Action::Stop(StopAction::FlushAof));
             }
-            StopEvent::AofFlushed if self.check_aof_for_exit(cx, files.aof) => return self.save_or_exit(cx, files),
-            StopEvent::AofFlushed => self.fail(now_ms, cx),
+            StopEvent::AofFlushed if self.check_aof_for_exit(cx, files) => return self.save_or_exit(cx, files),
+            StopEvent::AofFlushed => self.fail_or_await_disk(now_ms, cx, files),
             StopEvent::Saved { is_saved } if is_saved || self.0?.mode.force => return self.finish(cx, files, is_saved),
+            StopEvent::Saved { .. } if !self.0?.mode.save && files.suffice_for_group(cx) => {
+                cx.warn("Error trying to save the DB. Exit anyway, since the next start reads the AOF.");
+                return self.finish(cx, files, false);
+            }
             StopEvent::Saved { .. } => {
                 cx.warn("Error trying to save the DB, can't exit.");
                 self.fail(now_ms, cx);
@@ -216,7 +260,8 @@ impl Stop {
         let Some(Pending { mode, phase, .. }) = self.0 else { return };
         match phase {
             Phase::Deferred if files.is_writing_base(cx) => {}
-            Phase::Due | Phase::Deferred => self.request(now_ms, cx, files, mode, false),
+            Phase::AwaitsDisk if files.aof.failure().is_some() && !files.suffice_for_group(cx) => {}
+            Phase::Due | Phase::Deferred | Phase::AwaitsDisk => self.request(now_ms, cx, files, mode, false),
             Phase::Leaving => self.begin(now_ms, cx, files),
             Phase::AwaitsBase => self.close_files(now_ms, cx, files),
             Phase::Begun => {
@@ -293,13 +338,22 @@ impl Stop {
     }
 
     /// Whether the next start would load all data from the append-only file, or the mode accepts that it would not.
-    fn check_aof_for_exit(&self, cx: &mut Context, aof: &Aof) -> bool {
+    fn check_aof_for_exit(&self, cx: &mut Context, files: Files) -> bool {
+        let aof = files.aof;
         let mode = self.0.map(|pending| pending.mode).unwrap_or_default();
         let (problem, may_exit) = match aof.failure() {
             None if aof.is_healthy() => return true,
             None => ("Writing initial AOF".into(), mode.force),
             Some(error) => (format!("The AOF is incomplete ({error})"), mode.force || mode.nosave),
         };
+
+        if !may_exit && files.suffice_for_group(cx) {
+            cx.warn(format!(
+                "{problem}. Exit anyway: the files have all that this replica has acknowledged as stored."
+            ));
+            return true;
+        }
+
         cx.warn(format!("{problem}{}", if may_exit { ". Exit anyway." } else { ", can't exit." }));
         may_exit
     }
@@ -307,7 +361,11 @@ impl Stop {
     fn save_or_exit(&mut self, cx: &mut Context, files: Files) -> Option<Exit> {
         let mode = self.0?.mode;
         // The next start would not read the snapshot, which takes time and may not fit on the disk.
-        let is_needless = cx.settings.skips_last_snapshot && cx.settings.aof.enabled && files.aof.is_healthy();
+        let is_needless = if files.aof.is_healthy() {
+            cx.settings.skips_last_snapshot && cx.settings.aof.enabled
+        } else {
+            files.suffice_for_group(cx)
+        };
         let saves = mode.save || cx.settings.has_save_points && !mode.nosave && !is_needless;
         if files.awaits_data || !saves {
             return self.finish(cx, files, false);
@@ -326,6 +384,21 @@ impl Stop {
     fn exit(&mut self, exit: Exit) -> Option<Exit> {
         self.0.as_mut()?.phase = Phase::Exiting;
         Some(exit)
+    }
+
+    /// A supervisor sends its signal only once, so a member of a commit quorum keeps a signalled stop for later.
+    fn fail_or_await_disk(&mut self, now_ms: i64, cx: &mut Context, files: Files) {
+        let pending = self.0;
+        self.fail(now_ms, cx);
+
+        if let Some(pending) = pending
+            && pending.is_signalled
+            && files.is_member
+            && files.aof.failure().is_some()
+        {
+            cx.warn("The server shuts down as soon as its AOF allows that. SHUTDOWN FORCE exits now.");
+            self.0 = Some(Pending { phase: Phase::AwaitsDisk, is_closing: false, ..pending });
+        }
     }
 
     fn fail(&mut self, now_ms: i64, cx: &mut Context) {

@@ -17,6 +17,7 @@ mod roles;
 mod seeds;
 mod sites;
 mod slow_work;
+mod stops;
 mod twins;
 mod unreadable_files;
 mod upgrades;
