@@ -281,11 +281,18 @@ impl Stop {
             is_signalled = pending.is_signalled;
             pending.mode.force |= mode.force && pending.phase == Phase::AwaitsBase;
             if matches!(pending.phase, Phase::Begun | Phase::Leaving | Phase::AwaitsBase) {
-                let abandons_script = mode.nosave && !pending.mode.nosave && cx.engine.script_suspended;
-                if !abandons_script || cx.node.failover_stage() != Stage::None {
+                // No replica can take over in the middle of a script.
+                let abandoning = StopMode { nosave: true, save: false, failover: false, ..pending.mode };
+                if !mode.nosave || !cx.engine.script_suspended || pending.mode == abandoning {
                     return;
                 }
-                mode = StopMode { nosave: true, save: false, ..pending.mode };
+
+                pending.mode = abandoning;
+                if cx.node.failover_stage() == Stage::InProgress {
+                    // The successor may be the primary already, so this handover must not be called off.
+                    return;
+                }
+                mode = abandoning;
                 deadline_ms = pending.deadline_ms;
                 cx.node.cancel_stop(now_ms);
             }
