@@ -15,7 +15,7 @@ use crate::report::ReplicationReport;
 use crate::restart::{LastRun, Restart};
 use crate::sentinels::{Recalled, Sentinels};
 use crate::status::{Loading, Status};
-use crate::stop::{self, Stop, StopAction, StopEvent};
+use crate::stop::{self, Stop, StopEvent};
 use aof::Aof;
 use repl::{Contact, FailoverError, FailoverRequest, History, Link, Log, OldData, PsyncAnswer};
 use repl::{ReplicaId, Replicas, ReplicationId, Transfer};
@@ -756,7 +756,7 @@ impl Member {
 
     fn advance_stop(&mut self, now: Now) {
         self.quorum.tick_departure(now, self.stop.is_leaving(), &mut self.cx);
-        let files = stop::Files::of(&self.committer.aof, self.loading(), &self.quorum);
+        let files = stop::Files::of(&self.committer, self.loading(), &self.quorum);
         self.stop.tick(now.ms, &mut self.cx, files);
     }
 
@@ -782,7 +782,7 @@ impl Member {
     }
 
     fn handle_stop(&mut self, now: Now, event: StopEvent) {
-        let files = stop::Files::of(&self.committer.aof, self.loading(), &self.quorum);
+        let files = stop::Files::of(&self.committer, self.loading(), &self.quorum);
         let Some(exit) = self.stop.handle(now.ms, &mut self.cx, files, event) else {
             return if self.stop.is_leaving() {
                 self.advance_stop(now)
@@ -793,6 +793,6 @@ impl Member {
             self.sentinels.note_clean_stop(&mut self.cx, offset);
         }
         self.quorum.stop(exit.is_clean, &mut self.cx);
-        self.cx.push(Action::Stop(StopAction::Exit { is_success: exit.is_success }));
+        self.cx.push(Action::Stop(exit.action));
     }
 }

@@ -11,14 +11,25 @@
 //!
 //! A replica in a commit quorum exits despite a failed append-only file, if its files have all that it has acknowledged as
 //! stored. Any other member remembers the signal until it can exit.
+//!
+//! A script that has written and passed its time limit ends in a stop too. Its writes have no offset and cannot be undone,
+//! so the server starts again from its files:
+//!
+//! ```text
+//!   ScriptOverdue ─► AbandonScript ─► wait for the replies ─► CancelSave ─► FlushAof ─► Restart
+//! ```
 
 use crate::api::Action;
+use crate::committer::Committer;
 use crate::context::Context;
 use crate::files;
 use crate::quorum::Quorum;
 use crate::status::Loading;
 use aof::{Aof, AofError, Fsync};
 use repl::{Progress, Stage, StopAdvice, StopPlan};
+
+/// The longest time that a restart waits for the commit gate to release the error of an abandoned script.
+const LAST_REPLIES_MS: i64 = 2000;
 
 /// The words of `SHUTDOWN`, or of `shutdown-on-sigterm`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -53,6 +64,9 @@ pub enum StopEvent {
     },
     /// `SHUTDOWN ABORT`.
     Abort,
+    /// A script that has written has passed its time limit, and the driver could restart the server. The driver repeats
+    /// this after each tick, and sends replies before the next one.
+    ScriptOverdue,
     /// [`StopAction::CancelSave`] is done.
     SaveCancelled,
     /// [`StopAction::FlushAof`] is done.
@@ -71,6 +85,8 @@ pub enum StopAction {
     Begun,
     /// A replica has taken over. Nothing is to be done.
     HandedOver,
+    /// Answer the caller of the suspended script with an error, and never resume that script.
+    AbandonScript,
     /// Cancel a background save. If its file is already replacing the old one, report nothing: the next tick asks again.
     CancelSave,
     /// Write and sync the append-only file, and wait for that.
@@ -79,6 +95,8 @@ pub enum StopAction {
     Save,
     /// The server keeps running: answer the clients in `SHUTDOWN` with an error.
     Failed,
+    /// Drop all that is in memory, and start again from the files.
+    Restart,
     /// End the process.
     Exit {
         /// The exit status is 0.
@@ -101,6 +119,11 @@ enum Phase {
     Deferred,
     /// The append-only file of a commit quorum's member has failed. The stop begins again when the server may exit.
     AwaitsDisk,
+    /// A script was abandoned, and its caller's error is on its way.
+    Abandoning {
+        /// Nobody has asked the server to stop, so it starts again.
+        restarts: bool,
+    },
     /// The process is about to end.
     Exiting,
 }
@@ -133,16 +156,23 @@ pub(crate) struct Files<'a> {
     pub is_member: bool,
     /// The server has told its commit quorum that it has stored some of its present data.
     pub has_claimed_storage: bool,
+    /// A start would load the whole log from the append-only file.
+    pub has_whole_log: bool,
+    /// Replies wait at the commit gate.
+    pub holds_replies: bool,
 }
 
 impl<'a> Files<'a> {
-    pub fn of(aof: &'a Aof, loading: Loading, quorum: &Quorum) -> Self {
+    pub fn of(committer: &'a Committer, loading: Loading, quorum: &Quorum) -> Self {
+        let aof = &committer.aof;
         Self {
             aof,
             awaits_data: loading.awaits_data(),
             awaits_replacement: quorum.holds_stop(),
             is_member: quorum.role_state.is_bound(),
             has_claimed_storage: quorum.role_state.local.identity.stored() > 0,
+            has_whole_log: aof.is_healthy(),
+            holds_replies: committer.gate.waiting() > 0,
         }
     }
 
@@ -180,7 +210,8 @@ fn spares_acknowledged(error: &AofError, settings: &aof::Settings) -> bool {
 /// The process may end.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Exit {
-    pub is_success: bool,
+    /// [`StopAction::Exit`] or [`StopAction::Restart`].
+    pub action: StopAction,
     /// The files hold all data.
     pub is_clean: bool,
 }
@@ -215,7 +246,7 @@ impl Stop {
             StopEvent::Command(mode) => self.request(now_ms, cx, files, mode, false),
             StopEvent::Signal { is_interrupt: true, .. } if self.0.is_some_and(|pending| pending.is_signalled) => {
                 cx.warn("You insist... exiting now.");
-                return self.exit(Exit { is_success: false, is_clean: false });
+                return self.exit(Exit { action: StopAction::Exit { is_success: false }, is_clean: false });
             }
             StopEvent::Signal { name, mode, waits_for_tick, .. } => {
                 cx.warn(format!("Received {name} scheduling shutdown..."));
@@ -232,6 +263,7 @@ impl Stop {
                 }
             }
             StopEvent::Abort => self.cancel(now_ms, cx),
+            StopEvent::ScriptOverdue => self.abandon_script(now_ms, cx, files),
             StopEvent::SaveCancelled => {
                 report_replicas(now_ms, cx);
                 if !cx.settings.aof.enabled || files.awaits_data {
@@ -257,13 +289,14 @@ impl Stop {
 
     /// Continues the stop if what it waits for has happened, or the time is up.
     pub fn tick(&mut self, now_ms: i64, cx: &mut Context, files: Files) {
-        let Some(Pending { mode, phase, .. }) = self.0 else { return };
+        let Some(Pending { mode, phase, deadline_ms, .. }) = self.0 else { return };
         match phase {
             Phase::Deferred if files.is_writing_base(cx) => {}
             Phase::AwaitsDisk if files.aof.failure().is_some() && !files.suffice_for_group(cx) => {}
             Phase::Due | Phase::Deferred | Phase::AwaitsDisk => self.request(now_ms, cx, files, mode, false),
             Phase::Leaving => self.begin(now_ms, cx, files),
-            Phase::AwaitsBase => self.close_files(now_ms, cx, files),
+            Phase::Abandoning { .. } if files.holds_replies && now_ms < deadline_ms => {}
+            Phase::AwaitsBase | Phase::Abandoning { .. } => self.close_files(now_ms, cx, files),
             Phase::Begun => {
                 let advice = cx.node.advance_stop(now_ms);
                 self.follow(now_ms, cx, files, advice);
@@ -280,6 +313,10 @@ impl Stop {
             pending.is_signalled |= is_signalled;
             is_signalled = pending.is_signalled;
             pending.mode.force |= mode.force && pending.phase == Phase::AwaitsBase;
+            if let Phase::Abandoning { restarts } = &mut pending.phase {
+                *restarts = false;
+                return;
+            }
             if matches!(pending.phase, Phase::Begun | Phase::Leaving | Phase::AwaitsBase) {
                 // No replica can take over in the middle of a script.
                 let abandoning = StopMode { nosave: true, save: false, failover: false, ..pending.mode };
@@ -301,6 +338,29 @@ impl Stop {
         self.0 = Some(Pending { mode, deadline_ms, phase: Phase::Leaving, is_signalled, is_closing: false });
         cx.push(Action::Stop(StopAction::Begun));
         self.begin(now_ms, cx, files);
+    }
+
+    /// Gives up an overdue script, if a restart loses no acknowledged write. Outside a commit quorum, a replica that lags
+    /// could be promoted meanwhile. A stop that has waited for the script ends the process, and saves nothing.
+    fn abandon_script(&mut self, now_ms: i64, cx: &mut Context, files: Files) {
+        let has_begun = self.0.is_some_and(|pending| matches!(pending.phase, Phase::Abandoning { .. }));
+        if has_begun || !files.is_member || !files.has_whole_log {
+            return;
+        }
+
+        let restarts = self.0.is_none();
+        let next = if restarts { "restarts from its files" } else { "exits without saving" };
+        cx.warn(format!("The server gives up its role and {next}, which drops the writes of the unfinished script."));
+        cx.node.cancel_stop(now_ms);
+        cx.push(Action::Stop(StopAction::AbandonScript));
+
+        self.0 = Some(Pending {
+            mode: StopMode { nosave: true, now: true, force: true, ..StopMode::default() },
+            deadline_ms: now_ms + LAST_REPLIES_MS,
+            phase: Phase::Abandoning { restarts },
+            is_signalled: self.0.is_some_and(|pending| pending.is_signalled),
+            is_closing: false,
+        });
     }
 
     /// Hands over and waits for the replicas, unless this voter is still being replaced.
@@ -385,7 +445,9 @@ impl Stop {
     fn finish(&mut self, cx: &Context, files: Files, has_final_snapshot: bool) -> Option<Exit> {
         let aof_has_all = files.aof.is_healthy() && !cx.engine.script_suspended;
         let is_clean = files::is_clean_stop(cx.settings.aof.enabled, aof_has_all, has_final_snapshot);
-        self.exit(Exit { is_success: true, is_clean })
+        let restarts = self.0?.phase == Phase::Abandoning { restarts: true };
+        let action = if restarts { StopAction::Restart } else { StopAction::Exit { is_success: true } };
+        self.exit(Exit { action, is_clean })
     }
 
     fn exit(&mut self, exit: Exit) -> Option<Exit> {
@@ -440,5 +502,77 @@ fn report_replicas(now_ms: i64, cx: &mut Context) {
     }
     for line in lines {
         cx.notice(line);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Settings;
+
+    const EXIT: StopAction = StopAction::Exit { is_success: true };
+
+    fn member(aof: &Aof) -> Files<'_> {
+        Files {
+            aof,
+            awaits_data: false,
+            awaits_replacement: false,
+            is_member: true,
+            has_claimed_storage: true,
+            has_whole_log: true,
+            holds_replies: false,
+        }
+    }
+
+    /// The actions of a server in the middle of a script that gets these events at the time 0, and then one tick.
+    fn actions(files: Files, events: &[StopEvent], tick_ms: i64) -> Vec<StopAction> {
+        let mut cx = Context::new([7; 20], Settings { has_save_points: true, ..Settings::default() });
+        cx.engine.script_suspended = true;
+        let mut stop = Stop::default();
+        for event in events {
+            stop.handle(0, &mut cx, files, *event);
+        }
+        stop.tick(tick_ms, &mut cx, files);
+
+        let mut actions = Vec::new();
+        while let Some(action) = cx.poll() {
+            let Action::Stop(action) = action else { continue };
+            if action != StopAction::CancelSave {
+                actions.push(action);
+            } else if let Some(exit) = stop.handle(tick_ms, &mut cx, files, StopEvent::SaveCancelled) {
+                assert!(!exit.is_clean);
+                actions.push(exit.action);
+            }
+        }
+        actions
+    }
+
+    #[test]
+    fn an_overdue_script_restarts_only_a_member_with_complete_files_and_after_the_replies() {
+        use StopAction::{AbandonScript, Restart};
+
+        let aof = Aof::default();
+        let holding = Files { holds_replies: true, ..member(&aof) };
+        for (files, tick_ms, expected) in [
+            (member(&aof), 100, &[AbandonScript, Restart][..]),
+            (Files { is_member: false, ..member(&aof) }, 100, &[]),
+            (Files { has_whole_log: false, ..member(&aof) }, 100, &[]),
+            (holding, LAST_REPLIES_MS - 1, &[AbandonScript]),
+            (holding, LAST_REPLIES_MS, &[AbandonScript, Restart]),
+        ] {
+            assert_eq!(actions(files, &[StopEvent::ScriptOverdue; 2], tick_ms), expected);
+        }
+    }
+
+    #[test]
+    fn a_stop_before_or_after_the_time_limit_ends_the_process_and_saves_nothing() {
+        let aof = Aof::default();
+        let stop = StopEvent::Command(StopMode { save: true, ..StopMode::default() });
+
+        let before = actions(member(&aof), &[stop, StopEvent::ScriptOverdue], 100);
+        assert_eq!(before, [StopAction::Begun, StopAction::AbandonScript, EXIT]);
+
+        let after = actions(member(&aof), &[StopEvent::ScriptOverdue, stop], 100);
+        assert_eq!(after, [StopAction::AbandonScript, EXIT]);
     }
 }

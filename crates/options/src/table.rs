@@ -353,6 +353,9 @@ options! {
     /// The memory that the interpreter of scripts may use, and separately that of all function libraries together; `maxmemory` counts neither.
     /// Beyond it a script fails with `not enough memory`.
     lua_memory_limit: Bytes<{ 4 * MB }, { 1 << 40 }> = Bytes(512 * MB), "lua-memory-limit", Live, Works(Scripts), marks [Own, Shared];
+    /// How long a script or function may run before it is killed; 0 sets no limit. If it has written, a member of a commit
+    /// quorum restarts from its append-only file instead, and any other server lets it run on.
+    script_time_limit: Count = Int(0), "script-time-limit", Live, Works(Scripts), unit "milliseconds", marks [Own, Shared];
     /// The share of time that writes may wait for a replica which has used over half of the lag that it may have, so that it is not cut
     /// off; 0 for none. A replica that has read nothing for a second is not waited for.
     repl_backpressure: Int<0, 90> = Int(50), "repl-backpressure", Live, Works(Replication), unit "percent", marks [Own];

@@ -18,6 +18,7 @@ use crate::drivers::{cluster, persistence, replication};
 use crate::io::{Connections, Departure, Peer};
 use crate::listening::sockets::Listening;
 use crate::os::hangs::{self, HangGuard};
+use crate::os::launch::Launch;
 use crate::os::log::{self, log};
 use crate::os::{clock, process, signals};
 use crate::services::{Mode, Services};
@@ -50,6 +51,9 @@ pub struct EventLoop {
     held: Vec<WorkerEvent>,
     /// Set when the loop is to end.
     exit: Option<ExitCode>,
+    /// The process starts again when the loop has ended.
+    restarts: bool,
+    launch: Launch,
 }
 
 /// Builds a `Context` from the shared parts. It is a macro because a method would borrow the drivers too.
@@ -73,6 +77,7 @@ impl EventLoop {
         discovery: Discovery,
         admin: Option<AdminPort>,
         workers: Receiver<WorkerEvent>,
+        launch: Launch,
     ) -> Self {
         let (dispatcher, timers) = (Dispatcher::default(), Timers::new(engine.steady_ms()));
         Self {
@@ -87,6 +92,8 @@ impl EventLoop {
             workers,
             held: Vec::new(),
             exit: None,
+            restarts: false,
+            launch,
         }
     }
 
@@ -111,9 +118,25 @@ impl EventLoop {
             self.run_timers();
             measured.finish(&mut self.engine);
             if let Some(code) = self.exit {
-                return code;
+                return if self.restarts { self.restart() } else { code };
             }
         }
+    }
+
+    /// Replaces the process with a new server. Returns only if that fails, or if a signal has asked for a stop.
+    fn restart(self) -> ExitCode {
+        // Dropping the connections sends their last output, and frees the ports.
+        drop(self.connections);
+
+        if self.workers.try_iter().any(|report| matches!(report, WorkerEvent::Signal(_))) {
+            process::leave(self.engine.config());
+            return ExitCode::SUCCESS;
+        }
+
+        log::flush();
+        let error = self.launch.repeat();
+        log!(Warning, "Can't run the program again, so the server exits: {error}");
+        ExitCode::FAILURE
     }
 
     fn start(&mut self, quorum: member::quorum::Start) {
@@ -263,6 +286,9 @@ impl EventLoop {
         self.engine.tick_subscribers();
         let has_sentinel_subscriber = self.engine.pubsub().channels.contains_key(gate::HELLO_CHANNEL);
         round::tick(self, has_sentinel_subscriber);
+        if self.engine.has_overdue_script() && self.launch.can_repeat() {
+            round::input(self, |this| this.handle(Event::Stop(StopEvent::ScriptOverdue)));
+        }
         self.services.note_history(&self.engine);
         if let Some(seconds) = self.timers.begin_second(self.engine.steady_ms()) {
             self.each_second(seconds);
@@ -436,6 +462,7 @@ impl EventLoop {
             // Nobody would tell a script that waits in the debugger to continue.
             StopAction::Begun => engine.hasten_debugged_script(),
             StopAction::HandedOver => {}
+            StopAction::AbandonScript => engine.abandon_script(),
             StopAction::CancelSave => {
                 if persistence.saving.cancel_and_log(engine, membership) {
                     self.handle(Event::Stop(StopEvent::SaveCancelled));
@@ -452,6 +479,13 @@ impl EventLoop {
                 self.handle(Event::Stop(StopEvent::Saved { is_saved }));
             }
             StopAction::Failed => crate::commands::persistence::fail_shutdown(engine),
+            StopAction::Restart => {
+                if let Some(driver) = mode.cluster() {
+                    driver.leave(membership);
+                }
+                self.restarts = true;
+                self.exit = Some(ExitCode::SUCCESS);
+            }
             StopAction::Exit { is_success } => {
                 if let Some(driver) = mode.cluster() {
                     driver.leave(membership);

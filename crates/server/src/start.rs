@@ -13,6 +13,7 @@ use crate::io::Connections;
 use crate::listening::encryption::Encryption;
 use crate::listening::sockets::Sockets;
 use crate::os::freer::Freer;
+use crate::os::launch::Launch;
 use crate::os::log::{self, log};
 use crate::os::process::{self, Syslog};
 use crate::os::worker::LoopHandle;
@@ -132,6 +133,7 @@ fn start(
     config: Config,
     sentinel: Option<Box<crate::drivers::sentinel::Driver>>,
 ) -> Result<(EventLoop, quorum::Start), String> {
+    let launch = Launch::record(&config);
     if sentinel.is_some() {
         log::set_role(b'X');
     }
@@ -320,7 +322,7 @@ fn start(
     process::set_watchdog(config.watchdog_period.get());
     log!(Warning, "Server initialized");
     let discovery = Discovery::new(threads.map(WorkerEvent::Member));
-    Ok((EventLoop::new(connections, engine, services, discovery, admin, workers), quorum))
+    Ok((EventLoop::new(connections, engine, services, discovery, admin, workers, launch), quorum))
 }
 
 /// Creates the data folder if it is missing. That is safe for a server of a group, which gets the data from the others before it votes.

@@ -126,6 +126,10 @@ impl Context<'_> {
     /// Sends the output that the commit gate allows. Returns true if there was some and the kernel took it at once.
     #[inline]
     fn send_output(&mut self, id: ConnId, key: ClientKey) -> bool {
+        if self.engine.withholds_output(key) {
+            return false;
+        }
+
         let sendable = self.membership.sendable(key.0);
         let (Some(conn), Some(client)) = (self.connections.get_mut(id), self.engine.clients_mut().get_mut(key)) else {
             return false;

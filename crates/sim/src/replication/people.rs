@@ -400,6 +400,7 @@ impl World {
                 self.report(s, Event::Stop(StopEvent::Saved { is_saved: true }));
             }
             StopAction::Failed => (server.stopping, server.gives) = (None, false),
+            StopAction::AbandonScript | StopAction::Restart => unreachable!("no script of this world has a time limit"),
             StopAction::Exit { .. } => server.stopping = Some(Stopping { exits: true, ..stopping }),
         }
     }

@@ -9,6 +9,7 @@ use crate::clients::{ClientFlags, ClientKey, Watched};
 use crate::engine::Engine;
 use crate::engine::handlers::Run;
 use crate::engine::host::Host;
+use crate::engine::scripts::ExecStart;
 use crate::error::{self, Error, Result};
 use crate::table::Command;
 use crate::table::request::Request;
@@ -61,6 +62,7 @@ fn exec(e: &mut Engine, host: &mut dyn Host, _: &Args) -> Result {
     e.discard_transaction();
     let is_unwanted = flags.any(ClientFlags::REPLY_OFF | ClientFlags::REPLY_SKIP);
     e.runs.unwanted_exec = is_unwanted.then_some(e.out.buf.len());
+    e.runs.exec_start = ExecStart { output_len: e.out.buf.len(), db: e.store.db };
     e.out.array(queued.len());
     let db = e.store.db;
     e.propagate(db, b"");

@@ -84,6 +84,8 @@ impl Engine {
         // for the session.
         let fits = !self.conditions.any(Conditions::MEMORY) || self.make_room();
         config.maxmemory_policy = MaxMemoryPolicy::NoEviction;
+        // A session on a copy keeps nobody waiting.
+        config.script_time_limit.0 = 0;
         let mut engine = Engine::new(config, self.rng.next_u64(), self.clock.monotonic_ns);
         engine.store.keyspace = self.store.keyspace.copy();
         engine.store.limits = self.store.limits;

@@ -12,6 +12,7 @@
 //! At the end the client gets `<endsession>`, the reply of EVAL, and is closed. If it leaves before, the script goes on without stops.
 
 use super::run::{Aside, Program, Run};
+use super::time_limit::Standing;
 use crate::clients::{ClientFlags, ClientKey};
 use crate::engine::host::Host;
 use crate::engine::{Engine, Flow};
@@ -57,7 +58,8 @@ impl Run {
 impl Engine {
     /// Whether a script that has been put aside has something to do, and does not wait for its debugger.
     pub fn script_runs(&self) -> bool {
-        let runs = self.runs.aside.as_ref().is_some_and(|aside| !aside.run.stands_still());
+        let has_work = |run: &Run| !run.stands_still() && run.standing != Standing::Abandoned;
+        let runs = self.runs.aside.as_ref().is_some_and(|aside| has_work(&aside.run));
         runs || self.runs.copies.values().any(|copy| copy.runs())
     }
 

@@ -12,6 +12,7 @@
 //! ```
 
 use super::debugging::Debugged;
+use super::time_limit::{ExecStart, Standing};
 use crate::clients::transaction::Queued;
 use crate::clients::{ClientFlags, ClientKey, Origin};
 use crate::engine::frame::Frame;
@@ -27,6 +28,7 @@ use crate::table::request::Request;
 use resp::{Args, Out, Protocol};
 use script::{Answer, Function, Job, Kind, Running, Step};
 use spec::{Flags, NamedBy};
+use std::collections::BTreeSet;
 
 /// Nanoseconds after which a script lets the event loop do a round.
 const SLICE_NS: u64 = 5_000_000;
@@ -45,14 +47,14 @@ pub(crate) enum Program<'a> {
 
 /// How errors and statistics call what runs.
 #[derive(Debug)]
-enum Name {
+pub(super) enum Name {
     Script(Sha),
     Function(Box<[u8]>),
 }
 
 impl Name {
     /// The SHA-1's digits, or the function's name.
-    fn text(&self) -> Vec<u8> {
+    pub fn text(&self) -> Vec<u8> {
         match self {
             Self::Script(sha) => sha_text(sha).into_bytes(),
             Self::Function(name) => name.to_vec(),
@@ -65,11 +67,11 @@ impl Name {
 pub(super) struct Run {
     pub running: Running,
     kind: Kind,
-    name: Name,
+    pub name: Name,
     /// The frame of the client that asked for it; its output is with the interpreter.
-    caller: Frame,
+    pub caller: Frame,
     /// Bytes of output that were there before.
-    reply_start: usize,
+    pub reply_start: usize,
     command: &'static Command,
     /// Nothing may be written: `EVAL_RO`, `no-writes`.
     read_only: bool,
@@ -77,12 +79,13 @@ pub(super) struct Run {
     /// When it began there was no room below `maxmemory`.
     out_of_memory: bool,
     /// It has changed data, or has tried to: it can no longer be stopped halfway.
-    wrote: bool,
+    pub wrote: bool,
     /// The size that the running transaction's effects may reach, bytes.
     effects_max: usize,
     /// What it may reach, in cluster mode.
     routes: Option<ScriptRoutes>,
     began_ns: u64,
+    pub standing: Standing,
     /// What it hears next.
     pub answer: Answer,
     /// There where a client debugs it.
@@ -105,7 +108,7 @@ pub(crate) struct Aside {
     /// The client's connection has ended; the client is kept until the script has ended too.
     pub(super) gone: bool,
     /// The client wants no reply: its output is to end here.
-    unwanted_from: Option<usize>,
+    pub(super) unwanted_from: Option<usize>,
 }
 
 /// The scripts that have begun and not ended.
@@ -113,6 +116,9 @@ pub(crate) struct Aside {
 pub(crate) struct Runs {
     /// Where the output of the EXEC that runs begins, if its client wants none of it.
     pub(crate) unwanted_exec: Option<usize>,
+    pub(crate) exec_start: ExecStart,
+    /// The subscribers and monitors whose output waits for the end of the suspended script.
+    pub(super) listeners: BTreeSet<ClientKey>,
     /// The script that has been put aside, if any.
     pub(crate) aside: Option<Box<Aside>>,
     /// Scripts that are debugged on copies of the data, by their clients.
@@ -127,6 +133,7 @@ impl Runs {
 
     /// A connection has ended: whether its client must be kept for its script.
     pub(crate) fn outlives(&mut self, client: ClientKey) -> bool {
+        self.listeners.remove(&client);
         let aside = self.aside.as_mut().filter(|aside| aside.client == client);
         aside.is_some_and(|aside| {
             aside.gone = true;
@@ -239,6 +246,7 @@ impl Engine {
                 .saturating_add(self.config.client_query_buffer_limit.get() as usize),
             routes,
             began_ns: self.clock.tick_ns,
+            standing: Standing::InTime,
             answer: Answer::Go,
             debugged,
         };
@@ -456,6 +464,7 @@ impl Engine {
         let unwanted_from = unwanted.then_some(reply_start);
         let aside = Aside { run, own, client, time, rest: None, told: false, gone: false, unwanted_from };
         self.runs.aside = Some(Box::new(aside));
+        self.withhold_messages();
     }
 
     /// Whether a script has been put aside: the data is in the middle of a change.
@@ -512,7 +521,8 @@ impl Engine {
             aside.told = true;
             self.tell_of_slow_run(&aside.run);
         }
-        if !self.may_go_on(&mut aside) {
+        self.apply_time_limit(&mut aside);
+        if aside.run.standing == Standing::Abandoned || !self.may_go_on(&mut aside) {
             self.runs.aside = Some(aside);
             return;
         }
@@ -537,6 +547,7 @@ impl Engine {
             self.take_up(outer);
             self.store.set_time(outer_ms);
             self.runs.aside = Some(Box::new(Aside { run, own, client, time, rest, told, gone, unwanted_from }));
+            self.withhold_messages();
             return;
         }
         let was_debugged = run.debugged.is_some();
@@ -561,6 +572,7 @@ impl Engine {
             }
             self.command_ended_late(exec, began_ns, false);
         }
+        self.release_messages();
         self.count_resumed_for_slot(began_ns, reply_start);
         self.end_late(client, outer, unwanted_from);
         if was_debugged {
@@ -612,7 +624,7 @@ impl Engine {
         self.blocking.unblock(&mut self.store, &mut self.clients, key);
     }
 
-    fn ran_ms(&self, run: &Run) -> u64 {
+    pub(super) fn ran_ms(&self, run: &Run) -> u64 {
         self.clock.now_ns().saturating_sub(run.began_ns) / 1_000_000
     }
 
