@@ -6,6 +6,7 @@
 //!                   address NAME       the load balancer, if there is one
 //!                   archive DEST       the archive, if there is one
 //!                   data-dir DIR       the servers' data folder, if it is not the default
+//!                   script-time-limit MS   that option of new machines, if they get it
 //!                   founded ID         the group ID, once `rekindle group found` has finished
 //!   ca.crt          the authority's certificate, with TLS
 //!   USER.password   one line
@@ -64,6 +65,8 @@ pub struct GroupFile {
     pub archive: Option<String>,
     /// The servers' data folder, if the operator has chosen one.
     pub data_dir: Option<String>,
+    /// The `script-time-limit` in the files of new machines, milliseconds. Groups from earlier releases have none.
+    pub script_time_limit_ms: Option<u32>,
     /// The ID of the group that `rekindle group found` has finished founding.
     pub founded: Option<String>,
 }
@@ -143,7 +146,16 @@ fn name_and_machines(values: &[String]) -> Result<(String, Vec<Machine>), String
 impl GroupFile {
     /// A group with TLS, and without any of the optional lines.
     pub fn new(name: String, machines: Vec<Machine>) -> Self {
-        Self { name, machines, has_tls: true, address: None, archive: None, data_dir: None, founded: None }
+        Self {
+            name,
+            machines,
+            has_tls: true,
+            address: None,
+            archive: None,
+            data_dir: None,
+            script_time_limit_ms: None,
+            founded: None,
+        }
     }
 
     /// Reads the file's contents.
@@ -201,9 +213,13 @@ impl GroupFile {
             }
             "archive" => self.archive = Some(only()?),
             "data-dir" => self.data_dir = Some(only()?),
+            "script-time-limit" => {
+                let limit_ms = only()?.parse().map_err(|_| "'script-time-limit' takes a number of milliseconds")?;
+                self.script_time_limit_ms = Some(limit_ms);
+            }
             "founded" => self.founded = Some(only()?),
             _ => {
-                let known = "group, tls, address, archive, data-dir and founded";
+                let known = "group, tls, address, archive, data-dir, script-time-limit and founded";
                 return Err(format!("'{}' is unknown. The file may have {known}", as_line(keyword)));
             }
         }
@@ -221,6 +237,9 @@ impl GroupFile {
 impl fmt::Display for GroupFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}\ntls {}", self.group_line(), if self.has_tls { "yes" } else { "no" })?;
+        if let Some(limit_ms) = self.script_time_limit_ms {
+            writeln!(f, "script-time-limit {limit_ms}")?;
+        }
         let Self { address, archive, data_dir, founded, .. } = self;
         for (keyword, value) in
             [("address", address), ("archive", archive), ("data-dir", data_dir), ("founded", founded)]
@@ -432,6 +451,7 @@ mod tests {
             ("group shop db1,db2", 1, "'db1,db2' is no machine"),
             ("group shop db1 DB1:6379", 1, "db1 is named twice"),
             ("group shop db1\ntsl no", 2, "'tsl' is unknown"),
+            ("group shop db1\nscript-time-limit 30s", 2, "milliseconds"),
             ("group shop db1\ntls off", 2, "yes or no"),
             ("group shop db1\ntls yes\ntls no", 3, "a line 'tls' already"),
             ("group shop db1\narchive /my backups", 2, "one value"),

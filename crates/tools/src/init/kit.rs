@@ -128,6 +128,9 @@ impl Kit {
         if !group.has_tls {
             text += "group-tls no\n";
         }
+        if let Some(limit_ms) = group.script_time_limit_ms {
+            text += &format!("script-time-limit {limit_ms}\n");
+        }
         for (keyword, value) in place.options() {
             text += &format!("{keyword} {}\n", as_word(value));
         }

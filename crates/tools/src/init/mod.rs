@@ -38,6 +38,8 @@ use zones::Zones;
 /// How long a machine's certificate is valid by default.
 const DAYS: u32 = 365;
 const DAYS_MAX: u32 = 36_500;
+/// The `script-time-limit` of a new group.
+const SCRIPT_TIME_LIMIT_MS: u32 = 30_000;
 
 /// Writes all that a group of servers needs for production: configuration, certificates and passwords.
 #[derive(clap::Parser, Debug)]
@@ -109,6 +111,7 @@ fn describe(options: &Options) -> Result<(GroupFile, Zones), Error> {
         address,
         archive: options.archive.as_deref().map(|dest| checked_archive(dest, is_local)).transpose()?,
         data_dir: options.data_dir.as_deref().map(|dir| checked_path("--data-dir", dir, is_local)).transpose()?,
+        script_time_limit_ms: Some(SCRIPT_TIME_LIMIT_MS),
         ..GroupFile::new(name, machines)
     };
     Ok((group, zones))
