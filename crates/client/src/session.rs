@@ -67,6 +67,11 @@ impl Refusal {
         TRANSIENT_CODES.split(' ').any(|transient| Some(transient) == code) || self.redirection("").is_some()
     }
 
+    /// Whether the server is busy with a script or a function.
+    pub fn is_for_script(&self) -> bool {
+        self.text.starts_with("BUSY ") && self.text.contains("running a script")
+    }
+
     /// Whether the user may not run the command at all, or the server has no such command.
     pub fn denies_command(&self) -> bool {
         let is_unknown =

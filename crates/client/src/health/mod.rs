@@ -10,6 +10,7 @@ mod findings;
 mod nodes;
 mod quorum;
 mod replication;
+mod scripts;
 mod sentinels;
 mod server;
 mod set_up;
@@ -20,6 +21,7 @@ pub use cluster::slot_ranges;
 pub use findings::{Finding, Findings, Severity};
 pub use nodes::{login_cure, report_unexamined};
 pub use replication::LAG_S;
+pub use scripts::SCRIPT_CURE;
 pub use sentinels::needed_sentinels;
 pub use server::archive_lag_in_words;
 pub use set_up::SetUp;
@@ -104,6 +106,7 @@ impl Health {
         // Causes come before their effects, because the first finding of the highest severity gives the summary.
         let (groups, mut found) = (Picture::all_in(topology), Findings::default());
         nodes::misplaced_folders(topology, &mut found);
+        scripts::examine(topology, &mut found);
         quorum::missing_rights(topology, &mut found);
         quorum::missing_primaries(topology, &groups, &mut found);
         cluster::examine(topology, &mut found);

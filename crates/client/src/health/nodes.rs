@@ -18,7 +18,7 @@ pub(super) fn failures(topology: &Topology, groups: &[Picture], found: &mut Find
     for (at, node) in topology.nodes.iter().enumerate() {
         match &node.report {
             Ok(_) => {}
-            Err(_) if is_removed(at) => {}
+            Err(_) if is_removed(at) || found.has(&["script-running"], at) => {}
             Err(failure) if down.contains(&at) => unreachable(topology, at, failure, &down, can_change, found),
             Err(Failure::Unreachable(why)) => {
                 let reason = format!(

@@ -162,8 +162,14 @@ fn memory(seen: Seen, found: &mut Findings) {
 fn writes(seen: Seen, found: &mut Findings) {
     let Some(code) = obstacle(seen) else { return };
     let (at, summary) = (&[seen.at], format!("Writes fail: {code:.30}"));
-    let explanations =
-        ["quorum-lost", "quorum-not-founded", "quorum-not-joined", "quorum-cannot-store", "cluster-down"];
+    let explanations = [
+        "quorum-lost",
+        "quorum-not-founded",
+        "quorum-not-joined",
+        "quorum-cannot-store",
+        "cluster-down",
+        "script-running",
+    ];
     let cure = match code {
         "PAUSED" => {
             let reason = "Writes wait, because of CLIENT PAUSE or a handover.";
@@ -190,7 +196,6 @@ fn writes(seen: Seen, found: &mut Findings) {
         "NOREPLICAS" => {
             "Start the replicas that min-replicas-to-write demands. After a restart or a stall, wait for a moment."
         }
-        "BUSY" => "A script has run for longer than busy-reply-threshold. End it with SCRIPT KILL or FUNCTION KILL.",
         "LOADING" => "Wait: the server is loading its data, or asking its sentinels.",
         _ => "Send the server a write, and read the cause in the error.",
     };
