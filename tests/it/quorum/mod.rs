@@ -5,6 +5,7 @@ mod bad_disks;
 mod calls;
 mod chains;
 mod disks;
+mod endless_scripts;
 mod failed_snapshots;
 mod founding;
 mod hung_disks;
