@@ -58,6 +58,24 @@ fn nobody_is_served_in_the_middle_of_a_script() {
 }
 
 #[test]
+fn an_export_of_slots_gets_the_writes_of_a_script_only_at_its_end() {
+    let exported = |s: &mut Server| {
+        let mut writes = 0;
+        s.engine.take_slot_writes(true, |_, _, _| writes += 1);
+        writes
+    };
+    let mut s = server();
+    let caller = s.client();
+    assert_eq!(exported(&mut s), 0);
+
+    begin(&mut s, caller, "redis.call('incr', KEYS[1]) redis.call('incr', KEYS[1])", "1 n");
+    assert_eq!(exported(&mut s), 0);
+
+    s.finish_scripts();
+    assert_eq!(exported(&mut s), 2);
+}
+
+#[test]
 fn a_client_that_wants_no_reply_gets_none() {
     let eval: Vec<Vec<u8>> = vec![b"EVAL".into(), b"redis.call('ping') return 1".into(), b"0".into()];
     let wishes = [words("CLIENT REPLY SKIP"), words("CLIENT REPLY OFF")];

@@ -145,6 +145,11 @@ impl Engine {
 
     /// Passes each write since the last call to `take`, with its slot and database. Writes are kept only while `keeps` is set.
     pub fn take_slot_writes(&mut self, keeps: bool, mut take: impl FnMut(Slot, usize, &[u8])) {
+        // The script may never end. A move takes no further step meanwhile, so nothing overtakes these writes.
+        if self.script_suspended() && self.store.propagation.has_pending_commands() {
+            return;
+        }
+
         let (limits, mut spans) = (resp::Limits { bulk_bytes_max: i64::MAX, authenticated: true }, Vec::new());
         for (db, bytes) in self.store.propagation.take_tapped(keeps) {
             let mut rest = &bytes[..];
