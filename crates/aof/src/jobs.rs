@@ -14,6 +14,8 @@ pub(crate) struct Running {
     /// How long the server has waited for it, and when that was last counted.
     pub waited_ms: i64,
     counted_ms: i64,
+    /// It is a single sync.
+    is_sync: bool,
     /// It has run for [`HANG_MS`].
     pub hangs: bool,
     /// What is durable if the job syncs the incremental file.
@@ -28,10 +30,11 @@ pub(crate) struct Running {
 pub(crate) struct Jobs([Option<Running>; Lane::ALL.len()]);
 
 impl Jobs {
-    pub(crate) fn start(&mut self, lane: Lane, now_ms: i64, covers: Point) {
+    pub(crate) fn start(&mut self, lane: Lane, now_ms: i64, covers: Point, is_sync: bool) {
         let job = Running {
             waited_ms: 0,
             counted_ms: now_ms,
+            is_sync,
             hangs: false,
             covers,
             uncovered_since_ms: None,
@@ -57,6 +60,10 @@ impl Jobs {
     #[inline]
     pub(crate) fn hangs(&self) -> bool {
         self.0.iter().flatten().any(|job| job.hangs)
+    }
+
+    pub(crate) fn running_sync_ms(&self) -> i64 {
+        self.0.iter().flatten().find(|job| job.is_sync).map_or(0, |job| job.waited_ms)
     }
 
     /// Counts the time that the server has waited. With `can_hang` it returns whether the disk has just begun to hang.

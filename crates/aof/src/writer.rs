@@ -340,6 +340,11 @@ impl Aof {
         self.jobs.hangs()
     }
 
+    /// How long the server has waited for the running sync, in milliseconds. It is 0 if none is running.
+    pub fn running_sync_ms(&self) -> i64 {
+        self.jobs.running_sync_ms()
+    }
+
     /// The offset that a restart would find, if nothing but a lack of space keeps the files from growing.
     pub fn offset_on_full_disk(&self, node: &Node) -> Option<u64> {
         self.full_at.filter(|_| self.gaps == node.gaps())
@@ -430,7 +435,7 @@ impl Aof {
     }
 
     fn start(&mut self, work: Work, lane: Lane, context: &Context) {
-        self.jobs.start(lane, context.now_ms, self.written);
+        self.jobs.start(lane, context.now_ms, self.written, matches!(work, Work::Sync(_)));
         self.actions.push_back(Action::Run(Job { work, lane }));
     }
 

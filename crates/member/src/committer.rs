@@ -127,7 +127,7 @@ impl Committer {
         if let Some(sync_ns) = sync_ns {
             let (covered, later) = self.gate.writers_of_sync(decided, self.aof.decided());
             self.group_commit.synced(now.ns, sync_ns, covered, later);
-            quorum.role_state.local.patience.note_sync((sync_ns / 1_000_000) as i64);
+            quorum.role_state.local.note_sync((sync_ns / 1_000_000) as i64);
         }
         self.gate.release(now.ns, &self.aof, quorum.role_state.commit_point(), cx);
     }

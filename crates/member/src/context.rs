@@ -25,6 +25,12 @@ impl Context {
         Self { node, settings, engine, saving, changes_end: 0, actions: VecDeque::new() }
     }
 
+    /// Whether a failed snapshot makes the server refuse writes.
+    #[inline]
+    pub fn save_stops_writes(&self) -> bool {
+        self.saving.last_failed && self.settings.stops_writes_on_save_error && self.settings.has_save_points
+    }
+
     /// Queues an action behind everything that the node has asked for so far.
     pub fn push(&mut self, action: Action) {
         while let Some(earlier) = self.node.poll_action() {

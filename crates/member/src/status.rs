@@ -158,17 +158,16 @@ impl Status {
         stop: &Stop,
         is_slowed: bool,
     ) -> Self {
-        let Context { node, settings, saving, .. } = cx;
+        let Context { node, settings, .. } = cx;
         let (is_replica, loading) = (node.is_replica(), Loading::of(cx, restart));
         let has_too_few = || node.replicas().good(now_ms, settings.min_replicas_lag_s) < settings.min_replicas;
-        let save_blocks = saving.last_failed && settings.stops_writes_on_save_error && settings.has_save_points;
         let lacks_quorum = quorum.role_state.lacks_quorum(cx) && !loading.hides_data();
         let reasons = Reason::Loading.bit_if(loading.hides_data())
             | Reason::NoQuorum.bit_if(lacks_quorum || quorum.role_state.is_congested())
             | Reason::ReadOnly.bit_if(is_replica && settings.replica_read_only)
             | Reason::StaleData.bit_if(is_replica && !node.is_linked() && !settings.replica_serves_stale_data)
             | Reason::AofFailed.bit_if(aof.failure().is_some())
-            | Reason::SaveFailed.bit_if(save_blocks)
+            | Reason::SaveFailed.bit_if(cx.save_stops_writes())
             | Reason::Fenced.bit_if(!is_replica && restart.is_fenced())
             | Reason::NoStorage.bit_if(quorum.role_state.lacks_storage())
             | Reason::TooFewReplicas.bit_if(!is_replica && settings.min_replicas > 0 && has_too_few())

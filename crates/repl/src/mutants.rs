@@ -314,6 +314,20 @@ pub enum Mutant {
     QuorumFixedTimers,
     /// A voter whose sync never ends counts as storing.
     QuorumHungDiskCounts,
+    /// A primary whose disk is far slower than the other voters' counts as fit.
+    QuorumKeepsSlowPrimary,
+    /// A primary with a slow disk gives way although the other disks are as slow.
+    QuorumBlamesEquallySlowDisk,
+    /// A primary that refuses writes after a failed snapshot counts as fit.
+    QuorumKeepsRefusingPrimary,
+    /// A server whose large packets vanish counts as fit.
+    QuorumTrustsDroppingLink,
+    /// A voter counts as up while its acknowledgements arrive, whether or not they advance.
+    QuorumCountsStalledVoter,
+    /// A candidate fetches only from the furthest voter, although that one sends nothing.
+    QuorumInsistsOnFurthest,
+    /// A candidate whose disk hangs stays a candidate.
+    QuorumCandidateHangs,
     /// A voter gives up its ID as soon as its disk is full.
     QuorumFullDiskCostsId,
     /// A voter with a full disk keeps its ID although it acknowledges a record from memory.

@@ -1,7 +1,8 @@
 //! What the fuzz targets of the commit quorum run: `quorum_messages`, `quorum_record` and `voter_file`.
 
-use super::formats::record::Record;
+use super::formats::record::{Id, Record};
 use super::formats::voter_file::VoterFile;
+use super::formats::wire::Request;
 use super::state::identity::is_forced_since;
 use super::{Action, Event, Force, Holding, Introduction, PeerAnswer, PeerRequest, State};
 use crate::{Loaded, Member, Now, Settings, Start};
@@ -170,6 +171,14 @@ fn compare_names(line: &[u8]) {
     assert!(!(group_name::is_unknown_request(line) && line.starts_with(group_name::REFUSAL.as_bytes())));
 }
 
+/// Only a member with a slow disk or a stuck stream sends checks, so their replies go straight to the parser.
+fn read_check_reply(line: &[u8]) {
+    let request = Request::Check { group: Id(1), is_large: false };
+    if let Some(reply) = request.parse_reply(line) {
+        assert_eq!(request.parse_reply(format!("+{reply}").as_bytes()), Some(reply));
+    }
+}
+
 /// Each line is a message to a member, and its first byte selects the kind of message. Afterwards the member must still be able to win an
 /// election, also after a restart.
 ///
@@ -194,6 +203,7 @@ pub fn fuzz_messages(data: &[u8]) {
                     epoch,
                 }));
             }
+            b'c' => read_check_reply(line),
             b'g' => compare_names(line),
             b's' => _ = server.member.promote(server.now(), false),
             b'w' => assert!(server.can_win()),

@@ -18,11 +18,12 @@ use super::membership::returns::Returns;
 use super::membership::seeds::SeedSearch;
 use super::membership::shortfall::Shortfall;
 use super::membership::voters::Voters;
-use super::membership::{calls, founding};
+use super::membership::{calls, founding, succession};
 use super::role::{Intent, Role, RoleState};
 use super::sites::standby::Standby;
 use super::sites::switch::{self, Switch, SwitchError};
 use super::state::affiliation::Affiliation;
+use super::state::checks::Checks;
 use super::state::identity::Found;
 use super::state::peers::Exchange;
 use super::state::start::Start;
@@ -338,10 +339,16 @@ impl Quorum {
             Event::Arriving { replica, offset } => {
                 let RoleState { role: Role::Leader(leader), local, .. } = &mut self.role_state else { return };
                 let voter = self.voters.id_of(replica).zip(local.affiliation.record());
-                if voter.is_some_and(|(id, record)| record.lists(id)) {
-                    leader.note_arrival(now_ms, offset);
+                if let Some((id, record)) = voter
+                    && record.lists(id)
+                {
+                    leader.note_arrival(now_ms, id, offset);
                 }
             }
+            Event::Answered { link, line } if Checks::owns(link) => {
+                self.role_state.local.checks.answered(link, &line, cx)
+            }
+            Event::Closed { link, .. } if Checks::owns(link) => self.role_state.local.checks.closed(link),
             Event::Answered { link, line } => {
                 let Some(exchange) = self.role_state.local.peers.answered(cx, link, &line) else { return };
                 self.hear_answer(now, exchange, cx);
@@ -354,6 +361,7 @@ impl Quorum {
                 self.counts.damages += 1;
             }
             Event::Stored { is_stored } => {
+                self.role_state.local.disk.note_end_of_store();
                 if self.role_state.local.identity.end_store(now_ms, is_stored) && self.life == Life::Running {
                     self.role_state.local.store(cx, None);
                 }
@@ -612,8 +620,9 @@ impl Quorum {
             let closing = record.clone();
             self.role_state.close(closing, cx);
         } else if is_handing_over {
-            let leaving = self.voters.leaving_addresses(record, &cx.node);
-            self.role_state.hand_over(now, has_committed_all && has_answered, leaving, cx);
+            let mut passed_over = self.voters.leaving_addresses(record, &cx.node);
+            passed_over.extend(succession::unfit_addresses(now_ms, leader, local, &self.voters));
+            self.role_state.hand_over(now, has_committed_all && has_answered, passed_over, cx);
         }
     }
 
@@ -634,6 +643,10 @@ impl Quorum {
             return;
         }
         let now_ms = now.fresh();
+        if process.aof.failure().is_some() && self.role_state.local.fitness.ailment().is_none() {
+            // The server must not campaign before the next tick has seen the failure.
+            succession::examine(now_ms, &mut self.role_state, process.aof, cx);
+        }
         let awaits_other_sites = self.role_state.awaits_other_sites(now_ms);
         let RoleState { role: Role::Follower(follower, election), local, .. } = &mut self.role_state else {
             unreachable!("the server follows")
@@ -644,7 +657,6 @@ impl Quorum {
         if !election.is_due(now_ms, local, cx) {
             return;
         }
-        local.identity.observe_aof(now_ms, process.aof);
         let situation = &follower.situation(now, election, local, cx);
         let inputs = ElectionInputs {
             now_ms,
@@ -677,9 +689,9 @@ impl Quorum {
         if is_awake || !local.affiliation.is_bound() {
             local.peers.tick(now_ms, local.patience, cx);
         }
-        local.identity.observe_aof(now_ms, aof);
         local.expire_refusal(now_ms);
         local.addresses.survey(now_ms, local.identity.id(), &local.affiliation, &mut local.peers, cx);
+        succession::examine(now_ms, &mut self.role_state, aof, cx);
         self.call_spares(now_ms, cx);
         self.switch.tick(now, &mut self.role_state, &self.voters, cx);
         if self.role_state.leads() {
@@ -742,14 +754,14 @@ impl Quorum {
         }
     }
 
-    /// A primary changes the list of voters (rule 12), or steps down if it cannot commit (rule 18).
+    /// A primary changes the list of voters (rule 12), or gives way if it cannot serve (rules 18 and 58).
     fn tick_leader(&mut self, now: Now, is_awake: bool, cx: &mut Context) {
         let (Role::Leader(leader), Some(record)) =
             (&mut self.role_state.role, self.role_state.local.affiliation.record())
         else {
             return;
         };
-        let (now_ms, after_ms) = (now.fresh(), cx.settings.quorum.failover_after_ms);
+        let now_ms = now.fresh();
         leader.retain(|id| record.lists(id) || self.voters.is_connected(id));
         if let Some(twin) = self.voters.later_twin(&cx.node) {
             cx.push(api::Action::Replication(repl::Action::CloseReplica(twin)));
@@ -761,20 +773,12 @@ impl Quorum {
         if self.voters.is_copying(record, &cx.node) {
             leader.note_full_sync(now_ms);
         }
-        // Step down for a failing disk only if another voter can do better. Otherwise stepping down would merely stop the reads too.
-        let local = &self.role_state.local;
-        let failed_ms = local.identity.aof_failed_ms().filter(|at_ms| local.has_fit_successor(*at_ms));
-        let failed = failed_ms.map(|since_ms| (since_ms, "its append-only file fails"));
-        // During a switch a winner needs voters in the other site. Their handshake takes several round trips, which each epoch would begin anew.
-        let awaits_other_site = leader.commit().is_none()
-            && record.voters.iter().any(|voter| record.is_outside(voter))
-            && !breaks(Mutant::QuorumHurriesOtherSite);
-        let limit_ms = if awaits_other_site { after_ms.max(Timer::HolderStart.ms()) } else { after_ms };
-        let stuck = leader.stuck_despite_slow_disks(local.patience).into_iter().chain(failed).min();
-        let stuck = stuck.filter(|&(since_ms, _)| now_ms - since_ms >= limit_ms);
-        if let Some((_, why)) = stuck.filter(|_| after_ms > 0 && is_awake && !leader.is_founding()) {
-            return self.role_state.step_down(now, &format!("for quorum-failover-after {why}"), None, cx);
+        leader.time_stalls(now_ms);
+        if is_awake {
+            succession::give_way(now, &mut self.role_state, &self.voters, cx);
         }
+
+        let Role::Leader(leader) = &mut self.role_state.role else { return };
         if cx.node.failover_stage() == Stage::None
             && let Some((record, why)) =
                 self.voters.next_record(now, self.role_state.size, leader, &mut self.role_state.local, cx)

@@ -13,7 +13,7 @@
 //! | `timers.rs` | all durations, and their relations |
 //! | `formats/` | the record, the messages and the voter file |
 //! | `api.rs` | the options, events and actions |
-//! | `state/` | what a server knows in every role: its identity, its group, its peers and their addresses |
+//! | `state/` | what a server knows in every role: its identity, its fitness, its group, its peers and their addresses |
 //! | `election/` | a follower: whom it follows, its polls, its candidacy, `FORCE` |
 //! | `commit/` | a primary: the commit offset, its probes, what the other members have |
 //! | `role.rs` | the transitions between follower and primary, and a voter's promise |
@@ -53,6 +53,7 @@ pub use membership::shortfall::Shortfall;
 pub use membership::spread::ZoneLoss;
 pub use sites::stall::CallOff;
 pub use sites::switch::SwitchError;
+pub use state::fitness::Ailment;
 pub use state::start::Start;
 pub use status::reach::Reach;
 pub use status::report::{Report, SiteReport, StandbySite, State};

@@ -679,16 +679,15 @@ impl RoleState {
         std::mem::replace(&mut self.gives_up, is_changing)
     }
 
-    /// Rule 11: hands over to a successor, if one is ready. The replicas at the addresses in `leaving` are about to stop, and are passed
-    /// over.
-    pub fn hand_over(&mut self, now: Now, has_all: bool, leaving: Vec<HostPort>, cx: &mut Context) {
+    /// Rule 11: hands over to a successor, if one is ready. The replicas in `passed_over` are unfit or about to stop.
+    pub fn hand_over(&mut self, now: Now, has_all: bool, passed_over: Vec<HostPort>, cx: &mut Context) {
         if cx.node.failover_stage() != repl::Stage::WaitForSync {
             return;
         }
         // The group has no primary from the step-down until the successor receives `STAND`, so the successor must be known to answer.
         let voters = self.local.affiliation.record().map_or(&[][..], |record| &record.voters[..]);
         let lost = voters.iter().filter(|voter| voter.id != self.local.id() && self.local.peers.has_lost(voter));
-        cx.node.pass_over(now.ms, lost.map(|voter| voter.address.clone()).chain(leaving).collect());
+        cx.node.pass_over(now.ms, lost.map(|voter| voter.address.clone()).chain(passed_over).collect());
         let Some(successor) = cx.node.choose_successor(now.ms, has_all) else { return };
         let voter = voters.iter().find(|voter| voter.address == successor);
         let located = voter.map_or(&successor, |voter| self.local.peers.locate(voter)).clone();

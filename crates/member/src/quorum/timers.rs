@@ -49,6 +49,32 @@ pub enum Timer {
     /// Syncs and commits that are faster than this add nothing.
     FastCommit,
 
+    // Fitness.
+    /// A sync that writers wait for is slow from this duration on.
+    SlowSync,
+    /// Under `everysec`, writers wait only for a sync that takes this long.
+    SlowBackgroundSync,
+    /// A server's own rewrite or save explains syncs of up to this duration.
+    SlowSyncInRewrite,
+    /// During an election, syncs of this duration need not last for [`Timer::SlowDisk`].
+    SlowSyncInElection,
+    /// A server is unfit when its disk has been far slower than the others for this long.
+    SlowDisk,
+    /// A disk hangs when a store of the voter file has run for this long.
+    HungStore,
+    /// A primary checks its link when its stream has not moved for this long.
+    StuckStream,
+    /// The shortest gap between two checks of one voter.
+    Check,
+    /// A check has failed if it has no answer for this long. It may need a new connection first.
+    CheckAnswer,
+    /// A voter has stalled when it has come no closer to the commit for this long.
+    Starved,
+    /// An unfit primary steps down if its handover has not ended after this long.
+    GiveWay,
+    /// An unfit voter campaigns after all if the fit ones have not for this long.
+    StandBack,
+
     // Zones and priorities.
     /// A spare replaces a running voter only after it has been connected for this long.
     Steady,
@@ -154,6 +180,18 @@ impl Timer {
             Self::SlowPromise => 3000,
             Self::SlowCommit => 8000,
             Self::FastCommit => 100,
+            Self::SlowSync => 200,
+            Self::SlowBackgroundSync => 2000,
+            Self::SlowSyncInRewrite => 1000,
+            Self::SlowSyncInElection => 500,
+            Self::SlowDisk => 5000,
+            Self::HungStore => 10_000,
+            Self::StuckStream => 350,
+            Self::Check => 400,
+            Self::CheckAnswer => 3000,
+            Self::Starved => 5000,
+            Self::GiveWay => 4000,
+            Self::StandBack => 5000,
             Self::Steady => 5000,
             Self::ReturnWait => 1000,
             Self::ReturnLasts => 600_000,
@@ -219,6 +257,9 @@ const _: () = {
     assert!(Timer::PollPause.outlasts(Timer::Reopen, 1));
     assert!(Timer::Poll.outlasts(Timer::Stragglers, 1));
     assert!(Timer::Poll.outlasts(Timer::Distant, 2));
+    // The voters have time to answer a probe beside a stuck stream, and one comparison alone proves no disk slow.
+    assert!(Timer::StuckStream.outlasts(Timer::Probe, 3));
+    assert!(Timer::SlowDisk.outlasts(Timer::Hint, 1));
     // A preferred server that never lasts cannot outwait the longest delay.
     assert!(Timer::ReturnDelayMax.outlasts(Timer::ReturnLasts, 1));
     // A late report does not make a standby member count as gone, and a new holder hears of its choice in time.

@@ -45,6 +45,8 @@ pub enum Origin {
 pub struct Acknowledged {
     pub offset: u64,
     pub at_ms: FreshTime,
+    /// For how long the server has lacked committed data, and has come no closer.
+    pub stalled_ms: i64,
 }
 
 /// The offset that a primary waits to commit: the end of the stream at the time when the previous wait ended.
@@ -109,6 +111,8 @@ pub struct Leader {
     committed_ownership: u64,
     /// When the current `FAILOVER` began to wait.
     handover_ms: Option<FreshTime>,
+    /// The time of the last [`Leader::time_stalls`].
+    timed_ms: FreshTime,
 }
 
 impl Leader {
@@ -139,6 +143,7 @@ impl Leader {
             appended_ownership: 0,
             committed_ownership: 0,
             handover_ms: None,
+            timed_ms: now_ms,
         };
         let epoch = record.epoch;
         local.identity.observe_primary(epoch);
@@ -264,6 +269,47 @@ impl Leader {
         times.iter().all(|at_ms| at_ms.is_some_and(|at_ms| now_ms - at_ms < Timer::VoterUp.ms()))
     }
 
+    /// Rule 57: times the servers whose acknowledgements do not advance. Call it with each tick.
+    pub fn time_stalls(&mut self, now_ms: FreshTime) {
+        // After a stall of this server the acknowledgements may be waiting unread.
+        let passed_ms = (now_ms - self.timed_ms).min(Timer::Survey.ms());
+        self.timed_ms = now_ms;
+
+        for last in self.acknowledged.values_mut() {
+            last.stalled_ms = if Some(last.offset) < self.commit { last.stalled_ms + passed_ms } else { 0 };
+        }
+    }
+
+    /// A server is receiving or running a command that it cannot acknowledge yet.
+    fn note_work(&mut self, id: Id) {
+        if let Some(last) = self.acknowledged.get_mut(&id) {
+            last.stalled_ms = 0;
+        }
+    }
+
+    /// Rule 57: whether a server completes no work, although it may still send acknowledgements.
+    pub fn is_stalled(&self, id: Id) -> bool {
+        // This rule would also notice a hung disk.
+        if breaks(Mutant::QuorumCountsStalledVoter) || breaks(Mutant::QuorumHungDiskCounts) {
+            return false;
+        }
+        self.acknowledged(id).is_some_and(|last| last.stalled_ms >= Timer::Starved.ms())
+    }
+
+    /// Rule 56: whether a majority answers the probes, while no voter comes closer to data that this server has sent.
+    pub fn is_stream_stuck(&self, now_ms: FreshTime, local: &LocalVoter) -> bool {
+        let Some(behind) = self.behind else { return false };
+        let record = local.affiliation.record().expect("a primary has its record");
+
+        let has_stopped = now_ms - behind.began_ms.max(self.streamed_ms) >= Timer::StuckStream.ms();
+        let was_sent = self.commit_limit >= behind.target;
+        // The voters must have answered well after the stream has stopped, or a cut would look the same.
+        let answered_since_ms = (behind.began_ms + Timer::Probe.ms()).max(now_ms + -Timer::PrimaryAlive.ms());
+        let answers = |id| id == local.id() || self.probes.answered_ms(id) >= Some(answered_since_ms);
+
+        has_stopped && was_sent && !self.is_founding() && record.has_majority(answers)
+    }
+
     /// Whether a voter has shown that it runs since the last record was appended.
     pub fn has_answered_since_record(&self, id: Id) -> bool {
         self.probes.has_answered(id, self.record_probe)
@@ -280,10 +326,11 @@ impl Leader {
     /// A server has acknowledged an offset in this epoch.
     pub fn acknowledge(&mut self, now_ms: FreshTime, id: Id, holding: Holding, is_listed: bool) {
         let Holding { offset, .. } = holding;
-        let last = self.acknowledged.entry(id).or_insert(Acknowledged { offset: 0, at_ms: now_ms });
+        let last = self.acknowledged.entry(id).or_insert(Acknowledged { offset: 0, at_ms: now_ms, stalled_ms: 0 });
         self.storage.acknowledge(now_ms, id, last.offset, holding);
         let is_closer = is_listed && self.behind.is_some_and(|behind| last.offset < offset.min(behind.target));
-        *last = Acknowledged { offset: offset.max(last.offset), at_ms: now_ms };
+        let stalled_ms = if offset > last.offset { 0 } else { last.stalled_ms };
+        *last = Acknowledged { offset: offset.max(last.offset), at_ms: now_ms, stalled_ms };
         self.counted = None;
         if is_closer {
             self.note_stream(now_ms);
@@ -292,7 +339,8 @@ impl Leader {
 
     /// More of the stream has arrived at a voter, up to `offset`. Bytes beyond the awaited offset are no progress: the voter has all that
     /// the commit needs, and something else holds its acknowledgement back, such as a hung disk.
-    pub fn note_arrival(&mut self, now_ms: FreshTime, offset: u64) {
+    pub fn note_arrival(&mut self, now_ms: FreshTime, id: Id, offset: u64) {
+        self.note_work(id);
         if breaks(Mutant::QuorumIgnoresArrivingBytes) {
             return;
         }
@@ -327,6 +375,7 @@ impl Leader {
             return;
         }
         let record = local.affiliation.record().expect("a primary has its record");
+        self.note_work(sender);
         self.busy.noticed_ms.insert(sender, now_ms);
         self.busy.noticed_ms.retain(|id, at_ms| record.lists(*id) && now_ms - *at_ms < Timer::Stall.ms());
         let is_busy = |id| self.busy.noticed_ms.contains_key(&id);

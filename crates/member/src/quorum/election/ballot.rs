@@ -32,6 +32,9 @@ pub struct Fetch {
     /// The number of keepalives from the source so far. The source sends them while it writes the file of a full sync, or waits for
     /// `repl-diskless-sync-delay`.
     keepalives: u64,
+    began_ms: FreshTime,
+    /// The attempt of the link in which a full sync first began.
+    copy_attempt: Option<u64>,
 }
 
 impl Fetch {
@@ -39,7 +42,7 @@ impl Fetch {
     pub fn begin(now_ms: FreshTime, round: RoundTime, source: HostPort, cx: &mut Context) -> Self {
         cx.notice(format!("Commit quorum: fetching from {}:{}, whose data is the furthest", source.0, source.1));
         cx.node.follow(round.ms(), source.0.clone(), source.1);
-        Self { source, moved: (cx.node.offset(), now_ms), keepalives: 0 }
+        Self { source, moved: (cx.node.offset(), now_ms), keepalives: 0, began_ms: now_ms, copy_attempt: None }
     }
 
     /// Whether data has stopped arriving. A full sync has its own timeout, and never counts as stalled here.
@@ -49,7 +52,11 @@ impl Fetch {
         let keepalives = cx.node.link().map_or(0, Link::keepalives);
         let is_being_prepared = std::mem::replace(&mut self.keepalives, keepalives) != keepalives
             && !breaks(Mutant::QuorumFetchIgnoresKeepalives);
-        if arrived != self.moved.0 || is_being_prepared || cx.node.link().and_then(Link::receiving).is_some() {
+        let is_copying = cx.node.link().and_then(Link::receiving).is_some();
+        if is_copying {
+            self.copy_attempt.get_or_insert(cx.node.attempt());
+        }
+        if arrived != self.moved.0 || is_being_prepared || is_copying {
             self.moved = (arrived, now_ms);
         }
         now_ms - self.moved.1 > Timer::FetchStall.ms()
@@ -70,6 +77,8 @@ pub struct Ballot {
     /// The addresses that have been asked, and when.
     asked: BTreeMap<HostPort, FreshTime>,
     promises: BTreeMap<HostPort, PeerState>,
+    /// The voters whose promises are no longer counted, because their data did not arrive.
+    passed_over: Vec<HostPort>,
     /// The addresses that have shown a sign of life during this candidacy.
     alive: Vec<HostPort>,
     not_before_ms: FreshTime,
@@ -109,6 +118,7 @@ impl Ballot {
             first,
             asked: BTreeMap::new(),
             promises: BTreeMap::new(),
+            passed_over: Vec::new(),
             alive,
             not_before_ms: local.silence.probed_ms() + Timer::LeaseWait.ms(),
             refused_ms: None,
@@ -123,7 +133,9 @@ impl Ballot {
             Reply::Promise(state) if is_ours && state.can_promise() => {
                 let left_ms = Timer::LeaseWait.ms() - state.silent_ms.min(Timer::LeaseWait.ms() as u64) as i64;
                 self.not_before_ms = self.not_before_ms.max(now_ms + left_ms);
-                self.promises.insert(address, state);
+                if !self.passed_over.contains(&address) {
+                    self.promises.insert(address, state);
+                }
             }
             Reply::Promise(_) | Reply::Refused(_) if is_ours => {
                 self.promises.remove(&address);
@@ -133,6 +145,7 @@ impl Ballot {
             Reply::Promise(_)
             | Reply::Refused(_)
             | Reply::Alive(..)
+            | Reply::Checked(..)
             | Reply::Peers(..)
             | Reply::Source(..)
             | Reply::Wait
@@ -159,7 +172,7 @@ impl Ballot {
         if !local.identity.is_promise_safe() {
             // No other voter campaigns beside a candidate, so one whose disk hangs has to give up.
             let limit_ms = Timer::Poll.ms() + local.patience.for_answer_ms() + local.patience.for_promise_ms();
-            if now_ms - self.began_ms > limit_ms {
+            if now_ms - self.began_ms > limit_ms && !breaks(Mutant::QuorumCandidateHangs) {
                 return Some(Outcome::Lost("its voter file is not stored in time"));
             }
             return (!local.identity.is_storing()).then_some(Outcome::Lost("its voter file cannot be written"));
@@ -169,10 +182,14 @@ impl Ballot {
         }
         self.request_promises(now_ms, record.group, local, cx);
 
-        let is_stalled = self.fetch.as_mut().is_some_and(|fetch| fetch.check_stalled(now_ms, cx));
+        let mut is_stalled = self.fetch.as_mut().is_some_and(|fetch| fetch.check_stalled(now_ms, cx));
         let Some(position) = local.position(cx).filter(|_| !cx.engine.script_suspended) else {
             return (is_stalled || self.fetch.is_none()).then_some(Outcome::Lost("its data has no position"));
         };
+        if (is_stalled || self.distrusts_source(now_ms, cx)) && self.pass_over_source(&record, local, position) {
+            is_stalled = false;
+        }
+
         let furthest = self.furthest_ahead_of(position);
         match self.tally(&record, local, position) {
             Tally::Covered => {
@@ -182,6 +199,7 @@ impl Ballot {
                 }
             }
             Tally::Behind | Tally::NoMajority if is_stalled => {
+                local.fitness.note_stalled_fetch();
                 return Some(Outcome::Lost("the furthest voter sends no data"));
             }
             Tally::Behind => {}
@@ -195,6 +213,34 @@ impl Ballot {
             self.fetch = Some(Fetch::begin(now_ms, round, source, cx));
         }
         None
+    }
+
+    /// Whether the fetch is unlikely to end soon: its source may be unfit and has had its chance, or a full sync has failed.
+    fn distrusts_source(&self, now_ms: FreshTime, cx: &Context) -> bool {
+        let Some(fetch) = &self.fetch else { return false };
+        let is_unfit = self.promises.get(&fetch.source).is_some_and(|state| !state.may_campaign());
+        let has_failed = fetch.copy_attempt.is_some_and(|attempt| attempt != cx.node.attempt());
+
+        has_failed || is_unfit && now_ms - fetch.began_ms >= Timer::PrimaryAlive.ms()
+    }
+
+    /// Rule 9: gives up the source of the fetch with its promise, if the data of another voter would elect this server.
+    /// Returns whether it has. Any majority of promises is safe, so this is as if that promise had been lost.
+    fn pass_over_source(&mut self, record: &Record, local: &LocalVoter, position: Position) -> bool {
+        if self.tally(record, local, position) != Tally::Behind || breaks(Mutant::QuorumInsistsOnFurthest) {
+            return false;
+        }
+        let Some((source, state)) = self.fetch.as_ref().and_then(|fetch| self.promises.remove_entry(&fetch.source))
+        else {
+            return false;
+        };
+
+        if self.tally(record, local, position) == Tally::NoMajority {
+            self.promises.insert(source, state);
+            return false;
+        }
+        self.passed_over.push(source);
+        true
     }
 
     /// Rules 5 and 8: an epoch has at most one primary, and cannot be won once the candidate has promised a later epoch.
@@ -237,7 +283,7 @@ impl Ballot {
     /// The voter with the most data, if it has more than the candidate.
     fn furthest_ahead_of(&self, position: Position) -> Option<HostPort> {
         let ahead = self.promises.iter().filter(|(_, state)| state.position.is_some_and(|at| !covers(position, at)));
-        ahead.max_by_key(|(_, state)| state.position).map(|(address, _)| address.clone())
+        ahead.max_by_key(|(_, state)| (state.position, state.may_campaign())).map(|(address, _)| address.clone())
     }
 
     /// Rule 9: the record whose list of voters decides the majority. A fetch may bring a newer record, and the newest one counts.

@@ -104,6 +104,8 @@ pub struct Election {
     next_ms: FreshTime,
     /// How often in a row the server has held back so that a better candidate can campaign first.
     deferrals: usize,
+    /// Since when this unfit server has waited for a fit voter to campaign.
+    stood_back_ms: Option<FreshTime>,
     /// How many polls in a row have shown a later epoch but not its primary.
     searches: usize,
     /// The last poll had an answer from every voter of a full list.
@@ -175,11 +177,13 @@ impl Election {
         self.abort_candidacy(round, cx);
         self.next_ms = now_ms + Timer::PrimarySearch.ms();
         self.deferrals = 0;
+        self.stood_back_ms = None;
     }
 
     /// The primary of this epoch has sent a probe.
     pub fn observe_primary(&mut self, epoch: u64, cx: &mut Context) {
         self.deferrals = 0;
+        self.stood_back_ms = None;
         if self.order.take_if(|ordered| epoch > ordered.epoch && !ordered.order.is_force()).is_some() {
             cx.notice(format!("Commit quorum: no longer a candidate, since epoch {epoch} has a primary"));
         }
@@ -291,7 +295,7 @@ impl Election {
 
     /// Rule 53: how long a voter that has not answered may be storing a promise. Without this wait, all voters would campaign at once.
     fn rival_wait_ms(&self, local: &LocalVoter) -> i64 {
-        let is_rival = |state: &PeerState| state.role != PeerRole::Primary && may_campaign(state);
+        let is_rival = |state: &PeerState| state.role != PeerRole::Primary && state.may_campaign();
         let awaits_rival = matches!(&self.phase, Phase::Polling(poll) if poll.awaits(local, is_rival));
         if awaits_rival { local.patience.for_answer_ms() } else { 0 }
     }
@@ -319,7 +323,7 @@ impl Election {
             return false;
         }
         let Phase::Polling(poll) = &self.phase else { return false };
-        let is_better = |state: &PeerState| may_campaign(state) && state.priority < cx.settings.quorum.priority;
+        let is_better = |state: &PeerState| state.may_campaign() && state.priority < cx.settings.quorum.priority;
         local.is_listed() && poll.awaits(local, |state| state.role != PeerRole::Primary && is_better(state))
     }
 
@@ -356,6 +360,7 @@ impl Election {
             Outcome::Lost(why) => {
                 cx.notice(format!("Commit quorum: epoch {epoch} is not won, since {why}"));
                 local.patience.note_failure();
+                self.stood_back_ms = None;
                 self.abort_candidacy(at.round, cx);
                 self.next_ms = at.now_ms + Timer::PollPause.ms() + local.random_ms(4 * Timer::PollPause.ms());
                 None
@@ -578,17 +583,14 @@ impl Election {
         local: &LocalVoter,
         cx: &Context,
     ) -> Option<String> {
+        let is_chosen = self.order.is_some_and(|ordered| ordered.order != Order::Verdict);
+        if !is_chosen && self.stands_back(at.now_ms, poll, record, local, cx) {
+            return None;
+        }
         if let Some(ordered) = self.order {
             return Some(ordered.order.reason(cx).into());
         }
         if at.is_stopping || at.awaits_other_sites {
-            return None;
-        }
-        // A primary whose append-only file fails still serves reads, which is better than no primary. So campaign only if no other voter
-        // can.
-        if local.identity.aof_failed_ms().is_some()
-            && poll.states().any(|state| may_campaign(state) && record.lists(state.id))
-        {
             return None;
         }
         if cx.node.primary().is_some() || was_replica(local, cx) {
@@ -596,6 +598,25 @@ impl Election {
         }
         let has_later_primary = poll.states().any(|state| state.promised > record.epoch && has_live_primary(state));
         (!has_later_primary).then(|| "it was the primary, and finds no other".into())
+    }
+
+    /// Rule 58: whether this server is unfit, and leaves the election to a fit voter. An unfit primary is better than none,
+    /// so the wait ends if no such voter campaigns.
+    fn stands_back(
+        &mut self,
+        now_ms: FreshTime,
+        poll: &Poll,
+        record: &Record,
+        local: &LocalVoter,
+        cx: &Context,
+    ) -> bool {
+        let is_fit_voter = |state: &PeerState| state.may_campaign() && record.lists(state.id);
+        if local.fitness.ailment().is_none() || !poll.states().any(is_fit_voter) && !poll.awaits(local, is_fit_voter) {
+            return false;
+        }
+
+        let since_ms = *self.stood_back_ms.get_or_insert(now_ms);
+        now_ms - since_ms < cx.settings.quorum.failover_after_ms + Timer::StandBack.ms()
     }
 
     /// Rule 18: a majority has lost the primary, and each better voter has had two polls' time to campaign first.
@@ -613,7 +634,7 @@ impl Election {
             state.role != PeerRole::Primary
                 && state.silent_ms.saturating_add(Timer::Probe.ms() as u64) >= settings.failover_after_ms as u64
         };
-        let is_contender = |state: &PeerState| may_campaign(state) && record.lists(state.id) && is_silent(state);
+        let is_contender = |state: &PeerState| state.may_campaign() && record.lists(state.id) && is_silent(state);
         let own_state = PeerState { priority: settings.priority, ..local.peer_state(now_ms, cx, PeerRole::Follower) };
         if settings.failover_after_ms == 0 || !is_contender(&own_state) || !poll.has_majority(local, is_silent) {
             return None;
@@ -669,7 +690,7 @@ fn obstacle(poll: &Poll, is_ordered: bool, local: &LocalVoter, cx: &Context) -> 
             "no majority of the voters answers with its id and its data. If those are lost for good, run `rekindle group recover`, whose REPLICAOF NO ONE FORCE founds the group again",
         );
     }
-    if !is_ordered && cx.settings.quorum.priority == 0 && !poll.states().any(may_campaign) {
+    if !is_ordered && cx.settings.quorum.priority == 0 && !poll.states().any(PeerState::may_campaign) {
         return Some(
             "all voters that answer have replica-priority 0 or a failing append-only file. REPLICAOF NO ONE makes one stand all the same",
         );
@@ -686,11 +707,6 @@ fn was_replica(local: &LocalVoter, cx: &Context) -> bool {
     local.addresses.has_seeds()
         && cx.settings.quorum.failover_after_ms > 0
         && local.identity.candidate() != Some(local.id())
-}
-
-/// Whether a server with this state would campaign without an order.
-fn may_campaign(state: &PeerState) -> bool {
-    state.priority > 0 && state.position.is_some()
 }
 
 /// Whether a server with this state has had a probe so recently that it has a primary.

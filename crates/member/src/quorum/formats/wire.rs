@@ -8,6 +8,7 @@
 //!   QUORUM STAND <group> <epoch>                                   +OK
 //!   QUORUM BUSY <group> <epoch> <id> <primary|follower>            +OK
 //!   QUORUM LEAVE <group> <id>                                      +WAIT | +OK
+//!   QUORUM CHECK <group> [<padding>]                               +CHECKED <id> <ms of a sync|->
 //!   QUORUM PEERS <group> <id> <host> <port>                        +PEERS <count> <id>@<host>:<port> … <state> | +REFUSED <state>
 //!   QUORUM STANDBY <site> <host> <port> <complete until> <state>   +SOURCE <source> <commit> <state> | +REFUSED <state>
 //!
@@ -28,6 +29,8 @@ pub const STATE_FORM: &str =
     "<group|-> <id> <promised> <epoch> <offset> <follower|candidate|primary|closed> <0|1> <priority> <ms>";
 /// The placeholder for the host in a request whose sender does not know its own host.
 pub const SEEN_HOST: &str = "-";
+/// The padding of a large check. It fills a packet even on a network with jumbo frames.
+const PADDING_BYTES: usize = 10_000;
 
 /// What a voter has acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,6 +102,11 @@ impl PeerState {
         self.position.is_some() || self.doubt.last_mark.is_some()
     }
 
+    /// Whether the server would campaign without an order, and is fit to lead.
+    pub fn may_campaign(&self) -> bool {
+        self.priority > 0 && self.position.is_some()
+    }
+
     /// The server's group, unless that group has ended.
     pub fn open_group(&self) -> Option<Id> {
         self.group.filter(|_| self.role != PeerRole::Closed)
@@ -126,6 +134,7 @@ pub enum Request {
     Peers { group: Id, sender: Voter },
     Busy { group: Id, epoch: u64, sender: Id, leads: bool },
     Leave { group: Id, sender: Id },
+    Check { group: Id, is_large: bool },
     Standby(StandbyReport),
 }
 
@@ -196,6 +205,7 @@ impl Request {
             has(&[5]).and(Some(Self::Busy { group: id(1)?, epoch: number(2)?, sender: id(3)?, leads }))
         };
         let leave = || has(&[3]).and(Some(Self::Leave { group: id(1)?, sender: id(2)? }));
+        let check = || has(&[2, 3]).and(Some(Self::Check { group: id(1)?, is_large: words.len() == 3 }));
         let standby = || {
             Some(Self::Standby(StandbyReport {
                 site: text(1).filter(|site| base::site::is_name(site))?.to_owned(),
@@ -218,6 +228,8 @@ impl Request {
             (busy(), "QUORUM BUSY <group> <epoch> <id> <primary|follower>")
         } else if is("leave") {
             (leave(), "QUORUM LEAVE <group> <id>")
+        } else if is("check") {
+            (check(), "QUORUM CHECK <group> [<padding>]")
         } else if is("standby") {
             (standby(), "QUORUM STANDBY <site> <host> <port> <complete until> <state>")
         } else {
@@ -239,6 +251,8 @@ impl Request {
                 format!("QUORUM PEERS {group} {id} {host} {port}")
             }
             Self::Leave { group, sender } => format!("QUORUM LEAVE {group} {sender}"),
+            Self::Check { group, is_large: false } => format!("QUORUM CHECK {group}"),
+            Self::Check { group, is_large: true } => format!("QUORUM CHECK {group} {}", "-".repeat(PADDING_BYTES)),
             Self::Standby(StandbyReport { site, address: (host, port), complete_until_ms, state }) => {
                 format!(
                     "QUORUM STANDBY {site} {host} {port} {} {}",
@@ -263,7 +277,7 @@ impl Request {
             (Self::Leave { .. }, Some(("REFUSED", rest))) => state(rest).map(Reply::Refused),
             (Self::Stand { .. } | Self::Busy { .. } | Self::Leave { .. }, _) => (text == "OK").then_some(Reply::Ok),
             (
-                Self::Elect { .. } | Self::Probe { .. } | Self::Peers { .. } | Self::Standby(_),
+                Self::Elect { .. } | Self::Probe { .. } | Self::Peers { .. } | Self::Check { .. } | Self::Standby(_),
                 Some(("REFUSED", rest)),
             ) => state(rest).map(Reply::Refused),
             (Self::Peers { group, .. }, Some(("PEERS", rest))) => {
@@ -286,7 +300,15 @@ impl Request {
                 let [source, commit, primary] = rest.splitn(3, ' ').collect::<Vec<_>>()[..] else { return None };
                 Some(Reply::Source(state(primary)?, Source::parse(source)?, parse_number(commit)?))
             }
-            (Self::Elect { .. } | Self::Probe { .. } | Self::Peers { .. } | Self::Standby(_), _) => None,
+            (Self::Check { .. }, Some(("CHECKED", rest))) => {
+                let (id, sync_ms) = rest.split_once(' ')?;
+                let sync_ms = if sync_ms == "-" { None } else { Some(i64::try_from(parse_number(sync_ms)?).ok()?) };
+                Some(Reply::Checked(Id::parse(id)?, sync_ms))
+            }
+            (
+                Self::Elect { .. } | Self::Probe { .. } | Self::Peers { .. } | Self::Check { .. } | Self::Standby(_),
+                _,
+            ) => None,
         }
     }
 }
@@ -303,6 +325,8 @@ pub enum Reply {
     Peers(PeerState, Vec<Voter>),
     /// The primary that answers, whom the standby is to follow, and the commit offset.
     Source(PeerState, Source, u64),
+    /// The voter that answers, and the slowest of its last syncs in milliseconds, if it has measured any.
+    Checked(Id, Option<i64>),
     /// The primary is replacing the voter that has sent `LEAVE`.
     Wait,
     Ok,
@@ -316,7 +340,7 @@ impl Reply {
             | Self::Refused(state)
             | Self::Peers(state, _)
             | Self::Source(state, ..) => Some(state),
-            Self::Alive(..) | Self::Wait | Self::Ok => None,
+            Self::Alive(..) | Self::Checked(..) | Self::Wait | Self::Ok => None,
         }
     }
 }
@@ -336,6 +360,8 @@ impl fmt::Display for Reply {
                 write!(f, " {state}")
             }
             Self::Source(state, source, commit) => write!(f, "SOURCE {source} {commit} {state}"),
+            Self::Checked(id, Some(sync_ms)) => write!(f, "CHECKED {id} {sync_ms}"),
+            Self::Checked(id, None) => write!(f, "CHECKED {id} -"),
             Self::Wait => f.write_str("WAIT"),
             Self::Ok => f.write_str("OK"),
         }

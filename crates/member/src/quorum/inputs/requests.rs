@@ -67,6 +67,12 @@ pub fn serve(
             check_group(group, role_state)?;
             Ok(line(answer_leave(now, sender, role_state, voters, cx)))
         }
+        Request::Check { group, .. } => {
+            check_group(group, role_state)?;
+            let local = &role_state.local;
+            let syncs = if local.can_store() { local.disk.sync_times() } else { None };
+            Ok(line(Reply::Checked(local.id(), syncs.map(|syncs| syncs.worst_ms))))
+        }
         Request::Standby(mut report) => {
             if report.address.0 == SEEN_HOST {
                 report.address.0 = seen_ip.to_owned();

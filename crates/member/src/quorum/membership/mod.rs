@@ -6,6 +6,7 @@
 //! | `calls.rs` | the primary's calls to those replicas |
 //! | `spread.rs` | the voters' zones |
 //! | `returns.rs` | the handover to a better priority |
+//! | `succession.rs` | the signs of a server's fitness, and the primary that gives way |
 //! | `founding.rs` | the first record of a group |
 //! | `shortfall.rs` | what a founding still lacks |
 //! | `seeds.rs` | how a server finds its group through the option `group` |
@@ -20,4 +21,5 @@ pub mod returns;
 pub mod seeds;
 pub mod shortfall;
 pub mod spread;
+pub mod succession;
 pub mod voters;

@@ -3,6 +3,7 @@
 //! Only the primary starts a return, and it is an ordinary handover. So a preferred server that is down or lags never disturbs the group.
 
 use super::spread::rank;
+use super::succession::hand_over_to;
 use super::voters::Voters;
 use crate::api::Now;
 use crate::clocks::FreshTime;
@@ -14,7 +15,7 @@ use crate::quorum::state::local::LocalVoter;
 use crate::quorum::state::peers::Contact;
 use crate::quorum::timers::Timer;
 use repl::mutants::{Mutant, breaks};
-use repl::{FailoverRequest, ReplicaId, Stage};
+use repl::{ReplicaId, Stage};
 use std::collections::BTreeMap;
 
 /// A voter with a better priority than its primary, which has caught up.
@@ -58,11 +59,7 @@ impl Returns {
         cx.notice(format!(
             "Commit quorum: handing over to {voter}, since it has the better priority {priority} and has kept up for {delay_ms} ms"
         ));
-        let target = Some((voter.address.0.clone(), voter.address.1.into()));
-        let request = FailoverRequest { target, timeout_ms: Some(Timer::ReturnWait.ms()), force: false };
-        if let Err(error) = cx.node.request_failover(now.ms, request) {
-            cx.warn(format!("Commit quorum: the role is not handed over: {error}"));
-        }
+        hand_over_to(now, voter, Timer::ReturnWait, cx);
         self.attempts = self.attempts.saturating_add(1);
         self.ready_ms.clear();
     }
@@ -98,7 +95,7 @@ fn preferred_voters<'a>(
     let record = local.affiliation.record().expect("a primary has its record");
     let mut preferred = Vec::new();
     for voter in record.voters.iter().filter(|voter| !record.is_outside(voter)) {
-        // The state comes from the last survey, and has the priority 0 if the voter's append-only file fails.
+        // The state comes from the last survey, and has the priority 0 if the voter is unfit.
         let Contact::Answers(state) = local.peers.contact(local.peers.locate(voter)) else { continue };
         let Some(replica) = voters.replica_of(voter.id) else { continue };
         let is_better = state.id == voter.id && rank(state.priority) < rank(cx.settings.quorum.priority);

@@ -25,6 +25,7 @@ use std::net::IpAddr;
 enum Removal {
     Replaced,
     Silent,
+    Stalled,
     Resigned,
     CannotStore,
     SurplusAndDown,
@@ -34,12 +35,13 @@ enum Removal {
 
 impl Removal {
     /// The most urgent first.
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::Replaced,
         Self::Silent,
         Self::Resigned,
         Self::SurplusAndDown,
         Self::CannotStore,
+        Self::Stalled,
         Self::Leaving,
         Self::Surplus,
     ];
@@ -48,6 +50,7 @@ impl Removal {
         match self {
             Self::Replaced => "its address has a new id",
             Self::Silent => "it has been silent for repl-timeout",
+            Self::Stalled => "it has made no progress for repl-timeout",
             Self::Resigned => "it no longer offers to vote",
             Self::SurplusAndDown => "the list is too long, and it is down",
             Self::CannotStore => "it cannot store writes",
@@ -633,6 +636,7 @@ impl Review<'_> {
             Removal::Leaving => makes_room && self.voters.is_leaving(voter.id) && self.knows_who_runs(),
             Removal::Replaced
             | Removal::Silent
+            | Removal::Stalled
             | Removal::Resigned
             | Removal::CannotStore
             | Removal::SurplusAndDown
@@ -643,6 +647,10 @@ impl Review<'_> {
             }
             Removal::Replaced => (self.is_too_long() || has_spare) && self.is_replaced(voter),
             Removal::Silent => makes_room && self.is_silent(voter),
+            Removal::Stalled => {
+                let stalled_ms = self.leader.acknowledged(voter.id).map_or(0, |last| last.stalled_ms);
+                makes_room && self.leader.is_stalled(voter.id) && stalled_ms > self.cx.settings.replication.timeout_ms
+            }
             Removal::Resigned => makes_room && self.has_resigned(voter),
             Removal::CannotStore => {
                 let failing_ms = self.leader.storage.failing_since(voter.id);

@@ -4,6 +4,7 @@
 //! it. So a server acknowledges only what the durability in the voter file *on the disk* covers. It sends a promise only when the file has
 //! that promise, or when the file states no durability.
 
+use super::disk::{DiskHealth, is_failing};
 use super::doubt::OwnDoubt;
 use super::start::Start;
 use crate::api::HostPort;
@@ -78,12 +79,6 @@ pub struct Identity {
     stored: u64,
     /// A full sync has replaced the data, and the append-only file may not have the new data yet.
     awaits_base: bool,
-    /// The append-only file has failed, and is not complete again.
-    has_failed: bool,
-    /// The disk has stopped answering.
-    hangs: bool,
-    /// Since when the append-only file has been failing, or its disk has hung.
-    aof_failed_ms: Option<FreshTime>,
     doubt: OwnDoubt,
     disk: OnDisk,
 }
@@ -108,9 +103,6 @@ impl Identity {
             acknowledged: 0,
             stored: 0,
             awaits_base: false,
-            has_failed: false,
-            hangs: false,
-            aof_failed_ms: None,
             doubt: OwnDoubt::default(),
             disk,
         }
@@ -306,18 +298,17 @@ impl Identity {
         settings: &aof::Settings,
         node: &Node,
         record: Position,
+        health: &DiskHealth,
     ) -> Option<Holding> {
         self.awaits_base = self.is_writing_base(aof, settings, node);
-        self.has_failed = settings.enabled && !aof.is_healthy() && (self.has_failed || is_failing(aof));
-        self.hangs = aof.hangs();
         // The file that is being stored may be the first with this group, this ID or this durability.
         if self.is_storing() || self.withholds_acknowledgements() || !self.has_stored_epoch(record.epoch) {
             return None;
         }
-        let is_full = self.has_failed && self.lacks_only_space(aof, settings, node, record);
+        let is_full = health.has_failed() && self.lacks_only_space(aof, settings, node, record);
         let offset = if is_full { node.offset() } else { self.durable_offset(aof, settings, node)? };
         self.acknowledged = self.acknowledged.max(offset);
-        let is_stored = !self.has_failed && !self.hangs;
+        let is_stored = health.stores();
         if is_stored {
             self.stored = self.stored.max(offset);
         }
@@ -327,20 +318,6 @@ impl Identity {
     /// The offset up to which the server has acknowledged its current data as stored.
     pub fn stored(&self) -> u64 {
         self.stored
-    }
-
-    /// Tracks since when the append-only file has been failing.
-    pub fn observe_aof(&mut self, now_ms: FreshTime, aof: &Aof) {
-        self.aof_failed_ms =
-            if aof.failure().is_some() || aof.hangs() { self.aof_failed_ms.or(Some(now_ms)) } else { None };
-    }
-
-    pub fn aof_failed_ms(&self) -> Option<FreshTime> {
-        self.aof_failed_ms
-    }
-
-    pub fn disk_hangs(&self) -> bool {
-        self.hangs
     }
 
     pub fn awaits_base(&self) -> bool {
@@ -355,11 +332,6 @@ impl Identity {
             && settings.enabled
             && aof.offset_on_full_disk(node).is_some_and(has_record)
             && !breaks(Mutant::QuorumFullDiskCostsId)
-    }
-
-    /// Rule 34: whether the server can store what it receives as durably as its options require.
-    pub fn can_store(&self) -> bool {
-        !self.has_failed && !self.hangs && !self.awaits_base
     }
 
     /// Rule 4: the data of a full sync does not count before the append-only file has it.
@@ -543,10 +515,6 @@ impl Identity {
 
 fn syncs_always(settings: &aof::Settings) -> bool {
     settings.fsync == Fsync::Always && !settings.no_fsync_on_rewrite
-}
-
-fn is_failing(aof: &Aof) -> bool {
-    aof.failure().is_some() || aof.stats().failed_rewrites > 0
 }
 
 /// How much of the data has this durability.

@@ -4,6 +4,9 @@
 
 use super::addresses::Addresses;
 use super::affiliation::Affiliation;
+use super::checks::Checks;
+use super::disk::DiskHealth;
+use super::fitness::Fitness;
 use super::identity::{Identity, is_forced_since};
 use super::patience::Patience;
 use super::peers::{Contact, Peers};
@@ -32,6 +35,9 @@ pub struct LocalVoter {
     pub peers: Peers,
     pub silence: Silence,
     pub patience: Patience,
+    pub disk: DiskHealth,
+    pub fitness: Fitness,
+    pub checks: Checks,
     pub twins: TwinSearch,
     /// When a member last refused this server as removed, unless a handshake has succeeded since or [`Timer::Refused`] has passed.
     refused_ms: Option<FreshTime>,
@@ -50,6 +56,9 @@ impl LocalVoter {
             peers: Peers::default(),
             silence: Silence::default(),
             patience: Patience::default(),
+            disk: DiskHealth::default(),
+            fitness: Fitness::default(),
+            checks: Checks::default(),
             twins: TwinSearch::default(),
             refused_ms: None,
             rng,
@@ -176,15 +185,35 @@ impl LocalVoter {
         located.filter(|voter| self.peers.is_at(voter.id, &voter.address)).collect()
     }
 
-    /// Whether another voter could campaign without an order, judging by its state after this server's append-only file failed at
-    /// `failed_ms`.
-    pub fn has_fit_successor(&self, failed_ms: FreshTime) -> bool {
-        if breaks(Mutant::QuorumLeavesForNobody) {
-            return true;
+    /// The state of another voter, if the request for it was sent at `since_ms` or later.
+    pub fn state_of(&self, voter: &Voter, since_ms: FreshTime) -> Option<PeerState> {
+        let state = self.peers.state_since(since_ms, self.peers.locate(voter))?;
+        (state.id == voter.id && voter.id != self.id()).then_some(state)
+    }
+
+    /// The other voters that could campaign without an order, by their states since `since_ms`. The best priority is first.
+    pub fn fit_voters(&self, since_ms: FreshTime) -> Vec<Voter> {
+        let mut fit = Vec::new();
+        for voter in self.affiliation.voters() {
+            if let Some(state) = self.state_of(voter, since_ms).filter(PeerState::may_campaign) {
+                fit.push((state.priority, voter.clone()));
+            }
         }
-        let is_fit = |state: PeerState| state.priority > 0 && state.position.is_some();
-        let state = |voter: &Voter| self.peers.state_since(failed_ms + Timer::WriteSpread.ms(), &voter.address);
-        self.found_voters().iter().filter_map(state).any(is_fit)
+
+        fit.sort_by_key(|(priority, _)| *priority);
+        fit.into_iter().map(|(_, voter)| voter).collect()
+    }
+
+    /// Rule 34: whether the server can store what it receives as durably as its options require.
+    pub fn can_store(&self) -> bool {
+        self.disk.stores() && !self.identity.awaits_base()
+    }
+
+    /// A sync of the append-only file has ended.
+    #[inline]
+    pub fn note_sync(&mut self, took_ms: i64) {
+        self.patience.note_sync(took_ms);
+        self.disk.note_sync(took_ms);
     }
 
     /// What the server tells its peers.
@@ -201,8 +230,8 @@ impl LocalVoter {
             position,
             role: if closed.is_some() { PeerRole::Closed } else { role },
             votes: settings.votes && settings.is_exact,
-            // A primary without its append-only file refuses writes.
-            priority: if self.identity.aof_failed_ms().is_some() { 0 } else { settings.priority },
+            // Rule 58. Earlier releases also let every other voter go first for this priority.
+            priority: if self.fitness.ailment().is_some() { 0 } else { settings.priority },
             silent_ms: self.silence.ms(now_ms),
             doubt: self.identity.doubt(),
         }
@@ -218,7 +247,8 @@ impl LocalVoter {
     #[inline]
     pub fn acknowledge(&mut self, aof: &Aof, cx: &mut Context) -> Option<Holding> {
         let last_record = self.affiliation.last_record_at()?;
-        let holding = self.identity.acknowledge(aof, &cx.settings.aof, &cx.node, last_record)?;
+        self.disk.observe(aof, &cx.settings.aof);
+        let holding = self.identity.acknowledge(aof, &cx.settings.aof, &cx.node, last_record, &self.disk)?;
         if self.identity.settle_doubt(holding, last_record) {
             cx.notice("Commit quorum: this server has caught up, and its vote counts in full again");
         }

@@ -15,13 +15,19 @@
 //! | `peers.rs` | the links to other members |
 //! | `twins.rs` | the search for another server with this one's ID |
 //! | `silence.rs` | how long the server has not heard its primary |
+//! | `fitness/` | whether the server is fit to be the primary |
+//! | `disk.rs` | whether its disk stores, and how fast |
+//! | `checks.rs` | how it compares its disk with the other voters', and tests its link |
 //! | `patience.rs` | what slow disks add to the timers |
 
 pub mod abandoned;
 pub mod addresses;
 pub mod affiliation;
+pub mod checks;
 pub mod directory;
+pub mod disk;
 pub mod doubt;
+pub mod fitness;
 pub mod identity;
 pub mod known_commit;
 pub mod local;

@@ -1,12 +1,11 @@
 //! The time that slow disks add to the timers of an election and of a primary (rule 53). No lease grows, so safety does not depend on it.
 
+use super::disk::SYNCS_OF_A_STORE;
 use crate::quorum::timers::Timer;
 use repl::mutants::{Mutant, breaks};
 
 /// While a rewrite switches its files, a commit waits for up to ten syncs in a row, where it otherwise waits for one.
 const SYNCS_OF_A_REWRITE: i64 = 12;
-/// A server neither sends nor answers probes while it stores its voter file. That takes two syncs, which may wait for a third.
-const SYNCS_OF_A_STORE: i64 = 3;
 
 fn capped(ms: i64, cap: Timer) -> i64 {
     // Patience would make up for the second broken rule, after a few failed epochs.
@@ -57,7 +56,7 @@ impl Patience {
         self.syncs.for_store_ms()
     }
 
-    /// How much longer a server waits for another's state. A rival that is storing its own promise cannot say that it is a candidate.
+    /// How much longer a server waits for another's state. A rival of an earlier release is silent while it stores its promise.
     pub fn for_answer_ms(self) -> i64 {
         let is_measured = self.failures > 0 && self.promise_ms >= Timer::FastCommit.ms();
         let by_promise_ms = if is_measured { capped(self.promise_ms * 3 / 2, Timer::SlowPromise) } else { 0 };

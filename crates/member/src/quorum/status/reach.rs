@@ -113,8 +113,7 @@ fn can_elect(now_ms: FreshTime, local: &LocalVoter, cx: &Context) -> bool {
         .collect();
     let furthest = electors.iter().filter_map(|state| state.position).max().unwrap_or_default();
     let vote = |id| electors.iter().find(|state| state.id == id && doubt::allows(state.doubt, furthest));
-    doubt::elects(record, |id| vote(id).map(|state| state.doubt))
-        && electors.iter().any(|state| state.priority > 0 && state.position.is_some())
+    doubt::elects(record, |id| vote(id).map(|state| state.doubt)) && electors.iter().any(PeerState::may_campaign)
 }
 
 /// The states of the members that have answered the last survey or poll.

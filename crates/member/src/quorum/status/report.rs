@@ -16,6 +16,7 @@ use crate::quorum::role::{Intent, Role, RoleState};
 use crate::quorum::sites::stall::CallOff;
 use crate::quorum::sites::standby::Standby;
 use crate::quorum::state::affiliation::Affiliation;
+use crate::quorum::state::fitness::Ailment;
 use crate::quorum::state::local::LocalVoter;
 use crate::quorum::state::peers::Call;
 use aof::Doubt;
@@ -158,6 +159,8 @@ pub struct Report {
     pub doubt: Doubt,
     /// This server's disk has stopped answering.
     pub disk_hangs: bool,
+    /// Why this member should not be the primary, unless it is fit.
+    pub ailment: Option<Ailment>,
     /// This server has data of the group, if only from before a `FORCE`.
     pub has_data: bool,
     /// `REPLICAOF NO ONE` would make this server a candidate.
@@ -203,10 +206,11 @@ pub fn report(
         Role::Leader(leader) => {
             let is_up = |voter: &&Voter| {
                 if voter.id == local.id() {
-                    return local.identity.can_store();
+                    return local.can_store();
                 }
                 let stores = replicas.acknowledges(voter.id) && leader.storage.failing_since(voter.id).is_none();
-                stores && leader.is_up(now.fresh(), voter.id) && !local.peers.has_lost(voter)
+                let works = leader.is_up(now.fresh(), voter.id) && !leader.is_stalled(voter.id);
+                stores && works && !local.peers.has_lost(voter)
             };
             let voters_up = voters.iter().filter(is_up).count();
             let spread = replicas.spread(voters.iter().filter(is_up), local, cx);
@@ -217,7 +221,8 @@ pub fn report(
     };
     let survives = |record: &Record| {
         let Role::Leader(leader) = &role_state.role else { return false };
-        record.has_majority(|id| id != local.id() && leader.storage.failing_since(id).is_none())
+        record
+            .has_majority(|id| id != local.id() && leader.storage.failing_since(id).is_none() && !leader.is_stalled(id))
             && local.addresses.directory().survives_loss_of(local.id(), record, &local.peers)
     };
     Report {
@@ -243,12 +248,11 @@ pub fn report(
         removed: record.map_or(Vec::new(), |record| record.removed.addresses()),
         is_record_committed: matches!(&role_state.role, Role::Leader(leader) if leader.is_settled()),
         doubt: local.identity.doubt(),
-        disk_hangs: local.identity.disk_hangs(),
+        disk_hangs: local.disk.hangs(),
+        ailment: record.and(local.fitness.ailment()),
         has_data: local.has_data(cx),
         can_stand: local.has_data(cx) && !local.is_abandoned() && !local.is_removed(),
-        is_settled: progress.is_settled
-            && (record.is_none() || local.identity.can_store())
-            && local.identity.doubt().is_none(),
+        is_settled: progress.is_settled && (record.is_none() || local.can_store()) && local.identity.doubt().is_none(),
         reach: figures.reach,
         held_bytes: figures.held_bytes,
         counts: figures.counts,

@@ -1,0 +1,161 @@
+//! Shows [`Fitness`](crate::quorum::state::fitness::Fitness) the signs of the server's work, and carries out its answer
+//! on a primary (rules 18 and 55 to 58).
+
+use super::voters::Voters;
+use crate::api::{HostPort, Now};
+use crate::clocks::FreshTime;
+use crate::context::Context;
+use crate::quorum::commit::leader::Leader;
+use crate::quorum::formats::record::{Record, Voter};
+use crate::quorum::role::{Role, RoleState};
+use crate::quorum::state::checks::Check;
+use crate::quorum::state::fitness::{Ailment, Course, Duty, Outlook, Signs};
+use crate::quorum::state::local::LocalVoter;
+use crate::quorum::timers::Timer;
+use aof::{Aof, Fsync};
+use repl::FailoverRequest;
+use repl::mutants::{Mutant, breaks};
+
+/// Judges this server's fitness, and sends the checks that the next judgement needs.
+pub fn examine(now_ms: FreshTime, role_state: &mut RoleState, aof: &Aof, cx: &mut Context) {
+    let duty = duty_of(now_ms, role_state, cx);
+    let local = &mut role_state.local;
+    local.disk.time_running_work(now_ms, aof, local.identity.is_storing());
+    local.checks.tick(now_ms, cx);
+
+    let signs = signs_of(duty, local, aof, cx);
+    let before = local.fitness.ailment();
+    local.fitness.judge(now_ms, &signs);
+
+    let Some(group) = local.affiliation.group() else { return };
+    match local.fitness.ailment() {
+        unchanged if unchanged == before => {}
+        Some(ailment) => cx.warn(format!("Commit quorum: this server is unfit to lead, since {}", ailment.words())),
+        None => cx.notice("Commit quorum: this server is fit to lead again"),
+    }
+
+    let is_large = local.fitness.link_suspected_ms().is_some();
+    if is_large || local.fitness.wants_comparison(&signs) {
+        for voter in local.found_voters() {
+            local.checks.ask(now_ms, voter, Check { group, is_large, own: signs.syncs }, cx);
+        }
+    }
+}
+
+fn duty_of(now_ms: FreshTime, role_state: &RoleState, cx: &Context) -> Duty {
+    let local = &role_state.local;
+    if local.affiliation.record().is_none() {
+        return Duty::None;
+    }
+
+    match &role_state.role {
+        Role::Leader(leader) => Duty::Leading { is_stream_stuck: leader.is_stream_stuck(now_ms, local) },
+        Role::Follower(..) if !local.is_listed() => Duty::Waiting,
+        Role::Follower(..) if local.silence.ms(now_ms) >= Timer::Lease.ms() as u64 => Duty::Electing,
+        Role::Follower(_, election) if election.is_candidate() => Duty::Electing,
+        // A busy primary sends neither probes nor data.
+        Role::Follower(..) if !cx.node.is_linked() || now_ms - local.silence.probed_ms() >= Timer::Lease.ms() => {
+            Duty::Waiting
+        }
+        Role::Follower(follower, _) => {
+            Duty::Following { lags: follower.commit_in(local.identity.highest_epoch()) > cx.node.arrived_offset() }
+        }
+    }
+}
+
+fn signs_of(duty: Duty, local: &LocalVoter, aof: &Aof, cx: &Context) -> Signs {
+    let record = local.affiliation.record();
+    let has_delivered = record.zip(local.fitness.link_suspected_ms()).is_some_and(|(record, since_ms)| {
+        record.has_majority(|id| id == local.id() || local.checks.has_delivered(id, since_ms))
+    });
+
+    Signs {
+        duty,
+        append_fails: aof.failure().is_some(),
+        disk_hangs: local.disk.hangs(),
+        save_stops_writes: cx.save_stops_writes(),
+        syncs: local.disk.sync_times().unwrap_or_default(),
+        syncs_always: cx.settings.aof.enabled && cx.settings.aof.fsync == Fsync::Always,
+        writes_snapshot: aof.is_rewriting() || cx.saving.is_running,
+        comparisons: local.checks.comparisons(local.affiliation.voters()),
+        majority: record.map_or(1, Record::majority),
+        has_delivered,
+        arrived: cx.node.arrived_offset(),
+    }
+}
+
+/// Makes a primary that cannot serve hand over or step down. Call it with each tick that follows no stall.
+pub fn give_way(now: Now, role_state: &mut RoleState, voters: &Voters, cx: &mut Context) {
+    let RoleState { role: Role::Leader(leader), local, .. } = role_state else { return };
+    if cx.settings.quorum.failover_after_ms == 0 || leader.is_founding() {
+        return;
+    }
+
+    // The write that has failed here may fail on the other voters too, so only their later states count.
+    let fit_voters = match local.fitness.unfit_since_ms() {
+        Some(since_ms) => local.fit_voters(since_ms + Timer::WriteSpread.ms()),
+        None => Vec::new(),
+    };
+    let successor = fit_voters.iter().find(|voter| can_take_over(now.fresh(), voter, leader, local, voters));
+    let outlook = Outlook {
+        stuck: leader.stuck_despite_slow_disks(local.patience),
+        limit_ms: limit_ms(leader, local, cx),
+        has_fit_voter: !fit_voters.is_empty() || breaks(Mutant::QuorumLeavesForNobody),
+        has_successor: successor.is_some() && !cx.engine.script_suspended && !cx.engine.is_paused_by_sentinel,
+    };
+
+    match local.fitness.course(now.fresh(), outlook) {
+        Course::Stay => {}
+        Course::StepDown(why) => role_state.step_down(now, &format!("for quorum-failover-after {why}"), None, cx),
+        Course::HandOver(why) => {
+            let successor = successor.expect("only a primary with a successor hands over");
+            cx.warn(format!("Commit quorum: this server hands over to {successor}, since {why}"));
+            hand_over_to(now, successor, Timer::GiveWay, cx);
+        }
+    }
+}
+
+/// Begins a handover (rule 11), for which writers wait at most `limit`.
+pub fn hand_over_to(now: Now, voter: &Voter, limit: Timer, cx: &mut Context) {
+    let target = Some((voter.address.0.clone(), voter.address.1.into()));
+    let request = FailoverRequest { target, timeout_ms: Some(limit.ms()), force: false };
+    if let Err(error) = cx.node.request_failover(now.ms, request) {
+        cx.warn(format!("Commit quorum: the role is not handed over: {error}"));
+    }
+}
+
+/// The voters that a handover without a named target passes over: the unfit ones, if a fit one can take over.
+pub fn unfit_addresses(now_ms: FreshTime, leader: &Leader, local: &LocalVoter, voters: &Voters) -> Vec<HostPort> {
+    let fit_voters = local.fit_voters(FreshTime::EARLIEST);
+    if !fit_voters.iter().any(|voter| can_take_over(now_ms, voter, leader, local, voters)) {
+        return Vec::new();
+    }
+
+    let is_unfit = |voter: &&Voter| local.state_of(voter, FreshTime::EARLIEST).is_some_and(|state| state.priority == 0);
+    local.affiliation.voters().iter().filter(is_unfit).map(|voter| voter.address.clone()).collect()
+}
+
+/// Whether a voter keeps up, and would be a better primary than this server.
+fn can_take_over(now_ms: FreshTime, voter: &Voter, leader: &Leader, local: &LocalVoter, voters: &Voters) -> bool {
+    let record = local.affiliation.record().expect("a primary has its record");
+    let keeps_up = leader.is_up(now_ms, voter.id) && voters.acknowledges(voter.id) && !leader.is_stalled(voter.id);
+    let stays = !voters.is_leaving(voter.id) && !record.is_outside(voter);
+    // If the successor needed a slow server for its majority, nothing would be gained.
+    let is_electable = local.fitness.ailment() != Some(Ailment::DiskSlow)
+        || local.addresses.directory().survives_loss_of(local.id(), record, &local.peers);
+
+    keeps_up && stays && is_electable
+}
+
+/// How long the primary may make no progress.
+fn limit_ms(leader: &Leader, local: &LocalVoter, cx: &Context) -> i64 {
+    let record = local.affiliation.record().expect("a primary has its record");
+    let after_ms = cx.settings.quorum.failover_after_ms;
+
+    // During a switch a winner needs voters in the other site. Their handshake takes several round trips, which each
+    // epoch would begin anew.
+    let awaits_other_site = leader.commit().is_none()
+        && record.voters.iter().any(|voter| record.is_outside(voter))
+        && !breaks(Mutant::QuorumHurriesOtherSite);
+    if awaits_other_site { after_ms.max(Timer::HolderStart.ms()) } else { after_ms }
+}

@@ -1,0 +1,159 @@
+//! The checks by which a server learns whether its own disk or link is to blame for slow work (rules 55 and 56).
+//!
+//! A check asks a voter how long its syncs take. A *large* check also fills several packets, so any answer shows that the
+//! link carries those. Checks have connections of their own, because a large one that is dropped would block the probes
+//! behind it. A server that suspects nothing sends none.
+
+use super::disk::SyncTimes;
+use crate::api::{self, HostPort};
+use crate::clocks::FreshTime;
+use crate::context::Context;
+use crate::quorum::api::Action;
+use crate::quorum::formats::record::{Id, Voter};
+use crate::quorum::formats::wire::{Reply, Request};
+use crate::quorum::timers::Timer;
+use std::collections::BTreeMap;
+
+/// The links of [`Peers`](super::peers::Peers) count from 1, and never reach this number.
+const FIRST_LINK: u64 = 1 << 63;
+
+/// What a server wants to ask the voters.
+#[derive(Clone, Copy, Debug)]
+pub struct Check {
+    pub group: Id,
+    pub is_large: bool,
+    /// This server's own figures, with which the answer is compared.
+    pub own: SyncTimes,
+}
+
+/// This server's syncs beside those of another voter, at the same moment.
+#[derive(Clone, Copy, Debug)]
+pub struct Comparison {
+    pub own: SyncTimes,
+    /// The slowest of the other voter's last syncs.
+    pub other_ms: i64,
+}
+
+#[derive(Debug)]
+struct Checked {
+    address: HostPort,
+    link: Option<u64>,
+    /// The check that waits for its answer.
+    open: Option<Check>,
+    sent_ms: FreshTime,
+    /// The last comparison, and when its check was sent.
+    compared: Option<(Comparison, FreshTime)>,
+    /// When the last large check was sent that has arrived.
+    delivered_ms: Option<FreshTime>,
+}
+
+/// The checks of each voter, and their results.
+#[derive(Debug, Default)]
+pub struct Checks {
+    voters: BTreeMap<Id, Checked>,
+    links: u64,
+}
+
+impl Check {
+    fn request(self) -> Request {
+        Request::Check { group: self.group, is_large: self.is_large }
+    }
+}
+
+impl Checked {
+    fn close(&mut self, cx: &mut Context) {
+        self.open = None;
+        if let Some(link) = self.link.take() {
+            cx.push(api::Action::Quorum(Action::Close { link }));
+        }
+    }
+}
+
+impl Checks {
+    /// Whether a link with this number carries checks.
+    pub fn owns(link: u64) -> bool {
+        link >= FIRST_LINK
+    }
+
+    /// Sends a check to a voter, unless the last one is open or recent.
+    pub fn ask(&mut self, now_ms: FreshTime, voter: Voter, check: Check, cx: &mut Context) {
+        let checked = self.voters.entry(voter.id).or_insert_with(|| Checked {
+            address: voter.address.clone(),
+            link: None,
+            open: None,
+            sent_ms: now_ms + -Timer::Check.ms(),
+            compared: None,
+            delivered_ms: None,
+        });
+        if checked.address != voter.address {
+            checked.close(cx);
+            checked.address = voter.address.clone();
+        }
+        if checked.open.is_some() || now_ms - checked.sent_ms < Timer::Check.ms() {
+            return;
+        }
+
+        let link = *checked.link.get_or_insert_with(|| {
+            let link = FIRST_LINK + self.links;
+            self.links += 1;
+            cx.push(api::Action::Quorum(Action::Open { link, address: voter.address }));
+            link
+        });
+        cx.push(api::Action::Quorum(Action::Send { link, words: check.request().words() }));
+        checked.open = Some(check);
+        checked.sent_ms = now_ms;
+    }
+
+    /// A line has arrived on a link.
+    pub fn answered(&mut self, link: u64, line: &[u8], cx: &mut Context) {
+        let Some((id, checked)) = self.voters.iter_mut().find(|(_, checked)| checked.link == Some(link)) else {
+            return;
+        };
+        let Some(check) = checked.open.take() else { return checked.close(cx) };
+
+        if let Some(Reply::Checked(sender, sync_ms)) = check.request().parse_reply(line)
+            && sender == *id
+        {
+            checked.compared = sync_ms.map(|other_ms| (Comparison { own: check.own, other_ms }, checked.sent_ms));
+        } else if !line.starts_with(b"-ERR expected") {
+            // That error comes from an earlier release, which has read the whole check. No other line proves anything.
+            return checked.close(cx);
+        }
+
+        if check.is_large {
+            checked.delivered_ms = Some(checked.sent_ms);
+        }
+    }
+
+    pub fn closed(&mut self, link: u64) {
+        if let Some(checked) = self.voters.values_mut().find(|checked| checked.link == Some(link)) {
+            checked.link = None;
+            checked.open = None;
+        }
+    }
+
+    /// Closes the links that are silent or unused, and forgets old answers.
+    pub fn tick(&mut self, now_ms: FreshTime, cx: &mut Context) {
+        self.voters.retain(|_, checked| {
+            checked.compared.take_if(|(_, sent_ms)| now_ms - *sent_ms > Timer::Hint.ms());
+
+            let age_ms = now_ms - checked.sent_ms;
+            let is_unused = age_ms > Timer::UnusedLink.ms();
+            if is_unused || checked.open.is_some() && age_ms > Timer::CheckAnswer.ms() {
+                checked.close(cx);
+            }
+            !is_unused
+        });
+    }
+
+    /// The recent comparisons with these voters.
+    pub fn comparisons(&self, voters: &[Voter]) -> Vec<Comparison> {
+        let compared = voters.iter().filter_map(|voter| self.voters.get(&voter.id)?.compared);
+        compared.map(|(comparison, _)| comparison).collect()
+    }
+
+    /// Whether a voter has received a large check that was sent at `since_ms` or later.
+    pub fn has_delivered(&self, id: Id, since_ms: FreshTime) -> bool {
+        self.voters.get(&id).is_some_and(|checked| checked.delivered_ms >= Some(since_ms))
+    }
+}
