@@ -487,3 +487,12 @@ tests:
       - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{alertname="RekindleDiskDamaged",group="sick"}', value: 2}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'rekindle_quorum_unfit{group="healthy",instance="a"}', values: 0x40}
+      - {series: 'rekindle_quorum_unfit{group="sick",instance="b"}', values: 1x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleMemberUnfit",group="sick"}', value: 1}]

@@ -269,6 +269,14 @@ groups:
           summary: "The disk of {{ $labels.instance }} hangs, or has damaged its files"
           description: The group goes on without that disk. Check it, and read the server's log. CONFIG RESETSTAT ends the alert after a damage.
 
+      - alert: RekindleMemberUnfit
+        expr: rekindle_quorum_unfit == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk or the link of {{ $labels.instance }} makes it unfit to be the primary"
+          description: The next failure may stop or slow all writes. rekindle group names the cause and the fix.
+
       - alert: RekindleSentinelSeesPrimaryDown
         expr: max without (master_status) (redis_sentinel_master_status) == 0
         for: 1m

@@ -14,7 +14,7 @@ use crate::listening::sockets::Sockets;
 use crate::os::freer::Freer;
 use crate::os::worker::LoopHandle;
 use engine::engine::Engine;
-use member::quorum::Reach;
+use member::quorum::{Ailment, Reach};
 use member::{Loading, Reason};
 
 /// The parts of the server that a command can use besides the engine.
@@ -145,6 +145,8 @@ pub enum NotReady {
     NoPrimaryPort,
     /// The server is not yet in its quorum's committed list of voters, so restarting another voter could destroy the majority.
     NotListed,
+    /// The server is a member of a commit quorum that should not be its primary.
+    Unfit(Ailment),
     /// The cluster has slots and is down. A node that knows of no slots is ready, because the cluster is created through that node.
     ClusterDown,
     /// A script has run for longer than `busy-reply-threshold`.
@@ -165,6 +167,12 @@ impl NotReady {
             Self::Removed => "not ready: removed from the commit quorum\n",
             Self::NoPrimaryPort => "not ready: primary-port is off\n",
             Self::NotListed => "not ready: not in the committed list of voters\n",
+            Self::Unfit(Ailment::AppendFails) => "not ready: the append-only file cannot be written\n",
+            Self::Unfit(Ailment::DiskHangs) => "not ready: the disk hangs\n",
+            Self::Unfit(Ailment::LinkDrops) => "not ready: large packets do not reach the other voters\n",
+            Self::Unfit(Ailment::StreamStalls) => "not ready: the data of the primary does not arrive\n",
+            Self::Unfit(Ailment::SaveFails) => "not ready: the last snapshot has failed\n",
+            Self::Unfit(Ailment::DiskSlow) => "not ready: the disk is far slower than those of the other voters\n",
             Self::ClusterDown => "not ready: the cluster is down\n",
             Self::Busy => "not ready: a script keeps the server busy\n",
             // The reason may quote keys, and this route needs no token.
@@ -217,6 +225,8 @@ impl Services {
             // A relay needs no data and no vote, and each machine leads to the same busy primary.
             NotReady::FullSync | NotReady::BrokenStream | NotReady::NotListed | NotReady::Busy => false,
             NotReady::Election => false,
+            // A relay needs no disk, but it shares the link.
+            NotReady::Unfit(ailment) => ailment.is_of_link() && reach == Reach::Primary && self.membership.is_replica(),
         };
         self.obstacles(engine).find(keeps_clients_out).map_or(Ok(()), Err)
     }
@@ -242,7 +252,8 @@ impl Services {
             (core.is_some_and(|core| core.is_down() && core.summary().size > 0), NotReady::ClusterDown),
             (engine.busy().is_some(), NotReady::Busy),
         ];
-        reasons.into_iter().filter_map(|(holds, reason)| holds.then_some(reason))
+        let reasons = reasons.into_iter().filter_map(|(holds, reason)| holds.then_some(reason));
+        quorum.ailment.map(NotReady::Unfit).into_iter().chain(reasons)
     }
 }
 

@@ -3,7 +3,7 @@
 use super::Severity::{Critical, Warning};
 use super::nodes::RENEWAL;
 use super::{Findings, counted};
-use crate::server::{ArchiveLag, Doubt, Eviction, Memory, QuorumState, Room, Writes};
+use crate::server::{Ailment, ArchiveLag, Doubt, Eviction, Memory, QuorumState, Room, Writes};
 use crate::tool::size;
 use crate::topology::{Role, Seen, Topology};
 
@@ -33,6 +33,7 @@ pub(super) fn examine(topology: &Topology, found: &mut Findings) {
         if !(seen.server.is_starting() && is_served()) {
             writes(seen, found);
         }
+        fitness(seen, found);
         kept_copies(seen, found);
         room(seen, found);
         memory(seen, found);
@@ -103,6 +104,41 @@ fn disk(seen: Seen, found: &mut Findings) {
             Then run CONFIG RESETSTAT on the server, which ends this warning.";
         found.add(Warning, "files-damaged", at, reason, cure).summarize("Files were damaged");
     }
+}
+
+/// Reports a member that takes itself for unfit to be the primary.
+fn fitness(seen: Seen, found: &mut Findings) {
+    let Some(ailment) = seen.server.quorum.as_ref().and_then(|quorum| quorum.ailment) else { return };
+    let test_link = "Check the MTU of its network, for example with ping -M do -s 1472 to and from another machine. \
+        The server notices the repair by itself.";
+    let (check, summary, cause, cure) = match ailment {
+        // The findings `persistence-failing` and `disk-hangs` say more.
+        Ailment::DiskFails => return,
+        Ailment::DiskSlow => (
+            "disk-slow",
+            "A disk is slow",
+            "The server's disk is far slower than those of the other voters",
+            "Check the disk, its limits and what else uses it, or replace the machine.",
+        ),
+        Ailment::LinkDrops => (
+            "link-drops",
+            "A link drops large packets",
+            "The server's small messages reach the other voters, and its large ones do not",
+            test_link,
+        ),
+        Ailment::StreamStalls => (
+            "stream-stalled",
+            "A voter gets no data",
+            "The server hears the other voters, but their data does not arrive",
+            test_link,
+        ),
+        Ailment::Unknown => {
+            ("unfit", "A server is unfit", "The server reports a fault of its machine", "Its log says more.")
+        }
+    };
+
+    let reason = format!("{cause}. It should not be the primary, and the next failure may stop or slow all writes.");
+    found.add(Warning, check, &[seen.at], &reason, cure).summarize(summary);
 }
 
 /// After a recovery, a kept copy may be the only place that has some acknowledged writes. `doctor` reports the copies of other groups.

@@ -9,7 +9,7 @@ mod resources;
 mod sharing;
 mod sighting;
 
-pub use quorum::{Denial, Doubt, Lead, ListedVoter, Miss, Quorum, QuorumState, Sites, StandbySite, ZoneLoss};
+pub use quorum::{Ailment, Denial, Doubt, Lead, ListedVoter, Miss, Quorum, QuorumState, Sites, StandbySite, ZoneLoss};
 pub use replication::{FullSync, LinkState, Replica, Replication};
 pub use resources::{ArchiveLag, Certificates, Disk, Eviction, KeptCopies, Memory, Room};
 pub use sharing::{SHARING_OPTIONS, Sharing};

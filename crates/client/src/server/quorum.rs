@@ -38,6 +38,8 @@ pub struct Quorum {
     pub doubt: Doubt,
     /// How often the server has found its files damaged.
     pub damages: u64,
+    /// Why the server takes itself for unfit to be the primary, if it does.
+    pub ailment: Option<Ailment>,
     /// The machines that `QUORUM REMOVE` keeps out.
     pub removed: Vec<Address>,
     /// The servers that refuse this one, or that this one refuses.
@@ -91,6 +93,34 @@ pub enum Doubt {
     End,
     /// All: the files were damaged, and are set aside.
     Files,
+}
+
+/// Why a member is unfit to be the primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ailment {
+    /// Its disk fails or hangs. Other fields have the details.
+    DiskFails,
+    /// Its disk is far slower than those of the other voters.
+    DiskSlow,
+    /// Its large packets do not reach the other voters.
+    LinkDrops,
+    /// The data of the other voters does not reach it.
+    StreamStalls,
+    /// An ailment of a later release.
+    Unknown,
+}
+
+impl Ailment {
+    fn parse(word: &str) -> Option<Self> {
+        match word {
+            "" | "no" => None,
+            "append-fails" | "save-fails" | "disk-hangs" => Some(Self::DiskFails),
+            "disk-slow" => Some(Self::DiskSlow),
+            "link-drops" => Some(Self::LinkDrops),
+            "stream-stalls" => Some(Self::StreamStalls),
+            _ => Some(Self::Unknown),
+        }
+    }
 }
 
 /// A login or a command that one server of the group has refused to another.
@@ -215,6 +245,7 @@ impl Quorum {
                 _ => Doubt::Files,
             },
             damages: info.count("quorum_damages"),
+            ailment: Ailment::parse(info.get("quorum_unfit")),
             removed: info.numbered("quorum_removed").filter_map(|(_, field)| address_in(info, field)).collect(),
             denials: info.numbered("quorum_denial").filter_map(denial).collect(),
             unlinked: info.numbered("quorum_unlinked").filter_map(pair).collect(),

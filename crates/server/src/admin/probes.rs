@@ -23,7 +23,14 @@ impl Probes {
         let (member, now_ms) = (&services.membership, engine.steady_ms());
         let status = services.membership.status(now_ms);
         // A voter that is not yet in the committed list serves like any other. Only restarts of other voters have to wait for it.
-        let obstacles = || services.obstacles(engine).filter(|obstacle| *obstacle != NotReady::NotListed);
+        // A bad disk stops no read, and a primary that keeps its role despite an ailment has no fit successor.
+        let stops_clients = |obstacle: &NotReady| {
+            if let NotReady::Unfit(ailment) = obstacle {
+                return ailment.is_of_link() && member.is_replica();
+            }
+            *obstacle != NotReady::NotListed
+        };
+        let obstacles = || services.obstacles(engine).filter(stops_clients);
         let (primary, replica_lag_ms) = if services.mode.sentinel().is_some() {
             (Err("this is a sentinel\n"), Err("this is a sentinel\n"))
         } else if let Some(link) = member.link() {

@@ -57,15 +57,18 @@ fn eligible_primary(group: &Picture, is_eligible: impl Fn(&Address) -> bool) -> 
     group.machines().into_iter().find(|address| group.is_primary(address) && is_eligible(address))
 }
 
-/// The eligible machine that should take over: a voter rather than a spare, and the one with the best `replica-priority`.
+/// The eligible machine that should take over: a fit one, a voter rather than a spare, and the one with the best `replica-priority`.
 fn successor(group: &Picture, is_eligible: impl Fn(&Address) -> bool) -> Decision<Address> {
     let mut candidates = group.machines();
     candidates.retain(|address| is_eligible(address) && !group.is_primary(address) && !group.is_standby(address));
     let priority =
         |address: &Address| group.server(address).and_then(|server| server.replication.priority).unwrap_or(0);
-    let is_fit = |address: &&Address| group.is_ready(address) && !group.is_chained(address) && priority(address) > 0;
-    if let Some(best) =
-        candidates.iter().filter(is_fit).min_by_key(|address| (!group.votes(address), priority(address)))
+    let is_unfit = |address: &Address| group.quorum(address).is_some_and(|quorum| quorum.ailment.is_some());
+    let can_lead = |address: &&Address| group.is_ready(address) && !group.is_chained(address) && priority(address) > 0;
+    if let Some(best) = candidates
+        .iter()
+        .filter(can_lead)
+        .min_by_key(|address| (is_unfit(address), !group.votes(address), priority(address)))
     {
         return Ok(best.clone());
     }

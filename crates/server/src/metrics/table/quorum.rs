@@ -3,7 +3,7 @@
 use super::{Labels, RECORD_ID, Snapshot, Source, rows};
 use crate::dispatch::membership::now;
 use crate::metrics::row::Value;
-use member::quorum::{Report, SiteReport, State, ZoneLoss};
+use member::quorum::{Ailment, Report, SiteReport, State, ZoneLoss};
 
 const STATE: Labels = &[("state", RECORD_ID)];
 const SITE: Labels = &[("site", "name")];
@@ -57,6 +57,9 @@ pub(super) fn quorum(Source { e, .. }: Source, report: Report, out: &mut Snapsho
         "quorum_doubt" => doubt;
         "quorum_disk_hangs" => report.disk_hangs,
             Gauge "rekindle_quorum_disk_hangs": "1 while this server's disk has not answered for ten seconds.";
+        "quorum_unfit" => report.ailment.map_or("no", Ailment::name);
+        "_" => report.ailment.is_some(),
+            Gauge "rekindle_quorum_unfit": "1 while this server's disk or link makes it unfit to be the primary.";
         "quorum_damages" => report.counts.damages,
             Counter "rekindle_quorum_damages_total": "Times that this server has found its files damaged.";
         "quorum_elections" => report.counts.elections,
