@@ -109,6 +109,15 @@ impl Net {
         self.cut_one_way(b, a);
     }
 
+    /// The switch drops the packets to and from a host that have more than so many bytes, and tells nobody.
+    pub fn limit_packets(&self, host: usize, bytes: usize) {
+        // Packets that the kernel has joined would pass at any size.
+        for sender in 0..self.hosts {
+            batch(Some(&self.namespace(sender)), &["link set dev eth0 gso_max_segs 1".into()]).unwrap();
+        }
+        batch(Some(&format!("{}-switch", self.name)), &[format!("link set dev v{host} mtu {bytes}")]).unwrap();
+    }
+
     /// All is connected again.
     pub fn heal(&self) {
         for host in 0..self.hosts {

@@ -8,6 +8,7 @@ mod applications;
 mod balancer;
 mod faults;
 mod lost_relays;
+mod narrow_links;
 mod probes;
 mod site;
 

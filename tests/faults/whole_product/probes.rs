@@ -7,15 +7,15 @@ use std::io::{Read, Write};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-const READY: &str = "/readyz";
-const FOR_CLIENTS: &str = "/readyz?for=clients";
+pub const READY: &str = "/readyz";
+pub const FOR_CLIENTS: &str = "/readyz?for=clients";
 /// The probes fail within this time of a cut.
 const CUT_LIMIT: Duration = Duration::from_secs(10);
 /// Longer than a server needs to notice a cut.
 const LONG: Duration = Duration::from_secs(6);
 
 /// The body of a probe's answer, asked on the server's own host.
-fn probe(site: &Site, host: usize, path: &str) -> Option<String> {
+pub fn probe(site: &Site, host: usize, path: &str) -> Option<String> {
     let socket = site.net.connect(host, APP_PORT + 1).ok()?;
     socket.set_read_timeout(Some(CUT_LIMIT)).unwrap();
     let (mut stream, mut response) = (site.trust().connect(socket).ok()?, Vec::new());
@@ -59,7 +59,7 @@ fn assert_cut_is_noticed(site: &Site, lost: &[usize], others: &[usize]) {
 }
 
 /// Sets how long the voters wait for a silent primary, and the primary for its voters.
-fn set_patience(site: &Site, patience: Duration) {
+pub fn set_patience(site: &Site, patience: Duration) {
     let ms = patience.as_millis().to_string();
     for host in site.machines() {
         site.as_admin(host).unwrap().ok(&["CONFIG", "SET", "quorum-failover-after", &ms]);

@@ -240,7 +240,7 @@ impl Site {
         )
     }
 
-    fn has(&self, host: usize, fields: &[(&str, &str)]) -> bool {
+    pub fn has(&self, host: usize, fields: &[(&str, &str)]) -> bool {
         self.info(host)
             .is_some_and(|info| fields.iter().all(|(name, value)| info.get(*name).is_some_and(|it| it == value)))
     }

@@ -7,6 +7,7 @@ mod chains;
 mod disks;
 mod endless_scripts;
 mod failed_snapshots;
+mod fitness;
 mod founding;
 mod hung_disks;
 mod identity;
