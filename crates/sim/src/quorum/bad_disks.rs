@@ -160,18 +160,7 @@ impl World {
     /// Runs a trial in a calm group, unless the group is too small for it.
     pub fn try_disks(&mut self, trial: DiskTrial) {
         let primary = self.leader().expect("a trial needs a primary");
-        let syncs_always =
-            |s: usize| self.servers[s].machine.options.persistence == Persistence::Aof(aof::Fsync::Always);
-        let is_successor = |s: &usize| {
-            *s != primary
-                && self.servers[*s].machine.options.priority > 0
-                && self.report(*s).is_some_and(|report| report.is_voter)
-        };
-        let servers: Vec<usize> = self.processes().map(|(s, _)| s).collect();
-        let Some(voter) = servers.iter().copied().find(is_successor) else { return };
-        if !self.has_all_voters(primary) || !servers.iter().copied().all(syncs_always) {
-            return;
-        }
+        let Some(voter) = self.successor_for_trial(primary) else { return };
         self.lurking.clear();
         self.plan.heal_at = Time::MAX;
         // Many commands change nothing, and one that waits for slow disks must not keep its client from the next.
@@ -187,7 +176,19 @@ impl World {
         }
     }
 
-    fn has_all_voters(&self, primary: usize) -> bool {
+    /// Another voter that may lead, if all voters are up and all servers sync each write.
+    pub(super) fn successor_for_trial(&self, primary: usize) -> Option<usize> {
+        let options = |s: usize| self.servers[s].machine.options;
+        let all_sync = self.processes().all(|(s, _)| options(s).persistence == Persistence::Aof(aof::Fsync::Always));
+        if !self.has_all_voters(primary) || !all_sync {
+            return None;
+        }
+
+        let is_voter = |s| self.report(s).is_some_and(|report| report.is_voter);
+        self.processes().map(|(s, _)| s).find(|&s| s != primary && options(s).priority > 0 && is_voter(s))
+    }
+
+    pub(super) fn has_all_voters(&self, primary: usize) -> bool {
         let Some(report) = self.report(primary) else { return false };
         report.is_record_committed && report.voters_up >= 3 && report.voters_up == report.voters.len()
     }

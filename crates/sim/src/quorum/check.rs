@@ -51,6 +51,8 @@ pub struct Counts {
     pub full_disk_trials: u64,
     /// Healthy groups that had to serve on slow disks, or to notice a disk that hangs.
     pub disk_trials: u64,
+    /// Healthy groups that had to serve beside a machine that stayed ill.
+    pub illness_trials: u64,
     /// Starts with the end of the files in doubt.
     pub doubts: u64,
     /// Starts that have set damaged files aside.
@@ -139,6 +141,7 @@ impl std::ops::AddAssign for Counts {
         self.retirements += other.retirements;
         self.full_disk_trials += other.full_disk_trials;
         self.disk_trials += other.disk_trials;
+        self.illness_trials += other.illness_trials;
         self.doubts += other.doubts;
         self.set_aside += other.set_aside;
         self.scrubbed_damages += other.scrubbed_damages;

@@ -100,8 +100,12 @@ pub enum FaultKind {
     Lag,
     /// Each of its connections carries only this many bytes in a millisecond.
     SlowLink(u64),
+    /// Its large packets to or from other servers vanish, which blocks their connections.
+    NarrowLink(Way),
     /// Its next write has this cost.
     CostlyWrite(Cost),
+    /// Its next write is a script that runs until the fault ends, under a time limit of so many milliseconds.
+    EndlessScript(u64),
     /// It runs a slow read until the fault ends.
     SlowRead,
     /// Its connections are reset.
@@ -110,6 +114,8 @@ pub enum FaultKind {
     Freeze(Point, Clocks),
     /// Its disk fails.
     Disk(disk::Fault),
+    /// Its last snapshot has failed, which makes it refuse writes.
+    FailedSave,
     /// It cannot save `nodes.conf`, while its other files work.
     UnwritableNodeFile,
     /// Each job of its disk takes this many milliseconds.
@@ -162,6 +168,10 @@ pub enum Mend {
     Cut(u32, u32),
     /// This server's connections have their full bandwidth again.
     Link(usize),
+    /// This server's link carries large packets again.
+    Packets(usize),
+    /// This server saves a snapshot.
+    Save(usize),
     /// This server's disk works again.
     Disk(usize),
     /// This server starts.
@@ -310,9 +320,22 @@ impl World {
                 self.wire.bandwidths[s] = Some(bytes_per_ms);
                 self.wire.after(ms, Happening::Mend(Mend::Link(s)));
             }
+            FaultKind::NarrowLink(way) => {
+                self.wire.narrow[s] = Some(way);
+                self.wire.after(ms, Happening::Mend(Mend::Packets(s)));
+            }
+            FaultKind::FailedSave => {
+                self.give(s, Input::Saved { has_failed: true });
+                self.wire.after(ms, Happening::Mend(Mend::Save(s)));
+            }
             FaultKind::CostlyWrite(cost) => {
                 if let Some(process) = &mut server.process {
                     process.next_write_cost = Some(cost);
+                }
+            }
+            FaultKind::EndlessScript(limit_ms) => {
+                if let Some(process) = &mut server.process {
+                    process.slow_next_write_beyond(limit_ms, self.wire.now + ms);
                 }
             }
             FaultKind::SlowRead => {
@@ -409,6 +432,11 @@ impl World {
                 self.wire.flush();
             }
             Mend::Link(s) => self.wire.bandwidths[s] = None,
+            Mend::Packets(s) => {
+                self.wire.narrow[s] = None;
+                self.wire.flush();
+            }
+            Mend::Save(s) => self.give(s, Input::Saved { has_failed: false }),
             Mend::Disk(s) => {
                 self.check.full_disks.remove(&s);
                 self.servers[s].machine.mend_disk();

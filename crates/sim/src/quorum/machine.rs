@@ -42,7 +42,7 @@ pub struct Machine {
     /// The process has tried to change its voter file and could not, or has had no time for it.
     pub is_claim_stuck: bool,
     pub slow_job_ms: Option<u64>,
-    /// How long each sync takes while the disk is slow, and until when the disk hangs. Both also stall a change of the voter file.
+    /// How long each sync takes while the disk is slow, and until when the disk hangs. Both also delay a change of the voter file.
     pub slow_sync_ms: Option<u64>,
     pub hangs_until: Time,
     /// Its files may have lost data that it has acknowledged.

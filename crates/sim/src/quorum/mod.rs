@@ -16,6 +16,7 @@
 //! | `slow_work.rs` | big writes on slow links and slow commands, as faults and as a last trial of the healed group |
 //! | `procedures.rs` | `FORCE` with a majority that returns, and the retirement of voters |
 //! | `bad_disks.rs` | flipped bits, lost ends, slow syncs and hangs |
+//! | `illness.rs` | a machine that stays ill: writes must resume with the fault still present |
 //! | `zones.rs` | zones with delays between them, the loss of one, and the return to a preferred server |
 //! | `sites.rs`, `standbys.rs` | a standby site behind a slow link, switches and disasters; what a standby's data must be |
 //! | `world.rs`, `wire.rs` | who is told what happens; time and connections |
@@ -36,6 +37,7 @@ mod clients;
 pub(crate) mod driver;
 pub(crate) mod faults;
 pub(crate) mod history;
+mod illness;
 pub(crate) mod machine;
 mod machines;
 mod phases;
@@ -56,6 +58,7 @@ pub use bad_disks::{DamagedFile, DiskTrial, HUNG_DISK_COUNTS, SLOW_DISKS_FAIL};
 pub use check::Counts;
 pub use driver::{Order, Point};
 pub use faults::{Clocks, Fault, FaultKind, Loss, Moment, Target, Way};
+pub use illness::{ILLNESS_STOPS_WRITES, Illness, IllnessTrial, NEEDLESS_FAILOVER, STALLED_VOTER_COUNTS};
 pub use phases::{NO_RECOVERY, SELF_FAILOVER_BOUND_MS, SENTINEL_BOUND_MS, run};
 pub use plan::{Persistence, Plan, Sentinels};
 pub use procedures::{RETIREMENT_FAILS, Retirement};

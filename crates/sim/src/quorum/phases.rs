@@ -212,6 +212,11 @@ impl World {
         if let Some(trial) = self.plan.disk_trial.filter(|_| self.is_calm()) {
             self.try_disks(trial);
         }
+        if let Some(trial) = self.plan.illness_trial
+            && self.is_calm()
+        {
+            self.try_illness(trial);
+        }
         if let Some(trial) = self.plan.zone_trial {
             self.try_zones(trial);
         }
@@ -288,6 +293,7 @@ impl Explored for Plan {
         |plan| plan.retirement = None,
         |plan| plan.tries_full_disk = false,
         |plan| plan.disk_trial = None,
+        |plan| plan.illness_trial = None,
         |plan| plan.zone_trial = None,
         |plan| plan.site_trial = None,
         |plan| plan.delay_ms = (1, 1),

@@ -4,6 +4,7 @@ use super::bad_disks::DiskTrial;
 use super::clients::Habits;
 use super::driver::Order;
 use super::faults::{Fault, FaultKind, draw_faults};
+use super::illness::IllnessTrial;
 use super::machines;
 use super::procedures::{self, Retirement};
 use super::relays::Relaying;
@@ -111,6 +112,8 @@ pub struct Plan {
     pub lost_per_mille: u64,
     /// How long a job of the append-only file takes.
     pub sync_ms: u64,
+    /// How long a store of the voter file takes. With 0 it ends within its round, unless the disk is slow.
+    pub store_ms: u64,
     /// How long it takes to write, send or load a snapshot.
     pub snapshot_ms: u64,
     /// One tick or read in so many expires a key; 0: none does.
@@ -141,6 +144,8 @@ pub struct Plan {
     pub rewrites_by_size: bool,
     /// What its disks do at the very end, in place of a full one.
     pub disk_trial: Option<DiskTrial>,
+    /// The machine that falls ill for good at the very end.
+    pub illness_trial: Option<IllnessTrial>,
     /// What a group with zones must survive in place of those trials.
     pub zone_trial: Option<ZoneTrial>,
     /// The same for a group with a standby site.
@@ -178,6 +183,7 @@ impl Plan {
             queue_ms: 0,
             lost_per_mille: 0,
             sync_ms: 2,
+            store_ms: 0,
             snapshot_ms: 10,
             expires_one_in: 0,
             clients: Vec::new(),
@@ -193,6 +199,7 @@ impl Plan {
             resumes_from_files: false,
             rewrites_by_size: true,
             disk_trial: None,
+            illness_trial: None,
             zone_trial: None,
             site_trial: None,
         }
@@ -202,10 +209,12 @@ impl Plan {
     pub fn from_seed(seed: u64) -> Self {
         let plan = Self::in_one_site(seed);
         let plan = if Rng::new(seed ^ 0x517E5).below(16) == 0 { plan.with_sites() } else { plan };
-        if Rng::new(seed ^ 0xBAD_D15C).below(3) == 0 { plan.with_bad_disk() } else { plan }
+        let plan = if Rng::new(seed ^ 0xBAD_D15C).below(3) == 0 { plan.with_bad_disk() } else { plan };
+        let plan = if Rng::new(seed ^ 0x51C4).below(4) == 0 { plan.with_illness() } else { plan };
+        Self { store_ms: 2 * plan.sync_ms, ..plan }
     }
 
-    /// The same without a standby site or a bad disk.
+    /// The same without a standby site, a bad disk or an illness.
     pub fn in_one_site(seed: u64) -> Self {
         let mut plan = Self::without_procedures(seed);
         procedures::mix_in(&mut Rng::new(seed ^ 0xF0_4CE), &mut plan);

@@ -4,7 +4,7 @@
 //! dead. An end whose process is gone answers with a reset, unless its machine is off: then nobody hears anything.
 
 use super::driver::{Input, LocalNote, Note, Snapshot};
-use super::faults::{Mend, Moment};
+use super::faults::{Mend, Moment, Way};
 use super::store::Value;
 use crate::Time;
 use crate::agenda::Agenda;
@@ -21,6 +21,8 @@ pub const NODES: usize = 24;
 
 /// A slow link delivers the stream in pieces that take this long, milliseconds.
 const PIECE_MS: u64 = 40;
+/// A narrow link drops packets above this size.
+const NARROW_BYTES: usize = 1450;
 
 /// A host name is this, followed by the number of the node.
 pub const NAME_PREFIX: &str = "machine-";
@@ -90,6 +92,15 @@ pub enum Parcel {
     Relay(Vec<u8>),
 }
 
+impl Parcel {
+    /// Whether it needs a packet that a narrow link drops.
+    fn is_large(&self) -> bool {
+        matches!(self, Self::Snapshot(_))
+            || matches!(self, Self::Bytes(bytes) if bytes.len() > NARROW_BYTES)
+            || matches!(self, Self::Peer(words) if words.iter().map(String::len).sum::<usize>() > NARROW_BYTES)
+    }
+}
+
 /// What will happen.
 #[derive(Debug)]
 pub enum Happening {
@@ -149,6 +160,8 @@ pub struct Wire {
     pub uncallable: [(Time, bool); NODES],
     /// The bytes that each connection of a node carries in a millisecond, if that is limited.
     pub bandwidths: [Option<u64>; NODES],
+    /// The nodes whose large packets vanish, and in which direction.
+    pub narrow: [Option<Way>; NODES],
     /// How long a parcel waits at most behind those of its sender's other connections.
     pub queue_ms: u64,
     /// The zone of each server, and the [delays](super::Plan::zone_delays_ms) between the zones.
@@ -179,6 +192,7 @@ impl Wire {
             named,
             uncallable: [(0, false); NODES],
             bandwidths: [None; NODES],
+            narrow: [None; NODES],
             queue_ms: 0,
             zones: [None; NODES],
             zone_delays_ms: [0; 3],
@@ -327,6 +341,12 @@ impl Wire {
         own.chain(self.crosses_sites(socket).then_some(self.site_link.1)).min()
     }
 
+    /// Whether the large packets from this end vanish.
+    fn is_narrow(&self, from: Socket) -> bool {
+        self.narrow[self.node(from)].is_some_and(|way| way != Way::In)
+            || self.narrow[self.node(from.peer())].is_some_and(|way| way != Way::Out)
+    }
+
     fn crosses_sites(&self, socket: Socket) -> bool {
         self.sites[self.node(socket)].zip(self.sites[self.node(socket.peer())]).is_some_and(|(one, other)| one != other)
     }
@@ -352,8 +372,9 @@ impl Wire {
         let sending_ms = self.bandwidth(from).map_or(0, |bytes_per_ms| bytes / bytes_per_ms);
         let crosses_sites = self.crosses_sites(from);
         self.crossed.1 += u64::from(crosses_sites && matches!(parcel, Parcel::Snapshot(_)));
+        let is_dropped = self.is_narrow(from) && parcel.is_large();
         let (sender, to) = (self.node(from), &mut self.ends[from.peer().0]);
-        if !self.net.reaches(sender, to.node) || !to.stalled.is_empty() {
+        if is_dropped || !self.net.reaches(sender, to.node) || !to.stalled.is_empty() {
             return to.stalled.push(parcel);
         }
         let distance_ms = match (self.zones[sender], self.zones[to.node]) {
@@ -398,6 +419,9 @@ impl Wire {
     pub fn flush(&mut self) {
         for to in (0..self.ends.len()).map(Socket) {
             if self.ends[to.0].stalled.is_empty() || !self.net.reaches(self.node(to.peer()), self.node(to)) {
+                continue;
+            }
+            if self.is_narrow(to.peer()) && self.ends[to.0].stalled.iter().any(Parcel::is_large) {
                 continue;
             }
             let waiting = std::mem::take(&mut self.ends[to.0].stalled);

@@ -298,8 +298,9 @@ impl World {
             loss = Loss::Disk;
         }
         self.wire.tell(|| format!("server {s}: ENDS, and loses {loss:?}"));
-        let was_frozen = self.servers[s].process.take().is_some_and(|process| process.thaws_at() > 0);
-        self.servers[s].machine.is_claim_stuck |= was_frozen;
+        let process = self.servers[s].process.take();
+        let had_no_time = process.is_some_and(|process| process.thaws_at() > 0 || process.is_storing());
+        self.servers[s].machine.is_claim_stuck |= had_no_time;
         self.servers[s].machine.lose(loss, &mut self.wire.rng);
         self.check.full_disks.remove(&s);
         for socket in self.wire.sockets(s) {
@@ -436,6 +437,7 @@ impl World {
         self.wire.tell(|| "the network is HEALED".into());
         self.wire.net.heal();
         self.wire.bandwidths.fill(None);
+        self.wire.narrow.fill(None);
         self.wire.uncallable.fill((0, false));
         self.wire.flush();
     }

@@ -141,6 +141,7 @@ impl Plan {
         stage.data_policy = pick(rng, &policies);
         stage.delay_ms = pick(rng, &[(0, 1), (1, 3), (1, 10)]);
         (stage.sync_ms, stage.snapshot_ms) = (pick(rng, &[1, 4, 20]), pick(rng, &[2, 30, 100]));
+        stage.store_ms = 2 * stage.sync_ms;
         Self {
             stage,
             shards: shards.into(),

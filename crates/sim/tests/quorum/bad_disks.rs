@@ -170,7 +170,7 @@ fn a_rewrite_on_slow_disks_deposes_nobody() -> Verdict {
     Ok(())
 }
 
-/// Each member is silent while it stores the new list in its voter file.
+/// No member acknowledges while it stores the new list in its voter file.
 #[test]
 fn a_change_of_the_voters_on_slow_disks_deposes_nobody() -> Verdict {
     let mut stage = Stage::new(Plan { clients: Plan::from_seed(1).clients, timeout_ms: 5000, ..plan(4) })?;
@@ -207,7 +207,7 @@ fn writes_resume_on_slow_disks() -> Verdict {
     Ok(())
 }
 
-/// The first slow sync deposes the primary, and each candidate is silent while it stores its own promise.
+/// The first slow sync deposes the primary, and each candidate takes long to store its own promise.
 #[test]
 fn five_voters_on_slow_disks_do_not_split_their_votes_for_ever() -> Verdict {
     for seed in 1..10 {

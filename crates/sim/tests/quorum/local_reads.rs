@@ -82,10 +82,10 @@ fn a_read_that_does_not_wait_for_the_stream_is_found() {
 
 #[test]
 fn a_read_that_takes_an_earlier_answer_is_found() {
-    assert_found(Mutant::ReadsReuseAnswer, 5286);
+    assert_found(Mutant::ReadsReuseAnswer, 5604);
 }
 
 #[test]
 fn a_read_of_an_uncommitted_value_is_found() {
-    assert_found(Mutant::ReadsShowUncommitted, 1011);
+    assert_found(Mutant::ReadsShowUncommitted, 2056);
 }

@@ -4,6 +4,7 @@ mod addresses;
 mod bad_disks;
 mod calls;
 mod disks;
+mod illness;
 mod last_resorts;
 mod local_reads;
 mod machines;
@@ -57,6 +58,7 @@ fn the_worlds_elect_write_change_voters_and_recover() {
     assert!(all.foundings >= 150 && all.elections >= 100 && all.recoveries >= 100, "{all:?}");
     assert!(all.writes >= 4000 && all.reads >= 4000 && all.unknown_writes >= 100, "{all:?}");
     assert!(all.trials >= 30 && all.retirements >= 10 && all.full_disk_trials >= 2, "{all:?}");
+    assert!(all.illness_trials >= 5, "{all:?}");
     assert!(all.forces >= 10 && all.forced_writes >= 200 && all.abandoned_returns >= 10, "{all:?}");
     assert!(all.removals >= 20 && all.deletions >= 160 && all.equal_tables >= 80, "{all:?}");
     assert!(all.doubts >= 10 && all.set_aside >= 3 && all.disk_trials >= 5 && all.reads_from_files >= 3, "{all:?}");

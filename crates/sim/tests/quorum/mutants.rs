@@ -2,7 +2,7 @@
 
 use super::stage::Verdict;
 use super::{
-    addresses, bad_disks, disks, last_resorts, machines, operations, scenarios, sites, slow_work, twins, zones,
+    addresses, bad_disks, disks, illness, last_resorts, machines, operations, scenarios, sites, slow_work, twins, zones,
 };
 use repl::mutants::{self, Mutant};
 use sim::quorum::{NO_RECOVERY, Plan, run};
@@ -19,7 +19,7 @@ const BY_SEED: &[(Mutant, u64)] = &[
     (Mutant::QuorumCommitsInheritedTail, 1797),
     (Mutant::QuorumPromisesTwice, 62),
     (Mutant::QuorumForgetsPromise, 494),
-    (Mutant::QuorumWinsWithoutCatchUp, 46),
+    (Mutant::QuorumWinsWithoutCatchUp, 52),
     (Mutant::QuorumSwapsVoter, 1),
     (Mutant::QuorumChangesOverlap, 27),
     (Mutant::QuorumChangesBeforeOwnRecord, 496),
@@ -44,18 +44,25 @@ const BY_SEED: &[(Mutant, u64)] = &[
 const BY_PROCEDURE: &[(Mutant, u64)] = &[
     (Mutant::QuorumUndoesForce, 140),
     (Mutant::QuorumStopsBeforeReplacement, 113),
-    (Mutant::QuorumDropsRunningVoter, 166),
+    (Mutant::QuorumDropsRunningVoter, 221),
     (Mutant::QuorumRepliesFromMemory, 22),
     (Mutant::QuorumFetchStopsAtFullDisk, 52),
-    (Mutant::QuorumAddsUnreached, 40),
+    (Mutant::QuorumAddsUnreached, 48),
 ];
 
 /// The same for the rules about bad disks.
 const BY_BAD_DISK: &[(Mutant, u64)] = &[
-    (Mutant::QuorumServesUncheckedBytes, 114),
+    (Mutant::QuorumServesUncheckedBytes, 383),
     (Mutant::QuorumDoubtCountsInFull, 196),
     (Mutant::QuorumFixedTimers, 1),
     (Mutant::QuorumHungDiskCounts, 5),
+];
+
+/// The same for the rules about ill machines.
+const BY_ILLNESS: &[(Mutant, u64)] = &[
+    (Mutant::QuorumKeepsSlowPrimary, 8),
+    (Mutant::QuorumTrustsDroppingLink, 12),
+    (Mutant::QuorumKeepsRefusingPrimary, 95),
 ];
 
 /// A rule, the scenario that needs it, and words of the violation.
@@ -217,6 +224,18 @@ const BY_SCENARIO: &[Directed] = &[
         bad_disks::a_full_voter_gives_up_its_id_for_a_record_that_it_cannot_store,
         "is back at",
     ),
+    (
+        Mutant::QuorumBlamesEquallySlowDisk,
+        illness::equally_ill_machines_keep_their_primary_and_serve_reads,
+        "without need",
+    ),
+    (
+        Mutant::QuorumInsistsOnFurthest,
+        illness::a_candidate_passes_over_a_voter_whose_data_does_not_arrive,
+        "nobody is elected",
+    ),
+    (Mutant::QuorumCandidateHangs, illness::a_candidate_whose_disk_hangs_withdraws, "nobody is elected"),
+    (Mutant::QuorumCountsStalledVoter, illness::a_voter_whose_acknowledgements_never_advance_is_not_up, "still counts"),
     (Mutant::QuorumLeavesForNobody, disks::reads_continue_when_all_disks_are_full, "nobody serves"),
     (
         Mutant::QuorumFetchIgnoresArrivingBytes,
@@ -282,6 +301,11 @@ fn worlds_with_a_bad_disk_find_broken_rules() {
     search(BY_BAD_DISK, |seed| Plan::without_procedures(seed).with_bad_disk());
 }
 
+#[test]
+fn worlds_with_an_ill_machine_find_broken_rules() {
+    search(BY_ILLNESS, |seed| Plan::without_procedures(seed).with_illness());
+}
+
 fn search(rules: &[(Mutant, u64)], plan_of: fn(u64) -> Plan) {
     for &(rule, first) in rules {
         let find = |seed| {
@@ -313,6 +337,7 @@ fn no_broken_rule_is_left_out() {
         .iter()
         .chain(BY_PROCEDURE)
         .chain(BY_BAD_DISK)
+        .chain(BY_ILLNESS)
         .map(|(rule, _)| rule)
         .chain(BY_SCENARIO.iter().map(|(rule, ..)| rule));
     let mut found: Vec<String> =

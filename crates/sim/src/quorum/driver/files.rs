@@ -1,8 +1,9 @@
 //! The member's work on the disk: the voter file, and the jobs and scrubs of the append-only file.
 
-use super::{Driver, Exit, Input, Point, Snapshot};
+use super::{Driver, Exit, Input, Point, Snapshot, settings};
+use crate::Time;
 use crate::quorum::faults::Clocks;
-use member::{Event, quorum};
+use member::{Event, SaveState, quorum};
 use node::Host;
 use repl::ReplicaId;
 
@@ -67,7 +68,46 @@ impl Driver<'_> {
         self.later(self.plan.sync_ms, Input::Member(Event::Scrubbed(result).into()));
     }
 
+    /// Only a server with save points refuses writes after a failed snapshot, so it has some for that time.
+    pub(super) fn end_save(&mut self, has_failed: bool) {
+        let mut settings = settings(self.plan, self.machine);
+        settings.has_save_points |= has_failed;
+        self.handle(Event::Configure(Box::new(settings)));
+        self.handle(Event::Saving(SaveState { is_running: false, last_failed: has_failed }));
+    }
+
+    /// Gives a store to the thread that runs them in order.
     pub(super) fn store_voter_file(&mut self, text: Option<String>) {
+        let now = self.wire.now;
+        let free_at = self.p.stores.back().map_or(now, |(ends_at, _)| now.max(*ends_at));
+        let takes_ms = self.plan.store_ms + SYNCS_OF_A_STORE * self.machine.slow_sync_ms.unwrap_or(0);
+        let ends_at = free_at.max(self.machine.hangs_until) + takes_ms;
+
+        self.p.stores.push_back((ends_at, text));
+        if ends_at == now {
+            self.end_stores(now);
+        } else {
+            self.later(ends_at - now, Input::StoreDue);
+        }
+    }
+
+    /// The event loop waits for all stores.
+    pub(super) fn await_stores(&mut self) {
+        if let Some(&(ends_at, _)) = self.p.stores.back() {
+            self.stall_for(ends_at.saturating_sub(self.wire.now));
+            self.end_stores(ends_at);
+        }
+    }
+
+    /// Ends the stores that are due by this time.
+    pub(super) fn end_stores(&mut self, until: Time) {
+        while self.p.stores.front().is_some_and(|(ends_at, _)| *ends_at <= until) {
+            let (_, text) = self.p.stores.pop_front().expect("it was just seen");
+            self.end_store(text);
+        }
+    }
+
+    fn end_store(&mut self, text: Option<String>) {
         let crash = self.p.crashes_at_store.take();
         let is_skipped = self.has_crashed() || crash.is_some() && self.wire.rng.below(2) == 0;
         self.tell(|| format!("stores {text:?}"));
@@ -75,7 +115,6 @@ impl Driver<'_> {
         if let Some((loss, down_ms)) = crash {
             self.p.exit = Some(Exit { loss, down_ms, disk: Some(self.machine.aof.disk.image()) });
         }
-        self.stall_for(self.disk_delay_ms(SYNCS_OF_A_STORE));
         self.handle(Event::Quorum(quorum::Event::Stored { is_stored }));
     }
 

@@ -40,6 +40,7 @@ use node::{DataNode, Host};
 pub use orders::Order;
 use repl::ReplicationId;
 use replies::{Change, Session};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 /// The period of ticks by the server's own clock, milliseconds.
@@ -86,7 +87,11 @@ pub enum Input {
     Member(Box<Event>),
     /// The job of the append-only file has had its time.
     JobDone(aof::Lane),
-    /// The base of a rewrite has.
+    /// The oldest store of the voter file may have had its time.
+    StoreDue,
+    /// A background save has ended.
+    Saved { has_failed: bool },
+    /// The base of a rewrite has had its time.
     BaseWritten,
     /// A full sync to this client has.
     Sent(Socket, Box<Snapshot>),
@@ -161,6 +166,8 @@ pub struct Process {
     busy: busy::Busy,
     /// It is to crash in this way, and for so long, when it next stores its voter file.
     pub crashes_at_store: Option<(Loss, u64)>,
+    /// The stores of the voter file that are under way, each with the time of its end.
+    stores: VecDeque<(Time, Option<String>)>,
     /// What the next write of a client costs.
     pub next_write_cost: Option<Cost>,
     pub exit: Option<Exit>,
@@ -181,6 +188,8 @@ pub struct Process {
     script: Option<script::Script>,
     /// A write that is admitted before this time becomes a script.
     next_script_ends_at: Time,
+    /// `script-time-limit`.
+    script_limit_ms: Option<u64>,
     was_replica: bool,
     /// A client has changed the data since the start.
     has_written: bool,
@@ -205,6 +214,11 @@ impl Process {
     /// The faults that wait for an action of this process never strike.
     pub fn disarm_faults(&mut self) {
         (self.crashes_at_store, self.next_write_cost) = (None, None);
+    }
+
+    /// Whether a store of the voter file is under way.
+    pub fn is_storing(&self) -> bool {
+        !self.stores.is_empty()
     }
 
     /// When a round can begin at the earliest.
@@ -263,6 +277,7 @@ fn settings(plan: &Plan, machine: &Machine) -> member::Settings {
         replica_read_only: true,
         replica_serves_stale_data: true,
         has_save_points: options.persistence == Persistence::Snapshots,
+        stops_writes_on_save_error: true,
         shutdown_timeout_ms: 1000,
         ..member::Settings::default()
     }
@@ -334,6 +349,7 @@ impl Process {
             freeze: None,
             busy: busy::Busy::default(),
             crashes_at_store: None,
+            stores: VecDeque::new(),
             next_write_cost: None,
             exit: None,
             link: None,
@@ -349,6 +365,7 @@ impl Process {
             paused_until_ms: 0,
             script: None,
             next_script_ends_at: 0,
+            script_limit_ms: None,
             was_replica,
             has_written: false,
             parser: Parser::default(),
@@ -429,6 +446,8 @@ impl Driver<'_> {
                 Input::Order(order) => batch.push(Request::Order(order)),
                 Input::Member(event) => round::input(self, |this| this.handle(*event)),
                 Input::JobDone(lane) => round::input(self, |this| _ = this.run_job(lane)),
+                Input::StoreDue => round::input(self, |this| this.end_stores(this.wire.now)),
+                Input::Saved { has_failed } => round::input(self, |this| this.end_save(has_failed)),
                 Input::BaseWritten => round::input(self, Self::write_base),
                 Input::Sent(socket, snapshot) => round::input(self, |this| this.end_transfer(socket, snapshot)),
                 Input::Built(attempt) => round::input(self, |this| this.install_full_sync(attempt)),
@@ -504,6 +523,7 @@ impl Driver<'_> {
         self.expire_some_key();
         let has_sentinel_subscriber = self.p.sessions.iter().flatten().any(|session| session.hears_hellos);
         round::tick(self, has_sentinel_subscriber);
+        self.report_overdue_script();
         round::end(self);
     }
 
@@ -600,7 +620,7 @@ impl Driver<'_> {
             }
             quorum::Action::NoteCommit { text, .. } => self.machine.commit_note = text,
             quorum::Action::Store(text) => self.store_voter_file(text),
-            quorum::Action::AwaitStores => {}
+            quorum::Action::AwaitStores => self.await_stores(),
             quorum::Action::CloseClients => self.close_clients(),
             quorum::Action::NotifyWhenBusy(notice) => self.p.set_busy_notice(notice),
         }

@@ -179,7 +179,11 @@ impl Driver<'_> {
                 let is_saved = self.save();
                 self.handle(Event::Stop(StopEvent::Saved { is_saved }));
             }
-            StopAction::AbandonScript | StopAction::Restart => unreachable!("no script of this world has a time limit"),
+            StopAction::AbandonScript => self.give_up_script(),
+            StopAction::Restart => {
+                self.leave_bus();
+                self.p.exit.get_or_insert(Exit { loss: Loss::Process, down_ms: 1, disk: None });
+            }
             StopAction::Exit { .. } => {
                 self.leave_bus();
                 self.p.exit.get_or_insert(Exit { loss: Loss::Process, down_ms: self.machine.down_ms, disk: None });

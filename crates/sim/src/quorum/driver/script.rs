@@ -6,7 +6,8 @@
 use super::{Driver, Input, Process};
 use crate::Time;
 use crate::quorum::wire::Socket;
-use member::Writes;
+use member::{Event, StopEvent, Writes};
+use node::{Host, round};
 
 /// A script that has begun.
 #[derive(Debug)]
@@ -15,6 +16,8 @@ pub struct Script {
     /// The number of its call.
     number: u32,
     ends_at: Time,
+    /// When it passes `script-time-limit`, if there is one.
+    overdue_at: Option<Time>,
     /// The inputs that wait for its end.
     held: Vec<Input>,
 }
@@ -23,6 +26,12 @@ impl Process {
     /// The next write that is admitted before `ends_at` becomes a script, which runs until then.
     pub fn slow_next_write(&mut self, ends_at: Time) {
         self.next_script_ends_at = ends_at;
+    }
+
+    /// The same with a time limit for that script. If the server cannot restart, the script ends in its own time.
+    pub fn slow_next_write_beyond(&mut self, limit_ms: u64, ends_at: Time) {
+        self.slow_next_write(ends_at);
+        self.script_limit_ms = Some(limit_ms);
     }
 }
 
@@ -38,7 +47,9 @@ impl Driver<'_> {
             return false;
         }
         self.tell(|| format!("runs call {number} as a script"));
-        self.p.script = Some(Script { client: self.session(slot).socket, number, ends_at, held: Vec::new() });
+        let overdue_at = self.p.script_limit_ms.map(|limit_ms| self.wire.now + limit_ms);
+        self.p.script =
+            Some(Script { client: self.session(slot).socket, number, ends_at, overdue_at, held: Vec::new() });
         true
     }
 
@@ -64,6 +75,21 @@ impl Driver<'_> {
         if let Some(slot) = self.slot_of(script.client) {
             self.check.counts.finished_scripts += 1;
             self.run_call(slot, script.number);
+        }
+    }
+
+    /// Tells the member of a script that has passed its limit. Call it after each tick.
+    pub(super) fn report_overdue_script(&mut self) {
+        if self.p.script.as_ref().and_then(|script| script.overdue_at).is_some_and(|at| at <= self.wire.now) {
+            round::input(self, |this| this.handle(Event::Stop(StopEvent::ScriptOverdue)));
+        }
+    }
+
+    /// The script never ends, and its client gets no result.
+    pub(super) fn give_up_script(&mut self) {
+        self.abandon_script();
+        if let Some(script) = &mut self.p.script {
+            script.ends_at = Time::MAX;
         }
     }
 

@@ -39,15 +39,20 @@ impl Driver<'_> {
         is_write && self.is_paused()
     }
 
+    /// A peer's request is postponed only for a store of the voter file.
+    fn may_resume(&self, parcel: &Parcel) -> bool {
+        if matches!(parcel, Parcel::Peer(_)) { !self.p.is_storing() } else { !self.must_wait(parcel) }
+    }
+
     /// Whether a command of a cluster's client need wait no longer. A node may end that wait at the end of its round.
     pub(super) fn can_resume(&self) -> bool {
         let mut waiting = self.p.sessions.iter().flatten().filter_map(|session| session.postponed.front());
-        self.p.cluster.is_some() && waiting.any(|parcel| !self.must_wait(parcel))
+        self.p.cluster.is_some() && waiting.any(|parcel| self.may_resume(parcel))
     }
 
     pub(super) fn resume_postponed(&mut self) {
         for slot in 0..self.p.sessions.len() {
-            while self.p.sessions[slot].as_ref().and_then(|s| s.postponed.front()).is_some_and(|p| !self.must_wait(p)) {
+            while self.p.sessions[slot].as_ref().and_then(|s| s.postponed.front()).is_some_and(|p| self.may_resume(p)) {
                 let parcel = self.session(slot).postponed.pop_front().expect("it was just seen");
                 self.execute(slot, parcel);
             }
@@ -117,10 +122,13 @@ impl Driver<'_> {
                 PeerAnswer::Line(line) => break format!("+{line}"),
                 PeerAnswer::Error(error) => break format!("-{error}"),
                 PeerAnswer::AfterStore(text) => self.store_voter_file(Some(text)),
-                PeerAnswer::Later => break "-ERR the voter file is being stored".into(),
+                PeerAnswer::Later => return self.session(slot).postponed.push_front(Parcel::Peer(words.to_vec())),
             }
         };
-        if !line.starts_with("+ALIVE") && !line.starts_with("+PEERS") && !["BUSY", "STANDBY"].contains(&&*words[1]) {
+        if !line.starts_with("+ALIVE")
+            && !line.starts_with("+PEERS")
+            && !["BUSY", "CHECK", "STANDBY"].contains(&&*words[1])
+        {
             self.tell(|| format!("to {seen_ip}: {} -> {line}", words.join(" ")));
         }
         if !self.has_crashed() {

@@ -1,0 +1,180 @@
+//! A machine that is ill and still sends its probes gives way, and no other one does (rules 55 to 58).
+
+use super::stage::{ALWAYS, FOR_EVER, Stage, Verdict};
+use member::quorum::{Ailment, State};
+use sim::quorum::{Command, Cost, FaultKind, Illness, IllnessTrial, Loss, NEEDLESS_FAILOVER, Order, Plan, Way, World};
+
+const LARGE: Cost = Cost { bytes: 3000, ms: 0 };
+
+/// A group with the timers of `init`.
+fn plan(voters: u8) -> Plan {
+    let quiet = Plan::quiet(voters, voters.into(), ALWAYS);
+    Plan { failover_after_ms: 1000, replication_timeout_ms: 60_000, rewrites_by_size: false, store_ms: 4, ..quiet }
+}
+
+/// The same under load. Server 0 has the best priority, and gets the role back whenever it is fit.
+fn preferring_server_0(voters: u8) -> Plan {
+    let mut plan = Plan { return_after_ms: 1000, clients: Plan::from_seed(1).clients, ..plan(voters) };
+    plan.servers[0].priority = 1;
+    plan
+}
+
+fn ailment(world: &World, s: usize) -> Option<Ailment> {
+    world.report(s)?.ailment
+}
+
+fn after_trial(plan: Plan, trial: IllnessTrial) -> Verdict<Stage> {
+    let mut stage = Stage::new(plan)?;
+    stage.run_for(2000);
+    stage.try_illness(trial);
+    assert_eq!(stage.finish()?.illness_trials, 1);
+    Ok(stage)
+}
+
+#[test]
+fn a_preferred_primary_that_stays_ill_costs_one_failover() -> Verdict {
+    for voters in [3, 5] {
+        for illness in Illness::LASTING {
+            let mut stage = after_trial(preferring_server_0(voters), IllnessTrial::Primary(illness))?;
+            stage.run_for(70_000);
+
+            assert!(ailment(&stage, 0).is_some(), "{illness:?}");
+            assert_eq!(stage.finish()?.elections, 1, "{illness:?}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn an_ill_voter_with_the_best_priority_holds_up_no_election() -> Verdict {
+    for illness in Illness::LASTING {
+        let mut plan = plan(3).with_seeds();
+        plan.servers[1].priority = 1;
+        after_trial(plan, IllnessTrial::VoterAndRestart(illness))?;
+    }
+    Ok(())
+}
+
+#[test]
+fn an_endless_script_costs_one_failover_and_no_full_sync() -> Verdict {
+    let counts = after_trial(plan(3).with_seeds(), IllnessTrial::Primary(Illness::EndlessScript))?.finish()?;
+    assert_eq!((counts.elections, counts.list_changes, counts.full_syncs), (1, 0, 0));
+    Ok(())
+}
+
+#[test]
+fn a_repaired_machine_gets_the_role_back() -> Verdict {
+    for fault in [FaultKind::SlowSyncs(700), FaultKind::NarrowLink(Way::Out), FaultKind::FailedSave] {
+        let mut stage = Stage::new(preferring_server_0(3))?;
+        stage.strike(0, fault, 20_000);
+        stage.try_write(LARGE);
+        stage.run_for(18_000);
+        assert!(!stage.is(0, State::Leading), "{fault:?}");
+
+        stage.await_leader(0)?;
+        assert_eq!(stage.finish()?.elections, 2, "{fault:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_slow_primary_hands_over_without_a_full_sync() -> Verdict {
+    let mut stage = after_trial(preferring_server_0(3), IllnessTrial::Primary(Illness::SlowDisk(700)))?;
+    assert_eq!(stage.finish()?.full_syncs, 0);
+    Ok(())
+}
+
+#[test]
+pub fn equally_ill_machines_keep_their_primary_and_serve_reads() -> Verdict {
+    for fault in [FaultKind::SlowSyncs(700), FaultKind::FailedSave] {
+        let mut stage = Stage::new(plan(3))?;
+        for s in 0..3 {
+            stage.strike(s, fault, FOR_EVER);
+        }
+        for _ in 0..60 {
+            stage.try_write(Cost::default());
+        }
+
+        let elections = stage.finish()?.elections;
+        stage.expect(elections == 0, NEEDLESS_FAILOVER)?;
+        stage.ask(0, Command::Get(0))?;
+    }
+    Ok(())
+}
+
+#[test]
+fn an_ill_voter_leads_if_no_other_may() -> Verdict {
+    let mut plan = plan(3);
+    plan.servers[2].priority = 0;
+    let mut stage = Stage::new(plan)?;
+    stage.strike(1, FaultKind::SlowSyncs(400), FOR_EVER);
+    stage.run_for(5000);
+    stage.wait(|world| ailment(world, 1) == Some(Ailment::DiskSlow))?;
+
+    stage.kill(0, Loss::Process);
+    stage.await_leader(1)?;
+    stage.write(1, 0)?;
+    stage.end()
+}
+
+#[test]
+fn a_handover_without_a_target_passes_over_an_unfit_voter() -> Verdict {
+    let mut plan = plan(3);
+    plan.servers[1].priority = 1;
+    let mut stage = Stage::new(plan)?;
+    stage.strike(1, FaultKind::FailedSave, FOR_EVER);
+    stage.run_for(2000);
+
+    stage.order(0, Order::Failover(None));
+    stage.await_leader(2)?;
+    assert_eq!(stage.finish()?.elections, 1);
+    Ok(())
+}
+
+/// Server 1 campaigns with the least data. Server 0 has the most, and cannot send it.
+#[test]
+pub fn a_candidate_passes_over_a_voter_whose_data_does_not_arrive() -> Verdict {
+    let mut plan = plan(3);
+    plan.servers[2].priority = 0;
+    let mut stage = Stage::new(plan)?;
+    stage.kill(1, Loss::Process);
+    assert!(stage.try_write(LARGE));
+    let committed = stage.value(0, 0);
+
+    stage.strike(0, FaultKind::NarrowLink(Way::Out), FOR_EVER);
+    assert!(!stage.try_write(LARGE));
+    stage.start(1);
+
+    stage.expect_soon(|world| world.is(1, State::Leading), "nobody is elected")?;
+    assert_eq!(stage.ask(1, Command::Get(0))?, committed);
+    stage.end()
+}
+
+#[test]
+pub fn a_candidate_whose_disk_hangs_withdraws() -> Verdict {
+    let mut plan = plan(5);
+    plan.servers[1].priority = 1;
+    let mut stage = Stage::new(plan)?;
+    stage.kill(0, Loss::Process);
+    stage.run_for(500);
+    stage.strike(1, FaultKind::HungDisk, FOR_EVER);
+
+    stage.expect_soon(|world| (2..5).any(|s| world.is(s, State::Leading)), "nobody is elected")
+}
+
+#[test]
+pub fn a_voter_whose_acknowledgements_never_advance_is_not_up() -> Verdict {
+    after_trial(plan(3), IllnessTrial::Voter(Illness::NarrowLink(Way::Both))).map(drop)
+}
+
+#[test]
+fn a_spare_replaces_a_voter_whose_acknowledgements_never_advance() -> Verdict {
+    let mut plan = Plan { servers: Plan::quiet(3, 4, ALWAYS).servers, ..plan(3) };
+    plan.servers[3].priority = 200;
+    let mut stage = Stage::new(plan)?;
+    stage.strike(2, FaultKind::NarrowLink(Way::In), FOR_EVER);
+    assert!(stage.try_write(LARGE));
+
+    stage.run_for(55_000);
+    stage.expect_soon(|world| world.report(3).is_some_and(|report| report.is_voter), "the spare stays a spare")
+}
