@@ -59,6 +59,10 @@ pub(super) fn advance(group: &Picture, site: &str) -> Decision<Address> {
     if let Some(why) =
         group.leader().and_then(|(_, lead)| lead.switch_called_off.clone()).filter(|_| group.active_site() != site)
     {
+        // A later primary that lacks the record would finish the switch after all.
+        if !group.is_settled() {
+            return Err(Pending::new("the primary is calling the switch off, and moves the voters back").into());
+        }
         return Err(Error::CalledOff(why).into());
     }
     // A primary that fails at once takes the order with it.

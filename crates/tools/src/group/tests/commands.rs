@@ -400,6 +400,7 @@ fn switch_orders_once_and_waits_for_all_voters() {
         ("", "refuse NoSuchSite"),
         (SITES, "send db1: failover SITE far"),
         (&format!("{SITES}; db1 site_switch_called_off:slow"), "refuse CalledOff"),
+        (&format!("{SITES}; db1 site_switch_called_off:slow quorum_settled:0"), "wait the primary is calling"),
         (&format!("{SITES}; all site_active:far"), "wait far does not have all voters"),
         (&format!("{SITES}; {moved} quorum_settled:0"), "wait the primary has not confirmed"),
         (&format!("{SITES}; {moved}"), "done db4"),
