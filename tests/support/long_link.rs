@@ -7,11 +7,11 @@ use super::data::Random;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, Mutex, OnceLock, mpsc};
 use std::time::{Duration, Instant};
 
 const DELAY: Duration = Duration::from_millis(30);
-const BYTES_PER_S: f64 = 5e6;
+const BYTES_PER_S: u64 = 5_000_000;
 
 /// The state of the link. The arrays have an entry for each sending site.
 #[derive(Default)]
@@ -20,6 +20,8 @@ pub struct State {
     pub is_cut: AtomicBool,
     /// One piece in four gets a wrong digit.
     pub is_garbling: AtomicBool,
+    /// The bandwidth in bytes a second, if it is not the usual one.
+    pub bytes_per_s: OnceLock<u64>,
     pub sent_bytes: [AtomicU64; 2],
     busy_until: [Mutex<Option<Instant>>; 2],
     has_ended: AtomicBool,
@@ -102,7 +104,8 @@ impl State {
         self.sent_bytes[sender].fetch_add(bytes as u64, Relaxed);
         let mut busy_until = self.busy_until[sender].lock().unwrap();
         let begins = busy_until.map_or_else(Instant::now, |at| at.max(Instant::now()));
-        *busy_until.insert(begins + Duration::from_secs_f64(bytes as f64 / BYTES_PER_S))
+        let bytes_per_s = self.bytes_per_s.get().copied().unwrap_or(BYTES_PER_S);
+        *busy_until.insert(begins + Duration::from_secs_f64(bytes as f64 / bytes_per_s as f64))
     }
 }
 

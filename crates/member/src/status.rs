@@ -125,7 +125,7 @@ pub enum Reason {
     LeadershipCheck,
     /// The server is stopping.
     Shutdown,
-    /// A replica is about to be cut off for being too far behind.
+    /// A replica is about to be cut off for being too far behind, or voters must return over a full link.
     Backpressure,
 }
 
@@ -174,7 +174,7 @@ impl Status {
             | Reason::Handover.bit_if(node.failover_stage() != Stage::None || node.is_paused_by_cluster())
             | Reason::LeadershipCheck.bit_if(restart.checks_leadership())
             | Reason::Shutdown.bit_if(node.stop_holds_writes() || stop.holds_writes())
-            | Reason::Backpressure.bit_if(is_slowed);
+            | Reason::Backpressure.bit_if(is_slowed || quorum.holds_writes());
         Self {
             role: if is_replica { Role::Replica { attempt: node.attempt() } } else { Role::Primary },
             loading,

@@ -344,6 +344,12 @@ pub enum Mutant {
     QuorumHidesStranger,
     /// A primary never calls a switch off by itself.
     QuorumSwitchHangs,
+    /// A switch continues while its voters still move, although the new site falls ever further behind.
+    QuorumSwitchLosesGround,
+    /// Writes keep the link full while the voters return from a switch that is called off.
+    QuorumReturnsOverFullLink,
+    /// Voters that have the awaited offset make no progress, although the commit waits for a record behind it.
+    QuorumIgnoresWayToRecord,
 }
 
 base::mutant_switch!(Mutant);

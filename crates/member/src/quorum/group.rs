@@ -206,6 +206,12 @@ impl Quorum {
         self.voters.without_right()
     }
 
+    /// Rule 46: whether writes wait until the voters have returned from another site.
+    #[inline]
+    pub fn holds_writes(&self) -> bool {
+        self.switch.holds_writes() && self.role_state.leads()
+    }
+
     /// Rule 33: whether a stop has to wait until a spare has replaced this voter.
     pub fn holds_stop(&self) -> bool {
         self.life == Life::Running && self.departure.holds_stop(&self.role_state.local)

@@ -104,6 +104,8 @@ pub enum Timer {
     SwitchLag,
     /// A switch is called off if it has taken no step for this long, for whatever reason.
     SwitchStall,
+    /// After a switch is called off, writers wait at most this long for the voters to return over an emptied link.
+    SwitchBack,
     /// How long a voter that has started waits for the other sites before it campaigns.
     OtherSites,
 
@@ -205,6 +207,7 @@ impl Timer {
             Self::SwitchRetry => 3000,
             Self::SwitchLag => 3000,
             Self::SwitchStall => 10_000,
+            Self::SwitchBack => 3000,
             Self::OtherSites => 1500,
             Self::Answer => 2000,
             Self::Reopen => 40,
@@ -271,6 +274,8 @@ const _: () = {
     // A switch that was accepted has room to fall behind for a moment, and to repeat its handover.
     assert!(Timer::SwitchLag.outlasts(Timer::SiteLag, 2));
     assert!(Timer::SwitchStall.outlasts(Timer::SwitchRetry, 3));
+    // A call to a spare that the full link has held up is repeated before the writers continue.
+    assert!(Timer::SwitchBack.outlasts(Timer::Answer, 1));
     // A candidate notices a dead source by its link before the fetch stalls.
     assert!(Timer::FetchStall.ms() > Timer::SourceCheck.ms() + Timer::Answer.ms());
     // The successor of a handover has time for a whole poll.

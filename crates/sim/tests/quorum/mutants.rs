@@ -287,6 +287,9 @@ const BY_SCENARIO: &[Directed] = &[
         "takes itself for a member",
     ),
     (Mutant::QuorumSwitchHangs, sites::a_switch_that_cannot_end_is_called_off_and_the_lag_stays_visible, "hangs"),
+    (Mutant::QuorumSwitchLosesGround, sites::a_switch_is_called_off_when_the_far_site_gains_no_ground, "spread"),
+    (Mutant::QuorumReturnsOverFullLink, sites::the_voters_return_over_a_link_that_the_writers_keep_full, "spread"),
+    (Mutant::QuorumIgnoresWayToRecord, sites::the_voters_return_over_a_link_that_the_writers_keep_full, "steps down"),
     (Mutant::QuorumObeysVerdictOnBusyPrimary, crate::shards::scenarios::a_busy_primary_keeps_its_shard, "is deposed"),
 ];
 

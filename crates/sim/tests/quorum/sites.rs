@@ -5,7 +5,7 @@ use member::quorum::{CallOff, State};
 use repl::mutants::{self, Mutant};
 use sim::Violation;
 use sim::explore::{self, Explored, Outcome};
-use sim::quorum::{Command, Counts, FaultKind, Loss, Order, Persistence, Plan, SiteTrial, Way, World, run};
+use sim::quorum::{Command, Cost, Counts, FaultKind, Loss, Order, Persistence, Plan, SiteTrial, Way, World, run};
 
 const SEEDS: u64 = 40;
 
@@ -421,4 +421,81 @@ pub fn a_switch_that_cannot_end_is_called_off_and_the_lag_stays_visible() -> Ver
         stage.end()?;
     }
     Ok(())
+}
+
+/// Orders a switch, and narrows the link as soon as the far site has so many voters. Three copies of the stream of
+/// [`write_steadily`] then need 180 % of it. All other messages of the primary wait behind them for up to `queue_ms`.
+fn switch_until_the_link_is_full(far_voters: usize, queue_ms: u64) -> Verdict<Stage> {
+    let plan = Plan { replication_timeout_ms: 60_000, failover_after_ms: 1000, queue_ms, ..plan(3, ALWAYS) };
+    let (mut stage, _) = settled(plan.with_seeds())?;
+
+    stage.order(0, Order::Switch(1));
+    stage.wait(|world| world.listed_servers().iter().filter(|s| FAR.contains(s)).count() == far_voters)?;
+    FAR.into_iter().for_each(|s| stage.strike(s, FaultKind::SlowLink(10), FOR_EVER));
+
+    // With this backlog the switch cannot end before the link is full.
+    send_bytes(&mut stage, 6000);
+    Ok(stage)
+}
+
+fn send_bytes(stage: &mut Stage, bytes: usize) {
+    stage.strike(0, FaultKind::CostlyWrite(Cost { bytes, ms: 0 }), FOR_EVER);
+    stage.call(0, Command::Set(1));
+    stage.run_for(5);
+}
+
+/// Writes 18 bytes a millisecond without waiting for the replies, until something is so or the time is over.
+fn write_steadily(stage: &mut Stage, limit_ms: u64, is_so: impl Fn(&World) -> bool) {
+    let end = stage.now() + limit_ms;
+    while stage.now() < end && !is_so(stage) {
+        send_bytes(stage, 1800);
+        stage.run_for(95);
+    }
+}
+
+fn expect_voters_at_home(mut stage: Stage, within_ms: u64) -> Verdict {
+    write_steadily(&mut stage, within_ms, |world| world.listed_servers() == HOME);
+    stage.expect(stage.is(0, State::Leading), "the primary steps down")?;
+    stage.expect(stage.listed_servers() == HOME, "the voters stay spread over both sites")?;
+
+    assert_eq!(stage.report(0).unwrap().sites.unwrap().called_off, Some(CallOff::Lagging("far".into())));
+    stage.write(0, 2)?;
+    assert_eq!(stage.finish()?.elections, 0);
+    Ok(())
+}
+
+#[test]
+pub fn a_switch_is_called_off_when_the_far_site_gains_no_ground() -> Verdict {
+    expect_voters_at_home(switch_until_the_link_is_full(1, 0)?, 4000)
+}
+
+#[test]
+pub fn the_voters_return_over_a_link_that_the_writers_keep_full() -> Verdict {
+    for queue_ms in [1500, 400, 0] {
+        expect_voters_at_home(switch_until_the_link_is_full(2, queue_ms)?, 15_000)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_switch_outlasts_one_burst_of_writes() -> Verdict {
+    let mut stage = switch_until_the_link_is_full(2, 0)?;
+    send_bytes(&mut stage, 9000);
+
+    stage.expect_soon(|world| world.listed_servers() == FAR, "the switch is not finished")?;
+    stage.end()
+}
+
+#[test]
+fn writers_do_not_wait_for_voters_that_cannot_return() -> Verdict {
+    let mut stage = switch_until_the_link_is_full(2, 0)?;
+    write_steadily(&mut stage, 10_000, |world| world.report(0).unwrap().sites.unwrap().called_off.is_some());
+    for s in [1, 2] {
+        stage.strike(s, FaultKind::Uncallable { is_silent: true }, FOR_EVER);
+    }
+
+    stage.write(0, 2)?;
+    stage.write(0, 2)?;
+    assert_ne!(stage.listed_servers(), HOME);
+    stage.end()
 }

@@ -515,6 +515,15 @@ impl Leader {
             }
             self.behind = (commit < end).then_some(Behind { target: end, began_ms: now_ms, moved_ms: now_ms });
         }
+
+        // Nothing commits before the last record does, so the voters' way to that record is progress too.
+        if let Some(behind) = &mut self.behind
+            && self.majority_has >= behind.target
+            && !breaks(Mutant::QuorumIgnoresWayToRecord)
+        {
+            behind.target = behind.target.max(self.record_end);
+        }
+
         let commit_point = CommitPoint { offset: commit, ..self.commit_point() };
         if self.stall.take_if(|needed| commit_point.covers(*needed)).is_some() {
             cx.notice("Commit quorum: leading again, since a majority has caught up");

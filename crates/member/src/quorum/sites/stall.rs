@@ -46,37 +46,79 @@ struct Step {
     voters: Vec<Id>,
 }
 
-/// The last step of a switch, and when it was taken.
+/// Whether a site that lags is catching up.
 #[derive(Debug, Default)]
-pub struct Watch(Option<(Step, FreshTime)>);
+struct Trend {
+    /// The lag that the site has to get below, and when it had that lag. `None` while the site keeps up.
+    mark: Option<(i64, FreshTime)>,
+}
+
+impl Trend {
+    /// Notes the site's lag. Returns true if the site lags, and has come no closer for a while.
+    fn gains_no_ground(&mut self, now_ms: FreshTime, lag_ms: i64) -> bool {
+        if lag_ms < Timer::SiteLag.ms() {
+            self.mark = None;
+            return false;
+        }
+
+        let (earlier_lag_ms, since_ms) = *self.mark.get_or_insert((lag_ms, now_ms));
+        if lag_ms < earlier_lag_ms {
+            self.mark = Some((lag_ms, now_ms));
+            return false;
+        }
+        now_ms - since_ms >= Timer::SiteLag.ms()
+    }
+}
+
+/// How a switch is going.
+#[derive(Debug, Default)]
+pub struct Watch {
+    /// The last step, and when it was taken.
+    step: Option<(Step, FreshTime)>,
+    /// A step does not reset this. On a full link each step takes longer than the last, and lengthens the way back.
+    trend: Trend,
+}
 
 impl Watch {
     /// Returns why the switch to `site` should end. Call it with each tick of a primary outside that site.
     pub fn check(&mut self, now: Now, site: &str, record: &Record, voters: &Voters, cx: &Context) -> Option<CallOff> {
+        if breaks(Mutant::QuorumSwitchHangs) {
+            return None;
+        }
+
         let step = Step {
             epoch: record.epoch,
             site: site.to_owned(),
             voters: record.voters.iter().map(|voter| voter.id).collect(),
         };
-        self.0.take_if(|(last, _)| *last != step);
-        let waited_ms = now.fresh() - self.0.get_or_insert((step, now.fresh())).1;
-        if waited_ms < Timer::SwitchLag.ms() || breaks(Mutant::QuorumSwitchHangs) {
-            return None;
-        }
-        let lag_ms = |member: &Voter| {
-            let replica = cx.node.replicas().get(voters.replica_of(member.id)?)?;
-            (replica.is_online() && voters.is_linked(now, member.id, &cx.node)).then(|| replica.lag_ms(now.ms))
-        };
-        let lags: Vec<i64> = record.sites.as_ref()?.members_of(site).filter_map(lag_ms).collect();
-        // A slow member is no obstacle if the site has enough others.
-        let lags_by = |limit: Timer| {
-            let near = lags.iter().filter(|ms| **ms < limit.ms()).count();
-            near < lags.len().min(record.size.into())
-        };
+        self.step.take_if(|(last, _)| *last != step);
+        let waited_ms = now.fresh() - self.step.get_or_insert((step, now.fresh())).1;
         let is_stalled = waited_ms >= Timer::SwitchStall.ms();
-        if lags_by(if is_stalled { Timer::Distant } else { Timer::SwitchLag }) {
+
+        let lag_ms = site_lag_ms(now, site, record, voters, cx).unwrap_or(0);
+        let gains_no_ground =
+            self.trend.gains_no_ground(now.fresh(), lag_ms) && !breaks(Mutant::QuorumSwitchLosesGround);
+        let is_far_behind = waited_ms.min(lag_ms) >= Timer::SwitchLag.ms();
+        if gains_no_ground || is_far_behind || (is_stalled && lag_ms >= Timer::Distant.ms()) {
             return Some(CallOff::Lagging(site.to_owned()));
         }
         is_stalled.then(|| CallOff::Stalled(site.to_owned()))
     }
+}
+
+/// The greatest lag of the members that the site needs as voters. `None` if no member there follows this server.
+fn site_lag_ms(now: Now, site: &str, record: &Record, voters: &Voters, cx: &Context) -> Option<i64> {
+    let lag_ms = |member: &Voter| member_lag_ms(now, member, voters, cx);
+    let mut lags: Vec<i64> = record.sites.as_ref()?.members_of(site).filter_map(lag_ms).collect();
+
+    // A slow member is no obstacle if the site has enough others.
+    lags.sort_unstable();
+    lags.truncate(record.size.into());
+    lags.pop()
+}
+
+/// The lag of a member that gets this server's stream, and has not fallen silent.
+pub(super) fn member_lag_ms(now: Now, member: &Voter, voters: &Voters, cx: &Context) -> Option<i64> {
+    let replica = cx.node.replicas().get(voters.replica_of(member.id)?)?;
+    (replica.is_online() && voters.is_linked(now, member.id, &cx.node)).then(|| replica.lag_ms(now.ms))
 }

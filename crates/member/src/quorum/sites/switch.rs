@@ -3,6 +3,7 @@
 //! The goal of a switch is in the record, and each step follows from the record and the members that run. So any later primary continues.
 
 use super::stall::{CallOff, Watch};
+use super::way_back::WayBack;
 use crate::api::Now;
 use crate::clocks::FreshTime;
 use crate::context::Context;
@@ -74,11 +75,17 @@ pub struct Switch {
     heartbeat_ms: Option<FreshTime>,
     handover_ms: Option<FreshTime>,
     watch: Watch,
+    way_back: WayBack,
     /// Why this server has called the last switch off, until it learns of another one.
     called_off: Option<CallOff>,
 }
 
 impl Switch {
+    #[inline]
+    pub fn holds_writes(&self) -> bool {
+        self.way_back.holds_writes()
+    }
+
     pub fn called_off(&self) -> Option<&CallOff> {
         self.called_off.as_ref()
     }
@@ -95,7 +102,13 @@ impl Switch {
     /// Call it with each tick, in any role.
     pub fn tick(&mut self, now: Now, role_state: &mut RoleState, voters: &Voters, cx: &mut Context) {
         self.review(&role_state.local);
-        let RoleState { role: Role::Leader(leader), local, .. } = role_state else { return };
+        let RoleState { role: Role::Leader(leader), local, .. } = role_state else {
+            self.watch = Watch::default();
+            self.way_back = WayBack::default();
+            return;
+        };
+        self.way_back.tick(now, local, voters, cx);
+
         let now_ms = now.fresh();
         leader.holders.tick(now_ms, leader.commit().unwrap_or(0), |id| voters.is_linked(now, id, &cx.node));
         let record = local.affiliation.record().expect("a primary has its record");
