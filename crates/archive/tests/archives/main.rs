@@ -18,6 +18,24 @@ use world::{Seen, World};
 /// How far the search for a rare fault goes.
 const SEEDS_MAX: u64 = 4000;
 
+/// The seeds that last found the faults which the first few worlds miss. The search for each begins there.
+const LAST_FOUND: &[(Mutant, u64)] = &[
+    (Mutant::ForkKeepsId, 5),
+    (Mutant::AnyHistoryIsProof, 9),
+    (Mutant::SpoolUnbounded, 39),
+    (Mutant::HolesAreBridged, 34),
+    (Mutant::MergeAcrossTime, 68),
+    (Mutant::BaseUnverified, 5),
+    (Mutant::LastMomentExpires, 17),
+    (Mutant::TargetCutFirst, 5),
+    (Mutant::OldSnapshotIsTimely, 12),
+    (Mutant::TimersUseTimeOfDay, 28),
+    (Mutant::SegmentsOvertakeBase, 84),
+    (Mutant::EndedChainExpires, 16),
+    (Mutant::OtherShardsRunOn, 7),
+    (Mutant::FutureBaseHidesMoments, 117),
+];
+
 fn variable(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().unwrap())
 }
@@ -86,10 +104,10 @@ fn worlds_that_have_found_faults_in_cuts_and_retention_hold() {
     }
 }
 
-/// Whether some world fails when `planted` runs it.
-fn is_found(fault: &dyn std::fmt::Debug, planted: impl Fn(&dyn Fn() -> bool) -> bool) -> bool {
+/// Whether some world from the seed `first` on fails when `planted` runs it.
+fn is_found(fault: &dyn std::fmt::Debug, first: u64, planted: impl Fn(&dyn Fn() -> bool) -> bool) -> bool {
     let holds = |seed: u64| matches!(catch_unwind(|| World::new(seed).run(&mut Seen::default())), Ok(Ok(())));
-    let seed = (1..1000).find(|seed| !planted(&|| holds(*seed)));
+    let seed = (first..first + 1000).find(|seed| !planted(&|| holds(*seed)));
     println!("{fault:?} => {seed:?}");
     // A world that fails anyway shows nothing.
     seed.is_some_and(holds)
@@ -137,13 +155,14 @@ fn worlds_that_have_found_faults_after_a_misdated_run_hold() {
 
 #[test]
 fn every_planted_fault_is_found() {
-    let is_missed = |mutant: &Mutant| !is_found(mutant, |run| mutants::with(*mutant, run));
+    let first = |mutant: &Mutant| LAST_FOUND.iter().find(|(other, _)| other == mutant).map_or(1, |(_, seed)| *seed);
+    let is_missed = |mutant: &Mutant| !is_found(mutant, first(mutant), |run| mutants::with(*mutant, run));
     assert_eq!(Mutant::COMMON.into_iter().filter(is_missed).collect::<Vec<_>>(), []);
 }
 
 #[test]
 fn every_planted_fault_in_the_choice_of_the_server_is_found() {
     for mutant in client::mutants::Mutant::COMMON {
-        assert!(is_found(&mutant, |run| client::mutants::with(mutant, run)), "{mutant:?}");
+        assert!(is_found(&mutant, 1, |run| client::mutants::with(mutant, run)), "{mutant:?}");
     }
 }
