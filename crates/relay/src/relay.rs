@@ -437,7 +437,7 @@ impl Relay {
         let (has_turned, has_new_history) = (followed != former, self.view.history != old.history);
         let has_lost_link = old.is_linked && !self.view.is_linked;
         if has_lost_link {
-            self.contact.note_lost_stream();
+            self.contact.note_lost_stream(now_ms);
         }
         if has_turned || has_new_history {
             self.route = followed.clone().map(Route::new);

@@ -11,6 +11,8 @@ use alloc::vec::Vec;
 /// The contact is kept for this long without a session's link. Short connections then share one contact link, and after a lapse the
 /// primary hears of the new term.
 const UNUSED_MS: i64 = 10_000;
+/// The last bytes of a dead process can arrive this much later than the end of its replication link.
+const LAST_BYTES_MS: i64 = 2 * BEAT_MS;
 
 /// The contact link.
 #[derive(Debug)]
@@ -31,8 +33,9 @@ struct Primary {
     silence: Silence,
     /// The primary has tied a link to the present term.
     has_ties: bool,
-    /// The replication link has ended since the primary was last heard. A new one may lead to another process at the same address.
-    has_lost_stream: bool,
+    /// When the replication link ended, unless the primary was heard since. A new link may lead to another process at the
+    /// same address.
+    lost_stream_ms: Option<i64>,
     link: Option<Link>,
     next_check_ms: i64,
     /// When a session last had a tied link.
@@ -92,7 +95,7 @@ impl Contact {
             run_id: run_id.into(),
             silence: Silence::new(now_ms),
             has_ties: true,
-            has_lost_stream: false,
+            lost_stream_ms: None,
             link: None,
             next_check_ms: now_ms + BEAT_MS,
             used_ms: now_ms,
@@ -106,21 +109,21 @@ impl Contact {
     pub fn hear(&mut self, now_ms: i64) {
         if let Some(primary) = &mut self.primary {
             primary.silence.hear(now_ms);
-            primary.has_lost_stream = false;
+            primary.lost_stream_ms.take_if(|lost_ms| now_ms - *lost_ms >= LAST_BYTES_MS);
         }
     }
 
     /// This server's replication link has ended.
-    pub fn note_lost_stream(&mut self) {
+    pub fn note_lost_stream(&mut self, now_ms: i64) {
         if let Some(primary) = &mut self.primary {
-            primary.has_lost_stream = !breaks(Mutant::NewStreamKeepsContact);
+            primary.lost_stream_ms = if breaks(Mutant::NewStreamKeepsContact) { None } else { Some(now_ms) };
         }
     }
 
     /// The replication stream has brought bytes from this server.
     pub fn hear_replication(&mut self, now_ms: i64, source: &HostPort) {
         if let Some(primary) =
-            self.primary.as_mut().filter(|primary| primary.target == *source && !primary.has_lost_stream)
+            self.primary.as_mut().filter(|primary| primary.target == *source && primary.lost_stream_ms.is_none())
         {
             primary.silence.hear_replication(now_ms);
         }
