@@ -100,6 +100,11 @@ impl Follower {
         cx.node.is_linked() && self.present(cx).is_some_and(|at| at.offer != offer(state)) && !self.follows_stranger(cx)
     }
 
+    /// Whether the protocol has chosen the present source, and no operator.
+    pub fn has_found_source(&self, cx: &Context) -> bool {
+        self.followed_address.is_some() && cx.node.primary() == self.followed_address.as_ref()
+    }
+
     /// Describes this server for [`whom_to_follow`](super::source::whom_to_follow).
     pub fn situation(&self, now: Now, election: &Election, local: &LocalVoter, cx: &Context) -> Situation {
         let source = cx.node.primary().cloned();
@@ -112,7 +117,7 @@ impl Follower {
             is_candidate: election.is_candidate(),
             ordered_in: election.ordered_in(),
             last_followed: self.last_followed,
-            has_found_source: source.is_some() && source == self.followed_address,
+            has_found_source: self.has_found_source(cx),
             source,
             source_id: self.source(cx).map(|state| state.id),
             link: self.link(now.round(), local, cx),

@@ -176,6 +176,12 @@ fn judge_error(line: &[u8], is_bound: bool) -> Option<SourceVerdict> {
 
 /// Leaves the group, unless this server is a voter. No majority counts on a non-voter, so it may follow another product.
 fn leave_unless_voter(role_state: &mut RoleState, cx: &mut Context) {
+    // The primary sends a standby only to members. Without TLS, one damaged byte makes such a member look like a stranger.
+    let was_sent_there = matches!(&role_state.role, Role::Follower(follower, _) if follower.has_found_source(cx));
+    if was_sent_there && role_state.local.is_standby() {
+        return;
+    }
+
     let knows_group = role_state.is_bound() || role_state.local.affiliation.last_record().is_some();
     if knows_group && !role_state.local.is_listed() {
         role_state.leave("its primary is a server that knows no commit quorum", cx);
