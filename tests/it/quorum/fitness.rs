@@ -90,7 +90,8 @@ fn full_load_with_rewrites_causes_no_failover() {
     let load = ["-t", "set", "-r", "1000000", "-d", "200", "-P", "16", "-n", "2000000000", "-q"];
     let mut writers = shop.spawn(&[&["benchmark", "-h", "127.0.0.1", "-p", &port][..], &login, &load].concat());
 
-    assert!(!holds_within(Duration::from_secs(300), || writers.has_ended()), "{}", writers.printed());
+    let seconds = std::env::var("FULL_LOAD_SECONDS").map_or(300, |text| text.parse().unwrap());
+    assert!(!holds_within(Duration::from_secs(seconds), || writers.has_ended()), "{}", writers.printed());
 
     let rewrites = sum(&shop, "aof_rewrites");
     println!("{rewrites} rewrites, {} commands", shop.info(shop.primary(), "total_commands_processed"));
