@@ -349,7 +349,8 @@ fn a_spare_replaces_a_voter_whose_disk_hangs() {
     write(&shop, primary, "k", "v");
     wait_until(2 * PATIENCE, || shop.info(primary, "quorum_voters_up") == "2");
     assert_eq!(shop.info(primary, "quorum_survives_primary_loss"), "0");
-    assert!(shop.run(&["group"]).printed.contains("disk-hangs"));
+    // The primary stops counting on the voter before that voter calls its disk hung.
+    wait_for_warning(&shop, "disk-hangs");
     let (spare, host) = shop.reserve();
     let adding = shop.spawn(&["group", "add", &host]);
     adding.wait_for("Prepared");

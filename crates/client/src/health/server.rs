@@ -111,34 +111,31 @@ fn fitness(seen: Seen, found: &mut Findings) {
     let Some(ailment) = seen.server.quorum.as_ref().and_then(|quorum| quorum.ailment) else { return };
     let test_link = "Check the MTU of its network, for example with ping -M do -s 1472 to and from another machine. \
         The server notices the repair by itself.";
-    let (check, summary, cause, cure) = match ailment {
-        // The findings `persistence-failing` and `disk-hangs` say more.
-        Ailment::DiskFails => return,
-        Ailment::DiskSlow => (
-            "disk-slow",
-            "A disk is slow",
-            "The server's disk is far slower than those of the other voters",
-            "Check the disk, its limits and what else uses it, or replace the machine.",
-        ),
-        Ailment::LinkDrops => (
-            "link-drops",
-            "A link drops large packets",
-            "The server's small messages reach the other voters, and its large ones do not",
-            test_link,
-        ),
-        Ailment::StreamStalls => (
-            "stream-stalled",
-            "A voter gets no data",
-            "The server hears the other voters, but their data does not arrive",
-            test_link,
-        ),
-        Ailment::Unknown => {
-            ("unfit", "A server is unfit", "The server reports a fault of its machine", "Its log says more.")
-        }
-    };
+    let because =
+        |cause| format!("{cause}. It should not be the primary, and the next failure may stop or slow all writes.");
+    let at = &[seen.at];
 
-    let reason = format!("{cause}. It should not be the primary, and the next failure may stop or slow all writes.");
-    found.add(Warning, check, &[seen.at], &reason, cure).summarize(summary);
+    match ailment {
+        // The findings `persistence-failing` and `disk-hangs` say more.
+        Ailment::DiskFails => {}
+        Ailment::DiskSlow => {
+            let reason = because("The server's disk is far slower than those of the other voters");
+            let cure = "Check the disk, its limits and what else uses it, or replace the machine.";
+            found.add(Warning, "disk-slow", at, &reason, cure).summarize("A disk is slow");
+        }
+        Ailment::LinkDrops => {
+            let reason = because("The server's small messages reach the other voters, and its large ones do not");
+            found.add(Warning, "link-drops", at, &reason, test_link).summarize("A link drops large packets");
+        }
+        Ailment::StreamStalls => {
+            let reason = because("The server hears the other voters, but their data does not arrive");
+            found.add(Warning, "stream-stalled", at, &reason, test_link).summarize("A voter gets no data");
+        }
+        Ailment::Unknown => {
+            let reason = because("The server reports a fault of its machine");
+            found.add(Warning, "unfit", at, &reason, "Its log says more.").summarize("A server is unfit");
+        }
+    }
 }
 
 /// After a recovery, a kept copy may be the only place that has some acknowledged writes. `doctor` reports the copies of other groups.

@@ -93,6 +93,7 @@ pub fn equally_ill_machines_keep_their_primary_and_serve_reads() -> Verdict {
         }
         for _ in 0..60 {
             stage.try_write(Cost::default());
+            stage.run_for(100);
         }
 
         let elections = stage.finish()?.elections;

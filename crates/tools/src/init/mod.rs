@@ -240,10 +240,13 @@ mod tests {
     fn the_options_give_a_group_or_the_first_refusal() {
         for (words, expected) in [
             ("shop a b c", "group shop a b c\ntls yes\n"),
-            ("shop a b c d e --no-tls --address LB:7000", "group shop a b c d e\ntls no\naddress lb:7000\n"),
+            (
+                "shop a b c d e --no-tls --address LB:7000",
+                "group shop a b c d e\ntls no\nscript-time-limit 30000\naddress lb:7000\n",
+            ),
             (
                 "shop a a:6382 b --archive s3://x/y --data-dir /d",
-                "group shop a a:6382 b\ntls yes\narchive s3://x/y\ndata-dir /d\n",
+                "group shop a a:6382 b\ntls yes\nscript-time-limit 30000\narchive s3://x/y\ndata-dir /d\n",
             ),
             ("_shop a b c", "BadName"),
             ("shop a b c,d", "BadHost"),

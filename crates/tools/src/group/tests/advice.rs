@@ -75,6 +75,7 @@ fn states() -> Vec<(String, u8, &'static str)> {
         ("all total_system_memory:9000 memory_ceiling:1000 used_memory:700 used_memory_rss:750".into(), 1, "memory-low"),
         ("all maxmemory:1000 used_memory:900 maxmemory_policy:noeviction".into(), 1, "memory-full"),
         ("all maxmemory:1000 used_memory:1000 maxmemory_policy:allkeys-lru".into(), 0, ""),
+        ("db1 group_writes:BUSY".into(), 2, "script-running"),
         ("db1 group_writes:PAUSED".into(), 1, "writes-paused"),
         ("db2 tls_server_cert_serial:1 tls_server_cert_expires_in_seconds:9".into(), 1, "certificate-expiring"),
         ("db2 tls_files_error:garbled".into(), 1, "certificate-unusable"),
