@@ -57,7 +57,7 @@ const MUTANTS: [Mutant; 39] = [
 const LATE_SEEDS: [(Mutant, u64); 6] = [
     (Mutant::AofReplyBeforeSync, 396),
     (Mutant::SilentReplicaStays, 1252),
-    (Mutant::DenySuccessor, 1780),
+    (Mutant::DenySuccessor, 5758),
     (Mutant::RestartedTakesRole, 1975),
     (Mutant::TakeAnyRole, 1227),
     (Mutant::CutTransactionStays, 5726),

@@ -60,9 +60,9 @@ const BY_BAD_DISK: &[(Mutant, u64)] = &[
 
 /// The same for the rules about ill machines.
 const BY_ILLNESS: &[(Mutant, u64)] = &[
-    (Mutant::QuorumKeepsSlowPrimary, 8),
-    (Mutant::QuorumTrustsDroppingLink, 12),
-    (Mutant::QuorumKeepsRefusingPrimary, 95),
+    (Mutant::QuorumKeepsSlowPrimary, 30),
+    (Mutant::QuorumTrustsDroppingLink, 59),
+    (Mutant::QuorumKeepsRefusingPrimary, 157),
 ];
 
 /// A rule, the scenario that needs it, and words of the violation.
