@@ -9,7 +9,9 @@ fn from_env(name: &str, default: u64) -> u64 {
 
 #[test]
 fn every_crash_recovers_what_was_promised() {
-    let (first, count, mut counts) = (from_env("SIM_FIRST", 1), from_env("CRASH_SEEDS", 500), Counts::default());
+    let first = from_env("SIM_FIRST", 1);
+    let count = from_env("CRASH_SEEDS", 500);
+    let mut counts = Counts::default();
     for seed in first..first + count {
         if let Err(violation) = run_seed(seed, &mut counts) {
             panic!(

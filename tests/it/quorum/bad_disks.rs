@@ -145,7 +145,9 @@ fn recover_continues_a_group_with_a_torn_end_and_a_dead_machine() {
     let mut shop = Shop::founded(3, &[]);
     write(&shop, 0, "k", "v");
     wait_for_disks(&shop, &ALL);
-    ALL.into_iter().for_each(|machine| shop.kill(machine));
+    for machine in ALL {
+        shop.kill(machine);
+    }
     let file = fs::File::options().write(true).open(last_file(&shop, 1)).unwrap();
     file.write_all_at(b"*3\r\n$3\r\nSE", file.metadata().unwrap().len()).unwrap();
     shop.start(&[1, 2]);
@@ -157,7 +159,9 @@ fn recover_continues_a_group_with_a_torn_end_and_a_dead_machine() {
 
 /// Kills all machines, flips a bit in an old write of the first, tears the last write of the second, and starts all.
 fn restart_with_flipped_bit_and_torn_end(shop: &mut Shop, flipped: usize, torn: usize) {
-    ALL.into_iter().for_each(|machine| shop.kill(machine));
+    for machine in ALL {
+        shop.kill(machine);
+    }
     flip(&last_file(shop, flipped), "first-value");
 
     let path = last_file(shop, torn);
@@ -206,7 +210,9 @@ fn voters_with_damaged_files_copy_the_data_from_the_one_good_copy() {
     write(&shop, 0, "k", "first-value");
     wait_for_disks(&shop, &ALL);
     let before = ids(&shop);
-    ALL.into_iter().for_each(|machine| shop.kill(machine));
+    for machine in ALL {
+        shop.kill(machine);
+    }
     let damaged = [(0, last_file(&shop, 0), "first-value"), (1, listed_files(&shop, 1).remove(0), "redis-ver")];
     damaged.iter().for_each(|(_, path, part)| flip(path, part));
     let logged = ALL.map(|machine| shop.log(machine).len());
@@ -277,7 +283,9 @@ fn the_steps_of_the_manual_keep_the_base_when_all_members_are_damaged() {
     rewrite(&shop, 0);
     write(&shop, 0, "k", "after-the-damage");
     wait_for_disks(&shop, &ALL);
-    ALL.into_iter().for_each(|machine| shop.kill(machine));
+    for machine in ALL {
+        shop.kill(machine);
+    }
     damage_first_mark(&last_file(&shop, 0));
     (1..3).for_each(|machine| fs::write(&listed_files(&shop, machine)[0], "").unwrap());
     shop.start(&ALL);
@@ -306,7 +314,9 @@ fn running_members_rewrite_their_damaged_files() {
         !listed_files(&shop, machine).contains(&damaged[machine]) && shop.info(machine, "quorum_damages") == "1"
     };
     wait_until(2 * PATIENCE, || ALL.into_iter().all(is_repaired));
-    ALL.into_iter().for_each(|machine| shop.kill(machine));
+    for machine in ALL {
+        shop.kill(machine);
+    }
     shop.start(&ALL);
     wait_for_copies(&shop, &ALL, "k", "first-value");
     assert_eq!(ids(&shop), before);
@@ -377,7 +387,9 @@ fn voters_whose_disks_fill_together_keep_their_ids_through_a_kill() {
     assert!(
         ask(&shop, primary, &["CLIENT", "MAINT_NOTIFICATIONS", "ON"]).is_some_and(|reply| reply.starts_with("ERR"))
     );
-    ALL.into_iter().for_each(|machine| shop.kill(machine));
+    for machine in ALL {
+        shop.kill(machine);
+    }
     shop.disks.iter().for_each(|disk| disk.set("full", false));
     shop.options.clear();
     shop.start(&ALL);
@@ -411,7 +423,9 @@ fn interrupt_founding(mut is_time: impl FnMut(&Shop) -> bool) {
     shop.disks.iter().for_each(|disk| disk.slow_down(40));
     let founding = shop.spawn(&["group", "found"]);
     wait_until(PATIENCE, || is_time(&shop));
-    ALL.into_iter().for_each(|machine| shop.kill(machine));
+    for machine in ALL {
+        shop.kill(machine);
+    }
     drop(founding);
     for (machine, disk) in shop.disks.iter().enumerate() {
         disk.lose_power(&aof_dir(&shop, machine));

@@ -431,7 +431,9 @@ fn switch_until_the_link_is_full(far_voters: usize, queue_ms: u64) -> Verdict<St
 
     stage.order(0, Order::Switch(1));
     stage.wait(|world| world.listed_servers().iter().filter(|s| FAR.contains(s)).count() == far_voters)?;
-    FAR.into_iter().for_each(|s| stage.strike(s, FaultKind::SlowLink(10), FOR_EVER));
+    for server in FAR {
+        stage.strike(server, FaultKind::SlowLink(10), FOR_EVER);
+    }
 
     // With this backlog the switch cannot end before the link is full.
     send_bytes(&mut stage, 6000);
