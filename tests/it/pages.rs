@@ -13,7 +13,7 @@ fn follow(shell: &Shell, page: &str) {
 
 #[test]
 fn replicas_are_made_chained_and_promoted_as_documented() {
-    follow(&Shell::start(), "docs/getting-started.md");
+    follow(&Shell::start(), "docs/replicas-by-hand.md");
 }
 
 #[test]
