@@ -210,7 +210,7 @@ fn connect_to_primary(options: &Options, target: &Target, session: &mut Connecti
 }
 
 fn connect(options: &Options) -> Result<Connection, ToolError> {
-    let target = options.access.target(options.server.as_deref()).map_err(ToolError::Server)?;
+    let target = options.access.target(options.server.as_deref()).map_err(|error| ToolError::Server(error.into()))?;
     let mut connection = log_in(options, &target)?;
     // Without arguments the command changes nothing.
     if text(&mut connection, &["REPLCONF"])?.contains("primary-port") {

@@ -2,7 +2,7 @@
 
 use crate::topology::{Discovery, Sessions};
 use crate::uri::Target;
-use crate::{AdminFolder, Endpoint, KnownGroup, Login, has_group};
+use crate::{AccessError, AdminFolder, Endpoint, KnownGroup, Login, has_group};
 use base::rights::Role;
 use std::time::Duration;
 
@@ -59,9 +59,9 @@ pub struct GroupAccess {
 }
 
 /// Builds a login from the options. Without a `password`, the environment variable `variable` supplies it.
-fn login(user: Option<String>, password: Option<String>, variable: &str) -> Result<Option<Login>, String> {
+fn login(user: Option<String>, password: Option<String>, variable: &'static str) -> Result<Option<Login>, AccessError> {
     match (password.or_else(|| std::env::var(variable).ok()), user) {
-        (None, Some(user)) => Err(format!("the user {user} needs a password: give it as an option, or in {variable}")),
+        (None, Some(user)) => Err(AccessError::NoPassword { user, variable }),
         (password, user) => Ok(password.map(|password| Login { user, password })),
     }
 }
@@ -113,11 +113,11 @@ impl Access {
     }
 
     /// The server that an argument names, with its credentials. As in `redis-cli`, the options take precedence over a URI.
-    pub fn target(&self, server: Option<&str>) -> Result<Target, String> {
+    pub fn target(&self, server: Option<&str>) -> Result<Target, AccessError> {
         let group = KnownGroup::from_env(Role::Admin)?;
         let (named, mut target) = (Named::by(server, group.as_ref()), Target::default());
         if let Named::Server(server, _) = named {
-            target.apply_uri(&as_uri(server))?;
+            target.apply_uri(&as_uri(server)).map_err(AccessError::Uri)?;
         }
         self.apply_tls(&mut target);
         (target.user, target.password) = (self.user.clone().or(target.user), self.pass.clone().or(target.password));
@@ -131,13 +131,12 @@ impl Access {
 
     /// The server that an argument names, and the login for it. A whole group gives its first machine. The target's database is -1
     /// unless a URI names one.
-    fn resolve(&self, named: Named, timeout: Duration) -> Result<Endpoint, String> {
+    fn resolve(&self, named: Named, timeout: Duration) -> Result<Endpoint, AccessError> {
         let mut target = Target { db: -1, ..Target::default() };
         if let Named::Server(server, _) = named {
             // An empty argument, as from an unset variable, must not mean the default address.
             if server.is_empty() || target.apply_uri(&as_uri(server)).is_err() {
-                // The cause is not shown, because it may quote a part of the password.
-                return Err("a server must be given as HOST:PORT, or as a redis:// or rediss:// URI".into());
+                return Err(AccessError::NoAddress);
             }
         }
         self.apply_tls(&mut target);
@@ -152,9 +151,7 @@ impl Access {
         };
         let has_files = [&self.cacert, &self.cert, &self.key].iter().any(|file| file.is_some());
         if has_files && !target.is_secure && !is_uri {
-            return Err(
-                "--cacert, --cert and --key need --tls: without it the password would be sent in the clear".into()
-            );
+            return Err(AccessError::CertificatesWithoutTls);
         }
         let login = login(target.user.take(), target.password.take(), "REDISCLI_AUTH")?;
         Ok(Endpoint { target, login, timeout })
@@ -167,13 +164,13 @@ impl Access {
         servers: [Option<&str>; 2],
         group: Option<&KnownGroup>,
         timeout: Duration,
-    ) -> Result<[Endpoint; 2], String> {
+    ) -> Result<[Endpoint; 2], AccessError> {
         let are_in_group = servers.map(|server| is_in_group(server, group));
         let endpoint = |at: usize| {
             let access = if are_in_group[at] && !are_in_group[1 - at] { &Self::default() } else { self };
             let named = Named::by(servers[at], group);
             let endpoint = access.resolve(named, timeout)?;
-            Ok::<_, String>(match named {
+            Ok::<_, AccessError>(match named {
                 Named::Group(group) => endpoint.at(&group.primary(&endpoint.target)?.address()),
                 Named::Server(..) => endpoint,
             })
@@ -188,12 +185,17 @@ impl Access {
         sentinels: &SentinelAccess,
         role: Role,
         timeout: Duration,
-    ) -> Result<Discovery, String> {
+    ) -> Result<Discovery, AccessError> {
         let group = KnownGroup::from_env(role)?;
         self.discovery_of(Named::by(server, group.as_ref()), sentinels, timeout)
     }
 
-    fn discovery_of(&self, named: Named, sentinels: &SentinelAccess, timeout: Duration) -> Result<Discovery, String> {
+    fn discovery_of(
+        &self,
+        named: Named,
+        sentinels: &SentinelAccess,
+        timeout: Duration,
+    ) -> Result<Discovery, AccessError> {
         let discovery = sentinels.discovery(self.resolve(named, timeout)?)?;
         Ok(match named {
             Named::Group(group) => Discovery { machines: group.folder().machines().to_vec(), ..discovery },
@@ -210,25 +212,25 @@ impl GroupAccess {
     }
 
     /// The operator's discovery of the group that these options name.
-    pub fn discovery(&self) -> Result<Discovery, String> {
+    pub fn discovery(&self) -> Result<Discovery, AccessError> {
         self.discovery_as(Role::Admin)
     }
 
     /// A discovery in which `group` takes the place of `REKINDLE_GROUP`.
-    pub fn discovery_in(&self, group: &KnownGroup) -> Result<Discovery, String> {
+    pub fn discovery_in(&self, group: &KnownGroup) -> Result<Discovery, AccessError> {
         let named = Named::by(self.node.as_deref(), Some(group));
         self.access.discovery_of(named, &self.sentinels, Duration::from_secs(self.timeout))
     }
 
     /// A discovery of the group that these options name. `role` chooses the login from the admin folder.
-    pub fn discovery_as(&self, role: Role) -> Result<Discovery, String> {
+    pub fn discovery_as(&self, role: Role) -> Result<Discovery, AccessError> {
         self.access.discovery(self.node.as_deref(), &self.sentinels, role, Duration::from_secs(self.timeout))
     }
 }
 
 impl SentinelAccess {
     /// A discovery that begins at the server or sentinel `first`.
-    pub fn discovery(&self, first: Endpoint) -> Result<Discovery, String> {
+    pub fn discovery(&self, first: Endpoint) -> Result<Discovery, AccessError> {
         Ok(Discovery {
             first: first.target.address(),
             machines: Vec::new(),

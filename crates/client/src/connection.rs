@@ -118,8 +118,8 @@ impl Connection {
     /// Connects over TCP, trying each address of the host in turn. Without a timeout the system decides how long to
     /// try.
     pub fn tcp_with(host: &str, port: u16, timeout: Option<Duration>, prefer: Prefer) -> io::Result<Self> {
-        let unresolved = |why: String| Unreached::new(Cause::Unresolved, why).into_io(io::ErrorKind::NotFound);
-        let mut last = unresolved(format!("{host} has no address"));
+        let unresolved = |why: Unreached| why.into_io(io::ErrorKind::NotFound);
+        let mut last = unresolved(Unreached::new(Cause::Unresolved, format!("{host} has no address")));
         let mut addresses = crate::names::look_up(host, port).map_err(unresolved)?;
         prefer.sort(&mut addresses);
         for addr in addresses {

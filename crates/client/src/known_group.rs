@@ -7,7 +7,7 @@ use crate::admin_folder::{FolderError, VARIABLE, address_of};
 use crate::listing::Address;
 use crate::server::{QuorumState, Server};
 use crate::uri::Target;
-use crate::{AdminFolder, Connection, Endpoint, Failure, Link, Login, group};
+use crate::{AccessError, AdminFolder, Connection, Endpoint, Failure, Link, Login, group};
 use base::machine::MACHINES_MAX;
 use base::rights::Role;
 use std::collections::BTreeMap;
@@ -38,8 +38,8 @@ pub struct KnownGroup {
 
 impl KnownGroup {
     /// Opens the admin folder, if `REKINDLE_GROUP` names one.
-    pub fn from_env(role: Role) -> Result<Option<Self>, String> {
-        Ok(AdminFolder::from_env().map_err(|error| error.to_string())?.map(|folder| Self { folder, role }))
+    pub fn from_env(role: Role) -> Result<Option<Self>, AccessError> {
+        Ok(AdminFolder::from_env()?.map(|folder| Self { folder, role }))
     }
 
     /// Opens a server's folder, if `path` is one. Its only login is that of the servers, which may run `INFO`.
@@ -108,7 +108,7 @@ impl KnownGroup {
     }
 
     /// Adds the group's TLS and login to a target in the group, where the options have given none. Another target stays as it is.
-    pub fn complete(&self, mut target: Target) -> Result<Target, String> {
+    pub fn complete(&self, mut target: Target) -> Result<Target, AccessError> {
         if !self.contains(&target) {
             return Ok(target);
         }
@@ -127,19 +127,19 @@ impl KnownGroup {
             None => Some(self.role),
         };
         if let Some(role) = role.filter(|_| target.password.is_none()) {
-            let Login { user, password } = self.folder.login(role).map_err(|error| error.to_string())?;
+            let Login { user, password } = self.folder.login(role)?;
             (target.user, target.password) = (user, Some(password));
         }
         Ok(target)
     }
 
     /// The target for the group's first machine, completed as by [`KnownGroup::complete`]. `options` supplies everything but the address.
-    pub fn first(&self, options: &Target) -> Result<Target, String> {
+    pub fn first(&self, options: &Target) -> Result<Target, AccessError> {
         self.complete(options.at(&address_of(&self.folder.file().machines[0])))
     }
 
     /// The primary, completed as by [`KnownGroup::complete`]. It waits for an election, but not for a machine that is silent.
-    pub fn primary(&self, options: &Target) -> Result<Target, String> {
+    pub fn primary(&self, options: &Target) -> Result<Target, AccessError> {
         let endpoint = self.endpoint(self.first(options)?);
         let Survey { machines, answers, decision } =
             self.ask_machines(&endpoint, ELECTION_WAIT, |answers| match group::elected(answers) {
@@ -155,11 +155,8 @@ impl KnownGroup {
             Ok(state) => format!("its quorum_state is {}", state.map_or("off", QuorumState::name)),
             Err(failure) => failure.to_string(),
         };
-        let states = machines
-            .iter()
-            .zip(&answers)
-            .map(|(machine, answer)| format!(" {}: {}.", machine.bracketed(), state(answer)));
-        Err(format!("no primary of {} answers.{}", self.folder.name(), states.collect::<String>()))
+        let states = machines.iter().zip(&answers).map(|(machine, answer)| (machine.bracketed(), state(answer)));
+        Err(AccessError::NoPrimary { group: self.folder.name().to_owned(), machines: states.collect() })
     }
 
     /// Keeps asking the folder's machines, and those that members name, until `decide` has a decision or the time is over.

@@ -7,6 +7,7 @@
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
 pub mod access;
+mod access_error;
 pub mod admin_folder;
 mod connection;
 pub mod feed;
@@ -27,6 +28,7 @@ mod unreached;
 pub mod uri;
 pub mod version;
 
+pub use access_error::AccessError;
 pub use admin_folder::AdminFolder;
 pub use connection::{Connection, Pipeline, Prefer};
 pub use info::Info;

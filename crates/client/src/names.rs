@@ -3,7 +3,7 @@
 //! If the first name server of this machine is dead, each lookup takes seconds, which is all the time that a server has to answer. So a tool
 //! looks the names up before that time begins, and remembers the result of each slow lookup. A quick lookup is never remembered.
 
-use crate::reason;
+use crate::{Cause, Unreached, reason};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::sync::{Mutex, MutexGuard, PoisonError, mpsc};
@@ -34,9 +34,9 @@ fn slow_lookups() -> MutexGuard<'static, BTreeMap<String, Slow>> {
 }
 
 /// The addresses of a host, or why there are none.
-pub fn look_up(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
+pub fn look_up(host: &str, port: u16) -> Result<Vec<SocketAddr>, Unreached> {
     let remembered = slow_lookups().get(host).map(|slow| slow.found.clone());
-    let mut found = remembered.unwrap_or_else(|| {
+    let found = remembered.unwrap_or_else(|| {
         let began = Instant::now();
         let found = (host, port).to_socket_addrs().map(Vec::from_iter).map_err(|error| reason(&error));
         if began.elapsed() >= SLOW && host.parse::<IpAddr>().is_err() {
@@ -44,7 +44,9 @@ pub fn look_up(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
                 .insert(host.into(), Slow { ended: Instant::now(), took: began.elapsed(), found: found.clone() });
         }
         found
-    })?;
+    });
+
+    let mut found = found.map_err(|why| Unreached::new(Cause::Unresolved, why))?;
     found.iter_mut().for_each(|address| address.set_port(port));
     Ok(found)
 }

@@ -2,7 +2,7 @@
 
 use base::rights::Role;
 use clap::Parser;
-use client::KnownGroup;
+use client::{AccessError, KnownGroup};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::{env, fs, io};
@@ -23,7 +23,7 @@ impl Name {
     /// The group of `REKINDLE_GROUP`, if it applies to this call.
     ///
     /// Whoever types `redis-cli flushall` means 127.0.0.1. Such a call gets neither the group's primary nor its login.
-    pub(crate) fn group(self, has_address: bool) -> Result<Option<KnownGroup>, String> {
+    pub(crate) fn group(self, has_address: bool) -> Result<Option<KnownGroup>, AccessError> {
         if self == Self::Compatible && !has_address {
             return Ok(None);
         }

@@ -26,7 +26,7 @@ pub enum Error {
     /// The first argument is no command, and no host has that name.
     UnknownWord {
         word: String,
-        lookup: String,
+        lookup: client::Unreached,
         nearest: Option<String>,
     },
     /// `REKINDLE_GROUP` is not set. `takes_member` says whether `--member` would do instead.
@@ -36,7 +36,7 @@ pub enum Error {
     /// The operator's input or a folder is wrong, or a folder cannot be written.
     Init(init::Error),
     /// The options for the login and TLS are wrong, in the words that all tools share.
-    Access(String),
+    Access(client::AccessError),
     EmptyMember,
     CertificatesWithoutTls,
     Discovery(DiscoveryError),
@@ -163,7 +163,7 @@ impl fmt::Display for Error {
                 write!(f, "set {VARIABLE} to the admin directory that rekindle init has written, such as shop/admin{otherwise}")
             }
             Self::Init(error) => error.fmt(f),
-            Self::Access(why) => f.write_str(why),
+            Self::Access(error) => error.fmt(f),
             Self::EmptyMember => f.write_str("--member needs HOST:PORT"),
             Self::CertificatesWithoutTls => {
                 f.write_str("--cacert, --cert and --key need --tls: without it the password would be sent in the clear")

@@ -150,7 +150,7 @@ pub fn run(options: &Options, args: &[String]) -> Result<(), ArchiveError> {
         signal_hook::flag::register(signal, signalled.clone()).map_err(ArchiveError::System)?;
     }
     let is_stopped = || signalled.load(Ordering::Relaxed);
-    let discovery = options.source.discovery_as(Role::Archiver).map_err(ArchiveError::Usage)?;
+    let discovery = options.source.discovery_as(Role::Archiver).map_err(|error| ArchiveError::Usage(error.into()))?;
     let mut store = options.place.store.open(&options.place.dest, true)?;
     let mut spool = Spool::open(options.spool.as_deref(), &store.identity())?;
     store.stage_in(spool.path());

@@ -134,7 +134,7 @@ fn connect(options: &Options) -> Result<Target, RestoreError> {
     let (uri, patience) =
         ((!options.into_group).then_some(options.into.as_str()), Duration::from_secs(options.timeout));
     let discovery = options.access.discovery(uri, &options.sentinels, Role::Admin, DISCOVERY_WAIT.min(patience));
-    let discovery = discovery.map_err(RestoreError::Usage)?;
+    let discovery = discovery.map_err(|error| RestoreError::Usage(error.into()))?;
     if let Some(uri) = uri {
         check_uri(uri).map_err(|why| RestoreError::Usage(why.into()))?;
     }
