@@ -128,7 +128,7 @@ impl Network {
         self.reaches(a, b) && self.reaches(b, a)
     }
 
-    /// Cuts, or with `heal` mends, what the mask divides.
+    /// Cuts, or with `heal` repairs, what the mask divides.
     pub fn partition(&mut self, mask: u32, one_way: bool, heal: bool) {
         self.cut(mask, !mask, heal);
         if !one_way {
@@ -153,7 +153,7 @@ impl Network {
         self.lost_per_mille = per_mille;
     }
 
-    /// Mends everything.
+    /// Repairs everything.
     pub fn heal(&mut self) {
         for row in &mut self.blocked {
             row.fill(0);

@@ -275,7 +275,7 @@ impl World {
         self.plan_at(at, Happening::Arrive { conn, back });
     }
 
-    /// Cuts, or with `heal` mends, what the mask divides: sentinels first, then servers.
+    /// Cuts, or with `heal` repairs, what the mask divides: sentinels first, then servers.
     pub fn partition(&mut self, mask: u32, one_way: bool, heal: bool) {
         self.net.partition(mask, one_way, heal);
         self.group.net.partition(mask >> self.nodes.len(), one_way, heal);
@@ -284,7 +284,7 @@ impl World {
         }
     }
 
-    /// Mends the whole network.
+    /// Repairs the whole network.
     pub fn heal_network(&mut self) {
         self.net.heal();
         self.group.net.heal();

@@ -163,7 +163,7 @@ pub struct Fault {
 
 /// The end of a fault.
 #[derive(Clone, Copy, Debug)]
-pub enum Mend {
+pub enum Repair {
     /// Messages flow again from the nodes of one mask to those of the other.
     Cut(u32, u32),
     /// This server's connections have their full bandwidth again.
@@ -318,15 +318,15 @@ impl World {
             }
             FaultKind::SlowLink(bytes_per_ms) => {
                 self.wire.bandwidths[s] = Some(bytes_per_ms);
-                self.wire.after(ms, Happening::Mend(Mend::Link(s)));
+                self.wire.after(ms, Happening::Repair(Repair::Link(s)));
             }
             FaultKind::NarrowLink(way) => {
                 self.wire.narrow[s] = Some(way);
-                self.wire.after(ms, Happening::Mend(Mend::Packets(s)));
+                self.wire.after(ms, Happening::Repair(Repair::Packets(s)));
             }
             FaultKind::FailedSave => {
                 self.give(s, Input::Saved { has_failed: true });
-                self.wire.after(ms, Happening::Mend(Mend::Save(s)));
+                self.wire.after(ms, Happening::Repair(Repair::Save(s)));
             }
             FaultKind::CostlyWrite(cost) => {
                 if let Some(process) = &mut server.process {
@@ -356,19 +356,19 @@ impl World {
                 if appends && fault == disk::Fault::Full {
                     self.check.full_disks.insert(s, self.check.history.calls.len() as u32);
                 }
-                self.wire.after(ms, Happening::Mend(Mend::Disk(s)));
+                self.wire.after(ms, Happening::Repair(Repair::Disk(s)));
             }
             FaultKind::UnwritableNodeFile => {
                 server.machine.refuses_node_file = true;
-                self.wire.after(ms, Happening::Mend(Mend::Disk(s)));
+                self.wire.after(ms, Happening::Repair(Repair::Disk(s)));
             }
             FaultKind::SlowDisk(job_ms) => {
                 server.machine.slow_job_ms = Some(job_ms);
-                self.wire.after(ms, Happening::Mend(Mend::Disk(s)));
+                self.wire.after(ms, Happening::Repair(Repair::Disk(s)));
             }
             FaultKind::SlowSyncs(sync_ms) => {
                 server.machine.slow_sync_ms = Some(sync_ms);
-                self.wire.after(ms, Happening::Mend(Mend::Disk(s)));
+                self.wire.after(ms, Happening::Repair(Repair::Disk(s)));
             }
             FaultKind::HungDisk => server.machine.hangs_until = self.wire.now + ms,
             FaultKind::FlippedBit(file) => self.flip_bit(s, file),
@@ -419,30 +419,30 @@ impl World {
         for (from, to, other_way) in [(inside, outside, Way::In), (outside, inside, Way::Out)] {
             if way != other_way {
                 self.wire.net.cut(from, to, false);
-                self.wire.after(ms, Happening::Mend(Mend::Cut(from, to)));
+                self.wire.after(ms, Happening::Repair(Repair::Cut(from, to)));
             }
         }
     }
 
-    pub(super) fn mend(&mut self, mend: Mend) {
-        match mend {
-            Mend::Cut(from, to) => {
-                self.wire.tell(|| format!("MENDED from {:b} to {:b}", from % (1 << NODES), to % (1 << NODES)));
+    pub(super) fn repair(&mut self, repair: Repair) {
+        match repair {
+            Repair::Cut(from, to) => {
+                self.wire.tell(|| format!("REPAIRED from {:b} to {:b}", from % (1 << NODES), to % (1 << NODES)));
                 self.wire.net.cut(from, to, true);
                 self.wire.flush();
             }
-            Mend::Link(s) => self.wire.bandwidths[s] = None,
-            Mend::Packets(s) => {
+            Repair::Link(s) => self.wire.bandwidths[s] = None,
+            Repair::Packets(s) => {
                 self.wire.narrow[s] = None;
                 self.wire.flush();
             }
-            Mend::Save(s) => self.give(s, Input::Saved { has_failed: false }),
-            Mend::Disk(s) => {
+            Repair::Save(s) => self.give(s, Input::Saved { has_failed: false }),
+            Repair::Disk(s) => {
                 self.check.full_disks.remove(&s);
-                self.servers[s].machine.mend_disk();
+                self.servers[s].machine.repair_disk();
             }
-            Mend::Start(s) => self.start(s),
-            Mend::Replace(s) => self.replace(s),
+            Repair::Start(s) => self.start(s),
+            Repair::Replace(s) => self.replace(s),
         }
     }
 }

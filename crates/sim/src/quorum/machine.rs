@@ -183,7 +183,7 @@ impl Machine {
         self.aof.disk.set_fault(fault);
     }
 
-    pub fn mend_disk(&mut self) {
+    pub fn repair_disk(&mut self) {
         self.set_disk_fault(disk::Fault::None);
         (self.slow_job_ms, self.slow_sync_ms, self.hangs_until) = (None, None, 0);
         self.refuses_node_file = false;
@@ -233,7 +233,7 @@ impl Machine {
         if let Some(node) = &mut self.node {
             node.interrupt(rng);
         }
-        self.mend_disk();
+        self.repair_disk();
         match loss {
             Loss::Process => return,
             Loss::Power => self.aof.lose_power(rng),

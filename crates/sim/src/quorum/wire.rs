@@ -4,7 +4,7 @@
 //! dead. An end whose process is gone answers with a reset, unless its machine is off: then nobody hears anything.
 
 use super::driver::{Input, LocalNote, Note, Snapshot};
-use super::faults::{Mend, Moment, Way};
+use super::faults::{Moment, Repair, Way};
 use super::store::Value;
 use crate::Time;
 use crate::agenda::Agenda;
@@ -125,7 +125,7 @@ pub enum Happening {
     /// A server has reached a moment that faults may wait for.
     Reached(Moment, usize),
     /// A fault ends.
-    Mend(Mend),
+    Repair(Repair),
 }
 
 #[derive(Debug)]

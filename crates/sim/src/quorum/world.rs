@@ -3,7 +3,7 @@
 use super::check::{Checker, Counts};
 use super::clients::Client;
 use super::driver::{ClusterIo, Driver, Input, Order, Process};
-use super::faults::{Loss, Mend};
+use super::faults::{Loss, Repair};
 use super::history::End;
 use super::machine::Machine;
 use super::plan::{Plan, SENTINELS, SERVERS_MAX, Sentinels};
@@ -168,7 +168,7 @@ impl World {
             }
             Happening::Fault(index, cause) => self.fault_is_due(index, cause),
             Happening::Reached(moment, s) => self.reached(moment, s),
-            Happening::Mend(mend) => self.mend(mend),
+            Happening::Repair(repair) => self.repair(repair),
         }
     }
 
@@ -269,7 +269,7 @@ impl World {
             format!("server {s}: STARTS, to follow {:?} with quorum-voters {}", machine.follows, machine.voters)
         });
         (self.wire.zones[s], self.wire.sites[s]) = (machine.options.zone, Some(machine.options.site));
-        machine.mend_disk();
+        machine.repair_disk();
         self.check.full_disks.remove(&s);
         (machine.runs, machine.is_off) = (machine.runs + 1, false);
         self.check.relays.note_start(s, &self.wire);
@@ -306,8 +306,10 @@ impl World {
         for socket in self.wire.sockets(s) {
             if loss == Loss::Process { self.wire.close(socket) } else { self.wire.abandon(socket) }
         }
-        self.wire
-            .after(down_ms, Happening::Mend(if loss == Loss::Machine { Mend::Replace(s) } else { Mend::Start(s) }));
+        self.wire.after(
+            down_ms,
+            Happening::Repair(if loss == Loss::Machine { Repair::Replace(s) } else { Repair::Start(s) }),
+        );
     }
 
     fn retired(&self) -> usize {
@@ -420,19 +422,19 @@ impl World {
         self.servers[s].process.as_ref().map_or(0, |process| process.store.values[key])
     }
 
-    /// Stops the messages from each server of `from` to each of `to`, until that is mended.
+    /// Stops the messages from each server of `from` to each of `to`, until that is repaired.
     pub fn cut_off(&mut self, from: &[usize], to: &[usize]) {
         self.wire.tell(|| format!("CUT from {from:?} to {to:?}"));
         self.wire.net.cut(mask(from), mask(to), false);
     }
 
-    /// Mends one cut each way between each of `these` servers and each of `those`.
-    pub fn mend_between(&mut self, these: &[usize], those: &[usize]) {
-        self.mend(Mend::Cut(mask(these), mask(those)));
-        self.mend(Mend::Cut(mask(those), mask(these)));
+    /// Repairs one cut each way between each of `these` servers and each of `those`.
+    pub fn repair_between(&mut self, these: &[usize], those: &[usize]) {
+        self.repair(Repair::Cut(mask(these), mask(those)));
+        self.repair(Repair::Cut(mask(those), mask(these)));
     }
 
-    /// Mends all cuts, and loses no more messages.
+    /// Repairs all cuts, and loses no more messages.
     pub fn heal_network(&mut self) {
         self.wire.tell(|| "the network is HEALED".into());
         self.wire.net.heal();

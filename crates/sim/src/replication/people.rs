@@ -443,7 +443,7 @@ impl World {
 
     // Peace.
 
-    /// Everything that is broken is mended, and there is one primary.
+    /// Everything that is broken is repaired, and there is one primary.
     pub fn heal(&mut self) {
         self.tell(|| "everything is healed".into());
         self.net.heal();

@@ -148,7 +148,7 @@ impl World {
             | Happening::SentinelDue(_)
             | Happening::SentinelSaved(..)
             | Happening::Found
-            | Happening::Mend(_) => self.stage.happen(what),
+            | Happening::Repair(_) => self.stage.happen(what),
         }
     }
 

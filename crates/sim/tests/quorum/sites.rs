@@ -109,10 +109,10 @@ pub fn one_copy_crosses_the_link_also_after_its_holder_has_lost_its_disk() -> Ve
         stage.split(&HOME, &FAR);
         stage.restart(holder, Loss::Disk);
         stage.run_for(4000);
-        stage.mend_between(&HOME, &[holder]);
+        stage.repair_between(&HOME, &[holder]);
         stage.run_for(900);
         let others: Vec<usize> = FAR.into_iter().filter(|s| *s != holder).collect();
-        stage.mend_between(&HOME, &others);
+        stage.repair_between(&HOME, &others);
         await_holder(&mut stage)?;
         stage.expect(stage.crossed().1 == 1, "a second full sync crosses the link")?;
         assert!(stage.listed_servers() == HOME && FAR.iter().all(|s| stage.value(*s, 0) == stage.value(0, 0)));
