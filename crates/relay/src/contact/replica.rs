@@ -250,3 +250,36 @@ impl Link {
         if self.replies == 0 { Reading::Accepted } else { Reading::Incomplete }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The replication link ends at the time 0, and bytes of a session arrive at `bytes_ms`. From then on only a new
+    /// replication link to the same address brings data. Returns whether the contact lapses.
+    fn lapses_after_bytes_at(bytes_ms: i64) -> bool {
+        let settings = Settings::default();
+        let target = (String::from("db1"), 6379);
+        let mut actions = VecDeque::new();
+        let mut contact = Contact::default();
+
+        contact.note_tie(0, (&target, "first process"), &settings, &mut actions);
+        contact.note_lost_stream(0);
+        contact.hear(bytes_ms);
+
+        (1..=40).any(|beat| {
+            let now_ms = bytes_ms + beat * BEAT_MS;
+            contact.hear_replication(now_ms, &target);
+            contact.check(now_ms, true, &settings, &mut actions)
+        })
+    }
+
+    #[test]
+    fn the_last_bytes_of_a_dead_primary_do_not_let_a_new_stream_keep_its_contact() {
+        assert!(lapses_after_bytes_at(1));
+        assert!(lapses_after_bytes_at(LAST_BYTES_MS - 1));
+
+        // Later bytes come from a process that has outlived the link, so the new stream is its own.
+        assert!(!lapses_after_bytes_at(LAST_BYTES_MS));
+    }
+}
