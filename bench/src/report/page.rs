@@ -224,7 +224,10 @@ mod tests {
             let headlines = HEADLINES.iter().filter(|headline| headline[1] == part);
             let mut figures: Vec<Figure> =
                 headlines.map(|[_, _, case, unit]| Figure::cost(case, unit, [vec![1.5], vec![4.5]])).collect();
-            // This part's chart has a panel that no headline fills.
+            // The charts of these parts have a panel that no headline fills.
+            if part == "memory" {
+                figures.push(Figure::cost("strings", "bytes", [vec![1.5], Vec::new()]));
+            }
             if part == "handover" {
                 figures.push(Figure::cost("by hand", "acknowledged writes lost", [vec![1.5], Vec::new()]));
             }
@@ -305,7 +308,7 @@ mod tests {
         mixed.get_mut("load").unwrap().setup.products[1].1 = "1.0".into();
         assert!(render(&mixed).unwrap_err().to_string().contains("other versions"));
         let mut incomplete = results();
-        incomplete.get_mut("fullsync").unwrap().figures.clear();
-        assert!(render(&incomplete).unwrap_err().to_string().contains("fullsync has no figure"));
+        incomplete.get_mut("failover").unwrap().figures.clear();
+        assert!(render(&incomplete).unwrap_err().to_string().contains("failover has no figure"));
     }
 }

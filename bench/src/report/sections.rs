@@ -6,31 +6,18 @@
 /// the peers their best way to do the same, and the label names that way.
 pub const HEADLINES: &[[&str; 4]] = &[
     [
-        "A write in the recommended set-up, 48 clients, ms (on two disks; peers: on one)",
-        "production",
-        "SET, 48 clients, pipeline 1",
-        "p50 ms",
-    ],
-    [
-        "The same where the peers wait for two disks too (`WAITAOF`), ms",
+        "A write in the recommended set-up, on two disks, 48 clients, ms (peers: `WAITAOF`)",
         "production",
         "SET on two disks (peers: WAITAOF 1 1 0), 48 clients",
         "p50 ms",
     ],
     [
-        "A write in the memory of two servers, without a disk, µs (peers: `WAIT`, which a failover can lose)",
-        "quorum",
-        "SET, one client, confirmed",
-        "p50 µs",
-    ],
-    [
-        "The same on two disks that take 2 ms more per sync, µs",
-        "quorum",
-        "synced SET, 2 ms more per sync",
-        "p50 µs, on two disks",
+        "Its cost: CPU of the three servers per write, µs (peers: waiting for one disk, without their HAProxy)",
+        "production",
+        "SET, 48 clients, pipeline 1",
+        "CPU µs of the three servers",
     ],
     ["Longest stall of other clients during `KEYS` over 2 million keys, ms", "big-reads", "KEYS", "longest PING, ms"],
-    ["The same during `HGETALL` of 1 million fields, ms", "big-reads", "HGETALL", "longest PING, ms"],
     ["The same during `BGSAVE` under full write load, ms", "snapshot", "BGSAVE", "longest PING, ms"],
     ["Extra memory during that `BGSAVE`, %", "snapshot", "BGSAVE", "extra memory, %"],
     [
@@ -40,15 +27,7 @@ pub const HEADLINES: &[[&str; 4]] = &[
         "writes stop, ms",
     ],
     ["Time without writes after `kill -9`, with sentinels, ms", "failover", "kill -9", "writes stop, ms"],
-    [
-        "Full sync of 1 million keys under 20,000 writes/s, seconds (peers: uncompressed, diskless)",
-        "fullsync",
-        "full sync",
-        "seconds",
-    ],
-    ["CPU per `SET` without pipelining, µs", "throughput", "SET, pipeline 1", "CPU µs"],
     ["CPU per `SET` in pipelines of 16, µs", "throughput", "SET, pipeline 16", "CPU µs"],
-    ["Memory per key (16 B name, 64 B value), bytes", "memory", "strings, 16 B key, 64 B value", "bytes"],
 ];
 
 /// A section, which shows all figures of one part.

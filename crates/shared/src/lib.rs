@@ -7,7 +7,7 @@
 //! The table is part of the data: a member's table is its primary's at the same offset, and a snapshot holds it whole. So within a group
 //! the stream decides the order. Between the shards of a cluster the versions decide.
 //!
-//! This crate does not know what a value means, and has no I/O. docs/reference/sharing.md describes the format.
+//! This crate does not know what a value means, and has no I/O. docs/developers/sharing.md describes the format.
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
