@@ -50,6 +50,25 @@ fn a_preferred_primary_whose_large_packets_vanish_loses_its_role_until_the_repai
 }
 
 #[test]
+#[ignore = "compares times"]
+fn a_primary_that_no_large_write_reaches_loses_its_role() {
+    let Some(site) = Site::found() else { return };
+    let ill = site.settle();
+    let others = [(ill + 1) % 3, (ill + 2) % 3];
+    // A new primary has not begun its routine checks yet.
+    assert!(!holds_within(Duration::from_secs(15), || site.primary() != Some(ill)));
+
+    site.net.limit_packets(ill, NARROW_BYTES);
+    let began = Instant::now();
+    wait_for("a successor", || site.leader_among(&others));
+    assert!(writes(&site, others[0]));
+    println!("large writes resumed after {:.1?}", began.elapsed());
+    assert!(began.elapsed() < Duration::from_secs(15));
+
+    wait_for_failed_probes(&site, ill, "large packets");
+}
+
+#[test]
 fn a_voter_that_gets_no_large_packets_is_neither_ready_nor_counted_on() {
     let Some(site) = Site::found() else { return };
     super::probes::set_patience(&site, Duration::from_secs(60));

@@ -68,6 +68,10 @@ pub enum Timer {
     Check,
     /// A check has failed if it has no answer for this long. It may need a new connection first.
     CheckAnswer,
+    /// The period of a primary's routine checks of its link.
+    RoutineCheck,
+    /// A new primary begins its routine checks after this long, so that their connections compete with no failover.
+    FirstRoutineCheck,
     /// A voter has stalled when it has come no closer to the commit for this long.
     Starved,
     /// An unfit primary steps down if its handover has not ended after this long.
@@ -191,6 +195,8 @@ impl Timer {
             Self::StuckStream => 350,
             Self::Check => 400,
             Self::CheckAnswer => 3000,
+            Self::RoutineCheck => 4000,
+            Self::FirstRoutineCheck => 10_000,
             Self::Starved => 5000,
             Self::GiveWay => 4000,
             Self::StandBack => 5000,
@@ -263,6 +269,9 @@ const _: () = {
     // The voters have time to answer a probe beside a stuck stream, and one comparison alone proves no disk slow.
     assert!(Timer::StuckStream.outlasts(Timer::Probe, 3));
     assert!(Timer::SlowDisk.outlasts(Timer::Hint, 1));
+    // A routine check has ended before the next one, and their link is never unused.
+    assert!(Timer::RoutineCheck.outlasts(Timer::CheckAnswer, 1));
+    assert!(Timer::UnusedLink.outlasts(Timer::RoutineCheck, 2));
     // A preferred server that never lasts cannot outwait the longest delay.
     assert!(Timer::ReturnDelayMax.outlasts(Timer::ReturnLasts, 1));
     // A late report does not make a standby member count as gone, and a new holder hears of its choice in time.

@@ -77,6 +77,43 @@ fn a_repaired_machine_gets_the_role_back() -> Verdict {
     Ok(())
 }
 
+/// No large write reaches such a primary, so its stream carries none.
+#[test]
+fn an_idle_primary_notices_that_its_link_drops_large_packets() -> Verdict {
+    for voters in [3, 5] {
+        for healthy_ms in (20_000..24_000).step_by(1000) {
+            let mut stage = Stage::new(plan(voters))?;
+            stage.run_for(healthy_ms);
+            stage.strike(0, FaultKind::NarrowLink(Way::Both), FOR_EVER);
+            stage.run_for(15_000);
+
+            assert_eq!(ailment(&stage, 0), Some(Ailment::LinkDrops), "{voters} voters, after {healthy_ms} ms");
+            assert!(stage.try_write(LARGE), "{voters} voters, after {healthy_ms} ms");
+
+            stage.run_for(40_000);
+            assert_eq!(stage.finish()?.elections, 1);
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn an_idle_primary_does_not_blame_itself_for_the_link_of_one_voter() -> Verdict {
+    for is_other_voter_cut_off in [false, true] {
+        let mut stage = Stage::new(plan(3))?;
+        stage.run_for(20_000);
+        stage.strike(1, FaultKind::NarrowLink(Way::Both), FOR_EVER);
+        if is_other_voter_cut_off {
+            stage.strike(2, FaultKind::Isolate(0, Way::Both), 30_000);
+        }
+        stage.run_for(28_000);
+
+        assert!(stage.is(0, State::Leading));
+        assert_eq!(ailment(&stage, 0), None);
+    }
+    Ok(())
+}
+
 #[test]
 fn a_slow_primary_hands_over_without_a_full_sync() -> Verdict {
     let mut stage = after_trial(preferring_server_0(3), IllnessTrial::Primary(Illness::SlowDisk(700)))?;

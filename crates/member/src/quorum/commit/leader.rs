@@ -310,6 +310,14 @@ impl Leader {
         has_stopped && was_sent && !self.is_founding() && record.has_majority(answers)
     }
 
+    /// Rule 56: whether the voters that answer the probes, and lose the large checks, leave no majority.
+    pub fn loses_large_checks(&self, now_ms: FreshTime, local: &LocalVoter) -> bool {
+        let record = local.affiliation.record().expect("a primary has its record");
+        let answers = |id| self.probes.answered_ms(id) >= Some(now_ms + -Timer::PrimaryAlive.ms());
+
+        !record.has_majority(|id| !(local.checks.is_lossy(id) && answers(id)))
+    }
+
     /// Whether a voter has shown that it runs since the last record was appended.
     pub fn has_answered_since_record(&self, id: Id) -> bool {
         self.probes.has_answered(id, self.record_probe)

@@ -19,6 +19,10 @@ use repl::mutants::{Mutant, breaks};
 /// Judges this server's fitness, and sends the checks that the next judgement needs.
 pub fn examine(now_ms: FreshTime, role_state: &mut RoleState, aof: &Aof, cx: &mut Context) {
     let duty = duty_of(now_ms, role_state, cx);
+    let has_led_for_long = match &role_state.role {
+        Role::Leader(leader) => now_ms - leader.since_ms() >= Timer::FirstRoutineCheck.ms(),
+        Role::Follower(..) => false,
+    };
     let local = &mut role_state.local;
     local.disk.time_running_work(now_ms, aof, local.identity.is_storing());
     local.checks.tick(now_ms, cx);
@@ -39,6 +43,11 @@ pub fn examine(now_ms: FreshTime, role_state: &mut RoleState, aof: &Aof, cx: &mu
         for voter in local.found_voters() {
             local.checks.ask(now_ms, voter, Check { group, is_large, own: signs.syncs }, cx);
         }
+    } else if has_led_for_long {
+        // A link that drops large packets both ways keeps large writes from arriving, so the stream never gets stuck.
+        for voter in local.found_voters() {
+            local.checks.ask_routinely(now_ms, voter, group, signs.syncs, cx);
+        }
     }
 }
 
@@ -49,7 +58,9 @@ fn duty_of(now_ms: FreshTime, role_state: &RoleState, cx: &Context) -> Duty {
     }
 
     match &role_state.role {
-        Role::Leader(leader) => Duty::Leading { is_stream_stuck: leader.is_stream_stuck(now_ms, local) },
+        Role::Leader(leader) => Duty::Leading {
+            is_stuck: leader.is_stream_stuck(now_ms, local) || leader.loses_large_checks(now_ms, local),
+        },
         Role::Follower(..) if !local.is_listed() => Duty::Waiting,
         Role::Follower(..) if local.silence.ms(now_ms) >= Timer::Lease.ms() as u64 => Duty::Electing,
         Role::Follower(_, election) if election.is_candidate() => Duty::Electing,
@@ -106,7 +117,9 @@ pub fn give_way(now: Now, role_state: &mut RoleState, voters: &Voters, cx: &mut 
 
     match local.fitness.course(now.fresh(), outlook) {
         Course::Stay => {}
-        Course::StepDown(why) => role_state.step_down(now, &format!("for quorum-failover-after {why}"), None, cx),
+        Course::StepDown(why) => {
+            role_state.step_down(now, &format!("{why}, and quorum-failover-after has passed"), None, cx)
+        }
         Course::HandOver(why) => {
             let successor = successor.expect("only a primary with a successor hands over");
             cx.warn(format!("Commit quorum: this server hands over to {successor}, since {why}"));

@@ -2,7 +2,7 @@
 //!
 //! A check asks a voter how long its syncs take. A *large* check also fills several packets, so any answer shows that the
 //! link carries those. Checks have connections of their own, because a large one that is dropped would block the probes
-//! behind it. A server that suspects nothing sends none.
+//! behind it. A server that suspects nothing sends none, but for a primary's *routine* checks.
 
 use super::disk::SyncTimes;
 use crate::api::{self, HostPort};
@@ -34,10 +34,22 @@ pub struct Comparison {
     pub other_ms: i64,
 }
 
+/// What the checks have shown about the path to a voter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Path {
+    /// No open link has brought an answer. Silence then says nothing about the size of packets.
+    Untried,
+    /// The open link has brought an answer.
+    Open,
+    /// A large check has vanished on a link that had brought an answer, and nothing has been answered since.
+    Lossy,
+}
+
 #[derive(Debug)]
 struct Checked {
     address: HostPort,
     link: Option<u64>,
+    path: Path,
     /// The check that waits for its answer.
     open: Option<Check>,
     sent_ms: FreshTime,
@@ -63,8 +75,18 @@ impl Check {
 impl Checked {
     fn close(&mut self, cx: &mut Context) {
         self.open = None;
+        self.path = Path::Untried;
         if let Some(link) = self.link.take() {
             cx.push(api::Action::Quorum(Action::Close { link }));
+        }
+    }
+
+    /// Gives up the open check, which has no answer.
+    fn time_out(&mut self, cx: &mut Context) {
+        let is_lost = self.path != Path::Untried && self.open.is_some_and(|check| check.is_large);
+        self.close(cx);
+        if is_lost {
+            self.path = Path::Lossy;
         }
     }
 }
@@ -80,6 +102,7 @@ impl Checks {
         let checked = self.voters.entry(voter.id).or_insert_with(|| Checked {
             address: voter.address.clone(),
             link: None,
+            path: Path::Untried,
             open: None,
             sent_ms: now_ms + -Timer::Check.ms(),
             compared: None,
@@ -104,6 +127,17 @@ impl Checks {
         checked.sent_ms = now_ms;
     }
 
+    /// Sends a voter the next routine check, if one is due. It is large once the link has brought an answer.
+    pub fn ask_routinely(&mut self, now_ms: FreshTime, voter: Voter, group: Id, own: SyncTimes, cx: &mut Context) {
+        let checked = self.voters.get(&voter.id);
+        if checked.is_some_and(|checked| now_ms - checked.sent_ms < Timer::RoutineCheck.ms()) {
+            return;
+        }
+
+        let is_large = checked.is_some_and(|checked| checked.path != Path::Untried);
+        self.ask(now_ms, voter, Check { group, is_large, own }, cx);
+    }
+
     /// A line has arrived on a link.
     pub fn answered(&mut self, link: u64, line: &[u8], cx: &mut Context) {
         let Some((id, checked)) = self.voters.iter_mut().find(|(_, checked)| checked.link == Some(link)) else {
@@ -120,6 +154,7 @@ impl Checks {
             return checked.close(cx);
         }
 
+        checked.path = Path::Open;
         if check.is_large {
             checked.delivered_ms = Some(checked.sent_ms);
         }
@@ -128,6 +163,7 @@ impl Checks {
     pub fn closed(&mut self, link: u64) {
         if let Some(checked) = self.voters.values_mut().find(|checked| checked.link == Some(link)) {
             checked.link = None;
+            checked.path = Path::Untried;
             checked.open = None;
         }
     }
@@ -139,8 +175,10 @@ impl Checks {
 
             let age_ms = now_ms - checked.sent_ms;
             let is_unused = age_ms > Timer::UnusedLink.ms();
-            if is_unused || checked.open.is_some() && age_ms > Timer::CheckAnswer.ms() {
+            if is_unused {
                 checked.close(cx);
+            } else if checked.open.is_some() && age_ms > Timer::CheckAnswer.ms() {
+                checked.time_out(cx);
             }
             !is_unused
         });
@@ -150,6 +188,11 @@ impl Checks {
     pub fn comparisons(&self, voters: &[Voter]) -> Vec<Comparison> {
         let compared = voters.iter().filter_map(|voter| self.voters.get(&voter.id)?.compared);
         compared.map(|(comparison, _)| comparison).collect()
+    }
+
+    /// Whether the last large check of a voter has vanished on a link that worked.
+    pub fn is_lossy(&self, id: Id) -> bool {
+        self.voters.get(&id).is_some_and(|checked| checked.path == Path::Lossy)
     }
 
     /// Whether a voter has received a large check that was sent at `since_ms` or later.

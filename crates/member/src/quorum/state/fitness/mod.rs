@@ -88,8 +88,8 @@ pub enum Duty {
     /// The server has no record of a group.
     #[default]
     None,
-    /// The server is the primary. Its stream is stuck if a majority answers its probes, and none of the stream arrives.
-    Leading { is_stream_stuck: bool },
+    /// The server is the primary. It is stuck if a majority answers its probes, and its stream or its large checks vanish.
+    Leading { is_stuck: bool },
     /// The server is a voter with a link and with recent probes. It lags if those name a commit beyond its data.
     Following { lags: bool },
     /// The server is a voter that hears no primary.
@@ -289,8 +289,8 @@ impl Fitness {
         }
 
         match signs.duty {
-            Duty::Leading { is_stream_stuck: true } => self.dropping_link.renewed(now_ms, Timer::CheckAnswer.ms()),
-            Duty::Leading { is_stream_stuck: false } | Duty::None => Evidence::None,
+            Duty::Leading { is_stuck: true } => self.dropping_link.renewed(now_ms, Timer::CheckAnswer.ms()),
+            Duty::Leading { is_stuck: false } | Duty::None => Evidence::None,
             // The server has lost its role before the check has arrived.
             Duty::Following { .. } | Duty::Electing | Duty::Waiting => {
                 self.dropping_link.since_ms().map_or(Evidence::None, Evidence::Proven)

@@ -1,8 +1,8 @@
 use super::Ailment::{AppendFails, DiskHangs, DiskSlow, LinkDrops, SaveFails, StreamStalls};
 use super::*;
 
-const LEADING: Duty = Duty::Leading { is_stream_stuck: false };
-const STUCK: Duty = Duty::Leading { is_stream_stuck: true };
+const LEADING: Duty = Duty::Leading { is_stuck: false };
+const STUCK: Duty = Duty::Leading { is_stuck: true };
 const LAGGING: Duty = Duty::Following { lags: true };
 
 /// A sound voter in a group of three.
