@@ -121,6 +121,17 @@ impl Ailment {
             _ => Some(Self::Unknown),
         }
     }
+
+    /// The cause, for the end of a sentence about the member.
+    pub fn words(self) -> &'static str {
+        match self {
+            Self::DiskFails => "its disk fails or hangs",
+            Self::DiskSlow => "its disk is slow",
+            Self::LinkDrops => "its link drops large packets",
+            Self::StreamStalls => "it gets no data from the other voters",
+            Self::Unknown => "it reports a fault of its machine",
+        }
+    }
 }
 
 /// A login or a command that one server of the group has refused to another.

@@ -11,6 +11,7 @@ use client::Refusal;
 use client::admin_folder::{FolderError, Problem, VARIABLE};
 use client::group::{SeveralGroups, Stage};
 use client::listing::Address;
+use client::server::Ailment;
 use client::topology::DiscoveryError;
 use std::time::Duration;
 use std::{fmt, io};
@@ -97,6 +98,10 @@ pub enum Error {
     // `failover`, `restart` and `switch`
     IsStandby(Address, String),
     HandoverFails(Address, usize),
+    /// This machine would hand the role over again at once.
+    Unfit(Address, Ailment),
+    /// This machine has taken over, and is no longer the primary.
+    RoleLost(Address),
     /// A restart of this machine would stop the group, and this command adds another.
     TooFewVoters(Address, String),
     /// The certificate files of this machine cannot be used, for this reason.
@@ -272,6 +277,15 @@ impl fmt::Display for Error {
                 "{} has tried {attempts} times to hand over, and is still the primary. Its log has the reason",
                 name(machine)
             ),
+            Self::Unfit(machine, ailment) => write!(
+                f,
+                "{} is unfit to be the primary, since {}. It would hand over again at once. Nothing was changed",
+                name(machine),
+                ailment.words()
+            ),
+            Self::RoleLost(machine) => {
+                write!(f, "{} has taken over, but has lost the role again. Its log has the reason", name(machine))
+            }
             Self::TooFewVoters(machine, add) => write!(
                 f,
                 "a restart of {} would stop the group, which has fewer than three voters. First: {add}",

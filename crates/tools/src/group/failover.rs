@@ -9,6 +9,7 @@ use super::{choice, voters};
 use crate::wording::{say, warn};
 use client::group::Picture;
 use client::listing::Address;
+use client::server::Ailment;
 
 /// How long the primary may hold writes while the target catches up, milliseconds.
 const PAUSE_MS_MAX: &str = "5000";
@@ -24,8 +25,8 @@ pub fn run(remote: &mut Remote, host: Option<&str>) -> Result<(), Error> {
     }
     let is_eligible =
         |address: &Address| target.as_ref().map_or(!before.is_primary(address), |target| target == address);
-    remote.require("Nothing was changed.", |group, _| {
-        eligible_primary(group, is_eligible).map_or_else(|| successor(group, is_eligible), Ok)
+    remote.require("Nothing was changed.", |group, replies| {
+        eligible_primary(group, is_eligible).map_or_else(|| lasting_successor(group, replies, is_eligible), Ok)
     })?;
     let advice = "rekindle group shows which machine is the primary now.";
     let primary = remote.wait(advice, |group, replies| {
@@ -34,8 +35,14 @@ pub fn run(remote: &mut Remote, host: Option<&str>) -> Result<(), Error> {
     // The group is as safe as before only when the others follow the new primary.
     remote.wait(advice, |group, _| all_follow(&before, group))?;
     remote.await_health(&before)?;
+
+    let return_ms = remote.require(advice, |group, replies| return_delay_ms(group, replies, &primary))?;
+    if return_ms.is_none() && !remote.await_primary()?.is_primary(&primary) {
+        return Err(Error::RoleLost(primary));
+    }
+
     say(format_args!("{} is the primary now.", name(&primary)));
-    if let Some(delay_ms) = remote.require(advice, |group, replies| return_delay_ms(group, replies, &primary))? {
+    if let Some(delay_ms) = return_ms {
         warn(format_args!(
             "it will hand over again after {delay_ms} ms or more, since it has quorum-return-after and another machine has a better replica-priority"
         ));
@@ -63,7 +70,7 @@ fn successor(group: &Picture, is_eligible: impl Fn(&Address) -> bool) -> Decisio
     candidates.retain(|address| is_eligible(address) && !group.is_primary(address) && !group.is_standby(address));
     let priority =
         |address: &Address| group.server(address).and_then(|server| server.replication.priority).unwrap_or(0);
-    let is_unfit = |address: &Address| group.quorum(address).is_some_and(|quorum| quorum.ailment.is_some());
+    let is_unfit = |address: &Address| ailment_of(group, address).is_some();
     let can_lead = |address: &&Address| group.is_ready(address) && !group.is_chained(address) && priority(address) > 0;
     if let Some(best) = candidates
         .iter()
@@ -77,6 +84,33 @@ fn successor(group: &Picture, is_eligible: impl Fn(&Address) -> bool) -> Decisio
         Some(pending) => Err(pending.because(text).into()),
         None => wait(format!("{text}: that needs a replica whose replica-priority is not 0")),
     }
+}
+
+fn ailment_of(group: &Picture, address: &Address) -> Option<Ailment> {
+    group.quorum(address)?.ailment
+}
+
+/// The same as [`successor`], but refuses a machine that would give way to a fit voter at once.
+pub(super) fn lasting_successor(
+    group: &Picture,
+    replies: &Replies,
+    is_eligible: impl Fn(&Address) -> bool,
+) -> Decision<Address> {
+    let target = successor(group, is_eligible)?;
+    let Some(ailment) = ailment_of(group, &target) else { return Ok(target) };
+
+    let is_fit_voter =
+        |address: &Address| group.votes(address) && group.is_running(address) && ailment_of(group, address).is_none();
+    if group.machines().iter().any(is_fit_voter) && number(group, replies, &target, "quorum-failover-after")? > 0 {
+        return Err(Error::Unfit(target, ailment).into());
+    }
+    Ok(target)
+}
+
+/// A machine's value of a numeric option. An option that cannot be read counts as 0, which is off.
+fn number(group: &Picture, replies: &Replies, address: &Address, option: &str) -> Decision<u64> {
+    let Some(node) = group.node(address).filter(|_| group.is_running(address)) else { return Ok(0) };
+    Ok(replies.option_if_told(node, option)?.and_then(|value| value.parse().ok()).unwrap_or(0))
 }
 
 /// Takes the next step towards a primary that is eligible. Call it while the primary is not. It never has a result.
@@ -105,12 +139,9 @@ pub fn all_follow(before: &Picture, group: &Picture) -> Decision<()> {
     voters::counted(group)
 }
 
-/// The new primary's `quorum-return-after`, if that will undo the failover. An option that cannot be read counts as off.
+/// The new primary's `quorum-return-after`, if that will undo the failover.
 pub(super) fn return_delay_ms(group: &Picture, replies: &Replies, primary: &Address) -> Decision<Option<u64>> {
-    let option = |address: &Address, name| -> Decision<u64> {
-        let Some(node) = group.node(address).filter(|_| group.is_running(address)) else { return Ok(0) };
-        Ok(replies.option_if_told(node, name)?.and_then(|value| value.parse().ok()).unwrap_or(0))
-    };
+    let option = |address: &Address, name| number(group, replies, address, name);
     let delay_ms = option(primary, "quorum-return-after")?;
     if delay_ms == 0 {
         return Ok(None);

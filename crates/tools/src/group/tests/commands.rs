@@ -375,6 +375,22 @@ fn a_handover_goes_to_the_best_voter_and_is_tried_three_times() {
 }
 
 #[test]
+fn failover_refuses_a_machine_that_would_give_way_at_once() {
+    let rows = [
+        ("all quorum-failover-after:1000", "done db2"),
+        ("all quorum-failover-after:1000; db2 quorum_unfit:disk-slow", "refuse Unfit…DiskSlow"),
+        ("all quorum-failover-after:1000; db2 quorum_unfit:save-fails", "refuse Unfit…DiskFails"),
+        ("all quorum-failover-after:1000 quorum_unfit:save-fails", "done db2"),
+        ("all quorum-failover-after:0; db2 quorum_unfit:disk-slow", "done db2"),
+    ];
+    table(&rows, |shop| {
+        shop.decide(&[], |group, replies| {
+            Ok(name(&failover::lasting_successor(group, replies, |machine| *machine == address("db2"))?))
+        })
+    });
+}
+
+#[test]
 fn restart_stops_a_server_only_while_the_others_are_a_majority() {
     let rows = [
         ("", "send db2: shutdown"),
