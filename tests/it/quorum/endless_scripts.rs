@@ -234,7 +234,8 @@ fn without_a_limit_the_tools_name_the_fix_and_it_works_during_a_handover() {
     let _app = block(&shop, primary);
 
     let finding = format!("script-running {}", shop.host(primary));
-    shop.run_until(&["group"], 2, &["a script blocks a server", &finding, "NOSAVE"]);
+    let command = format!("rekindle cli -h 127.0.0.1 -p {} SCRIPT KILL", shop.port(primary));
+    shop.run_until(&["group"], 2, &["a script blocks a server", &finding, &command, "NOSAVE"]);
     shop.run(&["group", "failover", "--timeout", "1"]).expect(1, &["is running a script", "NOSAVE"]);
 
     shop.terminate(primary);

@@ -118,4 +118,7 @@ fn a_primary_that_is_told_to_refuse_writes_after_a_failed_snapshot_hands_over() 
 
     wait_until(PATIENCE, || write(&shop, ill).is_some());
     assert_ne!(shop.primary(), ill);
+
+    shop.run_until(&["group"], 1, &["unfit to be the primary"]);
+    shop.run(&["group", "failover", &shop.host(ill)]).expect(1, &["its disk fails", "Nothing was changed"]);
 }

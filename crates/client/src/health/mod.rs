@@ -21,7 +21,7 @@ pub use cluster::slot_ranges;
 pub use findings::{Finding, Findings, Severity};
 pub use nodes::{login_cure, report_unexamined};
 pub use replication::LAG_S;
-pub use scripts::SCRIPT_CURE;
+pub use scripts::script_cure;
 pub use sentinels::needed_sentinels;
 pub use server::archive_lag_in_words;
 pub use set_up::SetUp;

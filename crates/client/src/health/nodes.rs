@@ -84,6 +84,10 @@ fn unreachable(
             format!("The name {} does not resolve: {why}.", node.address.host),
             format!("Correct the name, or add it to DNS or /etc/hosts. {if_gone}"),
         ),
+        Cause::Closed if is_of_quorum => (
+            format!("The {kind} does not answer: {why}. It is not running, its port is closed, or its disk hangs."),
+            format!("Start it, or open port {}. If it is running, read its log. {if_gone}", node.address.port),
+        ),
         Cause::Closed => (
             format!("The {kind} does not answer: {why}. It is not running, or its port is closed."),
             format!("Start it, or open port {}. {if_gone}", node.address.port),

@@ -59,10 +59,14 @@ fn lacks_only_snapshot(seen: Seen) -> bool {
 
 fn persistence(seen: Seen, found: &mut Findings) {
     if lacks_only_snapshot(seen) {
-        let reason =
-            "The last save has failed, so the snapshot falls behind. The append-only file still has every write.";
+        let mut reason =
+            "The last save has failed, so the snapshot falls behind. The append-only file still has every write."
+                .to_owned();
+        if seen.server.quorum.as_ref().is_some_and(|quorum| quorum.ailment == Some(Ailment::DiskFails)) {
+            reason.push_str(" Until a save succeeds, the server is unfit to be the primary.");
+        }
         let cure = "Read the cause in the server's log. Free space on its disk or repair it, and run BGSAVE.";
-        return found.add(Warning, "persistence-failing", &[seen.at], reason, cure).summarize("A snapshot has failed");
+        return found.add(Warning, "persistence-failing", &[seen.at], &reason, cure).summarize("A snapshot has failed");
     }
 
     let disk = &seen.server.disk;
@@ -90,7 +94,7 @@ fn disk(seen: Seen, found: &mut Findings) {
     let at = &[seen.at];
     if seen.server.disk.hangs {
         let reason = "The disk has not answered for ten seconds, so the server counts for no write.";
-        let cure = "Repair the disk, or replace the machine. A spare takes over its vote.";
+        let cure = "Repair the disk, or replace the machine. If the group has a spare, that takes over the vote.";
         found.add(Warning, "disk-hangs", at, reason, cure).summarize("A disk hangs");
     }
     let Some(quorum) = &seen.server.quorum else { return };
@@ -163,8 +167,9 @@ fn room(seen: Seen, found: &mut Findings) {
     let needed = disk.base_bytes.saturating_mul(COPIES_MIN).max(FREE_BYTES_MIN.min(size_bytes / 10));
     if free_bytes < needed {
         let (free, all, needed) = (size(free_bytes), size(size_bytes), size(needed));
-        let reason =
-            format!("The disk has only {free} of {all} left, and should have {needed}. A full disk stops all writes.");
+        let reason = format!(
+            "The disk has only {free} of {all} left, and should have {needed}. A full disk can stop all writes."
+        );
         let cure = "Enlarge the disk, or delete files or keys.";
         found.add(Warning, "disk-low", &[seen.at], &reason, cure).summarize("A disk is nearly full");
     }

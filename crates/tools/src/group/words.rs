@@ -61,7 +61,7 @@ pub fn cause(address: &Address, failure: &Failure) -> String {
         Failure::LoginRefused => return format!("{machine} refuses the user or the password. {other_init}"),
         Failure::NeedsLogin => return format!("{machine} demands a password. Give --user and --pass"),
         Failure::Refused(refusal) if refusal.is_for_script() => {
-            return format!("{machine} is running a script. {}", client::health::SCRIPT_CURE);
+            return format!("{machine} is running a script. {}", client::health::script_cure(address));
         }
         Failure::Refused(_) | Failure::NotAsked | Failure::Stranger => {
             return format!("{machine} cannot be asked: {failure}");
