@@ -203,6 +203,7 @@ impl EventLoop {
                         accept::accepted(context!(self), &mut self.services.sockets.reserve, conn, kind);
                     }
                 },
+                net::Event::AcceptFailed { .. } if hangs::has_closed_ports() => {}
                 net::Event::AcceptFailed { error, .. } => {
                     log!(Warning, "Accepting a client connection failed: {error}")
                 }

@@ -11,6 +11,7 @@ use super::{Access, Query, QuerySender};
 use crate::metrics::Scrape;
 use crate::metrics::prometheus::{Format, render};
 use crate::metrics::row::Snapshot;
+use crate::os::hangs;
 use crate::os::log::log;
 use crate::services::NotReady;
 use http_body_util::Full;
@@ -149,6 +150,9 @@ impl Pages {
     }
 
     async fn probes(&self) -> Option<Probes> {
+        if hangs::has_closed_ports() {
+            return None;
+        }
         let query_sender = self.query_sender.clone();
         self.probes.wait(async move || ask(&query_sender, Query::Probes).await).await
     }

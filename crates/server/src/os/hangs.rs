@@ -28,6 +28,12 @@ const WORK: Duration = Duration::from_millis(5);
 const RECHECK: Duration = Duration::from_millis(50);
 
 static IS_EXCUSED: AtomicBool = AtomicBool::new(false);
+static HAS_CLOSED_PORTS: AtomicBool = AtomicBool::new(false);
+
+/// Whether the ports are closed because of a hang. They open again a moment after its end.
+pub fn has_closed_ports() -> bool {
+    HAS_CLOSED_PORTS.load(Ordering::Relaxed)
+}
 
 /// Runs a wait of the event loop whose length a client has chosen, and which is therefore no hang.
 pub fn excused<T>(wait: impl FnOnce() -> T) -> T {
@@ -93,7 +99,9 @@ fn watch(clock: CpuClock, mut ports: Ports, updates: &Receiver<Ports>) {
                 detector.sample(round, cpu_time);
 
                 if detector.hangs() {
+                    HAS_CLOSED_PORTS.store(true, Ordering::Relaxed);
                     refuse_clients_during(round, &ports);
+                    HAS_CLOSED_PORTS.store(false, Ordering::Relaxed);
                     detector = Detector::default();
                 }
             }
