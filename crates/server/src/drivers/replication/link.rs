@@ -34,6 +34,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+/// A TLS handshake that has waited this long suggests a plain port. A younger one may just be cut short by an election.
+const STALLED_HANDSHAKE_MS: i64 = 900;
+
 /// The state of the current attempt to follow the primary.
 pub struct PrimaryLink {
     threads: LoopHandle<WorkerEvent>,
@@ -46,6 +49,8 @@ pub struct PrimaryLink {
     candidates: Candidates,
     /// The primary's name and the address last tried for it. Cleared once that address begins to send the stream.
     unproven: Option<(member::HostPort, SocketAddr)>,
+    /// When the attempt began to open its connection, on the steady clock.
+    opened_ms: i64,
     /// Whether the attempt's connection is encrypted.
     is_encrypted: bool,
     announced: Announced,
@@ -133,6 +138,7 @@ impl PrimaryLink {
             conn: None,
             candidates: Candidates::default(),
             unproven: None,
+            opened_ms: 0,
             is_encrypted: false,
             announced: Announced::default(),
             has_sent_priority: Cell::new(false),
@@ -208,6 +214,7 @@ impl PrimaryLink {
                     (self.conn, self.is_encrypted) = (Some(id), connector.is_some());
                     self.unproven = cx.membership.primary().map(|primary| (primary.clone(), addr));
                     self.renewal.address = Some(addr);
+                    self.opened_ms = cx.engine.steady_ms();
                     return log!(Notice, "MASTER <-> REPLICA sync started");
                 }
                 Err(error) => failure = error,
@@ -431,7 +438,8 @@ impl PrimaryLink {
             incoming.cancel.store(true, Ordering::Relaxed);
         }
         if let Some(id) = self.conn.take() {
-            if cx.connections.net_mut().awaits_handshake(id) {
+            let has_waited = cx.engine.steady_ms() - self.opened_ms >= STALLED_HANDSHAKE_MS;
+            if has_waited && cx.connections.net_mut().awaits_handshake(id) {
                 log!(Warning, "The MASTER did not finish the TLS handshake: `tls-replication yes` needs its tls-port");
             }
             cx.discard(id);
