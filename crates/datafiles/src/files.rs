@@ -228,8 +228,11 @@ pub fn copy_of(path: &Path) -> PathBuf {
 pub fn cure(path: &Path, error: &io::Error) -> String {
     let (uid, gid) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let is_own = rustix::fs::stat(&path).is_ok_and(|stat| stat.st_uid == uid);
     let path = path.display();
-    let cure = if error.kind() == io::ErrorKind::PermissionDenied {
+    let cure = if error.kind() == io::ErrorKind::PermissionDenied && is_own {
+        format!("That is the owner, so correct the mode: chmod u+rwX {path}")
+    } else if error.kind() == io::ErrorKind::PermissionDenied {
         format!("Run it as the owner (docker: --user), or change the owner: chown {uid}:{gid} {path}")
     } else if error.kind() == io::ErrorKind::ReadOnlyFilesystem {
         format!("Mount {path} for writing (docker: a volume without :ro; systemd: ReadWritePaths=)")
@@ -268,6 +271,16 @@ mod tests {
 
     fn names(folder: &Path) -> Vec<String> {
         fs::read_dir(folder).unwrap().map(|f| f.unwrap().file_name().to_string_lossy().into_owned()).collect()
+    }
+
+    #[test]
+    fn the_owner_of_a_file_is_told_to_change_its_mode() {
+        let folder = folder("cure");
+        let denied = io::Error::from(io::ErrorKind::PermissionDenied);
+
+        assert!(cure(&folder, &denied).contains("chmod u+rwX"));
+        assert!(cure(&folder.join("missing"), &denied).contains("chown"));
+        fs::remove_dir_all(folder).unwrap();
     }
 
     #[test]
