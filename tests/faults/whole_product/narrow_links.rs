@@ -29,9 +29,8 @@ fn a_preferred_primary_whose_large_packets_vanish_loses_its_role_until_the_repai
     let ill = site.settle();
     let others = [(ill + 1) % 3, (ill + 2) % 3];
     site.as_admin(ill).unwrap().ok(&["CONFIG", "SET", "replica-priority", "1"]);
-    for host in others {
-        site.as_admin(host).unwrap().ok(&["CONFIG", "SET", "quorum-return-after", "1000"]);
-    }
+    // The members share this option, so only the primary takes it.
+    site.as_admin(ill).unwrap().ok(&["CONFIG", "SET", "quorum-return-after", "1000"]);
 
     site.net.limit_packets(ill, NARROW_BYTES);
     let began = Instant::now();
