@@ -25,9 +25,11 @@ use crate::format::{VERSION_MAX, VERSION_VALKEY, kind, opcode};
 use crate::lzf::Compressor;
 use crate::visitor::KeyMeta;
 
+mod backoff;
 mod disputed;
 mod stream;
 
+use backoff::Backoff;
 pub use disputed::list_nodes_of;
 
 /// The size of the buffer in bytes.
@@ -128,6 +130,7 @@ pub struct Writer<K> {
     sent: u64,
     compressor: Compressor,
     compressed: Vec<u8>,
+    backoff: Backoff,
     /// What is left of [`CHEAP_SKIPS`].
     skips: u32,
     /// How many parts of the current value are to come.
@@ -169,6 +172,7 @@ impl<K: Sink> Writer<K> {
             sent: 0,
             compressor: Compressor::new(),
             compressed: Vec::new(),
+            backoff: Backoff::new(),
             skips: 0,
             parts: 0,
             least_expire_ms: None,
@@ -448,7 +452,7 @@ impl<K: Sink> Writer<K> {
         if !self.options.compress || len <= COMPRESS_MIN {
             None
         } else if self.sink.saves_bytes() {
-            Some(len - 4)
+            self.backoff.tries(len).then_some(len - 4)
         } else if CHEAP_LENS.contains(&len) {
             self.skips = self.skips.saturating_sub(1);
             (self.skips == 0).then_some(len / 4)
@@ -462,8 +466,12 @@ impl<K: Sink> Writer<K> {
     fn long_text<'a>(&mut self, pieces: impl Iterator<Item = &'a [u8]> + Clone) -> Result {
         let len: usize = pieces.clone().map(<[u8]>::len).sum();
         let mut pieces = pieces.flat_map(|piece| piece.chunks(BUFFER_LEN));
-        let is_wanted = self.options.compress && self.sink.saves_bytes();
-        let tried = if is_wanted { self.try_compressing(pieces.clone(), len.saturating_sub(4)) } else { None };
+        let is_wanted = self.options.compress && self.sink.saves_bytes() && self.backoff.tries(len);
+        let mut tried = None;
+        if is_wanted {
+            tried = self.try_compressing(pieces.clone(), len.saturating_sub(4));
+            self.backoff.note(len, tried.as_ref().map(|tried| tried.len));
+        }
         let Some(tried) = tried else {
             self.len(len as u64)?;
             return pieces.try_for_each(|piece| self.put(piece));
@@ -506,6 +514,10 @@ impl<K: Sink> Writer<K> {
             let mut compressed = core::mem::take(&mut self.compressed);
             let shorter = self.compressor.compress(text, len_max, &mut compressed);
             self.skips = if shorter { 0 } else { CHEAP_SKIPS };
+            // A hurried attempt demands far more, so its failure does not show that the string cannot shrink.
+            if self.sink.saves_bytes() {
+                self.backoff.note(text.len(), shorter.then_some(compressed.len()));
+            }
             if shorter {
                 self.put(&[0xc3])?;
                 self.len(compressed.len() as u64)?;
@@ -591,6 +603,29 @@ mod tests {
         fn saves_bytes(&self) -> bool {
             false
         }
+    }
+
+    #[test]
+    fn compression_pauses_after_many_random_strings_and_resumes_with_the_first_that_shrinks() {
+        let mut writer = Writer::bare(Vec::new(), WriterOptions::default());
+        let mut rng = base::rng::Rng::new(1);
+        let mut pauses = Vec::new();
+
+        for _ in 0..5 {
+            for _ in 0..5000 {
+                let random: Vec<u8> = (0..64).map(|_| rng.next_u64() as u8).collect();
+                writer.bytes_text(&random).unwrap();
+            }
+
+            let mut shrinks = || {
+                let before = writer.bytes();
+                writer.bytes_text(&[0; 64]).unwrap();
+                writer.bytes() - before < 64
+            };
+            pauses.push((0..100).position(|_| shrinks()).expect("a sample comes soon"));
+            assert!((0..100).all(|_| shrinks()));
+        }
+        assert!(pauses.iter().any(|pause| *pause > 0), "{pauses:?}");
     }
 
     #[test]
