@@ -144,12 +144,39 @@ fn the_group_is_healthy_as_soon_as_a_restart_or_a_failover_has_ended() {
 }
 
 #[test]
+fn only_a_group_from_an_earlier_release_has_save_points_and_keeps_them_when_its_files_are_rewritten() {
+    for is_new in [true, false] {
+        let mut shop = Shop::init(3, &[]);
+        if !is_new {
+            let file = shop.admin_file("group.conf");
+            fs::write(&file, fs::read_to_string(&file).unwrap().replace("save-points no\n", "")).unwrap();
+            for file in (0..3).map(|machine| shop.file(machine, "rekindle.conf")) {
+                fs::write(&file, fs::read_to_string(&file).unwrap().replace("save \"\"\n", "")).unwrap();
+            }
+        }
+        shop.found();
+
+        for machine in 0..3 {
+            let save_points = &texts(&shop.admin(machine).call(&["CONFIG", "GET", "save"]))[1];
+            assert_eq!(save_points.is_empty(), is_new, "{save_points}");
+        }
+        let advice = shop.run(&["doctor"]).printed;
+        assert_eq!(advice.contains("needless-snapshots"), !is_new, "{advice}");
+
+        let file = shop.file(0, "rekindle.conf");
+        fs::remove_file(&file).unwrap();
+        shop.run(&["init", "--renew"]).expect(0, &[]);
+        assert_eq!(fs::read_to_string(&file).unwrap().contains("save \"\""), is_new);
+    }
+}
+
+#[test]
 fn a_server_of_a_group_stops_without_a_snapshot_unless_it_is_asked_for_one() {
     let mut shop = Shop::steady(3, PLAIN);
     shop.app(0).ok(&["SET", "k", "v"]);
     for (machine, words, saves) in [(1, &["SHUTDOWN"][..], false), (2, &["SHUTDOWN", "SAVE"], true)] {
         wait_until(PATIENCE, || shop.admin(machine).call(&["GET", "k"]).as_bytes() == Some(b"v"));
-        assert_ne!(texts(&shop.admin(machine).call(&["CONFIG", "GET", "save"]))[1], "", "the save points stay");
+        shop.admin(machine).ok(&["CONFIG", "SET", "save", "3600 1"]);
         let before = (shop.info(machine, "quorum_id"), shop.info(0, "sync_full"));
         // The first full sync has left one.
         fs::remove_file(shop.file(machine, "data/dump.rdb")).unwrap();

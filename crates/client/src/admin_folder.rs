@@ -7,6 +7,7 @@
 //!                   archive DEST       the archive, if there is one
 //!                   data-dir DIR       the servers' data folder, if it is not the default
 //!                   script-time-limit MS   that option of new machines, if they get it
+//!                   save-points yes|no     with no, new machines get `save ""`; yes if the line is missing
 //!                   founded ID         the group ID, once `rekindle group found` has finished
 //!   ca.crt          the authority's certificate, with TLS
 //!   USER.password   one line
@@ -67,6 +68,8 @@ pub struct GroupFile {
     pub data_dir: Option<String>,
     /// The `script-time-limit` in the files of new machines, milliseconds. Groups from earlier releases have none.
     pub script_time_limit_ms: Option<u32>,
+    /// Whether new machines keep the default save points. Those of groups from earlier releases do.
+    pub has_save_points: bool,
     /// The ID of the group that `rekindle group found` has finished founding.
     pub founded: Option<String>,
 }
@@ -154,6 +157,7 @@ impl GroupFile {
             archive: None,
             data_dir: None,
             script_time_limit_ms: None,
+            has_save_points: true,
             founded: None,
         }
     }
@@ -197,15 +201,16 @@ impl GroupFile {
             [value] if !value.is_empty() => Ok(value.clone()),
             _ => Err(format!("'{keyword}' takes one value. Put a value with spaces in quotes")),
         };
+        let yes_or_no = || -> Result<bool, String> {
+            match only()?.to_ascii_lowercase().as_str() {
+                "yes" => Ok(true),
+                "no" => Ok(false),
+                _ => Err(format!("'{keyword}' takes yes or no")),
+            }
+        };
         match keyword {
             "group" => (self.name, self.machines) = name_and_machines(values)?,
-            "tls" => {
-                self.has_tls = match only()?.to_ascii_lowercase().as_str() {
-                    "yes" => true,
-                    "no" => false,
-                    _ => return Err("'tls' takes yes or no".into()),
-                }
-            }
+            "tls" => self.has_tls = yes_or_no()?,
             "address" => {
                 let address = only()?;
                 address.parse::<Machine>().map_err(|error| format!("the address is wrong: {error}"))?;
@@ -217,9 +222,10 @@ impl GroupFile {
                 let limit_ms = only()?.parse().map_err(|_| "'script-time-limit' takes a number of milliseconds")?;
                 self.script_time_limit_ms = Some(limit_ms);
             }
+            "save-points" => self.has_save_points = yes_or_no()?,
             "founded" => self.founded = Some(only()?),
             _ => {
-                let known = "group, tls, address, archive, data-dir, script-time-limit and founded";
+                let known = "group, tls, address, archive, data-dir, script-time-limit, save-points and founded";
                 return Err(format!("'{}' is unknown. The file may have {known}", as_line(keyword)));
             }
         }
@@ -239,6 +245,9 @@ impl fmt::Display for GroupFile {
         writeln!(f, "{}\ntls {}", self.group_line(), if self.has_tls { "yes" } else { "no" })?;
         if let Some(limit_ms) = self.script_time_limit_ms {
             writeln!(f, "script-time-limit {limit_ms}")?;
+        }
+        if !self.has_save_points {
+            writeln!(f, "save-points no")?;
         }
         let Self { address, archive, data_dir, founded, .. } = self;
         for (keyword, value) in
@@ -453,6 +462,7 @@ mod tests {
             ("group shop db1\ntsl no", 2, "'tsl' is unknown"),
             ("group shop db1\nscript-time-limit 30s", 2, "milliseconds"),
             ("group shop db1\ntls off", 2, "yes or no"),
+            ("group shop db1\nsave-points 60", 2, "'save-points' takes yes or no"),
             ("group shop db1\ntls yes\ntls no", 3, "a line 'tls' already"),
             ("group shop db1\narchive /my backups", 2, "one value"),
             ("group shop db1\naddress https://lb", 2, "the address is wrong"),

@@ -43,7 +43,7 @@ fn writes_continue_on_disks_without_room_for_a_snapshot() {
 fn a_failed_snapshot_stops_writes_if_the_operator_has_asked_for_that() {
     let mut shop = Shop::init(3, &[]);
     for machine in ALL {
-        fs::write(shop.file(machine, "local.conf"), "stop-writes-on-bgsave-error yes\n").unwrap();
+        fs::write(shop.file(machine, "local.conf"), "save 3600 1\nstop-writes-on-bgsave-error yes\n").unwrap();
     }
     shop.found();
     wait_for_disks(&shop, &ALL);

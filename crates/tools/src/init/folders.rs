@@ -89,7 +89,8 @@ pub(super) fn of_new_group(group: &GroupFile, zones: Zones, root: &Path, days: u
         secret_file(ADMIN_TOKEN, &kit.admin_token),
     ];
     admin.extend(group.address.as_ref().map(|_| balancer::file(group, &app_address(group))));
-    let of_archiver = GroupFile { address: None, data_dir: None, script_time_limit_ms: None, ..group.clone() };
+    let of_archiver =
+        GroupFile { address: None, data_dir: None, script_time_limit_ms: None, has_save_points: true, ..group.clone() };
     let mut archiver = vec![Entry::public(GROUP_FILE, of_archiver.to_string())];
     for role in SHARED_ROLES {
         let (name, password) = (password_file(role), new_secret()?);

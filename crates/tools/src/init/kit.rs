@@ -131,6 +131,9 @@ impl Kit {
         if let Some(limit_ms) = group.script_time_limit_ms {
             text += &format!("script-time-limit {limit_ms}\n");
         }
+        if !group.has_save_points {
+            text += "save \"\"\n";
+        }
         for (keyword, value) in place.options() {
             text += &format!("{keyword} {}\n", as_word(value));
         }

@@ -112,6 +112,8 @@ fn describe(options: &Options) -> Result<(GroupFile, Zones), Error> {
         archive: options.archive.as_deref().map(|dest| checked_archive(dest, is_local)).transpose()?,
         data_dir: options.data_dir.as_deref().map(|dir| checked_path("--data-dir", dir, is_local)).transpose()?,
         script_time_limit_ms: Some(SCRIPT_TIME_LIMIT_MS),
+        // A start reads only the append-only file, and each snapshot would write all the data again.
+        has_save_points: false,
         ..GroupFile::new(name, machines)
     };
     Ok((group, zones))
@@ -242,11 +244,11 @@ mod tests {
             ("shop a b c", "group shop a b c\ntls yes\n"),
             (
                 "shop a b c d e --no-tls --address LB:7000",
-                "group shop a b c d e\ntls no\nscript-time-limit 30000\naddress lb:7000\n",
+                "group shop a b c d e\ntls no\nscript-time-limit 30000\nsave-points no\naddress lb:7000\n",
             ),
             (
                 "shop a a:6382 b --archive s3://x/y --data-dir /d",
-                "group shop a a:6382 b\ntls yes\nscript-time-limit 30000\narchive s3://x/y\ndata-dir /d\n",
+                "group shop a a:6382 b\ntls yes\nscript-time-limit 30000\nsave-points no\narchive s3://x/y\ndata-dir /d\n",
             ),
             ("_shop a b c", "BadName"),
             ("shop a b c,d", "BadHost"),

@@ -12,6 +12,7 @@ use std::net::IpAddr;
 pub(super) fn examine(facts: &Facts, found: &mut Findings) {
     for server in facts.servers() {
         persistence(facts, server, found);
+        save_points(facts, server, found);
         kept_copies(server, found);
         memory(server, found);
         backlog(server, found);
@@ -55,6 +56,24 @@ fn persistence(facts: &Facts, server: Server, found: &mut Findings) {
     } else {
         found.add(Warning, "no-persistence", at, "The server saves nothing, so it is empty after a restart.", cure);
     }
+}
+
+/// A group from an earlier release of `init` keeps its save points, because somebody may copy `dump.rdb`.
+fn save_points(facts: &Facts, server: Server, found: &mut Findings) {
+    let (Some(save), Some("yes")) = (server.setting("save"), server.setting("appendonly")) else { return };
+    if save.is_empty() || server.own.machine.is_none() {
+        return;
+    }
+
+    // One size for all servers gives them one finding.
+    let data_bytes = facts.servers().iter().map(|other| other.own.memory.used_bytes).max().unwrap_or_default();
+    let reason = format!(
+        "At each save point the server writes all its data to dump.rdb, from {} of memory, however little has changed. \
+         A start reads only the append-only file.",
+        size(data_bytes)
+    );
+    let cure = "Unless something copies dump.rdb, put the line save \"\" into local.conf, and run CONFIG SET save \"\" on that server.";
+    found.add(Note, "needless-snapshots", &[server.at], &reason, cure);
 }
 
 fn kept_copies(server: Server, found: &mut Findings) {

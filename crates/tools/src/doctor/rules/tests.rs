@@ -152,6 +152,19 @@ fn shards_are_compared_by_their_digests_and_by_the_users_that_they_began_with() 
 }
 
 #[test]
+fn save_points_are_needless_only_beside_the_append_only_file_of_a_group() {
+    for (fields, is_reported) in [
+        ("group_machine:a:1 appendonly:yes save:60|10000", true),
+        ("group_machine:a:1 appendonly:yes save:", false),
+        ("group_machine:a:1 appendonly:no save:60|10000", false),
+        ("appendonly:yes save:60|10000", false),
+    ] {
+        let findings = found(&[&format!("role:master {fields}")]);
+        assert_eq!(findings.contains(&"note needless-snapshots".to_owned()), is_reported, "{fields}");
+    }
+}
+
+#[test]
 fn a_single_server_has_the_findings_of_the_table() {
     let open = "user0:user|default|on|nopass|~*|+@all";
     let cases: [(&str, &[&str]); 19] = [
