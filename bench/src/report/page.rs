@@ -217,7 +217,10 @@ mod tests {
     use super::*;
     use crate::report::parts::PARTS;
 
-    /// Results in which Rekindle wins every headline, and nothing else is compared.
+    /// The headlines, and the figure of the memory chart.
+    const COMPARISONS: usize = HEADLINES.len() + 1;
+
+    /// Results in which Rekindle wins each of the [`COMPARISONS`].
     fn results() -> Results {
         let setup = Setup::example();
         let saved = |part: &str| {
@@ -226,7 +229,7 @@ mod tests {
                 headlines.map(|[_, _, case, unit]| Figure::cost(case, unit, [vec![1.5], vec![4.5]])).collect();
             // The charts of these parts have a panel that no headline fills.
             if part == "memory" {
-                figures.push(Figure::cost("strings", "bytes", [vec![1.5], Vec::new()]));
+                figures.push(Figure::cost("strings", "bytes", [vec![1.5], vec![4.5]]));
             }
             if part == "handover" {
                 figures.push(Figure::cost("by hand", "acknowledged writes lost", [vec![1.5], Vec::new()]));
@@ -255,7 +258,7 @@ mod tests {
         assert!(page.contains(head));
         assert!(page.contains("a virtual machine with 2 cores (Some CPU)"));
         assert!(page.contains("bench load --only 'SET of 300 kB' $PRODUCTS"));
-        assert!(page.contains(&format!("in 0 of the {} comparisons", HEADLINES.len())) && !page.contains('▼'));
+        assert!(page.contains(&format!("in 0 of the {COMPARISONS} comparisons")) && !page.contains('▼'));
     }
 
     #[test]
@@ -264,7 +267,7 @@ mod tests {
         let figure = Figure::cost("XADD", "CPU µs", [vec![2.5, 3.0, 3.5], vec![1.0, 1.5, 2.0]]);
         results.get_mut("messaging").unwrap().figures.push(figure);
         let page = page(&results);
-        assert!(page.contains(&format!("in 1 of the {} comparisons", HEADLINES.len() + 1)));
+        assert!(page.contains(&format!("in 1 of the {} comparisons", COMPARISONS + 1)));
         assert!(page.contains("(#streams-and-pubsub) | XADD: CPU µs | Valkey 9.1 | **▼ 2.0× worse** |"));
         assert!(page.contains("| XADD | 3.00 (2.50–3.50) | 1.50 (1.00–2.00) | **▼ 2.0× worse** |"));
     }
