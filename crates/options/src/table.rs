@@ -37,8 +37,7 @@ options! {
     always_show_logo: bool = false, "always-show-logo", Fixed, Works(Logging);
     /// While the default user needs no password, refuse all clients except those on the loopback interface or the Unix socket.
     protected_mode: bool = true, "protected-mode", Live, Works(Access), marks [Sentinel];
-    /// Whether strings are compressed with LZF in RDB files and `DUMP` payloads. After many strings that do not shrink, only a
-    /// sample is tried until one does. A diskless full sync compresses only while the link is the
+    /// Whether strings are compressed with LZF in RDB files and `DUMP` payloads. A diskless full sync compresses only while the link is the
     /// bottleneck.
     rdbcompression: bool = true, "rdbcompression", Live, Works(Snapshots);
     /// Whether a replica deletes the file of a full sync instead of keeping it as its RDB file. It applies only with `save ""` and `appendonly no`.
