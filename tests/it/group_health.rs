@@ -178,8 +178,6 @@ fn a_server_of_a_group_stops_without_a_snapshot_unless_it_is_asked_for_one() {
         wait_until(PATIENCE, || shop.admin(machine).call(&["GET", "k"]).as_bytes() == Some(b"v"));
         shop.admin(machine).ok(&["CONFIG", "SET", "save", "3600 1"]);
         let before = (shop.info(machine, "quorum_id"), shop.info(0, "sync_full"));
-        // The first full sync has left one.
-        fs::remove_file(shop.file(machine, "data/dump.rdb")).unwrap();
         _ = shop.admin(machine).try_call(words);
         wait_until(PATIENCE, || shop.supervise() == [machine]);
         assert_eq!(fs::exists(shop.file(machine, "data/dump.rdb")).unwrap(), saves);
