@@ -5,12 +5,13 @@
 //!  handler: notes signal, address,
 //!           its own frames ───────► asks every other thread for its frames (SIGUSR2),
 //!           waits                   names the functions, hands the text over
-//!  default action of the signal ◄── done, or five seconds have passed
+//!  default action of the signal ◄── done, or the reporter hangs
 //! ```
 //!
 //! A handler may interrupt anything, the allocator too, so it takes no lock and allocates nothing: it writes addresses
 //! into memory that is there from the start. All else is done by a thread that was not hit. If it hangs on a lock that
-//! the crashed thread holds, the report stays short: the process ends after five seconds in any case.
+//! the crashed thread holds, the report stays short: the process ends when the reporter has not run for five seconds.
+//! On a busy machine a report takes longer, and gets half a minute.
 //!
 //! A thread that blocks SIGUSR2, or is in the kernel for longer than [`ANSWER_MS`], is shown without frames.
 
@@ -20,14 +21,16 @@ use std::io::{self, Read};
 use std::os::fd::IntoRawFd;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Frames of one thread; further ones are left out.
 const FRAMES: usize = 100;
 /// How long one thread may take to tell its frames.
-const ANSWER_MS: u64 = 200;
-/// How long a crashed thread waits for the report.
-const REPORT_MS: u64 = 5000;
+const ANSWER_MS: u64 = 1000;
+/// How long a crashed thread waits for a reporter that uses no processor time.
+const REPORTER_STALL: Duration = Duration::from_secs(5);
+/// How long a crashed thread waits for the report at most.
+const REPORT_TIME_MAX: Duration = Duration::from_secs(30);
 /// The stack on which handlers run: that of the thread may be what has run out.
 const HANDLER_STACK_BYTES: usize = 64 << 10;
 /// The signals of a crash.
@@ -95,6 +98,8 @@ static CRASH_FRAMES: Frames = Frames::new();
 static BELL: AtomicI32 = AtomicI32::new(-1);
 static REPORTED: AtomicBool = AtomicBool::new(false);
 static REPORTER: AtomicI32 = AtomicI32::new(0);
+/// The clock of the reporter's processor time. The initial one always advances, since a reporter that has yet to start does not hang.
+static REPORTER_CLOCK: AtomicI32 = AtomicI32::new(libc::CLOCK_MONOTONIC);
 
 /// What is known of a crash.
 #[derive(Debug, Clone, Copy)]
@@ -143,6 +148,11 @@ pub fn install(report: fn(Crash, Option<&str>)) -> io::Result<()> {
     BELL.store(bell.into_raw_fd(), Ordering::Relaxed);
     std::thread::Builder::new().name("rk-reporter".into()).spawn(move || {
         REPORTER.store(thread_number(), Ordering::Relaxed);
+        let mut clock = libc::CLOCK_MONOTONIC;
+        // SAFETY: the thread is this one, and `clock` is valid for the write. A failure leaves it unchanged.
+        unsafe { libc::pthread_getcpuclockid(libc::pthread_self(), &raw mut clock) };
+        REPORTER_CLOCK.store(clock, Ordering::Relaxed);
+
         if crashes.read_exact(&mut [0]).is_err() {
             return;
         }
@@ -184,13 +194,7 @@ extern "C" fn crashed(signal: c_int, info: *mut libc::siginfo_t, _: *mut libc::c
     }
     // Whoever crashes while a report is being made waits for its end, unless it is the reporter itself.
     if ENABLED.load(Ordering::Relaxed) && thread_number() != REPORTER.load(Ordering::Relaxed) {
-        for _ in 0..REPORT_MS / 10 {
-            if REPORTED.load(Ordering::Acquire) {
-                break;
-            }
-            // Sleeping is one system call: no lock, no memory.
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        await_report();
     }
     // SAFETY: both calls are among those that a handler may make. The signal is blocked until the handler returns; then
     // its default action ends the process.
@@ -198,6 +202,39 @@ extern "C" fn crashed(signal: c_int, info: *mut libc::siginfo_t, _: *mut libc::c
         libc::signal(signal, libc::SIG_DFL);
         libc::raise(signal);
     }
+}
+
+/// The processor time that the reporter has used. It is zero if the reporter has ended.
+fn reporter_time() -> Duration {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: `time` is valid for the write, and a handler may make this call.
+    unsafe { libc::clock_gettime(REPORTER_CLOCK.load(Ordering::Relaxed), &raw mut time) };
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+}
+
+/// Waits while the reporter works. Reading a clock and sleeping need no lock and no memory.
+fn await_report() {
+    let began = Instant::now();
+    let mut used = reporter_time();
+    let mut ran_at = began;
+
+    while !REPORTED.load(Ordering::Acquire) && ran_at.elapsed() < REPORTER_STALL && began.elapsed() < REPORT_TIME_MAX {
+        std::thread::sleep(Duration::from_millis(10));
+
+        let used_now = reporter_time();
+        if used_now != used {
+            used = used_now;
+            ran_at = Instant::now();
+        }
+    }
+}
+
+/// Whether a thread blocks SIGUSR2, as those of the allocator and of io_uring do.
+fn blocks_question(thread: i32) -> bool {
+    let status = std::fs::read_to_string(format!("/proc/self/task/{thread}/status")).unwrap_or_default();
+    let Some(mask) = status.lines().find_map(|line| line.strip_prefix("SigBlk:")) else { return false };
+
+    u64::from_str_radix(mask.trim(), 16).is_ok_and(|mask| mask & (1 << (libc::SIGUSR2 - 1)) != 0)
 }
 
 extern "C" fn answer(_: c_int, _: *mut libc::siginfo_t, _: *mut libc::c_void) {
@@ -209,14 +246,16 @@ extern "C" fn answer(_: c_int, _: *mut libc::siginfo_t, _: *mut libc::c_void) {
 
 /// The frames of another thread of this process, or none if it does not answer in time.
 fn ask(thread: i32) -> Vec<usize> {
+    if blocks_question(thread) {
+        return Vec::new();
+    }
+
     ANSWERED.store(false, Ordering::Relaxed);
     ASKED.store(thread, Ordering::Release);
     // SAFETY: the signal has a handler that does no harm, and goes to a thread of our own process.
     let sent = unsafe { libc::syscall(libc::SYS_tgkill, libc::getpid(), thread, libc::SIGUSR2) } == 0;
-    for _ in 0..ANSWER_MS {
-        if !sent || ANSWERED.load(Ordering::Acquire) {
-            break;
-        }
+    let deadline = Instant::now() + Duration::from_millis(ANSWER_MS);
+    while sent && !ANSWERED.load(Ordering::Acquire) && Instant::now() < deadline {
         std::thread::sleep(Duration::from_millis(1));
     }
     // One that answers from now on finds that it is no longer asked.
