@@ -7,9 +7,12 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 /// The longest piece: what a segment of Ethernet carries.
 const PIECE_BYTES_MAX: u64 = 1448;
+/// How long the proxy yields between the pieces of one read.
+const YIELDING_MAX: Duration = Duration::from_millis(10);
 
 /// A proxy before one port. It ends with this, and its connections with their ends.
 #[derive(Debug)]
@@ -62,6 +65,7 @@ fn pass(mut from: TcpStream, mut to: TcpStream, mut random: Random) {
     let mut chunk = vec![0; 64 << 10];
     'passing: while let Ok(n @ 1..) = from.read(&mut chunk) {
         let mut rest = &chunk[..n];
+        let began = Instant::now();
         while !rest.is_empty() {
             let most = if random.below(2) == 0 { 12 } else { PIECE_BYTES_MAX };
             let piece = rest.len().min(1 + random.below(most) as usize);
@@ -69,7 +73,12 @@ fn pass(mut from: TcpStream, mut to: TcpStream, mut random: Random) {
                 break 'passing;
             }
             rest = &rest[piece..];
-            std::thread::yield_now();
+
+            // Yielding lets the receiver read each piece alone. On a busy machine it costs a whole time slice, and
+            // the proxy would fall behind the sender for good.
+            if began.elapsed() < YIELDING_MAX {
+                std::thread::yield_now();
+            }
         }
     }
     let _ = to.shutdown(Shutdown::Write);
