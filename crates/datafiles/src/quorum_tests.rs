@@ -33,7 +33,7 @@ fn write_base(path: &Path, is_rdb: bool, record: Option<&str>) -> Position {
     let request = encoded(&["SET", "k", "v", "PXAT", "2000"]);
     RequestParser::default().parse(&request, Limits { bulk_bytes_max: 100, authenticated: true }, &mut spans).unwrap();
     replayer.run(0, &[Args::new(&request, &spans)]).unwrap();
-    let position = Position { id: ID.into(), offset: 500, db: 3, quorum: record.map(String::from) };
+    let position = Position { id: ID.into(), offset: 500, db: 3, quorum: record.map(String::from), ancestry: None };
     let file = RealDisk.open(path, Mode::Create).unwrap();
     Base::new(replayer.engine(), is_rdb, Some(position.clone())).write(file).unwrap();
     position

@@ -118,6 +118,8 @@ pub struct Loaded {
     pub was_damaged: bool,
     /// The last record of a commit quorum in the data.
     pub quorum_record: Option<String>,
+    /// The last ancestry of a commit quorum in the data.
+    pub quorum_ancestry: Option<String>,
 }
 
 /// What happened outside.

@@ -162,7 +162,10 @@ impl Member {
                 quorum.role_state.data_differs(now, cx);
                 cx.node.data_differs(now.ms);
             }
-            Event::RenameHistory => cx.node.rename_history(),
+            Event::RenameHistory => {
+                quorum.role_state.local.ancestry.forget();
+                cx.node.rename_history();
+            }
             Event::NewerFeature(feature) => cx.node.warn_of_old_replicas(feature),
             Event::StartFileKept => self.start_file = None,
 
@@ -251,7 +254,9 @@ impl Member {
 
     /// Whether the data contains the first `offset` bytes of the history `id`.
     pub fn holds(&self, id: &[u8], offset: u64) -> bool {
+        let reaches = self.position().is_some_and(|(_, own)| offset <= own);
         self.cx.node.lineage().holds(id, offset)
+            || reaches && self.quorum.role_state.local.continues(id, offset, &self.cx)
     }
 
     /// The replication IDs of the data.
@@ -375,6 +380,11 @@ impl Member {
     /// The last record of a commit quorum, which a snapshot with a position must carry.
     pub fn quorum_record_text(&self) -> Option<String> {
         self.quorum.role_state.quorum_record_text()
+    }
+
+    /// The replication IDs of a commit quorum's last primaries, which a snapshot carries beside the record.
+    pub fn quorum_ancestry_text(&self) -> Option<String> {
+        self.quorum.role_state.local.ancestry_entry(&self.cx).map(ToString::to_string)
     }
 
     /// The server's place in the commit quorum of its shard, and the slot ownership in its data.
@@ -602,7 +612,9 @@ impl Member {
         self.note_committed();
         let (SyncRequest { client, seen_ip, id, offset, newest_feature }, cx) = (request, &mut self.cx);
         let own_id = cx.node.history().id;
-        let id = if self.quorum.continues(id, offset) { own_id.as_str().as_bytes() } else { id };
+        let has = u64::try_from(offset.saturating_sub(1));
+        let continues = has.is_ok_and(|has| self.quorum.role_state.local.continues(id, has, cx));
+        let id = if continues { own_id.as_str().as_bytes() } else { id };
         self.quorum.mark_standbys(cx);
         if let Some(feature) = newest_feature {
             let may_defer = self.restart.may_defer_sync(now.ms, cx, offset);

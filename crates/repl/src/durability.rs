@@ -69,6 +69,11 @@ impl Node {
         }
     }
 
+    /// The lowest offset from which the log or the files have the stream.
+    pub fn first_resumable(&self) -> u64 {
+        self.aof_reader().archived.unwrap_or(u64::MAX).min(self.log().first())
+    }
+
     /// Answers `PSYNC id offset` from the log and the files.
     pub fn decide(&self, id: &[u8], offset: i64) -> Decision {
         match self.aof_reader().archived.filter(|first| *first < self.log().first() && self.lineage.has_backlog()) {

@@ -6,6 +6,7 @@
 use crate::api::{Action, ReplicaId, Signal};
 use crate::failover::{Failover, Stage};
 use crate::handshake::HandshakeError;
+use crate::history::ReplicationId;
 use crate::link::{LinkState, REFUSED_MS_MAX};
 use crate::node::Node;
 use alloc::string::String;
@@ -15,6 +16,8 @@ use alloc::string::String;
 pub enum SourceVerdict {
     /// The replica asks for a partial resync from its current position.
     Resume,
+    /// The replica asks for a partial resync under this replication ID, which also names its data.
+    ResumeAs(ReplicationId),
     /// The replica asks for a full sync.
     Copy,
     /// The replica retries soon, for this reason.
@@ -90,8 +93,12 @@ impl Node {
             unreachable!("only a handshake has a source")
         };
         match verdict {
-            SourceVerdict::Resume | SourceVerdict::Copy => {
-                let bytes = exchange.psync(verdict == SourceVerdict::Resume);
+            SourceVerdict::Resume | SourceVerdict::ResumeAs(_) | SourceVerdict::Copy => {
+                if let SourceVerdict::ResumeAs(id) = verdict {
+                    exchange.ask_under(id);
+                }
+
+                let bytes = exchange.psync(verdict != SourceVerdict::Copy);
                 *sending = true;
                 if exchange.asks_for_role() {
                     self.failover.asked_in.get_or_insert(self.attempt);

@@ -7,7 +7,7 @@
 //!   AUTH [user] password   ───►  +OK                      only with masterauth
 //!   REPLCONF group-name    ───►  +OK | -WRONGGROUP        only with a name; a primary that does not know the option has none
 //!   CLUSTER MYID           ───►  the node's id            only in a cluster, where another server may have taken the address
-//!   REPLCONF listening-port, ip-address, capa eof psync2 replid2 lone-voter [zstd zstd-pieces], [zone,] [site,] version
+//!   REPLCONF listening-port, ip-address, capa eof psync2 replid2 lone-voter history [zstd zstd-pieces], [zone,] [site,] version
 //!                          ───►  +OK each                 an old primary's error is no obstacle
 //!   REPLCONF quorum state  ───►  +state                   the caller judges it: see `SourceVerdict`
 //!   PSYNC id offset | ? -1 ───►
@@ -68,6 +68,8 @@ pub struct Capabilities {
     pub replid2: bool,
     /// A commit quorum's record that lists only one voter.
     pub lone_voter: bool,
+    /// The source's former replication IDs in its answer to `REPLCONF quorum`.
+    pub history: bool,
     /// The client is not a replica: it stores the stream in an archive.
     pub archiver: bool,
     /// A snapshot and a stream in zstd frames.
@@ -301,6 +303,11 @@ impl Handshake {
         (self.awaiting == Await::Verdict).then_some(&self.source)
     }
 
+    /// Has `PSYNC` name the replica's data by this replication ID.
+    pub(crate) fn ask_under(&mut self, id: ReplicationId) {
+        self.have = self.have.map(|(_, next)| (id, next));
+    }
+
     /// Builds the `PSYNC` request. Without `may_resume` it asks for a full sync.
     pub(crate) fn psync(&mut self, may_resume: bool) -> Vec<u8> {
         self.awaiting = Await::Psync;
@@ -373,10 +380,8 @@ impl Handshake {
             left += 1;
             command(&mut out, &[b"REPLCONF", b"ip-address", self.identity.announce_ip.as_bytes()]);
         }
-        command(
-            &mut out,
-            &[b"REPLCONF", b"capa", b"eof", b"capa", b"psync2", b"capa", b"replid2", b"capa", b"lone-voter"],
-        );
+        let capabilities = "REPLCONF capa eof capa psync2 capa replid2 capa lone-voter capa history";
+        command(&mut out, &Vec::from_iter(capabilities.split(' ').map(str::as_bytes)));
         if self.identity.reads_zstd {
             left += 1;
             command(&mut out, &[b"REPLCONF", b"capa", b"zstd", b"capa", b"zstd-pieces"]);
@@ -511,7 +516,7 @@ mod tests {
             sent(h.handle_line(b"+PONG")),
             [
                 "REPLCONF listening-port 6380",
-                "REPLCONF capa eof capa psync2 capa replid2 capa lone-voter",
+                "REPLCONF capa eof capa psync2 capa replid2 capa lone-voter capa history",
                 "REPLCONF version 7.2.4"
             ]
         );

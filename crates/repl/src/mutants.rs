@@ -282,6 +282,10 @@ pub enum Mutant {
     QuorumForgetsFormerIds,
     /// A former replication ID is accepted beyond its end.
     QuorumFormerIdForEver,
+    /// A winner names only its predecessor's replication ID.
+    QuorumKeepsOneFormerId,
+    /// A server that is stopping campaigns when the primary hands over to it.
+    QuorumLeadsWhileStopping,
     /// A standby takes the arrival of a heartbeat for the time up to which it has all writes.
     QuorumStandbyCountsArrival,
     /// A primary does not continue a switch that an earlier primary has begun.

@@ -14,10 +14,11 @@ const HEAD_BYTES: u64 = 256 << 10;
 /// The clocks of two machines may differ by this much without being worth a warning.
 const SKEW_MS: i64 = 60_000;
 
-/// The former replication IDs in the record of a group with sites, each with the offset at which its stream was left. The grammar is in
-/// docs/developers/quorum-protocol.md.
+/// The former replication IDs in an ancestry or in the record of a group with sites, each with the offset at which its
+/// stream was left. The grammar is in docs/developers/quorum-protocol.md.
 pub(crate) fn forks_in(record: &str) -> Vec<Position> {
-    let Some((_, ids)) = record.split_once("=ids:") else { return Vec::new() };
+    let of_entry = || record.strip_prefix("quorum-ids ")?.split_once(' ');
+    let Some((_, ids)) = record.split_once("=ids:").or_else(of_entry) else { return Vec::new() };
     let fork = |text: &str| {
         let (offset, id) = text.split_once('/')?;
         Some(Position { id: ReplicationId::parse(id.as_bytes())?, offset: offset.parse().ok()? })
@@ -30,8 +31,8 @@ fn forks_of(store: &dyn Store, catalog: &Catalog, base: &Base) -> Option<Vec<Pos
     let (route, mut head) = (catalog.route(base.position, base.at_ms)?, Vec::new());
     Snapshot::open(store, &route, &|_| ()).ok()?.take(HEAD_BYTES).read_to_end(&mut head).ok()?;
     let report = persist::check::check_rdb(&head[..], Default::default(), 0);
-    let (_, record) = report.aux.iter().find(|(name, _)| name == b"quorum")?;
-    Some(forks_in(&String::from_utf8_lossy(record)))
+    let fields = report.aux.iter().filter(|(name, _)| name == b"quorum" || name == b"quorum-ids");
+    Some(fields.flat_map(|(_, text)| forks_in(&String::from_utf8_lossy(text))).collect())
 }
 
 /// Says that a later history lacks the plan's data, or may lack it.
@@ -86,6 +87,7 @@ mod tests {
             let forks: Vec<String> = forks_in(&record).iter().map(Position::to_string).collect();
             assert_eq!(forks, ["bbbbbbbb:250", "aaaaaaaa:70"]);
         }
+        assert_eq!(forks_in(&format!("quorum-ids 0 9/{c},250/{b},70/{a}")), forks_in(&record));
         assert_eq!(forks_in("quorum 0 9 1 1@h:1"), []);
     }
 }

@@ -15,6 +15,8 @@ pub struct History<'a> {
     pub offset: i64,
     /// The offset of the first byte that the previous history does not share. It is not positive without a fork.
     pub fork: i64,
+    /// The replication IDs of a commit quorum's earlier primaries, as `INFO` has them.
+    former_ids: &'a str,
     /// The server is a replica whose link is up.
     is_linked: bool,
 }
@@ -27,6 +29,7 @@ impl Info {
             previous_id: self.get("master_replid2"),
             offset: self.number("master_repl_offset"),
             fork: self.number("second_repl_offset"),
+            former_ids: self.get("quorum_former_ids"),
             is_linked: self.get("master_link_status") == "up",
         }
     }
@@ -48,14 +51,23 @@ impl<'a> History<'a> {
         [self.previous_id, self.id].into_iter().filter(|id| id.bytes().any(|byte| byte != b'0'))
     }
 
+    /// The replication IDs of a commit quorum's earlier primaries, the latest first, each with the last offset that it shares.
+    pub fn ancestors(self) -> impl Iterator<Item = (&'a str, u64)> {
+        self.former_ids.split('+').filter_map(|word| {
+            let (end, id) = word.split_once('/')?;
+            Some((id, end.parse().ok()?))
+        })
+    }
+
     /// Whether this history is the history `id`, or has forked from it at any offset.
     pub fn descends_from(self, id: &str) -> bool {
-        self.id == id || self.previous_id == id
+        self.id == id || self.previous_id == id || self.ancestors().any(|(former, _)| former == id)
     }
 
     /// Whether this history is the history `id`, or has forked from it after `offset`. The server may still be short of that offset.
     pub fn continues(self, id: &str, offset: u64) -> bool {
-        self.id == id || (self.previous_id == id && u64::try_from(self.fork).is_ok_and(|fork| fork > offset))
+        let is_previous = self.previous_id == id && u64::try_from(self.fork).is_ok_and(|fork| fork > offset);
+        self.id == id || is_previous || self.ancestors().any(|(former, end)| former == id && offset <= end)
     }
 
     /// Whether the server is a replica to which the writes of `primary` flow.

@@ -263,6 +263,11 @@ impl Engine {
         self.quorum_record.take()
     }
 
+    /// The last ancestry of a commit quorum that the primary's stream has brought, once. None comes without a record.
+    pub fn take_quorum_ancestry(&mut self) -> Option<String> {
+        self.quorum_ancestry.take()
+    }
+
     // The server's own memory.
 
     /// Reports the server's memory at the end of a round: the bytes that `maxmemory` does not count, such as what slow replicas have not

@@ -108,6 +108,8 @@ pub struct Engine {
     status: Status,
     /// The last record of a commit quorum that the primary's stream has brought, until the server takes it.
     quorum_record: Option<String>,
+    /// The ancestry that came with a record, until it is taken.
+    quorum_ancestry: Option<String>,
     acl: Acl,
     sharing: Sharing,
     routing: Routing,
@@ -146,6 +148,7 @@ impl Engine {
             conditions: Conditions::default(),
             status: Status::at_start(&config),
             quorum_record: None,
+            quorum_ancestry: None,
             sharing: Sharing::new(&acl.users, &config),
             acl,
             routing: Routing::default(),

@@ -88,8 +88,14 @@ impl Replayer {
         self.engine.quorum_record.as_deref()
     }
 
+    /// The last ancestry of a commit quorum so far.
+    pub fn ancestry(&self) -> Option<&str> {
+        self.engine.quorum_ancestry.as_deref()
+    }
+
     /// Starts from the data of an RDB file.
     pub fn start_from(&mut self, loaded: Loaded) {
+        self.engine.quorum_ancestry = loaded.replication.as_ref().and_then(|position| position.ancestry.clone());
         self.engine.quorum_record = loaded.replication.and_then(|position| position.quorum);
         self.engine.store.replace_data(loaded.keyspace);
         self.engine.store.deviation = crate::store::deviation::Deviation::adopted(loaded.deviation);

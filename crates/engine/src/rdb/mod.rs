@@ -16,7 +16,7 @@ pub use dialect::backlen_for;
 pub(crate) use dialect::{VERSION_PLAIN, version_for};
 pub use save::{SaveOptions, write_snapshot, write_value};
 
-use crate::rdb::quorum::{AUX_RECORD, record_of};
+use crate::rdb::quorum::{AUX_ANCESTRY, AUX_RECORD, ancestry_of, record_of};
 use crate::scripts::LoadedLibraries;
 use crate::store::deviation;
 use base::intset::Intset;
@@ -57,6 +57,8 @@ pub struct Position {
     pub db: usize,
     /// The last record of a commit quorum in the stream up to there.
     pub quorum: Option<String>,
+    /// The last ancestry of that commit quorum.
+    pub ancestry: Option<String>,
 }
 
 /// The bits of an access value.
@@ -278,6 +280,7 @@ pub struct Loader {
     empty_names: Vec<Box<[u8]>>,
     replication: (Option<String>, Option<u64>),
     record: Option<String>,
+    ancestry: Option<String>,
     shared: shared::Table,
     deviation: u64,
     stream_db: usize,
@@ -303,6 +306,7 @@ impl Loader {
             empty_names: Vec::new(),
             replication: (None, None),
             record: None,
+            ancestry: None,
             shared: shared::Table::default(),
             deviation: 0,
             stream_db: 0,
@@ -319,7 +323,9 @@ impl Loader {
     fn finish(self) -> Loaded {
         let (keys, expired, empty) = self.loaded;
         let replication = match self.replication {
-            (Some(id), Some(offset)) => Some(Position { id, offset, db: self.stream_db, quorum: self.record }),
+            (Some(id), Some(offset)) => {
+                Some(Position { id, offset, db: self.stream_db, quorum: self.record, ancestry: self.ancestry })
+            }
             _ => None,
         };
         let stream_db = self.stream_db;
@@ -425,6 +431,7 @@ impl Visitor for Loader {
                 return Ok(());
             }
             AUX_DEVIATION => self.deviation = deviation::parse(value),
+            AUX_ANCESTRY => self.ancestry = ancestry_of(value),
             AUX_RECORD => {
                 self.record = record_of(value);
                 // A voter's data must be exactly the stream, so only its primary removes keys.

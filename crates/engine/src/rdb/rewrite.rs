@@ -47,9 +47,12 @@ pub fn write_commands(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOpt
             options.after_key(keys)?;
         }
     }
-    if let Some(Position { db, quorum: Some(record), .. }) = &options.replication {
+    if let Some(Position { db, quorum: Some(record), ancestry, .. }) = &options.replication {
         out.command(&[b"SELECT", digits.format(*db).as_bytes()])?;
         out.command(&[b"PING", record.as_bytes()])?;
+        if let Some(ancestry) = ancestry {
+            out.command(&[b"PING", ancestry.as_bytes()])?;
+        }
     }
     out.flush_from(1)
 }

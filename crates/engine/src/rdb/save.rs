@@ -4,7 +4,7 @@ use super::{
     ACCESS_MASK, AUX_APPENDED, AUX_CHECKED, AUX_DEVIATION, AUX_OPEN_SLOTS, AUX_SHARED, AccessKind, CancelToken,
     Position, access_kind, backlen_for, delay, version_for,
 };
-use crate::rdb::quorum::AUX_RECORD;
+use crate::rdb::quorum::{AUX_ANCESTRY, AUX_RECORD};
 use crate::scripts::Functions;
 use crate::store::Store;
 use crate::store::types::{DataType, with_type};
@@ -119,11 +119,14 @@ fn write_all(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOptions) -> 
     }
     writer.aux(b"ctime", (options.now_ms / 1000).to_string().as_bytes())?;
     writer.aux(b"used-mem", options.used_memory.to_string().as_bytes())?;
-    if let Some(Position { id, offset, db, quorum }) = &options.replication {
+    if let Some(Position { id, offset, db, quorum, ancestry }) = &options.replication {
         writer.aux(b"repl-stream-db", db.to_string().as_bytes())?;
         writer.aux(b"repl-id", id.as_bytes())?;
         writer.aux(b"repl-offset", offset.to_string().as_bytes())?;
         quorum.iter().try_for_each(|record| writer.aux(AUX_RECORD, record.as_bytes()))?;
+        if let Some(ancestry) = ancestry {
+            writer.aux(AUX_ANCESTRY, ancestry.as_bytes())?;
+        }
     }
     if let Some(record) = &options.shared {
         writer.aux(AUX_SHARED, record)?;

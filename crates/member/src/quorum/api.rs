@@ -70,6 +70,8 @@ pub enum Event {
     Zone(String),
     /// This record has arrived in the primary's stream.
     Record(String),
+    /// This ancestry has arrived after its record, in the stream or with a full sync.
+    Ancestry(String),
     /// A replica's acknowledgement names an epoch.
     Acknowledged {
         /// The replica.

@@ -1,5 +1,6 @@
 //! What the fuzz targets of the commit quorum run: `quorum_messages`, `quorum_record` and `voter_file`.
 
+use super::formats::ancestry::{AncestryEntry, SourceHistory};
 use super::formats::record::{Id, Record};
 use super::formats::voter_file::VoterFile;
 use super::formats::wire::Request;
@@ -17,6 +18,14 @@ const GROUP: &str = "00000000000000aa";
 /// # Panics
 /// If not.
 pub fn fuzz_record(data: &[u8]) {
+    if let Some(entry) = str::from_utf8(data).ok().and_then(AncestryEntry::parse) {
+        assert_eq!(entry.to_string().as_bytes(), data);
+
+        let history = SourceHistory { is_committed: true, first_offset: 0, ancestry: entry.ancestry };
+        assert_eq!(SourceHistory::split(format!("state {history}").as_bytes()).1, Some(history));
+    }
+    assert!(data.starts_with(SourceHistory::split(data).0));
+
     let Some(record) = str::from_utf8(data).ok().and_then(Record::parse) else { return };
     assert_eq!(record.to_string().as_bytes(), data);
     assert!(record.abridged().to_string().len() <= 4096 && record.encode().ends_with(&[data, b"\r\n"].concat()));

@@ -37,7 +37,7 @@ use crate::commit::{CommitPoint, Held};
 use crate::context::Context;
 use aof::Aof;
 use repl::mutants::{Mutant, breaks};
-use repl::{ReplicaId, ReplicationId, Stage};
+use repl::{ReplicaId, Stage};
 
 /// Data commands are refused while more than this many bytes of replies are held, and one reply has waited for [`Timer::Congestion`].
 const HELD_BYTES_MAX: usize = 256 << 20;
@@ -190,14 +190,6 @@ impl Quorum {
         self.voters.mark_standbys(&self.role_state.local, self.role_state.leads(), &mut cx.node);
     }
 
-    /// Rule 44: whether the record shows that this server's data continues that of a replica which sends `PSYNC id offset`.
-    pub fn continues(&self, id: &[u8], offset: i64) -> bool {
-        let record = self.role_state.local.affiliation.record();
-        let asked = ReplicationId::parse(id).zip(u64::try_from(offset.saturating_sub(1)).ok());
-        let Some((record, (id, offset))) = record.zip(asked) else { return false };
-        record.sites.as_ref().is_some_and(|sites| sites.ancestry.continues(record.epoch, id, offset))
-    }
-
     pub fn hear_heartbeat(&mut self, now: Now, sent_ms: i64) {
         self.standby.hear_heartbeat(now, sent_ms, &self.role_state);
     }
@@ -298,6 +290,7 @@ impl Quorum {
             Some(group) => startup::rejoin(now, group, Found { data, is_replayed, doubt }, &mut self.role_state, cx),
             None => startup::explain_wait(&self.role_state, cx),
         }
+        startup::restore_ancestry(files, &mut self.role_state.local);
     }
 
     pub fn serve(&mut self, now: Now, is_empty: bool) {
@@ -337,6 +330,7 @@ impl Quorum {
                     self.mark_standbys(cx);
                 }
             }
+            Event::Ancestry(text) => self.role_state.local.ancestry.adopt(&text),
             Event::Acknowledged { replica, holding, epoch } => {
                 if !self.hear_acknowledgement(now, replica, holding, epoch, cx) {
                     return;
@@ -489,7 +483,13 @@ impl Quorum {
         let newcomer = Newcomer { client, state, from };
         newcomer.admit(now, &mut self.role_state, &mut self.voters, &mut self.complaints, cx)?;
         self.call_spares(now.fresh(), cx);
-        Ok(self.role_state.peer_state(now.fresh(), cx).without_doubt().to_string())
+
+        let state = self.role_state.peer_state(now.fresh(), cx).without_doubt();
+        let reads_history = cx.node.replicas().contact(client).is_some_and(|contact| contact.capabilities.history);
+        Ok(match self.role_state.history(cx) {
+            Some(history) if reads_history => format!("{state} {history}"),
+            Some(_) | None => state.to_string(),
+        })
     }
 
     /// Whether this client is the candidate that has this server's promise (rule 9).

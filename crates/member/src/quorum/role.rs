@@ -13,7 +13,7 @@ use super::election::follower::Follower;
 use super::election::force::{self, Force, Health};
 use super::election::other_sites::OtherSites;
 use super::election::source::{Choice, News, Reason, whom_to_follow};
-use super::formats::ancestry::Ancestry;
+use super::formats::ancestry::{Ancestry, SourceHistory};
 use super::formats::record::{Id, Position, Record};
 use super::formats::wire::{Holding, PeerRole, PeerState, Reply, Request};
 use super::state::affiliation::Affiliation;
@@ -211,6 +211,15 @@ impl RoleState {
         self.local.affiliation.last_record().map(Record::to_string)
     }
 
+    /// Rule 44: what this server says about its stream, if it knows the ancestry.
+    pub fn history(&self, cx: &Context) -> Option<SourceHistory> {
+        Some(SourceHistory {
+            is_committed: matches!(&self.role, Role::Leader(leader) if leader.is_established(&self.local, cx)),
+            first_offset: cx.node.first_resumable(),
+            ancestry: self.local.ancestry_entry(cx)?.ancestry.clone(),
+        })
+    }
+
     pub fn acknowledgement(&self, cx: &Context) -> Option<(Holding, u64)> {
         if let Role::Follower(follower, _) = &self.role { follower.acknowledgement(&self.local, cx) } else { None }
     }
@@ -406,6 +415,7 @@ impl RoleState {
         let id = self.local.random_id();
         self.local.identity.renew(id, false);
         self.local.affiliation = Affiliation::Outside;
+        self.local.ancestry.forget();
         self.farewell_until_ms = None;
     }
 
@@ -745,6 +755,13 @@ impl RoleState {
     pub fn lead(&mut self, now_ms: FreshTime, origin: Origin, record: Record, cx: &mut Context) {
         cx.node.set_elective(true);
         self.local.place.forget_told_standby();
+
+        let is_elected = matches!(origin, Origin::Elected { .. });
+        match self.local.affiliation.record() {
+            Some(last) if is_elected => self.local.ancestry.extend(last, record.epoch, &cx.node),
+            Some(_) | None => self.local.ancestry.begin(record.group, record.epoch, &cx.node),
+        }
+
         self.role = Role::Leader(Box::new(Leader::new(now_ms, origin, record, &mut self.local, cx)));
         self.has_news = true;
         self.farewell_until_ms = None;

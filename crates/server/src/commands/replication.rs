@@ -269,6 +269,7 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                 capabilities.psync2 |= is(value, "psync2");
                 capabilities.replid2 |= is(value, "replid2");
                 capabilities.lone_voter |= is(value, "lone-voter");
+                capabilities.history |= is(value, "history");
                 capabilities.archiver |= is(value, "archiver");
                 capabilities.zstd |= is(value, "zstd");
                 capabilities.zstd_pieces |= is(value, "zstd-pieces");

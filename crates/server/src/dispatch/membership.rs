@@ -135,6 +135,9 @@ impl Membership {
         }
         if let Some(text) = engine.take_quorum_record() {
             self.node.member_mut().handle(now, Event::Quorum(quorum::Event::Record(text)));
+            if let Some(text) = engine.take_quorum_ancestry() {
+                self.node.member_mut().handle(now, Event::Quorum(quorum::Event::Ancestry(text)));
+            }
         }
         let is_paused = engine.conditions().any(Conditions::PAUSED) && engine.pause().holds_writes(now.ms);
         let stream_db = self.stream_db(engine);
@@ -375,7 +378,13 @@ impl Membership {
         }
         let (id, offset) = self.position()?;
         let db = if self.is_replica() { self.stream_db(engine) } else { engine.propagation().selected().unwrap_or(0) };
-        Some(Position { id: id.to_string(), offset, db, quorum: self.quorum_record_text() })
+        Some(Position {
+            id: id.to_string(),
+            offset,
+            db,
+            quorum: self.quorum_record_text(),
+            ancestry: self.quorum_ancestry_text(),
+        })
     }
 
     /// What writers get when the append-only file cannot take their writes.

@@ -255,6 +255,8 @@ pub struct Checker {
     pub standbys: Standbys,
     pub history: History,
     pub records: Vec<Record>,
+    /// The texts of the ancestries. The checker does not read them.
+    pub ancestries: Vec<String>,
     pub groups: Vec<Group>,
     /// All data that each server has had: the last entry is the present one.
     had: Vec<Vec<Version>>,
@@ -323,6 +325,13 @@ impl Checker {
     /// The number of a record that some primary has appended.
     pub fn record_named(&self, text: &str) -> usize {
         self.find_record(text).expect("a primary has appended it")
+    }
+
+    pub fn ancestry_named(&mut self, text: &str) -> usize {
+        self.ancestries.iter().rposition(|known| known == text).unwrap_or_else(|| {
+            self.ancestries.push(text.to_owned());
+            self.ancestries.len() - 1
+        })
     }
 
     pub fn find_record(&self, text: &str) -> Option<usize> {

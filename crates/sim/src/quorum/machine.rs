@@ -4,7 +4,7 @@ use super::check::Checker;
 use super::driver::{NodeDisk, Snapshot};
 use super::faults::{Clocks, Loss};
 use super::plan::{Persistence, Plan, ServerPlan};
-use super::store::{Command, Store, record_in};
+use super::store::{Command, Store, ancestry_in, record_in};
 use crate::aof_files::AofFiles;
 use crate::{Time, disk, sharing};
 use aof::{AofError, Claim, Preamble, RecoverOptions, Refusal, Replay};
@@ -81,6 +81,8 @@ impl Replay for Rebuild<'_> {
                 store.record = Some(check.record_named(&String::from_utf8_lossy(&args[1])));
             } else if let Some(number) = sharing::number_in(args) {
                 store.version = check.tree.after(store.version, number);
+            } else if let Some(text) = ancestry_in(args) {
+                store.ancestry = Some(check.ancestry_named(text));
             } else if let Some(text) = record_in(args) {
                 match check.find_record(text) {
                     Some(record) => store.take_record(&mut check.tree, record),
@@ -308,6 +310,7 @@ impl Machine {
         let store = Store { record: snapshot.position.and(snapshot.store.record), ..snapshot.store };
         loaded.position = snapshot.position;
         loaded.quorum_record = store.record.map(|record| check.records[record].text.clone());
+        loaded.quorum_ancestry = store.ancestry.map(|ancestry| check.ancestries[ancestry].clone());
         Ok((store, loaded))
     }
 }

@@ -99,6 +99,8 @@ pub struct Store {
     pub version: Version,
     /// The last record of the group, as the checker numbers them.
     pub record: Option<usize>,
+    /// The last ancestry of the group, as the checker numbers them.
+    pub ancestry: Option<usize>,
     /// The shared users and options.
     pub table: TableId,
 }
@@ -109,6 +111,7 @@ impl Store {
         changed: [Version::EMPTY; KEYS],
         version: Version::EMPTY,
         record: None,
+        ancestry: None,
         table: TableId::EMPTY,
     };
 
@@ -168,6 +171,7 @@ impl Store {
             changed: std::array::from_fn(|key| version(&args[2][4 * key..])),
             version: version(&args[3]),
             record: None,
+            ancestry: None,
             table: TableId::EMPTY,
         }
     }
@@ -176,6 +180,17 @@ impl Store {
 /// The record that a command of the stream carries, if it is one.
 pub fn record_in<'a>(args: &resp::Args<'a>) -> Option<&'a str> {
     std::str::from_utf8(args.get(1).filter(|text| &args[0] == b"PING" && text.starts_with(b"quorum "))?).ok()
+}
+
+/// The ancestry that a command of the stream carries, if it is one.
+pub fn ancestry_in<'a>(args: &resp::Args<'a>) -> Option<&'a str> {
+    std::str::from_utf8(args.get(1).filter(|text| &args[0] == b"PING" && text.starts_with(b"quorum-ids "))?).ok()
+}
+
+/// Whether these bytes of the stream begin with a transaction whose end has yet to arrive.
+pub fn awaits_exec(bytes: &[u8]) -> bool {
+    const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
+    bytes.starts_with(b"*1\r\n$5\r\nMULTI\r\n") && !bytes.windows(EXEC.len()).any(|window| window == EXEC)
 }
 
 /// Parses the whole commands at the start of some bytes, keeping its memory between calls.

@@ -272,7 +272,9 @@ impl Source {
         }
         let shard = ShardId(self.shards_so_far);
         self.shards_so_far += 1;
-        let mut ids = node.info().history().ids().rev().filter_map(|id| ReplicationId::parse(id.as_bytes()));
+        let history = node.info().history();
+        let names = history.ids().rev().chain(history.ancestors().map(|(id, _)| id));
+        let mut ids = names.filter_map(|id| ReplicationId::parse(id.as_bytes()));
         let route = catalog.and_then(|catalog| ids.find_map(|id| catalog.tip(id)));
         hub.add_shard(shard, route.as_ref().filter(|route| route.base.scope == hub.scope));
         let members = servers.primary.node_id.iter().cloned().collect();

@@ -33,6 +33,8 @@ fn read_primarys_ping(e: &mut Engine, argument: &[u8]) {
         e.store.deviation = Deviation::adopted(deviation::parse(text));
     } else if let Some(record) = crate::rdb::quorum::record_of(argument) {
         e.quorum_record = Some(record);
+    } else if let Some(ancestry) = crate::rdb::quorum::ancestry_of(argument) {
+        e.quorum_ancestry = Some(ancestry);
     } else if let Some(count) = argument.strip_prefix(ANNOUNCEMENT.as_bytes()) {
         let count = base::num::parse_i64(count).and_then(|count| usize::try_from(count).ok());
         e.clients.sessions.subscribers.announce(e.clock.steady_ms, count.unwrap_or(0));

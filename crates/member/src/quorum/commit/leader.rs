@@ -158,7 +158,13 @@ impl Leader {
     pub fn append(&mut self, now_ms: FreshTime, record: Record, local: &mut LocalVoter, cx: &mut Context) {
         // This check stays on in release builds: other members would ignore a malformed record, and keep counting the old list.
         record.check_invariants();
-        cx.node.record(&record.encode());
+
+        let is_first = self.record_end == 0;
+        match local.ancestry.of(&record) {
+            Some(entry) if is_first => cx.node.record(&entry.encode_after(&record.encode())),
+            Some(_) | None => cx.node.record(&record.encode()),
+        }
+
         self.record_end = cx.node.offset();
         self.record_probe = self.probes.next_number();
         self.counted = None;
@@ -196,6 +202,19 @@ impl Leader {
     #[inline]
     pub fn stored_commit(&self) -> Option<u64> {
         self.commit.map(|_| self.stored_commit)
+    }
+
+    /// Whether every later primary will have this one's first record. Unlike a reply, that waits for no old lease.
+    pub fn is_established(&self, local: &LocalVoter, cx: &Context) -> bool {
+        if self.commit.is_some() {
+            return true;
+        }
+
+        let record = local.affiliation.record().expect("a primary has its record");
+        let offset_of = |id| {
+            if id == local.id() { local.identity.stored() } else { self.acknowledged(id).map_or(0, |last| last.offset) }
+        };
+        record.reached_by(self.needed_voters(record), offset_of).min(commit_limit(cx)) >= self.record_end
     }
 
     /// Whether the last record is committed.

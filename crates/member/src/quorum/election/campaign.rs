@@ -588,6 +588,11 @@ impl Election {
             return None;
         }
         if let Some(ordered) = self.order {
+            // A winner that stops at once would only cost another election.
+            let is_automatic = matches!(ordered.order, Order::Handover(_) | Order::Verdict);
+            if at.is_stopping && is_automatic && !breaks(Mutant::QuorumLeadsWhileStopping) {
+                return None;
+            }
             return Some(ordered.order.reason(cx).into());
         }
         if at.is_stopping || at.awaits_other_sites {

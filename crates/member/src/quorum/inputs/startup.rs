@@ -9,6 +9,7 @@ use crate::quorum::formats::record::{Id, Position, Record};
 use crate::quorum::role::{Intent, Role, RoleState};
 use crate::quorum::state::affiliation::Affiliation;
 use crate::quorum::state::identity::Found;
+use crate::quorum::state::local::LocalVoter;
 use aof::Doubt;
 
 /// Rule 1: adopts the record in the loaded data, which ends at `offset`.
@@ -27,6 +28,14 @@ pub fn restore_record(record: Record, offset: u64, role_state: &mut RoleState, c
     } else {
         Affiliation::Joining { group: record.group, peers: Vec::new() }
     };
+}
+
+/// Rule 44: adopts the ancestry in the loaded data. The server must have its record and its ID already.
+pub fn restore_ancestry(files: &api::Loaded, local: &mut LocalVoter) {
+    if let Some((id, _)) = files.position {
+        let is_listed = local.is_listed();
+        local.ancestry.recall(files.quorum_ancestry.as_deref(), id, is_listed);
+    }
 }
 
 /// Rule 3: a member starts as a follower, under its old id if it has lost nothing.

@@ -3,6 +3,7 @@
 use super::complaints::Complaints;
 use crate::api::{self, Now};
 use crate::context::Context;
+use crate::quorum::formats::ancestry::SourceHistory;
 use crate::quorum::formats::record::{CONFIG_FORM, Record, is_address};
 use crate::quorum::formats::wire::{PeerRole, PeerState};
 use crate::quorum::membership::voters::Voters;
@@ -58,6 +59,7 @@ impl Upstream {
             role_state.leave("the data of the full sync does not continue its own", cx);
         }
         role_state.local.identity.data_replaced();
+        role_state.local.ancestry.forget();
         role_state.forget_known_commit();
         role_state.has_keys = true;
         self.may_differ = false;
@@ -119,7 +121,8 @@ pub fn judge_source(now: Now, role_state: &mut RoleState, replicas: &Voters, cx:
         return cx.node.judge_source(now.ms, verdict);
     }
     // Another product answers with an error, and has no state.
-    let source = line.strip_prefix(b"+").and_then(PeerState::parse);
+    let (state, history) = SourceHistory::split(line);
+    let source = state.strip_prefix(b"+").and_then(PeerState::parse);
     if source.is_none() {
         leave_unless_voter(role_state, cx);
     }
@@ -131,7 +134,7 @@ pub fn judge_source(now: Now, role_state: &mut RoleState, replicas: &Voters, cx:
         }
     }
     let verdict = if cx.settings.quorum.is_exact || role_state.is_bound() {
-        judge_as_member(now, source, role_state, cx)
+        judge_as_member(now, source, history, role_state, cx)
     } else {
         SourceVerdict::Resume
     };
@@ -198,7 +201,13 @@ fn note_source(source: Option<PeerState>, role_state: &mut RoleState, cx: &mut C
     }
 }
 
-fn judge_as_member(now: Now, source: Option<PeerState>, role_state: &mut RoleState, cx: &mut Context) -> SourceVerdict {
+fn judge_as_member(
+    now: Now,
+    source: Option<PeerState>,
+    history: Option<SourceHistory>,
+    role_state: &mut RoleState,
+    cx: &mut Context,
+) -> SourceVerdict {
     if let Some(source) = &source {
         join_group_of(now, source, role_state, cx);
         role_state.observe_peer(now, source, cx);
@@ -210,16 +219,26 @@ fn judge_as_member(now: Now, source: Option<PeerState>, role_state: &mut RoleSta
     }
     role_state.note_commit(cx);
     let committed = role_state.known_commit().filter(|_| !breaks(Mutant::QuorumDiscardsCommittedWrites));
-    let affiliation = &mut role_state.local.affiliation;
+    let LocalVoter { affiliation, ancestry, .. } = &mut role_state.local;
     affiliation.raise_floor(&cx.node);
+
+    let shared = history.as_ref().and_then(|history| ancestry.shared_with(&history.ancestry, affiliation, &cx.node));
     if source.is_some_and(|source| affiliation.is_covered_by(&source)) {
-        cx.node.vouch_for_source(committed);
+        // An offer names only two replication IDs, and need not prove again what the ancestry has proved.
+        let is_proved = shared.map(|shared| shared.offset) >= committed;
+        cx.node.vouch_for_source(if is_proved { None } else { committed });
     }
     // Rule 48: a site that returns after a disaster may have the only copy of acknowledged writes.
     if cx.settings.quorum.may_keep_copy && affiliation.record().is_some_and(|record| record.sites.is_some()) {
         cx.node.demand_copy();
     }
-    affiliation.judge(source.as_ref())
+
+    match (affiliation.judge(source.as_ref()), shared) {
+        (SourceVerdict::Resume, Some(shared)) if shared.offset == cx.node.offset() => {
+            SourceVerdict::ResumeAs(shared.id)
+        }
+        (verdict, _) => verdict,
+    }
 }
 
 /// A server outside any group joins its primary's group, if the primary has that group's data.

@@ -8,6 +8,7 @@ use super::checks::Checks;
 use super::disk::DiskHealth;
 use super::fitness::Fitness;
 use super::identity::{Identity, is_forced_since};
+use super::known_ancestry::KnownAncestry;
 use super::patience::Patience;
 use super::peers::{Contact, Peers};
 use super::place::Place;
@@ -17,6 +18,7 @@ use crate::api::{self, HostPort};
 use crate::clocks::FreshTime;
 use crate::context::Context;
 use crate::quorum::api::Action;
+use crate::quorum::formats::ancestry::AncestryEntry;
 use crate::quorum::formats::record::{Id, Position, Voter};
 use crate::quorum::formats::voter_file::{Durability, VoterFile};
 use crate::quorum::formats::wire::{Holding, PeerRole, PeerState, SEEN_HOST};
@@ -30,6 +32,7 @@ use repl::mutants::{Mutant, breaks};
 pub struct LocalVoter {
     pub identity: Identity,
     pub affiliation: Affiliation,
+    pub ancestry: KnownAncestry,
     pub place: Place,
     pub addresses: Addresses,
     pub peers: Peers,
@@ -51,6 +54,7 @@ impl LocalVoter {
         Self {
             identity: Identity::new(Id(rng.next_u64())),
             affiliation: Affiliation::default(),
+            ancestry: KnownAncestry::default(),
             place: Place::default(),
             addresses: Addresses::default(),
             peers: Peers::default(),
@@ -79,6 +83,22 @@ impl LocalVoter {
 
     pub fn position(&self, cx: &Context) -> Option<Position> {
         self.affiliation.position(&cx.node)
+    }
+
+    /// Rule 44: the ancestry of the data, if it is known.
+    pub fn ancestry_entry(&self, cx: &Context) -> Option<&AncestryEntry> {
+        self.ancestry.get(&self.affiliation, &cx.node)
+    }
+
+    /// Rule 44: whether this server's stream continues the first `offset` bytes of the history `id`.
+    pub fn continues(&self, id: &[u8], offset: u64, cx: &Context) -> bool {
+        let Some(record) = self.affiliation.record() else { return false };
+        let Some(id) = repl::ReplicationId::parse(id) else { return false };
+
+        // The ancestry in a record with sites also reaches across `FORCE` and earlier releases.
+        let of_sites = record.sites.as_ref().map(|sites| &sites.ancestry);
+        let of_entry = self.ancestry_entry(cx).map(|entry| &entry.ancestry);
+        of_sites.into_iter().chain(of_entry).any(|ancestry| ancestry.continues(record.epoch, id, offset))
     }
 
     /// Whether this server's ID is in the list of voters in its data.

@@ -6,6 +6,7 @@
 //! | `identity.rs` | the ID, the promise, and how much of both survives a restart |
 //! | `doubt.rs` | how the vote of a server with damaged files counts |
 //! | `affiliation.rs` | the group, and whose data the server may take |
+//! | `known_ancestry.rs` | the replication IDs under which its data was written |
 //! | `known_commit.rs` | how much of its data the server knows to be committed |
 //! | `start.rs` | what the server knows before it has loaded its data |
 //! | `place.rs` | the server's zone and site |
@@ -29,6 +30,7 @@ pub mod disk;
 pub mod doubt;
 pub mod fitness;
 pub mod identity;
+pub mod known_ancestry;
 pub mod known_commit;
 pub mod local;
 pub mod patience;

@@ -171,6 +171,8 @@ pub struct Report {
     pub reach: Reach,
     /// The size of the replies that wait, bytes.
     pub held_bytes: usize,
+    /// The replication IDs of earlier primaries, the latest first, each with the offset at which its history was left.
+    pub forks: Vec<aof::Position>,
     /// The counters.
     pub counts: Counts,
 }
@@ -255,6 +257,7 @@ pub fn report(
         is_settled: progress.is_settled && (record.is_none() || local.can_store()) && local.identity.doubt().is_none(),
         reach: figures.reach,
         held_bytes: figures.held_bytes,
+        forks: local.ancestry_entry(cx).iter().flat_map(|entry| entry.ancestry.forks()).collect(),
         counts: figures.counts,
     }
 }

@@ -218,9 +218,12 @@ fn load_aof(
         log!(Warning, "AOF {} loaded anyway because aof-load-truncated is enabled", path.display());
     }
     let quorum = rebuild.replayer.record().map(str::to_owned);
+    let ancestry = rebuild.replayer.ancestry().map(str::to_owned);
     let mut loaded = rebuild.replayer.finish();
-    loaded.replication =
-        opened.position.map(|(at, db)| Position { id: at.id.to_string(), offset: at.offset, db, quorum }).or(position);
+    loaded.replication = opened
+        .position
+        .map(|(at, db)| Position { id: at.id.to_string(), offset: at.offset, db, quorum, ancestry })
+        .or(position);
     loaded.took_ms = began.elapsed().as_millis() as u64;
     if is_replayed {
         log!(Notice, "DB loaded from append only file: {:.3} seconds", began.elapsed().as_secs_f64());
@@ -347,6 +350,7 @@ impl Loading {
         self.lacks_position = is_replayed && loaded.replication.is_none();
         let has_snapshot_keys = !is_replayed && loaded.keys > 0;
         let record = loaded.replication.as_ref().and_then(|position| position.quorum.clone());
+        let quorum_ancestry = loaded.replication.as_ref().and_then(|position| position.ancestry.clone());
         self.data = Some(loaded);
         membership.handle(
             engine,
@@ -357,6 +361,7 @@ impl Loading {
                 is_replayed,
                 was_damaged,
                 quorum_record: record,
+                quorum_ancestry,
             })),
         );
     }

@@ -547,6 +547,9 @@ impl PrimaryLink {
         cx.engine.note_synced_slots(loaded.open_slots().into());
         let imports = loaded.aux.iter().filter(|(name, _)| name == persist::format::AUX_SLOT_IMPORT);
         cx.engine.note_imports(imports.map(|(_, import)| import.as_str()).collect::<Vec<_>>().join(" "));
+        if let Some(ancestry) = loaded.replication.as_ref().and_then(|position| position.ancestry.clone()) {
+            cx.handle(member::Event::Quorum(member::quorum::Event::Ancestry(ancestry)));
+        }
         cx.engine.expect_primarys_table();
         dataset::replace_data(cx.engine, loaded, "the primary");
         let id = cx.connections.adopt(connection, Peer::Primary);

@@ -52,6 +52,7 @@ pub(super) fn quorum(Source { e, .. }: Source, report: Report, out: &mut Snapsho
             Gauge "rekindle_quorum_is_voter": "1 if the list has this server's id.";
         "quorum_abandoned" => report.abandoned.len(),
             Gauge "rekindle_quorum_abandoned": "Members that FORCE has left behind, which this server keeps calling.";
+        "quorum_former_ids" => former_ids(&report.forks);
         "quorum_has_data" => report.has_data;
         "quorum_can_stand" => report.can_stand;
         "quorum_doubt" => doubt;
@@ -172,4 +173,13 @@ fn sites(report: SiteReport, unix_ms: i64, out: &mut Snapshot) {
             rows!(out, "site" => site; "host" => host; "port" => port;);
         });
     }
+}
+
+/// `<end>/<replication ID>` for each, or `-`. Client libraries split a value at commas, so `+` separates them.
+fn former_ids(forks: &[aof::Position]) -> String {
+    if forks.is_empty() {
+        return "-".into();
+    }
+
+    Vec::from_iter(forks.iter().map(|fork| format!("{}/{}", fork.offset, fork.id))).join("+")
 }

@@ -4,7 +4,7 @@ use super::{Driver, Input, Note, Snapshot};
 use crate::erasure::Replaced;
 use crate::quorum::faults::Moment;
 use crate::quorum::standbys::{Claim, UNIX_ORIGIN_MS};
-use crate::quorum::store::{Command, Store, Version, record_in};
+use crate::quorum::store::{Command, Store, Version, ancestry_in, awaits_exec, record_in};
 use crate::quorum::wire::{Parcel, Socket};
 use crate::replication::PORT;
 use member::{Event, quorum};
@@ -193,6 +193,9 @@ impl Driver<'_> {
         let (now, record) = (self.now(), snapshot.store.record.map(|record| self.check.records[record].text.as_str()));
         if self.p.node.member_mut().data_is_built(now, attempt, record) {
             self.replace_data(snapshot.store);
+            if let Some(ancestry) = snapshot.store.ancestry {
+                self.handle(Event::Quorum(quorum::Event::Ancestry(self.check.ancestries[ancestry].clone())));
+            }
             self.p.is_ordered = false;
             let link = self.link_of(attempt).expect("the attempt is wanted");
             link.reader = Reader::Stream;
@@ -226,6 +229,7 @@ impl Driver<'_> {
         let (mut parser, mut at, mut is_asked) = (std::mem::take(&mut self.p.parser), 0, false);
         let (start, mut changed_keys) = (self.p.member().offset(), Vec::new());
         while self.p.member().attempt() == attempt
+            && !awaits_exec(&input[at..])
             && let Some(args) = parser.first(&input[at..])
         {
             at += args.raw().len();
@@ -235,6 +239,9 @@ impl Driver<'_> {
                 self.p.store.take_record(&mut self.check.tree, record);
                 self.record_applies();
                 self.handle(Event::Quorum(quorum::Event::Record(text.to_owned())));
+            } else if let Some(text) = ancestry_in(&args) {
+                self.p.store.ancestry = Some(self.check.ancestry_named(text));
+                self.handle(Event::Quorum(quorum::Event::Ancestry(text.to_owned())));
             } else if let Some(number) = crate::sharing::number_in(&args) {
                 self.p.store.table = self.check.tables.follow(self.p.store.table, number, &args[2]);
                 self.p.store.version = self.check.tree.after(self.p.store.version, number);

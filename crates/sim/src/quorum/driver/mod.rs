@@ -24,7 +24,7 @@ use super::plan::{Persistence, Plan};
 use super::relays::Relays;
 use super::slow_work::Cost;
 use super::standbys::UNIX_ORIGIN_MS;
-use super::store::{Parser, Store, record_in};
+use super::store::{Parser, Store, ancestry_in, record_in};
 use super::wire::{Happening, Parcel, Socket, Wire};
 use crate::Time;
 use crate::disk::Image;
@@ -60,6 +60,9 @@ impl Snapshot {
     pub fn base(&self, check: &Checker) -> Vec<u8> {
         let record = self.position.and(self.store.record).map(|record| check.records[record].text.as_str());
         let mut base = self.store.to_base(record);
+        if let Some(ancestry) = record.and(self.store.ancestry) {
+            resp::encode_command(&mut base, [b"PING", check.ancestries[ancestry].as_bytes()].into_iter());
+        }
         check.tables.write_base(self.store.table, &mut base);
         base
     }
@@ -544,9 +547,17 @@ impl Driver<'_> {
         }
         let (mut parser, mut rest) = (Parser::default(), bytes.as_slice());
         while let Some(args) = parser.first(rest) {
+            rest = &rest[args.raw().len()..];
+            if let Some(text) = ancestry_in(&args) {
+                self.p.store.ancestry = Some(self.check.ancestry_named(text));
+                continue;
+            }
+            if matches!(&args[0], b"MULTI" | b"EXEC") {
+                continue;
+            }
+
             let text = record_in(&args).expect("a member appends nothing but records by itself");
             self.tell(|| format!("APPENDS {text}"));
-            rest = &rest[args.raw().len()..];
             let author = Author { server: self.s, is_winner: self.p.was_replica, has_met_group: self.p.has_met_group };
             self.check.homes.insert(self.id(), self.s);
             let begins_epoch = self.check.append(author, &mut self.p.store, text, end - rest.len() as u64);
@@ -572,7 +583,8 @@ impl Driver<'_> {
     fn snapshot(&mut self) -> Snapshot {
         let record = self.p.member().quorum_record_text().map(|text| self.check.record_named(&text));
         let table = self.check.tables.through_snapshot(self.p.store.table);
-        Snapshot { store: Store { record, table, ..self.p.store }, position: self.p.member().position() }
+        let ancestry = self.p.member().quorum_ancestry_text().map(|text| self.check.ancestry_named(&text));
+        Snapshot { store: Store { record, ancestry, table, ..self.p.store }, position: self.p.member().position() }
     }
 
     /// The server's id in its group.

@@ -188,6 +188,7 @@ impl Driver<'_> {
                         ["capa", "eof"] => contact.capabilities.eof = true,
                         ["capa", "psync2"] => contact.capabilities.psync2 = true,
                         ["capa", "lone-voter"] => contact.capabilities.lone_voter = true,
+                        ["capa", "history"] => contact.capabilities.history = true,
                         ["capa", "replid2"] => contact.capabilities.replid2 = true,
                         _ => {}
                     }
@@ -207,7 +208,7 @@ impl Driver<'_> {
                 match answer {
                     Ok(PsyncAnswer::Continue(line)) => {
                         let replica = self.session(slot).socket.peer();
-                        if self.plan.has_sites() && self.wire.is_open(replica) {
+                        if self.check.group_of(&self.p.store).is_some() && self.wire.is_open(replica) {
                             self.check.resumes(self.wire.node(replica), &self.p.store);
                         }
                         format!("+{line}")
