@@ -11,7 +11,7 @@ pub fn start_earlier_release(server: &mut Server) {
     std::os::unix::fs::symlink(std::env::var_os("RELEASED_PROGRAM").expect("RELEASED_PROGRAM"), &link).unwrap();
     server.program = Some(link);
     server.restart();
-    assert!(!server.text(&["INFO"]).contains("group_name:"), "it runs the earlier release");
+    assert_ne!(server.info("rekindle_version"), env!("CARGO_PKG_VERSION"), "it runs the earlier release");
 }
 
 /// Has one sentinel move the primary, waits until all agree, and returns the new primary's number.

@@ -155,6 +155,8 @@ pub(crate) enum Work {
     PlanScrub(u64, Checksum),
     /// Remove the stored [`Doubt`](crate::Doubt).
     EndDoubt,
+    /// Remove all cut files but the newest few.
+    RemoveOldCuts,
     /// Create the files of a rewrite.
     Prepare {
         increment: Increment,
@@ -209,7 +211,7 @@ pub(crate) enum Done {
     Synced,
     Planned(Scrub),
     Prepared { base: Handle, tail: Option<Tail> },
-    Installed { base_bytes: u64, cleanup: Result<(), AofError> },
+    Installed { base_bytes: u64, base_offset: u64, cleanup: Result<(), AofError> },
 }
 
 /// Figures for `INFO`.

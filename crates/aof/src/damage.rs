@@ -10,7 +10,7 @@ use crate::directory::Directory;
 use crate::doubt::{self, Doubt};
 use crate::error::{AofError, Damage, Operation};
 use crate::manifest::{Manifest, ManifestFault};
-use crate::reader::{LastMark, Preamble, Refusal, Replay, Scan, read_file};
+use crate::reader::{Append, LastMark, Preamble, Refusal, Replay, Scan, read_file};
 use crate::record::{self, Checksum, MARK_END_BYTES, Record, unexpected};
 use crate::scrub::Scrub;
 use persist::RdbError;
@@ -70,8 +70,8 @@ impl Replay for Marks {
         Ok(())
     }
 
-    fn marked_up_to(&mut self, len: u64) {
-        self.end = Some(len);
+    fn appended(&mut self, append: Append) {
+        self.end = Some(append.end);
     }
 }
 

@@ -10,6 +10,7 @@
 //! leaves the sync of incr.2 to the other [`Lane`].
 
 use crate::api::{Done, Increment, Job, Keep, Lane, Outcome, Work};
+use crate::cut_files;
 use crate::doubt;
 use crate::error::{AofError, Operation};
 use crate::manifest::{Entry, Manifest};
@@ -211,12 +212,18 @@ impl Directory {
             Work::Verify(len) => self.verify().and_then(|()| self.verify_lengths(len)).map(|()| Done::Nothing),
             Work::PlanScrub(len, checksum) => Ok(Done::Planned(Scrub::of(self, len, checksum))),
             Work::EndDoubt => doubt::remove(self).map(|()| Done::Nothing),
+            Work::RemoveOldCuts => cut_files::remove_surplus(self).map(|()| Done::Nothing),
             Work::Prepare { increment, rdb, position } => {
                 self.prepare(increment, rdb, position).map(|(base, tail)| Done::Prepared { base, tail })
             }
             Work::Install(keep) => {
                 let installed = self.install(job.lane);
-                installed.map(|base_bytes| Done::Installed { base_bytes, cleanup: self.remove_history(&keep) })
+                let base_offset = self.manifest.base_offset();
+                installed.map(|base_bytes| Done::Installed {
+                    base_bytes,
+                    base_offset,
+                    cleanup: self.remove_history(&keep),
+                })
             }
             Work::Tidy(keep) => {
                 self.remove_unlisted();

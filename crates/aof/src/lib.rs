@@ -16,6 +16,7 @@
 
 mod api;
 mod archive;
+mod cut_files;
 mod damage;
 mod directory;
 mod doubt;
@@ -30,6 +31,7 @@ mod record;
 mod recovery;
 mod retention;
 mod rewrite;
+mod rollback;
 mod scrub;
 mod tail;
 mod writer;
@@ -42,8 +44,9 @@ pub use doubt::Doubt;
 pub use error::{AofError, Damage, Operation};
 pub use group_commit::{GroupCommit, Writer};
 pub use manifest::{Entry, Manifest, ManifestFault};
-pub use reader::{End, Preamble, Refusal, Replay, Scan, has_preamble, read_file};
+pub use reader::{Append, End, Preamble, Refusal, Replay, Scan, has_preamble, read_file};
 pub use record::{Position, crc32c, timestamp};
 pub use recovery::{Cut, Found, Opened, RecoverOptions, create, cut, open_listed, recover};
+pub use rollback::{Forks, Rollback};
 pub use scrub::Scrub;
 pub use writer::Aof;

@@ -94,6 +94,11 @@ impl fmt::Display for ManifestFault {
 }
 
 impl Manifest {
+    /// The replication offset of the data in the base, or 0 if it had none.
+    pub fn base_offset(&self) -> u64 {
+        self.base.as_ref().and_then(|base| base.position).map_or(0, |at| at.offset)
+    }
+
     /// Reads and parses a manifest file.
     ///
     /// # Errors

@@ -6,6 +6,7 @@
 use crate::archive::{Archive, STRETCH_BYTES};
 use crate::error::{AofError, Damage, Operation};
 use crate::record::{self, Checksum, MARK_END_BYTES, Mark, NO_POSITION, Position, Record, unexpected};
+use crate::rollback::Forks;
 use persist::RdbError;
 use persist::disk::{Cursor, Handle};
 use repl::ReplicationId;
@@ -38,6 +39,19 @@ pub struct Preamble {
     pub position: Option<Position>,
 }
 
+/// A part of the stream in a file, with its mark.
+#[derive(Clone, Copy, Debug)]
+pub struct Append {
+    /// The replication offset before it.
+    pub from: u64,
+    /// The position in its mark.
+    pub to: Position,
+    /// The byte at which it begins.
+    pub start: u64,
+    /// The byte at which its mark ends.
+    pub end: u64,
+}
+
 /// Receives the contents of the files.
 pub trait Replay {
     /// Loads the RDB data at the start of a file.
@@ -58,8 +72,12 @@ pub trait Replay {
     }
     /// A valid position mark was read: Rekindle copied the following commands from a replication stream.
     fn mark(&mut self) {}
-    /// The first `len` bytes of the file end in a valid position mark, outside any transaction.
-    fn marked_up_to(&mut self, _len: u64) {}
+    /// An append has ended in a valid position mark, outside any transaction.
+    fn appended(&mut self, _append: Append) {}
+    /// Where a member's files are to be cut. [`recover`](crate::recover) asks as late as it can: after the base.
+    fn forks(&mut self) -> Forks {
+        Forks::Unknown
+    }
     /// The replica that wrote the file has skipped one of the following writes, because it failed.
     fn skips(&mut self) {}
     /// The reader has passed this many more bytes of commands.
@@ -345,7 +363,8 @@ impl Reader<'_> {
         self.scan.trail = Trail::Known(Position { id, offset: mark.offset }, self.db);
         if !self.transaction.contains(&place.start) {
             self.scan.last_mark = LastMark::EndsAt(place.end);
-            self.replay.marked_up_to(place.end);
+            let to = Position { id, offset: mark.offset };
+            self.replay.appended(Append { from: mark.offset - mark.len, to, start, end: place.end });
         }
         // A stretch must begin where the checksum is known. Before the first mark that can be gigabytes away.
         let (anchor, before) = std::mem::replace(&mut self.anchor, (place.end, self.scan.checksum));

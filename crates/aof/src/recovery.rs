@@ -7,6 +7,7 @@
 
 use crate::api::Increment;
 use crate::archive::Archive;
+use crate::cut_files;
 use crate::damage::{self, Claim, ClaimedEnd, Marks};
 use crate::directory::Directory;
 use crate::doubt::{self, Doubt};
@@ -14,9 +15,10 @@ use crate::error::{AofError, Damage, Operation};
 use crate::manifest::{Entry, Manifest};
 use crate::reader::{End, LastMark, Replay, Trail, has_preamble, read_file};
 use crate::record::{Position, unexpected};
+use crate::rollback::{self, Rollback};
 use crate::tail::Tail;
 use persist::SinkError;
-use persist::disk::{Appender, Cursor, Disk, Handle, Mode, parent};
+use persist::disk::{Cursor, Disk, Handle, Mode, parent};
 use repl::mutants::{Mutant, breaks};
 use std::path::{Path, PathBuf};
 
@@ -60,6 +62,12 @@ pub struct Opened {
     pub cut: Option<Cut>,
     /// What the data may lack of all that a voter has acknowledged.
     pub doubt: Doubt,
+    /// The uncommitted end that was removed.
+    pub rollback: Rollback,
+    /// The directory has more cut files than a member keeps.
+    pub(crate) has_old_cuts: bool,
+    /// See [`Manifest::base_offset`].
+    pub(crate) base_offset: u64,
     pub(crate) tail: Tail,
     pub(crate) archive: Archive,
     /// The size of the files before the tail, bytes.
@@ -187,15 +195,27 @@ pub fn recover(
         damage::check_manifest(directory, claim)?;
     }
     let cuts_to_mark = options.claim.is_some_and(|claim| claim.end.cuts_to_mark());
-    let manifest = directory.manifest().clone();
-    let files = open_listed(directory.disk(), &directory.location().dir, &manifest)?;
+    rollback::remove_leftover(directory);
+
+    let mut manifest = directory.manifest().clone();
+    let mut files = open_listed(directory.disk(), &directory.location().dir, &manifest)?;
     let mut archive = if options.reads_history { index_history(directory) } else { Archive::default() };
     let (mut position, mut joint, mut is_disjointed) = (None, None, false);
     let mut bytes = 0;
     let mut base_bytes = 0;
     let mut torn = None;
     let mut last = None;
-    for (index, (entry, (path, file))) in manifest.files().zip(&files).enumerate() {
+    let mut rollback = Rollback::None;
+    for index in 0.. {
+        if index == 1 && options.claim.is_some_and(|claim| claim.end == ClaimedEnd::LastMark) {
+            rollback = rollback::run(directory, &replay.forks())?;
+            if !matches!(rollback, Rollback::None) {
+                manifest = directory.manifest().clone();
+                files = open_listed(directory.disk(), &directory.location().dir, &manifest)?;
+            }
+        }
+
+        let Some((entry, (path, file))) = manifest.files().zip(&files).nth(index) else { break };
         let is_base = manifest.base.as_ref() == Some(entry);
         is_disjointed |= !is_base && entry.position.is_some() && entry.position != joint;
         if is_disjointed && options.claim.is_some_and(|claim| claim.end != ClaimedEnd::Unknown) {
@@ -278,6 +298,9 @@ pub fn recover(
         position,
         backlog,
         cut: torn,
+        rollback,
+        has_old_cuts: !cut_files::surplus(directory).is_empty(),
+        base_offset: directory.manifest().base_offset(),
         doubt: doubt::read(directory)?,
         closed_bytes: bytes - tail.len(),
         base_bytes,
@@ -356,6 +379,9 @@ pub fn create(
         position: None,
         backlog: Vec::new(),
         cut: None,
+        rollback: Rollback::None,
+        has_old_cuts: !cut_files::surplus(directory).is_empty(),
+        base_offset: 0,
         doubt: doubt::read(directory)?,
         tail,
         archive: Archive::default(),
@@ -371,15 +397,7 @@ pub fn create(
 /// If the copy cannot be saved, in which case the file is unchanged, or the file cannot be truncated.
 pub fn cut(disk: &dyn Disk, path: &Path, len: u64) -> Result<Cut, AofError> {
     let file = disk.open(path, Mode::Write).map_err(Operation::Open.on(path))?;
-    let mut names = (1u64..).map(|number| PathBuf::from(format!("{}.cut-{number}", path.display())));
-    let copy = names.find(|name| disk.stat(name).is_err()).expect("a directory is finite");
-    let save = || {
-        let mut target = Appender::new(disk.open(&copy, Mode::CreatePrivate)?, false);
-        let bytes = std::io::copy(&mut Cursor::at(file.clone(), len), &mut target)?;
-        target.file().sync()?;
-        disk.sync_dir(parent(path)).map(|()| bytes)
-    };
-    let bytes = save().inspect_err(|_| drop(disk.remove(&copy))).map_err(Operation::Write.on(&copy))?;
+    let (copy, bytes) = cut_files::save(disk, path, vec![Cursor::at(file.clone(), len)])?;
     file.truncate(len).and_then(|()| file.sync()).map_err(Operation::Write.on(path))?;
     Ok(Cut { path: path.to_owned(), len, bytes, copy, is_to_mark: false })
 }

@@ -57,6 +57,11 @@ impl Rewrites {
         self.number
     }
 
+    /// The files are about to change as in a rewrite, so the findings of a running scrub no longer count.
+    pub(crate) fn outdate_files(&mut self) {
+        self.number += 1;
+    }
+
     pub(crate) fn is_running(&self) -> bool {
         self.stage.is_some()
     }

@@ -52,9 +52,9 @@ pub(crate) struct Point {
     offset: u64,
 }
 
-/// What the directory has of a [`Doubt`](crate::Doubt).
+/// The state of files that a member needs only until it has caught up.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum StoredDoubt {
+enum Leftover {
     #[default]
     Absent,
     Needed,
@@ -80,7 +80,14 @@ pub struct Aof {
     jobs: Jobs,
     /// The synced offset of the listed files, while they fail only for lack of space.
     full_at: Option<u64>,
-    doubt: StoredDoubt,
+    /// The stored [`Doubt`](crate::Doubt).
+    doubt: Leftover,
+    /// The cut files beyond the newest few.
+    old_cuts: Leftover,
+    /// The replication offset of the data in the listed base.
+    base_offset: u64,
+    /// A load is using the directory, so no job may start.
+    is_lent: bool,
     scrubs: Schedule,
     /// Unwritten commands that are not in the stream, each with the offset where it ran.
     local: Vec<(u64, Vec<u8>)>,
@@ -106,33 +113,66 @@ pub struct Aof {
 impl Aof {
     /// Continues the files that the server loaded at startup. `node` has restored their position already.
     pub fn resume(opened: Opened, settings: Settings, node: &mut Node, context: &Context) -> Self {
-        let Opened { mut tail, archive, closed_bytes, base_bytes, is_disjointed, doubt, .. } = opened;
+        let mut aof = Self { settings, ..Self::default() };
+        aof.take_files(opened, node, context);
+        aof
+    }
+
+    /// Continues files that were just loaded. `node` has restored their position already.
+    pub fn take_files(&mut self, opened: Opened, node: &mut Node, context: &Context) {
+        let Opened { mut tail, archive, closed_bytes, base_bytes, base_offset, is_disjointed, .. } = opened;
         node.set_aof_reader(Some(AofReader::default()));
         tail.select_first(context.stream_db);
-        let point = Point { seq: CommitSeq::default(), offset: node.offset() };
-        let stats = Stats { base_bytes, ..Stats::default() };
-        let mut aof = Self {
-            settings,
-            state: State::On,
-            tail: Some(tail),
-            archive,
-            closed_bytes,
-            stats,
-            needs_cleanup: true,
-            doubt: if doubt.is_none() { StoredDoubt::Absent } else { StoredDoubt::Needed },
-            gaps: node.gaps(),
-            seen: point,
-            written: point,
-            synced: point,
-            ..Self::default()
-        };
+
+        self.state = State::On;
+        self.is_lent = false;
+        self.tail = Some(tail);
+        self.archive = archive;
+        self.closed_bytes = closed_bytes;
+        self.base_offset = base_offset;
+        self.stats.base_bytes = base_bytes;
+        self.needs_cleanup = true;
+        self.doubt = if opened.doubt.is_none() { Leftover::Absent } else { Leftover::Needed };
+        self.old_cuts = if opened.has_old_cuts { Leftover::Needed } else { Leftover::Absent };
+
+        // The load has synced the files.
+        self.gaps = node.gaps();
+        self.seen.offset = node.offset();
+        self.skip_to_end();
+        self.synced = self.seen;
+        self.unsynced_since_ms = None;
+
         if is_disjointed {
-            aof.log(Level::Warning, "The append only files do not join at the offsets in their manifest: no partial resync continues from them".into());
-            aof.request_rewrite();
+            self.log(Level::Warning, "The append only files do not join at the offsets in their manifest: no partial resync continues from them".into());
+            self.request_rewrite();
         }
-        aof.retention.is_in_quorum = node.is_elective();
-        aof.register(node, context);
-        aof
+        self.retention.is_in_quorum = node.is_elective();
+        self.register(node, context);
+    }
+
+    /// Whether a [rollback](crate::Rollback) can reach this offset: the files are sound, and their base has nothing later.
+    pub fn can_roll_back_to(&self, offset: u64, node: &Node) -> bool {
+        let is_sound = self.is_healthy() && self.settings.enabled && self.gaps == node.gaps() && !self.hangs();
+        is_sound && self.base_offset <= offset
+    }
+
+    /// Leaves the directory to a load, until [`Aof::take_files`] or [`Aof::abandon_files`].
+    pub fn lend_files(&mut self) {
+        assert!(self.jobs.is_empty(), "a load has the directory to itself");
+        self.refuse_waiting();
+        self.start_over();
+        self.rewrites.outdate_files();
+        self.is_lent = true;
+    }
+
+    /// The data of that load is not used, so the files wait for a new base. `error` is what the load has failed with.
+    pub fn abandon_files(&mut self, error: Option<AofError>) {
+        self.is_lent = false;
+        // The load may have stored a doubt.
+        self.doubt = Leftover::Needed;
+        if let Some(error) = error.filter(AofError::loses_data) {
+            self.fail(error);
+        }
     }
 
     /// Takes new settings. They apply from the next [`Aof::observe`].
@@ -219,7 +259,10 @@ impl Aof {
             Ok(Done::Nothing) => return,
             Ok(Done::Synced) => self.stats.fsyncs += 1,
             Ok(Done::Prepared { base, tail }) => self.prepared(base, tail),
-            Ok(Done::Installed { base_bytes, cleanup }) => self.installed(base_bytes, cleanup, context),
+            Ok(Done::Installed { base_bytes, base_offset, cleanup }) => {
+                self.base_offset = base_offset;
+                self.installed(base_bytes, cleanup, context);
+            }
             Err(error) if self.needs_new_base(&error) => {
                 self.fail(error);
                 return self.start_over();
@@ -260,8 +303,15 @@ impl Aof {
     /// The files lack nothing that the server has acknowledged, so a stored [`Doubt`](crate::Doubt) is removed.
     #[inline]
     pub fn end_doubt(&mut self) {
-        if self.doubt == StoredDoubt::Needed {
-            self.doubt = StoredDoubt::Outdated;
+        if self.doubt == Leftover::Needed {
+            self.doubt = Leftover::Outdated;
+        }
+    }
+
+    /// The server has all that its commit quorum has committed, so only the newest few cut files stay.
+    pub fn remove_old_cuts(&mut self) {
+        if self.old_cuts == Leftover::Needed {
+            self.old_cuts = Leftover::Outdated;
         }
     }
 
@@ -423,6 +473,7 @@ impl Aof {
 
     fn start_jobs(&mut self, node: &Node, context: &Context) {
         if self.jobs.is_empty()
+            && !self.is_lent
             && let Some(work) = self.next_directory_job(node, context)
         {
             // While the files are complete, these two replace a manifest by one that leads to the same data.
@@ -454,9 +505,13 @@ impl Aof {
         if self.state != State::On {
             return None;
         }
-        if self.doubt == StoredDoubt::Outdated {
-            self.doubt = StoredDoubt::Absent;
+        if self.doubt == Leftover::Outdated {
+            self.doubt = Leftover::Absent;
             return Some(Work::EndDoubt);
+        }
+        if self.old_cuts == Leftover::Outdated {
+            self.old_cuts = Leftover::Absent;
+            return Some(Work::RemoveOldCuts);
         }
         if context.now_ms >= self.next_verify_ms {
             if let Some(tail) = self.tail.as_ref().filter(|_| self.retention.is_in_quorum && !self.is_rewriting())

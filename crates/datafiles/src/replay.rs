@@ -10,6 +10,7 @@ use persist::reader::Fault;
 use persist::{RdbError, Sink, SinkError, Source, SourceError};
 use repl::ReplicationId;
 use resp::Args;
+use std::sync::{Arc, OnceLock};
 
 /// A source that reports how many bytes each read brought.
 pub struct Counted<'a, S>(pub S, pub &'a dyn Fn(u64));
@@ -51,6 +52,8 @@ pub struct Rebuild<'a> {
     pub last_s: Option<i64>,
     /// How to load the RDB base.
     pub options: LoadOptions,
+    /// Where a member's files are to be cut. Another thread may learn that while the base loads.
+    pub forks: Arc<OnceLock<aof::Forks>>,
     /// A replication stream in the files may hold commands that their writer skipped silently, because no RDB base
     /// shows which release wrote them.
     stream_may_fail: bool,
@@ -72,6 +75,7 @@ impl<'a> Rebuild<'a> {
             has_undated: false,
             last_s: None,
             options,
+            forks: Arc::default(),
             stream_may_fail: true,
             base_db: None,
             progress,
@@ -97,6 +101,10 @@ impl aof::Replay for Rebuild<'_> {
 
     fn base_db(&self) -> Option<usize> {
         self.base_db
+    }
+
+    fn forks(&mut self) -> aof::Forks {
+        self.forks.get().cloned().unwrap_or_default()
     }
 
     fn has_record(&self) -> bool {

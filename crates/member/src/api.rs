@@ -271,6 +271,15 @@ pub enum Action {
     },
     /// Give the loaded data to the engine, and report [`Event::Installed`].
     InstallData,
+    /// If the load of the start has yet to pass its base, give it these [`aof::Forks::OfGroup`].
+    LimitLoad(Vec<aof::Position>),
+    /// Drop the data, load the append-only file again, and call [`Member::reloaded`](crate::Member::reloaded).
+    Reload {
+        /// The load's [`aof::Forks::Own`].
+        fork: aof::Position,
+        /// See [`aof::RecoverOptions::claim`].
+        claim: aof::Claim,
+    },
     /// Startup is complete.
     Ready,
     /// Store the known sentinels for the next start, and report [`Event::SentinelsStored`].
@@ -320,6 +329,27 @@ pub struct Reception {
     pub sync: repl::Reception,
     /// How the data file must be preserved before the sync replaces it, if at all. Report [`Event::StartFileKept`] afterwards.
     pub keeps: Option<Keep>,
+}
+
+/// Why [`Action::Reload`] brings no data.
+#[derive(Debug)]
+pub enum ReloadError {
+    /// The files do not load.
+    Files(aof::AofError),
+    /// The files lack data that the server had.
+    Incomplete,
+    /// An operator has taken the server out of its group meanwhile.
+    HasLeft,
+}
+
+impl fmt::Display for ReloadError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Files(error) => error.fmt(f),
+            Self::Incomplete => f.write_str("the files lack data that this server had. Check the disk"),
+            Self::HasLeft => f.write_str("this server has left its group"),
+        }
+    }
 }
 
 /// Why a replica does not become a primary.

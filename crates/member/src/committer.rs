@@ -1,6 +1,6 @@
 //! Joins the append-only file and the commit quorum to the commit gate: each step of either may release or refuse replies.
 
-use crate::api::{Action, Now};
+use crate::api::{Action, Now, ReloadError};
 use crate::clocks::BootTime;
 use crate::commit::{CommitGate, CommitPoint, Gate, ReplyBarrier};
 use crate::context::Context;
@@ -55,6 +55,23 @@ impl Committer {
         let context = aof_context(now, cx, false);
         self.aof = Aof::resume(opened, cx.settings.aof, &mut cx.node, &context);
         self.synced_offset = self.aof.synced_offset();
+    }
+
+    /// Continues with the files that a rollback has loaded, or gives them up. Returns whether their data is to be installed.
+    pub fn reloaded(&mut self, now: Now, cx: &mut Context, files: Result<aof::Opened, ReloadError>) -> bool {
+        match files {
+            Ok(opened) => {
+                let stream_db = opened.position.map(|(_, db)| db);
+                let context = aof::Context { stream_db, ..aof_context(now, cx, false) };
+                self.aof.take_files(opened, &mut cx.node, &context);
+                true
+            }
+            Err(error) => {
+                cx.warn(format!("Commit quorum: the rollback is given up for a full sync: {error}"));
+                self.aof.abandon_files(if let ReloadError::Files(error) = error { Some(error) } else { None });
+                false
+            }
+        }
     }
 
     pub fn set_flushing(&mut self, is_flushing: bool) {

@@ -38,7 +38,9 @@ mod stop;
 #[cfg(test)]
 mod tests;
 
-pub use api::{Action, EngineState, Event, HostPort, Loaded, Now, PromoteError, Reception, SaveState, Settings, Start};
+pub use api::{
+    Action, EngineState, Event, HostPort, Loaded, Now, PromoteError, Reception, ReloadError, SaveState, Settings, Start,
+};
 pub use api::{ReadOffset, SyncError, SyncRequest};
 pub use clocks::{BootTime, FreshTime};
 pub use commit::{Access, Gate, Output, Refused, ReplyBarrier};

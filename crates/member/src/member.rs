@@ -1,7 +1,7 @@
 //! The state machine itself: it routes each event to the part that decides it.
 
 use crate::api::{Action, EngineState, Event, HostPort, Loaded, Now, PromoteError, Reception, Settings, Start};
-use crate::api::{ReadOffset, SyncError, SyncRequest};
+use crate::api::{ReadOffset, ReloadError, SyncError, SyncRequest};
 use crate::clocks::BootTime;
 use crate::commit::{CommitPoint, Gate};
 use crate::committer::{Committer, aof_context};
@@ -174,6 +174,9 @@ impl Member {
 
             Event::Saving(state) => cx.saving = state,
             Event::Append => {
+                if !self.stop.is_closing() {
+                    quorum.advance_rollback(now, &mut committer.aof, cx);
+                }
                 if !committer.aof.is_idle() || !quorum.is_active() {
                     let can_snapshot = !Loading::of(cx, restart).awaits_data() && !self.stop.is_exiting();
                     committer.append(now, quorum, cx, can_snapshot, self.stop.deadline_ms().is_some());
@@ -268,6 +271,11 @@ impl Member {
     #[inline]
     pub fn log(&self) -> &Log {
         self.cx.node.log()
+    }
+
+    /// The lowest offset from which a replica can resume.
+    pub fn first_resumable(&self) -> u64 {
+        self.cx.node.first_resumable()
     }
 
     /// The connected replicas.
@@ -675,6 +683,16 @@ impl Member {
         is_wanted
     }
 
+    /// [`Action::Reload`] has ended. Returns whether the driver is to install the data.
+    pub fn reloaded(&mut self, now: Now, files: Result<Box<Loaded>, ReloadError>) -> bool {
+        let opened = self.quorum.reloaded(now, files, &mut self.cx);
+        let is_wanted = self.committer.reloaded(now, &mut self.cx, opened);
+
+        self.cx.node.end_reload(now.ms);
+        self.check_after_event();
+        is_wanted
+    }
+
     fn start(&mut self, now: Now, Start { follows, mut hint, mut recalled, quorum }: Start) {
         if self.quorum.start(now, quorum) {
             // In a commit quorum the voters know who leads, so no sentinel is asked.
@@ -749,6 +767,9 @@ impl Member {
         self.ask_replicas(now);
         let Self { cx, quorum, restart, sentinels, .. } = self;
         quorum.tick(now, &self.committer.aof, cx);
+        if quorum.role_state.has_caught_up() {
+            self.committer.aof.remove_old_cuts();
+        }
         if quorum.role_state.is_bound() {
             restart.join_quorum();
         }

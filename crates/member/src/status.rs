@@ -53,7 +53,7 @@ pub enum Role {
 pub enum Loading {
     /// The data is loaded.
     No,
-    /// The data files are being read at startup.
+    /// The data files are being read, at startup or for a rollback.
     Files,
     /// The files are read, and only the sentinels' answers are missing.
     AwaitingSentinels,
@@ -81,6 +81,7 @@ impl Loading {
         let is_missing = cx.node.lineage().is_missing();
         restart.loading().unwrap_or_else(|| match cx.node.link().and_then(Link::receiving) {
             Some(old_data) => Self::FullSync(if is_missing { OldData::Dropped } else { old_data }),
+            None if cx.node.is_reloading() => Self::Files,
             None if is_missing => Self::Missing,
             None => Self::No,
         })

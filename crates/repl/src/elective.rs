@@ -81,6 +81,39 @@ impl Node {
         self.check_role();
     }
 
+    /// Drops a replica's data, which is then loaded from its files again.
+    pub fn begin_reload(&mut self, now_ms: i64) {
+        self.leave_link(now_ms);
+        self.close_replicas();
+        self.lineage.drop_data();
+        self.is_reloading = true;
+        self.check_role();
+    }
+
+    /// Whether the server is between [`Node::begin_reload`] and [`Node::end_reload`].
+    #[inline]
+    pub fn is_reloading(&self) -> bool {
+        self.is_reloading
+    }
+
+    /// The reloaded data has this position, and `backlog` is the stream before it.
+    pub fn restore_reloaded(&mut self, id: ReplicationId, offset: u64, backlog: &[u8]) {
+        assert!(self.is_reloading && self.lineage.is_missing(), "a reload replaces the data that it has dropped");
+        self.lineage.adopt(id, offset - backlog.len() as u64);
+        self.lineage.receive(backlog, false);
+        self.replicas.timeline.clear();
+        self.replicas.archive = None;
+    }
+
+    /// Lets the server connect again. Without restored data it asks for a full sync.
+    pub fn end_reload(&mut self, now_ms: i64) {
+        self.is_reloading = false;
+        if self.primary().is_some() {
+            self.connect(now_ms);
+        }
+        self.check_role();
+    }
+
     /// The primary's answer to [`Identity::introduction`](crate::Identity::introduction), while the handshake waits for a verdict.
     pub fn source(&self) -> Option<&[u8]> {
         if let LinkState::Handshake { exchange, .. } = &self.link.as_ref()?.state { exchange.source() } else { None }

@@ -286,6 +286,16 @@ pub enum Mutant {
     QuorumKeepsOneFormerId,
     /// A server that is stopping campaigns when the primary hands over to it.
     QuorumLeadsWhileStopping,
+    /// A member with an uncommitted tail takes a full sync.
+    QuorumNeverRollsBack,
+    /// A member drops its tail for a server that has committed no record of its own.
+    QuorumRollsBackForAnybody,
+    /// A member drops a tail that it knows to be committed.
+    QuorumRollsBackPastCommit,
+    /// `FORCE` continues the ancestry, so the abandoned members drop acknowledged writes.
+    QuorumRollsBackAfterForce,
+    /// A rollback replaces a file with a copy that is not synced.
+    RollbackUnsynced,
     /// A standby takes the arrival of a heartbeat for the time up to which it has all writes.
     QuorumStandbyCountsArrival,
     /// A primary does not continue a switch that an earlier primary has begun.

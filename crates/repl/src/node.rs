@@ -52,6 +52,8 @@ pub struct Node {
     pub(crate) stop: Option<Stop>,
     /// The data is loaded, and the server has begun to serve.
     pub(crate) serves: bool,
+    /// The server is loading its files again, and connects to no primary meanwhile.
+    pub(crate) is_reloading: bool,
     /// Sentinels watch this server.
     pub(crate) is_watched: bool,
     /// When the server began to serve, if it has been a primary ever since.
@@ -95,6 +97,7 @@ impl Node {
             failover: Failover::default(),
             stop: None,
             serves: false,
+            is_reloading: false,
             is_watched: false,
             primary_from_start_ms: None,
             is_changing: false,

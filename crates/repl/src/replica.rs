@@ -156,6 +156,10 @@ impl Node {
 
     pub(crate) fn connect(&mut self, now_ms: i64) {
         self.leave_link(now_ms);
+        if self.is_reloading {
+            return;
+        }
+
         let Some(link) = &mut self.link else { return };
         link.state = LinkState::Connecting;
         link.heard_ms = now_ms;

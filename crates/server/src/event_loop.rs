@@ -664,6 +664,10 @@ impl RoundHost for EventLoop {
             Action::MatchPrimary { primary, replicas } => self.discovery.match_primary(primary, replicas),
             Action::StoreSentinels { known, at_once } => self.discovery.store(cx, known, at_once),
             Action::InstallData => self.services.persistence.install_data(cx.engine, cx.membership),
+            Action::LimitLoad(forks) => self.services.persistence.loading.limit(forks),
+            Action::Reload { fork, claim } => {
+                self.services.persistence.begin_reload(cx.engine, cx.membership, fork, claim)
+            }
             Action::Ready => {
                 process::notify_systemd(cx.engine.config(), "STATUS=Ready to accept connections\nREADY=1\n");
                 self.in_cluster(|driver, cx| {

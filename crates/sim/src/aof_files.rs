@@ -59,6 +59,11 @@ impl AofFiles {
         self.directory.insert(Directory::new(Arc::new(self.disk.clone()), location()))
     }
 
+    /// The directory of the running process.
+    pub fn directory(&mut self) -> Option<&mut Directory> {
+        self.directory.as_mut()
+    }
+
     /// Runs the job that is due in a lane, and says whether it was a sync.
     pub fn run_job(&mut self, lane: Lane) -> Option<(Outcome, bool)> {
         let job = self.jobs[lane as usize].take()?;

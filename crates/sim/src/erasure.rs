@@ -30,6 +30,11 @@ impl Replaced {
         Self { exposed, needs_disk: sync.to_keep.is_some() }
     }
 
+    /// The data that a rollback replaces. Its cut file is no copy, since it is soon deleted.
+    pub fn by_rollback(memory: Data) -> Self {
+        Self { exposed: memory, needs_disk: false }
+    }
+
     /// Whether the sync fails if no file can be written.
     pub fn needs_disk(self) -> bool {
         self.needs_disk

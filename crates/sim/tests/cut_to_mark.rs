@@ -1,12 +1,13 @@
 //! A voter's append-only file keeps its position through any crash: `RecoverOptions::claim`. It notices any flipped bit.
 
 use aof::{
-    Action, Aof, Claim, ClaimedEnd, Context, Directory, Doubt, Fsync, Job, Lane, Location, Opened, Preamble,
-    RecoverOptions, Refusal, Replay, Settings,
+    Action, Aof, Claim, ClaimedEnd, Context, Directory, Doubt, Forks, Fsync, Job, Lane, Location, Opened, Preamble,
+    RecoverOptions, Refusal, Replay, Rollback, Settings,
 };
 use base::rng::Rng;
 use persist::RdbError;
 use persist::disk::{Cursor, Disk, Mode};
+use repl::mutants::{self, Mutant};
 use repl::{Node, ReplicationId};
 use resp::Args;
 use sim::disk::SimDisk;
@@ -22,11 +23,15 @@ const OPTIONS: RecoverOptions =
 
 /// The data is the bytes of all commands but `MULTI` and `EXEC`.
 #[derive(Default)]
-struct Data(Vec<u8>);
+struct Data(Vec<u8>, Forks);
 
 impl Replay for Data {
     fn preamble(&mut self, _: Cursor) -> Result<Preamble, Box<RdbError>> {
         unreachable!("the bases are commands")
+    }
+
+    fn forks(&mut self) -> Forks {
+        self.1.clone()
     }
 
     fn base_db(&self) -> Option<usize> {
@@ -297,5 +302,100 @@ fn writes_are_synced_while_a_new_base_is_installed_and_survive_a_crash_at_any_st
     assert!(images.len() > 3);
     for image in images.iter().flat_map(|image| [image; 10]) {
         assert_eq!(voter.offset_after(&image.clone().after_power_loss(&mut rng)).0, voter.node.offset());
+    }
+}
+
+fn roll_back(disk: &SimDisk, forks: Forks) -> Result<Opened, aof::AofError> {
+    let mut directory = Directory::new(Arc::new(disk.clone()), Location { dir: "aof".into(), stem: "a".into() });
+    directory.find()?;
+    aof::recover(&mut directory, OPTIONS, &mut Data(Vec::new(), forks))
+}
+
+/// A voter with appends of several writes in two incremental files, since its second rewrite never ends.
+fn voter_with_two_files(timestamps: bool) -> Voter {
+    let mut voter = Voter::new(timestamps);
+    voter.write(1);
+    for _ in 0..2 {
+        voter.aof.request_rewrite();
+        voter.sync_all();
+        voter.held.get_or_insert_default();
+        for batch in [&[1][..], &[1, 3, 1], &[2]] {
+            for commands in batch {
+                voter.write(*commands);
+            }
+            voter.sync_all();
+        }
+    }
+    assert_eq!(voter.directory.manifest().increments.len(), 2);
+    voter
+}
+
+fn fork_at(voter: &Voter, offset: u64) -> aof::Position {
+    aof::Position { id: voter.node.history().id, offset }
+}
+
+/// Rolls back to each write after the base, and returns whether each power loss on the way has left sound files.
+fn survives_power_losses(voter: &Voter) -> bool {
+    let mut rng = Rng::new(1);
+    for &(offset, _) in &voter.versions[1..voter.versions.len() - 1] {
+        let disk = voter.disk.image().after_kill();
+        let forks = Forks::OfGroup(vec![fork_at(voter, offset)]);
+        disk.take_images();
+        let Rollback::Done { copy, bytes, .. } = roll_back(&disk, forks.clone()).unwrap().rollback else {
+            panic!("nothing is cut at {offset}")
+        };
+        assert_eq!(bytes, voter.node.offset() - offset);
+
+        let (_, kept) = recover(&disk.image().after_power_loss(&mut rng));
+        let writes_in = |bytes: &[u8]| bytes.iter().filter(|byte| **byte == b'W').count();
+        assert_eq!(writes_in(&kept) + writes_in(&read(&disk, &copy)), writes_in(&voter.data));
+
+        for image in disk.take_images().iter().flat_map(|image| std::iter::repeat_n(image, 4)) {
+            let crashed = image.clone().after_power_loss(&mut rng);
+            let (found, opened) = voter.offset_after(&crashed.image().after_kill());
+            if found < offset || !opened.doubt.is_none() {
+                return false;
+            }
+
+            roll_back(&crashed, forks.clone()).unwrap();
+            assert_eq!(voter.offset_after(&crashed.image().after_kill()).0, offset);
+        }
+    }
+    true
+}
+
+#[test]
+fn a_rollback_to_any_write_survives_a_power_loss_after_any_step() {
+    for timestamps in [false, true] {
+        assert!(survives_power_losses(&voter_with_two_files(timestamps)));
+    }
+    assert!(!mutants::with(Mutant::RollbackUnsynced, || survives_power_losses(&voter_with_two_files(false))));
+}
+
+#[test]
+fn a_rollback_that_meets_an_error_at_any_step_keeps_the_data_before_the_fork() {
+    let voter = voter_with_two_files(false);
+    for &(offset, _) in &voter.versions[2..4] {
+        for steps in 0..40 {
+            let disk = voter.disk.image().after_kill();
+            disk.set_fault(sim::disk::Fault::ErrorAfter(steps));
+            _ = roll_back(&disk, Forks::Own(fork_at(&voter, offset)));
+
+            let (found, opened) = voter.offset_after(&disk.image().after_kill());
+            assert!(found >= offset && opened.doubt.is_none(), "after {steps} steps");
+        }
+    }
+}
+
+#[test]
+fn a_fork_in_the_base_in_a_write_or_in_another_history_cuts_nothing() {
+    let voter = voter_with_two_files(false);
+    let is_boundary = |offset| voter.versions[1..].iter().any(|(end, _)| *end == offset);
+    let wrong_offsets = (START..voter.node.offset() + 2).filter(|offset| !is_boundary(*offset));
+    let foreign = aof::Position { id: ReplicationId::from_random([9; 20]), offset: voter.versions[2].0 };
+
+    for fork in wrong_offsets.map(|offset| fork_at(&voter, offset)).chain([foreign]) {
+        let opened = roll_back(&voter.disk.image().after_kill(), Forks::OfGroup(vec![fork])).unwrap();
+        assert_eq!(opened.position.unwrap().0.offset, voter.node.offset(), "{fork:?}");
     }
 }

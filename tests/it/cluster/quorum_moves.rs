@@ -9,7 +9,7 @@ use super::traffic::Writer;
 use crate::support::Product;
 
 /// Fills [`SLOT`], and moves it from node 0 to node 1 as far as the grant. Returns what it holds.
-fn grant(nodes: &Nodes) -> Vec<String> {
+pub fn grant(nodes: &Nodes) -> Vec<String> {
     fill(&nodes[0]);
     let before = contents(&nodes[0]);
     ok(&nodes[1], "DEBUG SLOTMIGRATION PREVENT-FAILOVER 1");

@@ -1,7 +1,9 @@
 //! The nodes of an earlier release, upgraded and given a `group-name` while clients write. `RELEASED_PROGRAM` names its build.
 
-use super::nodes::{Nodes, node, run};
-use super::quorum::{fail_over, members, wait_for_voters};
+use super::atomic_moves::{FILLED, PATIENT, contents, wait_for_keys, wait_for_state};
+use super::nodes::{Nodes, node, ok, run};
+use super::quorum::{fail_over, members, shards, wait_for_voters};
+use super::quorum_moves::grant;
 use super::traffic::Writer;
 use crate::it::sentinel_upgrades::start_earlier_release;
 use crate::support::{BUS_OFFSET, Product};
@@ -69,4 +71,38 @@ fn a_cluster_of_an_earlier_release_loses_no_write_in_a_rolling_upgrade() {
 #[ignore = "needs the build of an earlier release, which .ci/nightly makes"]
 fn commit_quorums_in_a_cluster_of_an_earlier_release_lose_no_write_or_id_in_a_rolling_upgrade() {
     upgrade("3");
+}
+
+/// The earlier release must find the move in the records that this one has written beside its ancestry.
+#[test]
+#[ignore = "needs the build of an earlier release, which .ci/nightly makes"]
+fn mixed_shards_complete_a_move_across_failovers() {
+    let mut nodes = shards(&[&PATIENT[..], &["--appendonly", "yes"]].concat());
+    for shard in [0, 1] {
+        let [primary, old, _] = members(shard);
+        nodes.all[old].shutdown(&[]);
+        start_earlier_release(&mut nodes.all[old]);
+        nodes.wait_for_replica(old, primary);
+        wait_for_voters(&nodes, primary);
+    }
+    nodes.settle();
+    ok(&nodes[members(1)[2]], "DEBUG SLOTMIGRATION PREVENT-FAILOVER 1");
+    let before = grant(&nodes);
+
+    for successor in [2, 1] {
+        for shard in [0, 1].map(members) {
+            fail_over(&nodes, shard, shard[successor], " FORCE");
+        }
+    }
+
+    for shard in [0, 1] {
+        wait_for_state(&nodes[members(shard)[1]], "success");
+    }
+    nodes.settle();
+    assert_eq!(contents(&nodes[members(1)[1]]), before);
+    for (shard, keys) in [(0, 0), (1, FILLED)] {
+        for at in members(shard) {
+            wait_for_keys(&nodes[at], keys);
+        }
+    }
 }

@@ -13,6 +13,7 @@ mod hung_disks;
 mod identity;
 mod last_resorts;
 mod messages;
+mod recoveries;
 mod replies;
 mod rewrites;
 mod roles;

@@ -1,6 +1,9 @@
 //! A commit quorum of an earlier release, upgraded while it runs.
 
 use super::Voters;
+use super::recoveries::{DURABLE, replace_primary, write_tail};
+use crate::it::sentinel_upgrades::start_earlier_release;
+use crate::support::data::{assert_same, fill};
 use crate::support::{Product, Server};
 
 /// `RELEASED_PROGRAM` names a build of a release with commit quorums.
@@ -45,4 +48,39 @@ fn the_voters_of_an_earlier_release_keep_their_ids_through_a_rolling_upgrade() {
     }
     group.wait(|| group.0[0].info("quorum_survives_primary_loss") == "1");
     assert_eq!(ids(&group), first_ids);
+}
+
+#[test]
+#[ignore = "needs the build of an earlier release, which .ci/nightly makes"]
+fn an_earlier_release_and_redis_read_the_files_of_a_rollback_and_of_a_full_sync() {
+    let mut group = Voters::start(&DURABLE);
+    fill(&group.0[0], 300, 1);
+    write_tail(&mut group, &[]);
+    group.0[0].kill();
+    replace_primary(&mut group);
+    group.0[0].restart();
+    group.settle(3);
+    assert_eq!(group.0[0].number("quorum_rollbacks"), 1);
+
+    group.add(&DURABLE);
+    for number in [3, 0] {
+        group.0[number].wait_for_offset_of(&group.0[1]);
+        group.wait(|| group.0[number].info("aof_rewrite_in_progress") == "0");
+        let id = group.0[number].info("quorum_id");
+        group.0[number].shutdown(&["NOW"]);
+
+        let mut redis = Server::prepare(Product::Redis, &DURABLE);
+        let files = group.0[number].folder.path().join("appendonlydir");
+        assert!(
+            std::process::Command::new("cp").arg("-r").arg(files).arg(redis.folder.path()).status().unwrap().success()
+        );
+        redis.restart();
+        assert_same(&redis, &group.0[1]);
+
+        start_earlier_release(&mut group.0[number]);
+        group.0[number].wait_for_offset_of(&group.0[1]);
+        assert_same(&group.0[1], &group.0[number]);
+        assert_eq!(group.0[number].info("quorum_id"), id);
+        assert!(!group.0[number].text(&["INFO", "replication"]).contains("master_sync_last_bytes"));
+    }
 }

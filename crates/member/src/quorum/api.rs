@@ -334,4 +334,6 @@ pub struct Counts {
     pub timeouts: u64,
     /// How often this server has found its files damaged.
     pub damages: u64,
+    /// How often this server has dropped an uncommitted tail instead of taking a full sync.
+    pub rollbacks: u64,
 }

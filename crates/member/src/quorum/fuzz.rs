@@ -180,11 +180,12 @@ fn compare_names(line: &[u8]) {
     assert!(!(group_name::is_unknown_request(line) && line.starts_with(group_name::REFUSAL.as_bytes())));
 }
 
-/// Only a member with a slow disk or a stuck stream sends checks, so their replies go straight to the parser.
+/// Only an ill member sends checks, and only a loading one asks for a history, so those replies go straight to the parser.
 fn read_check_reply(line: &[u8]) {
-    let request = Request::Check { group: Id(1), is_large: false };
-    if let Some(reply) = request.parse_reply(line) {
-        assert_eq!(request.parse_reply(format!("+{reply}").as_bytes()), Some(reply));
+    for request in [Request::Check { group: Id(1), is_large: false }, Request::History { group: Id(1) }] {
+        if let Some(reply) = request.parse_reply(line) {
+            assert_eq!(request.parse_reply(format!("+{reply}").as_bytes()), Some(reply));
+        }
     }
 }
 

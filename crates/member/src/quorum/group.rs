@@ -9,7 +9,9 @@ use super::formats::record::{Id, Position};
 use super::formats::voter_file::Durability;
 use super::formats::wire::{Holding, PeerError, PeerState, Reply, Request, STATE_FORM};
 use super::inputs::complaints::Complaints;
+use super::inputs::fork_search::ForkSearch;
 use super::inputs::newcomer::Newcomer;
+use super::inputs::rollback::{self, Rollback};
 use super::inputs::upstream::{self, Upstream};
 use super::inputs::{requests, shard, startup};
 use super::membership::departure::Departure;
@@ -55,6 +57,8 @@ pub(crate) struct Process<'a> {
 enum Life {
     Loading,
     Running,
+    /// A rollback is loading the files again. As at a start, the server takes no part in its group meanwhile.
+    Reloading,
     /// The server has stopped. After a clean stop, the voter file names the position of the stop.
     Stopped,
 }
@@ -69,6 +73,8 @@ pub(crate) struct Quorum {
     complaints: Complaints,
     life: Life,
     upstream: Upstream,
+    rollback: Rollback,
+    fork_search: ForkSearch,
     notifier: Notifier,
     departure: Departure,
     seed_search: SeedSearch,
@@ -94,6 +100,8 @@ impl Quorum {
             complaints: Complaints::default(),
             life: Life::Loading,
             upstream: Upstream::default(),
+            rollback: Rollback::default(),
+            fork_search: ForkSearch::default(),
             notifier: Notifier::default(),
             departure: Departure::default(),
             seed_search: SeedSearch::default(),
@@ -244,6 +252,7 @@ impl Quorum {
 
     /// Takes the options and the voter file at startup. Returns whether the last run was in a group.
     pub fn start(&mut self, now: Now, mut start: Start) -> bool {
+        self.fork_search = ForkSearch::new(start.claim());
         self.commit_note = std::mem::take(&mut start.commit_note);
         self.role_state.local.addresses.set_seeds(std::mem::take(&mut start.seeds));
         if !start.site.is_empty() {
@@ -269,7 +278,12 @@ impl Quorum {
 
     /// Called when the files are read, before the node restores their position.
     pub fn loaded(&mut self, now: Now, files: &api::Loaded, cx: &mut Context) {
+        self.fork_search.end(&mut self.role_state.local, cx);
         self.counts.damages += u64::from(files.was_damaged);
+        if let Some(opened) = &files.aof {
+            self.counts.rollbacks += u64::from(rollback::report(opened, cx));
+        }
+
         let (local, text) = (&self.role_state.local, files.quorum_record.as_deref());
         let offset = files.position.map(|(_, offset)| offset).filter(|offset| *offset <= repl::OFFSET_MAX);
         let (is_replayed, doubt) =
@@ -298,6 +312,37 @@ impl Quorum {
         self.life = Life::Running;
         self.round_ms = now.fresh();
         self.role_state.has_news = self.is_active();
+    }
+
+    /// Rule 59: begins a rollback if one is due. Call this before the append-only file starts its next job.
+    #[inline]
+    pub fn advance_rollback(&mut self, now: Now, aof: &mut Aof, cx: &mut Context) {
+        if self.rollback.is_due(cx)
+            && self.life == Life::Running
+            && self.rollback.advance(now, aof, &self.role_state, cx)
+        {
+            self.life = Life::Reloading;
+        }
+    }
+
+    /// The load of a rollback has ended. Returns the files if their data is to be installed.
+    pub fn reloaded(
+        &mut self,
+        now: Now,
+        files: Result<Box<api::Loaded>, api::ReloadError>,
+        cx: &mut Context,
+    ) -> Result<aof::Opened, api::ReloadError> {
+        if self.life == Life::Reloading {
+            self.life = Life::Running;
+        }
+        self.role_state.has_news = true;
+        // The server has refused the primary's probes, which says nothing about that primary.
+        self.role_state.local.silence.note_probe(now.fresh());
+
+        let opened = self.rollback.end(files, &mut self.role_state.local, cx)?;
+        self.standby.data_replaced();
+        self.counts.rollbacks += u64::from(rollback::report(&opened, cx));
+        Ok(opened)
     }
 
     /// Called when the process is about to end. `is_clean` means that the files hold all data.
@@ -400,6 +445,13 @@ impl Quorum {
 
     /// Handles another member's answer to a request from this server.
     fn hear_answer(&mut self, now: Now, exchange: Exchange, cx: &mut Context) {
+        if self.life == Life::Loading {
+            if let Reply::History(state, history) = &exchange.reply {
+                self.fork_search.hear(state, history, &self.role_state.local, cx);
+            }
+            return;
+        }
+
         upstream::yield_to_twin(&exchange, &mut self.role_state, cx);
         if let Some(state) = exchange.reply.state() {
             self.role_state.observe_peer(now, state, cx);
@@ -447,7 +499,7 @@ impl Quorum {
 
     /// Judges the primary's answer to the introduction, if it has come.
     pub fn judge_source(&mut self, now: Now, cx: &mut Context) {
-        upstream::judge_source(now, &mut self.role_state, &self.voters, cx);
+        upstream::judge_source(now, &mut self.role_state, &self.voters, &mut self.rollback, cx);
     }
 
     /// Notes whether the current options let the data differ from the primary's stream. Called before the options change.
@@ -678,6 +730,9 @@ impl Quorum {
 
     /// The work of a tick, also outside a group.
     pub fn tick(&mut self, now: Now, aof: &Aof, cx: &mut Context) {
+        if self.life == Life::Loading {
+            self.fork_search.tick(now.fresh(), &mut self.role_state.local, cx);
+        }
         if self.life != Life::Running {
             return;
         }

@@ -173,6 +173,18 @@ impl RoleState {
         self.known_commit.raise(data, commit);
     }
 
+    /// Whether the server has data that its latest primary has committed, and doubts none of its files.
+    pub fn has_caught_up(&self) -> bool {
+        let Some(record) = self.local.affiliation.record() else { return false };
+        let has_commit = match &self.role {
+            Role::Leader(leader) => leader.commit().is_some(),
+            Role::Follower(follower, _) => {
+                (1..=self.local.identity.stored()).contains(&follower.commit_in(record.epoch))
+            }
+        };
+        has_commit && self.local.identity.doubt().is_none()
+    }
+
     /// The offset up to which this server's data is known to be committed.
     pub fn known_commit(&self) -> Option<u64> {
         self.known_commit.offset()
@@ -756,7 +768,7 @@ impl RoleState {
         cx.node.set_elective(true);
         self.local.place.forget_told_standby();
 
-        let is_elected = matches!(origin, Origin::Elected { .. });
+        let is_elected = matches!(origin, Origin::Elected { .. }) || breaks(Mutant::QuorumRollsBackAfterForce);
         match self.local.affiliation.record() {
             Some(last) if is_elected => self.local.ancestry.extend(last, record.epoch, &cx.node),
             Some(_) | None => self.local.ancestry.begin(record.group, record.epoch, &cx.node),

@@ -134,6 +134,8 @@ pub enum Timer {
     YoungHandshake,
     /// A voter that follows a replica while a primary probes it switches to that primary after this long.
     Chained,
+    /// How long a member with an uncommitted tail waits for a winner's first commit, before it takes a full sync.
+    FirstCommit,
 
     // The server.
     /// After a gap this long between two rounds, answers may be waiting unread. Timeouts then wait as long.
@@ -225,6 +227,7 @@ impl Timer {
             Self::Cut => 3000,
             Self::YoungHandshake => 200,
             Self::Chained => 2000,
+            Self::FirstCommit => 500,
             Self::Stall => 250,
             Self::Late => 250,
             Self::Notice => 100,

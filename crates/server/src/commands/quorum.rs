@@ -48,7 +48,7 @@ const HELP: &[(&str, &str)] = &[
     ("FORGET", "Stop calling the members that REPLICAOF NO ONE FORCE has left behind."),
     ("STATUS", "Show this server's state as the other voters see it. INFO replication is easier to read."),
     (
-        "ELECT|PROBE|STAND|PEERS|BUSY|LEAVE|CHECK|STANDBY ...",
+        "ELECT|PROBE|STAND|PEERS|BUSY|LEAVE|CHECK|HISTORY|STANDBY ...",
         "For the voters among themselves. `rekindle group` has the commands for operators.",
     ),
 ];
@@ -93,7 +93,7 @@ fn parse_address(host: &[u8], port: &[u8]) -> Option<HostPort> {
     Some((str::from_utf8(host).ok()?.to_owned(), u16::try_from(base::num::parse_i64(port)?).ok()?))
 }
 
-/// QUORUM STATUS | ELECT … | PROBE … | STAND … | PEERS … | BUSY … | LEAVE … | CHECK … | STANDBY …
+/// QUORUM STATUS | ELECT … | PROBE … | STAND … | PEERS … | BUSY … | LEAVE … | CHECK … | HISTORY … | STANDBY …
 fn answer_member(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let (words, seen_ip) = (a.iter_from(1).take(WORDS_MAX).collect::<Vec<_>>(), seen_ip(e));
     let request = PeerRequest { words: &words, seen_ip: &seen_ip, has_right: check_and_mark_voter(e) };

@@ -28,6 +28,11 @@ pub fn note_snapshot_pause(engine: &mut Engine, begun_ns: u64) {
 /// Empties all databases for a full sync. Another thread frees their contents.
 pub fn drop_data(engine: &mut Engine) {
     log!(Notice, "MASTER <-> REPLICA sync: Flushing old data");
+    clear(engine);
+}
+
+/// Empties all databases, whose data is about to be loaded.
+pub fn clear(engine: &mut Engine) {
     let empty = engine.store().keyspace.empty_like();
     engine.store_mut().replace_data(empty);
     engine.scripts_mut().flush_functions();

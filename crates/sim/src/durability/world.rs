@@ -254,6 +254,8 @@ impl RoundHost for World<'_> {
             | Action::MatchPrimary { .. }
             | Action::StoreSentinels { .. }
             | Action::Quorum(_)
+            | Action::LimitLoad(_)
+            | Action::Reload { .. }
             | Action::Stop(_) => unreachable!("this world has no sentinels, no commit quorum and no stops"),
         }
     }

@@ -15,11 +15,13 @@
 //! | an id gives an epoch to one candidate, and is silent for earlier epochs afterwards | `PROMISE`, `ACK`, `ALIVE` |
 //! | an id never reports less than it has acknowledged, unless its disk is bad, nor more than it has | `ACK`, `PROMISE`, and each start |
 //! | a full sync erases no write without a kept copy or an operator's word, unless its group never answered it | every full sync |
+//! | a full sync has a reason; a rollback drops only what a committed record rules out (`recoveries.rs`) | `PSYNC`; every rollback |
 //! | an acknowledged deletion of a user is never undone (`revocations.rs`) | every answer |
 //! | a standby has only committed data, and all that was answered before the time that it names (`standbys.rs`) | every batch that it runs |
 //! | a command that got an error changed nothing; histories are linearizable | the end of the run |
 
 use super::history::{End, History};
+use super::recoveries::Recoveries;
 use super::relays::RelayChecker;
 use super::revocations::Revocations;
 use super::slow_work::Cost;
@@ -85,6 +87,10 @@ pub struct Counts {
     pub closings: u64,
     /// Full syncs into a server that already had its group's data.
     pub full_syncs: u64,
+    /// Uncommitted tails that a running server has dropped.
+    pub rollbacks: u64,
+    /// Uncommitted tails that the load of a start has left out.
+    pub rollbacks_at_start: u64,
     /// Starts that kept their id.
     pub resumed_ids: u64,
     /// Writes that were acknowledged under the promise.
@@ -158,6 +164,8 @@ impl std::ops::AddAssign for Counts {
         self.removals += other.removals;
         self.closings += other.closings;
         self.full_syncs += other.full_syncs;
+        self.rollbacks += other.rollbacks;
+        self.rollbacks_at_start += other.rollbacks_at_start;
         self.resumed_ids += other.resumed_ids;
         self.writes += other.writes;
         self.forced_writes += other.forced_writes;
@@ -253,6 +261,7 @@ pub struct Checker {
     pub tables: Tables,
     pub revocations: Revocations,
     pub standbys: Standbys,
+    pub recoveries: Recoveries,
     pub history: History,
     pub records: Vec<Record>,
     /// The texts of the ancestries. The checker does not read them.
@@ -318,7 +327,7 @@ impl Checker {
     }
 
     /// How many servers of a record's list have had this data.
-    fn copies(&self, record: usize, version: Version) -> usize {
+    pub(super) fn copies(&self, record: usize, version: Version) -> usize {
         self.records[record].voters.iter().filter(|(_, server)| self.has_had(*server, version)).count()
     }
 
@@ -621,6 +630,16 @@ impl Checker {
         let promised = voter.promise.0;
         if epoch < promised {
             self.fail(format!("{id:016x} supports epoch {epoch} after it has promised epoch {promised}"));
+        }
+    }
+
+    /// The ids of this server no longer owe what they have acknowledged beyond this position.
+    pub fn roll_back(&mut self, server: usize, store: &Store, position: (u64, u64)) {
+        let group = self.group_of(store);
+        for ((of, id), voter) in &mut self.voters {
+            if Some(*of) == group && self.homes.get(id) == Some(&server) {
+                voter.acknowledged = voter.acknowledged.min(position);
+            }
         }
     }
 

@@ -22,7 +22,7 @@ pub enum Moment {
     Win,
     /// A primary has appended another record.
     Change,
-    /// A server has begun to receive a full sync.
+    /// A server has begun to receive a full sync, or to roll back.
     FullSync,
     /// A node of a cluster has begun to save `nodes.conf`.
     Save,

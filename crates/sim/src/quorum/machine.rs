@@ -7,7 +7,7 @@ use super::plan::{Persistence, Plan, ServerPlan};
 use super::store::{Command, Store, ancestry_in, record_in};
 use crate::aof_files::AofFiles;
 use crate::{Time, disk, sharing};
-use aof::{AofError, Claim, Preamble, RecoverOptions, Refusal, Replay};
+use aof::{AofError, Claim, Forks, Preamble, RecoverOptions, Refusal, Replay};
 use base::rng::Rng;
 use member::files::{SnapshotHeader, Source, choose};
 use member::{Loaded, quorum};
@@ -47,6 +47,8 @@ pub struct Machine {
     pub hangs_until: Time,
     /// Its files may have lost data that it has acknowledged.
     pub has_bad_disk: bool,
+    /// A fault of the disk has spoiled a rollback of the running process.
+    pub has_failed_rollback: bool,
     /// Each save of `nodes.conf` fails.
     pub refuses_node_file: bool,
     /// Counts the starts of its kernel.
@@ -64,15 +66,19 @@ pub struct Machine {
 }
 
 /// Rebuilds the data from an append-only file.
-struct Rebuild<'a>(&'a mut Checker, Store);
+struct Rebuild<'a>(&'a mut Checker, Store, Forks);
 
 impl Replay for Rebuild<'_> {
     fn preamble(&mut self, _: Cursor) -> Result<Preamble, Box<persist::RdbError>> {
         panic!("the model's bases are commands")
     }
 
+    fn forks(&mut self) -> Forks {
+        self.2.clone()
+    }
+
     fn commands(&mut self, _: usize, commands: &[resp::Args]) -> Result<(), (usize, Refusal)> {
-        let Self(check, store) = self;
+        let Self(check, store, _) = self;
         for args in commands {
             store.table = check.tables.replay(store.table, args);
             if &args[0] == b"BASE" {
@@ -118,6 +124,7 @@ impl Machine {
             slow_sync_ms: None,
             hangs_until: 0,
             has_bad_disk: false,
+            has_failed_rollback: false,
             refuses_node_file: false,
             boots: 0,
             runs: 0,
@@ -232,6 +239,7 @@ impl Machine {
         let must_reboot = std::mem::take(&mut self.is_claim_stuck) && self.aof.disk.image().has_failed_sync();
         self.boots += u32::from(must_reboot);
         self.aof.kill();
+        self.has_failed_rollback = false;
         if let Some(node) = &mut self.node {
             node.interrupt(rng);
         }
@@ -281,36 +289,56 @@ impl Machine {
         Ok((store, Loaded { was_damaged: true, ..loaded }))
     }
 
+    /// Replays the append-only file of the running process.
+    pub fn replay(
+        &mut self,
+        claim: Option<Claim>,
+        forks: Forks,
+        plan: &Plan,
+        check: &mut Checker,
+    ) -> Result<(Store, Loaded), AofError> {
+        let options = RecoverOptions {
+            cuts_torn_end: true,
+            backlog_bytes: plan.backlog_bytes,
+            reads_history: plan.resumes_from_files,
+            claim,
+        };
+        let mut rebuild = Rebuild(check, Store::EMPTY, forks);
+        let opened = aof::recover(self.aof.directory().expect("the files were found"), options, &mut rebuild)?;
+
+        let snapshot = Snapshot { store: rebuild.1, position: opened.position.map(|(at, _)| (at.id, at.offset)) };
+        Ok(describe(snapshot, Loaded { aof: Some(opened), is_replayed: true, ..Loaded::default() }, check))
+    }
+
     fn read_files(
         &mut self,
         claim: Option<Claim>,
         plan: &Plan,
         check: &mut Checker,
     ) -> Result<(Store, Loaded), AofError> {
-        let mut snapshot = self.rdb.map_or(Snapshot::EMPTY, |(snapshot, _)| snapshot);
+        let snapshot = self.rdb.map_or(Snapshot::EMPTY, |(snapshot, _)| snapshot);
         let mut loaded = Loaded::default();
         if matches!(self.options.persistence, Persistence::Aof(_)) {
             let directory = self.aof.attach();
             let saved_s = self.rdb.and_then(|(_, header)| header.created_s);
             let modified = saved_s.map(|seconds| UNIX_EPOCH + Duration::from_secs(seconds as u64));
             let Ok(source) = choose(directory.find()?, modified, || Ok::<_, Infallible>(self.rdb));
-            loaded.is_replayed = source == Source::Aof;
-            loaded.aof = Some(if loaded.is_replayed {
-                let (backlog_bytes, reads_history) = (plan.backlog_bytes, plan.resumes_from_files);
-                let options = RecoverOptions { cuts_torn_end: true, backlog_bytes, reads_history, claim };
-                let mut rebuild = Rebuild(check, Store::EMPTY);
-                let opened = aof::recover(directory, options, &mut rebuild)?;
-                snapshot = Snapshot { store: rebuild.1, position: opened.position.map(|(at, _)| (at.id, at.offset)) };
-                opened
-            } else {
-                let base = snapshot.base(check);
-                aof::create(directory, false, |file| crate::aof_files::write_base(&file, &base))?
-            });
+            if source == Source::Aof {
+                return self.replay(claim, Forks::Unknown, plan, check);
+            }
+
+            let base = snapshot.base(check);
+            loaded.aof = Some(aof::create(directory, false, |file| crate::aof_files::write_base(&file, &base))?);
         }
-        let store = Store { record: snapshot.position.and(snapshot.store.record), ..snapshot.store };
-        loaded.position = snapshot.position;
-        loaded.quorum_record = store.record.map(|record| check.records[record].text.clone());
-        loaded.quorum_ancestry = store.ancestry.map(|ancestry| check.ancestries[ancestry].clone());
-        Ok((store, loaded))
+        Ok(describe(snapshot, loaded, check))
     }
+}
+
+/// Completes what the member is told about this data.
+fn describe(snapshot: Snapshot, mut loaded: Loaded, check: &Checker) -> (Store, Loaded) {
+    let store = Store { record: snapshot.position.and(snapshot.store.record), ..snapshot.store };
+    loaded.position = snapshot.position;
+    loaded.quorum_record = store.record.map(|record| check.records[record].text.clone());
+    loaded.quorum_ancestry = store.ancestry.map(|ancestry| check.ancestries[ancestry].clone());
+    (store, loaded)
 }

@@ -23,6 +23,7 @@
 //! | `machine.rs`, `store.rs` | what outlives a process; the keys and their commands |
 //! | `driver/` | the host of a server's `node::DataNode`: its clients, links, files and local reads |
 //! | `relays/` | `primary-port`: the links between relays and the primary must end with their contact |
+//! | `recoveries.rs` | that a full sync has a reason, and that a rollback drops only what cannot commit |
 //! | `revocations.rs` | that an acknowledged deletion of a shared user is never undone |
 //! | `clients.rs`, `sentinels.rs` | the other processes |
 //! | `history.rs`, `check.rs` | linearizability, by `porcupine-rs`; the invariants that fail earlier |
@@ -43,6 +44,7 @@ mod machines;
 mod phases;
 pub(crate) mod plan;
 mod procedures;
+mod recoveries;
 mod relays;
 mod revocations;
 mod sentinels;
@@ -62,6 +64,7 @@ pub use illness::{ILLNESS_STOPS_WRITES, Illness, IllnessTrial, NEEDLESS_FAILOVER
 pub use phases::{NO_RECOVERY, SELF_FAILOVER_BOUND_MS, SENTINEL_BOUND_MS, run};
 pub use plan::{Persistence, Plan, Sentinels};
 pub use procedures::{RETIREMENT_FAILS, Retirement};
+pub use recoveries::NEEDLESS_FULL_SYNC;
 pub use relays::{DEAD_RELAY_IS_SERVED, IDLE_CLIENT_IS_LOST, OLD_WRITE_RUNS, RELAY_HANGS, Relaying, SLOW_WORK_LAPSES};
 pub use sites::{SITES_FAIL, SiteTrial};
 pub use slow_work::{Cost, SLOW_WORK_FAILS, Trial};

@@ -65,7 +65,9 @@ impl RoundHost for Driver<'_> {
                 world.servers[server].replies.truncate(refused.output.start);
                 world.servers[server].replies_seen = refused.output.start;
             }
-            Action::Quorum(_) => unreachable!("no server of this world is in a commit quorum"),
+            Action::Quorum(_) | Action::LimitLoad(_) | Action::Reload { .. } => {
+                unreachable!("no server of this world is in a commit quorum")
+            }
             Action::Stop(action) => world.continue_stop(server, action),
         }
         world.judge(server);

@@ -11,6 +11,7 @@ mod machines;
 mod mutants;
 mod operations;
 mod procedures;
+mod recoveries;
 mod relays;
 mod scenarios;
 mod sites;
@@ -59,6 +60,7 @@ fn the_worlds_elect_write_change_voters_and_recover() {
     assert!(all.writes >= 4000 && all.reads >= 4000 && all.unknown_writes >= 100, "{all:?}");
     assert!(all.trials >= 30 && all.retirements >= 10 && all.full_disk_trials >= 2, "{all:?}");
     assert!(all.illness_trials >= 5, "{all:?}");
+    assert!(all.rollbacks >= 10, "{all:?}");
     assert!(all.forces >= 10 && all.forced_writes >= 200 && all.abandoned_returns >= 10, "{all:?}");
     assert!(all.removals >= 20 && all.deletions >= 160 && all.equal_tables >= 80, "{all:?}");
     assert!(all.doubts >= 10 && all.set_aside >= 3 && all.disk_trials >= 5 && all.reads_from_files >= 3, "{all:?}");

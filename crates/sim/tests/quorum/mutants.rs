@@ -2,10 +2,11 @@
 
 use super::stage::Verdict;
 use super::{
-    addresses, bad_disks, disks, illness, last_resorts, machines, operations, scenarios, sites, slow_work, twins, zones,
+    addresses, bad_disks, disks, illness, last_resorts, machines, operations, recoveries, scenarios, sites, slow_work,
+    twins, zones,
 };
 use repl::mutants::{self, Mutant};
-use sim::quorum::{NO_RECOVERY, Plan, run};
+use sim::quorum::{NEEDLESS_FULL_SYNC, NO_RECOVERY, Plan, run};
 
 /// How far the search for a rule goes.
 const SEEDS_MAX: u64 = 5000;
@@ -36,6 +37,7 @@ const BY_SEED: &[(Mutant, u64)] = &[
     (Mutant::QuorumIgnoresBusyVoter, 5),
     (Mutant::QuorumTakesCongestionForSilence, 47),
     (Mutant::QuorumStepsDownUnderCongestion, 38),
+    (Mutant::QuorumNeverRollsBack, 1),
     (Mutant::GateIgnoresRemovals, 5),
     (Mutant::GateLetsReadsPass, 2),
 ];
@@ -279,6 +281,23 @@ const BY_SCENARIO: &[Directed] = &[
     ),
     (Mutant::QuorumStaysBehindOldPrimary, machines::a_spare_does_not_stay_behind_the_former_primary, "stays behind"),
     (Mutant::QuorumLeavesEmptySite, sites::an_old_site_that_returns_empty_joins_the_promoted_one, "stays outside"),
+    (
+        Mutant::QuorumKeepsOneFormerId,
+        recoveries::a_member_resumes_across_32_elections_and_restarts_but_not_across_33,
+        NEEDLESS_FULL_SYNC,
+    ),
+    (Mutant::QuorumLeadsWhileStopping, recoveries::a_server_that_is_stopping_takes_no_handover, "campaigns"),
+    (
+        Mutant::QuorumRollsBackForAnybody,
+        recoveries::a_tail_stays_until_the_winner_has_committed_its_record,
+        "drops a tail",
+    ),
+    (Mutant::QuorumRollsBackAfterForce, recoveries::writes_that_force_has_abandoned_are_kept_in_a_copy, "drops a tail"),
+    (
+        Mutant::QuorumRollsBackPastCommit,
+        disks::a_voter_keeps_a_copy_of_committed_writes_that_old_files_have_undone,
+        "without a copy",
+    ),
     (Mutant::QuorumCloneKeepsId, twins::a_refused_clone_helps_no_minority_to_elect, "second primary"),
     (Mutant::QuorumTakesItselfForTwin, twins::a_voter_that_has_only_moved_keeps_its_id, "new ID"),
     (

@@ -146,6 +146,7 @@ impl Ballot {
             | Reply::Refused(_)
             | Reply::Alive(..)
             | Reply::Checked(..)
+            | Reply::History(..)
             | Reply::Peers(..)
             | Reply::Source(..)
             | Reply::Wait

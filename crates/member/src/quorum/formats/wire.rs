@@ -1,7 +1,8 @@
 //! The messages between members.
 //!
 //! ```text
-//!   REPLCONF quorum <state>                                        +<state>
+//!   REPLCONF quorum <state>                                        +<state> [<history>]
+//!   QUORUM HISTORY <group>                                         +HISTORY <state> <history> | +REFUSED <state>
 //!   QUORUM STATUS                                                  +<state>
 //!   QUORUM ELECT <group> <epoch> <id>                              +PROMISE <ms since last probe> <state> | +REFUSED <state>
 //!   QUORUM PROBE <group> <epoch> <number> <host> <port> [<commit>] +ALIVE <number> <id> | +REFUSED <state>
@@ -19,6 +20,7 @@
 //!
 //! An earlier release cannot read a state with a doubt, and so never counts such a vote. A server leaves its doubt out where it asks for data.
 
+use super::ancestry::SourceHistory;
 use super::record::{Id, Position, VOTERS_MAX, Voter, parse_host_port, parse_number};
 use crate::api::HostPort;
 use aof::Doubt;
@@ -135,6 +137,7 @@ pub enum Request {
     Busy { group: Id, epoch: u64, sender: Id, leads: bool },
     Leave { group: Id, sender: Id },
     Check { group: Id, is_large: bool },
+    History { group: Id },
     Standby(StandbyReport),
 }
 
@@ -206,6 +209,7 @@ impl Request {
         };
         let leave = || has(&[3]).and(Some(Self::Leave { group: id(1)?, sender: id(2)? }));
         let check = || has(&[2, 3]).and(Some(Self::Check { group: id(1)?, is_large: words.len() == 3 }));
+        let history = || has(&[2]).and(Some(Self::History { group: id(1)? }));
         let standby = || {
             Some(Self::Standby(StandbyReport {
                 site: text(1).filter(|site| base::site::is_name(site))?.to_owned(),
@@ -230,6 +234,8 @@ impl Request {
             (leave(), "QUORUM LEAVE <group> <id>")
         } else if is("check") {
             (check(), "QUORUM CHECK <group> [<padding>]")
+        } else if is("history") {
+            (history(), "QUORUM HISTORY <group>")
         } else if is("standby") {
             (standby(), "QUORUM STANDBY <site> <host> <port> <complete until> <state>")
         } else {
@@ -250,6 +256,7 @@ impl Request {
             Self::Peers { group, sender: Voter { id, address: (host, port) } } => {
                 format!("QUORUM PEERS {group} {id} {host} {port}")
             }
+            Self::History { group } => format!("QUORUM HISTORY {group}"),
             Self::Leave { group, sender } => format!("QUORUM LEAVE {group} {sender}"),
             Self::Check { group, is_large: false } => format!("QUORUM CHECK {group}"),
             Self::Check { group, is_large: true } => format!("QUORUM CHECK {group} {}", "-".repeat(PADDING_BYTES)),
@@ -277,7 +284,12 @@ impl Request {
             (Self::Leave { .. }, Some(("REFUSED", rest))) => state(rest).map(Reply::Refused),
             (Self::Stand { .. } | Self::Busy { .. } | Self::Leave { .. }, _) => (text == "OK").then_some(Reply::Ok),
             (
-                Self::Elect { .. } | Self::Probe { .. } | Self::Peers { .. } | Self::Check { .. } | Self::Standby(_),
+                Self::Elect { .. }
+                | Self::Probe { .. }
+                | Self::Peers { .. }
+                | Self::Check { .. }
+                | Self::History { .. }
+                | Self::Standby(_),
                 Some(("REFUSED", rest)),
             ) => state(rest).map(Reply::Refused),
             (Self::Peers { group, .. }, Some(("PEERS", rest))) => {
@@ -300,13 +312,22 @@ impl Request {
                 let [source, commit, primary] = rest.splitn(3, ' ').collect::<Vec<_>>()[..] else { return None };
                 Some(Reply::Source(state(primary)?, Source::parse(source)?, parse_number(commit)?))
             }
+            (Self::History { .. }, Some(("HISTORY", rest))) => {
+                let (state, history) = SourceHistory::split(rest.as_bytes());
+                Some(Reply::History(PeerState::parse(state)?, history?))
+            }
             (Self::Check { .. }, Some(("CHECKED", rest))) => {
                 let (id, sync_ms) = rest.split_once(' ')?;
                 let sync_ms = if sync_ms == "-" { None } else { Some(i64::try_from(parse_number(sync_ms)?).ok()?) };
                 Some(Reply::Checked(Id::parse(id)?, sync_ms))
             }
             (
-                Self::Elect { .. } | Self::Probe { .. } | Self::Peers { .. } | Self::Check { .. } | Self::Standby(_),
+                Self::Elect { .. }
+                | Self::Probe { .. }
+                | Self::Peers { .. }
+                | Self::Check { .. }
+                | Self::History { .. }
+                | Self::Standby(_),
                 _,
             ) => None,
         }
@@ -327,6 +348,8 @@ pub enum Reply {
     Source(PeerState, Source, u64),
     /// The voter that answers, and the slowest of its last syncs in milliseconds, if it has measured any.
     Checked(Id, Option<i64>),
+    /// Who answers, and what it says about its stream.
+    History(PeerState, SourceHistory),
     /// The primary is replacing the voter that has sent `LEAVE`.
     Wait,
     Ok,
@@ -339,6 +362,7 @@ impl Reply {
             | Self::Promise(state)
             | Self::Refused(state)
             | Self::Peers(state, _)
+            | Self::History(state, _)
             | Self::Source(state, ..) => Some(state),
             Self::Alive(..) | Self::Checked(..) | Self::Wait | Self::Ok => None,
         }
@@ -362,6 +386,7 @@ impl fmt::Display for Reply {
             Self::Source(state, source, commit) => write!(f, "SOURCE {source} {commit} {state}"),
             Self::Checked(id, Some(sync_ms)) => write!(f, "CHECKED {id} {sync_ms}"),
             Self::Checked(id, None) => write!(f, "CHECKED {id} -"),
+            Self::History(state, history) => write!(f, "HISTORY {state} {history}"),
             Self::Wait => f.write_str("WAIT"),
             Self::Ok => f.write_str("OK"),
         }

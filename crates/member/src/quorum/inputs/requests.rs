@@ -73,6 +73,11 @@ pub fn serve(
             let syncs = if local.can_store() { local.disk.sync_times() } else { None };
             Ok(line(Reply::Checked(local.id(), syncs.map(|syncs| syncs.worst_ms))))
         }
+        Request::History { group } => {
+            check_group(group, role_state)?;
+            let Some(history) = role_state.history(cx) else { return Ok(refusal(now, role_state, cx)) };
+            Ok(line(Reply::History(role_state.peer_state(now.fresh(), cx), history)))
+        }
         Request::Standby(mut report) => {
             if report.address.0 == SEEN_HOST {
                 report.address.0 = seen_ip.to_owned();

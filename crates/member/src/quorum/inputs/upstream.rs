@@ -1,6 +1,7 @@
 //! What arrives over a follower's link to its primary: the answer to the handshake, records, and full syncs (rules 1 and 2).
 
 use super::complaints::Complaints;
+use super::rollback::{Obstacle, Rollback};
 use crate::api::{self, Now};
 use crate::context::Context;
 use crate::quorum::formats::ancestry::SourceHistory;
@@ -104,7 +105,17 @@ pub fn accept_record(
 }
 
 /// Rule 2: judges the primary's answer to the introduction, if it has come.
-pub fn judge_source(now: Now, role_state: &mut RoleState, replicas: &Voters, cx: &mut Context) {
+pub fn judge_source(
+    now: Now,
+    role_state: &mut RoleState,
+    replicas: &Voters,
+    rollback: &mut Rollback,
+    cx: &mut Context,
+) {
+    if rollback.is_due(cx) {
+        return;
+    }
+
     let Some(line) = cx.node.source() else { return };
     role_state.local.note_handshake(now.fresh(), line.starts_with(REMOVED));
     if line.starts_with(NOT_HOLDER) {
@@ -134,11 +145,13 @@ pub fn judge_source(now: Now, role_state: &mut RoleState, replicas: &Voters, cx:
         }
     }
     let verdict = if cx.settings.quorum.is_exact || role_state.is_bound() {
-        judge_as_member(now, source, history, role_state, cx)
+        judge_as_member(now, source, history, role_state, rollback, cx)
     } else {
-        SourceVerdict::Resume
+        Some(SourceVerdict::Resume)
     };
-    cx.node.judge_source(now.ms, verdict);
+    if let Some(verdict) = verdict {
+        cx.node.judge_source(now.ms, verdict);
+    }
 }
 
 /// Rule 2: whether this server is in no group, and follows another product, directly or through other servers.
@@ -201,13 +214,15 @@ fn note_source(source: Option<PeerState>, role_state: &mut RoleState, cx: &mut C
     }
 }
 
+/// Returns `None` if the rollback has taken the handshake over.
 fn judge_as_member(
     now: Now,
     source: Option<PeerState>,
     history: Option<SourceHistory>,
     role_state: &mut RoleState,
+    rollback: &mut Rollback,
     cx: &mut Context,
-) -> SourceVerdict {
+) -> Option<SourceVerdict> {
     if let Some(source) = &source {
         join_group_of(now, source, role_state, cx);
         role_state.observe_peer(now, source, cx);
@@ -233,12 +248,16 @@ fn judge_as_member(
         cx.node.demand_copy();
     }
 
-    match (affiliation.judge(source.as_ref()), shared) {
-        (SourceVerdict::Resume, Some(shared)) if shared.offset == cx.node.offset() => {
-            SourceVerdict::ResumeAs(shared.id)
-        }
-        (verdict, _) => verdict,
+    let verdict = affiliation.judge(source.as_ref());
+    let (SourceVerdict::Resume, Some(source), Some(history), Some(shared)) = (&verdict, source, history, shared) else {
+        return Some(verdict);
+    };
+    if shared.offset == cx.node.offset() {
+        return Some(SourceVerdict::ResumeAs(shared.id));
     }
+
+    let obstacle = Obstacle::find(&source, &history, shared.offset, committed.unwrap_or(0), &role_state.local);
+    rollback.consider(now, shared, obstacle, cx)
 }
 
 /// A server outside any group joins its primary's group, if the primary has that group's data.

@@ -370,6 +370,12 @@ impl Identity {
         self.awaits_base = true;
     }
 
+    /// Rule 59: the data now ends at `offset`. No commit rests on what the server has acknowledged beyond it.
+    pub fn data_rolled_back(&mut self, offset: u64) {
+        self.acknowledged = self.acknowledged.min(offset);
+        self.stored = self.stored.min(offset);
+    }
+
     /// Whether the data of a full sync is still being written to the append-only file. An acknowledgement from memory would wrongly count
     /// as a copy that survives a kill. A failing disk is different: the voter then gives up its durability, and acknowledges what it holds
     /// in memory.

@@ -46,7 +46,7 @@ struct Peer {
     contact: Contact,
     /// When the request was sent that returned the peer's last state.
     asked_ms: FreshTime,
-    /// The server on the present link is of a release that does not know `PEERS`.
+    /// The server on the present link is of a release that does not know `PEERS`, or during a start `HISTORY`.
     is_earlier_release: bool,
     /// The peer has refused this server's credentials or permissions, and has not answered since.
     denies_right: bool,
@@ -254,7 +254,9 @@ impl Peers {
             let lacks_right = line.starts_with(b"-NOAUTH") || line.starts_with(b"-NOPERM");
             if line.starts_with(b"-LOADING") {
                 peer.contact = Contact::Loading;
-            } else if matches!(request, Request::Peers { .. }) && line.starts_with(b"-ERR expected") {
+            } else if matches!(request, Request::Peers { .. } | Request::History { .. })
+                && line.starts_with(b"-ERR expected")
+            {
                 peer.is_earlier_release = true;
             } else if matches!(request, Request::Leave { .. }) && line.starts_with(b"-ERR expected") {
                 // An earlier release does not know `LEAVE`, and does not replace a voter before that voter stops.

@@ -1,4 +1,4 @@
-//! Loading the data at startup, on the thread `rk-load`, while clients get `LOADING`.
+//! Loading the data at startup or for a rollback, on the thread `rk-load`, while clients get `LOADING`.
 //!
 //! ```text
 //!   appendonly no  ─► the RDB file, if there is one ─────────────────────────┐
@@ -12,24 +12,25 @@ use super::appending::{self, SharedDirectory};
 use super::saving::is_nameless;
 use crate::dispatch::Membership;
 use crate::dispatch::dataset::{self, data_path};
+use crate::os::freer::{Freer, Size};
 use crate::os::log::log;
 use crate::os::worker::{self, LoopHandle};
-use aof::{AofError, Archive, Claim, ClaimedEnd, Cut, Damage, End, Manifest, Opened, RecoverOptions};
+use aof::{AofError, Archive, Claim, ClaimedEnd, Cut, Damage, Directory, End, Forks, Manifest, Opened, RecoverOptions};
 use datafiles::disk::RealDisk;
 use datafiles::files;
 use datafiles::replay::{self, Base, Rebuild};
 use engine::engine::Engine;
 use engine::error::Error;
 use engine::rdb::{LoadOptions, Loaded, Position, Threads};
-use member::Event;
 use member::files::{SnapshotHeader, Source};
+use member::{Event, ReloadError};
 use options::Config;
 use options::values::BacklogDisk;
 use persist::RdbError;
 use persist::disk::{Cursor, Disk, Mode, found};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
@@ -149,10 +150,12 @@ fn load_aof(
     options: &LoadOptions,
     progress: &Progress,
     claim: Option<Claim>,
+    forks: &Arc<OnceLock<Forks>>,
 ) -> Result<StartData, LoadError> {
     let (began, mut directory, add) = (Instant::now(), directory.lock(), |bytes| progress.add(bytes));
     let mut rebuild = Rebuild::new(config, options.now_ms, &add);
     rebuild.options.threads = options.threads;
+    rebuild.forks = forks.clone();
     let was_single_file = !is_missing(&directory.location().single_file());
     let found = directory.find().map_err(LoadError::Aof)?;
     let modified = RealDisk.stat(rdb).ok().filter(|stat| stat.is_file).map(|stat| stat.modified);
@@ -166,20 +169,7 @@ fn load_aof(
     let is_replayed = matches!(source, Source::Aof);
     let mut position = None;
     let opened = if is_replayed {
-        let sizes = directory.manifest().files().filter_map(|entry| RealDisk.stat(&directory.path(entry)).ok());
-        progress.begin(sizes.map(|stat| stat.len).sum());
-        let backlog_bytes = config.repl_backlog_size.get() as u64;
-        let options = RecoverOptions {
-            cuts_torn_end: config.aof_load_truncated,
-            claim,
-            backlog_bytes,
-            reads_history: match config.repl_backlog_disk {
-                BacklogDisk::Auto => config.quorum_voters.get() > 0 || claim.is_some(),
-                BacklogDisk::Yes => true,
-                BacklogDisk::No => false,
-            },
-        };
-        aof::recover(&mut directory, options, &mut rebuild)
+        replay_directory(&mut directory, config, claim, &mut rebuild, progress)
     } else {
         if let Source::Snapshot(mut loaded) = source {
             log!(Notice, "There is no current append only file: it starts with the data of {}", rdb.display());
@@ -217,18 +207,47 @@ fn load_aof(
         );
         log!(Warning, "AOF {} loaded anyway because aof-load-truncated is enabled", path.display());
     }
-    let quorum = rebuild.replayer.record().map(str::to_owned);
-    let ancestry = rebuild.replayer.ancestry().map(str::to_owned);
-    let mut loaded = rebuild.replayer.finish();
-    loaded.replication = opened
-        .position
-        .map(|(at, db)| Position { id: at.id.to_string(), offset: at.offset, db, quorum, ancestry })
-        .or(position);
+    let mut loaded = finish(rebuild, &opened);
+    loaded.replication = loaded.replication.or(position);
     loaded.took_ms = began.elapsed().as_millis() as u64;
     if is_replayed {
         log!(Notice, "DB loaded from append only file: {:.3} seconds", began.elapsed().as_secs_f64());
     }
     Ok(StartData { loaded: Some(loaded), opened: Some(opened), is_replayed, was_damaged: false })
+}
+
+fn replay_directory(
+    directory: &mut Directory,
+    config: &Config,
+    claim: Option<Claim>,
+    rebuild: &mut Rebuild,
+    progress: &Progress,
+) -> Result<Opened, AofError> {
+    let sizes = directory.manifest().files().filter_map(|entry| RealDisk.stat(&directory.path(entry)).ok());
+    progress.begin(sizes.map(|stat| stat.len).sum());
+
+    let options = RecoverOptions {
+        cuts_torn_end: config.aof_load_truncated,
+        claim,
+        backlog_bytes: config.repl_backlog_size.get() as u64,
+        reads_history: match config.repl_backlog_disk {
+            BacklogDisk::Auto => config.quorum_voters.get() > 0 || claim.is_some(),
+            BacklogDisk::Yes => true,
+            BacklogDisk::No => false,
+        },
+    };
+    aof::recover(directory, options, rebuild)
+}
+
+/// The replayed data, with the position that its files prove.
+fn finish(rebuild: Rebuild, opened: &Opened) -> Loaded {
+    let quorum = rebuild.replayer.record().map(str::to_owned);
+    let ancestry = rebuild.replayer.ancestry().map(str::to_owned);
+
+    let mut loaded = rebuild.replayer.finish();
+    loaded.replication =
+        opened.position.map(|(at, db)| Position { id: at.id.to_string(), offset: at.offset, db, quorum, ancestry });
+    loaded
 }
 
 /// Sets a member's files aside if the error shows that they are damaged. Otherwise, or if they cannot be moved, returns the error.
@@ -271,9 +290,12 @@ fn set_aside(directory: &SharedDirectory, rdb: &Path, claim: Claim, error: LoadE
     }
 }
 
-/// The state of loading at startup.
+/// The state of loading.
 pub struct Loading {
     threads: LoopHandle<WorkerEvent>,
+    freer: Freer,
+    /// What the member learns for the load of the start.
+    forks: Arc<OnceLock<Forks>>,
     /// The data, from the end of loading until the member orders it to be installed.
     data: Option<Loaded>,
     /// When loading began, Unix milliseconds.
@@ -286,8 +308,16 @@ pub struct Loading {
 }
 
 impl Loading {
-    pub(super) fn new(engine: &Engine, threads: LoopHandle<WorkerEvent>) -> Self {
-        Self { threads, data: None, since_ms: engine.store().now_ms, progress: Arc::default(), lacks_position: false }
+    pub(super) fn new(engine: &Engine, threads: LoopHandle<WorkerEvent>, freer: Freer) -> Self {
+        Self {
+            threads,
+            freer,
+            forks: Arc::default(),
+            data: None,
+            since_ms: engine.store().now_ms,
+            progress: Arc::default(),
+            lacks_position: false,
+        }
     }
 
     pub(super) fn begin(
@@ -309,12 +339,13 @@ impl Loading {
         options.keep_expired = appends || membership.is_replica() || membership.is_asking_sentinels();
         log!(Notice, "Loading DB in memory...");
         let (config, directory, progress) = (engine.config().clone(), directory.clone(), self.progress.clone());
+        let forks = self.forks.clone();
         let (running, ended) = std::sync::mpsc::channel::<()>();
         let work = move |handle: &LoopHandle<_>| {
             let (_registered, _running) = (keyspace::memory::register_thread(), running);
             let load = || {
                 if appends {
-                    return load_aof(&directory, &config, &path, &options, &progress, claim);
+                    return load_aof(&directory, &config, &path, &options, &progress, claim, &forks);
                 }
                 let loaded = (!is_missing(&path)).then(|| load_rdb(&path, &options, &progress)).transpose()?;
                 Ok(StartData { loaded, ..StartData::default() })
@@ -335,35 +366,100 @@ impl Loading {
         }
     }
 
+    /// The load of the start leaves out what follows one of these forks, unless it has got too far for that.
+    pub fn limit(&self, forks: Vec<aof::Position>) {
+        let _ = self.forks.set(Forks::OfGroup(forks));
+    }
+
     /// Reports the loaded files to the member, and holds the data until the member decides to install it.
     pub(super) fn loaded(&mut self, engine: &mut Engine, membership: &mut Membership, data: StartData) {
+        let files = self.hold(engine, membership, data);
+        membership.handle(engine, Event::Loaded(files));
+    }
+
+    /// Keeps the data for [`Loading::install`], and returns what the member must know of it.
+    fn hold(&mut self, engine: &mut Engine, membership: &mut Membership, data: StartData) -> Box<member::Loaded> {
         let StartData { loaded, opened, is_replayed, was_damaged } = data;
-        let Some(loaded) = loaded else {
-            return membership
-                .handle(engine, Event::Loaded(Box::new(member::Loaded { was_damaged, ..Default::default() })));
-        };
-        let position = loaded.replication.as_ref().and_then(|Position { id, offset, db, .. }| {
-            let id = repl::ReplicationId::parse(id.as_bytes())?;
-            membership.restore_stream_db(*db);
-            Some((id, *offset))
-        });
+        let mut files = Box::new(member::Loaded { was_damaged, ..Default::default() });
+        let Some(loaded) = loaded else { return files };
+
+        if let Some(Position { id, offset, db, quorum, ancestry }) = &loaded.replication {
+            if let Some(id) = repl::ReplicationId::parse(id.as_bytes()) {
+                membership.restore_stream_db(*db);
+                files.position = Some((id, *offset));
+            }
+            files.quorum_record = quorum.clone();
+            files.quorum_ancestry = ancestry.clone();
+        }
+        if opened.as_ref().is_some_and(|opened| matches!(opened.rollback, aof::Rollback::Done { .. })) {
+            // The saved users and the known imports of slots may come from the dropped tail. A primary that has
+            // imports lists them for each replica that connects.
+            engine.expect_primarys_table();
+            engine.note_imports(String::new());
+        }
+        files.aof = opened;
+        files.is_replayed = is_replayed;
+        files.has_snapshot_keys = !is_replayed && loaded.keys > 0;
+
         self.lacks_position = is_replayed && loaded.replication.is_none();
-        let has_snapshot_keys = !is_replayed && loaded.keys > 0;
-        let record = loaded.replication.as_ref().and_then(|position| position.quorum.clone());
-        let quorum_ancestry = loaded.replication.as_ref().and_then(|position| position.ancestry.clone());
         self.data = Some(loaded);
-        membership.handle(
-            engine,
-            Event::Loaded(Box::new(member::Loaded {
-                position,
-                aof: opened,
-                has_snapshot_keys,
-                is_replayed,
-                was_damaged,
-                quorum_record: record,
-                quorum_ancestry,
-            })),
-        );
+        files
+    }
+
+    /// Drops the data, and loads the append-only file again up to `fork`.
+    pub(super) fn begin_reload(
+        &mut self,
+        engine: &mut Engine,
+        directory: &SharedDirectory,
+        fork: aof::Position,
+        claim: Claim,
+    ) {
+        dataset::clear(engine);
+        self.since_ms = engine.store().now_ms;
+        self.progress = Arc::default();
+
+        let now_ms = self.since_ms;
+        let config = engine.config().clone();
+        let directory = directory.clone();
+        let progress = self.progress.clone();
+        let work = move |handle: &LoopHandle<_>| {
+            let _registered = keyspace::memory::register_thread();
+            let began = Instant::now();
+            let add = |bytes| progress.add(bytes);
+            let mut rebuild = Rebuild::new(&config, now_ms, &add);
+            rebuild.options.threads = builder_threads();
+            rebuild.forks = Arc::new(Forks::Own(fork).into());
+
+            let opened = replay_directory(&mut directory.lock(), &config, Some(claim), &mut rebuild, &progress);
+            let data = opened.map(|opened| {
+                let loaded = Loaded { took_ms: began.elapsed().as_millis() as u64, ..finish(rebuild, &opened) };
+                Box::new(StartData {
+                    loaded: Some(loaded),
+                    opened: Some(opened),
+                    is_replayed: true,
+                    was_damaged: false,
+                })
+            });
+            handle.send(WorkerEvent::Reloaded(data));
+        };
+        worker::start("rk-load", self.threads.clone(), work, |_: &str| {
+            vec![WorkerEvent::Reloaded(Err(AofError::Thread))]
+        });
+    }
+
+    /// Installs the data of that load if the member wants it.
+    pub(super) fn reloaded(
+        &mut self,
+        engine: &mut Engine,
+        membership: &mut Membership,
+        data: Result<Box<StartData>, AofError>,
+    ) {
+        let files = data.map(|data| self.hold(engine, membership, *data)).map_err(ReloadError::Files);
+        if membership.change(engine, |member, now| member.reloaded(now, files)) {
+            self.install(engine);
+        } else {
+            self.freer.free(self.data.take().map(|loaded| loaded.keyspace), Size::default());
+        }
     }
 
     /// Gives the data to the engine, and returns whether there was any.

@@ -24,6 +24,8 @@ use std::path::PathBuf;
 pub enum WorkerEvent {
     /// The data files have been loaded at startup, or that failed.
     Loaded(Result<Box<StartData>, LoadError>),
+    /// The append-only file has been loaded again for a rollback, or that failed.
+    Reloaded(Result<Box<StartData>, aof::AofError>),
     /// A background save has ended.
     Saved {
         /// The number of the save. The end of a cancelled save is ignored.
@@ -68,7 +70,7 @@ impl Persistence {
     /// No file has been touched yet.
     pub fn new(engine: &Engine, threads: &LoopHandle<WorkerEvent>, freer: &Freer) -> Self {
         Self {
-            loading: Loading::new(engine, threads.clone()),
+            loading: Loading::new(engine, threads.clone(), freer.clone()),
             saving: Saving::new(engine, threads.clone(), freer.clone()),
             appending: Appending::new(engine.config(), threads.clone(), freer.clone()),
         }
@@ -80,6 +82,18 @@ impl Persistence {
             remove_leftovers(engine);
         }
         self.loading.begin(engine, membership, &self.appending.directory, claim);
+    }
+
+    /// Begins the load of a rollback. A running save is cancelled, since it would keep the old data in memory beside the new.
+    pub fn begin_reload(
+        &mut self,
+        engine: &mut Engine,
+        membership: &mut Membership,
+        fork: aof::Position,
+        claim: aof::Claim,
+    ) {
+        self.saving.cancel_and_log(engine, membership);
+        self.loading.begin_reload(engine, &self.appending.directory, fork, claim);
     }
 
     /// Gives the data that was loaded at startup to the engine.
@@ -98,6 +112,7 @@ impl Persistence {
                 loading::explain(engine, error);
                 return ControlFlow::Break(());
             }
+            WorkerEvent::Reloaded(data) => self.loading.reloaded(engine, membership, data),
             WorkerEvent::Saved { number, error, took_ms } => {
                 self.saving.ended(engine, membership, number, error, took_ms)
             }

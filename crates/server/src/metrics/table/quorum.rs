@@ -63,6 +63,8 @@ pub(super) fn quorum(Source { e, .. }: Source, report: Report, out: &mut Snapsho
             Gauge "rekindle_quorum_unfit": "1 while this server's disk or link makes it unfit to be the primary.";
         "quorum_damages" => report.counts.damages,
             Counter "rekindle_quorum_damages_total": "Times that this server has found its files damaged.";
+        "quorum_rollbacks" => report.counts.rollbacks,
+            Counter "rekindle_quorum_rollbacks_total": "Times that this server has dropped uncommitted writes instead of taking a full sync.";
         "quorum_elections" => report.counts.elections,
             Counter "rekindle_quorum_elections_total": "Epochs that this server has stood for.";
         "quorum_elections_won" => report.counts.elections_won,

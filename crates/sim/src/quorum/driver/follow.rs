@@ -70,6 +70,9 @@ impl Driver<'_> {
             }
             Action::Send { attempt, bytes } => {
                 if let Some(socket) = self.link_of(attempt).map(|link| link.socket) {
+                    if bytes.starts_with(b"*3\r\n$5\r\nPSYNC\r\n") {
+                        self.note_psync(socket);
+                    }
                     self.send(socket, Parcel::Bytes(bytes));
                     self.give(repl::Event::LinkSent { attempt });
                 }

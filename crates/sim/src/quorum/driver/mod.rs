@@ -9,6 +9,7 @@ mod busy;
 mod cluster;
 mod files;
 mod follow;
+mod loading;
 mod local_reads;
 mod orders;
 mod relaying;
@@ -88,6 +89,10 @@ pub enum Input {
     Parcel(Socket, Parcel),
     /// A thread has a result that goes straight to the member.
     Member(Box<Event>),
+    /// The load of the start has had its time.
+    Loaded(Box<Loaded>),
+    /// The load of a rollback has had its time.
+    Reload(aof::Position, aof::Claim),
     /// The job of the append-only file has had its time.
     JobDone(aof::Lane),
     /// The oldest store of the voter file may have had its time.
@@ -141,8 +146,10 @@ pub struct Process {
     /// What it keeps besides the node, if it is in a cluster.
     cluster: Option<Box<ClusterIo>>,
     pub store: Store,
-    /// The data of the start, until the member asks for it.
+    /// The data of the start, until the member asks for it. During a rollback, the data before it.
     loaded: Store,
+    /// What the member has learned for the load of the start.
+    forks: Vec<aof::Position>,
     /// It was started with `quorum-voters`, and has had no record yet.
     awaits_group: bool,
     /// A member of a group has introduced itself, since the server last had a record.
@@ -324,8 +331,8 @@ impl Process {
                 .map_or_else(Default::default, member::Recalled::Known),
             quorum: quorum::Start { seeds: seeds.map(|seed| (address(seed), PORT)).collect(), ..machine.recall(s) },
         };
-        let (load_ms, input) = (files.position.map_or(0, |_| plan.snapshot_ms), Event::Loaded(Box::new(files)));
-        wire.after(load_ms + 1, Happening::Report { server: s, run: machine.runs, input: Input::Member(input.into()) });
+        let load_ms = files.position.map_or(0, |_| plan.snapshot_ms);
+        wire.after(load_ms + 1, Happening::Report { server: s, run: machine.runs, input: Input::Loaded(files.into()) });
         let entropy = std::array::from_fn(|_| wire.rng.below(256) as u8);
         let mut node = DataNode::new(Member::new(entropy, settings(plan, machine)));
         let (state, cluster) = cluster.unzip();
@@ -337,6 +344,7 @@ impl Process {
             cluster,
             store: Store::EMPTY,
             loaded,
+            forks: Vec::new(),
             awaits_group: machine.voters > 0,
             has_met_group: false,
             has_left: false,
@@ -448,6 +456,8 @@ impl Driver<'_> {
                 Input::Parcel(socket, parcel) => round::input(self, |this| batch.extend(this.read(socket, parcel))),
                 Input::Order(order) => batch.push(Request::Order(order)),
                 Input::Member(event) => round::input(self, |this| this.handle(*event)),
+                Input::Loaded(files) => round::input(self, |this| this.end_load(files)),
+                Input::Reload(fork, claim) => round::input(self, |this| this.reload(fork, claim)),
                 Input::JobDone(lane) => round::input(self, |this| _ = this.run_job(lane)),
                 Input::StoreDue => round::input(self, |this| this.end_stores(this.wire.now)),
                 Input::Saved { has_failed } => round::input(self, |this| this.end_save(has_failed)),
@@ -560,7 +570,11 @@ impl Driver<'_> {
             self.tell(|| format!("APPENDS {text}"));
             let author = Author { server: self.s, is_winner: self.p.was_replica, has_met_group: self.p.has_met_group };
             self.check.homes.insert(self.id(), self.s);
+            let old = self.p.store;
             let begins_epoch = self.check.append(author, &mut self.p.store, text, end - rest.len() as u64);
+            if begins_epoch {
+                self.check.epoch_begins(&old, &self.p.store, end - bytes.len() as u64);
+            }
             self.p.has_answered &= self.p.was_replica || !begins_epoch;
             self.reach(if begins_epoch { Moment::Win } else { Moment::Change });
             self.record_applies();
@@ -693,6 +707,7 @@ impl RoundHost for Driver<'_> {
                 let offset = self.p.member().offset();
                 self.handle(Event::Installed { is_empty: self.p.loaded.is_empty() });
                 self.excuse_bad_disk();
+                self.excuse_lost_ancestry();
                 self.check.starts(&self.p.loaded, self.id(), offset);
             }
             Action::StoreSentinels { known, at_once } => {
@@ -702,6 +717,8 @@ impl RoundHost for Driver<'_> {
             Action::Replication(action) => self.replicate(action),
             Action::Aof(action) => self.work_on_aof(action),
             Action::Quorum(action) => self.work_for_quorum(action),
+            Action::LimitLoad(forks) => self.p.forks = forks,
+            Action::Reload { fork, claim } => self.begin_reload(fork, claim),
             Action::Ready => self.join_bus(),
             Action::AofSynced | Action::AofFailed | Action::Release(_) => {}
             Action::Refuse(refused) => self.refuse(refused),

@@ -2,6 +2,7 @@
 
 use super::{Driver, Input, Note, Snapshot};
 use crate::quorum::faults::Moment;
+use crate::quorum::recoveries::SourceFacts;
 use crate::quorum::wire::{Parcel, Socket};
 use member::quorum::{self, Introduction, PeerAnswer, PeerRequest};
 use member::{Event, SyncRequest};
@@ -172,6 +173,12 @@ impl Driver<'_> {
                 let own_ip = &self.wire.ip(self.s).to_string();
                 let introduction = Introduction { state: state.as_bytes(), seen_ip, own_ip, has_right: true };
                 let answer = self.change(|member, now| member.introduce(now, client, introduction));
+                let report = self.p.report();
+                if report.has_data {
+                    let facts = SourceFacts { store: self.p.store, has_committed: report.is_record_committed };
+                    let replica = self.session(slot).socket.peer();
+                    self.check.recoveries.sources.insert(replica.number(), facts);
+                }
                 let is_of_group = !state.starts_with('-') && !state.contains("closed");
                 self.p.has_met_group |= is_of_group && answer.is_ok() && self.p.store.record.is_none();
                 answer.map_or_else(|error| format!("-{error}"), |state| format!("+{state}"))
@@ -213,7 +220,12 @@ impl Driver<'_> {
                         }
                         format!("+{line}")
                     }
-                    Ok(PsyncAnswer::FullSync { .. }) => return None,
+                    Ok(PsyncAnswer::FullSync { .. }) => {
+                        let replica = self.session(slot).socket.peer();
+                        let held = self.p.member().first_resumable()..=self.p.member().offset();
+                        self.check.judge_refusal(self.wire.node(replica), replica.number(), &self.p.store, held);
+                        return None;
+                    }
                     Err(error) => format!("-{error}"),
                 }
             }

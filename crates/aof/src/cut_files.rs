@@ -1,0 +1,55 @@
+//! The files `NAME.cut-N`, which keep the bytes that were cut off the end of the file `NAME`.
+
+use crate::directory::Directory;
+use crate::error::{AofError, Operation};
+use persist::disk::{Appender, Cursor, Disk, Mode, found, parent};
+use std::path::{Path, PathBuf};
+
+/// How many of these files a member keeps once it has caught up with its group.
+const KEPT_MAX: usize = 3;
+
+/// Durably saves these parts beside the file at `path`. Returns the new file and its size.
+pub(crate) fn save(disk: &dyn Disk, path: &Path, parts: Vec<Cursor>) -> Result<(PathBuf, u64), AofError> {
+    let mut names = (1u64..).map(|number| PathBuf::from(format!("{}.cut-{number}", path.display())));
+    let copy = names.find(|name| disk.stat(name).is_err()).expect("a directory is finite");
+
+    let write = || {
+        let mut target = Appender::new(disk.open(&copy, Mode::CreatePrivate)?, false);
+        let mut bytes = 0;
+        for mut part in parts {
+            bytes += std::io::copy(&mut part, &mut target)?;
+        }
+
+        target.file().sync()?;
+        disk.sync_dir(parent(path)).map(|()| bytes)
+    };
+    let bytes = write().inspect_err(|_| drop(disk.remove(&copy))).map_err(Operation::Write.on(&copy))?;
+    Ok((copy, bytes))
+}
+
+/// This server's cut files, except the newest few.
+pub(crate) fn surplus(directory: &Directory) -> Vec<PathBuf> {
+    let location = directory.location();
+    let mut files = Vec::new();
+    for name in directory.disk().list(&location.dir).unwrap_or_default() {
+        let Some((original, number)) = name.to_str().and_then(|name| name.rsplit_once(".cut-")) else { continue };
+
+        let path = location.dir.join(&name);
+        if location.owns(original)
+            && let Ok(number) = number.parse::<u64>()
+            && let Ok(stat) = directory.disk().stat(&path)
+        {
+            files.push((stat.modified, number, path));
+        }
+    }
+
+    files.sort();
+    files.into_iter().rev().skip(KEPT_MAX).map(|(_, _, path)| path).collect()
+}
+
+pub(crate) fn remove_surplus(directory: &Directory) -> Result<(), AofError> {
+    for path in surplus(directory) {
+        found(directory.disk().remove(&path)).map_err(Operation::Remove.on(&path))?;
+    }
+    Ok(())
+}
