@@ -1,5 +1,6 @@
 //! Everything that goes into [`Aof`](crate::Aof) and comes out of it.
 
+use crate::adoption::ReceivedFile;
 use crate::error::AofError;
 use crate::record::{Checksum, Position};
 use crate::scrub::Scrub;
@@ -163,6 +164,13 @@ pub(crate) enum Work {
         rdb: bool,
         position: Option<Position>,
     },
+    /// As `Prepare` after a gap, with this file as the finished base. The file is removed if that fails.
+    Adopt {
+        received: ReceivedFile,
+        was_off: bool,
+    },
+    /// Remove a received file that is no longer wanted.
+    Discard(ReceivedFile),
     /// Make the new base current, then remove the history that is not kept.
     Install(Keep),
     /// Remove the files of an abandoned rewrite and the history that is not kept.
@@ -211,6 +219,7 @@ pub(crate) enum Done {
     Synced,
     Planned(Scrub),
     Prepared { base: Handle, tail: Option<Tail> },
+    Adopted { tail: Option<Tail> },
     Installed { base_bytes: u64, base_offset: u64, cleanup: Result<(), AofError> },
 }
 

@@ -2,13 +2,14 @@
 //!
 //! ```text
 //!   prepare   sync incr.1 ─► create base.2, incr.2 ─► manifest: base.1 incr.1 incr.2
-//!   (a thread writes and syncs base.2)
+//!   (a thread writes and syncs base.2, or the file of a full sync is synced and renamed to it)
 //!   install   sync incr.2 ─► manifest: base.2 incr.2, history ─► remove the history ─► manifest: base.2 incr.2
 //! ```
 //! Replacing the manifest is the only commit point. A file is durable before the manifest lists it, and the manifest is durable before
 //! a file that it no longer needs is removed. Writers wait for `prepare`. Under `always` they do not wait for `install`, which then
 //! leaves the sync of incr.2 to the other [`Lane`].
 
+use crate::adoption::ReceivedFile;
 use crate::api::{Done, Increment, Job, Keep, Lane, Outcome, Work};
 use crate::cut_files;
 use crate::doubt;
@@ -216,6 +217,17 @@ impl Directory {
             Work::Prepare { increment, rdb, position } => {
                 self.prepare(increment, rdb, position).map(|(base, tail)| Done::Prepared { base, tail })
             }
+            Work::Adopt { received, was_off } => {
+                let adopted = self.adopt(&received, was_off);
+                if adopted.is_err() {
+                    self.discard(received);
+                }
+                adopted.map(|tail| Done::Adopted { tail })
+            }
+            Work::Discard(received) => {
+                self.discard(received);
+                Ok(Done::Nothing)
+            }
             Work::Install(keep) => {
                 let installed = self.install(job.lane);
                 let base_offset = self.manifest.base_offset();
@@ -269,6 +281,30 @@ impl Directory {
         let is_listed = Self::is_listed_at_once(increment);
         let tail = (increment != Increment::None).then(|| self.add_increment(is_listed, position)).transpose()?;
         Ok((file, tail))
+    }
+
+    /// Prepares the files of a rewrite, and puts a received file in the place of the empty base.
+    fn adopt(&mut self, received: &ReceivedFile, was_off: bool) -> Result<Option<Tail>, AofError> {
+        if !breaks(Mutant::AofAdoptsUnsynced) {
+            received.file.sync().map_err(Operation::Sync.on(&received.path))?;
+        }
+
+        let position = received.position.map(|(position, _)| position);
+        let (_, tail) = self.prepare(Increment::AfterGap { was_off }, received.is_rdb, position)?;
+        let entry = self.base.as_ref().expect("it was just created").entry.clone();
+
+        self.check_name(&received.file, &received.path)?;
+        self.disk.replace(&received.path, &self.path(&entry)).map_err(Operation::Rename.on(&received.path))?;
+        self.base = Some(OpenFile { entry, file: received.file.clone() });
+        Ok(tail)
+    }
+
+    /// If the file cannot be removed, the next start removes it with the other temporary snapshots.
+    fn discard(&mut self, received: ReceivedFile) {
+        if self.check_name(&received.file, &received.path).is_ok() {
+            let _ = self.disk.remove(&received.path);
+        }
+        self.removed.push(received.file);
     }
 
     /// The manifest lists a new incremental file before the new base only if that file continues the listed ones.

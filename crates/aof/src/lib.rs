@@ -14,6 +14,7 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
+mod adoption;
 mod api;
 mod archive;
 mod cut_files;
@@ -36,6 +37,7 @@ mod scrub;
 mod tail;
 mod writer;
 
+pub use adoption::{ReceivedFile, Unsuitable};
 pub use api::{Action, CommitSeq, Context, Fsync, Job, Lane, Outcome, Settings, Stats, Verdict};
 pub use archive::Archive;
 pub use damage::{Claim, ClaimedEnd, is_damage, is_damaged_rdb, set_aside, verify_marks};

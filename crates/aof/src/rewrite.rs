@@ -29,7 +29,11 @@ const EARLY_SYNCS_MAX: u8 = 3;
 const CANCELLED: &str = "Killing running AOF rewrite child: thread rk-rewrite";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+pub(crate) enum Stage {
+    /// The file of a full sync takes the place of a snapshot, and waits for its job: see `adoption.rs`.
+    Received,
+    /// That job runs. The stream had this database selected at the file's position.
+    Adopting(Option<usize>),
     /// The stream had this database selected at the snapshot.
     Preparing(Option<usize>),
     Writing,
@@ -39,7 +43,7 @@ enum Stage {
 
 #[derive(Debug, Default)]
 pub(crate) struct Rewrites {
-    stage: Option<Stage>,
+    pub(crate) stage: Option<Stage>,
     /// The number of the current or last rewrite.
     number: u64,
     began_ms: i64,
@@ -66,8 +70,23 @@ impl Rewrites {
         self.stage.is_some()
     }
 
+    pub(crate) fn begin(&mut self, stage: Stage, context: &Context) {
+        self.stage = Some(stage);
+        self.number += 1;
+        self.began_ms = context.now_ms;
+    }
+
+    /// Whether the data of the new base is fixed, and the file for what follows does not exist yet.
     pub(crate) fn is_preparing(&self) -> bool {
-        matches!(self.stage, Some(Stage::Preparing(_)))
+        match self.stage {
+            Some(Stage::Received) => !breaks(Mutant::AofAdoptionSkipsStream),
+            Some(Stage::Adopting(_) | Stage::Preparing(_)) => true,
+            Some(Stage::Writing | Stage::Written | Stage::Installing) | None => false,
+        }
+    }
+
+    pub(crate) fn is_adopting(&self) -> bool {
+        matches!(self.stage, Some(Stage::Adopting(_)))
     }
 
     pub(crate) fn awaits_job(&self) -> bool {
@@ -109,6 +128,7 @@ impl Aof {
 
     pub(crate) fn next_rewrite_job(&mut self, node: &Node, context: &Context) -> Option<Work> {
         match self.rewrites.stage {
+            Some(Stage::Received) => Some(self.adoption_job()),
             Some(Stage::Written) => {
                 self.rewrites.stage = Some(Stage::Installing);
                 Some(Work::Install(self.kept_history()))
@@ -124,7 +144,7 @@ impl Aof {
                 self.rewrites.early_syncs = 0;
                 Some(self.begin_rewrite(node, context))
             }
-            None | Some(Stage::Preparing(_) | Stage::Writing | Stage::Installing) => None,
+            None | Some(Stage::Adopting(_) | Stage::Preparing(_) | Stage::Writing | Stage::Installing) => None,
         }
     }
 
@@ -163,9 +183,7 @@ impl Aof {
             // The old tail cannot be completed, so the next file does not continue it.
             self.start_over();
         }
-        self.rewrites.stage = Some(Stage::Preparing(context.stream_db));
-        self.rewrites.number += 1;
-        self.rewrites.began_ms = context.now_ms;
+        self.rewrites.begin(Stage::Preparing(context.stream_db), context);
         self.stats.rewrites += 1;
         let (position, rdb) = (Self::position(node), requested_rdb.unwrap_or(self.settings.rdb_base));
         self.actions.push_back(Action::Snapshot { position, rdb });
@@ -189,7 +207,7 @@ impl Aof {
     }
 
     /// A new incremental file begins by selecting the database that the stream had selected at the snapshot.
-    fn select_database(&mut self, db: Option<usize>) {
+    pub(crate) fn select_database(&mut self, db: Option<usize>) {
         if breaks(Mutant::AofForgetsDatabase) {
             return;
         }
@@ -249,6 +267,7 @@ impl Aof {
     }
 
     pub(crate) fn cancel_rewrite(&mut self) {
+        self.adoptions.abandon();
         if self.rewrites.stage.take().is_some() {
             self.actions.push_back(Action::CancelBase);
             self.log(Level::Notice, CANCELLED.into());

@@ -11,6 +11,7 @@
 //! Under `always` the changes that arrive during one sync share the next write and the next sync (group commit). A failed sync is never
 //! retried, because the kernel may have dropped the pages: only a new base ends the failure. Rewrites are in `rewrite.rs`.
 
+use crate::adoption::Adoptions;
 use crate::api::{Action, CommitSeq, Context, Done, Fsync, Job, Lane, Outcome, Settings, Stats, Verdict, Work};
 use crate::archive::Archive;
 use crate::error::AofError;
@@ -33,7 +34,7 @@ const UNSYNCED_MS_MAX: i64 = 2000;
 /// The pause between attempts to write to a full disk, milliseconds.
 const RETRY_MS: i64 = 100;
 /// A replica's stream continues while its disk is full. Beyond this many unwritten bytes it waits for a new base instead.
-const UNWRITTEN_BYTES_MAX: u64 = 64 << 20;
+pub(crate) const UNWRITTEN_BYTES_MAX: u64 = 64 << 20;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum State {
@@ -70,6 +71,7 @@ pub struct Aof {
     pub(crate) archive: Archive,
     pub(crate) retention: Retention,
     pub(crate) rewrites: Rewrites,
+    pub(crate) adoptions: Adoptions,
     /// The size of the files before the tail, bytes.
     pub(crate) closed_bytes: u64,
     pub(crate) failure: Option<AofError>,
@@ -214,12 +216,8 @@ impl Aof {
     /// Appends what is due and starts the next job. Call it after [`Aof::observe`], before replicas are fed and replies are sent.
     pub fn advance(&mut self, node: &mut Node, context: &Context) {
         assert_eq!(self.seen.offset, node.offset(), "every change is observed first");
-        let has_gap = std::mem::replace(&mut self.gaps, node.gaps()) != node.gaps();
-        if self.state != State::Off && (has_gap || node.lineage().is_missing() && self.follows_log()) {
-            self.refuse_waiting();
-            self.full_at = None;
-            self.start_over();
-        }
+        self.give_up_files_at_gap(node);
+        self.limit_wait_for_adoption();
         self.watch_jobs(context);
         if !self.follows_log() {
             self.skip_to_end();
@@ -243,6 +241,16 @@ impl Aof {
         assert!(self.state != State::On || self.tail.is_some(), "a complete append-only file has a tail");
     }
 
+    /// Starts over if the data has changed in a way that the log does not show.
+    pub(crate) fn give_up_files_at_gap(&mut self, node: &Node) {
+        let has_gap = std::mem::replace(&mut self.gaps, node.gaps()) != node.gaps();
+        if self.state != State::Off && (has_gap || node.lineage().is_missing() && self.follows_log()) {
+            self.refuse_waiting();
+            self.full_at = None;
+            self.start_over();
+        }
+    }
+
     /// Takes the outcome of [`Action::Run`]. Call [`Aof::advance`] afterwards.
     pub fn job_done(&mut self, outcome: Outcome, context: &Context) {
         let running = self.jobs.end(outcome.lane);
@@ -259,6 +267,7 @@ impl Aof {
             Ok(Done::Nothing) => return,
             Ok(Done::Synced) => self.stats.fsyncs += 1,
             Ok(Done::Prepared { base, tail }) => self.prepared(base, tail),
+            Ok(Done::Adopted { tail }) => self.adopted(tail),
             Ok(Done::Installed { base_bytes, base_offset, cleanup }) => {
                 self.base_offset = base_offset;
                 self.installed(base_bytes, cleanup, context);
@@ -267,6 +276,7 @@ impl Aof {
                 self.fail(error);
                 return self.start_over();
             }
+            Err(error) if self.rewrites.is_adopting() => return self.adoption_failed(&error),
             Err(error) if self.rewrites.awaits_job() => return self.rewrite_failed(&error, context),
             Err(error) => return self.log(Level::Warning, format!("Can't tidy the append only directory: {error}")),
         }
@@ -495,6 +505,9 @@ impl Aof {
     }
 
     fn next_directory_job(&mut self, node: &Node, context: &Context) -> Option<Work> {
+        if let Some(work) = self.adoptions.next_removal() {
+            return Some(work);
+        }
         if let Some(work) = self.next_rewrite_job(node, context) {
             return Some(work);
         }
@@ -594,7 +607,7 @@ impl Aof {
     }
 
     /// The changes so far are in the tail, or will be in the next base.
-    fn skip_to_end(&mut self) {
+    pub(crate) fn skip_to_end(&mut self) {
         self.written = self.seen;
         self.local.clear();
     }
@@ -671,7 +684,7 @@ impl Aof {
         self.is_healthy().then_some(limit.offset)
     }
 
-    fn register(&self, node: &mut Node, context: &Context) {
+    pub(crate) fn register(&self, node: &mut Node, context: &Context) {
         let archived = self
             .archive
             .offsets()

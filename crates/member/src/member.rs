@@ -683,6 +683,26 @@ impl Member {
         is_wanted
     }
 
+    /// Offers the file of a full sync, with the record in it, as the base of the append-only file. Call it after
+    /// [`Member::data_is_built`], before any command runs.
+    ///
+    /// # Errors
+    /// As [`aof::Aof::adopt`].
+    pub fn adopt_base(
+        &mut self,
+        now: Now,
+        file: aof::ReceivedFile,
+        quorum_record: Option<&str>,
+    ) -> Result<(), aof::Unsuitable> {
+        // A restart would believe a record that this server has ignored.
+        if quorum_record != self.quorum_record_text().as_deref() {
+            return Err(aof::Unsuitable::Record);
+        }
+
+        let context = aof_context(now, &self.cx, false);
+        self.committer.aof.adopt(file, &mut self.cx.node, &context)
+    }
+
     /// [`Action::Reload`] has ended. Returns whether the driver is to install the data.
     pub fn reloaded(&mut self, now: Now, files: Result<Box<Loaded>, ReloadError>) -> bool {
         let opened = self.quorum.reloaded(now, files, &mut self.cx);

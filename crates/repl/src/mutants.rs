@@ -120,6 +120,12 @@ pub enum Mutant {
     AofHalfTransaction,
     /// A replica's new incremental file does not select the stream's database.
     AofForgetsDatabase,
+    /// The file of a full sync is listed as the base before it is synced.
+    AofAdoptsUnsynced,
+    /// The file of a full sync becomes the base whatever position it states.
+    AofAdoptsAnyPosition,
+    /// What the stream brings while the file of a full sync waits for its job is not appended.
+    AofAdoptionSkipsStream,
     /// The commit gate lets a read see a write that is not committed.
     GateLetsReadsPass,
     /// The commit gate does not count expiry and eviction as changes.

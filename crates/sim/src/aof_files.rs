@@ -1,10 +1,10 @@
 //! A server's append-only file on its simulated disk, and the threads that work on it.
 
 use crate::disk::SimDisk;
-use aof::{Action, Directory, Job, Lane, Location, Manifest, Outcome};
+use aof::{Action, Directory, Job, Lane, Location, Manifest, Outcome, Position, ReceivedFile};
 use base::rng::Rng;
 use persist::SinkError;
-use persist::disk::Handle;
+use persist::disk::{Disk, Handle, Mode};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -80,6 +80,14 @@ impl AofFiles {
     pub fn write_base(&mut self) -> Option<(u64, Result<(), SinkError>)> {
         let ((rewrite, file), commands) = (self.base.take()?, self.snapshot.take()?);
         Some((rewrite, write_base(&file, &commands).and_then(|()| aof::finish_base(&file))))
+    }
+
+    /// Writes the data of this attempt's full sync into a temporary file, without a sync. `None` if the disk fails.
+    pub fn receive(&self, attempt: u64, commands: &[u8], position: Option<(Position, usize)>) -> Option<ReceivedFile> {
+        let path = PathBuf::from(format!("temp-{attempt}.rdb"));
+        let file = self.disk.open(&path, Mode::CreatePrivate).ok()?;
+        write_base(&file, commands).ok()?;
+        Some(ReceivedFile { path, file, is_rdb: false, position })
     }
 
     /// The manifest, and then the incremental files that it lists.

@@ -20,9 +20,9 @@ fn every_crash_recovers_what_was_promised() {
         }
     }
     println!("{count} seeds: {counts:?}");
-    let Counts { positions, archive_reads, refusals, held_reads, snapshots, .. } = counts;
+    let Counts { positions, archive_reads, refusals, held_reads, snapshots, adoptions, .. } = counts;
     assert!(
-        positions.min(archive_reads).min(refusals).min(held_reads).min(snapshots) >= count / 100,
+        positions.min(archive_reads).min(refusals).min(held_reads).min(snapshots).min(adoptions) >= count / 100,
         "too tame: {counts:?}"
     );
 }
@@ -48,6 +48,9 @@ fn each_broken_rule_is_found() {
         AofUnmarkedKeepsPosition,
         AofHalfTransaction,
         AofForgetsDatabase,
+        AofAdoptsUnsynced,
+        AofAdoptsAnyPosition,
+        AofAdoptionSkipsStream,
         GateLetsReadsPass,
         GateIgnoresRemovals,
         GateReleasesLaterReplies,

@@ -6,7 +6,7 @@ use super::model::{
 use crate::aof_files::AofFiles;
 use crate::disk::{Fault, Image, SimDisk};
 use crate::replication::take_sendable;
-use aof::{Fsync, Lane, Outcome, RecoverOptions, Settings};
+use aof::{Fsync, Lane, Outcome, Position, RecoverOptions, Settings};
 use base::rng::Rng;
 use member::files::SnapshotHeader;
 use member::{Access, Action, EngineState, Event, Loaded, Member, Now, Output, Start, SyncRequest};
@@ -35,6 +35,8 @@ pub struct Counts {
     pub held_reads: u64,
     /// Snapshots that had to win over an outdated append-only file.
     pub snapshots: u64,
+    /// Files of full syncs that were taken as the base.
+    pub adoptions: u64,
 }
 
 /// The reply to a request that ran while the server said that its file was complete. It is one byte of a client's output.
@@ -642,7 +644,28 @@ impl World<'_> {
         assert!(process.member().is_linked());
         process.db = Some(db);
         process.offsets.push((process.member().offset(), self.model.versions.len() - 1));
+
+        if !resumes && self.rng.below(4) > 0 {
+            self.offer_base(attempt, Position { id, offset: history.end() }, db);
+        }
         Ok(())
+    }
+
+    /// The full sync has left a file, which sometimes states another position or database than the link has.
+    fn offer_base(&mut self, attempt: u64, position: Position, db: usize) {
+        let stated = match self.rng.below(10) {
+            0 => None,
+            1 => Some((Position { offset: position.offset + 1, ..position }, db)),
+            2 => Some((position, 1 - db)),
+            _ => Some((position, db)),
+        };
+
+        let Some(file) = self.process.files.receive(attempt, &encode_writes(&self.process.data), stated) else {
+            return;
+        };
+        if self.change(|member, now| member.adopt_base(now, file, None)).is_ok() {
+            self.counts.adoptions += 1;
+        }
     }
 
     fn check_images(&mut self) -> Result<(), Violation> {

@@ -144,6 +144,19 @@ impl Driver<'_> {
         }
     }
 
+    /// Half of the full syncs leave a file that can be the base. The others need a rewrite.
+    pub(super) fn offer_base(&mut self, attempt: u64, snapshot: &Snapshot) {
+        let Some((id, offset)) = snapshot.position else { return };
+        if !self.p.member().aof().is_on() || (attempt + offset).is_multiple_of(2) {
+            return;
+        }
+
+        let position = Some((aof::Position { id, offset }, 0));
+        let Some(file) = self.machine.aof.receive(attempt, &snapshot.base(self.check), position) else { return };
+        let record = snapshot.store.record.map(|record| self.check.records[record].text.clone());
+        _ = self.change(|member, now| member.adopt_base(now, file, record.as_deref()));
+    }
+
     pub(super) fn write_base(&mut self) {
         if let Some((rewrite, result)) = self.machine.aof.write_base() {
             self.handle(Event::BaseWritten(rewrite, result));

@@ -199,6 +199,7 @@ impl Driver<'_> {
             if let Some(ancestry) = snapshot.store.ancestry {
                 self.handle(Event::Quorum(quorum::Event::Ancestry(self.check.ancestries[ancestry].clone())));
             }
+            self.offer_base(attempt, &snapshot);
             self.p.is_ordered = false;
             let link = self.link_of(attempt).expect("the attempt is wanted");
             link.reader = Reader::Stream;
