@@ -411,6 +411,10 @@ impl EventLoop {
                 let Services { persistence, membership, .. } = &mut self.services;
                 match received {
                     Some(Received::File(path)) => persistence.saving.adopt_file(&mut self.engine, membership, &path),
+                    Some(Received::Pending) => persistence.saving.data_dropped(&mut self.engine, membership),
+                    Some(Received::Base { keys }) => {
+                        persistence.saving.data_appended(&mut self.engine, membership, keys)
+                    }
                     Some(Received::Memory) => persistence.saving.data_replaced(&mut self.engine, membership),
                     None => {}
                 }
@@ -676,7 +680,12 @@ impl RoundHost for EventLoop {
                 });
                 self.services.sockets.announce();
             }
-            Action::Replication(action) => self.services.replication.run(cx, action),
+            Action::Replication(action) => {
+                self.services.replication.run(cx, action);
+                if let Some(path) = self.services.replication.link.take_unloaded_file() {
+                    self.services.persistence.saving.adopt_file(cx.engine, cx.membership, &path);
+                }
+            }
             Action::Quorum(action) => self.services.quorum.run(cx, action),
             Action::Aof(action) => {
                 self.services.persistence.appending.run(cx.engine, cx.membership, action, cx.connections.len());

@@ -3,6 +3,7 @@
 mod crashes;
 mod faults;
 mod files;
+mod received_bases;
 mod removals;
 mod resuming;
 mod shared_entries;

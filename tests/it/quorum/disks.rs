@@ -22,8 +22,8 @@ fn copy_folder(from: &Server, to: &std::path::Path) {
 
 #[test]
 fn under_always_the_first_acknowledged_write_survives_a_kill_of_all() {
-    // The base of each replica's append-only file takes two seconds.
-    let slow = [&ALWAYS[..], &["--rdb-key-save-delay", "100000"]].concat();
+    // The base of each replica's append-only file is written from memory, which takes two seconds.
+    let slow = [&ALWAYS[..], &["--aof-use-rdb-preamble", "no", "--rdb-key-save-delay", "100000"]].concat();
     let mut group = Voters(vec![ours(&ALWAYS)]);
     (0..20).for_each(|number| group.0[0].ok(&["SET", &format!("key:{number}"), "v"]));
     group.0[0].shutdown(&[]);
@@ -130,7 +130,7 @@ fn a_voter_that_writes_the_base_of_a_full_sync_is_not_up_and_keeps_its_id() {
         group.0[0].ok(&["SET", &format!("key:{number}"), &"x".repeat(50_000)]);
     }
     let port = group.0[0].port.to_string();
-    let slow = ["--rdb-key-save-delay", "5000000", "--replicaof", "127.0.0.1", &port];
+    let slow = ["--aof-use-rdb-preamble", "no", "--rdb-key-save-delay", "5000000", "--replicaof", "127.0.0.1", &port];
     group.0[2].restart_with(&Voters::options(&[&options[..], &slow].concat()));
     group.0[2].wait_for_link();
     group.wait(|| group.0[2].info("aof_rewrite_in_progress") == "1");

@@ -176,6 +176,7 @@ impl Replayer {
             stream_db: 0,
             aux: Vec::new(),
             took_ms: 0,
+            form: crate::rdb::Form::default(),
         }
     }
 }

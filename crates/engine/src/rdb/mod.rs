@@ -26,7 +26,7 @@ use base::stream::{Counters, Node, SavedGroup, SavedIdempotence, Window};
 use builders::{Builders, TOGETHER};
 use keyspace::{Elements, Entry, Hash, Keyspace, Limits, List, Set, Stream, Value, ZSet};
 use options::Config;
-use options::values::MaxMemoryPolicy;
+use options::values::{MaxMemoryPolicy, RdbDialect};
 use persist::reader::{Options, Reader};
 use persist::visitor::{KeyMeta, Visit, VisitError, Visitor};
 use persist::{RdbError, Source};
@@ -163,6 +163,18 @@ impl LoadOptions {
 /// How many keys that held nothing are named.
 const EMPTY_NAMES_MAX: usize = 10;
 
+/// How RDB data was encoded.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Form {
+    /// Its size, with the checksum.
+    pub bytes: u64,
+    /// It has a checksum, which was compared.
+    pub has_checksum: bool,
+    version: u32,
+    /// A listpack has an entry whose bytes some servers cannot read.
+    has_disputed: bool,
+}
+
 /// A data set that has been loaded.
 #[derive(Debug)]
 pub struct Loaded {
@@ -192,9 +204,17 @@ pub struct Loaded {
     pub deviation: u64,
     /// How long it took, milliseconds.
     pub took_ms: u64,
+    /// How it was encoded, if it comes straight from RDB data.
+    pub form: Form,
 }
 
 impl Loaded {
+    /// Whether each server that reads our files of this dialect also reads the bytes that this data came from.
+    pub fn is_in_dialect(&self, dialect: RdbDialect) -> bool {
+        let version = version_for(self.keyspace.stream_format(), self.keyspace.has_expiring_fields(), dialect);
+        self.form.version == version && !self.form.has_disputed
+    }
+
     /// When the snapshot was taken, Unix seconds, if the header says so.
     pub fn created_s(&self) -> Option<i64> {
         self.aux.iter().find(|(name, _)| name == "ctime")?.1.parse().ok()
@@ -223,9 +243,16 @@ pub fn load<S: Source>(source: S, options: &LoadOptions) -> Result<(Loaded, S, V
     let reader_options = Options { checksum: options.checksum, ..Options::default() };
     let mut reader = Reader::new(source, reader_options);
     let mut loader = Loader::new(Keyspace::with_order(options.databases, options.order), options.clone());
-    reader.read(&mut loader)?;
+    let summary = reader.read(&mut loader)?;
+    let form = Form {
+        bytes: summary.bytes,
+        has_checksum: summary.checksum.is_some(),
+        version: summary.version,
+        has_disputed: loader.met_disputed,
+    };
     let (source, rest) = reader.into_parts();
     let mut loaded = loader.finish();
+    loaded.form = form;
     loaded.took_ms = started.elapsed().as_millis() as u64;
     Ok((loaded, source, rest))
 }
@@ -343,6 +370,7 @@ impl Loader {
             shared: self.shared,
             deviation: self.deviation,
             took_ms: 0,
+            form: Form::default(),
         }
     }
 

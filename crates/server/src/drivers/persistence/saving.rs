@@ -295,6 +295,21 @@ impl Saving {
         }
     }
 
+    /// A full sync has dropped the old data. A running save would keep it in memory, so it starts over with the new data.
+    pub fn data_dropped(&mut self, engine: &mut Engine, membership: &mut Membership) {
+        self.is_scheduled |= self.running.is_some();
+        self.cancel_and_log(engine, membership);
+    }
+
+    /// The data of a full sync goes into the append-only file, so no restart needs a snapshot of it. Its keys count as
+    /// changes, and the save points decide when the data file follows.
+    pub fn data_appended(&mut self, engine: &mut Engine, membership: &mut Membership, keys: u64) {
+        if !engine.config().save.0.is_empty() {
+            self.cancel_and_log(engine, membership);
+        }
+        engine.stats_mut().dirty += keys.max(1);
+    }
+
     /// The file of a full sync becomes the data file, or is removed if none is wanted.
     pub fn adopt_file(&mut self, engine: &mut Engine, membership: &mut Membership, path: &Path) {
         let (config, data_path) = (engine.config(), data_path(engine));

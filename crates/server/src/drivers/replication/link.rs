@@ -8,9 +8,11 @@
 use super::candidates::Candidates;
 use super::compressing::Announced;
 use super::keeping::Keeping;
+use super::new_base::{self, Header};
 use super::product::{Finding, Product};
 use super::receive::{self, Arrival, Failure, Reception};
 use super::renewal::{ReloginMethod, Renewal, Trial};
+use super::tee::{self, Folders};
 use super::{Received, WorkerEvent, start_file};
 use crate::config::Login;
 use crate::dispatch::{Context, dataset};
@@ -62,6 +64,8 @@ pub struct PrimaryLink {
     is_announced: bool,
     /// The thread that receives the data.
     reception: Option<Incoming>,
+    /// [`Incoming::file`] of a full sync that has ended before its data was built.
+    unloaded_file: Option<PathBuf>,
     /// The last full sync that was received whole.
     pub last_sync: Option<LastSync>,
     /// All full syncs that were received whole, by [`SyncReason`].
@@ -122,6 +126,8 @@ struct Incoming {
     since_ms: i64,
     was_refused: bool,
     to_disk: bool,
+    /// The complete file that is being loaded, if it may become the base of the append-only file.
+    file: Option<PathBuf>,
 }
 
 fn report(cx: &mut Context, event: Event) {
@@ -146,6 +152,7 @@ impl PrimaryLink {
             product: Product::default(),
             is_announced: false,
             reception: None,
+            unloaded_file: None,
             last_sync: None,
             sync_totals: Default::default(),
         }
@@ -436,6 +443,7 @@ impl PrimaryLink {
         (self.is_announced, self.candidates) = (false, Candidates::default());
         if let Some(incoming) = self.reception.take() {
             incoming.cancel.store(true, Ordering::Relaxed);
+            self.unloaded_file = incoming.file;
         }
         if let Some(id) = self.conn.take() {
             let has_waited = cx.engine.steady_ms() - self.opened_ms >= STALLED_HANDSHAKE_MS;
@@ -486,6 +494,7 @@ impl PrimaryLink {
             since_ms: now_ms,
             was_refused: sync.was_refused,
             to_disk: folder.is_some(),
+            file: None,
         });
         let keeping = sync.to_keep.map(|at_risk| Keeping::prepare(cx.engine, at_risk, self.threads.clone()));
         if sync.old_data == OldData::Dropped {
@@ -501,7 +510,9 @@ impl PrimaryLink {
         options.cancelled = incoming.cancel.clone();
         let (stall, arrival) = (Duration::from_secs(config.repl_timeout.get().max(1) as u64), incoming.arrival.clone());
         let (connection, reads_zstd) = (detached.connection, self.announced.reads_zstd);
-        let reception = Reception { connection, input, stall, arrival, options, folder, keeping, reads_zstd };
+        let folders = Folders { data: config.dir.get().into(), aof: config.appenddirname.0.clone().into() };
+        let tee = new_base::is_wanted(config).then_some(folders);
+        let reception = Reception { connection, input, stall, arrival, options, folder, tee, keeping, reads_zstd };
         let (nice, data_path) = (config.background_nice.get(), self.start_file.clone());
         let work = move |handle: &LoopHandle<_>| {
             let _registered = keyspace::memory::register_thread();
@@ -529,7 +540,7 @@ impl PrimaryLink {
         attempt: u64,
         result: Result<Box<receive::Received>, Failure>,
     ) -> Option<Received> {
-        let receive::Received { loaded, connection, rest, sizes } = match result {
+        let receive::Received { loaded, connection, rest, sizes, mut file } = match result {
             Ok(received) => *received,
             Err(error) => {
                 let lasting = matches!(error, Failure::Lasting(_));
@@ -540,7 +551,7 @@ impl PrimaryLink {
         cx.engine.stats_mut().repl_compressed_in.add(sizes.plain, sizes.compressed);
         let record = loaded.replication.as_ref().and_then(|position| position.quorum.as_deref());
         if !cx.membership.change(cx.engine, |member, now| member.data_is_built(now, attempt, record)) {
-            self.freer.free(loaded.keyspace, Size::default());
+            self.freer.free((loaded.keyspace, file), Size::default());
             return None;
         }
         let (db, keys) = (loaded.stream_db, loaded.keys);
@@ -551,6 +562,7 @@ impl PrimaryLink {
             cx.handle(member::Event::Quorum(member::quorum::Event::Ancestry(ancestry)));
         }
         cx.engine.expect_primarys_table();
+        let header = Header::of(&loaded, cx.engine.config());
         dataset::replace_data(cx.engine, loaded, "the primary");
         let id = cx.connections.adopt(connection, Peer::Primary);
         self.conn = Some(id);
@@ -567,17 +579,42 @@ impl PrimaryLink {
         let total = &mut self.sync_totals[sync.reason as usize];
         total.count += 1;
         total.took_ms += sync.took_ms;
-        (!incoming.to_disk).then_some(Received::Memory)
-    }
-}
 
-/// The data of a full sync is complete in a file, so the old data is dropped.
-pub(super) fn sync_received(cx: &mut Context, attempt: u64, path: PathBuf) -> Option<Received> {
-    if !cx.membership.change(cx.engine, |member, _| member.data_is_whole(attempt)) {
-        let _ = RealDisk.remove(&path);
-        return None;
+        let is_data_file = incoming.to_disk && incoming.file.is_none();
+        let mut received = incoming.file.map_or(Received::Memory, Received::File);
+        if !is_data_file && let Some(file) = &mut file {
+            match header.and_then(|header| new_base::offer(cx, header, file)) {
+                Ok(()) => received = Received::Base { keys },
+                Err(why) => tee::explain(why),
+            }
+        }
+        self.freer.free(file, Size::default());
+
+        if is_data_file { None } else { Some(received) }
     }
-    dataset::drop_data(cx.engine);
-    log!(Notice, "MASTER <-> REPLICA sync: Loading DB in memory");
-    Some(Received::File(path))
+
+    /// The data of a full sync is complete in a file, so the old data is dropped.
+    pub(super) fn sync_received(&mut self, cx: &mut Context, attempt: u64, path: PathBuf) -> Option<Received> {
+        if !cx.membership.change(cx.engine, |member, _| member.data_is_whole(attempt)) {
+            let _ = RealDisk.remove(&path);
+            return None;
+        }
+        dataset::drop_data(cx.engine);
+        log!(Notice, "MASTER <-> REPLICA sync: Loading DB in memory");
+
+        if new_base::is_wanted(cx.engine.config())
+            && let Some(incoming) = &mut self.reception
+        {
+            incoming.file = Some(path);
+            return Some(Received::Pending);
+        }
+        Some(Received::File(path))
+    }
+
+    /// The file of a full sync that has replaced the old data and was never loaded. It must become the data file, where the
+    /// next full sync looks for data to keep.
+    #[inline]
+    pub fn take_unloaded_file(&mut self) -> Option<PathBuf> {
+        self.unloaded_file.take()
+    }
 }

@@ -3,6 +3,7 @@
 //! | toward | file | has |
 //! |---|---|---|
 //! | our primary | `link.rs`, `receive.rs`, `start_file.rs` | the connection, and the thread that receives a full sync |
+//! | our primary | `tee.rs`, `new_base.rs` | the file of a full sync as the base of the append-only file |
 //! | our primary | `renewal.rs` | a new login for a working link |
 //! | our primary | `keeping.rs`, `kept_files.rs` | the copies of data that its full syncs have replaced |
 //! | our replicas | `transfers.rs`, `spool.rs` | the threads that send full syncs |
@@ -15,6 +16,7 @@ mod feeding;
 mod keeping;
 mod kept_files;
 pub mod link;
+mod new_base;
 mod product;
 mod receive;
 mod renewal;
@@ -22,6 +24,7 @@ pub mod spill;
 mod spool;
 mod start_file;
 mod successor;
+mod tee;
 mod transfers;
 
 use crate::dispatch::membership::{client_of, replica_id};
@@ -86,6 +89,13 @@ pub enum Received {
     File(PathBuf),
     /// The new data is in no file.
     Memory,
+    /// The new data is being loaded from a file that may become the base of the append-only file.
+    Pending,
+    /// The append-only file has taken the file of the new data.
+    Base {
+        /// The number of keys in it.
+        keys: u64,
+    },
 }
 
 /// The I/O of replication: the link to the primary, and the transfers to replicas.
@@ -183,7 +193,7 @@ impl Replication {
             WorkerEvent::SuccessorRefused(why) => cx.handle(Event::Replication(repl::Event::SuccessorRefused(why))),
             WorkerEvent::CopiesSeen(summary) => self.kept.seen(cx.engine.steady_ms(), summary),
             WorkerEvent::StartFileKept => cx.handle(Event::StartFileKept),
-            WorkerEvent::SyncReceived(attempt, path) => return link::sync_received(cx, attempt, path),
+            WorkerEvent::SyncReceived(attempt, path) => return self.link.sync_received(cx, attempt, path),
             WorkerEvent::SyncLoaded(attempt, result) => return self.link.sync_loaded(cx, attempt, result),
             WorkerEvent::TransferSending(replica) => {
                 cx.handle(Event::Replication(repl::Event::TransferSending { replica }))

@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! from the socket   socket ─► parse and build ─► SyncLoaded
+//!                      └─► temp-TIME.PID.rdb, for the append-only file (`tee.rs`)
 //! through a file    socket ─► temp-TIME.PID.rdb ─► read it once, building nothing ─► SyncReceived ─► build from it ─► SyncLoaded
 //!                                                                                       └─ the event loop drops the old data
 //! ```
@@ -11,11 +12,12 @@
 //! `$EOF:mark`, the data, and the mark again. The data may be compressed. The replication stream follows.
 
 use super::keeping::Keeping;
+use super::tee::{Folders, Tee, Teed};
 use compression::{Damage, ENVELOPE_BYTES, Sizes, SnapshotDecoder};
 use datafiles::disk::RealDisk;
 use engine::rdb::{LoadOptions, Loaded};
 use net::{BlockingReader, Lent};
-use persist::disk::{Appender, Cursor, Disk, Mode};
+use persist::disk::{Appender, Cursor, Disk, Handle, Mode};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -43,6 +45,8 @@ pub struct Received {
     pub rest: Vec<u8>,
     /// The size of the data before and after its compression. Both are 0 for plain data.
     pub sizes: Sizes,
+    /// The file that holds the data, if there is one.
+    pub file: Option<TemporaryFile>,
 }
 
 /// The progress of a full sync, for `INFO`.
@@ -100,6 +104,8 @@ pub struct Reception {
     pub options: LoadOptions,
     /// The folder for the temporary file, if the sync goes through one.
     pub folder: Option<PathBuf>,
+    /// Where data that is loaded from the socket is also written, if it may become the base of the append-only file.
+    pub tee: Option<Folders>,
     /// The copy of the old data, which must be durable before the new data is reported.
     pub keeping: Option<Keeping>,
     /// This server has offered to read compressed data.
@@ -123,7 +129,11 @@ impl Reception {
             source.read_envelope()?;
         }
         let Some(folder) = &self.folder else {
-            let received = from_socket(source, &end, &self.options, self.connection)?;
+            let tee = match self.tee {
+                Some(folders) => Tee::start(folders, Heartbeat { connection: copy()?, at: Instant::now() }, self.stall),
+                None => None,
+            };
+            let received = from_socket(Teed { source, tee }, &end, &self.options, self.connection)?;
             if let Some(keeping) = self.keeping {
                 let connection = received.connection.try_clone().map_err(|e| e.to_string())?;
                 let mut beat = Heartbeat { connection, at: Instant::now() };
@@ -145,7 +155,7 @@ impl Reception {
         let path = file.hand_over();
         received(path);
         let (loaded, _, _) = engine::rdb::load(file.source(&mut beat, &self.options.cancelled)?, &self.options)?;
-        Ok(Received { loaded, connection: self.connection, rest, sizes })
+        Ok(Received { loaded, connection: self.connection, rest, sizes, file: Some(file) })
     }
 }
 
@@ -207,8 +217,13 @@ fn fits_on_disk(end: &End, folder: &Path) -> Result<(), Failure> {
     Err(Failure::Lasting(format!("the primary announces {length} bytes, and the disk of {folder} has room for {room}")))
 }
 
-fn from_socket(source: SocketSource, end: &End, options: &LoadOptions, connection: Lent) -> Result<Received, Failure> {
-    let (loaded, mut source, mut rest) = engine::rdb::load(source, options)?;
+fn from_socket(
+    source: Teed<SocketSource>,
+    end: &End,
+    options: &LoadOptions,
+    connection: Lent,
+) -> Result<Received, Failure> {
+    let (loaded, Teed { mut source, tee }, mut rest) = engine::rdb::load(source, options)?;
     source.end_frame()?;
     match end {
         End::Length(_) if source.left > 0 || !rest.is_empty() => return Err(ended_early()),
@@ -229,7 +244,8 @@ fn from_socket(source: SocketSource, end: &End, options: &LoadOptions, connectio
         }
     }
     rest.extend_from_slice(&source.input[source.at..]);
-    Ok(Received { loaded, connection, rest, sizes: source.sizes() })
+    let file = tee.and_then(|tee| tee.finish(loaded.form.bytes));
+    Ok(Received { loaded, connection, rest, sizes: source.sizes(), file })
 }
 
 /// The magic strings that RDB files start with.
@@ -282,16 +298,21 @@ fn to_file(source: &mut SocketSource, end: &End, file: &mut TemporaryFile) -> Re
 }
 
 /// A file that is removed on drop, unless it was handed over.
-struct TemporaryFile {
+#[derive(Debug)]
+pub struct TemporaryFile {
     file: Appender,
     path: PathBuf,
     handed_over: bool,
-    _lock: Option<persist::disk::Handle>,
+    _lock: Option<Handle>,
 }
 
 impl TemporaryFile {
-    fn create(folder: &Path) -> Result<Self, String> {
-        let now_s = crate::os::clock::unix_ms() / 1000;
+    pub(super) fn create(folder: &Path) -> Result<Self, String> {
+        // No name is used twice, because the file of an attempt in the same second may still wait for its removal.
+        static NEXT_S: AtomicI64 = AtomicI64::new(0);
+        NEXT_S.fetch_max(crate::os::clock::unix_ms() / 1000, Ordering::Relaxed);
+        let now_s = NEXT_S.fetch_add(1, Ordering::Relaxed);
+
         let path = folder.join(format!("temp-{now_s}.{}.rdb", std::process::id()));
         let file = RealDisk.open(&path, Mode::CreatePrivate).map_err(|e| {
             format!("Opening the temp file needed for MASTER <-> REPLICA synchronization, {}: {e}", path.display())
@@ -302,6 +323,14 @@ impl TemporaryFile {
             path,
             handed_over: false,
         })
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub(super) fn handle(&self) -> &Handle {
+        self.file.file()
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
@@ -319,7 +348,7 @@ impl TemporaryFile {
     }
 
     /// Makes the caller responsible for the file.
-    fn hand_over(&mut self) -> PathBuf {
+    pub(super) fn hand_over(&mut self) -> PathBuf {
         self.handed_over = true;
         self.path.clone()
     }
@@ -351,14 +380,14 @@ impl persist::Source for FileSource<'_> {
 }
 
 /// Sends the primary a heartbeat once a second.
-struct Heartbeat {
+pub(super) struct Heartbeat {
     connection: Lent,
     at: Instant,
 }
 
 impl Heartbeat {
     /// Call before each read.
-    fn give(&mut self) {
+    pub(super) fn give(&mut self) {
         sys::scheduling::preemption_point();
         if self.at.elapsed() >= Duration::from_secs(1) {
             self.at = Instant::now();
