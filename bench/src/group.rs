@@ -117,14 +117,18 @@ impl Group {
 
     /// How many of the keys that were acknowledged are not there.
     pub fn lost(&self, acknowledged: &[Acknowledged]) -> Result<usize> {
-        let mut control = Control::connect(self.primary_port()?)?;
-        let mut there = 0;
-        for chunk in acknowledged.chunks(500) {
-            let keys: Vec<String> = chunk.iter().map(|a| format!(" w:{}", a.number)).collect();
-            there += control.ask(&format!("EXISTS{}", keys.concat()))?.parse::<usize>()?;
-        }
-        Ok(acknowledged.len() - there)
+        count_lost(&mut Control::connect(self.primary_port()?)?, acknowledged)
     }
+}
+
+/// How many of the keys that were acknowledged a server lacks.
+pub fn count_lost(control: &mut Control<impl Read + Write>, acknowledged: &[Acknowledged]) -> Result<usize> {
+    let mut there = 0;
+    for chunk in acknowledged.chunks(500) {
+        let keys: Vec<String> = chunk.iter().map(|a| format!(" w:{}", a.number)).collect();
+        there += control.ask(&format!("EXISTS{}", keys.concat()))?.parse::<usize>()?;
+    }
+    Ok(acknowledged.len() - there)
 }
 
 /// A write that was answered with OK.

@@ -141,6 +141,13 @@ enum Run {
         #[arg(long, value_delimiter = ',')]
         only: Vec<runs::production::Row>,
     },
+    /// How long the group of `rekindle init` takes to recover from a fault, beside an earlier release as the peer
+    Recovery {
+        #[command(flatten)]
+        common: Common,
+        #[command(flatten)]
+        selection: runs::recovery::Selection,
+    },
     /// How fast a replica catches up that stood still for ten seconds
     Stalls(Common),
     /// What the append-only file costs under each policy, and how fast data loads
@@ -234,7 +241,7 @@ enum Run {
         #[command(flatten)]
         copies: runs::instructions::Copies,
     },
-    /// All of them but archive, growth, instructions, page and sizes
+    /// All of them but archive, growth, instructions, page, recovery and sizes
     All(Common),
     /// Measures a fixed selection and regenerates bench/RESULTS.md with its charts
     Report(report::Options),
@@ -327,6 +334,7 @@ fn measure(name: &str, run: Run, limit: Option<Duration>) -> Result<Vec<Figure>>
         Run::Fullsync { common, how } => runs::sync::full(&plan(common)?, how),
         Run::BigReads(common) => runs::big_reads::run(&plan(common)?),
         Run::Production { common, only } => runs::production::run(&plan(common)?, &only),
+        Run::Recovery { common, selection } => runs::recovery::run(&plan(common)?, &selection),
         Run::BigWrites(common) => runs::big_writes::run(&plan(common)?),
         Run::Stalls(common) => runs::sync::stalls(&plan(common)?).map(no_figures),
         Run::Durability { common, only } => runs::durability::run(&plan(common)?, &only),

@@ -108,6 +108,16 @@ impl Helper {
         self.child.id()
     }
 
+    /// Whether it has not ended yet.
+    pub fn is_running(&mut self) -> Result<bool> {
+        Ok(self.child.status()?.is_none())
+    }
+
+    /// What it has printed so far.
+    pub fn log(&self) -> String {
+        fs::read_to_string(self.folder.path().join("log")).unwrap_or_default()
+    }
+
     /// Waits at most `limit` for its end, and returns what it has printed.
     pub fn output(mut self, limit: Duration) -> Result<String> {
         self.child.wait(limit)?;

@@ -20,7 +20,7 @@ use crate::runs::note;
 use crate::server::Product;
 use anyhow::{Context, Result, bail, ensure};
 use page::Results;
-use parts::{PARTS, Part};
+use parts::{PARTS, Part, RECOVERY};
 use saved::Saved;
 use setup::Setup;
 use std::ffi::OsString;
@@ -30,6 +30,8 @@ use std::time::{Duration, Instant};
 
 /// The deadline of a part with its own number of rounds. No part should need half of it.
 const PART_LIMIT: Duration = Duration::from_secs(600);
+/// The same for the recovery, in which an earlier release makes nine full syncs.
+const RECOVERY_LIMIT: Duration = Duration::from_secs(2400);
 
 /// The arguments of `bench report`.
 #[derive(Debug, clap::Args)]
@@ -38,8 +40,14 @@ pub struct Options {
     #[arg(long, required_unless_present = "render_only")]
     ours: Option<PathBuf>,
     /// A peer, as NAME=PATH; may be given several times
-    #[arg(long, value_parser = crate::peer, required_unless_present = "render_only")]
+    #[arg(long, value_parser = crate::peer, required_unless_present_any = ["render_only", "earlier"])]
     peer: Vec<Product>,
+    /// Measure only the recovery, beside this earlier release, as NAME=PATH
+    #[arg(long, value_parser = crate::peer, conflicts_with_all = ["peer", "only", "render_only"])]
+    earlier: Option<Product>,
+    /// With --earlier, further arguments of `bench recovery`
+    #[arg(last = true, conflicts_with_all = ["peer", "render_only"])]
+    recovery_arguments: Vec<String>,
     /// Measure only these parts, and keep the saved results of the others
     #[arg(long, value_delimiter = ',', value_parser = clap::builder::PossibleValuesParser::new(PARTS.iter().map(|part| part.name)))]
     only: Vec<String>,
@@ -57,6 +65,30 @@ pub struct Options {
     root: PathBuf,
 }
 
+impl Options {
+    /// What Rekindle is compared with.
+    fn rivals(&self) -> &[Product] {
+        if self.earlier.is_some() { self.earlier.as_slice() } else { &self.peer }
+    }
+
+    fn parts(&self) -> &'static [Part] {
+        if self.earlier.is_some() { &[RECOVERY] } else { PARTS }
+    }
+
+    fn part_limit(&self) -> Duration {
+        if self.earlier.is_some() { RECOVERY_LIMIT } else { PART_LIMIT }
+    }
+
+    fn read_setup(&self, products: &[Product]) -> Result<Setup> {
+        let mut setup = Setup::read(products)?;
+        if let Some(earlier) = &self.earlier {
+            // Both programs may report the same version.
+            setup.products[1].1.clone_from(&earlier.name);
+        }
+        Ok(setup)
+    }
+}
+
 /// Measures, unless it is only to render, and renders. `measure` runs a command line of `bench` with a deadline.
 pub fn run(
     options: &Options,
@@ -67,17 +99,17 @@ pub fn run(
     ensure!(root.join("bench").is_dir(), "{} has no bench/: name the repository with --root", root.display());
     if let Some(ours) = &options.ours {
         let path = ours.canonicalize().with_context(|| ours.display().to_string())?;
-        let products = [&[Product { name: "rekindle".to_owned(), path }], &options.peer[..]].concat();
-        let setup = Setup::read(&products)?;
+        let products = [&[Product { name: "rekindle".to_owned(), path }], options.rivals()].concat();
+        let setup = options.read_setup(&products)?;
         let failed = measure_parts(options, &setup, |part, arguments| {
             let mut words: Vec<OsString> = arguments.iter().map(OsString::from).collect();
-            words.extend(crate::product_arguments(ours, &options.peer));
+            words.extend(crate::product_arguments(ours, options.rivals()));
             let longer = options.rounds.unwrap_or(part.rounds).div_ceil(part.rounds);
-            let figures = measure(&words, limit.unwrap_or(PART_LIMIT * u32::from(longer)))?;
-            ensure!(Setup::read(&products)? == setup, "a program has changed since the report began");
+            let figures = measure(&words, limit.unwrap_or(options.part_limit() * u32::from(longer)))?;
+            ensure!(options.read_setup(&products)? == setup, "a program has changed since the report began");
             Ok(figures)
         });
-        let missing = missing_parts(root, &setup).join(",");
+        let missing = if options.earlier.is_some() { String::new() } else { missing_parts(root, &setup).join(",") };
         if !missing.is_empty() {
             note(&format!(
                 "the page is not rendered, since some parts are of other builds or another machine. \
@@ -103,8 +135,11 @@ fn measure_parts(
     mut measure: impl FnMut(&Part, &[String]) -> Result<Vec<Figure>>,
 ) -> Vec<&'static str> {
     let mut failed = Vec::new();
-    for part in PARTS.iter().filter(|part| options.only.is_empty() || options.only.iter().any(|o| o == part.name)) {
+    for part in
+        options.parts().iter().filter(|part| options.only.is_empty() || options.only.iter().any(|o| o == part.name))
+    {
         let mut arguments: Vec<String> = part.arguments.iter().map(|&word| word.to_owned()).collect();
+        arguments.extend_from_slice(&options.recovery_arguments);
         arguments.extend(["--rounds".to_owned(), options.rounds.unwrap_or(part.rounds).to_string()]);
         if options.resume
             && let Ok(saved) = Saved::read(&options.root, part.name)
@@ -149,7 +184,9 @@ fn render(root: &Path) -> Result<Vec<(PathBuf, String)>> {
     if !missing.is_empty() {
         bail!("these parts have no saved results, so measure them with `bench report --resume`: {}", missing.join(","));
     }
-    let pages = page::render(&results)?.into_iter();
+    let has_recovery = saved::path(root, RECOVERY.name).exists();
+    let recovery = if has_recovery { Some(Saved::read(root, RECOVERY.name)?) } else { None };
+    let pages = page::render(&results, recovery.as_ref())?.into_iter();
     let mut files: Vec<_> = pages.map(|(path, text)| (root.join("bench").join(path), text)).collect();
     let readme = root.join("README.md");
     let text = fs::read_to_string(&readme).with_context(|| readme.display().to_string())?;
@@ -164,7 +201,7 @@ mod tests {
 
     #[test]
     fn every_part_is_a_valid_command() {
-        for part in PARTS {
+        for part in PARTS.iter().chain([&RECOVERY]) {
             crate::Cli::try_parse_from([&["bench"], part.arguments, &["--ours", "rekindle"]].concat()).unwrap();
         }
     }

@@ -3,7 +3,7 @@
 use super::chart;
 use super::compare::{Comparison, LEVEL, Verdict, middle, with_range};
 use super::saved::Saved;
-use super::sections::{HEADLINES, SECTIONS, Section};
+use super::sections::{HEADLINES, RECOVERY, SECTIONS, Section};
 use super::setup::Setup;
 use crate::figure::Figure;
 use crate::table::median;
@@ -47,7 +47,7 @@ pub fn with_headlines(readme: &str, results: &Results) -> Result<String> {
 }
 
 /// The page and its charts: the path of each below `bench/`, and its text.
-pub fn render(results: &Results) -> Result<Vec<(String, String)>> {
+pub fn render(results: &Results, recovery: Option<&Saved>) -> Result<Vec<(String, String)>> {
     let setup = shared_setup(results)?;
     let products = product_names(setup);
     let mut blocks = vec![
@@ -74,14 +74,34 @@ pub fn render(results: &Results) -> Result<Vec<(String, String)>> {
             files.push((path, draw(section, saved, &products)?));
         }
         blocks.extend(tables(section, &saved.figures, &products));
-        let words: Vec<String> =
-            saved.arguments.iter().map(|w| if w.contains(' ') { format!("'{w}'") } else { w.clone() }).collect();
-        blocks.push(format!("```text\nbench {} $PRODUCTS\n```", words.join(" ")));
+        blocks.push(command(saved, "$PRODUCTS"));
+    }
+    if let Some(saved) = recovery {
+        blocks.extend(recovery_section(saved));
     }
     // `bench relay` is no part of the report, so its figures are kept as text.
     blocks.push(include_str!("relay.txt").trim_end().to_owned());
     files.push(("RESULTS.md".to_owned(), blocks.join("\n\n") + "\n"));
     Ok(files)
+}
+
+fn command(saved: &Saved, products: &str) -> String {
+    let words: Vec<String> =
+        saved.arguments.iter().map(|w| if w.contains(' ') { format!("'{w}'") } else { w.clone() }).collect();
+    format!("```text\nbench {} {products}\n```", words.join(" "))
+}
+
+/// This section has products of its own, and so stays out of the comparisons with the peers.
+fn recovery_section(saved: &Saved) -> [String; 5] {
+    let Setup { processor, cores, file_system, .. } = &saved.setup;
+    let figures: Vec<&Figure> = saved.figures.iter().collect();
+    [
+        format!("## {}", RECOVERY.title),
+        RECOVERY.text.to_owned(),
+        format!("This section is of a run of its own, on {cores} cores ({processor}) and {file_system}."),
+        figures_table(&figures, &product_names(&saved.setup), "Against the earlier release"),
+        command(saved, "--ours target/release/rekindle --peer earlier=EARLIER/rekindle"),
+    ]
 }
 
 fn table(head: &[String], rows: &[Vec<String>]) -> String {
@@ -182,10 +202,10 @@ fn tables(section: &Section, figures: &[Figure], products: &[String]) -> Vec<Str
             None => groups.push(vec![figure]),
         }
     }
-    groups.iter().map(|group| figures_table(group, products)).collect()
+    groups.iter().map(|group| figures_table(group, products, "Against the best peer")).collect()
 }
 
-fn figures_table(figures: &[&Figure], products: &[String]) -> String {
+fn figures_table(figures: &[&Figure], products: &[String], against: &str) -> String {
     // A unit that all rows share stands in the corner.
     let one_unit = figures.iter().all(|figure| figure.unit == figures[0].unit);
     let mut head = if one_unit { vec![figures[0].unit.clone()] } else { vec!["Case".to_owned(), "Figure".to_owned()] };
@@ -195,7 +215,7 @@ fn figures_table(figures: &[&Figure], products: &[String]) -> String {
     if has_floor {
         head.extend(["The floor".to_owned(), "The floor / Rekindle".to_owned()]);
     } else if measured > 1 {
-        head.push("Against the best peer".to_owned());
+        head.push(against.to_owned());
     }
     let row = |figure: &&Figure| {
         let mut cells = vec![figure.case.clone()];
@@ -241,7 +261,7 @@ mod tests {
     }
 
     fn page(results: &Results) -> String {
-        render(results).unwrap().pop().unwrap().1
+        render(results, None).unwrap().pop().unwrap().1
     }
 
     #[test]
@@ -273,6 +293,21 @@ mod tests {
     }
 
     #[test]
+    fn the_recovery_has_a_section_only_with_results_and_its_earlier_release_is_no_peer() {
+        assert!(!page(&results()).contains(RECOVERY.title));
+
+        let mut setup = Setup::example();
+        setup.products[1] = ("Rekindle".to_owned(), "abc123".to_owned());
+        let figures = vec![Figure::cost("SAVE", "s", [vec![3.0], vec![1.0]])];
+        let saved = Saved { arguments: vec!["recovery".to_owned()], setup, seconds: 60, figures };
+
+        let page = render(&results(), Some(&saved)).unwrap().pop().unwrap().1;
+        assert!(page.contains("| s | Rekindle 1.0 | Rekindle abc123 | Against the earlier release |"));
+        assert!(page.contains("| SAVE | 3 | 1 | **▼ 3.0× worse** |"));
+        assert!(page.contains(&format!("in 0 of the {COMPARISONS} comparisons")));
+    }
+
+    #[test]
     fn the_floor_has_a_column_and_is_no_peer() {
         let mut results = results();
         let figure = Figure { floor: vec![1.5], ..Figure::cost("GET", "CPU µs", [vec![2.5], vec![4.5]]) };
@@ -294,7 +329,7 @@ mod tests {
 
     #[test]
     fn each_chart_is_linked_and_shows_its_figures() {
-        let mut files = render(&results()).unwrap();
+        let mut files = render(&results(), None).unwrap();
         let page = files.pop().unwrap().1;
         assert!(!files.is_empty());
         for (path, svg) in files {
@@ -307,11 +342,11 @@ mod tests {
     fn a_section_of_another_machine_says_so_and_other_versions_or_incomplete_results_are_refused() {
         let mut mixed = results();
         mixed.get_mut("load").unwrap().setup.cores = 64;
-        assert_eq!(render(&mixed).unwrap().last().unwrap().1.matches("of another build and run").count(), 1);
+        assert_eq!(render(&mixed, None).unwrap().last().unwrap().1.matches("of another build and run").count(), 1);
         mixed.get_mut("load").unwrap().setup.products[1].1 = "1.0".into();
-        assert!(render(&mixed).unwrap_err().to_string().contains("other versions"));
+        assert!(render(&mixed, None).unwrap_err().to_string().contains("other versions"));
         let mut incomplete = results();
         incomplete.get_mut("failover").unwrap().figures.clear();
-        assert!(render(&incomplete).unwrap_err().to_string().contains("failover has no figure"));
+        assert!(render(&incomplete, None).unwrap_err().to_string().contains("failover has no figure"));
     }
 }

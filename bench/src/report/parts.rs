@@ -43,3 +43,6 @@ pub const PARTS: &[Part] = &[
     part("latency", 2, &["latency", "--quick"]),
     part("load", 1, &["durability", "--quick", "--only", "load"]),
 ];
+
+/// The part whose peer is an earlier release. It is measured on its own, and the page does without it if it is absent.
+pub const RECOVERY: Part = part("recovery", 3, &["recovery"]);

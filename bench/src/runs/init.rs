@@ -9,7 +9,7 @@ use crate::syncs::Syncs;
 use anyhow::{Context, Result, ensure};
 use openssl::ssl::{SslConnector, SslMethod, SslStream};
 use std::net::{TcpListener, TcpStream};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub const MACHINES: usize = 3;
@@ -70,9 +70,28 @@ impl Folders {
 
     /// Connects, and logs in as the application.
     pub fn client(&self, port: u16) -> Result<Client> {
-        let mut client = Control::over(self.connector.connect("127.0.0.1", resp::connect(port)?)?);
-        client.ask_args(&["AUTH", "app", &self.password])?;
+        self.log_in(resp::connect(port)?, "app", &self.password)
+    }
+
+    /// Connects as any user of the admin folder. No answer may take longer than `patience`.
+    pub fn client_as(&self, user: &str, port: u16, patience: Duration) -> Result<Client> {
+        let password = std::fs::read_to_string(self.file(&format!("admin/{user}.password")))?;
+        let stream = resp::connect(port)?;
+        stream.set_read_timeout(Some(patience))?;
+        self.log_in(stream, user, password.trim())
+    }
+
+    fn log_in(&self, stream: TcpStream, user: &str, password: &str) -> Result<Client> {
+        let mut client = Control::over(self.connector.connect("127.0.0.1", stream)?);
+        client.ask_args(&["AUTH", user, password])?;
         Ok(client)
+    }
+
+    /// Founds the group, whose servers run.
+    pub fn found(&self, product: &Product) -> Result<()> {
+        let output = self.run_group(product, &["found"])?;
+        ensure!(output.contains("Founded"), "the group was not founded: {output}");
+        Ok(())
     }
 
     /// Runs `rekindle group` with these words, and returns what it has printed.
@@ -84,6 +103,11 @@ impl Folders {
 
     pub fn file(&self, name: &str) -> String {
         self.folder.path().join("group").join(name).display().to_string()
+    }
+
+    /// A server's data directory.
+    pub fn data_of(&self, machine: usize) -> PathBuf {
+        self.folder.path().join(format!("127.0.0.1-{}", self.ports[machine]))
     }
 
     pub fn of_machine(&self, machine: usize, name: &str) -> String {
@@ -115,8 +139,7 @@ pub fn start_ours(product: &Product, folders: &Folders, options: &[&str]) -> Res
         )?);
         await_port(*port)?;
     }
-    let output = folders.run_group(product, &["found"])?;
-    ensure!(output.contains("Founded"), "the group was not founded: {output}");
+    folders.found(product)?;
     Ok(Running {
         ports: folders.ports.iter().map(|port| port + 1).collect(),
         servers: servers.iter().map(Helper::id).collect(),

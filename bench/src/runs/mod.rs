@@ -21,6 +21,7 @@ pub mod page;
 pub mod production;
 pub mod quorum;
 pub mod reads;
+pub mod recovery;
 pub mod relay;
 pub mod replicas;
 mod results;
