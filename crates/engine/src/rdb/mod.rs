@@ -7,6 +7,7 @@ mod builders;
 mod cancel;
 mod dialect;
 pub mod quorum;
+mod reading;
 pub mod rewrite;
 mod save;
 
@@ -14,6 +15,7 @@ pub use builders::Threads;
 pub use cancel::CancelToken;
 pub use dialect::backlen_for;
 pub(crate) use dialect::{VERSION_PLAIN, version_for};
+pub use reading::{Pass, Purpose, Reading};
 pub use save::{SaveOptions, write_snapshot, write_value};
 
 use crate::rdb::quorum::{AUX_ANCESTRY, AUX_RECORD, ancestry_of, record_of};
@@ -133,6 +135,8 @@ pub struct LoadOptions {
     pub threads: Option<Threads>,
     /// Set when nobody wants the data any more.
     pub cancelled: Arc<AtomicBool>,
+    /// Where the progress is reported.
+    pub reading: Option<Arc<Reading>>,
 }
 
 impl LoadOptions {
@@ -156,6 +160,7 @@ impl LoadOptions {
             keep: Keep::All,
             threads: None,
             cancelled: Arc::default(),
+            reading: None,
         }
     }
 }
@@ -240,6 +245,10 @@ impl Loaded {
 /// Loads a data set: it, the source, and the bytes read beyond its end. The error says where and what.
 pub fn load<S: Source>(source: S, options: &LoadOptions) -> Result<(Loaded, S, Vec<u8>), Box<RdbError>> {
     let started = Instant::now();
+    if let Some(reading) = &options.reading {
+        reading.begin(if options.keep == Keep::All { Purpose::Load } else { Purpose::Check }, started);
+    }
+
     let reader_options = Options { checksum: options.checksum, ..Options::default() };
     let mut reader = Reader::new(source, reader_options);
     let mut loader = Loader::new(Keyspace::with_order(options.databases, options.order), options.clone());
@@ -388,8 +397,12 @@ impl Loader {
         }
     }
 
-    /// Whether a key is past its time and to be left out.
+    /// Counts a key, and returns whether it is past its time and to be left out.
     fn skips(&mut self, meta: &KeyMeta<'_>) -> bool {
+        if let Some(reading) = &self.options.reading {
+            reading.count_key();
+        }
+
         let skip = !self.options.keep_expired && meta.expire_ms.is_some_and(|at| at <= self.options.now_ms);
         self.loaded.1 += u64::from(skip);
         if skip && self.options.name_expired {
@@ -492,7 +505,10 @@ impl Visitor for Loader {
         }
     }
 
-    fn resize_db(&mut self, _: u64, _: u64) -> Visit {
+    fn resize_db(&mut self, keys: u64, _: u64) -> Visit {
+        if let Some(reading) = &self.options.reading {
+            reading.announce(keys);
+        }
         Ok(())
     }
 

@@ -507,6 +507,7 @@ impl PrimaryLink {
         let mut options = engine::rdb::LoadOptions::from_config(config, cx.engine.store().now_ms);
         // The primary decides what has expired.
         options.keep_expired = true;
+        options.reading = Some(incoming.arrival.reading.clone());
         options.cancelled = incoming.cancel.clone();
         let (stall, arrival) = (Duration::from_secs(config.repl_timeout.get().max(1) as u64), incoming.arrival.clone());
         let (connection, reads_zstd) = (detached.connection, self.announced.reads_zstd);

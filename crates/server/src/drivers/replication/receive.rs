@@ -55,12 +55,19 @@ pub struct Arrival {
     total_bytes: AtomicI64,
     bytes: AtomicU64,
     heard_ms: AtomicI64,
+    /// How far the data has been checked or loaded.
+    pub reading: Arc<engine::rdb::Reading>,
 }
 
 impl Arrival {
     /// Starts with nothing received.
     pub fn new(now_ms: i64) -> Self {
-        Self { total_bytes: AtomicI64::new(-1), bytes: AtomicU64::new(0), heard_ms: AtomicI64::new(now_ms) }
+        Self {
+            total_bytes: AtomicI64::new(-1),
+            bytes: AtomicU64::new(0),
+            heard_ms: AtomicI64::new(now_ms),
+            reading: Arc::default(),
+        }
     }
 
     /// The size that the primary announced: -1 before the announcement, 0 if it uses an end mark instead.

@@ -6,6 +6,7 @@
 use super::{Labels, RECORD_ID, Snapshot, Source, Value, quorum, rows, sharing};
 use crate::drivers::replication::link::SyncReason;
 use crate::drivers::replication::spill::Spill;
+use engine::rdb::Purpose;
 use member::quorum::State;
 
 const PRIMARY: Labels = &[("master_host", "master_host"), ("master_port", "master_port")];
@@ -47,6 +48,18 @@ pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut
                 "master_sync_perc" => Value::Fixed(percent, 2);
                 "master_sync_last_io_seconds_ago" => (now_ms - arrival.heard_ms()).max(0) / 1000;
             );
+            if let Some(pass) = arrival.reading.pass() {
+                let purpose = match pass.purpose {
+                    Purpose::Check => "check",
+                    Purpose::Load => "load",
+                };
+                rows!(out,
+                    "master_sync_pass" => purpose;
+                    "master_sync_pass_ms" => pass.elapsed.as_millis() as u64;
+                    "master_sync_read_keys" => pass.keys;
+                    "master_sync_announced_keys" => pass.announced_keys;
+                );
+            }
         }
         if !link.is_up() {
             rows!(out, "master_link_down_since_seconds" => link.down_s(now_ms, report.is_watched););
