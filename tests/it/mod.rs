@@ -42,6 +42,7 @@ mod foreign_text;
 mod group_folders;
 mod group_health;
 mod group_names;
+mod group_progress;
 mod group_tasks;
 mod hand_overs;
 mod host_names;

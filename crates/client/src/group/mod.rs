@@ -3,6 +3,7 @@
 //! | question | answer |
 //! |---|---|
 //! | Who leads a commit quorum, can it commit, what does it survive, and what is each machine doing? | [`Picture`] |
+//! | How far has a server got that loads or copies? | [`Progress`] |
 //! | Which members cannot call each other? | [`broken_paths`] |
 //! | Which commit quorum does the operator mean, from one look to the next? | [`Tracker`] |
 //! | Which servers belong to the group that was met before, and which is the primary to follow? | [`Identity`] |
@@ -16,6 +17,7 @@ mod identity;
 mod layout;
 mod paths;
 mod picture;
+mod progress;
 mod stage;
 mod tracker;
 
@@ -25,5 +27,6 @@ pub use identity::{Identity, Objection, Verdict};
 pub use layout::{Layout, Primary, Unsettled, covers_slots_once, most_common, slot_owners};
 pub use paths::{BrokenPath, broken_paths};
 pub use picture::{Picture, Presence, Voter};
+pub use progress::{Progress, Step};
 pub use stage::Stage;
 pub use tracker::{Named, SeveralGroups, Tracker};

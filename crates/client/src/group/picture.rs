@@ -2,7 +2,7 @@
 //!
 //! The verdict and the commands of `rekindle group` all decide by this picture, so each of these rules exists once.
 
-use super::Stage;
+use super::{Progress, Stage};
 use crate::listing::Address;
 use crate::server::{Condition, Doubt, Lead, LinkState, ListedVoter, Miss, Quorum, QuorumState, Role, Server};
 use crate::topology::{Member, Node, Topology};
@@ -353,9 +353,11 @@ impl<'a> Picture<'a> {
             Condition::Silent(failure) => return Stage::Down(failure.clone()),
             Condition::Stopping => return Stage::Stopping,
             _ if replication.link == LinkState::Syncing => {
-                return Stage::Syncing(replication.synced_bytes.saturating_add(server.loaded_bytes.unwrap_or(0)));
+                let bytes = replication.synced_bytes.saturating_add(server.loaded_bytes.unwrap_or(0));
+                let keys = server.intake.pass.map_or(0, |pass| pass.keys);
+                return Stage::Syncing(Progress::of_busy(&self.topology, at, server), bytes.saturating_add(keys));
             }
-            Condition::Loading(bytes) => return Stage::Loading(bytes),
+            Condition::Loading(_) => return Stage::Loading(Progress::of_busy(&self.topology, at, server)),
             Condition::CannotStore => false,
             Condition::Running => true,
         };

@@ -1,5 +1,6 @@
 //! How far a machine is from serving its group.
 
+use super::Progress;
 use crate::Failure;
 use crate::listing::Address;
 
@@ -12,12 +13,12 @@ pub enum Stage {
     Stranger,
     /// The server has been told to stop.
     Stopping,
-    /// The server has read so many bytes of its files.
-    Loading(u64),
+    /// The server is reading its files.
+    Loading(Progress),
     /// The server has no working link to the primary. It tries this address, if any.
     Unlinked(Option<Address>),
-    /// The server has received or loaded so many bytes of a full sync.
-    Syncing(u64),
+    /// The server is in a full sync. The number grows with each byte and each key that it reads.
+    Syncing(Progress, u64),
     /// The server follows the primary, but has not joined the group, or cannot write its append-only file.
     Unfit,
     /// The server follows the primary, and has reached this offset.
@@ -36,9 +37,9 @@ impl Stage {
     pub fn progress(&self) -> (u64, u64) {
         match self {
             Self::Down(_) | Self::Stranger | Self::Stopping => (0, 0),
-            Self::Loading(bytes) => (1, *bytes),
+            Self::Loading(progress) => (1, progress.bytes),
             Self::Unlinked(_) => (2, 0),
-            Self::Syncing(bytes) => (3, *bytes),
+            Self::Syncing(_, work) => (3, *work),
             Self::Unfit => (4, 0),
             Self::Behind(offset) => (5, *offset),
             Self::Ready => (6, 0),

@@ -3,8 +3,7 @@
 use super::Severity::{Critical, Warning};
 use super::{Findings, counted, machine_name};
 use crate::admin_folder::address_of;
-use crate::group::Picture;
-use crate::tool::size;
+use crate::group::{Picture, Progress};
 use crate::topology::{NODES_MAX, Node, Role, Standing, Topology};
 use crate::{Cause, Failure, Unreached};
 use base::machine::Machine;
@@ -41,8 +40,7 @@ pub(super) fn failures(topology: &Topology, groups: &[Picture], found: &mut Find
 /// Reports the servers that are reading their files. That is work in progress, and the other rules leave its effects out.
 pub(super) fn loading(topology: &Topology, found: &mut Findings) {
     for seen in topology.servers().filter(|seen| seen.server.is_starting()) {
-        let reason =
-            format!("The server is loading its data, and has read {}.", size(seen.server.loaded_bytes.unwrap_or(0)));
+        let reason = format!("The server is loading its data: {}.", Progress::of_busy(topology, seen.at, seen.server));
         found.add(Warning, "loading", &[seen.at], &reason, "Wait.").summarize("A server is loading");
     }
 }

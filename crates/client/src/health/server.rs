@@ -176,7 +176,7 @@ fn room(seen: Seen, found: &mut Findings) {
 }
 
 fn memory(seen: Seen, found: &mut Findings) {
-    let Memory { used_bytes, counted_bytes, limit, eviction, resident_bytes, ceiling_bytes } = seen.server.memory;
+    let Memory { used_bytes, counted_bytes, limit, eviction, resident_bytes, ceiling_bytes, .. } = seen.server.memory;
     let (at, taken) = (&[seen.at], used_bytes.max(resident_bytes));
     if ceiling_bytes > 0 && taken >= ceiling_bytes / 100 * CEILING_PERCENT {
         let (taken, ceiling) = (size(taken), size(ceiling_bytes));

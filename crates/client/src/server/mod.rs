@@ -3,12 +3,14 @@
 //! Redis, Valkey and earlier releases lack some fields. Where a missing field means something else than zero, its type is an `Option`.
 //! No input makes the parser panic. Texts come from another machine: escape them for the place where they are shown.
 
+mod intake;
 mod quorum;
 mod replication;
 mod resources;
 mod sharing;
 mod sighting;
 
+pub use intake::{FileLoad, Intake, Pass};
 pub use quorum::{Ailment, Denial, Doubt, Lead, ListedVoter, Miss, Quorum, QuorumState, Sites, StandbySite, ZoneLoss};
 pub use replication::{FullSync, LinkState, Replica, Replication};
 pub use resources::{ArchiveLag, Certificates, Disk, Eviction, KeptCopies, Memory, Room};
@@ -63,6 +65,8 @@ pub struct Server {
     pub is_stopping: bool,
     /// While the server loads its data, the bytes that it has read.
     pub loaded_bytes: Option<u64>,
+    /// How far it has got with a load or a full sync.
+    pub intake: Intake,
     /// What a write would get now.
     pub writes: Writes,
     /// Its history, its primary and its replicas.
@@ -168,6 +172,7 @@ impl Server {
             site: info.text("site"),
             is_stopping: info.text("shutdown_in_milliseconds").is_some(),
             loaded_bytes: info.is_on("loading").then(|| info.count("loading_loaded_bytes")),
+            intake: Intake::of(info),
             writes: Writes::of(info, &memory),
             replication: Replication::of(info),
             knows_quorums: info.text("quorum_state").is_some(),

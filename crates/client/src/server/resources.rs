@@ -56,6 +56,8 @@ pub struct Memory {
     pub used_bytes: u64,
     /// Those of them that count for `maxmemory`.
     pub counted_bytes: u64,
+    /// Those of them that hold keys and values.
+    pub dataset_bytes: u64,
     /// `maxmemory`, where 0 is no limit.
     pub limit: Option<u64>,
     /// Which keys the server can evict.
@@ -150,6 +152,7 @@ impl Memory {
             counted_bytes: used_bytes.saturating_sub(info.count("mem_not_counted_for_evict")),
             limit: info.get("maxmemory").parse().ok(),
             eviction,
+            dataset_bytes: info.count("used_memory_dataset"),
             resident_bytes: info.count("used_memory_rss"),
             ceiling_bytes: info.get("memory_ceiling").parse().unwrap_or(info.count("total_system_memory")),
         }

@@ -161,7 +161,7 @@ fn gather(group: &Picture, first: &Address) -> Order {
 fn stragglers(group: &Picture, first: &Address) -> Option<Pending> {
     let is_late = |address: &&Address| match group.stage(address) {
         Stage::Unlinked(_) => *address != first,
-        Stage::Down(_) | Stage::Stranger | Stage::Stopping | Stage::Loading(_) | Stage::Syncing(_) => true,
+        Stage::Down(_) | Stage::Stranger | Stage::Stopping | Stage::Loading(_) | Stage::Syncing(..) => true,
         Stage::Unfit | Stage::Behind(_) | Stage::Ready => false,
     };
     Pending::machines(group, &group.listed().iter().filter(is_late).cloned().collect::<Vec<_>>())

@@ -5,7 +5,7 @@ use crate::findings::{self, number, object, string};
 use base::text::as_line;
 use client::access::GroupAccess;
 use client::admin_folder::{GROUP_FILE, VARIABLE};
-use client::group::Picture;
+use client::group::{Picture, Progress};
 use client::health::{Finding, Findings, Health, Severity, counted, machine_name};
 use client::listing::Address;
 use client::reply::text;
@@ -22,6 +22,8 @@ const SERVER_FOLDER: &str = "/etc/rekindle";
 const PORTS: [(&str, &str); 2] = [("primary-port", "Applications"), ("admin-port", "The page, probes and Prometheus")];
 /// The most machines whose further ports are tried. Each port takes a thread.
 const TRIED_MACHINES_MAX: usize = base::machine::MACHINES_MAX;
+/// The columns of the table, with those that are shown only if a machine fills them.
+const COLUMNS: usize = 9;
 
 /// The options of `rekindle group` without a subcommand.
 #[derive(clap::Args, Debug)]
@@ -48,6 +50,8 @@ struct Machine<'a> {
     offers_to_vote: bool,
     /// The ports of [`PORTS`] that are on.
     ports: [Option<u16>; 2],
+    /// How far the server has got, while it loads or copies.
+    progress: Option<Progress>,
 }
 
 /// The group of a server's folder: the folder that `REKINDLE_GROUP` names, or this machine's if nothing names a group.
@@ -110,6 +114,7 @@ fn machines<'a>(discovery: &Discovery, topology: &'a Topology) -> Vec<Machine<'a
             is_down: topology.is_down(at),
             offers_to_vote: value(0).as_deref() != Some("no"),
             ports: [port(1), port(2)],
+            progress: Progress::of(topology, at),
         }
     };
     let groups = Picture::all_in(topology);
@@ -200,7 +205,7 @@ impl Machine<'_> {
         self.node.server()?.zone.as_deref()
     }
 
-    fn row(&self) -> [String; 8] {
+    fn row(&self) -> [String; COLUMNS] {
         let lag = match self.lag_ms() {
             None => String::new(),
             Some(ms @ ..1000) => format!("{ms} ms"),
@@ -214,8 +219,19 @@ impl Machine<'_> {
         let version = format!("{:.40}", self.version().unwrap_or_default());
         let zone = format!("{:.40}", self.zone().unwrap_or_default());
         let site = format!("{:.64}", self.site.unwrap_or_default());
-        [machine_name(self.node), self.role().into(), self.votes().into(), lag, version, certificate, zone, site]
-            .map(|cell| as_line(&cell).replace('\t', " "))
+        let progress = self.progress.map(|progress| progress.to_string()).unwrap_or_default();
+        [
+            machine_name(self.node),
+            self.role().into(),
+            self.votes().into(),
+            lag,
+            version,
+            certificate,
+            zone,
+            site,
+            progress,
+        ]
+        .map(|cell| as_line(&cell).replace('\t', " "))
     }
 
     fn json(&self) -> Value {
@@ -229,20 +245,32 @@ impl Machine<'_> {
             ("certificate_expires_in_seconds", number(self.certificate_left_s())),
             ("zone", self.zone().map_or(Value::Null, string)),
             ("site", self.site.map_or(Value::Null, string)),
+            ("progress", self.progress.map_or(Value::Null, progress_json)),
         ])
     }
+}
+
+fn progress_json(progress: Progress) -> Value {
+    object(vec![
+        ("step", string(progress.step.name())),
+        ("bytes", number(Some(progress.bytes))),
+        ("percent", number(progress.percent)),
+        ("is_rough", Value::Bool(progress.is_rough)),
+        ("remaining_seconds", number(progress.left_s)),
+    ])
 }
 
 fn report(topology: &Topology, health: &Health, machines: &[Machine], found: &[Finding]) -> String {
     let zone = if machines.iter().any(|machine| machine.zone().is_some()) { "ZONE" } else { "" };
     let site = if machines.iter().any(|machine| machine.site.is_some()) { "SITE" } else { "" };
-    let titles = ["MACHINE", "ROLE", "VOTES", "LAG", "VERSION", "CERTIFICATE", zone, site].map(String::from);
-    let rows: Vec<[String; 8]> = [titles].into_iter().chain(machines.iter().map(Machine::row)).collect();
+    let progress = if machines.iter().any(|machine| machine.progress.is_some()) { "PROGRESS" } else { "" };
+    let titles = ["MACHINE", "ROLE", "VOTES", "LAG", "VERSION", "CERTIFICATE", zone, site, progress].map(String::from);
+    let rows: Vec<[String; COLUMNS]> = [titles].into_iter().chain(machines.iter().map(Machine::row)).collect();
     let width = |column: usize| match rows.iter().map(|row| row[column].chars().count()).max() {
         Some(chars @ 1..) => chars + 2,
         Some(_) | None => 0,
     };
-    let widths: [usize; 8] = std::array::from_fn(width);
+    let widths: [usize; COLUMNS] = std::array::from_fn(width);
     let mut out = format!("{}\n", as_line(&health.headline()));
     for row in &rows {
         let cells: Vec<String> = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}")).collect();

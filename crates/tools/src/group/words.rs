@@ -4,7 +4,6 @@ use base::text::as_line;
 use client::group::{Picture, Stage};
 pub use client::health::name_of as name;
 use client::listing::Address;
-use client::tool::size;
 use client::{Cause, Failure};
 use tls::Distrust;
 
@@ -34,7 +33,7 @@ pub fn describe(address: &Address, stage: &Stage) -> String {
             format!("the server on {machine} belongs to another group. Stop it, or check the host and the port")
         }
         Stage::Stopping => format!("{machine} is stopping"),
-        Stage::Loading(bytes) => format!("{machine} is loading its data ({} so far)", size(*bytes)),
+        Stage::Loading(progress) => format!("{machine} is loading its data ({progress})"),
         Stage::Unlinked(None) => {
             format!("{machine} has not found the primary. If that lasts, its log has the reason")
         }
@@ -43,7 +42,7 @@ pub fn describe(address: &Address, stage: &Stage) -> String {
             name(primary),
             primary.port
         ),
-        Stage::Syncing(bytes) => format!("{machine} is copying the primary's data ({} so far)", size(*bytes)),
+        Stage::Syncing(progress, _) => format!("{machine} is copying the primary's data ({progress})"),
         Stage::Unfit => {
             format!("{machine} replicates, but cannot vote yet. If that lasts, check its log and the room on its disk")
         }

@@ -2,4 +2,5 @@
 
 mod advice;
 mod commands;
+mod progress;
 mod shop;
