@@ -86,7 +86,7 @@ pub(super) fn persistence(Source { services, e, .. }: Source, out: &mut Snapshot
                 Gauge "redis_aof_delayed_fsync": "Times that an fsync was overdue.";
         );
     }
-    if services.membership.is_starting() {
+    if matches!(services.membership.loading(), member::Loading::Files | member::Loading::AwaitingSentinels) {
         let since_ms = services.persistence.loading.since_ms;
         let (loaded, total) = services.persistence.loading.progress.bytes();
         let elapsed_s = (e.store().now_ms - since_ms) as f64 / 1000.0;
