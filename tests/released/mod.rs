@@ -1,6 +1,7 @@
 //! The two promises: files of released builds open, whole, and the names that programs use stay.
 //! See `tests/fixtures/released/README.md`.
 
+mod ancestry;
 mod archives;
 mod init;
 mod names;
