@@ -234,7 +234,7 @@ pub fn a_voter_keeps_a_copy_of_committed_writes_that_old_files_have_undone() -> 
         (0..5).try_for_each(|_| stage.write(2, 2).map(drop))?;
         assert_eq!(stage.value(0, 1), value);
         stage.heal_network();
-        stage.wait(|world| world.value(0, 1) != value)?;
+        stage.wait(|world| world.value(0, 1) != value && world.value(0, 2) == world.value(2, 2))?;
         stage.end()?;
     }
     Ok(())

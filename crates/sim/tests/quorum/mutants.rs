@@ -16,7 +16,7 @@ const SEEDS_MAX: u64 = 5000;
 const BY_SEED: &[(Mutant, u64)] = &[
     (Mutant::QuorumAmnesiacKeepsId, 11),
     (Mutant::QuorumAcksOldEpoch, 2),
-    (Mutant::QuorumReplyBeforeMajority, 1),
+    (Mutant::QuorumReplyBeforeMajority, 2),
     (Mutant::QuorumCommitsInheritedTail, 1797),
     (Mutant::QuorumPromisesTwice, 62),
     (Mutant::QuorumForgetsPromise, 494),
@@ -26,7 +26,7 @@ const BY_SEED: &[(Mutant, u64)] = &[
     (Mutant::QuorumChangesBeforeOwnRecord, 496),
     (Mutant::QuorumBootBelieved, 129),
     (Mutant::QuorumAcksBeforeAppend, 94),
-    (Mutant::QuorumPromisesWithoutData, 2497),
+    (Mutant::QuorumPromisesWithoutData, 3039),
     (Mutant::QuorumFoundsByMajority, 153),
     (Mutant::QuorumMessageNotHeld, 1),
     (Mutant::QuorumErrorInsteadOfClose, 11),
@@ -37,7 +37,7 @@ const BY_SEED: &[(Mutant, u64)] = &[
     (Mutant::QuorumIgnoresBusyVoter, 5),
     (Mutant::QuorumTakesCongestionForSilence, 47),
     (Mutant::QuorumStepsDownUnderCongestion, 38),
-    (Mutant::QuorumNeverRollsBack, 1),
+    (Mutant::QuorumNeverRollsBack, 3),
     (Mutant::GateIgnoresRemovals, 5),
     (Mutant::GateLetsReadsPass, 2),
 ];
@@ -47,14 +47,14 @@ const BY_PROCEDURE: &[(Mutant, u64)] = &[
     (Mutant::QuorumUndoesForce, 140),
     (Mutant::QuorumStopsBeforeReplacement, 113),
     (Mutant::QuorumDropsRunningVoter, 221),
-    (Mutant::QuorumRepliesFromMemory, 22),
+    (Mutant::QuorumRepliesFromMemory, 86),
     (Mutant::QuorumFetchStopsAtFullDisk, 52),
     (Mutant::QuorumAddsUnreached, 48),
 ];
 
 /// The same for the rules about bad disks.
 const BY_BAD_DISK: &[(Mutant, u64)] = &[
-    (Mutant::QuorumServesUncheckedBytes, 383),
+    (Mutant::QuorumServesUncheckedBytes, 1238),
     (Mutant::QuorumDoubtCountsInFull, 196),
     (Mutant::QuorumFixedTimers, 1),
     (Mutant::QuorumHungDiskCounts, 5),
@@ -346,10 +346,14 @@ fn search(rules: &[(Mutant, u64)], plan_of: fn(u64) -> Plan) {
 
 #[test]
 fn scenarios_find_broken_rules() {
+    let mut missed = Vec::new();
     for &(rule, scenario, words) in BY_SCENARIO {
         let verdict = mutants::with(rule, scenario);
-        assert!(verdict.as_ref().is_err_and(|violation| violation.what.contains(words)), "{rule:?}: {verdict:?}");
+        if !verdict.as_ref().is_err_and(|violation| violation.what.contains(words)) {
+            missed.push((rule, verdict));
+        }
     }
+    assert!(missed.is_empty(), "{missed:#?}");
 }
 
 #[test]
