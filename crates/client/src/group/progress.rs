@@ -142,16 +142,18 @@ impl fmt::Display for Progress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let done = self.step.participle();
         match self.percent {
-            Some(percent) if self.is_rough => write!(f, "{} {done}, roughly {percent} %", size(self.bytes))?,
+            Some(percent) if self.is_rough => write!(f, "{} {done}, {percent} % or more", size(self.bytes))?,
             Some(percent) => write!(f, "{percent} % {done}")?,
             None => write!(f, "{} {done}", size(self.bytes))?,
         }
 
+        // Data that compresses well is many times smaller on the link than in memory.
+        let hedge = if self.is_rough { "up to" } else { "about" };
         match self.left_s {
             None => Ok(()),
-            Some(seconds @ ..120) => write!(f, ", about {} s left", seconds.max(1)),
-            Some(seconds @ ..7200) => write!(f, ", about {} min left", (seconds + 30) / 60),
-            Some(seconds) => write!(f, ", about {} h left", seconds.saturating_add(1800) / 3600),
+            Some(seconds @ ..120) => write!(f, ", {hedge} {} s left", seconds.max(1)),
+            Some(seconds @ ..7200) => write!(f, ", {hedge} {} min left", (seconds + 30) / 60),
+            Some(seconds) => write!(f, ", {hedge} {} h left", seconds.saturating_add(1800) / 3600),
         }
     }
 }
