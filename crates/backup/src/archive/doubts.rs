@@ -83,7 +83,7 @@ mod tests {
     fn the_forks_are_the_former_ids_of_a_record() {
         let [a, b, c] = ["a", "b", "c"].map(|digit| digit.repeat(40));
         let record = format!("quorum 0 9 1 1@h:1 deed=sites:far,far/1@h:1=ids:9/{c},250/{b},70/{a}");
-        for record in [format!("{record}=removed:2@h:2,3@h:3"), record] {
+        for record in [format!("{record}=removed:2@h:2,3@h:3"), record.clone()] {
             let forks: Vec<String> = forks_in(&record).iter().map(Position::to_string).collect();
             assert_eq!(forks, ["bbbbbbbb:250", "aaaaaaaa:70"]);
         }
