@@ -9,15 +9,15 @@
 //!
 //! The core departs from Redis in these points, without a difference that Redis sees on the wire:
 //!
-//! - Packets show only the votes, epochs and claims that are saved, and a failing save does not stop the node (`saving.rs`).
-//! - No timer ticks: each duty has a deadline, and suspicions and changes are announced at once (`failure.rs`, `election.rs`).
-//! - A primary confirms that it still is one before it takes an epoch for a collision or a move (`epoch.rs`).
-//! - A primary that restarts empty stands back for a replica that has data (`restart.rs`).
+//! - Packets show only the votes, epochs and claims that are saved, and a failing save does not stop the node (`view/saving.rs`).
+//! - No timer ticks: each duty has a deadline, and suspicions and changes are announced at once (`bus/failure.rs`, `failover/election.rs`).
+//! - A primary confirms that it still is one before it takes an epoch for a collision or a move (`context/epoch.rs`).
+//! - A primary that restarts empty stands back for a replica that has data (`failover/restart.rs`).
 //! - A move of slots ends with a fence where Valkey's ends with a timeout, so that no write is lost in it (`moves/`).
-//! - The target of a move key by key keeps the slot if the source takes a greater epoch before it yields (`imported.rs`).
-//! - A shard can be a commit quorum, which then decides its primary and its slots (`group/`).
-//! - Only `CLUSTER MEET` joins nodes, so neither a reused address nor a forgotten node merges anything (`joining.rs`).
-//! - A node gets a new address only when its old one is silent, so a copy of its files cannot take its place (`rivals.rs`).
+//! - The target of a move key by key keeps the slot if the source takes a greater epoch before it yields (`ownership/unyielded.rs`).
+//! - A shard can be a commit quorum, which then decides its primary and its slots (`context/group/`).
+//! - Only `CLUSTER MEET` joins nodes, so neither a reused address nor a forgotten node merges anything (`bus/joining.rs`).
+//! - A node gets a new address only when its old one is silent, so a copy of its files cannot take its place (`bus/rivals.rs`).
 //!
 //! Sources: the Redis Cluster specification, and Valkey's BSD-licensed source for the facts that it leaves open.
 #![no_std]
@@ -28,52 +28,25 @@ extern crate alloc;
 #[cfg(test)]
 extern crate std;
 
-mod announcer;
 mod api;
-mod blacklist;
-mod claims;
+mod bus;
 mod cluster;
-#[cfg(test)]
-mod cluster_tests;
-mod collision;
 mod commands;
 mod context;
-mod describe;
-mod election;
-mod epoch;
-mod failure;
-pub mod file;
-mod gossip;
-mod group;
-mod imported;
-mod invariants;
-mod joining;
-mod links;
-mod lookup;
-mod migration;
+mod failover;
+mod formats;
 pub mod moves;
 pub mod mutants;
-mod node;
-mod open_slots;
-mod pause;
-mod replicated_setslot;
-mod restart;
-mod rivals;
-mod roster;
-mod round;
-mod saving;
-mod sets;
-mod state;
+mod ownership;
 mod view;
-mod vote;
-pub mod wire;
 
 pub use api::{Action, Answer, Caller, Class, ClientId, Counters, Data, DropReason, EndpointType, Event, Facts};
 pub use api::{Contents, Successor, Summary};
 pub use api::{GroupOrder, GroupRole, LinkId, LogLevel, Millis, PrimaryLink, Reply, SaveError, SaveId, Settings};
 pub use cluster::Cluster;
+pub use commands::replicated_setslot::{PendingSetSlots, ReplicatedSetSlot, SetSlotOutcome};
+pub use context::group::{CommitStatus, ProposalId};
+pub use formats::{file, wire};
+pub use view::node::Node;
 #[cfg(any(test, feature = "fuzz"))]
-pub use group::fuzz as fuzz_ownership;
-pub use group::{CommitStatus, ProposalId};
-pub use node::Node;
-pub use replicated_setslot::{PendingSetSlots, ReplicatedSetSlot, SetSlotOutcome};
+pub use view::ownership_record::fuzz as fuzz_ownership;

@@ -7,17 +7,17 @@
 //! Before the grant a failure just ends the job. After it the target may have claimed the slots without this node knowing, so the writers
 //! wait until the claim arrives, or until a fence has made it void. In a commit quorum `outcome_sender.rs` takes over in place of `Granted`.
 
-use super::api::{JobEvent, MoveAction};
 use super::job::{Job, OUT_OF_ORDER, Permissions, QUORUM_CHANGED, Share, TIMED_OUT};
-use super::message::Message;
 use super::record::Outcome;
 use super::rounds::{Fence, Release};
+use crate::api::moves::{JobEvent, MoveAction};
 use crate::context::Context;
-use crate::epoch::EpochBarrier;
-use crate::group::{self, MigrationIntent, ProposalId, Step};
+use crate::context::epoch::EpochBarrier;
+use crate::context::group::{self, MigrationIntent, ProposalId, Step};
+use crate::formats::syncslots::Message;
+use crate::formats::wire::NodeId;
 use crate::mutants::{Mutant, breaks};
-use crate::node::Node;
-use crate::wire::NodeId;
+use crate::view::node::Node;
 use alloc::boxed::Box;
 
 const LOST_SLOTS: &str = "Slots are no longer owned by myself";

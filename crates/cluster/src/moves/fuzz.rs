@@ -3,7 +3,7 @@
 use super::{JobEvent, JobId, Message, MoveEvent, tracking};
 use crate::api::{Caller, Event, Facts, LinkId, Millis, Settings};
 use crate::cluster::Cluster;
-use crate::file::NodesFile;
+use crate::formats::file::NodesFile;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -12,20 +12,20 @@
 //!
 //! In a commit quorum the first preparation is a commit, and `prepared.rs` takes over in place of the second.
 
-use super::api::{JobEvent, MoveAction};
 use super::job::{Job, OUT_OF_ORDER, Permissions, QUORUM_CHANGED, Share, TIMED_OUT};
-use super::message::Message;
 use super::record::Outcome;
 use super::rounds::{Fence, Release};
+use crate::api::moves::{JobEvent, MoveAction};
+use crate::bus::gossip;
 use crate::context::Context;
-use crate::epoch::{self, EpochBarrier};
-use crate::gossip;
-use crate::group::{self, ProposalId};
+use crate::context::epoch::{self, EpochBarrier};
+use crate::context::group::{self, ProposalId};
+use crate::context::round::Round;
+use crate::formats::sets::{difference, intersection};
+use crate::formats::syncslots::Message;
+use crate::formats::wire::{Header, NodeId};
 use crate::mutants::{Mutant, breaks};
-use crate::node::Node;
-use crate::round::Round;
-use crate::sets::{difference, intersection};
-use crate::wire::{Header, NodeId};
+use crate::view::node::Node;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::format;

@@ -1,13 +1,13 @@
 //! What the parts of a job share: its slots, its record, and the liveness of its stream.
 
-use super::api::{JobId, MoveAction};
-use super::message::{Message, Ranges};
 use super::record::{Operation, Record};
+use crate::api::moves::{JobId, MoveAction};
 use crate::context::Context;
-use crate::group::Step;
-use crate::node::Node;
-use crate::sets::{difference, intersection, union};
-use crate::wire::NodeId;
+use crate::context::group::Step;
+use crate::formats::sets::{difference, intersection, union};
+use crate::formats::syncslots::{Message, Ranges};
+use crate::formats::wire::NodeId;
+use crate::view::node::Node;
 use alloc::boxed::Box;
 use base::slots::SlotSet;
 

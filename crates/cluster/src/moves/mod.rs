@@ -16,13 +16,11 @@
 //!
 //! Between commit quorums the handover is a two-phase commit in their ownership records, and the bus decides nothing (`outcome_sender.rs`, `prepared.rs`).
 
-mod api;
 mod export;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod import;
 mod job;
-mod message;
 mod outcome_sender;
 mod prepared;
 mod record;
@@ -31,16 +29,17 @@ mod requests;
 mod rounds;
 mod tracking;
 
-pub use api::{JobEvent, JobId, MoveAction, MoveEvent, MoveSettings};
-pub use message::{Message, MessageError, Ranges};
+pub use crate::api::moves::{JobEvent, JobId, MoveAction, MoveEvent, MoveSettings};
+pub use crate::formats::syncslots::{Message, MessageError, Ranges};
 
 use crate::api::{Action, Reply};
 use crate::context::Context;
-use crate::epoch;
-use crate::group::{self, Step};
+use crate::context::epoch;
+use crate::context::group::{self, Step};
+use crate::formats::sets::{difference, intersection, union};
+use crate::formats::syncslots::is;
+use crate::formats::wire::{Header, NodeId};
 use crate::mutants::{Mutant, breaks};
-use crate::sets::{difference, intersection, union};
-use crate::wire::{Header, NodeId};
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -49,7 +48,6 @@ use base::slots::SlotSet;
 use export::Export;
 use import::Import;
 use job::{Job, Permissions, primary_of};
-use message::is;
 use outcome_sender::OutcomeSender;
 use prepared::{Prepared, SettleReply};
 use record::{Operation, Outcome, Record};

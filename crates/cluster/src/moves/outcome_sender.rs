@@ -11,15 +11,15 @@
 //! the target answers. An offer whose job has ended, or whose primary was replaced, can never be granted, and is withdrawn.
 //! `model/move/` checks these rules.
 
-use super::api::{JobEvent, JobId, MoveAction};
 use super::job::{Job, Share, primary_of};
-use super::message::Message;
 use super::record::Outcome;
+use crate::api::moves::{JobEvent, JobId, MoveAction};
 use crate::context::Context;
-use crate::group::{self, MigrationIntent, ProposalId, Step};
+use crate::context::group::{self, MigrationIntent, ProposalId, Step};
+use crate::formats::sets::{intersection, union};
+use crate::formats::syncslots::Message;
+use crate::formats::wire::NodeId;
 use crate::mutants::{Mutant, breaks};
-use crate::sets::{intersection, union};
-use crate::wire::NodeId;
 use alloc::boxed::Box;
 use alloc::format;
 

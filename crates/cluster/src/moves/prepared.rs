@@ -3,14 +3,14 @@
 //! The source may have granted the slots and deleted its own keys, so nothing but its `SETTLE` ends the wait: no timer, no broken stream,
 //! no claim on the bus and no failover.
 
-use super::api::{JobEvent, JobId, MoveAction};
 use super::job::Job;
-use super::message::Message;
 use super::record::Outcome;
+use crate::api::moves::{JobEvent, JobId, MoveAction};
 use crate::context::Context;
-use crate::group::{self, MigrationIntent, ProposalId, Step};
+use crate::context::group::{self, MigrationIntent, ProposalId, Step};
+use crate::formats::syncslots::Message;
+use crate::formats::wire::NodeId;
 use crate::mutants::{Mutant, breaks};
-use crate::wire::NodeId;
 use alloc::boxed::Box;
 
 #[derive(Debug, PartialEq, Eq)]

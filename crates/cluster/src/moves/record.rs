@@ -1,10 +1,10 @@
 //! What `CLUSTER GETSLOTMIGRATIONS` and the log say about a job.
 
-use super::message::Ranges;
 use crate::api::{LogLevel, Reply};
+use crate::commands::describe::bulk;
 use crate::context::Context;
-use crate::describe::bulk;
-use crate::wire::NodeId;
+use crate::formats::syncslots::Ranges;
+use crate::formats::wire::NodeId;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec;

@@ -1,6 +1,6 @@
 //! Why a command about moves of slots is refused. Where Valkey has the same refusal, the text is its own.
 
-use super::message::MessageError;
+use crate::formats::syncslots::MessageError;
 use alloc::string::String;
 use core::fmt;
 

@@ -1,11 +1,11 @@
 //! Whether a move may begin: the arguments of `CLUSTER MIGRATESLOTS` and `SYNCSLOTS ESTABLISH` against the view.
 
-use super::message::{MessageError, Ranges, is};
 use super::refusal::Refusal;
 use crate::commands::shown;
 use crate::context::Context;
-use crate::sets::{difference, intersection, union};
-use crate::wire::NodeId;
+use crate::formats::sets::{difference, intersection, union};
+use crate::formats::syncslots::{MessageError, Ranges, is};
+use crate::formats::wire::NodeId;
 use alloc::vec::Vec;
 use base::slots::SlotSet;
 

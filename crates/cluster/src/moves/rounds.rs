@@ -1,10 +1,11 @@
 //! The two ends of a handover that need answers on the bus: a claim that must win, and keys that must go.
 
 use crate::context::Context;
+use crate::context::epoch;
+use crate::context::round::Round;
 use crate::mutants::{Mutant, breaks};
-use crate::node::Node;
-use crate::round::Round;
-use crate::{claims, epoch};
+use crate::ownership::claims;
+use crate::view::node::Node;
 use alloc::format;
 use alloc::vec::Vec;
 use base::slots::SlotSet;

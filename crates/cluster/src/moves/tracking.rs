@@ -1,12 +1,12 @@
 //! An import as the target's replicas know it: they hide its keys, and the one that is promoted deletes them.
 
-use super::api::JobEvent;
 use super::job::{Job, Share};
-use super::message::Ranges;
 use super::record::Outcome;
+use crate::api::moves::JobEvent;
 use crate::context::Context;
-use crate::sets::difference;
-use crate::wire::NodeId;
+use crate::formats::sets::difference;
+use crate::formats::syncslots::Ranges;
+use crate::formats::wire::NodeId;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -65,7 +65,7 @@ pub fn read_list(text: &str) -> Option<Vec<(NodeId, Ranges)>> {
     let (mut words, mut list, mut seen) = (text.split_ascii_whitespace(), Vec::new(), Default::default());
     while let Some(name) = words.next() {
         let ranges = Ranges::parse(words.next()?).ok().filter(|ranges| !ranges.overlap(&seen))?;
-        seen = crate::sets::union(&seen, ranges.slots());
+        seen = crate::formats::sets::union(&seen, ranges.slots());
         list.push((NodeId::parse(name.as_bytes())?, ranges));
     }
     Some(list)

@@ -1,5 +1,5 @@
 //! Puts `CLUSTER SETSLOT` into the replication stream, and watches the replicas' acknowledgements.
-//! `cluster/src/replicated_setslot.rs` has the rules.
+//! `cluster/src/commands/replicated_setslot.rs` has the rules.
 
 use super::{ClusterHost, StreamCommand, call, catch_up, moment, state};
 use cluster::{Answer, Caller, PendingSetSlots, ReplicatedSetSlot, Reply, SetSlotOutcome};

@@ -5,7 +5,7 @@
 //!   loop:                                └─► a record lists the slot; commit ┘                   └─► deletes them; a record drops the slot
 //! ```
 //! The commit proves that this node was still the leader after it took its turn (`base/src/turns.rs`), and that the values are committed.
-//! `cluster/src/group/copies.rs` says why the ownership record lists the slot.
+//! `cluster/src/context/group/copies.rs` says why the ownership record lists the slot.
 
 use base::slots::Slot;
 use cluster::{CommitStatus, ProposalId};

@@ -1,0 +1,6 @@
+//! What nodes send each other and what they store. Nothing here knows the state of a node.
+
+pub mod file;
+pub mod sets;
+pub mod syncslots;
+pub mod wire;

@@ -1,0 +1,352 @@
+//! Roles and the owners of slots: a claim with a greater config epoch wins, and a shard that loses its last slot follows the winner.
+
+use crate::api::LinkId;
+use crate::context::Context;
+use crate::context::group;
+use crate::context::round::Round;
+use crate::formats::sets::{difference, intersection, union};
+use crate::formats::wire::{Body, Flags, Header, NodeId};
+use crate::mutants::{Mutant, breaks};
+use crate::ownership::unyielded;
+use crate::view::Open;
+use crate::view::node::Node;
+use alloc::boxed::Box;
+use alloc::format;
+use base::slots::SlotSet;
+
+/// Takes in the role and the slots in the header of a PING, PONG or MEET. `shard` is the sender's before this packet.
+pub fn read_header(cx: &mut Context, link: LinkId, header: &Header, shard: NodeId) {
+    match header.primary {
+        None => read_primary(cx, link, header, shard),
+        Some(primary) => read_replica(cx, header, primary),
+    }
+}
+
+fn read_primary(cx: &mut Context, link: LinkId, header: &Header, shard: NodeId) {
+    let (sender, epoch) = (header.sender, header.config_epoch);
+    let was_replica = cx.view.node(sender).is_replica();
+    // This primary may have taken an epoch that nobody heard of before its replica was elected with the same one. The election wins.
+    let myself = cx.view.myself();
+    let is_successor =
+        cx.view.node(sender).primary() == Some(myself.id) && epoch == myself.epoch && cx.elected_epoch != Some(epoch);
+    cx.view.make_primary(sender);
+    let has_grown = raise_epoch(cx, sender, epoch);
+    let node = cx.view.node(sender);
+    let is_my_shard = [shard, node.shard].contains(&cx.view.myself().shard);
+    // A packet can be overtaken on the sender's other link. An older claim says nothing about the slots that it lacks.
+    let is_latest = epoch == node.epoch;
+    if !node.owned.is_exactly(&header.slots) {
+        cx.view.confirm(sender, &header.slots, is_latest);
+        claim(cx, sender, epoch + u64::from(is_successor), &header.slots, is_my_shard);
+        correct(cx, link, header);
+        if is_latest {
+            see_release(cx, sender, &header.slots);
+        }
+        if has_grown {
+            unbind_disowned(cx, sender);
+        }
+    }
+    if is_latest {
+        unyielded::read_header(cx, header);
+    }
+    if was_replica {
+        redirect_migrations(cx, sender);
+        let head = cx.view.head_of(cx.view.myself());
+        let is_replaced = is_my_shard && head.id != sender && !head.is_voter() && head.epoch < epoch;
+        if is_replaced && header.slots.is_empty() && cx.group.may_follow(true) {
+            cx.notice(format!("Node {} has taken over this empty shard.", cx.name(sender)));
+            follow(cx, sender, true);
+        }
+    }
+}
+
+fn read_replica(cx: &mut Context, header: &Header, primary: NodeId) {
+    let (sender, epoch) = (header.sender, header.config_epoch);
+    let node = cx.view.node(sender);
+    if node.is_primary() {
+        let was_just_promoted = node.contact.epoch_grew_at.is_some_and(|at| cx.now() < at + cx.node_timeout());
+        if was_just_promoted && node.is_voter() && epoch < node.epoch && header.current_epoch <= node.epoch {
+            return;
+        }
+        // The successor's own claim may come later. The sender's word keeps its slots from being unassigned until then.
+        let (handed_over, own_epoch) = (intersection(node.slots(), &header.slots), node.epoch);
+        if primary == cx.view.me() {
+            take_imports(cx, &given_up(cx, sender, &SlotSet::default()));
+        } else if let Some(successor) = cx.view.member(primary).filter(|_| primary != sender)
+            && (successor.is_primary() || epoch > own_epoch.max(successor.epoch))
+        {
+            let is_my_shard = successor.shard == cx.view.myself().shard;
+            if successor.is_replica() {
+                cx.view.make_primary(primary);
+                raise_epoch(cx, primary, epoch);
+                redirect_migrations(cx, primary);
+            }
+            cx.view.confirm(sender, &SlotSet::default(), true);
+            claim(cx, primary, epoch, &handed_over, is_my_shard);
+        }
+    }
+    if Some(sender) == cx.view.myself().primary() && primary != sender {
+        let successor = cx.view.member(primary).filter(|node| node.is_primary());
+        if let Some(is_my_shard) = successor.map(|node| node.shard == cx.view.myself().shard) {
+            skip(cx, sender, primary, is_my_shard);
+        }
+    }
+    let before = cx.view.node(sender).primary();
+    cx.view.make_replica(sender, Some(primary));
+    if before != Some(primary) && cx.view.node(sender).primary().is_some() {
+        cx.notice(format!("Node {} is now a replica of node {}", cx.name(sender), cx.name(primary)));
+    }
+}
+
+/// Takes in an UPDATE: another node's word on the slots of a primary.
+pub fn read_update(cx: &mut Context, id: NodeId, epoch: u64, slots: &SlotSet) {
+    let Some(node) = cx.view.member(id).filter(|node| node.id != cx.view.me()) else { return };
+    if epoch < node.epoch || (epoch == node.epoch && node.is_replica()) {
+        return;
+    }
+    let is_my_shard = node.shard == cx.view.myself().shard;
+    cx.view.make_primary(id);
+    if raise_epoch(cx, id, epoch) {
+        cx.view.confirm(id, slots, true);
+        redirect_migrations(cx, id);
+        claim(cx, id, epoch, slots, is_my_shard);
+        unbind_disowned(cx, id);
+    } else {
+        // Redis and Valkey may name slots that the node gave up before it took this epoch. Only a handover needs their word at once.
+        let stable = difference(cx.view.myself().slots(), cx.view.moving());
+        claim(cx, id, epoch, &difference(slots, &stable), is_my_shard);
+    }
+}
+
+/// A node has taken a new epoch, which must not count for the slots that it has given up. Neither `nodes.conf` nor a replica's header can
+/// say that it does not, so a restart or an election would make the new owner delete their keys.
+fn unbind_disowned(cx: &mut Context, id: NodeId) {
+    if breaks(Mutant::KeepsDisownedSlots) {
+        return;
+    }
+    let node = cx.view.node(id);
+    let awaited = cx.view.importing().map(|(slot, _)| slot).collect();
+    let disowned = difference(node.slots(), &union(&node.owned.claimed(), &awaited));
+    if disowned.is_empty() {
+        return;
+    }
+    if cx.view.myself().primary() == Some(id) {
+        cx.departed = Some(union(&cx.departed.take().unwrap_or_default(), &disowned));
+    }
+    cx.view.assign(&disowned, None);
+}
+
+fn raise_epoch(cx: &mut Context, id: NodeId, epoch: u64) -> bool {
+    let has_grown = cx.view.raise_epoch(id, epoch);
+    if has_grown {
+        cx.view.contact(id).epoch_grew_at = Some(cx.now());
+    }
+    has_grown
+}
+
+/// The epoch and the slots of a primary, as this node may tell them to others.
+fn claim_of(cx: &Context, node: &Node) -> (u64, SlotSet) {
+    if node.id == cx.view.me() { cx.my_claim() } else { (node.epoch, node.owned.claimed()) }
+}
+
+/// The slots that `owner` keeps against a claim with this epoch.
+fn defended(cx: &Context, owner: &Node, epoch: u64) -> SlotSet {
+    if breaks(Mutant::IgnoresEpochOfOwner) {
+        return SlotSet::default();
+    }
+    let (shown_epoch, shown) = claim_of(cx, owner);
+    if owner.epoch < epoch {
+        SlotSet::default()
+    } else if owner.id != cx.view.me() {
+        shown
+    } else if shown_epoch < epoch {
+        // The others judge by the epoch that this node has shown. An unsaved one protects only the slots that came with it.
+        // It does protect slots in a handover: a crash could bring them back with that epoch, after their keys are gone.
+        difference(owner.slots(), &difference(&shown, &cx.held))
+    } else {
+        owner.slots().clone()
+    }
+}
+
+fn claim(cx: &mut Context, claimant: NodeId, epoch: u64, slots: &SlotSet, is_my_shard: bool) {
+    let mut won = difference(slots, cx.view.node(claimant).slots());
+    for owner in cx.view.voters() {
+        if owner.owned.overlaps(&won) {
+            won = difference(&won, &defended(cx, owner, epoch));
+        }
+    }
+    if cx.group.is_member() {
+        won = difference(&won, &group::refused(cx, claimant, epoch, slots));
+    } else if let Some(kept) = unyielded::kept(cx, claimant) {
+        won = difference(&won, kept);
+    }
+    if won.is_empty() {
+        return;
+    }
+    let head = cx.view.head_of(cx.view.myself());
+    let (head, lost) = (head.id, intersection(head.slots(), &won));
+    cx.view.assign(&won, Some(claimant));
+    for (slot, open) in cx.view.open_slots().into_iter().filter(|(slot, _)| won.contains(*slot)) {
+        let open = match open {
+            Open::MigratingTo(_) => Some(open).filter(|_| is_my_shard),
+            Open::ImportingFrom(source) if cx.view.node(source).shard == cx.view.node(claimant).shard => {
+                Some(Open::ImportingFrom(claimant))
+            }
+            Open::ImportingFrom(_) => None,
+        };
+        cx.view.set_open(slot, open);
+    }
+    if lost.is_empty() {
+        return;
+    }
+    if !cx.view.node(head).is_voter() {
+        lose_last_slot(cx, claimant, is_my_shard);
+    }
+    if cx.view.myself().is_primary() {
+        cx.notice(format!(
+            "Node {} has taken {} slots of this node; their keys are deleted.",
+            cx.name(claimant),
+            lost.len()
+        ));
+        cx.slots_to_drop = Some(union(&cx.slots_to_drop.take().unwrap_or_default(), &lost));
+    } else if !is_my_shard {
+        cx.departed = Some(union(&cx.departed.take().unwrap_or_default(), &lost));
+    }
+}
+
+/// A promoted replica finishes the deletion of the slots that its shard has lost.
+pub fn drop_departed(cx: &mut Context) {
+    // Redis does not tell its replicas when it imports such a slot again, and the new keys must stay.
+    let is_unsure = |primary: &Node| !primary.contact.abilities.has(Flags::LIGHT_MODULE);
+    cx.departed.take_if(|_| cx.view.my_primary().is_some_and(is_unsure));
+    if let Some(departed) = cx.departed.take_if(|_| cx.view.myself().is_primary()) {
+        let kept = union(cx.view.myself().slots(), &cx.view.importing().map(|(slot, _)| slot).collect());
+        cx.slots_to_drop = Some(union(&cx.slots_to_drop.take().unwrap_or_default(), &difference(&departed, &kept)));
+    }
+}
+
+/// This node's shard has lost its last slot to `winner`.
+pub fn lose_last_slot(cx: &mut Context, winner: NodeId, is_my_shard: bool) {
+    let name = cx.name(winner);
+    if cx.group.may_follow(is_my_shard) && (is_my_shard || cx.settings.allow_replica_migration) {
+        cx.notice(format!("Configuration change detected. Reconfiguring myself as a replica of node {name}"));
+        follow(cx, winner, is_my_shard);
+    } else if cx.view.myself().is_primary() {
+        cx.notice(format!("My last slot was migrated to node {name}. I am now an empty primary."));
+    }
+}
+
+/// A primary other than `except` that claims some of these slots with a greater epoch.
+pub fn newer_owner(cx: &Context, slots: &SlotSet, epoch: u64, except: NodeId) -> Option<NodeId> {
+    let is_newer = |node: &&Node| {
+        node.id != except && node.epoch > epoch && node.owned.overlaps(slots) && {
+            let (shown_epoch, shown) = claim_of(cx, node);
+            shown_epoch > epoch && !intersection(&shown, slots).is_empty()
+        }
+    };
+    cx.view.voters().find(is_newer).map(Node::id)
+}
+
+/// Tells a primary with an old claim who has its slots now.
+fn correct(cx: &mut Context, link: LinkId, header: &Header) {
+    let slots = if hides_moving_slots(cx) { &difference(&header.slots, cx.view.moving()) } else { &header.slots };
+    if let Some(owner) = newer_owner(cx, slots, header.config_epoch, header.sender) {
+        send_update(cx, link, owner);
+    }
+}
+
+/// The source of an import deletes the keys when it hears the claim, so the target decides when that is, and not its replica.
+fn hides_moving_slots(cx: &Context) -> bool {
+    if breaks(Mutant::PassesOnWithheldClaim) {
+        return false;
+    }
+    cx.view.myself().is_replica() && !cx.view.moving().is_empty()
+}
+
+pub fn send_update(cx: &mut Context, link: LinkId, id: NodeId) {
+    let (epoch, slots) = claim_of(cx, cx.view.node(id));
+    cx.send(&[link], &Body::Update { epoch, id, slots });
+}
+
+/// The slots that this primary imports and that their owner has given up, as when `SETSLOT NODE` has reached only the source.
+fn given_up(cx: &Context, source: NodeId, claimed: &SlotSet) -> SlotSet {
+    // A source in a commit quorum may show a release that is never committed.
+    if !cx.view.myself().is_primary() || cx.group.is_member() {
+        return SlotSet::default();
+    }
+    let bound = cx.view.node(source).slots();
+    let is_given_up = |&(slot, from): &(u16, NodeId)| from == source && bound.contains(slot) && !claimed.contains(slot);
+    cx.view.importing().filter(is_given_up).map(|(slot, _)| slot).collect()
+}
+
+/// The source may have moved the slots and their keys to a third node, whose claim is on its way. So the primaries are asked first.
+fn see_release(cx: &mut Context, source: NodeId, claimed: &SlotSet) {
+    let (slots, known) =
+        (given_up(cx, source, claimed), cx.released.as_ref().map_or(&SlotSet::EMPTY, |(slots, _)| slots));
+    if !difference(&slots, known).is_empty() {
+        cx.released = Some((Box::new(union(known, &slots)), Round::default()));
+    }
+}
+
+/// Takes the released slots that no primary has claimed in its answer.
+pub fn finish_imports(cx: &mut Context) {
+    let Some((slots, mut round)) = cx.released.take() else { return };
+    if !round.poll_reached(cx, |node| node.is_primary() && node.is_reachable()) {
+        return cx.released = Some((slots, round));
+    }
+    let unclaimed = cx.view.voters().map(|node| given_up(cx, node.id, &node.owned.claimed()));
+    let unclaimed = unclaimed.fold(SlotSet::default(), |all, slots| union(&all, &slots));
+    take_imports(cx, &intersection(&slots, &unclaimed));
+}
+
+fn take_imports(cx: &mut Context, slots: &SlotSet) {
+    if slots.is_empty() {
+        return;
+    }
+    cx.notice(format!("Taking {} imported slots that their source no longer claims.", slots.len()));
+    for slot in slots.iter() {
+        cx.view.set_open(slot, None);
+    }
+    cx.view.assign(slots, Some(cx.view.me()));
+    cx.view.bump_epoch();
+}
+
+/// Points the migrations into a shard at its new primary.
+fn redirect_migrations(cx: &mut Context, primary: NodeId) {
+    for (slot, open) in cx.view.open_slots() {
+        let (target, primary) = (cx.view.node(open.peer()), cx.view.node(primary));
+        let is_replaced = target.shard == primary.shard && (target.is_replica() || target.epoch < primary.epoch);
+        if matches!(open, Open::MigratingTo(_)) && is_replaced {
+            cx.view.set_open(slot, Some(Open::MigratingTo(primary.id)));
+        }
+    }
+}
+
+/// Makes this node, which has no slots, a replica of another.
+pub fn follow(cx: &mut Context, primary: NodeId, is_my_shard: bool) {
+    if !is_my_shard {
+        cx.view.close_all_slots();
+        cx.has_foreign_data = true;
+        cx.primary_link = crate::api::PrimaryLink::NeverUp;
+        cx.view.set_offset(cx.view.me(), 0);
+    }
+    cx.view.make_replica(cx.view.me(), Some(primary));
+}
+
+/// A replica whose primary has become a replica follows that one's primary.
+pub fn skip_intermediate_replica(cx: &mut Context) {
+    let Some(primary) = cx.view.my_primary() else { return };
+    let head = cx.view.head_of(primary);
+    if head.id != primary.id && head.is_primary() {
+        // The view has moved this node to the new shard together with its primary, so it cannot tell whose data this node has.
+        skip(cx, primary.id, head.id, false);
+    }
+}
+
+fn skip(cx: &mut Context, replica: NodeId, primary: NodeId, is_my_shard: bool) {
+    if !cx.group.may_follow(is_my_shard) {
+        return;
+    }
+    cx.notice(format!("I'm a sub-replica! Reconfiguring myself as a replica of {primary} from {replica}"));
+    follow(cx, primary, is_my_shard);
+}

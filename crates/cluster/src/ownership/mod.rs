@@ -1,0 +1,6 @@
+//! Which shard owns each slot, and how conflicting claims are settled.
+
+pub mod claims;
+pub mod collision;
+pub mod open_slots;
+pub mod unyielded;

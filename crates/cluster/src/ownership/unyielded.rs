@@ -1,0 +1,79 @@
+//! The end of a move key by key: the target has taken the slot, and the source's shard has not yielded yet.
+//!
+//! Meanwhile that shard can take a greater epoch: for an import of its own, for a collision, or by an election. Its claim would then take
+//! the slot back, and the target would delete the only copy of the keys. So the target keeps the slot, and takes a greater epoch again.
+
+use crate::context::Context;
+use crate::context::epoch;
+use crate::formats::sets::{difference, intersection, union};
+use crate::formats::wire::{Header, NodeId};
+use crate::mutants::{Mutant, breaks};
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use base::slots::SlotSet;
+
+/// How many epochs a target takes after its last import. A source that an operator has given the slot too may never yield.
+const DEFENCES_MAX: u8 = 4;
+
+#[derive(Debug, Default)]
+struct Source {
+    /// The imported slots that the shard may still claim.
+    slots: Box<SlotSet>,
+    defences: u8,
+}
+
+/// The sources that have yet to yield, by the ids of their shards.
+#[derive(Debug, Default)]
+pub struct Imported(BTreeMap<NodeId, Source>);
+
+/// `SETSLOT … NODE` has given this shard a slot that it was importing from `source`. A commit quorum goes by its ownership record.
+pub fn add(cx: &mut Context, slot: u16, source: NodeId) {
+    if breaks(Mutant::ReturnsImportedSlot) {
+        return;
+    }
+    if cx.view.myself().is_primary() && !cx.group.is_member() {
+        let source = cx.imported.0.entry(cx.view.node(source).shard).or_default();
+        source.slots.insert(slot);
+        source.defences = 0;
+    }
+}
+
+/// The slots that this node keeps against any claim of that node, if its shard is a source.
+pub fn kept(cx: &Context, claimant: NodeId) -> Option<&SlotSet> {
+    cx.imported.0.get(&cx.view.node(claimant).shard).map(|source| &*source.slots)
+}
+
+/// Takes in the header of a primary. One with a greater epoch proves nothing, since it may have overtaken a claim with that epoch.
+pub fn read_header(cx: &mut Context, header: &Header) {
+    let is_beaten = header.config_epoch <= cx.my_saved_epoch();
+    if let Some(source) = cx.imported.0.get_mut(&cx.view.node(header.sender).shard).filter(|_| is_beaten) {
+        *source.slots = intersection(&source.slots, &header.slots);
+    }
+}
+
+/// `keeps_epoch` says that a replica is known to be taking over, or that an atomic move counts on the present epoch.
+pub fn defend(cx: &mut Context, keeps_epoch: bool) {
+    let mut sources = core::mem::take(&mut cx.imported.0);
+    sources.retain(|&shard, source| {
+        // A slot that moves on may be going back to its source.
+        let leaving = union(&cx.view.migrating().map(|(slot, _)| slot).collect(), cx.view.moving());
+        *source.slots = difference(&intersection(&source.slots, cx.view.myself().slots()), &leaving);
+        let members = cx.view.peers().filter(|node| node.shard == shard);
+        let floor = members.map(|node| if node.is_primary() { node.epoch } else { 0 }).max();
+        let Some(floor) = floor.filter(|_| !source.slots.is_empty() && !cx.group.is_member()) else { return false };
+        if floor <= cx.view.myself().epoch {
+            return true;
+        }
+        if source.defences == DEFENCES_MAX {
+            return false;
+        }
+        if !keeps_epoch && epoch::rise_above(cx, floor, false) {
+            source.defences += 1;
+            let epoch = cx.view.myself().epoch;
+            cx.notice(format!("configEpoch set to {epoch}, because the source of imported slots had a greater one"));
+        }
+        true
+    });
+    cx.imported.0 = sources;
+}
