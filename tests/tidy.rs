@@ -211,7 +211,7 @@ fn sources_of(krate: &str) -> Vec<(String, String)> {
     sources().into_iter().filter_map(of_crate).filter(|(name, _)| name != "lib.rs").collect()
 }
 
-/// What a file of the server, the engine, the tools or the commit quorum imports against the order of `layers`.
+/// What a file of the server, the engine, the tools, the cluster or the commit quorum imports against the order of `layers`.
 fn wrong_imports(layers: &[&str], name: &str, text: &str) -> Vec<String> {
     let module: Vec<_> = name.trim_end_matches(".rs").trim_end_matches("/mod").split('/').collect();
     let rank = |folder: &str| layers.iter().position(|layer| *layer == folder);
@@ -312,6 +312,29 @@ fn the_quorums_folders_import_only_those_before_them() {
         }
     }
     complain("these imports go against the order of folders in crates/member/src/quorum/mod.rs", wrong);
+}
+
+#[test]
+fn the_clusters_folders_import_only_those_before_them() {
+    let rows = table_in("crates/cluster/src/lib.rs", "| part | owns");
+    let layers: Vec<_> = rows.iter().map(|cells| cells[0].trim_matches(['`', '/']).trim_end_matches(".rs")).collect();
+    for (name, code, is_wrong) in [
+        ("view/node.rs", "use crate::formats::wire::NodeId;", false),
+        ("view/node.rs", "use crate::context::Context;", true),
+        ("context/mod.rs", "use crate::moves::MoveAction;", true),
+        ("bus/gossip.rs", "use crate::Cluster;", true),
+    ] {
+        assert_eq!(!wrong_imports(&layers, name, code).is_empty(), is_wrong, "{name}: {code}");
+    }
+
+    let mut wrong = Vec::new();
+    for (name, text) in sources_of("cluster") {
+        // This fuzz target drives a whole core from outside.
+        if name != "moves/fuzz.rs" {
+            wrong.extend(wrong_imports(&layers, &name, &text));
+        }
+    }
+    complain("these imports go against the order of folders in crates/cluster/src/lib.rs", wrong);
 }
 
 /// The packages that a package of Cargo.lock depends on, directly or not.

@@ -7,6 +7,22 @@
 //! 2. [`Cluster::poll`] after each of them, until no action is left;
 //! 3. [`Cluster::next_deadline`], and sends [`Event::Tick`] at that moment.
 //!
+//! Begin with `api/`, and then `cluster/`. Each part imports only those above it, which `tests/tidy.rs` checks.
+//!
+//! | part | owns |
+//! |---|---|
+//! | `mutants.rs` | the planted faults |
+//! | `formats/` | the bus's packets, `nodes.conf`, `CLUSTER SYNCSLOTS`, the list of open slots |
+//! | `api/` | events, actions and settings |
+//! | `view/` | what this node knows: nodes, links, slots, epochs, and how much of that is saved. It sends nothing |
+//! | `context/` | `Context`, and the steps that later parts share: pings, new epochs, the records of a commit quorum |
+//! | `ownership/` | claims, collisions of epochs, open slots, imported slots that their source has not yielded |
+//! | `bus/` | joining, gossip, failure detection, lookups, rivals |
+//! | `failover/` | elections, votes, pauses, restarts, replica migration, and whether the cluster is down |
+//! | `moves/` | atomic slot migration |
+//! | `commands/` | `CLUSTER`, and its replies |
+//! | `cluster/` | [`Cluster`]: which part gets an event, and the order in which the parts act |
+//!
 //! The core departs from Redis in these points, without a difference that Redis sees on the wire:
 //!
 //! - Packets show only the votes, epochs and claims that are saved, and a failing save does not stop the node (`view/saving.rs`).

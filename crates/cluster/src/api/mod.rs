@@ -514,3 +514,7 @@ pub struct Summary {
     /// The config epoch of this node's shard.
     pub my_epoch: u64,
 }
+
+pub fn bulk(text: impl alloc::string::ToString) -> Reply {
+    Reply::Bulk(text.to_string())
+}

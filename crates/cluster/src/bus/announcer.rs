@@ -1,8 +1,8 @@
 //! What the driver and the other nodes were last told about this node, so that each change is passed on once, and in a safe order.
 
 use crate::api::Action;
-use crate::bus::gossip;
 use crate::context::Context;
+use crate::context::pings;
 use crate::formats::wire::NodeId;
 use alloc::boxed::Box;
 use base::host::Host;
@@ -106,7 +106,7 @@ impl Announcer {
         };
         if self.announcement.as_ref() != Some(&announcement) {
             self.announcement = Some(announcement);
-            gossip::announce(cx, |_| true);
+            pings::announce(cx, |_| true);
         }
     }
 }

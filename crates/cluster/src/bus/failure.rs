@@ -7,9 +7,9 @@
 //! after T.
 
 use crate::api::{Action, LinkId};
-use crate::bus::gossip;
 use crate::bus::lookup;
 use crate::context::Context;
+use crate::context::pings;
 use crate::formats::wire::{Body, NodeId};
 use crate::view::links::Direction;
 use crate::view::node::{Health, Node, Role};
@@ -68,7 +68,7 @@ impl Detector {
             }
         }
         if !suspects.is_empty() && cx.view.myself().is_voter() {
-            gossip::announce(cx, |node| node.is_voter() || node.primary().is_some_and(|id| suspects.contains(&id)));
+            pings::announce(cx, |node| node.is_voter() || node.primary().is_some_and(|id| suspects.contains(&id)));
         }
         for id in suspects {
             fail_if_agreed(cx, id);
@@ -77,7 +77,7 @@ impl Detector {
             self.random_ping_at = cx.now() + RANDOM_PING_MS;
             cx.wake_at(self.random_ping_at);
             if let Some(id) = choose_for_random_ping(cx) {
-                gossip::ping(cx, id);
+                pings::ping(cx, id);
             }
         }
         let silence = 2 * cx.node_timeout().max(1000);
@@ -171,7 +171,7 @@ fn carry_out(cx: &mut Context, id: NodeId, duty: Duty) {
         Duty::Reconnect(link) => cx.close(link),
         Duty::Ping => {
             cx.view.contact(id).ping_sent = Some(now);
-            gossip::ping(cx, id);
+            pings::ping(cx, id);
         }
         Duty::Suspect => {
             cx.view.set_health(id, Health::Suspected);

@@ -4,10 +4,10 @@
 //! that answers at another's old address therefore learns nothing, and a forgotten node does not bring itself back.
 
 use crate::api::LinkId;
-use crate::bus::gossip;
 use crate::bus::lookup;
 use crate::bus::rivals;
 use crate::context::Context;
+use crate::context::pings;
 use crate::formats::file::Endpoint;
 use crate::formats::wire::{Body, Header, NodeId, Origin, Rumors};
 use crate::mutants::{Mutant, breaks};
@@ -245,6 +245,6 @@ fn answer_stranger(cx: &mut Context, id: LinkId, link: &Link, header: &Header, b
     }
     // The PONG tells a node that has come to the wrong address, even if that node is this one.
     if matches!(body, Body::Ping(_) | Body::Meet(_)) {
-        gossip::pong(cx, id);
+        pings::pong(cx, id);
     }
 }

@@ -18,47 +18,6 @@ use core::net::IpAddr;
 /// How many addresses of a name are tried.
 const ADDRESSES_MAX: usize = 4;
 
-/// The search for one node.
-#[derive(Clone, Debug, Default)]
-pub struct Lookup {
-    /// The earliest moment of the next lookup; `u64::MAX` while one is under way.
-    ask_at: u64,
-    /// The addresses of the name, unless the known address is among them.
-    found: Vec<IpAddr>,
-    attempts: usize,
-}
-
-impl Lookup {
-    pub fn has_addresses(&self) -> bool {
-        !self.found.is_empty()
-    }
-
-    /// The address for the next attempt to connect.
-    pub fn next_address(&mut self, known: Option<IpAddr>) -> Option<IpAddr> {
-        let turn = self.attempts.checked_rem(self.found.len() + usize::from(known.is_some()))?;
-        self.attempts += 1;
-        self.found.get(turn).copied().or(known)
-    }
-
-    /// The node is up, so its name may have a new address.
-    pub fn hurry(&mut self) {
-        if self.ask_at != u64::MAX {
-            self.ask_at = 0;
-        }
-    }
-
-    /// The node has another address or name.
-    pub fn restart(&mut self) {
-        self.found.clear();
-        self.hurry();
-    }
-
-    /// A handshake has given the node its real id, so the answer to a lookup under way will not reach it.
-    pub fn abandon_question(&mut self) {
-        self.ask_at = 0;
-    }
-}
-
 /// Whether the node announces a name in the place of its IP address.
 pub fn is_known_by_name(node: &Node) -> bool {
     matches!(node.endpoint.host, Some(Host::Name(_)))

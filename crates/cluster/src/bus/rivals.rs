@@ -10,68 +10,20 @@
 //! Our processes are told apart by their run IDs, even if they announce the same address. Those of Redis and Valkey have only addresses.
 
 use crate::api::{Action, LinkId};
-use crate::bus::gossip;
 use crate::context::Context;
+use crate::context::pings;
 use crate::formats::wire::{Body, Header, NodeId, Origin, Rumors, RunId};
 use crate::mutants::{Mutant, breaks};
 use crate::view::links::Link;
 use crate::view::node::Node;
+use crate::view::rivals::{Probe, Process, Rival, Rivals};
 use alloc::format;
-use alloc::vec::Vec;
 use base::host::Host;
 
-/// How many rivals of one node are remembered.
-const RIVALS_MAX: usize = 8;
 /// The longest wait for a connection to or from the incumbent.
 const CONNECT_WAIT_MS: u64 = 1000;
 /// A rival without a run ID is forgotten after so many node timeouts without an attempt, since the node itself may get its address.
 const FORGET_TIMEOUTS: u64 = 4;
-
-/// What tells a process from others with its node id.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Process {
-    Run(RunId),
-    BusAddress(Host, u16),
-}
-
-/// A PING that has left after a rival appeared. Only its answer shows that both run, since an earlier PONG can be from a dead process.
-#[derive(Clone, Copy, Debug)]
-struct Probe {
-    link: LinkId,
-    /// The PING's number on that link.
-    number: u64,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Rival {
-    process: Process,
-    first_seen_at: u64,
-    last_seen_at: u64,
-    probe: Option<Probe>,
-    is_copy: bool,
-}
-
-/// The rivals of one node, the last seen at the end.
-#[derive(Clone, Debug, Default)]
-pub struct Rivals(Vec<Rival>);
-
-impl Rivals {
-    /// Takes a process out of the list, or makes an entry for it.
-    fn take(&mut self, process: Process, now: u64, forget_ms: u64) -> Rival {
-        self.0.retain(|rival| matches!(rival.process, Process::Run(_)) || now < rival.last_seen_at + forget_ms);
-        match self.0.iter().position(|rival| rival.process == process) {
-            Some(at) => Rival { last_seen_at: now, ..self.0.remove(at) },
-            None => Rival { process, first_seen_at: now, last_seen_at: now, probe: None, is_copy: false },
-        }
-    }
-
-    fn put(&mut self, rival: Rival) {
-        if self.0.len() == RIVALS_MAX {
-            self.0.remove(0);
-        }
-        self.0.push(rival);
-    }
-}
 
 /// Decides on a new inbound link whose sender has the id of a known node, and says that its bus is at `address`. A link that is not
 /// admitted is closed, and the sender tries again.
@@ -151,12 +103,12 @@ fn probe(cx: &mut Context, id: NodeId, last: Option<Probe>) -> Option<Probe> {
     if last.is_some_and(|probe| probe.link == link) {
         return last;
     }
-    gossip::ping(cx, id);
+    pings::ping(cx, id);
     // Without run IDs the inbound link counts as a sign of life. One that a loss of power has left half open breaks only when it is used.
     if let Some(inbound) = cx.view.node(id).contact.inbound
         && run_on(cx, Some(inbound)).is_none()
     {
-        gossip::pong(cx, inbound);
+        pings::pong(cx, inbound);
     }
     Some(Probe { link, number: cx.links.get(link)?.pings })
 }

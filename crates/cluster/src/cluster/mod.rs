@@ -17,19 +17,22 @@ use crate::commands::replicated_setslot::ReplicatedSetSlot;
 use crate::commands::{self, EPOCH_JUMP_MAX};
 use crate::context::epoch;
 use crate::context::group::{self, CommitStatus, Group, ProposalId};
+use crate::context::pings;
 use crate::context::{Context, Random};
 use crate::failover::cluster_state::State;
 use crate::failover::election::Election;
 use crate::failover::pause::Pause;
-use crate::failover::replica_migration::Migration;
+use crate::failover::quorum;
+use crate::failover::replica_migration::ReplicaMigration;
 use crate::failover::restart::Restart;
 use crate::failover::vote::Voter;
 use crate::formats::file::{Endpoint, NodesFile};
+use crate::formats::open_slots;
 use crate::formats::wire::{self, Body, Flags, Header, NodeId, Packet, Rumors};
 use crate::moves::{JobId, Moves, Refusal};
 use crate::ownership::claims;
 use crate::ownership::collision::Collision;
-use crate::ownership::open_slots::{self, PendingOpenSlots};
+use crate::ownership::open_slots::PendingOpenSlots;
 use crate::ownership::unyielded;
 use crate::view::View;
 use crate::view::blacklist::Blacklist;
@@ -71,7 +74,7 @@ pub struct Cluster {
     voter: Voter,
     pub(crate) pause: Pause,
     collision: Collision,
-    migration: Migration,
+    migration: ReplicaMigration,
     moves: Moves,
     restart: Restart,
     pending_open_slots: PendingOpenSlots,
@@ -120,7 +123,7 @@ impl Cluster {
             slots_to_drop: None,
             elected_epoch: None,
             epochs: Default::default(),
-            imported: Default::default(),
+            unyielded: Default::default(),
             released: None,
             late_victory: None,
             departed: None,
@@ -137,7 +140,7 @@ impl Cluster {
             voter: Voter::default(),
             pause: Pause::default(),
             collision: Collision::default(),
-            migration: Migration::default(),
+            migration: ReplicaMigration::default(),
             moves: Moves::default(),
             restart: Restart::default(),
             pending_open_slots: PendingOpenSlots::default(),
@@ -413,7 +416,7 @@ impl Cluster {
             if cx.has_saved_id() {
                 self.detector.run_duties(cx);
             }
-            group::update_role(cx);
+            quorum::update_role(cx);
             claims::skip_intermediate_replica(cx);
             self.pending_open_slots.apply(cx);
             self.restart.advance(cx);
@@ -550,7 +553,7 @@ impl Cluster {
         self.apply_settings();
         // Other nodes take a new address only from a PING.
         if self.cx.view.revision() != revision {
-            gossip::ping_all(&mut self.cx, |_| true);
+            pings::ping_all(&mut self.cx, |_| true);
         }
     }
 
@@ -567,7 +570,7 @@ impl Cluster {
         };
         link.direction = Direction::Outbound;
         if let Some(node) = link.node {
-            gossip::ping(&mut self.cx, node);
+            pings::ping(&mut self.cx, node);
             self.election.ask_again(&mut self.cx, id, node);
         }
     }
@@ -704,7 +707,7 @@ impl Cluster {
             Body::Ping(rumors) | Body::Meet(rumors) => {
                 self.read_rumors(id, header, rumors);
                 self.election.repeat_request(&mut self.cx, id, header);
-                gossip::pong(&mut self.cx, id);
+                pings::pong(&mut self.cx, id);
             }
             Body::Pong(rumors) => {
                 self.read_rumors(id, header, rumors);
@@ -727,7 +730,7 @@ impl Cluster {
             }
             Body::Vote => self.election.read_vote(header),
             Body::Update { epoch, id, slots } => claims::read_update(cx, *id, *epoch, slots),
-            Body::StartFailover if is_my_replica && cx.group.is_member() => group::hand_over(cx, sender),
+            Body::StartFailover if is_my_replica && cx.group.is_member() => quorum::hand_over(cx, sender),
             Body::StartFailover if is_my_replica => self.pause.start(cx, sender),
             Body::StartFailover | Body::Publish { .. } | Body::Module => {}
         }

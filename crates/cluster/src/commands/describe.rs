@@ -1,6 +1,6 @@
 //! The replies that describe the cluster: `NODES`, `REPLICAS`, `SLOTS`, `SHARDS`, `LINKS` and `INFO`.
 
-use crate::api::{Caller, EndpointType, Facts, Reply, Summary};
+use crate::api::{Caller, EndpointType, Facts, Reply, Summary, bulk};
 use crate::context::Context;
 use crate::formats::file::Form;
 use crate::formats::sets::union;
@@ -15,10 +15,6 @@ use alloc::{format, vec};
 use base::host::Host;
 use base::slots::SlotSet;
 use core::net::IpAddr;
-
-pub fn bulk(text: impl ToString) -> Reply {
-    Reply::Bulk(text.to_string())
-}
 
 fn int(value: impl TryInto<i64>) -> Reply {
     Reply::Int(value.try_into().unwrap_or(i64::MAX))

@@ -3,16 +3,17 @@
 pub mod describe;
 pub mod replicated_setslot;
 
-use crate::api::{Caller, Facts, Reply};
+use crate::api::{Caller, Facts, Reply, bulk};
 use crate::bus::failure;
-use crate::bus::gossip;
 use crate::bus::joining::{self, Address};
-use crate::commands::describe::{self, bulk};
 use crate::context::Context;
 use crate::context::group;
+use crate::context::pings;
 use crate::failover::election::{Election, Mode};
+use crate::failover::quorum;
 use crate::formats::file::BUS_PORT_OFFSET;
 use crate::formats::wire::{Flags, NodeId};
+use crate::formats::words::{parse_slot, shown};
 use crate::ownership::claims;
 use crate::ownership::unyielded;
 use crate::view::Open;
@@ -22,7 +23,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use base::host::Host;
 use base::num::parse_i64;
-use base::slots::{SLOTS, SlotSet};
+use base::slots::SlotSet;
 use core::net::IpAddr;
 
 /// Other nodes accept any epoch up to this one, and beyond it only small steps, so that the epochs never run out.
@@ -52,11 +53,6 @@ pub fn error(text: &str) -> Reply {
 
 fn ok() -> Outcome {
     Ok(Reply::Status("OK".into()))
-}
-
-/// An argument as part of an error.
-pub fn shown(word: &[u8]) -> String {
-    String::from_utf8_lossy(&word[..word.len().min(128)]).into_owned()
 }
 
 fn lowercase(word: &[u8]) -> String {
@@ -124,9 +120,8 @@ fn known<'a>(cx: &'a Context, word: &[u8]) -> Outcome<&'a Node> {
     find(cx, word).ok_or_else(|| format!("Unknown node {}", shown(word)))
 }
 
-pub fn slot(word: &[u8]) -> Outcome<u16> {
-    let slot = parse_i64(word).filter(|slot| (0..SLOTS as i64).contains(slot));
-    Ok(slot.ok_or("Invalid or out of range slot")? as u16)
+fn slot(word: &[u8]) -> Outcome<u16> {
+    Ok(parse_slot(word).ok_or("Invalid or out of range slot")?)
 }
 
 fn range(first: &[u8], last: &[u8]) -> Outcome<(u16, u16)> {
@@ -177,7 +172,7 @@ fn forget(cx: &mut Context, word: &[u8]) -> Outcome {
     cx.notice(format!("Forgetting node {} (user request).", cx.name(id)));
     cx.blacklist.ban(id, cx.settings.blacklist_ttl_s, cx.clock);
     cx.remove_node(id);
-    gossip::announce(cx, |node| node.contact.abilities.has(Flags::EXTENSIONS));
+    pings::announce(cx, |node| node.contact.abilities.has(Flags::EXTENSIONS));
     ok()
 }
 
@@ -393,7 +388,7 @@ fn failover(cx: &mut Context, election: &mut Election, caller: Caller, arguments
         return Err("Master is down or failed, please use CLUSTER FAILOVER FORCE".into());
     }
     if cx.group.is_member() {
-        group::start_failover(cx, mode)
+        quorum::start_failover(cx, mode)
     } else {
         election.start_manual(cx, mode)
     }

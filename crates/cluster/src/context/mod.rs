@@ -1,24 +1,28 @@
 //! What all parts of the core work on: the time, the view, the links, and the queue of actions.
+//!
+//! The other files of this folder have the steps that several parts share, with the state that [`Context`] keeps for them.
 
 pub mod epoch;
+pub mod fence;
 pub mod group;
+pub mod pings;
 pub mod round;
 
 use crate::api::moves::MoveAction;
 use crate::api::{Action, Class, Contents, Counters, LinkId, LogLevel, Millis, PrimaryLink, Settings};
 use crate::context::epoch::Epochs;
+use crate::context::fence::Fence;
 use crate::context::group::Group;
 use crate::context::round::Round;
 use crate::formats::sets::{difference, intersection};
 use crate::formats::wire::{self, Body, Flags, Header, NodeId, Origin, RunId};
-use crate::moves::Fence;
 use crate::mutants::{Mutant, breaks};
-use crate::ownership::unyielded::Imported;
 use crate::view::View;
 use crate::view::blacklist::Blacklist;
 use crate::view::links::{Direction, Link, Links};
 use crate::view::node::{Node, order_ports};
 use crate::view::saving::Saving;
+use crate::view::unyielded::Unyielded;
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::format;
@@ -87,7 +91,7 @@ pub struct Context {
     /// The epoch of the last election that this node has won since its start.
     pub elected_epoch: Option<u64>,
     pub epochs: Epochs,
-    pub imported: Imported,
+    pub unyielded: Unyielded,
     /// Slots that this node imports and their source has given up, and the round that shows whether a third node has them.
     pub released: Option<(Box<SlotSet>, Round)>,
     /// An election took so long that the others may have gone on without this node. It serves once no claim that is on its way can

@@ -1,7 +1,7 @@
 //! Making sure that other nodes have heard this node's header, and that it has heard their objections.
 
-use crate::bus::gossip;
 use crate::context::Context;
+use crate::context::pings;
 use crate::formats::wire::NodeId;
 use crate::view::node::Node;
 use alloc::collections::BTreeMap;
@@ -48,7 +48,7 @@ impl Round {
                 && cx.link_to(node).is_some()
         };
         for id in cx.view.peers().filter(is_due).map(Node::id).collect::<Vec<_>>() {
-            gossip::ping(cx, id);
+            pings::ping(cx, id);
             self.asked.insert(id, Some(now));
         }
         let has_answered = |node: &Node| node.id == me || self.asked.get(&node.id) == Some(&None);

@@ -10,8 +10,8 @@
 //! because it sends FAIL ahead of its request.
 
 use crate::api::{LinkId, PrimaryLink};
-use crate::bus::gossip;
 use crate::context::Context;
+use crate::context::pings;
 use crate::formats::wire::{Body, Header, NodeId};
 use crate::mutants::{Mutant, breaks};
 use crate::view::node::{Health, Node};
@@ -320,7 +320,7 @@ impl Election {
             if matches!(cx.view.node(primary).health, Health::Failed(at) if now <= at + FRESH_FAILURE_MS) {
                 cx.send(&cx.links_to(Node::is_voter), &Body::Fail(primary));
             }
-            gossip::ping_all(cx, |node| node.primary() == Some(primary));
+            pings::ping_all(cx, |node| node.primary() == Some(primary));
             rank = self::rank(cx, primary);
             wait = delay.max(start_time(cx, primary, now) - now);
         }

@@ -6,8 +6,8 @@
 //! A pause is for one replica. If a second one learned the offset, both could win, and the later would lose the writes of the first.
 
 use crate::api::{Action, LinkId};
-use crate::bus::gossip;
 use crate::context::Context;
+use crate::context::pings;
 use crate::formats::wire::NodeId;
 use crate::mutants::{Mutant, breaks};
 use alloc::format;
@@ -83,7 +83,7 @@ impl Pause {
             let is_overdue = !is_gone && cx.poll_timer(ends_at);
             if !has_failed(is_gone, is_overdue) {
                 if cx.paused.is_some() && cx.poll_timer(attempt.tell_at) {
-                    gossip::announce(cx, |node| node.primary() == Some(me));
+                    pings::announce(cx, |node| node.primary() == Some(me));
                     attempt.tell_at = cx.now() + REPEAT_MS;
                     cx.wake_at(attempt.tell_at);
                 }

@@ -11,14 +11,14 @@ use alloc::format;
 const ORPHANED_MS: u64 = 5000;
 
 #[derive(Debug, Default)]
-pub struct Migration {
+pub struct ReplicaMigration {
     /// The primary without replicas, and since when this node knows that.
     orphan: Option<(NodeId, u64)>,
     /// The last topology in which this replica was not spare, or no primary was without replicas.
     idle_in: Option<u64>,
 }
 
-impl Migration {
+impl ReplicaMigration {
     pub fn migrate_if_spare(&mut self, cx: &mut Context) {
         let before = self.orphan.take();
         let Some(primary) = cx.view.myself().primary() else { return };

@@ -9,10 +9,11 @@
 
 use super::job::{Job, OUT_OF_ORDER, Permissions, QUORUM_CHANGED, Share, TIMED_OUT};
 use super::record::Outcome;
-use super::rounds::{Fence, Release};
+use super::release::Release;
 use crate::api::moves::{JobEvent, MoveAction};
 use crate::context::Context;
 use crate::context::epoch::EpochBarrier;
+use crate::context::fence::Fence;
 use crate::context::group::{self, MigrationIntent, ProposalId, Step};
 use crate::formats::syncslots::Message;
 use crate::formats::wire::NodeId;

@@ -14,12 +14,13 @@
 
 use super::job::{Job, OUT_OF_ORDER, Permissions, QUORUM_CHANGED, Share, TIMED_OUT};
 use super::record::Outcome;
-use super::rounds::{Fence, Release};
+use super::release::Release;
 use crate::api::moves::{JobEvent, MoveAction};
-use crate::bus::gossip;
 use crate::context::Context;
 use crate::context::epoch::{self, EpochBarrier};
+use crate::context::fence::Fence;
 use crate::context::group::{self, ProposalId};
+use crate::context::pings;
 use crate::context::round::Round;
 use crate::formats::sets::{difference, intersection};
 use crate::formats::syncslots::Message;
@@ -102,7 +103,7 @@ impl Preparation {
         }
         if cx.view.peers().any(|node| self.lags(me, node)) {
             if cx.poll_timer(self.poll_at) {
-                gossip::ping_all(cx, |node| self.lags(me, node) && node.contact.ping_sent.is_none());
+                pings::ping_all(cx, |node| self.lags(me, node) && node.contact.ping_sent.is_none());
                 self.poll_at = cx.now() + POLL_MS;
                 cx.wake_at(self.poll_at);
             }
@@ -351,7 +352,7 @@ impl Import {
                 barrier.poll(cx, false).then(|| {
                     cx.withheld = difference(&cx.withheld, job.slots());
                     // Valkey builds its answer to a PING before it reads the claim in it.
-                    gossip::announce(cx, |_| true);
+                    pings::announce(cx, |_| true);
                     Stage::Confirming { round: Round::default(), yielded: BTreeSet::new() }
                 })
             }

@@ -25,8 +25,8 @@ mod outcome_sender;
 mod prepared;
 mod record;
 mod refusal;
+mod release;
 mod requests;
-mod rounds;
 mod tracking;
 
 pub use crate::api::moves::{JobEvent, JobId, MoveAction, MoveEvent, MoveSettings};
@@ -35,6 +35,7 @@ pub use crate::formats::syncslots::{Message, MessageError, Ranges};
 use crate::api::{Action, Reply};
 use crate::context::Context;
 use crate::context::epoch;
+use crate::context::fence::Fence;
 use crate::context::group::{self, Step};
 use crate::formats::sets::{difference, intersection, union};
 use crate::formats::syncslots::is;
@@ -52,7 +53,6 @@ use outcome_sender::OutcomeSender;
 use prepared::{Prepared, SettleReply};
 use record::{Operation, Outcome, Record};
 pub use refusal::Refusal;
-pub(crate) use rounds::Fence;
 use tracking::Tracking;
 
 const DEPOSED: &str =

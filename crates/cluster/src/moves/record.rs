@@ -1,7 +1,6 @@
 //! What `CLUSTER GETSLOTMIGRATIONS` and the log say about a job.
 
-use crate::api::{LogLevel, Reply};
-use crate::commands::describe::bulk;
+use crate::api::{LogLevel, Reply, bulk};
 use crate::context::Context;
 use crate::formats::syncslots::Ranges;
 use crate::formats::wire::NodeId;

@@ -1,11 +1,11 @@
 //! Whether a move may begin: the arguments of `CLUSTER MIGRATESLOTS` and `SYNCSLOTS ESTABLISH` against the view.
 
 use super::refusal::Refusal;
-use crate::commands::shown;
 use crate::context::Context;
 use crate::formats::sets::{difference, intersection, union};
 use crate::formats::syncslots::{MessageError, Ranges, is};
 use crate::formats::wire::NodeId;
+use crate::formats::words::shown;
 use alloc::vec::Vec;
 use base::slots::SlotSet;
 

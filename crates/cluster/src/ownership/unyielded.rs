@@ -8,24 +8,11 @@ use crate::context::epoch;
 use crate::formats::sets::{difference, intersection, union};
 use crate::formats::wire::{Header, NodeId};
 use crate::mutants::{Mutant, breaks};
-use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::format;
 use base::slots::SlotSet;
 
 /// How many epochs a target takes after its last import. A source that an operator has given the slot too may never yield.
 const DEFENCES_MAX: u8 = 4;
-
-#[derive(Debug, Default)]
-struct Source {
-    /// The imported slots that the shard may still claim.
-    slots: Box<SlotSet>,
-    defences: u8,
-}
-
-/// The sources that have yet to yield, by the ids of their shards.
-#[derive(Debug, Default)]
-pub struct Imported(BTreeMap<NodeId, Source>);
 
 /// `SETSLOT … NODE` has given this shard a slot that it was importing from `source`. A commit quorum goes by its ownership record.
 pub fn add(cx: &mut Context, slot: u16, source: NodeId) {
@@ -33,7 +20,7 @@ pub fn add(cx: &mut Context, slot: u16, source: NodeId) {
         return;
     }
     if cx.view.myself().is_primary() && !cx.group.is_member() {
-        let source = cx.imported.0.entry(cx.view.node(source).shard).or_default();
+        let source = cx.unyielded.entry(cx.view.node(source).shard).or_default();
         source.slots.insert(slot);
         source.defences = 0;
     }
@@ -41,20 +28,20 @@ pub fn add(cx: &mut Context, slot: u16, source: NodeId) {
 
 /// The slots that this node keeps against any claim of that node, if its shard is a source.
 pub fn kept(cx: &Context, claimant: NodeId) -> Option<&SlotSet> {
-    cx.imported.0.get(&cx.view.node(claimant).shard).map(|source| &*source.slots)
+    cx.unyielded.get(&cx.view.node(claimant).shard).map(|source| &*source.slots)
 }
 
 /// Takes in the header of a primary. One with a greater epoch proves nothing, since it may have overtaken a claim with that epoch.
 pub fn read_header(cx: &mut Context, header: &Header) {
     let is_beaten = header.config_epoch <= cx.my_saved_epoch();
-    if let Some(source) = cx.imported.0.get_mut(&cx.view.node(header.sender).shard).filter(|_| is_beaten) {
+    if let Some(source) = cx.unyielded.get_mut(&cx.view.node(header.sender).shard).filter(|_| is_beaten) {
         *source.slots = intersection(&source.slots, &header.slots);
     }
 }
 
 /// `keeps_epoch` says that a replica is known to be taking over, or that an atomic move counts on the present epoch.
 pub fn defend(cx: &mut Context, keeps_epoch: bool) {
-    let mut sources = core::mem::take(&mut cx.imported.0);
+    let mut sources = core::mem::take(&mut cx.unyielded);
     sources.retain(|&shard, source| {
         // A slot that moves on may be going back to its source.
         let leaving = union(&cx.view.migrating().map(|(slot, _)| slot).collect(), cx.view.moving());
@@ -75,5 +62,5 @@ pub fn defend(cx: &mut Context, keeps_epoch: bool) {
         }
         true
     });
-    cx.imported.0 = sources;
+    cx.unyielded = sources;
 }

@@ -5,10 +5,15 @@
 
 pub mod blacklist;
 pub mod links;
+pub mod lookup;
 pub mod node;
 pub mod ownership_record;
+pub mod rivals;
 pub mod roster;
 pub mod saving;
+pub mod unyielded;
+
+pub use crate::formats::open_slots::Open;
 
 use crate::formats::file::{Endpoint, NodeLine, NodesFile};
 use crate::formats::wire::{Flags, NodeId};
@@ -18,20 +23,6 @@ use crate::view::roster::{Census, Place, Roster, Topics};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::slots::SlotSet;
-
-/// The state of a slot between `CLUSTER SETSLOT … MIGRATING` or `IMPORTING` and the end of its move.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Open {
-    MigratingTo(NodeId),
-    ImportingFrom(NodeId),
-}
-
-impl Open {
-    pub fn peer(self) -> NodeId {
-        let (Self::MigratingTo(id) | Self::ImportingFrom(id)) = self;
-        id
-    }
-}
 
 #[derive(Clone, Debug)]
 pub struct View {

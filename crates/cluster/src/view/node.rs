@@ -1,11 +1,11 @@
 //! One node as this node knows it: the facts that `nodes.conf` keeps, and the state of the contact with it.
 
 use crate::api::LinkId;
-use crate::bus::lookup::Lookup;
-use crate::bus::rivals::Rivals;
 use crate::formats::file::Endpoint;
 use crate::formats::sets::{difference, overlap, union};
 use crate::formats::wire::{Flags, NodeId};
+use crate::view::lookup::Lookup;
+use crate::view::rivals::Rivals;
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::format;

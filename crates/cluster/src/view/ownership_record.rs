@@ -5,11 +5,11 @@
 //! ```
 //! The primary of the group's `epoch`, whose id on the bus is `holder`, has written it. `>` lists the slots that migrate to a node, and
 //! `<` those that are imported from one. Then come the intents, whose step is `offered`, `granted` or `prepared`, and the slots of
-//! `copies.rs`. `<slots>` is like `0-5,9`, or empty. The text is one word of the group's record, so it is a stored format.
+//! `context/group/copies.rs`. `<slots>` is like `0-5,9`, or empty. The text is one word of the group's record, so it is a stored format.
 
-use crate::commands;
 use crate::formats::sets::{difference, insert_range, union};
 use crate::formats::wire::NodeId;
+use crate::formats::words::parse_slot;
 use crate::view::{Open, View};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -71,7 +71,7 @@ fn parse_slots(text: &str) -> Option<SlotSet> {
     let mut slots = SlotSet::default();
     for range in text.split(',').filter(|_| !text.is_empty()) {
         let (first, last) = range.split_once('-').unwrap_or((range, range));
-        let range = commands::slot(first.as_bytes()).ok()?..=commands::slot(last.as_bytes()).ok()?;
+        let range = parse_slot(first.as_bytes())?..=parse_slot(last.as_bytes())?;
         insert_range(&mut slots, Some(range).filter(|range| !range.is_empty())?);
     }
     Some(slots)

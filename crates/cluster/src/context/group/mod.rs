@@ -10,24 +10,17 @@ mod term;
 
 pub use crate::view::ownership_record::{MigrationIntent, Step};
 
-use crate::api::{Action, GroupOrder, GroupRole, PrimaryLink, Successor};
+use crate::api::{Action, GroupOrder, GroupRole};
 use crate::context::Context;
-use crate::failover::election::{self, Mode};
 use crate::formats::sets::{difference, intersection};
-use crate::formats::wire::{Body, NodeId};
+use crate::formats::wire::NodeId;
 use crate::mutants::{Mutant, breaks};
-use crate::ownership::claims;
-use crate::view::node::Health;
 use crate::view::ownership_record::SlotOwnership;
 use crate::view::{Open, View};
 use alloc::boxed::Box;
-use alloc::format;
 use base::slots::SlotSet;
 use refusals::Refusals;
 use term::Term;
-
-/// The period with which a voter repeats [`GroupOrder::Verdict`], milliseconds. The group ignores the order while its primary is busy.
-const VERDICT_MS: u64 = 1000;
 
 #[derive(Debug, Default)]
 enum RoleState {
@@ -75,6 +68,31 @@ impl Group {
     /// Whether `FORCE` has founded the group again since this ownership record was written.
     fn is_overruled(&self, ownership: &SlotOwnership) -> bool {
         ownership.epoch < self.forced_since
+    }
+
+    pub fn is_follower(&self) -> bool {
+        matches!(self.state, RoleState::Follower(_))
+    }
+
+    /// When this follower campaigns, if the bus has called the holder failed.
+    pub fn campaigns_at(&self) -> Option<u64> {
+        if let RoleState::Follower(moment) = self.state { moment } else { None }
+    }
+
+    pub fn set_campaigns_at(&mut self, moment: Option<u64>) {
+        self.state = RoleState::Follower(moment);
+    }
+
+    /// The group's epoch and its primary, by the last ownership record in the data.
+    pub fn recorded_holder(&self) -> Option<(u64, NodeId)> {
+        let ownership = self.ownership.as_ref()?;
+
+        // The bus may take the holder from before a `FORCE` for a primary for ever, and following it would leave the
+        // forced one alone.
+        if self.is_overruled(ownership) && !breaks(Mutant::FollowsAbandonedPrimary) {
+            return None;
+        }
+        Some((ownership.epoch, ownership.holder))
     }
 
     fn term(&self) -> Option<&Term> {
@@ -256,61 +274,9 @@ pub fn refused(cx: &mut Context, claimant: NodeId, epoch: u64, slots: &SlotSet) 
     kept
 }
 
-/// `CLUSTER FAILOVER` on a member that is a replica. No mode skips the group's election.
-pub fn start_failover(cx: &mut Context, mode: Mode) {
-    match mode {
-        Mode::Plain => {
-            cx.notice("Manual failover user request accepted.");
-            let primary = cx.view.myself().primary();
-            cx.send(&cx.links_to(|node| Some(node.id) == primary), &Body::StartFailover);
-        }
-        Mode::Force | Mode::Takeover => {
-            cx.notice("Forced failover user request accepted: standing for election in the commit quorum.");
-            cx.actions.push_back(Action::Group(GroupOrder::Campaign));
-        }
-    }
-}
-
-/// A replica has sent MFSTART.
-pub fn hand_over(cx: &mut Context, replica: NodeId) {
-    cx.notice(format!("Manual failover requested by replica {}.", cx.name(replica)));
-    let endpoint = &cx.view.node(replica).endpoint;
-    let hosts = endpoint.host.map(|host| format!("{host}")).into_iter().chain([endpoint.hostname.clone()]).collect();
-    let port = if cx.settings.tls_replication { endpoint.tls_port } else { endpoint.tcp_port };
-    let (to, timeout_ms) = (Some(Successor { hosts, port }), cx.manual_failover_timeout());
-    cx.actions.push_back(Action::Group(GroupOrder::HandOver { to, timeout_ms }));
-}
-
-/// The steps that may change this node's role on the bus. They come before the other parts.
-pub fn update_role(cx: &mut Context) {
+/// Brings a winner to the point where it serves.
+pub fn begin_term(cx: &mut Context) {
     with_term(cx, Term::begin_term);
-    let RoleState::Follower(campaigns_at) = cx.group.state else { return };
-    let ownership = cx.group.ownership.as_ref().filter(|ownership| ownership.holder != cx.view.me());
-    // The bus may take the holder from before a `FORCE` for a primary for ever, and following it would leave the forced one alone.
-    let ownership =
-        ownership.filter(|ownership| !cx.group.is_overruled(ownership) || breaks(Mutant::FollowsAbandonedPrimary));
-    let holder = ownership.and_then(|ownership| Some((ownership.epoch, cx.view.member(ownership.holder)?)));
-    let Some((epoch, holder, health)) =
-        holder.filter(|(_, node)| node.is_primary()).map(|(epoch, node)| (epoch, node.id, node.health))
-    else {
-        return cx.group.state = RoleState::Follower(None);
-    };
-    // Without a link the ownership record may be an old one.
-    if cx.primary_link == PrimaryLink::Up && cx.view.myself().primary() != Some(holder) {
-        cx.notice(format!("Following node {}, which leads the commit quorum of this shard.", cx.name(holder)));
-        claims::follow(cx, holder, true);
-    }
-    // Voters that miss their primary elect another by themselves, and get time for that. This is for a primary that only the other
-    // shards miss.
-    let Health::Failed(failed_at) = health else { return cx.group.state = RoleState::Follower(None) };
-    let mut campaigns_at = campaigns_at.unwrap_or_else(|| cx.now() + election::turn_after_others(cx, holder));
-    if cx.poll_timer(campaigns_at) {
-        let age_ms = cx.now().saturating_sub(failed_at);
-        cx.actions.push_back(Action::Group(GroupOrder::Verdict { epoch, age_ms }));
-        campaigns_at = cx.now() + VERDICT_MS;
-        cx.wake_at(campaigns_at);
-    }
-    cx.group.state = RoleState::Follower(Some(campaigns_at));
 }
 
 /// Writes what the other parts have changed into an ownership record, and answers challenges.

@@ -2,7 +2,7 @@
 
 use super::{decode, encode, frame};
 use crate::formats::file::NodesFile;
-use crate::ownership::open_slots::{parse_list, write_list};
+use crate::formats::open_slots::{parse_list, write_list};
 
 /// A packet that is read is written back with the same content, and no part of it is a packet.
 ///
