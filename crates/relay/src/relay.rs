@@ -243,7 +243,7 @@ impl Relay {
         self.contact.end_term(now_ms, &mut self.actions);
         let target = self.contacted_primary().cloned();
         if let Some((route, target)) = self.route.as_mut().zip(target.as_ref()) {
-            route.doubt(now_ms, target);
+            route.recheck(now_ms, target);
         }
         let mut links = 0;
         for id in 0..self.sessions.len() {
@@ -744,7 +744,7 @@ impl Relay {
                 }
             }
             News::Moves => {
-                self.route.iter_mut().for_each(|route| route.doubt(now_ms, &link.target));
+                self.route.iter_mut().for_each(|route| route.recheck(now_ms, &link.target));
                 self.wait(now_ms, id);
             }
             News::Cut(why) => self.cut(now_ms, id, why),

@@ -26,7 +26,7 @@ enum Standing {
     /// The target has accepted a session.
     Confirmed,
     /// One session may try at this time.
-    Doubted(i64),
+    Unconfirmed(i64),
     /// This session is trying.
     Tried(SessionId),
 }
@@ -48,7 +48,7 @@ impl Route {
     pub fn new(followed: HostPort) -> Self {
         Self {
             hops: alloc::vec![followed],
-            standing: Standing::Doubted(i64::MIN),
+            standing: Standing::Unconfirmed(i64::MIN),
             retry_ms: 0,
             idle_openings: BTreeSet::new(),
             has_queue: false,
@@ -70,7 +70,7 @@ impl Route {
     /// When a waiting session may try next, if that depends on the time alone.
     pub fn next_try_ms(&self) -> Option<i64> {
         match self.standing {
-            Standing::Doubted(at_ms) => Some(at_ms),
+            Standing::Unconfirmed(at_ms) => Some(at_ms),
             Standing::Confirmed if self.is_queue_due() => Some(i64::MIN),
             Standing::Confirmed | Standing::Tried(_) => None,
         }
@@ -84,7 +84,7 @@ impl Route {
     pub fn trying_session(&self) -> Option<SessionId> {
         match self.standing {
             Standing::Tried(id) => Some(id),
-            Standing::Confirmed | Standing::Doubted(_) => None,
+            Standing::Confirmed | Standing::Unconfirmed(_) => None,
         }
     }
 
@@ -97,8 +97,8 @@ impl Route {
                 self.has_queue = true;
                 return None;
             }
-            Standing::Doubted(at_ms) if now_ms >= at_ms => self.standing = Standing::Tried(id),
-            Standing::Doubted(_) | Standing::Tried(_) => return None,
+            Standing::Unconfirmed(at_ms) if now_ms >= at_ms => self.standing = Standing::Tried(id),
+            Standing::Unconfirmed(_) | Standing::Tried(_) => return None,
         }
         Some(self.target().clone())
     }
@@ -121,9 +121,9 @@ impl Route {
     }
 
     /// Marks the route as unconfirmed, because `target` has handed its role over.
-    pub fn doubt(&mut self, now_ms: i64, target: &HostPort) {
+    pub fn recheck(&mut self, now_ms: i64, target: &HostPort) {
         if self.standing == Standing::Confirmed && target == self.target() {
-            self.standing = Standing::Doubted(now_ms);
+            self.standing = Standing::Unconfirmed(now_ms);
         }
     }
 
@@ -131,7 +131,7 @@ impl Route {
     pub fn abandon(&mut self, now_ms: i64, id: SessionId) {
         self.idle_openings.remove(&id);
         if self.standing == Standing::Tried(id) {
-            self.standing = Standing::Doubted(now_ms);
+            self.standing = Standing::Unconfirmed(now_ms);
         }
     }
 
@@ -139,7 +139,7 @@ impl Route {
     pub fn fail(&mut self, now_ms: i64, id: SessionId, target: &HostPort) {
         if self.is_news(id, target) {
             self.retry_ms = (self.retry_ms * 2).clamp(RETRY_MS.0, RETRY_MS.1);
-            self.standing = Standing::Doubted(now_ms + self.retry_ms);
+            self.standing = Standing::Unconfirmed(now_ms + self.retry_ms);
             self.hops.truncate(1);
         }
     }
@@ -152,7 +152,7 @@ impl Route {
             self.fail(now_ms, id, target);
         } else if self.is_news(id, target) {
             self.hops.push(next);
-            self.standing = Standing::Doubted(now_ms);
+            self.standing = Standing::Unconfirmed(now_ms);
         }
     }
 }

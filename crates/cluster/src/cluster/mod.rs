@@ -304,8 +304,8 @@ impl Cluster {
     }
 
     /// The migrating slots that must take no write, because a `MIGRATE` was interrupted.
-    pub fn slots_in_doubt(&self) -> impl Iterator<Item = u16> {
-        self.cx.group.slots_in_doubt()
+    pub fn frozen_slots(&self) -> impl Iterator<Item = u16> {
+        self.cx.group.frozen_slots()
     }
 
     /// Runs `DEBUG CLUSTERLINK KILL direction id`.
@@ -452,8 +452,11 @@ impl Cluster {
             .held_replies
             .extract_if(.., |held| cx.saving.has(held.revision) && status(held) != CommitStatus::Pending)
         {
-            let reply =
-                if status(&held) == CommitStatus::InDoubt { commands::error(commands::IN_DOUBT) } else { held.reply };
+            let reply = if status(&held) == CommitStatus::Unknown {
+                commands::error(commands::MAY_NOT_LAST)
+            } else {
+                held.reply
+            };
             cx.actions.push_back(Action::Reply { client: held.client, reply });
         }
         self.save_if_due();

@@ -30,7 +30,7 @@ use core::net::IpAddr;
 pub const EPOCH_JUMP_MAX: u64 = 1 << 62;
 
 /// The error for a change of slots whose primary was replaced before the commit.
-pub const IN_DOUBT: &str = "This node no longer leads the commit quorum of its shard, so the change may not last";
+pub const MAY_NOT_LAST: &str = "This node no longer leads the commit quorum of its shard, so the change may not last";
 
 /// An error's text without its code.
 type Outcome<T = Reply> = Result<T, String>;

@@ -113,15 +113,15 @@ impl Running {
         matches!(&self.side, Side::OutcomeSender(sender) if !sender.is_granted())
     }
 
-    fn is_in_doubt(&self) -> bool {
-        matches!(&self.side, Side::Prepared(prepared) if prepared.is_in_doubt())
+    fn awaits_outcome(&self) -> bool {
+        matches!(&self.side, Side::Prepared(prepared) if prepared.awaits_outcome())
     }
 
     fn holds_writers(&self) -> bool {
         self.export().is_some_and(Export::holds_writers)
             || self.import().is_some_and(Import::has_claimed)
             || self.is_sealed()
-            || self.is_in_doubt()
+            || self.awaits_outcome()
     }
 
     /// Whether a claim has settled who has the slots.
@@ -142,7 +142,7 @@ pub(crate) struct Moves {
     finished: BTreeMap<JobId, Record>,
     last_id: u64,
     /// Slots that were moving when this node stopped or was promoted, and that it has. Their writers wait until the fence stands.
-    doubted: Option<(Box<SlotSet>, Fence)>,
+    unfenced: Option<(Box<SlotSet>, Fence)>,
     settle_replies: Vec<SettleReply>,
     /// The epoch of the commit quorum whose intents have their jobs.
     serving_epoch: Option<u64>,
@@ -173,20 +173,20 @@ impl Moves {
         if cx.view.replicas_of(cx.view.me()).next().is_some() {
             epoch::see_election(cx);
         }
-        self.doubt_after_restart(ranges.slots());
+        self.require_fence_after_restart(ranges.slots());
     }
 
     /// The slots of a move that a restart has interrupted may have another owner, so their writers wait for a fence.
-    fn doubt_after_restart(&mut self, slots: &SlotSet) {
+    fn require_fence_after_restart(&mut self, slots: &SlotSet) {
         if breaks(Mutant::ForgetsMoveAtRestart) {
             return;
         }
-        self.doubt(slots);
+        self.require_fence(slots);
     }
 
-    fn doubt(&mut self, slots: &SlotSet) {
-        let earlier = self.doubted.take().map(|(slots, _)| slots).unwrap_or_default();
-        self.doubted = Some((Box::new(union(&earlier, slots)), Fence::default()));
+    fn require_fence(&mut self, slots: &SlotSet) {
+        let earlier = self.unfenced.take().map(|(slots, _)| slots).unwrap_or_default();
+        self.unfenced = Some((Box::new(union(&earlier, slots)), Fence::default()));
     }
 
     fn add(&mut self, cx: &mut Context, name: NodeId, operation: Operation, ranges: Ranges) -> Job {
@@ -269,7 +269,7 @@ impl Moves {
             return Err(Refusal::NameInUse);
         }
         let is_busy = |running: &Running| running.import().is_some_and(|import| !import.has_failed());
-        let busy = self.slots_of(|running| is_busy(running) || running.is_in_doubt());
+        let busy = self.slots_of(|running| is_busy(running) || running.awaits_outcome());
         requests::check_import(cx, source, &ranges, &busy)?;
         let job = self.add(cx, name, Operation::Import { source, target: cx.view.me() }, ranges);
         let id = job.id;
@@ -286,7 +286,7 @@ impl Moves {
         }
         let running = self.running.iter_mut().find(|running| running.job.record.name == name && !running.is_source());
         let proposal = match running {
-            Some(Running { job, side: Side::Prepared(prepared), .. }) if prepared.is_in_doubt() => {
+            Some(Running { job, side: Side::Prepared(prepared), .. }) if prepared.awaits_outcome() => {
                 prepared.resolve(cx, job, is_granted)
             }
             running => {
@@ -442,7 +442,7 @@ impl Moves {
     pub fn fixes_epoch(&self) -> bool {
         self.running.iter().any(|running| {
             running.import().is_some_and(Import::fixes_epoch) || running.export().is_some_and(Export::holds_writers)
-        }) || self.doubted.is_some()
+        }) || self.unfenced.is_some()
     }
 
     fn may_fence(&self, may_be_replaced: bool) -> bool {
@@ -454,11 +454,11 @@ impl Moves {
         let fixes_epoch = |running: &Running| {
             running.import().is_some_and(Import::fixes_epoch) || running.export().is_some_and(Export::awaits_claim)
         };
-        let may_break_tie = !may_be_replaced && self.doubted.is_none() && !self.running.iter().any(fixes_epoch);
+        let may_break_tie = !may_be_replaced && self.unfenced.is_none() && !self.running.iter().any(fixes_epoch);
         let is_paused = self.running.iter().any(|running| running.export().is_some_and(Export::is_paused));
-        let is_doubted = self.doubted.as_ref().is_some_and(|(slots, _)| own.job.ranges.overlap(slots));
+        let is_unfenced = self.unfenced.as_ref().is_some_and(|(slots, _)| own.job.ranges.overlap(slots));
         Permissions {
-            has_slots_alone: !is_doubted
+            has_slots_alone: !is_unfenced
                 && !self.running[..at]
                     .iter()
                     .any(|other| !other.is_withdrawn() && own.job.ranges.overlap(other.job.slots())),
@@ -477,7 +477,7 @@ impl Moves {
             self.inherit(cx);
         }
         self.settle_replies.retain(|reply| !reply.send_if_committed(cx));
-        if !self.running.is_empty() || self.doubted.is_some() || !cx.view.moving().is_empty() {
+        if !self.running.is_empty() || self.unfenced.is_some() || !cx.view.moving().is_empty() {
             let may_be_replaced = may_be_replaced || epoch::poll_challenge(cx);
             if let Some(lost) = &mut cx.slots_to_drop {
                 for running in self.running.iter_mut().filter(|running| running.holds_writers()) {
@@ -486,9 +486,9 @@ impl Moves {
                 }
             }
             // The end of one job may unblock another.
-            self.fence_doubted_slots(cx, may_be_replaced);
+            self.poll_fence(cx, may_be_replaced);
             while self.advance_jobs(cx, may_be_replaced) {
-                self.fence_doubted_slots(cx, may_be_replaced);
+                self.poll_fence(cx, may_be_replaced);
             }
             self.restrict(cx);
             self.owes_list |= self.listed.as_deref().unwrap_or("") != self.list_imports();
@@ -514,12 +514,12 @@ impl Moves {
         )
     }
 
-    fn fence_doubted_slots(&mut self, cx: &mut Context, may_be_replaced: bool) {
+    fn poll_fence(&mut self, cx: &mut Context, may_be_replaced: bool) {
         let may_fence = self.may_fence(may_be_replaced);
-        let Some((slots, fence)) = &mut self.doubted else { return };
+        let Some((slots, fence)) = &mut self.unfenced else { return };
         **slots = intersection(slots, cx.view.myself().slots());
         if slots.is_empty() || fence.poll(cx, may_fence, |_| false) {
-            self.doubted = None;
+            self.unfenced = None;
         }
     }
 
@@ -596,7 +596,7 @@ impl Moves {
                 *due = Some(union(&due.take().unwrap_or_default(), &lost));
             }
             // A replica that is promoted with the claim does not know whether the source has yielded.
-            Side::Tracking(Tracking::Following) if !cx.group.is_member() => self.doubt(job.slots()),
+            Side::Tracking(Tracking::Following) if !cx.group.is_member() => self.require_fence(job.slots()),
             // A primary that restarts with a claim lists no import, and deletes the keys only when the claim has lost.
             Side::Tracking(Tracking::Ended(Outcome::Failed(_))) if !cx.group.is_member() => {
                 cx.departed = Some(union(&cx.departed.take().unwrap_or_default(), job.slots()));
@@ -615,14 +615,14 @@ impl Moves {
     }
 
     fn restrict(&mut self, cx: &mut Context) {
-        let doubted = self.doubted.as_ref().map(|(slots, _)| (**slots).clone()).unwrap_or_default();
-        cx.view.set_moving(union(&self.slots_of(|_| true), &doubted));
+        let unfenced = self.unfenced.as_ref().map(|(slots, _)| (**slots).clone()).unwrap_or_default();
+        cx.view.set_moving(union(&self.slots_of(|_| true), &unfenced));
         cx.withheld = self.slots_of(|running| running.import().is_some_and(Import::withholds_claim));
         cx.move_in_progress =
             self.running.iter().find(|running| !running.is_decided()).map(|running| {
                 if running.is_source() { "Slot export in progress." } else { "Slot import in progress." }
             });
-        let held = union(&self.slots_of(Running::holds_writers), &doubted);
+        let held = union(&self.slots_of(Running::holds_writers), &unfenced);
         let hidden = difference(&self.slots_of(Running::has_imported_keys), cx.view.head_of(cx.view.myself()).slots());
         let sealed = self.sealed_slots();
         let hidden = union(&hidden, &sealed);

@@ -39,7 +39,7 @@ impl Prepared {
         }
     }
 
-    pub fn is_in_doubt(&self) -> bool {
+    pub fn awaits_outcome(&self) -> bool {
         matches!(self, Self::Committing(_) | Self::Waiting)
     }
 

@@ -3,7 +3,7 @@
 //! ```text
 //!   wait ─► a question leaves ─► its answer: an offset ─► the replica has applied that ─► Run ─┬─► the reply leaves
 //!                                                                                              └─► held ─► committed ─► Release
-//!   at any step before the reply leaves: doubt, or too long a wait ─► Relay
+//!   at any step before the reply leaves: a failure, or too long a wait ─► Relay
 //! ```
 //! A read changes nothing, so relaying it is always correct. Timeouts only decide when the gate falls back to relaying.
 
@@ -26,7 +26,7 @@ const STREAM_MS: i64 = 20;
 /// How long a reply waits for its commit.
 const COMMIT_MS: i64 = 100;
 /// After a failure, reads are relayed without waiting for this long, or until a question succeeds.
-const DOUBT_MS: i64 = 1000;
+const BACKOFF_MS: i64 = 1000;
 /// The least time between two questions for which no read waits.
 const CHECK_MS: i64 = 100;
 
@@ -97,7 +97,7 @@ struct Held<T> {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Doubt {
+struct Backoff {
     reason: Reason,
     until_ms: i64,
 }
@@ -120,7 +120,7 @@ pub struct ReadGate<T> {
     /// The committed position in the last answer, if a commit quorum's leader gave that answer.
     committed: Option<Position>,
     changes: Changes,
-    doubt: Option<Doubt>,
+    backoff: Option<Backoff>,
     /// Whether a question should be sent although no read waits, and the earliest time for such a question.
     wants_check: bool,
     check_ms: i64,
@@ -141,7 +141,7 @@ impl<T> Default for ReadGate<T> {
             retry_ms: 0,
             committed: None,
             changes: Changes::default(),
-            doubt: None,
+            backoff: None,
             wants_check: false,
             check_ms: i64::MIN,
             steps: VecDeque::new(),
@@ -156,9 +156,9 @@ impl<T: Copy> ReadGate<T> {
     /// # Errors
     /// If the reads must be relayed at once, because of a recent failure.
     pub fn wait(&mut self, now_ms: i64, reader: T) -> Result<(), Reason> {
-        if let Some(doubt) = self.doubt.filter(|doubt| now_ms < doubt.until_ms) {
+        if let Some(backoff) = self.backoff.filter(|backoff| now_ms < backoff.until_ms) {
             self.want_check();
-            return Err(doubt.reason);
+            return Err(backoff.reason);
         }
         if breaks(Mutant::ReadsReuseAnswer)
             && let Some(question) = self.asked.front_mut()
@@ -274,7 +274,7 @@ impl<T: Copy> ReadGate<T> {
             match verdict {
                 Ok(permit) => {
                     if answered_ms - question.asked_ms < ANSWER_MS {
-                        self.doubt = None;
+                        self.backoff = None;
                     }
                     let permit = permit.expect("the question does not wait");
                     self.steps.extend(question.readers.drain(..).map(|reader| Step::Run(reader, permit)));
@@ -358,7 +358,7 @@ impl<T: Copy> ReadGate<T> {
     }
 
     fn give_up(&mut self, now_ms: i64, mut readers: Vec<T>, reason: Reason) {
-        self.doubt = Some(Doubt { reason, until_ms: now_ms + DOUBT_MS });
+        self.backoff = Some(Backoff { reason, until_ms: now_ms + BACKOFF_MS });
         self.steps.extend(readers.drain(..).map(|reader| Step::Relay(reader, reason)));
         self.keep(readers);
     }

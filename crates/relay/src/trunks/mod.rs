@@ -168,7 +168,7 @@ impl<D: PartialEq + Clone, C: PartialEq + Copy> Trunks<D, C> {
     }
 
     /// The replication link has broken. So a trunk may be cut off too, and another release may run at an address.
-    pub fn doubt(&mut self, now_ms: i64, load_of: impl Fn(C) -> Load) {
+    pub fn suspect(&mut self, now_ms: i64, load_of: impl Fn(C) -> Load) {
         self.unsupported.clear();
         for trunk in &mut self.all {
             if let Phase::Open { debt, .. } = &mut trunk.phase {

@@ -35,7 +35,7 @@ fn a_silent_trunk_gets_no_link_until_it_is_heard_again() {
     ] {
         assert_eq!(trunks.choose(now_ms, &"db1", load(1, received_bytes)), way, "at {now_ms}");
     }
-    trunks.doubt(30_000, load(1, 50));
+    trunks.suspect(30_000, load(1, 50));
     assert_eq!(trunks.choose(30_000, &"db1", load(1, 50)), Way::NewTrunk);
     assert_eq!(trunks.choose(30_000, &"db1", load(1, 51)), Way::Channel(1));
 }
@@ -60,7 +60,7 @@ fn a_server_without_trunks_gets_sockets_until_it_may_have_changed() {
         assert_eq!(trunks.choose(59_999, &"db1", load(0, 0)), Way::Socket);
         assert_eq!(trunks.choose(59_999, &"db2", load(0, 0)), Way::NewTrunk);
         if is_link_lost {
-            trunks.doubt(59_999, load(0, 0));
+            trunks.suspect(59_999, load(0, 0));
         }
         assert_eq!(trunks.choose(if is_link_lost { 59_999 } else { 60_000 }, &"db1", load(0, 0)), Way::NewTrunk);
     }

@@ -2,7 +2,7 @@
 //!
 //! `MIGRATE` makes such a copy until it has deleted the key. If it ends without knowing what has arrived, or its node is replaced, the copy
 //! may stay, or be on its way. A client that then deleted the key here would be sent to that copy. So the ownership record lists the slot before any key
-//! leaves, and a slot that stays listed is *in doubt*: it takes no write here until its move is over.
+//! leaves, and a slot that stays listed is *frozen*: it takes no write here until its move is over.
 
 use crate::view::{Open, View};
 use alloc::collections::BTreeSet;
@@ -11,7 +11,7 @@ use alloc::collections::BTreeSet;
 #[derive(Debug)]
 pub struct Copies {
     under_way: BTreeSet<u16>,
-    in_doubt: BTreeSet<u16>,
+    frozen: BTreeSet<u16>,
 }
 
 fn is_migrating(view: &View, slot: u16) -> bool {
@@ -21,7 +21,7 @@ fn is_migrating(view: &View, slot: u16) -> bool {
 impl Copies {
     /// What an earlier primary has listed.
     pub fn inherit(listed: &BTreeSet<u16>) -> Self {
-        Self { under_way: BTreeSet::new(), in_doubt: listed.clone() }
+        Self { under_way: BTreeSet::new(), frozen: listed.clone() }
     }
 
     /// Returns whether a `MIGRATE` may begin. A slot has one at a time.
@@ -29,22 +29,22 @@ impl Copies {
         is_migrating(view, slot) && self.under_way.insert(slot)
     }
 
-    /// Returns whether the slot is newly in doubt.
+    /// Returns whether the slot is newly frozen.
     pub fn end(&mut self, view: &View, slot: u16, is_sure: bool) -> bool {
-        self.under_way.remove(&slot) && !is_sure && is_migrating(view, slot) && self.in_doubt.insert(slot)
+        self.under_way.remove(&slot) && !is_sure && is_migrating(view, slot) && self.frozen.insert(slot)
     }
 
     /// Forgets the slots whose move is over.
     pub fn follow(&mut self, view: &View) {
-        self.in_doubt.retain(|slot| is_migrating(view, *slot));
+        self.frozen.retain(|slot| is_migrating(view, *slot));
     }
 
-    pub fn in_doubt(&self) -> &BTreeSet<u16> {
-        &self.in_doubt
+    pub fn frozen(&self) -> &BTreeSet<u16> {
+        &self.frozen
     }
 
     /// What the ownership record has to list.
     pub fn listed(&self) -> BTreeSet<u16> {
-        &self.under_way | &self.in_doubt
+        &self.under_way | &self.frozen
     }
 }

@@ -46,7 +46,7 @@ pub enum CommitStatus {
     /// A majority has the ownership record, and all writes before it.
     Committed,
     /// This node no longer leads, and does not know.
-    InDoubt,
+    Unknown,
 }
 
 /// This node's part in its shard's commit quorum, if the shard is one.
@@ -149,8 +149,8 @@ impl Group {
     }
 
     /// The slots that take no write, because a target may have copies of their keys.
-    pub fn slots_in_doubt(&self) -> impl Iterator<Item = u16> {
-        self.term().into_iter().flat_map(Term::slots_in_doubt)
+    pub fn frozen_slots(&self) -> impl Iterator<Item = u16> {
+        self.term().into_iter().flat_map(Term::frozen_slots)
     }
 
     /// Whether the ownership record of [`propose_intent`] has yet to commit. The primary of a group that has ended waits for nothing.
@@ -162,7 +162,7 @@ impl Group {
         match self.term().filter(|term| term.epoch() == proposal.epoch) {
             Some(term) if term.has_committed(proposal.number) => CommitStatus::Committed,
             Some(_) => CommitStatus::Pending,
-            None => CommitStatus::InDoubt,
+            None => CommitStatus::Unknown,
         }
     }
 
@@ -197,7 +197,7 @@ pub fn begin_copy(cx: &mut Context, slot: u16) -> Option<ProposalId> {
     Some(ProposalId { epoch, number })
 }
 
-/// The `MIGRATE` of this proposal has ended. In a later term its slot is in doubt anyway.
+/// The `MIGRATE` of this proposal has ended. In a later term its slot is frozen anyway.
 pub fn end_copy(cx: &mut Context, proposal: ProposalId, slot: u16, is_sure: bool) {
     if cx.group.serving_epoch() == Some(proposal.epoch) {
         with_term(cx, |term, cx| term.end_copy(cx, slot, is_sure));

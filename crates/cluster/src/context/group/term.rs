@@ -125,7 +125,7 @@ impl Term {
         &self.committed_slots
     }
 
-    /// The slots that only ownership records in doubt have added.
+    /// The slots that only uncommitted ownership records have added.
     pub fn uncommitted_gains(&self) -> SlotSet {
         difference(
             &difference(&self.ownership.slots, &self.committed_slots),
@@ -175,8 +175,8 @@ impl Term {
     }
 
     /// The slots that take no write, because a target may have copies of their keys.
-    pub fn slots_in_doubt(&self) -> impl Iterator<Item = u16> {
-        self.copies.in_doubt().iter().copied()
+    pub fn frozen_slots(&self) -> impl Iterator<Item = u16> {
+        self.copies.frozen().iter().copied()
     }
 
     /// Writes an ownership record that lists the slot, unless no `MIGRATE` may begin in it.
@@ -190,7 +190,7 @@ impl Term {
     pub fn end_copy(&mut self, cx: &mut Context, slot: u16, is_sure: bool) {
         if self.copies.end(&cx.view, slot, is_sure) {
             cx.view.touch_topology();
-            warn_of_doubt(cx, slot);
+            warn_of_frozen_slot(cx, slot);
         }
         self.write_changes(cx);
     }
@@ -221,8 +221,8 @@ impl Term {
             self.stage = Stage::Serving;
             cx.elected_epoch = Some(config_epoch);
             self.copies.follow(&cx.view);
-            for slot in self.slots_in_doubt() {
-                warn_of_doubt(cx, slot);
+            for slot in self.frozen_slots() {
+                warn_of_frozen_slot(cx, slot);
             }
             // An earlier primary may have stopped before it had deleted the keys of slots that it gave away.
             let others = cx.view.voters().filter(|node| node.id != cx.view.me() && node.shard != self.ownership.shard);
@@ -294,7 +294,7 @@ impl Term {
     }
 }
 
-fn warn_of_doubt(cx: &mut Context, slot: u16) {
+fn warn_of_frozen_slot(cx: &mut Context, slot: u16) {
     cx.warn(format!(
         "A MIGRATE of slot {slot} was interrupted, so the target may have copies of its keys. The slot takes no write here \
          until its move is finished: run `rekindle cli --cluster fix --cluster-replace`."

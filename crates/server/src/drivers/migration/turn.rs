@@ -71,7 +71,7 @@ impl Turn {
         self.stage = match answer {
             Some((proposal, CommitStatus::Pending)) => return self.stage = Stage::Confirming(proposal),
             Some((proposal, CommitStatus::Committed)) => Stage::Sending(proposal),
-            Some((_, CommitStatus::InDoubt)) | None => Stage::Refused,
+            Some((_, CommitStatus::Unknown)) | None => Stage::Refused,
         };
         // The send fails only if the thread has timed out, and then the thread's report is on its way.
         _ = self.verdict.send(matches!(self.stage, Stage::Sending(_)));

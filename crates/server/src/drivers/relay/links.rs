@@ -321,9 +321,9 @@ impl Links {
         is_waiting
     }
 
-    /// See [`relay::Trunks::doubt`].
-    pub fn doubt_trunks(&mut self, cx: &Context) {
-        self.trunks.doubt(cx);
+    /// See [`relay::Trunks::suspect`].
+    pub fn suspect_trunks(&mut self, cx: &Context) {
+        self.trunks.suspect(cx);
     }
 
     pub fn close_unused_trunks(&mut self, cx: &mut Context) {

@@ -220,7 +220,7 @@ impl Relay {
         let old_inputs = self.view_inputs.replace(view_inputs);
         if old_inputs != Some(view_inputs) {
             if old_inputs.is_some_and(|old| old.is_linked && (!is_linked || old.attempt != view_inputs.attempt)) {
-                self.links.doubt_trunks(cx);
+                self.links.suspect_trunks(cx);
             }
             let place = if serves { Place::Here } else { member.primary().cloned().map_or(Place::Unknown, Place::Via) };
             let view = View {

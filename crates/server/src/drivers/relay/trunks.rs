@@ -86,9 +86,9 @@ impl Trunks {
         cx.discard(trunk);
     }
 
-    /// See [`relay::Trunks::doubt`].
-    pub fn doubt(&mut self, cx: &Context) {
-        self.core.doubt(cx.engine.steady_ms(), |trunk| load_of(cx.connections, trunk));
+    /// See [`relay::Trunks::suspect`].
+    pub fn suspect(&mut self, cx: &Context) {
+        self.core.suspect(cx.engine.steady_ms(), |trunk| load_of(cx.connections, trunk));
     }
 
     pub fn close_unused(&mut self, cx: &mut Context) {

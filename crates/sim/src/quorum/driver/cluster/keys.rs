@@ -185,7 +185,7 @@ impl Driver<'_> {
                 self.send(socket, Parcel::Cluster(Note::Restore(copies)));
                 self.reach(Moment::Move);
             }
-            Some((_, CommitStatus::InDoubt)) | None => {
+            Some((_, CommitStatus::Unknown)) | None => {
                 migrate.stage = Stage::HasTurn;
                 self.end_migrate(socket, Reply::Error("ERR the commit quorum does not agree".into()));
             }

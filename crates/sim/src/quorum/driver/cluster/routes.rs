@@ -48,7 +48,7 @@ impl Routes {
             },
             migrating_to: core.migrating().find(|(open, _)| *open == slot).and_then(|(_, id)| ip_of(id)),
             is_importing: core.importing().any(|(open, _)| open == slot),
-            is_in_doubt: core.slots_in_doubt().any(|other| other == slot),
+            is_in_doubt: core.frozen_slots().any(|other| other == slot),
         };
         Self { keys: slots.map(route), is_replica: core.myself().is_replica(), is_down: core.is_down() }
     }
