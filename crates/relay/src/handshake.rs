@@ -9,17 +9,13 @@
 //! before the handshake has ended.
 
 use crate::api::{Settings, View};
+use crate::greeting::{Greeting, Rejection, greet, line_of, shown};
 use crate::introduction::{Answer, Introduction};
 use crate::mutants::{Mutant, breaks};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use resp::Value;
-
-/// Every session's link begins with these bytes. A `primary-port` refuses a connection that begins with them, which prevents relay loops.
-pub const GREETING: &[u8] = b"*2\r\n$4\r\nPING\r\n$14\r\nrekindle-relay\r\n";
-/// The maximum length of an incomplete reply during a handshake or on the question link.
-pub const ANSWER_BYTES_MAX: usize = 16 << 10;
 
 /// How a handshake ends.
 #[derive(Debug, PartialEq, Eq)]
@@ -54,11 +50,9 @@ impl Outcome {
     }
 }
 
-/// The requests whose replies are awaited, in their order.
+/// The requests whose replies are awaited after the greeting, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    Greeting,
-    Auth,
     Hello,
     Introduction,
     Reset,
@@ -69,7 +63,7 @@ enum Step {
 #[derive(Debug)]
 pub struct Handshake {
     step: Step,
-    logs_in: bool,
+    greeting: Greeting,
     is_replica: bool,
     introduction: Introduction,
     /// For each script of the session, whether the server has asked for its text.
@@ -83,11 +77,11 @@ pub struct Handshake {
 impl Handshake {
     pub fn new(settings: &Settings, introduction: Introduction) -> Self {
         let mut output = Vec::new();
-        let logs_in = greet(settings, &mut output);
+        let greeting = Greeting::Ping { logs_in: greet(settings, &mut output) };
         resp::encode_command(&mut output, [&b"HELLO"[..], b"2"].into_iter());
         introduction.encode(|_| false, &mut output);
         let needed = alloc::vec![false; introduction.token.scripts.len()];
-        Self { step: Step::Greeting, logs_in, is_replica: false, introduction, needed, input: Vec::new(), output }
+        Self { step: Step::Hello, greeting, is_replica: false, introduction, needed, input: Vec::new(), output }
     }
 
     /// The term of the contact that the link was introduced with.
@@ -111,12 +105,11 @@ impl Handshake {
     pub fn receive(&mut self, bytes: &[u8]) -> Option<Outcome> {
         self.input.extend_from_slice(bytes);
         loop {
-            let (reply, len) = match resp::parse_value(&self.input) {
-                Ok(Some(whole)) => whole,
-                Ok(None) if self.input.len() <= ANSWER_BYTES_MAX => return None,
-                Ok(None) | Err(_) => return Some(later("its answer is not RESP".into())),
+            let reply = match self.greeting.next_reply(&mut self.input) {
+                Ok(reply) => reply?,
+                Err(Rejection::Full) => return Some(Outcome::Full),
+                Err(Rejection::Refused(why)) => return Some(later(why)),
             };
-            self.input.drain(..len);
             if let Some(outcome) = self.take(&reply) {
                 return Some(outcome);
             }
@@ -124,18 +117,11 @@ impl Handshake {
     }
 
     fn take(&mut self, reply: &Value) -> Option<Outcome> {
-        let line = if let Value::Simple(line) | Value::Error(line) = reply { &line[..] } else { &[] };
+        let line = line_of(reply);
         let text = String::from_utf8_lossy(line);
         let unexpected = |what: &str| Some(later(format!("{what} gets {}", shown(line))));
         self.step = match self.step {
-            // Without a password NOAUTH is to be expected. After other errors the server closes the connection.
-            Step::Greeting | Step::Introduction if text.starts_with("ERR max") => return Some(Outcome::Full),
-            Step::Greeting if text.starts_with("DENIED") || text.contains("primary-port") => {
-                return unexpected("the connection");
-            }
-            Step::Greeting if self.logs_in => Step::Auth,
-            Step::Auth if text.starts_with("WRONGPASS") => return unexpected("AUTH with masteruser and masterauth"),
-            Step::Greeting | Step::Auth => Step::Hello,
+            Step::Introduction if text.starts_with("ERR max") => return Some(Outcome::Full),
             Step::Hello => {
                 let is = |value: &Value, word: &[u8]| value.as_bytes() == Some(word);
                 self.is_replica = reply.pairs().iter().any(|(name, value)| is(name, b"role") && !is(value, b"master"));
@@ -163,27 +149,6 @@ impl Handshake {
     }
 }
 
-/// Writes the requests with which a link begins. Returns whether `AUTH` is among them.
-pub fn greet(settings: &Settings, output: &mut Vec<u8>) -> bool {
-    output.extend_from_slice(GREETING);
-    log_in(settings, output)
-}
-
-/// Writes `AUTH` if the server has a password for its primary, and returns whether it has.
-pub fn log_in(settings: &Settings, output: &mut Vec<u8>) -> bool {
-    if !settings.password.is_empty() {
-        let words = ["AUTH", &settings.user, &settings.password];
-        let words: Vec<&[u8]> = words.iter().filter(|word| !word.is_empty()).map(|word| word.as_bytes()).collect();
-        resp::encode_command(output, words.into_iter());
-    }
-    !settings.password.is_empty()
-}
-
 fn later(why: String) -> Outcome {
     Outcome::Answered(Answer::Later(why))
-}
-
-/// A peer's error, for the log.
-pub fn shown(line: &[u8]) -> String {
-    format!("{:?}", base::private::reply_of_peer(&line[..line.len().min(200)]))
 }

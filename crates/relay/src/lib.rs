@@ -23,6 +23,7 @@ mod contact;
 mod frames;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
+mod greeting;
 mod handshake;
 mod introduction;
 pub mod mutants;

@@ -5,7 +5,7 @@
 
 extern crate std;
 
-use crate::handshake::GREETING;
+use crate::greeting::GREETING;
 use crate::*;
 use alloc::collections::VecDeque;
 use base::rng::Rng;

@@ -2,7 +2,7 @@
 
 use super::{BEAT, BEAT_MS, CONTACT_OPTION, Silence, Tie};
 use crate::api::{Action, CONTACT, Event, HostPort, Settings};
-use crate::handshake::{ANSWER_BYTES_MAX, log_in};
+use crate::greeting::{ANSWER_BYTES_MAX, log_in};
 use crate::mutants::{Mutant, breaks};
 use alloc::collections::VecDeque;
 use alloc::string::String;

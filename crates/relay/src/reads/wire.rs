@@ -8,7 +8,7 @@
 use super::api::{History, Position, Reason};
 use super::gate::ReadOffset;
 use crate::api::Settings;
-use crate::handshake::{ANSWER_BYTES_MAX, greet};
+use crate::greeting::{ANSWER_BYTES_MAX, greet};
 use alloc::format;
 use alloc::string::ToString;
 use alloc::vec::Vec;
