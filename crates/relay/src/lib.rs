@@ -26,6 +26,7 @@ pub mod fuzz;
 mod greeting;
 mod handshake;
 mod introduction;
+mod links;
 pub mod mutants;
 mod reads;
 mod refusals;
@@ -47,6 +48,7 @@ pub use carried::{CARRIED_BYTES_MAX, ITEM_BYTES_MAX, SCRIPTS_MAX, Script, Sha, S
 pub use contact::{BEAT, BUSY_OPTION, CONTACT_OPTION, Contacts, Duty, LAPSE_MS, Lapsed, Tie, Traffic};
 pub use frames::{Framer, Note, Progress, REPLAY_BYTES_MAX};
 pub use introduction::{Answer, Introduction, Support};
+pub use links::Pacing;
 pub use reads::{ACCESSES_MAX, QUESTION, Reply, Terms, Trust, encode_reply};
 pub use reads::{Applied, Data, History, Kind, Position, Read, ReadCounts, Reason, UsedKey};
 pub use reads::{Permit, ReadGate, ReadOffset, Step};

@@ -4,7 +4,6 @@
 //! they wait behind no client's bytes.
 
 use super::names::{Names, Resolved};
-use super::pacing::Pacing;
 use super::trunks::{Destination, Trunks};
 use crate::dispatch::Context;
 use crate::io::{Connections, Peer};
@@ -12,6 +11,7 @@ use crate::listening::reserve::Limits;
 use crate::os::log::log;
 use crate::os::worker::LoopHandle;
 use net::{ConnId, DataSlot};
+use relay::Pacing;
 use relay::{CONTACT, Event, HostPort, QUESTIONS, SessionId, Settings, TrunkAnswer, Way};
 use std::collections::VecDeque;
 use std::io;

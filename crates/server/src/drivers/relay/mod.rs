@@ -12,7 +12,6 @@ mod limits;
 mod links;
 mod names;
 mod outflow;
-mod pacing;
 mod trunks;
 
 pub use names::Resolved;

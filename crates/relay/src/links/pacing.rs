@@ -3,14 +3,15 @@
 //! After a failover every session wants a link. Thousands of connections would overflow the primary's `tcp-backlog`, where the kernel
 //! drops a voter's connection as readily as any other, and the voter's next attempt comes only after a second.
 
-use relay::SessionId;
-use std::collections::VecDeque;
+use crate::api::SessionId;
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
 
 /// Four relays together stay below the default `tcp-backlog`. Fewer would slow a distant relay down.
 const OPENING_MAX: usize = 100;
 
 /// The sessions that are opening a link, and those that wait for their turn. Either list may have sessions that have moved on.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub struct Pacing {
     opening: Vec<SessionId>,
     waiting: VecDeque<SessionId>,
