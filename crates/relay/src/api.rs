@@ -10,11 +10,16 @@ pub type HostPort = (String, u16);
 /// The driver's name for a session: a small number, which may be used again when the session is gone.
 pub type SessionId = usize;
 
-/// A pseudo session ID for the question link, over which local reads ask the primary for its offset. That link has no client.
-pub const QUESTIONS: SessionId = SessionId::MAX;
-
-/// A pseudo session ID for the contact link, over which a relay and the primary of its commit quorum tell each other that they are there.
-pub const CONTACT: SessionId = SessionId::MAX - 1;
+/// One of a relay's links to a primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum LinkId {
+    /// The link of this session.
+    Session(SessionId),
+    /// The link over which local reads ask the primary for its offset. It has no client.
+    Questions,
+    /// The link over which a relay and the primary of its commit quorum tell each other that they are there.
+    Contact,
+}
 
 /// Where the server believes the primary to be.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -105,7 +110,7 @@ pub struct Arrival {
     pub replies: Vec<u8>,
 }
 
-/// What happens to a session.
+/// What happens to a session, or to a link without a client.
 #[derive(Clone, Copy, Debug)]
 pub enum Event<'a> {
     /// The client has sent these bytes.
@@ -127,17 +132,17 @@ pub enum Event<'a> {
 /// What the driver does.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Open a link for the session, as for replication.
-    Connect(SessionId, HostPort),
+    /// Open the link, as for replication.
+    Connect(LinkId, HostPort),
     /// The session's link reached a server of another group, so the next link should prefer another address of the host name.
     Avoid(SessionId),
     /// The session's link is about to be closed, and what it has not delivered yet must never arrive.
     Abort(SessionId),
-    /// Close the session's link, and report no more events of that link.
-    Disconnect(SessionId),
+    /// Close the link, and report no more events of that link.
+    Disconnect(LinkId),
     /// Poll the session, unless it has left the relay: what it has to send, which sides to read, and whether it is closing. The driver also
-    /// polls a session after each of its events.
-    Poll(SessionId),
+    /// polls a session after each of its events. A link without a client only has something to send.
+    Poll(LinkId),
     /// The session has left the relay, and continues as a client of this server.
     RunHere {
         /// The session.

@@ -2,7 +2,7 @@
 //! and as the answers on the contact link and on a new trunk.
 
 use crate::{Action, Arrival, Event, Introduction, Origin, Place, Relay, SessionToken, Settings, State, View};
-use crate::{Applied, CONTACT, Data, History, Kind, Position, QUESTIONS, Read, Reason, UsedKey};
+use crate::{Applied, Data, History, Kind, LinkId, Position, Read, Reason, UsedKey};
 use alloc::vec::Vec;
 
 /// Runs one input. The first byte sets the size of the chunks in which the rest arrives. If that byte is even, the relay has a
@@ -45,8 +45,8 @@ pub fn fuzz_relay(data: &[u8]) {
         relay.tick(now_ms);
         while let Some(action) = relay.poll() {
             match action {
-                Action::Connect(CONTACT, _) => relay.handle(now_ms, CONTACT, Event::Connected),
-                Action::Disconnect(CONTACT) => {}
+                Action::Connect(LinkId::Contact, _) => relay.handle_link(now_ms, LinkId::Contact, Event::Connected),
+                Action::Disconnect(LinkId::Contact) => {}
                 Action::Connect(..) => {
                     has_link = true;
                     relay.handle(now_ms, 0, Event::Connected);
@@ -60,13 +60,13 @@ pub fn fuzz_relay(data: &[u8]) {
             relay.take_requests(0, &mut Vec::new());
             relay.handle(now_ms, 0, Event::FromPrimary(bytes));
         }
-        relay.handle(now_ms, CONTACT, Event::FromPrimary(bytes));
+        relay.handle_link(now_ms, LinkId::Contact, Event::FromPrimary(bytes));
         replies_len += relay.take_replies(0, Vec::new()).len();
     }
     assert!(replies_len <= 3 * data.len() + 200);
     fuzz_local_reads(usize::from(*piece) + 1, data);
 
-    let mut trunks = crate::Trunks::default();
+    let mut trunks = crate::trunks::Trunks::default();
     trunks.add(
         0,
         (),
@@ -74,7 +74,7 @@ pub fn fuzz_relay(data: &[u8]) {
         &Settings { password: if piece % 2 == 0 { "secret" } else { "" }.into(), ..Settings::default() },
     );
     let answer = data.chunks(usize::from(*piece) + 1).find_map(|bytes| trunks.receive(0, (), bytes));
-    if let Some(crate::TrunkAnswer::Refused(why)) = answer {
+    if let Some(crate::trunks::TrunkAnswer::Refused(why)) = answer {
         assert!(!why.contains(['\r', '\n']), "{why:?}");
     }
 }
@@ -124,7 +124,7 @@ fn fuzz_local_reads(piece: usize, data: &[u8]) {
         relay.handle(now_ms, 0, Event::FromClient(request.unwrap_or_default()));
         relay.classify_requests(now_ms, 0, &Mirror);
         relay.advance_reads(now_ms, &mut Mirror);
-        relay.handle(now_ms, QUESTIONS, Event::FromPrimary(answer.unwrap_or_default()));
+        relay.handle_link(now_ms, LinkId::Questions, Event::FromPrimary(answer.unwrap_or_default()));
         relay.take_requests(0, &mut forwarded);
         while relay.poll().is_some() {}
         if request.is_none() && answer.is_none() {

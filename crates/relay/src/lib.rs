@@ -8,7 +8,7 @@
 //! After a handover, the relay takes that state and the remaining bytes to the next primary, so no request runs twice.
 //!
 //! `reads/` lets the replica answer some reads itself. `contact/` ends the links between two members of a commit quorum that lose each other.
-//! `trunks/` lets the links share a few connections.
+//! `links/` opens and closes the links that [`Relay`] asks for, and `trunks/` lets them share a few connections.
 //!
 //! Begin with [`Relay`]; `api.rs` has all that goes in and out. `docs/developers/relay-protocol.md` describes the wire format.
 #![no_std]
@@ -41,14 +41,13 @@ mod trunks;
 mod unreported;
 
 pub use api::{
-    Action, Arrival, CONTACT, Counts, Event, HostPort, Origin, Place, QUESTIONS, SessionId, SessionToken, Settings,
-    Usage, View,
+    Action, Arrival, Counts, Event, HostPort, LinkId, Origin, Place, SessionId, SessionToken, Settings, Usage, View,
 };
 pub use carried::{CARRIED_BYTES_MAX, ITEM_BYTES_MAX, SCRIPTS_MAX, Script, Sha, Subscription, SubscriptionKind};
 pub use contact::{BEAT, BUSY_OPTION, CONTACT_OPTION, Contacts, Duty, LAPSE_MS, Lapsed, Tie, Traffic};
 pub use frames::{Framer, Note, Progress, REPLAY_BYTES_MAX};
 pub use introduction::{Answer, Introduction, Support};
-pub use links::Pacing;
+pub use links::{Destination, Failure, LinkAction, LinkEvent, Links, Network, Room, Woken};
 pub use reads::{ACCESSES_MAX, QUESTION, Reply, Terms, Trust, encode_reply};
 pub use reads::{Applied, Data, History, Kind, Position, Read, ReadCounts, Reason, UsedKey};
 pub use reads::{Permit, ReadGate, ReadOffset, Step};
@@ -57,4 +56,4 @@ pub use relay::Relay;
 pub use requests::KEPT_BYTES_MAX;
 pub use session::BUFFER_BYTES;
 pub use state::{Login, NO_EVICT_SWITCH, STATE_BYTES_MAX, State};
-pub use trunks::{Load, NO_TRUNK, TRUNK_OPTION, TRUNK_VERSION, TrunkAnswer, Trunks, Way};
+pub use trunks::{Load, NO_TRUNK, TRUNK_OPTION, TRUNK_VERSION};

@@ -1,8 +1,6 @@
 //! All relayed sessions of a server, and when each of them connects, moves or ends.
 
-use crate::api::{
-    Action, Arrival, CONTACT, Counts, Event, HostPort, Origin, Place, QUESTIONS, SessionId, Settings, Usage, View,
-};
+use crate::api::{Action, Arrival, Counts, Event, HostPort, LinkId, Origin, Place, SessionId, Settings, Usage, View};
 use crate::carried::ScriptTexts;
 use crate::contact::Contact;
 use crate::handshake::Outcome;
@@ -194,17 +192,25 @@ impl Relay {
         self.reads.gate_mut().note_stream(start, end, keys);
     }
 
-    // The links without a client.
+    // The output of any link.
 
-    /// Whether there is something to send over the link [`QUESTIONS`] or [`CONTACT`].
+    /// Whether there is something to send over a link.
     #[inline]
-    pub fn has_output(&self, id: SessionId) -> bool {
-        if id == CONTACT { self.contact.has_output() } else { self.reads.has_questions() }
+    pub fn has_output(&self, link: LinkId) -> bool {
+        match link {
+            LinkId::Session(id) => self.has_requests(id),
+            LinkId::Questions => self.reads.has_questions(),
+            LinkId::Contact => self.contact.has_output(),
+        }
     }
 
-    /// Appends the pending output of the link [`QUESTIONS`] or [`CONTACT`] to `out`.
-    pub fn take_output(&mut self, id: SessionId, out: &mut Vec<u8>) {
-        if id == CONTACT { self.contact.take_output(out) } else { self.reads.take_questions(out) }
+    /// Appends what is to be sent over a link to `out`.
+    pub fn take_output(&mut self, link: LinkId, out: &mut Vec<u8>) {
+        match link {
+            LinkId::Session(id) => self.take_requests(id, out),
+            LinkId::Questions => self.reads.take_questions(out),
+            LinkId::Contact => self.contact.take_output(out),
+        }
     }
 
     // The contact with the primary.
@@ -359,16 +365,23 @@ impl Relay {
         self.check_after_event();
     }
 
-    /// Handles an event of a session, or of the link [`QUESTIONS`] or [`CONTACT`].
+    /// Handles an event of a session.
+    #[inline]
     pub fn handle(&mut self, now_ms: i64, id: SessionId, event: Event) {
-        if id == QUESTIONS {
-            self.reads.handle(now_ms, event, &mut self.actions);
-        } else if id == CONTACT {
-            if self.contact.handle(now_ms, event, &mut self.actions) {
-                self.lapse(now_ms);
+        self.handle_link(now_ms, LinkId::Session(id), event);
+    }
+
+    /// Handles an event of any link, or of the session that it belongs to.
+    pub fn handle_link(&mut self, now_ms: i64, link: LinkId, event: Event) {
+        match link {
+            LinkId::Session(id) => self.handle_session(now_ms, id, event),
+            LinkId::Questions => self.reads.handle(now_ms, event, &mut self.actions),
+            LinkId::Contact => {
+                let has_lapsed = self.contact.handle(now_ms, event, &mut self.actions);
+                if has_lapsed {
+                    self.lapse(now_ms);
+                }
             }
-        } else {
-            self.handle_session(now_ms, id, event);
         }
         self.check_after_event();
     }
@@ -459,7 +472,7 @@ impl Relay {
                     let has_contact = self.contact.primary().is_some_and(|(_, run_id)| run_id == link.run_id);
                     if (has_contact || !link.is_tied) && link.leave_ms.take().is_some() {
                         self.pending.remove(&id);
-                        self.actions.push_back(Action::Poll(id));
+                        self.actions.push_back(Action::Poll(LinkId::Session(id)));
                     }
                 }
                 Phase::Framed(link) if link.leave_ms.is_none() && Some(&link.target) != followed.as_ref() => {
@@ -487,7 +500,7 @@ impl Relay {
                 Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } => self.close(now_ms, id, None),
                 Phase::Framed(_) | Phase::Plain => {
                     session.stop_forwarding();
-                    self.actions.push_back(Action::Poll(id));
+                    self.actions.push_back(Action::Poll(LinkId::Session(id)));
                 }
                 Phase::Closing => {}
             }
@@ -528,7 +541,7 @@ impl Relay {
     /// The only place where a session loses its link or begins to wait.
     fn enter(&mut self, now_ms: i64, id: SessionId, phase: Phase) {
         if self.get(id).has_link() {
-            self.actions.push_back(Action::Disconnect(id));
+            self.actions.push_back(Action::Disconnect(LinkId::Session(id)));
         }
         let reader = self.reads.new_reader(now_ms);
         let session = self.get_mut(id);
@@ -546,7 +559,7 @@ impl Relay {
                 self.wake_by(at_ms.max(now_ms));
             }
         }
-        self.actions.push_back(Action::Poll(id));
+        self.actions.push_back(Action::Poll(LinkId::Session(id)));
     }
 
     /// Forwards no more requests. The session moves at once if it is at rest, and otherwise waits for its primary's report.
@@ -612,7 +625,7 @@ impl Relay {
                     self.links += 1;
                     session.token.link_number = self.links;
                     session.open(&self.settings, target.clone(), quorum);
-                    self.actions.push_back(Action::Connect(id, target));
+                    self.actions.push_back(Action::Connect(LinkId::Session(id), target));
                 }
                 None => {
                     if let Some(at_ms) = route.next_try_ms() {

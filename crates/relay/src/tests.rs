@@ -115,12 +115,16 @@ impl World {
     fn run_actions(&mut self) {
         while let Some(action) = self.relay.poll() {
             match action {
-                Action::Connect(id, to) => {
+                Action::Connect(LinkId::Session(id), to) => {
                     let server = (0..3).find(|server| address(*server) == to).unwrap();
                     assert!(self.clients[id].link.replace(Link { server, ..Link::default() }).is_none());
                 }
+                Action::Connect(link @ (LinkId::Questions | LinkId::Contact), _)
+                | Action::Disconnect(link @ (LinkId::Questions | LinkId::Contact)) => {
+                    unreachable!("no use for {link:?}")
+                }
                 Action::Avoid(_) | Action::Abort(_) | Action::Lapse(..) => {}
-                Action::Disconnect(id) => self.clients[id].link = None,
+                Action::Disconnect(LinkId::Session(id)) => self.clients[id].link = None,
                 Action::RunHere { id, requests, replies, .. } => {
                     self.clients[id].replies.extend(replies);
                     self.clients[id].rest = Some(requests);
@@ -354,7 +358,7 @@ fn a_new_client_gets_no_link_until_the_stop_is_cancelled() {
     relay.add(0, 1, arrival(Origin::New, b"PING\r\n"));
     relay.cancel_stop();
     relay.add(0, 2, arrival(Origin::New, b"PING\r\n"));
-    assert!(relay.is_closing(1) && actions(&mut relay).contains(&Action::Connect(2, address(1))));
+    assert!(relay.is_closing(1) && actions(&mut relay).contains(&Action::Connect(LinkId::Session(2), address(1))));
 }
 
 /// A relay with one session, whose link to server 1 is open and has got these answers.
@@ -444,7 +448,7 @@ fn one_session_tries_for_all_until_their_time_is_up() {
     let (mut now_ms, mut tries) = (0, 0);
     while relay.counts().waiting > 0 {
         for action in actions(&mut relay) {
-            if let Action::Connect(id, _) = action {
+            if let Action::Connect(LinkId::Session(id), _) = action {
                 tries += 1;
                 relay.handle(now_ms, id, Event::LinkLost("refused"));
             }
@@ -531,5 +535,5 @@ fn a_session_that_has_sent_a_script_to_an_earlier_release_is_closed_and_not_move
 #[test]
 fn a_replica_that_follows_its_own_machine_is_not_taken_to_mean_ours() {
     let mut relay = answered(Origin::New, b"+OK\r\n+OK\r\n*0\r\n-FOLLOWS 127.0.0.1 7\r\n");
-    assert!(actions(&mut relay).contains(&Action::Connect(0, ("server-1".into(), 7))));
+    assert!(actions(&mut relay).contains(&Action::Connect(LinkId::Session(0), ("server-1".into(), 7))));
 }

@@ -4,7 +4,7 @@
 
 use base::rng::Rng;
 use relay::mutants::{self, Mutant};
-use relay::{Action, Arrival, Event, Origin, Place, Relay, SessionId, SessionToken, Settings, State, View};
+use relay::{Action, Arrival, Event, LinkId, Origin, Place, Relay, SessionId, SessionToken, Settings, State, View};
 use std::collections::BTreeMap;
 
 const SEEDS: u64 = 100;
@@ -95,9 +95,13 @@ impl World {
     fn drain(&mut self) {
         while let Some(action) = self.relay.poll() {
             match action {
-                Action::Connect(id, (_, port)) => _ = self.links.insert(id, (port, false)),
-                Action::Disconnect(id) => _ = self.links.remove(&id),
+                Action::Connect(LinkId::Session(id), (_, port)) => _ = self.links.insert(id, (port, false)),
+                Action::Disconnect(LinkId::Session(id)) => _ = self.links.remove(&id),
                 Action::RunHere { .. } => unreachable!("the relay's server never leads"),
+                Action::Connect(link @ (LinkId::Questions | LinkId::Contact), _)
+                | Action::Disconnect(link @ (LinkId::Questions | LinkId::Contact)) => {
+                    unreachable!("no use for {link:?}")
+                }
                 Action::Avoid(_)
                 | Action::Abort(_)
                 | Action::Lapse(..)

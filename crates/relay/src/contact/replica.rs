@@ -1,7 +1,7 @@
 //! The relay's end of the contact.
 
 use super::{BEAT, BEAT_MS, CONTACT_OPTION, Silence, Tie};
-use crate::api::{Action, CONTACT, Event, HostPort, Settings};
+use crate::api::{Action, Event, HostPort, LinkId, Settings};
 use crate::greeting::{ANSWER_BYTES_MAX, log_in};
 use crate::mutants::{Mutant, breaks};
 use alloc::collections::VecDeque;
@@ -152,7 +152,7 @@ impl Contact {
             if link.output.is_empty() {
                 link.output.extend_from_slice(BEAT);
             }
-            actions.push_back(Action::Poll(CONTACT));
+            actions.push_back(Action::Poll(LinkId::Contact));
         } else {
             self.open_link(settings, actions);
         }
@@ -177,12 +177,12 @@ impl Contact {
         let words = ["REPLCONF", CONTACT_OPTION, &tie, "primary", &primary.run_id];
         resp::encode_command(&mut output, words.into_iter().map(str::as_bytes));
         primary.link = Some(Link { is_connected: false, replies, line: Vec::new(), output });
-        actions.push_back(Action::Connect(CONTACT, primary.target.clone()));
+        actions.push_back(Action::Connect(LinkId::Contact, primary.target.clone()));
     }
 
     fn close_link(&mut self, actions: &mut VecDeque<Action>) {
         if self.primary.as_mut().is_some_and(|primary| primary.link.take().is_some()) {
-            actions.push_back(Action::Disconnect(CONTACT));
+            actions.push_back(Action::Disconnect(LinkId::Contact));
         }
     }
 

@@ -20,7 +20,7 @@ pub use gate::{Permit, ReadGate, ReadOffset, Step};
 pub(crate) use reader::Reader;
 pub use wire::{ACCESSES_MAX, QUESTION, Reply, Terms, Trust, encode_reply};
 
-use crate::api::{Action, Event, HostPort, QUESTIONS, SessionId, Settings};
+use crate::api::{Action, Event, HostPort, LinkId, SessionId, Settings};
 use crate::session::{BUFFER_BYTES, Link, Phase, Session};
 use crate::state::{Login, State};
 use alloc::boxed::Box;
@@ -201,7 +201,7 @@ impl LocalReads {
                 Ok(()) => {}
                 Err(reason) => self.relay(now_ms, session, reason, data),
             }
-            actions.push_back(Action::Poll(id));
+            actions.push_back(Action::Poll(LinkId::Session(id)));
         }
         self.ask(now_ms, settings, actions);
     }
@@ -289,13 +289,13 @@ impl LocalReads {
         let Some(target) = &self.target else { return };
         if self.gate.ask(now_ms) {
             let (link, asked_ms) = self.link.get_or_insert_with(|| {
-                actions.push_back(Action::Connect(QUESTIONS, target.clone()));
+                actions.push_back(Action::Connect(LinkId::Questions, target.clone()));
                 (QuestionLink::new(settings), now_ms)
             });
             link.ask(&mut self.accesses);
             *asked_ms = now_ms;
             self.counts.questions += 1;
-            actions.push_back(Action::Poll(QUESTIONS));
+            actions.push_back(Action::Poll(LinkId::Questions));
         } else if self.link.is_none() && self.gate.deadline_ms().is_none() {
             self.target = None;
         }
@@ -345,7 +345,7 @@ impl LocalReads {
 
     fn close_link(&mut self, now_ms: i64, actions: &mut VecDeque<Action>) {
         if self.link.take().is_some() {
-            actions.push_back(Action::Disconnect(QUESTIONS));
+            actions.push_back(Action::Disconnect(LinkId::Questions));
         }
         self.gate.link_lost(now_ms);
     }
@@ -366,7 +366,7 @@ impl LocalReads {
             session.reader.removals.on_primary = None;
             if !session.reader.is_relaying() {
                 session.reader.stage = Stage::Relaying;
-                actions.push_back(Action::Poll(id));
+                actions.push_back(Action::Poll(LinkId::Session(id)));
             }
         }
     }

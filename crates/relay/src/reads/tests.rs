@@ -165,23 +165,24 @@ impl World {
         self.relay.advance_reads(self.now_ms, &mut self.replica);
         while let Some(action) = self.relay.poll() {
             let last = self.clients.len();
+            let slot_of = |link| if let LinkId::Session(id) = link { id } else { last };
             match action {
-                Action::Connect(id, _) => {
-                    self.links[id.min(last)] = Some(Link::default());
-                    self.relay.handle(self.now_ms, id, Event::Connected);
-                    self.poll_session(id);
+                Action::Connect(link, _) => {
+                    self.links[slot_of(link)] = Some(Link::default());
+                    self.relay.handle_link(self.now_ms, link, Event::Connected);
+                    self.poll_session(slot_of(link));
                 }
-                Action::Disconnect(id) => self.links[id.min(last)] = None,
-                Action::Poll(id) => self.poll_session(id),
+                Action::Disconnect(link) => self.links[slot_of(link)] = None,
+                Action::Poll(link) => self.poll_session(slot_of(link)),
                 other => panic!("{other:?}"),
             }
         }
     }
 
     fn poll_session(&mut self, id: usize) {
-        let link = self.links[id.min(self.clients.len())].as_mut();
-        if id == QUESTIONS {
-            return link.into_iter().for_each(|link| self.relay.take_output(QUESTIONS, &mut link.up));
+        let link = self.links[id].as_mut();
+        if id == self.clients.len() {
+            return link.into_iter().for_each(|link| self.relay.take_output(LinkId::Questions, &mut link.up));
         }
         self.relay.classify_requests(self.now_ms, id, &self.replica);
         if let Some(link) = link {
@@ -245,8 +246,8 @@ impl World {
     fn answer(&mut self, slot: usize, is_whole: bool) {
         let Some(link) = self.links[slot].as_mut().filter(|link| !link.down.is_empty()) else { return };
         let bytes = if is_whole { core::mem::take(&mut link.down) } else { some_of(&mut self.rng, &mut link.down) };
-        let id = if slot == self.clients.len() { QUESTIONS } else { slot };
-        self.relay.handle(self.now_ms, id, Event::FromPrimary(&bytes));
+        let id = if slot == self.clients.len() { LinkId::Questions } else { LinkId::Session(slot) };
+        self.relay.handle_link(self.now_ms, id, Event::FromPrimary(&bytes));
         self.poll_session(id);
     }
 
@@ -309,7 +310,7 @@ impl World {
             76..80 => self.now_ms += [0, 1, 1, 25][self.rng.below(4) as usize],
             80 => self.replica.expiring = (self.rng.below(4) == 0).then_some(key),
             81 if self.rng.below(20) == 0 && self.links.last_mut().unwrap().take().is_some() => {
-                self.relay.handle(self.now_ms, QUESTIONS, Event::LinkLost("it broke"));
+                self.relay.handle_link(self.now_ms, LinkId::Questions, Event::LinkLost("it broke"));
             }
             _ => self.round(),
         }

@@ -43,7 +43,7 @@ const CROWD: usize = 1000;
 
 /// The sessions that have begun to open a link since the last call.
 fn connecting(relay: &mut Relay) -> Vec<SessionId> {
-    let connects = |action| if let Action::Connect(id, _) = action { Some(id) } else { None };
+    let connects = |action| if let Action::Connect(LinkId::Session(id), _) = action { Some(id) } else { None };
     core::iter::from_fn(|| relay.poll()).filter_map(connects).collect()
 }
 

@@ -39,7 +39,7 @@ pub enum Way<C> {
     Channel(C),
     /// It waits for the answer of this trunk, until [`Trunks::stop_waiting`].
     Await(C),
-    /// The driver connects, calls [`Trunks::add`], and asks again.
+    /// The caller connects, calls [`Trunks::add`], and asks again.
     NewTrunk,
     /// By a socket of its own.
     Socket,
@@ -91,8 +91,13 @@ impl<D: PartialEq + Clone, C: PartialEq + Copy> Trunks<D, C> {
             let Phase::Open { debt, used_ms } = &mut trunk.phase else { continue };
             let Load { has_room, received_bytes, .. } = load_of(trunk.conn);
             debt.take_if(|debt| received_bytes > debt.received_bytes);
-            if has_room && now_ms - debt.get_or_insert(Debt { since_ms: now_ms, received_bytes }).since_ms < SILENCE_MS
-            {
+            if !has_room {
+                continue;
+            }
+
+            // A new channel expects a reply, so start the timer unless it is running.
+            let debt = debt.get_or_insert(Debt { since_ms: now_ms, received_bytes });
+            if now_ms - debt.since_ms < SILENCE_MS {
                 *used_ms = now_ms;
                 return Way::Channel(trunk.conn);
             }
@@ -108,7 +113,7 @@ impl<D: PartialEq + Clone, C: PartialEq + Copy> Trunks<D, C> {
         Way::NewTrunk
     }
 
-    /// The driver has begun to connect a trunk.
+    /// The caller has begun to connect a trunk.
     pub fn add(&mut self, now_ms: i64, destination: D, conn: C, settings: &Settings) {
         let phase = Phase::Opening { opening: Box::new(Opening::new(settings)), since_ms: now_ms, waiting: 0 };
         self.all.push(Trunk { destination, conn, phase });
@@ -138,7 +143,7 @@ impl<D: PartialEq + Clone, C: PartialEq + Copy> Trunks<D, C> {
         self.all.iter().any(|trunk| trunk.conn == conn && has_requests(&trunk.phase))
     }
 
-    /// Reads bytes of a trunk that is being opened. After any answer but [`TrunkAnswer::Accepted`], the driver closes the trunk.
+    /// Reads bytes of a trunk that is being opened. After any answer but [`TrunkAnswer::Accepted`], the caller closes the trunk.
     pub fn receive(&mut self, now_ms: i64, conn: C, bytes: &[u8]) -> Option<TrunkAnswer> {
         let trunk = self.find(conn)?;
         let Phase::Opening { opening, .. } = &mut trunk.phase else { return None };
@@ -154,7 +159,7 @@ impl<D: PartialEq + Clone, C: PartialEq + Copy> Trunks<D, C> {
         Some(answer)
     }
 
-    /// A link no longer waits for this trunk. Returns true if it was the last. The driver then closes the trunk, so that the next link
+    /// A link no longer waits for this trunk. Returns true if it was the last. The caller then closes the trunk, so that the next link
     /// begins a new attempt.
     pub fn stop_waiting(&mut self, conn: C) -> bool {
         let Some(Phase::Opening { waiting, .. }) = self.find(conn).map(|trunk| &mut trunk.phase) else { return false };
@@ -162,7 +167,7 @@ impl<D: PartialEq + Clone, C: PartialEq + Copy> Trunks<D, C> {
         *waiting == 0
     }
 
-    /// The driver has closed a trunk.
+    /// The caller has closed a trunk.
     pub fn remove(&mut self, conn: C) {
         self.all.retain(|trunk| trunk.conn != conn);
     }
@@ -178,7 +183,7 @@ impl<D: PartialEq + Clone, C: PartialEq + Copy> Trunks<D, C> {
         }
     }
 
-    /// The trunks that the driver is to close for want of channels. It asks once a second.
+    /// The trunks that the caller is to close for want of channels. It asks once a second.
     pub fn unused(&mut self, now_ms: i64, load_of: impl Fn(C) -> Load) -> Vec<C> {
         let mut unused = Vec::new();
         for trunk in &mut self.all {

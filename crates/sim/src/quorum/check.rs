@@ -105,6 +105,8 @@ pub struct Counts {
     pub held_reads: u64,
     /// Replies that relays have passed to their clients.
     pub relayed_replies: u64,
+    /// Links that relays have opened as channels of a trunk.
+    pub relay_channels: u64,
     /// Times that a relay or a primary has dropped links because their contact had lapsed.
     pub lapses: u64,
     /// Sessions that have continued on the primary that had dropped them.
@@ -173,6 +175,7 @@ impl std::ops::AddAssign for Counts {
         self.local_reads += other.local_reads;
         self.held_reads += other.held_reads;
         self.relayed_replies += other.relayed_replies;
+        self.relay_channels += other.relay_channels;
         self.lapses += other.lapses;
         self.returned_sessions += other.returned_sessions;
         self.unknown_writes += other.unknown_writes;

@@ -59,6 +59,7 @@ fn relays_serve_lapse_and_bring_idle_clients_back() {
         all += run(&RelayPlan::from_seed(seed).0, false).expect("it holds").1;
     }
     assert!(all.relayed_replies >= 1000 && all.lapses >= 10 && all.returned_sessions >= 2, "{all:?}");
+    assert!(all.relay_channels >= 30, "{all:?}");
 }
 
 /// Some seed must give the finding when it is `spoiled`, and hold otherwise. The search begins with the seed that found it last.

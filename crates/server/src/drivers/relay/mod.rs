@@ -28,11 +28,13 @@ use engine::clients::sessions::Leaving;
 use engine::clients::{ClientFlags, ClientKey};
 use engine::engine::Engine;
 use limits::{Breach, Stalled};
-use links::{Links, Waiters};
+use links::Links;
 use net::{ConnId, DataSlot, PeerEnd, SendFlags};
 use options::values::PrimaryPortReads;
 use outflow::Outflow;
-use relay::{Action, Arrival, CONTACT, Event, HostPort, Place, QUESTIONS, SessionId, SessionToken, Settings, View};
+use relay::{
+    Action, Arrival, Event, HostPort, LinkEvent, LinkId, Place, SessionId, SessionToken, Settings, View, Woken,
+};
 use repl::ReplicationId;
 use std::collections::VecDeque;
 use std::io;
@@ -44,6 +46,13 @@ const LINGER_MS: i64 = 10_000;
 const MEASURE_EVERY_MS: i64 = 100;
 /// Flags for a send whose completion need not wake the event loop. The relay asks for completions when more is to be sent.
 const QUIETLY: SendFlags = SendFlags { quiet: true, more: false };
+
+/// Whom a connection of the relay leads to.
+#[derive(Clone, Copy)]
+enum Side {
+    Client(SessionId),
+    Link(LinkId),
+}
 
 /// The client's side of a session, whose id is the index of `client`.
 #[derive(Debug)]
@@ -218,9 +227,9 @@ impl Relay {
         let view_inputs = ViewInputs { serves, attempt: member.attempt(), is_linked, history, group, reads };
         let old_inputs = self.view_inputs.replace(view_inputs);
         if old_inputs != Some(view_inputs) {
-            if old_inputs.is_some_and(|old| old.is_linked && (!is_linked || old.attempt != view_inputs.attempt)) {
-                self.links.suspect_trunks(cx);
-            }
+            self.tell_links(cx, LinkEvent::Replication(is_linked.then_some(view_inputs.attempt)));
+
+            let member = &*cx.membership;
             let place = if serves { Place::Here } else { member.primary().cloned().map_or(Place::Unknown, Place::Via) };
             let view = View {
                 place,
@@ -259,7 +268,7 @@ impl Relay {
     /// Applies the current options and the limits of clients, and closes the links that other relays have left open.
     pub fn each_second(&mut self, cx: &mut Context) {
         self.update_notice(cx, true);
-        self.links.close_unused_trunks(cx);
+        self.tell_links(cx, LinkEvent::Second);
         if !self.core.is_empty() {
             self.configure(cx);
             self.close_stalled(cx);
@@ -453,11 +462,11 @@ impl Relay {
 
     // What happens on the sockets.
 
-    /// The session that a connection belongs to, and whether it is the client's.
-    fn session_of(&self, cx: &Context, conn: ConnId) -> Option<(SessionId, bool)> {
+    /// What a connection is to the relay. `None` for a trunk, and for a connection that is gone.
+    fn side_of(&self, cx: &Context, conn: ConnId) -> Option<Side> {
         match cx.connections.get(conn)?.peer {
-            Peer::Relayed => Some((conn.index(), true)),
-            Peer::Relay => Some((self.links.owner(conn), false)),
+            Peer::Relayed => Some(Side::Client(conn.index())),
+            Peer::Relay => Some(Side::Link(self.links.owner(conn))),
             Peer::Client | Peer::Replica | Peer::Primary | Peer::Watched | Peer::Voter | Peer::Node | Peer::Trunk => {
                 None
             }
@@ -466,83 +475,90 @@ impl Relay {
 
     /// Bytes have come from either side.
     pub fn received(&mut self, cx: &mut Context, conn: ConnId, slot: DataSlot) {
-        let Some((id, is_client)) = self.session_of(cx, conn) else {
-            let waiters = self.links.trunk_received(cx, conn, slot);
-            return self.continue_after_trunk(cx, conn, waiters);
-        };
-        // A client may write a whole pipeline before it reads.
-        if is_client && let Some(sockets) = &mut self.sessions[id] {
-            sockets.progress_ms = cx.engine.steady_ms();
-        }
         let bytes = cx.connections.net().data(slot);
-        let event = if is_client { Event::FromClient(bytes) } else { Event::FromPrimary(bytes) };
-        self.core.handle(cx.engine.steady_ms(), id, event);
+        let (link, event) = match self.side_of(cx, conn) {
+            Some(Side::Client(id)) => {
+                // A client may write a whole pipeline before it reads.
+                if let Some(sockets) = &mut self.sessions[id] {
+                    sockets.progress_ms = cx.engine.steady_ms();
+                }
+                (LinkId::Session(id), Event::FromClient(bytes))
+            }
+            Some(Side::Link(link)) => (link, Event::FromPrimary(bytes)),
+            None => {
+                self.links.handle(cx, LinkEvent::TrunkReceived(conn, bytes));
+                self.links.run(cx, &mut self.core);
+                return self.continue_woken(cx);
+            }
+        };
+
+        self.core.handle_link(cx.engine.steady_ms(), link, event);
         self.run(cx);
-        self.poll_session(cx, id);
+        self.poll_link(cx, link);
     }
 
     /// The kernel has taken a buffer for either side.
     pub fn sent(&mut self, cx: &mut Context, conn: ConnId) {
-        match self.session_of(cx, conn) {
-            Some((id, _)) => self.poll_session(cx, id),
+        match self.side_of(cx, conn) {
+            Some(Side::Client(id)) => self.poll_session(cx, id),
+            Some(Side::Link(link)) => self.poll_link(cx, link),
             None => cx.connections.net_mut().note_sent_before_trunk(conn),
         }
     }
 
     /// A link is made, or could not be.
     pub fn connected(&mut self, cx: &mut Context, conn: ConnId, result: io::Result<()>) {
-        match (self.session_of(cx, conn), result) {
+        match (self.side_of(cx, conn), result) {
             (_, Err(error)) => self.lost(cx, conn, Some(error)),
-            (None, Ok(())) => self.links.trunk_connected(cx, conn),
-            (Some((id, _)), Ok(())) => {
-                if self.links.connected(cx, id) {
-                    self.report(cx, id, Event::Connected);
-                }
+            (None, Ok(())) => self.tell_links(cx, LinkEvent::TrunkConnected(conn)),
+            (Some(Side::Link(link)), Ok(())) if self.links.core.is_connecting(link) => {
+                self.tell_links(cx, LinkEvent::Connected(link));
+                self.report(cx, link, Event::Connected);
             }
+            (Some(Side::Link(_) | Side::Client(_)), Ok(())) => {}
         }
     }
 
     /// The peer on either side has closed its connection, or that broke.
     pub fn lost(&mut self, cx: &mut Context, conn: ConnId, error: Option<io::Error>) {
-        match (self.session_of(cx, conn), error) {
+        match (self.side_of(cx, conn), error) {
             (None, error) if cx.connections.get(conn).is_some_and(|conn| conn.peer == Peer::Trunk) => {
                 if let Some(error) = error.as_ref().filter(|error| error.kind() == io::ErrorKind::InvalidData) {
                     log!(Warning, "primary-port drops its trunk with {}: {error}", cx.connections.addresses(conn).0);
                 }
-                let waiters = self.links.trunk_lost(cx, conn, cause_of(error));
-                self.continue_after_trunk(cx, conn, waiters);
+                self.tell_links(cx, LinkEvent::TrunkLost(conn, cause_of(error)));
+                self.continue_woken(cx);
             }
             (None, _) => {}
-            (Some((id, true)), None) => self.report(cx, id, Event::ClientEnded),
-            (Some((id, true)), Some(_)) => self.close(cx, id),
-            (Some((id, false)), error) => {
-                self.links.disconnect(cx, id);
-                self.report(cx, id, Event::LinkLost(&cause_of(error)));
+            (Some(Side::Client(id)), None) => self.report(cx, LinkId::Session(id), Event::ClientEnded),
+            (Some(Side::Client(id)), Some(_)) => self.close(cx, id),
+            (Some(Side::Link(link)), error) => {
+                self.tell_links(cx, LinkEvent::Disconnect(link));
+                self.report(cx, link, Event::LinkLost(&cause_of(error)));
             }
         }
     }
 
     /// A name has been resolved.
     pub fn resolved(&mut self, cx: &mut Context, resolved: Resolved) {
-        for id in self.links.resolved(cx.engine.steady_ms(), resolved) {
-            self.connect_again(cx, id);
-        }
+        let target = self.links.names.resolved(cx.engine.steady_ms(), resolved);
+        self.tell_links(cx, LinkEvent::Resolved(target));
+        self.continue_woken(cx);
     }
 
-    fn continue_after_trunk(&mut self, cx: &mut Context, trunk: ConnId, Waiters { ids, failure }: Waiters) {
-        for id in ids {
-            match &failure {
-                None => self.connect_again(cx, id),
-                Some(failure) if self.links.stop_awaiting_trunk(cx, id, trunk) => self.report(cx, id, failure.event()),
-                Some(_) => {}
+    fn continue_woken(&mut self, cx: &mut Context) {
+        while let Some(woken) = self.links.core.next_woken() {
+            match woken {
+                Woken::Retry(link, target) => self.connect_again(cx, link, target),
+                Woken::Failed(link, failure) => self.report(cx, link, failure.event()),
             }
         }
     }
 
-    fn report(&mut self, cx: &mut Context, id: SessionId, event: Event) {
-        self.core.handle(cx.engine.steady_ms(), id, event);
+    fn report(&mut self, cx: &mut Context, link: LinkId, event: Event) {
+        self.core.handle_link(cx.engine.steady_ms(), link, event);
         self.run(cx);
-        self.poll_session(cx, id);
+        self.poll_link(cx, link);
     }
 
     // The actions of the relay's core.
@@ -551,9 +567,9 @@ impl Relay {
     fn run(&mut self, cx: &mut Context) {
         self.run_actions(cx);
         // Only now, because a later action may have given the link up.
-        while let Some(id) = self.links.next_opened() {
-            self.core.handle(cx.engine.steady_ms(), id, Event::Connected);
-            self.poll_session(cx, id);
+        while let Some(link) = self.links.core.next_opened() {
+            self.core.handle_link(cx.engine.steady_ms(), link, Event::Connected);
+            self.poll_link(cx, link);
             self.run_actions(cx);
         }
     }
@@ -562,17 +578,17 @@ impl Relay {
     fn run_actions(&mut self, cx: &mut Context) {
         while let Some(action) = self.core.poll() {
             match action {
-                Action::Connect(id, target) => {
-                    self.connect(cx, id, target);
-                    if id == CONTACT {
+                Action::Connect(link, target) => {
+                    self.tell_links(cx, LinkEvent::Connect(link, target));
+                    if link == LinkId::Contact {
                         // The first request of the session that has begun the contact may come back as a slow command in the stream.
                         self.update_notice(cx, false);
                     }
                 }
-                Action::Abort(id) => self.links.abort(cx, id),
-                Action::Avoid(id) => self.links.avoid(id),
-                Action::Disconnect(id) => self.links.disconnect(cx, id),
-                Action::Poll(id) => self.poll_session(cx, id),
+                Action::Abort(id) => self.tell_links(cx, LinkEvent::Abort(id)),
+                Action::Avoid(id) => self.tell_links(cx, LinkEvent::Avoid(id)),
+                Action::Disconnect(link) => self.tell_links(cx, LinkEvent::Disconnect(link)),
+                Action::Poll(link) => self.poll_link(cx, link),
                 Action::RunHere { id, address, token, requests, replies } => {
                     self.run_here(cx, id, address, &token, [requests, replies]);
                 }
@@ -591,27 +607,23 @@ impl Relay {
 
     /// Opens the links whose turn has come.
     fn connect_waiting(&mut self, cx: &mut Context) {
-        while let Some(id) = self.links.next_turn() {
-            self.connect_again(cx, id);
+        while let Some((link, target)) = self.links.core.next_turn() {
+            self.connect_again(cx, link, target);
         }
     }
 
-    /// Continues with a link that has waited, unless its session has given it up.
-    fn connect_again(&mut self, cx: &mut Context, id: SessionId) {
-        if let Some(target) = self.links.awaited_target(id).cloned() {
-            self.connect(cx, id, target);
-            self.run(cx);
-        }
+    fn connect_again(&mut self, cx: &mut Context, link: LinkId, target: HostPort) {
+        self.tell_links(cx, LinkEvent::Connect(link, target));
+        self.run(cx);
     }
 
-    fn connect(&mut self, cx: &mut Context, id: SessionId, target: HostPort) {
-        if let Some(failure) = self.links.connect(cx, id, target, self.core.settings()) {
-            self.core.handle(cx.engine.steady_ms(), id, failure.event());
-        }
+    fn tell_links(&mut self, cx: &mut Context, event: LinkEvent<ConnId>) {
+        self.links.handle(cx, event);
+        self.links.run(cx, &mut self.core);
     }
 
     fn close(&mut self, cx: &mut Context, id: SessionId) {
-        self.links.disconnect(cx, id);
+        self.tell_links(cx, LinkEvent::Disconnect(LinkId::Session(id)));
         if let Some(sockets) = self.sessions[id].take() {
             cx.discard(sockets.client);
         }
@@ -620,10 +632,18 @@ impl Relay {
         self.run(cx);
     }
 
+    #[inline]
+    fn poll_link(&mut self, cx: &mut Context, link: LinkId) {
+        match link {
+            LinkId::Session(id) => self.poll_session(cx, id),
+            LinkId::Questions | LinkId::Contact => self.send_own_output(cx, link),
+        }
+    }
+
     /// Sends what waits for one of the links without a client.
-    fn send_own_output(&mut self, cx: &mut Context, id: SessionId) {
+    fn send_own_output(&mut self, cx: &mut Context, id: LinkId) {
         let has_output = self.core.has_output(id);
-        let (Some(link), true) = (self.links.conn(id), has_output) else { return };
+        let (Some(link), true) = (self.links.core.conn(id), has_output) else { return };
         match cx.connections.get_mut(link).filter(|conn| !conn.is_sending()) {
             Some(conn) => {
                 let mut output = conn.take_spare();
@@ -636,9 +656,6 @@ impl Relay {
 
     /// Sends what waits on either side, and reads a side only while the other one keeps up.
     fn poll_session(&mut self, cx: &mut Context, id: SessionId) {
-        if id == QUESTIONS || id == CONTACT {
-            return self.send_own_output(cx, id);
-        }
         let (core, connections) = (&mut self.core, &mut *cx.connections);
         let Some(sockets) = self.sessions[id].as_mut().filter(|_| core.has(id)) else { return };
         core.classify_requests(

@@ -3,6 +3,7 @@
 //! | file | job |
 //! |---|---|
 //! | `replica.rs` | the relay, with a worker, a writer and an idle client |
+//! | `sockets.rs` | the sockets, trunks and channels that its real [`relay::Links`] ask for |
 //! | `primary.rs` | the links that a primary serves. Their requests change no data |
 //! | this file | the plans, what a process has heard of whom, and the findings |
 //!
@@ -10,6 +11,7 @@
 
 mod primary;
 mod replica;
+mod sockets;
 
 use super::faults::{Clocks, Fault, FaultKind, Loss, Target, Way};
 use super::plan::{Plan, between, pick};

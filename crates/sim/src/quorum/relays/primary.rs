@@ -12,6 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const UNDER_WAY_MS: u64 = 3000;
 /// A worker gets a job in one of this many rounds.
 const JOB_ONE_IN: u64 = 50;
+/// In one of this many worlds the servers want a socket for each link.
+const NO_TRUNKS_ONE_IN: u64 = 4;
 
 #[derive(Debug)]
 struct Session {
@@ -29,6 +31,7 @@ struct Link {
     socket: Socket,
     received: u64,
     session: Option<Session>,
+    is_trunk: bool,
 }
 
 #[derive(Debug)]
@@ -71,7 +74,7 @@ impl Primary {
     }
 
     pub fn adopt(&mut self, socket: Socket) {
-        self.links.insert(socket.number(), Link { socket, received: 0, session: None });
+        self.links.insert(socket.number(), Link { socket, received: 0, session: None, is_trunk: false });
     }
 
     pub fn begin_round(&mut self, around: &mut Surroundings, busy_ms: i64) {
@@ -106,6 +109,7 @@ impl Primary {
                     let run_id = busy.insert(String::from_utf8_lossy(run_id).into_owned());
                     self.contacts.hear_busy(around.now_ms, run_id);
                 }
+                [b"REPLCONF", b"relay-trunk", ..] => self.open_trunk(around, socket, &mut out),
                 [b"BRPOP"] => self.session(socket).is_blocked = true,
                 [b"WRITE", sent_at] => {
                     // A write that no primary had got may wait for the next link.
@@ -188,6 +192,15 @@ impl Primary {
         }
     }
 
+    fn open_trunk(&mut self, around: &Surroundings, socket: Socket, out: &mut Out) {
+        if around.plan.seed % NO_TRUNKS_ONE_IN == NO_TRUNKS_ONE_IN - 1 {
+            return out.error(relay::NO_TRUNK.as_bytes());
+        }
+
+        self.links.get_mut(&socket.number()).expect("the link is open").is_trunk = true;
+        out.ok();
+    }
+
     fn open_contact(&mut self, around: &mut Surroundings, socket: Socket, tie: &[u8], run_id: &[u8], out: &mut Out) {
         if run_id != self.run_id.as_bytes() {
             return Answer::Lapsed.encode(out);
@@ -228,7 +241,11 @@ impl Primary {
     }
 
     fn hand_sessions_back(&mut self, around: &mut Surroundings) {
-        for (_, Link { socket, received, session }) in std::mem::take(&mut self.links) {
+        // A trunk outlasts the server's role.
+        let (trunks, others) = std::mem::take(&mut self.links).into_iter().partition(|(_, link)| link.is_trunk);
+        self.links = trunks;
+
+        for (_, Link { socket, received, session, .. }) in others {
             if let Some(Session { mut framer, token, is_blocked, .. }) = session {
                 let (mut out, replay) =
                     (Out::default(), if is_blocked { super::request(&["BRPOP"]) } else { Vec::new() });

@@ -1,10 +1,11 @@
 //! A server's relay, and its three clients. A client that is closed connects again.
 
-use super::{Hearing, ProcessId, RELAY_HANGS, Surroundings, process_named, request};
+use super::sockets::Sockets;
+use super::{Hearing, RELAY_HANGS, Surroundings, process_named, request};
 use crate::quorum::wire::{Parcel, Socket};
 use crate::replication::PORT;
-use relay::{Action, Arrival, CONTACT, Event, Origin, Place, Relay, SessionId, SessionToken, Settings, State, View};
-use std::collections::BTreeMap;
+use relay::{Action, Arrival, Event, Origin, Place, Relay, SessionId, SessionToken, Settings, State, View};
+use relay::{LinkEvent, LinkId, Links, Woken};
 
 /// It waits in `BRPOP`, and asks again after each job.
 const WORKER: SessionId = 0;
@@ -17,51 +18,42 @@ const LEAVE_MS: i64 = 1300;
 /// The pause between two writes, and between two rounds of new connections.
 const PAUSE_MS: i64 = 300;
 
-#[derive(Clone, Copy, Debug)]
-struct Link {
-    socket: Socket,
-    /// The primary has accepted the session.
-    is_accepted: bool,
-    /// That primary's process, if both servers were in a commit quorum then, so that the promise covers the link.
-    covered_by: Option<ProcessId>,
-}
-
 #[derive(Debug)]
 pub struct Replica {
     pub core: Relay,
-    links: BTreeMap<SessionId, Link>,
+    links: Links<Socket>,
+    sockets: Sockets,
     /// Numbers the connections, each of which has an address of its own.
     connections: u16,
     is_writing: bool,
     next_ms: i64,
+    next_second_ms: i64,
 }
 
 impl Replica {
     pub fn new(run_id: String, host: String) -> Self {
         let mut core = Relay::default();
         core.configure(Settings { timeout_ms: 10_000, run_id, address: (host, PORT), ..Settings::default() });
-        Self { core, links: BTreeMap::new(), connections: 0, is_writing: false, next_ms: 0 }
+        Self {
+            core,
+            links: Links::default(),
+            sockets: Sockets::default(),
+            connections: 0,
+            is_writing: false,
+            next_ms: 0,
+            next_second_ms: 0,
+        }
     }
 
     pub fn owns(&self, socket: Socket) -> bool {
-        self.links.values().any(|link| link.socket == socket)
+        self.sockets.conns.contains_key(&socket.number())
     }
 
     pub fn read(&mut self, around: &mut Surroundings, socket: Socket, parcel: Parcel) {
-        let (&id, link) = self.links.iter_mut().find(|(_, link)| link.socket == socket).expect("the link is ours");
         match parcel {
-            Parcel::SynAck => self.core.handle(around.now_ms, id, Event::Connected),
-            Parcel::Relay(bytes) => {
-                if let Some((_, answer)) = String::from_utf8_lossy(&bytes).split_once("+RELAYING ") {
-                    let words: Vec<&str> = answer.split(' ').collect();
-                    (link.is_accepted, link.covered_by) = (true, (words[2] != "-").then(|| process_named(words[0])));
-                }
-                self.core.handle(around.now_ms, id, Event::FromPrimary(&bytes));
-            }
-            Parcel::End => {
-                self.links.remove(&id);
-                self.core.handle(around.now_ms, id, Event::LinkLost("it has ended"));
-            }
+            Parcel::SynAck => self.connected(around, socket),
+            Parcel::Relay(bytes) => self.received(around, socket, &bytes),
+            Parcel::End => self.lost(around, socket),
             Parcel::Syn
             | Parcel::Bytes(_)
             | Parcel::Ack { .. }
@@ -78,10 +70,58 @@ impl Replica {
             | Parcel::Local(_) => unreachable!("no primary sends a relay {parcel:?}"),
         }
         self.run_actions(around);
+
+        while let Some(woken) = self.links.next_woken() {
+            match woken {
+                Woken::Retry(link, target) => self.tell_links(around, LinkEvent::Connect(link, target)),
+                Woken::Failed(link, failure) => self.core.handle_link(around.now_ms, link, failure.event()),
+            }
+            self.run_actions(around);
+        }
+    }
+
+    fn connected(&mut self, around: &mut Surroundings, socket: Socket) {
+        let Some(link) = self.sockets.get_mut(socket).link else {
+            return self.tell_links(around, LinkEvent::TrunkConnected(socket));
+        };
+
+        if self.links.is_connecting(link) {
+            self.tell_links(around, LinkEvent::Connected(link));
+            self.core.handle_link(around.now_ms, link, Event::Connected);
+        }
+    }
+
+    fn received(&mut self, around: &mut Surroundings, socket: Socket, bytes: &[u8]) {
+        let conn = self.sockets.get_mut(socket);
+        let Some(link) = conn.link else { return self.tell_links(around, LinkEvent::TrunkReceived(socket, bytes)) };
+
+        if let Some((_, answer)) = String::from_utf8_lossy(bytes).split_once("+RELAYING ") {
+            let words: Vec<&str> = answer.split(' ').collect();
+            conn.is_accepted = true;
+            conn.covered_by = (words[2] != "-").then(|| process_named(words[0]));
+        }
+
+        self.sockets.count_received(socket, bytes.len());
+        self.core.handle_link(around.now_ms, link, Event::FromPrimary(bytes));
+    }
+
+    fn lost(&mut self, around: &mut Surroundings, socket: Socket) {
+        let Some(link) = self.sockets.get_mut(socket).link else {
+            return self.tell_links(around, LinkEvent::TrunkLost(socket, "it has ended".into()));
+        };
+
+        self.tell_links(around, LinkEvent::Disconnect(link));
+        self.core.handle_link(around.now_ms, link, Event::LinkLost("it has ended"));
     }
 
     pub fn end_round(&mut self, around: &mut Surroundings, hearing: &Hearing) {
         let (member, now_ms) = (around.member, around.now_ms);
+        self.tell_links(around, LinkEvent::Replication(member.is_linked().then_some(member.attempt())));
+        if now_ms >= self.next_second_ms {
+            self.next_second_ms = now_ms + 1000;
+            self.tell_links(around, LinkEvent::Second);
+        }
+
         let place = if member.status(now_ms).takes_sessions() {
             Place::Here
         } else {
@@ -98,10 +138,17 @@ impl Replica {
             self.next_ms = now_ms + PAUSE_MS;
             self.let_clients_act(around);
         }
-        for id in [WORKER, WRITER, IDLER, CONTACT] {
+
+        while let Some((link, target)) = self.links.next_turn() {
+            self.tell_links(around, LinkEvent::Connect(link, target));
+            self.run_actions(around);
+        }
+        for id in [WORKER, WRITER, IDLER] {
             self.poll(around, id);
         }
-        let mut primaries = self.links.values().filter_map(|link| link.covered_by);
+        self.send(around, LinkId::Contact);
+
+        let mut primaries = self.sockets.conns.values().filter_map(|conn| conn.covered_by);
         if now_ms - hearing.woke.0 > LEAVE_MS && primaries.any(|primary| hearing.has_lost(primary, now_ms)) {
             around.find(RELAY_HANGS);
         }
@@ -124,7 +171,9 @@ impl Replica {
             self.is_writing |= id == WRITER;
             self.run_actions(around);
         }
-        if !self.is_writing && self.links.get(&WRITER).is_some_and(|link| link.is_accepted) {
+
+        let socket = self.links.conn(LinkId::Session(WRITER));
+        if !self.is_writing && socket.is_some_and(|socket| self.sockets.get_mut(socket).is_accepted) {
             self.is_writing = true;
             let write = request(&["WRITE", &around.wire.now.to_string()]);
             self.core.handle(around.now_ms, WRITER, Event::FromClient(&write));
@@ -132,67 +181,65 @@ impl Replica {
     }
 
     fn poll(&mut self, around: &mut Surroundings, id: SessionId) {
-        let mut output = Vec::new();
-        if id == CONTACT {
-            if self.core.has_output(id) {
-                self.core.take_output(id, &mut output);
-            }
-        } else if self.core.has(id) {
-            if !self.core.take_replies(id, Vec::new()).is_empty() {
-                self.is_writing &= id != WRITER;
-                around.counts.relayed_replies += 1;
-                if id == WORKER {
-                    self.core.handle(around.now_ms, id, Event::FromClient(&request(&["BRPOP"])));
-                }
-            }
-            if self.core.is_closing(id) {
-                self.core.handle(around.now_ms, id, Event::ClientGone);
-            } else if self.core.has_requests(id) {
-                self.core.take_requests(id, &mut output);
-            }
-            self.run_actions(around);
+        if !self.core.has(id) {
+            return;
         }
-        if !output.is_empty() {
-            around.wire.send(self.links[&id].socket, Parcel::Relay(output));
+
+        if !self.core.take_replies(id, Vec::new()).is_empty() {
+            self.is_writing &= id != WRITER;
+            around.counts.relayed_replies += 1;
+            if id == WORKER {
+                self.core.handle(around.now_ms, id, Event::FromClient(&request(&["BRPOP"])));
+            }
+        }
+        if self.core.is_closing(id) {
+            self.core.handle(around.now_ms, id, Event::ClientGone);
+        } else {
+            self.send(around, LinkId::Session(id));
+        }
+        self.run_actions(around);
+    }
+
+    fn send(&mut self, around: &mut Surroundings, link: LinkId) {
+        if let Some(socket) = self.links.conn(link)
+            && self.core.has_output(link)
+        {
+            let mut output = Vec::new();
+            self.core.take_output(link, &mut output);
+            around.wire.send(socket, Parcel::Relay(output));
         }
     }
 
+    fn tell_links(&mut self, around: &mut Surroundings, event: LinkEvent<Socket>) {
+        self.links.handle(around.now_ms, event, &self.sockets);
+        self.sockets.run(around, &mut self.links, &mut self.core);
+    }
+
     fn run_actions(&mut self, around: &mut Surroundings) {
-        let mut broken = BTreeMap::new();
-        while let Some(action) = self.core.poll() {
-            match action {
-                Action::Connect(id, (host, _)) => {
-                    let link = Link { socket: around.wire.dial(around.s, &host), is_accepted: false, covered_by: None };
-                    assert!(self.links.insert(id, link).is_none(), "a session has one link");
+        loop {
+            if let Some(action) = self.core.poll() {
+                self.act(around, action);
+            } else if let Some(link) = self.links.next_opened() {
+                self.core.handle_link(around.now_ms, link, Event::Connected);
+            } else if let Some(channel) = self.sockets.broken.pop_front() {
+                if self.owns(channel) {
+                    self.lost(around, channel);
                 }
-                // The driver resets the link's trunk, and with it the links of all sessions to that server.
-                Action::Abort(id) => {
-                    let server = around.wire.node(self.links[&id].socket.peer());
-                    let is_known = broken.contains_key(&id);
-                    for (other, link) in self.links.iter().filter(|(other, _)| **other != CONTACT && !is_known) {
-                        if around.wire.node(link.socket.peer()) == server {
-                            around.wire.abort(link.socket);
-                            broken.insert(*other, link.socket);
-                        }
-                    }
-                }
-                Action::Disconnect(id) => {
-                    if let Some(link) = self.links.remove(&id) {
-                        around.wire.close(link.socket);
-                    }
-                }
-                Action::Lapse(..) => around.note_lapse(),
-                // A client of the primary itself is outside this world.
-                Action::RunHere { .. } | Action::Avoid(_) | Action::Poll(_) | Action::Warn(_) | Action::Note(_) => {}
+            } else {
+                return;
             }
         }
-        for (id, socket) in broken {
-            if self.owns(socket) {
-                self.links.remove(&id);
-                around.wire.close(socket);
-                self.core.handle(around.now_ms, id, Event::LinkLost("its trunk was closed"));
-                self.run_actions(around);
-            }
+    }
+
+    fn act(&mut self, around: &mut Surroundings, action: Action) {
+        match action {
+            Action::Connect(link, target) => self.tell_links(around, LinkEvent::Connect(link, target)),
+            Action::Avoid(id) => self.tell_links(around, LinkEvent::Avoid(id)),
+            Action::Abort(id) => self.tell_links(around, LinkEvent::Abort(id)),
+            Action::Disconnect(link) => self.tell_links(around, LinkEvent::Disconnect(link)),
+            Action::Lapse(..) => around.note_lapse(),
+            // A client of the primary itself is outside this world.
+            Action::RunHere { .. } | Action::Poll(_) | Action::Warn(_) | Action::Note(_) => {}
         }
     }
 }
