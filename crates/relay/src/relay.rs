@@ -17,10 +17,11 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// How long to wait for a former primary's `M` frame when a session has a request in flight. A live server sends that frame within
-/// milliseconds.
+/// How long to wait for a former primary's `M` frame when a session has a request in flight. A live server sends that
+/// frame within milliseconds.
 const REPORT_MS: i64 = 1000;
-/// How long the requests of a half-closed client wait for a link. The client may have given up, and be retrying elsewhere.
+/// How long the requests of a half-closed client wait for a link. The client may have given up, and be retrying
+/// elsewhere.
 const ENDED_MS: i64 = 1000;
 /// How long a stop waits for the replies to the requests that have been forwarded.
 const STOP_MS: i64 = 2000;
@@ -104,30 +105,36 @@ impl Relay {
     pub fn check_invariants(&self) {
         assert_eq!(self.sessions.iter().flatten().count(), self.counts.sessions, "each session is counted");
         assert!(self.pending.iter().all(|id| self.has(*id)), "each pending session exists");
+
         for (id, session) in self.sessions.iter().enumerate() {
             let Some(session) = session else { continue };
             session.check_invariants();
             if let Phase::Framed(link) = &session.phase {
-                let is_watched = self.contact.primary().is_some_and(|(_, run_id)| run_id == link.run_id);
+                let is_watched = self.contact.is_with(&link.run_id);
                 assert!(!link.is_tied || is_watched || link.leave_ms.is_some(), "a tied link has its contact");
             }
+
             let deadline_ms = session.deadline_ms();
             assert_eq!(self.pending.contains(&id), deadline_ms.is_some(), "the sessions with a deadline are pending");
             if let Some(deadline_ms) = deadline_ms {
                 assert!(self.wake_ms.is_some_and(|at_ms| at_ms <= deadline_ms), "the relay wakes by each deadline");
             }
         }
+
         let followed = self.route.as_ref().map(Route::followed);
         match &self.view.place {
             Place::Via(via) => assert_eq!(followed, Some(via), "the route begins at the server that this one follows"),
             Place::Here => assert_eq!(followed, None, "a primary has no route"),
             Place::Unknown => {}
         }
+
         if let Some(id) = self.route.as_ref().and_then(Route::trying_session) {
-            // If the session that tries the route were not opening a link, all other sessions would wait for it forever.
+            // If the session that tries the route were not opening a link, all other sessions would wait for it
+            // forever.
             let is_opening = self.has(id) && matches!(self.get(id).phase, Phase::Opening { .. });
             assert!(is_opening, "the session that tries the route is opening a link");
         }
+
         let scripts: usize = self.sessions.iter().flatten().map(|session| session.token.scripts.len()).sum();
         assert_eq!(self.scripts.uses(), scripts, "a text is kept for as long as a session has its script");
         self.reads.check_invariants();
@@ -166,7 +173,8 @@ impl Relay {
         }
     }
 
-    /// Answers the reads that may run, and sends the primary a question for the others. The driver calls this after each round's commands.
+    /// Answers the reads that may run, and sends the primary a question for the others. The driver calls this after
+    /// each round's commands.
     #[inline]
     pub fn advance_reads(&mut self, now_ms: i64, data: &mut impl Data) {
         if !self.reads.is_idle() {
@@ -222,7 +230,7 @@ impl Relay {
 
     /// The server with this run ID has sent a busy notice.
     pub fn hear_busy(&mut self, now_ms: i64, run_id: &str) {
-        if self.contact.primary().is_some_and(|(_, primary)| primary == run_id) && !breaks(Mutant::BusyCountsAsLapse) {
+        if self.contact.is_with(run_id) && !breaks(Mutant::BusyCountsAsLapse) {
             self.contact.hear(now_ms);
         }
     }
@@ -248,32 +256,46 @@ impl Relay {
     fn lapse(&mut self, now_ms: i64) {
         self.contact.end_term(now_ms, &mut self.actions);
         let target = self.contacted_primary().cloned();
-        if let Some((route, target)) = self.route.as_mut().zip(target.as_ref()) {
+        if let Some(route) = &mut self.route
+            && let Some(target) = &target
+        {
             route.recheck(now_ms, target);
         }
+
         let mut links = 0;
+
         for id in 0..self.sessions.len() {
             let Some(session) = &mut self.sessions[id] else { continue };
             session.excuse_lost_link();
             if !session.is_tied() {
                 continue;
             }
+
             links += 1;
             self.actions.push_back(Action::Abort(id));
-            if session.leave_at_rest(false) {
+            let has_left = session.leave_at_rest(false);
+            if has_left {
                 self.wait(now_ms, id);
             } else {
                 self.cut(now_ms, id, "the contact with its primary has lapsed");
             }
         }
-        self.actions.extend(target.filter(|_| links > 0).map(|target| Action::Lapse(target, links)));
+
+        if let Some(target) = target
+            && links > 0
+        {
+            self.actions.push_back(Action::Lapse(target, links));
+        }
     }
 
-    /// A primary has tied a link. The links that are still tied to an earlier primary have no contact any more, so they must leave.
+    /// A primary has tied a link. The links that are still tied to an earlier primary have no contact any more, so they
+    /// must leave.
     fn note_tie(&mut self, now_ms: i64, target: &HostPort, run_id: &str) {
-        if !self.contact.note_tie(now_ms, (target, run_id), &self.settings, &mut self.actions) {
+        let is_new_primary = self.contact.note_tie(now_ms, (target, run_id), &self.settings, &mut self.actions);
+        if !is_new_primary {
             return;
         }
+
         for id in 0..self.sessions.len() {
             if let Some(Phase::Framed(link)) = self.sessions[id].as_ref().map(|session| &session.phase)
                 && link.is_tied
@@ -356,11 +378,15 @@ impl Relay {
         for script in &mut arrival.token.scripts {
             self.scripts.share(script);
         }
+
         if self.sessions.len() <= id {
             self.sessions.resize_with(id + 1, || None);
         }
-        assert!(self.sessions[id].replace(Box::new(Session::new(arrival))).is_none(), "the id is free");
+
+        assert!(!self.has(id), "the id is free");
+        self.sessions[id] = Some(Box::new(Session::new(arrival)));
         self.counts.sessions += 1;
+
         self.begin(now_ms, id);
         self.check_after_event();
     }
@@ -383,6 +409,7 @@ impl Relay {
                 }
             }
         }
+
         self.check_after_event();
     }
 
@@ -422,7 +449,8 @@ impl Relay {
             }
             (Event::LinkLost(_), Phase::Framed(_) | Phase::Plain) => {
                 // The primary may have closed the link on purpose, so the session does not count as cut.
-                if session.leave_at_rest(true) { self.wait(now_ms, id) } else { self.close(now_ms, id, None) }
+                let has_left = session.leave_at_rest(true);
+                if has_left { self.wait(now_ms, id) } else { self.close(now_ms, id, None) }
             }
             (
                 Event::Connected | Event::NoRoom | Event::FromPrimary(_) | Event::LinkLost(_),
@@ -439,6 +467,7 @@ impl Relay {
         if view == self.view {
             return;
         }
+
         let old = core::mem::replace(&mut self.view, view);
         let former = self.route.as_ref().map(|route| route.followed().clone());
         let followed = match &self.view.place {
@@ -446,21 +475,27 @@ impl Relay {
             Place::Here => None,
             Place::Unknown => former.clone(),
         };
+
         let is_here = self.view.place == Place::Here;
-        let (has_turned, has_new_history) = (followed != former, self.view.history != old.history);
+        let has_turned = followed != former;
+        let has_new_history = self.view.history != old.history;
         let has_lost_link = old.is_linked && !self.view.is_linked;
+
         if has_lost_link {
             self.contact.note_lost_stream(now_ms);
         }
+
         if has_turned || has_new_history {
             self.route = followed.clone().map(Route::new);
             self.reads.forget_primary(now_ms, &mut self.sessions, &mut self.actions);
         }
+
         for id in 0..self.sessions.len() {
             let Some(session) = &mut self.sessions[id] else { continue };
             match &mut session.phase {
                 Phase::Fresh if is_here => self.begin(now_ms, id),
-                // The new primary may have taken this subscriber already, and have published to it. Another link would miss that.
+                // The new primary may have taken this subscriber already, and have published to it. Another link would
+                // miss that.
                 Phase::Opening { is_connected: true, .. } if !is_here && !session.token.subscriptions.is_empty() => {}
                 // Give up the handshake: its target may never answer.
                 Phase::Opening { deadline_ms, .. } if has_turned || has_new_history => {
@@ -469,15 +504,17 @@ impl Relay {
                 }
                 // The server follows the same primary, perhaps by way of another replica now.
                 Phase::Framed(link) if self.view.is_linked && link.history == self.view.history => {
-                    let has_contact = self.contact.primary().is_some_and(|(_, run_id)| run_id == link.run_id);
-                    if (has_contact || !link.is_tied) && link.leave_ms.take().is_some() {
+                    let has_contact = self.contact.is_with(&link.run_id);
+                    if (has_contact || !link.is_tied) && link.leave_ms.is_some() {
+                        link.leave_ms = None;
                         self.pending.remove(&id);
                         self.actions.push_back(Action::Poll(LinkId::Session(id)));
                     }
                 }
                 Phase::Framed(link) if link.leave_ms.is_none() && Some(&link.target) != followed.as_ref() => {
                     let is_former = has_turned && Some(&link.target) == former.as_ref();
-                    if is_here || is_former || has_new_history && link.history != self.view.history {
+                    let is_outdated = has_new_history && link.history != self.view.history;
+                    if is_here || is_former || is_outdated {
                         self.leave_soon(now_ms, id);
                     }
                 }
@@ -487,13 +524,16 @@ impl Relay {
                 Phase::Framed(_) | Phase::Plain | Phase::Closing => {}
             }
         }
+
         self.tick(now_ms);
     }
 
-    /// The server is about to stop. No further request leaves, and each session ends after the replies to those that have: a reply to
-    /// `BRPOP` is the only copy of its element. Returns the time until which the server should wait for the sessions to end.
+    /// The server is about to stop. No further request leaves, and each session ends after the replies to those that
+    /// have: a reply to `BRPOP` is the only copy of its element. Returns the time until which the server should wait
+    /// for the sessions to end.
     pub fn stop(&mut self, now_ms: i64) -> i64 {
         let deadline_ms = *self.stop_ms.get_or_insert(now_ms + STOP_MS);
+
         for id in 0..self.sessions.len() {
             let Some(session) = &mut self.sessions[id] else { continue };
             match session.phase {
@@ -505,6 +545,7 @@ impl Relay {
                 Phase::Closing => {}
             }
         }
+
         deadline_ms
     }
 
@@ -517,6 +558,7 @@ impl Relay {
     pub fn tick(&mut self, now_ms: i64) {
         self.check_contact(now_ms);
         self.wake_ms = None;
+
         for id in self.pending.clone() {
             let session = self.get(id);
             let deadline_ms = session.deadline_ms().expect("a pending session has a deadline");
@@ -529,6 +571,7 @@ impl Relay {
                 self.time_out(now_ms, id);
             }
         }
+
         self.check_after_event();
     }
 
@@ -543,9 +586,12 @@ impl Relay {
         if self.get(id).has_link() {
             self.actions.push_back(Action::Disconnect(LinkId::Session(id)));
         }
+
         let reader = self.reads.new_reader(now_ms);
         let session = self.get_mut(id);
-        (session.phase, session.reader) = (phase, reader);
+        session.phase = phase;
+        session.reader = reader;
+
         match self.get(id).deadline_ms() {
             Some(deadline_ms) => {
                 self.pending.insert(id);
@@ -553,16 +599,21 @@ impl Relay {
             }
             None => _ = self.pending.remove(&id),
         }
+
         if let Some(route) = &mut self.route {
             route.abandon(now_ms, id);
-            if let Some(at_ms) = route.next_try_ms().filter(|_| !self.pending.is_empty()) {
+            if let Some(at_ms) = route.next_try_ms()
+                && !self.pending.is_empty()
+            {
                 self.wake_by(at_ms.max(now_ms));
             }
         }
+
         self.actions.push_back(Action::Poll(LinkId::Session(id)));
     }
 
-    /// Forwards no more requests. The session moves at once if it is at rest, and otherwise waits for its primary's report.
+    /// Forwards no more requests. The session moves at once if it is at rest, and otherwise waits for its primary's
+    /// report.
     fn leave_soon(&mut self, now_ms: i64, id: SessionId) {
         let Phase::Framed(link) = &mut self.get_mut(id).phase else { unreachable!("the session has a primary") };
         link.leave_ms = Some(now_ms + REPORT_MS);
@@ -580,8 +631,11 @@ impl Relay {
     }
 
     fn begin(&mut self, now_ms: i64, id: SessionId) {
+        if self.stop_ms.is_some() {
+            return self.close(now_ms, id, None);
+        }
+
         match self.get(id).is_relay() {
-            _ if self.stop_ms.is_some() => self.close(now_ms, id, None),
             Some(true) => self.close(now_ms, id, Some(LOOP)),
             None if self.view.place != Place::Here => {}
             Some(false) | None => self.wait(now_ms, id),
@@ -592,33 +646,25 @@ impl Relay {
         if self.get(id).has_ended {
             return self.close(now_ms, id, None);
         }
+
         if self.get(id).may_have_unreported_scripts() {
             return self.cut(now_ms, id, "its former primary runs a release that cannot move its scripts");
         }
+
         self.enter(now_ms, id, Phase::Waiting(now_ms + self.settings.timeout_ms));
         self.try_link(now_ms, id);
     }
 
+    /// Lets a waiting session continue on this server, or open a link if the route admits it.
     fn try_link(&mut self, now_ms: i64, id: SessionId) {
         let session = self.sessions[id].as_mut().expect("the session is there");
         let need = session.need(now_ms, self.settings.timeout_ms);
+
         match (&session.phase, &self.view.place, &mut self.route) {
-            // Close a session whose client has half-closed its connection. As a local client, this server would never learn of that close.
+            // Close a session whose client has half-closed its connection. As a local client, this server would never
+            // learn of that close.
             (Phase::Waiting(_), Place::Here, _) if session.has_ended => self.close(now_ms, id, None),
-            (Phase::Waiting(_), Place::Here, _) => {
-                // The session's last link may have led to this very server, which must prefer the local client to it.
-                self.links += 1;
-                session.token.link_number = self.links;
-                let Session { address, token, requests, replies, origin, .. } = *self.remove(now_ms, id);
-                self.counts.moved += u64::from(origin == Origin::Moved);
-                self.actions.push_back(Action::RunHere {
-                    id,
-                    address,
-                    token,
-                    requests: requests.into_bytes(),
-                    replies,
-                });
-            }
+            (Phase::Waiting(_), Place::Here, _) => self.run_here(now_ms, id),
             (Phase::Waiting(_), Place::Via(_), Some(route)) => match route.admit(now_ms, id, need) {
                 Some(target) => {
                     let quorum = self.view.group.clone().map(|group| (group, self.contact.tie(&self.settings)));
@@ -633,14 +679,27 @@ impl Relay {
                     }
                 }
             },
-            _ => {}
+            (Phase::Waiting(_), Place::Via(_), None) | (Phase::Waiting(_), Place::Unknown, _) => {}
+            (Phase::Fresh | Phase::Opening { .. } | Phase::Framed(_) | Phase::Plain | Phase::Closing, ..) => {}
         }
     }
 
+    fn run_here(&mut self, now_ms: i64, id: SessionId) {
+        // The session's last link may have led to this very server, which must prefer the local client to it.
+        self.links += 1;
+        self.get_mut(id).token.link_number = self.links;
+
+        let Session { address, token, requests, replies, origin, .. } = *self.remove(now_ms, id);
+        self.counts.moved += u64::from(origin == Origin::Moved);
+        self.actions.push_back(Action::RunHere { id, address, token, requests: requests.into_bytes(), replies });
+    }
+
+    /// The client sends nothing more.
     fn end(&mut self, now_ms: i64, id: SessionId) {
         let has_no_primary = self.view.place == Place::Unknown || self.route.as_ref().is_some_and(Route::is_failing);
         let session = self.get_mut(id);
         session.has_ended = true;
+
         match &mut session.phase {
             Phase::Waiting(deadline_ms) | Phase::Opening { deadline_ms, .. }
                 if !has_no_primary && !session.requests.is_empty() =>
@@ -653,16 +712,21 @@ impl Relay {
         }
     }
 
+    /// Acts on the end of a handshake.
     fn opened(&mut self, now_ms: i64, id: SessionId, mut outcome: Outcome) {
         if outcome.is_stranger(&self.view) {
             outcome = Outcome::Answered(Answer::Later(STRANGER.into()));
         }
+
         let session = self.sessions[id].as_mut().expect("the session is there");
         let Phase::Opening { deadline_ms, target, handshake, .. } = &mut session.phase else {
             unreachable!("only a handshake has an outcome");
         };
-        let (deadline_ms, target, rest) = (*deadline_ms, target.clone(), core::mem::take(&mut handshake.input));
+        let deadline_ms = *deadline_ms;
+        let target = target.clone();
+        let rest = core::mem::take(&mut handshake.input);
         let is_of_term = handshake.term() == Some(self.contact.term());
+
         let route = self.route.as_mut().expect("a link is opened along a route");
         let is_primary = !matches!(
             outcome,
@@ -672,6 +736,7 @@ impl Relay {
         if is_primary {
             self.failure.clear();
         }
+
         match outcome {
             Outcome::Answered(Answer::Relaying { support: Support::Basic, .. }) if session.carries_something() => {
                 self.cut(now_ms, id, "the new primary cannot restore its scripts or subscriptions");
@@ -698,17 +763,7 @@ impl Relay {
                 }
             }
             Outcome::Answered(Answer::NeedsScripts(_)) => self.cut(now_ms, id, "the primary refuses its scripts"),
-            Outcome::Plain { is_open } => match session.origin {
-                Origin::Moved => self.cut(now_ms, id, "the new primary cannot continue a session"),
-                Origin::Certified => self.close(now_ms, id, Some(CERTIFIED)),
-                Origin::New if is_open && self.settings.is_protected && !session.is_local => {
-                    self.close(now_ms, id, Some(PROTECTED));
-                }
-                Origin::New => {
-                    session.become_plain();
-                    self.pending.remove(&id);
-                }
-            },
+            Outcome::Plain { is_open } => self.relay_plainly(now_ms, id, is_open),
             Outcome::Answered(Answer::Follows(next)) => {
                 self.failure = format!("{}: it follows {}", named(&target), named(&next));
                 route.redirect(now_ms, id, &target, next);
@@ -717,11 +772,8 @@ impl Relay {
             }
             // Retry: the stale connections from before a failover are about to close and make room.
             Outcome::Full if session.origin == Origin::Moved => {
-                self.opened(
-                    now_ms,
-                    id,
-                    Outcome::Answered(Answer::Later("maxclients is reached, here or there".into())),
-                );
+                let answer = Answer::Later("maxclients is reached, here or there".into());
+                self.opened(now_ms, id, Outcome::Answered(answer));
             }
             Outcome::Full => self.close(now_ms, id, Some(FULL)),
             Outcome::Answered(Answer::Later(why)) => {
@@ -740,8 +792,25 @@ impl Relay {
             }
             Outcome::Answered(Answer::Gone(why)) => self.cut(now_ms, id, &base::text::as_line(&why)),
         }
+
         if frees_others {
             self.tick(now_ms);
+        }
+    }
+
+    /// The primary has no relay support, so it can take only a new client.
+    fn relay_plainly(&mut self, now_ms: i64, id: SessionId, is_open: bool) {
+        let session = self.sessions[id].as_mut().expect("the session is there");
+        match session.origin {
+            Origin::Moved => self.cut(now_ms, id, "the new primary cannot continue a session"),
+            Origin::Certified => self.close(now_ms, id, Some(CERTIFIED)),
+            Origin::New if is_open && self.settings.is_protected && !session.is_local => {
+                self.close(now_ms, id, Some(PROTECTED));
+            }
+            Origin::New => {
+                session.become_plain();
+                self.pending.remove(&id);
+            }
         }
     }
 
@@ -749,15 +818,19 @@ impl Relay {
         let session = self.sessions[id].as_mut().expect("the session is there");
         let news = session.read(bytes, &mut self.scripts);
         let Phase::Framed(link) = &session.phase else { unreachable!("frames follow the handshake") };
+
         match news {
             News::Nothing if link.leave_ms.is_none() => {}
             News::Nothing => {
-                if session.leave_at_rest(false) {
+                let has_left = session.leave_at_rest(false);
+                if has_left {
                     self.wait(now_ms, id);
                 }
             }
             News::Moves => {
-                self.route.iter_mut().for_each(|route| route.recheck(now_ms, &link.target));
+                if let Some(route) = &mut self.route {
+                    route.recheck(now_ms, &link.target);
+                }
                 self.wait(now_ms, id);
             }
             News::Cut(why) => self.cut(now_ms, id, why),
@@ -780,10 +853,12 @@ impl Relay {
                 self.actions.push_back(Action::Warn(why));
             }
         }
-        let error = (!self.get(id).requests.is_empty()).then_some(NO_PRIMARY);
+
+        let error = if self.get(id).requests.is_empty() { None } else { Some(NO_PRIMARY) };
         self.close(now_ms, id, error);
     }
 
+    /// Closes a session that cannot continue, and counts it.
     fn cut(&mut self, now_ms: i64, id: SessionId, why: &str) {
         self.counts.cut += 1;
         self.actions.push_back(Action::Note(format!("{}: {why}", self.get(id).address)));
@@ -797,7 +872,9 @@ impl Relay {
             out.error(error.as_bytes());
             self.get_mut(id).replies.append(&mut out.buf);
         }
+
         self.enter(now_ms, id, Phase::Closing);
+
         // Free the requests now: none of them will run, and the client may take long to read its last replies.
         self.get_mut(id).requests = Requests::new(Vec::new());
     }

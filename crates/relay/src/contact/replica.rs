@@ -69,6 +69,11 @@ impl Contact {
         self.primary.as_ref().map(|primary| (&primary.target, primary.run_id.as_str()))
     }
 
+    /// Whether the contact is with the process that has this run ID.
+    pub fn is_with(&self, run_id: &str) -> bool {
+        self.primary().is_some_and(|(_, primary)| primary == run_id)
+    }
+
     /// When [`Contact::check`] is due.
     #[inline]
     pub fn wake_ms(&self) -> Option<i64> {
