@@ -43,7 +43,8 @@ pub const COMMANDS: super::Family = &[
 /// Replies with the string under a key, or null.
 #[inline(always)]
 fn reply_string(e: &mut ReadCall, key: &[u8]) -> Result {
-    if reply_if_string(e, key) { Ok(()) } else { Err(error::WRONG_TYPE) }
+    let has_replied = reply_if_string(e, key);
+    if has_replied { Ok(()) } else { Err(error::WRONG_TYPE) }
 }
 
 /// The same; false, and no reply, where the key holds another type.
@@ -53,6 +54,7 @@ fn reply_if_string(e: &mut ReadCall, key: &[u8]) -> bool {
         e.out.null();
         return true;
     };
+
     let value = entry.value();
     if let ValueRef::Bytes(bytes) = value
         && bytes.len() < SHARED_BYTES_MIN
@@ -111,6 +113,7 @@ fn set_options(a: &Args, mut i: usize, from_primary: bool) -> Result<SetOptions>
     let mut o = SetOptions::default();
     // Redis takes NX or XX after a comparison, and the same comparison again, and passes that on. Valkey refuses both for IFEQ.
     let is_closed = |o: &SetOptions| matches!(o.comparison, Some((Comparison::Equal, _))) && !from_primary;
+
     while i < a.len() {
         let word = &a[i];
         match () {
@@ -144,7 +147,8 @@ fn set(e: &mut WriteCall, a: &Args) -> Result {
     if a.len() != 3 || e.has_long_value() {
         return set_with_options(e, a);
     }
-    let (key, value) = (&a[1], &a[2]);
+    let key = &a[1];
+    let value = &a[2];
     e.store.set_string(key, value);
     e.store.changed(Classes::STRING, "set", key, 1);
     e.out.ok();
@@ -157,12 +161,16 @@ fn set_with_options(e: &mut WriteCall, a: &Args) -> Result {
     // A time in milliseconds means the same later, so the request can be replayed as it is. Older replicas know no comparisons.
     let is_timeless = o.time.is_none_or(|(unit, _)| unit == Unit { ms: 1, absolute: true });
     let verbatim = is_timeless && o.comparison.is_none() && !o.keep_ttl;
+
     // With XX, a key that is replaced is accessed by that.
     let mut allowed = if o.only_new { !e.store.exists_to_change(&a[1]) } else { !o.only_old || e.store.exists(&a[1]) };
     // It may fail, so it comes before the reply of GET.
-    if let Some((comparison, at)) = o.comparison.filter(|_| allowed) {
+    if let Some((comparison, at)) = o.comparison
+        && allowed
+    {
         allowed = comparison.holds(e, &a[1], &a[at])?;
     }
+
     if o.get {
         reply_string(&mut e.reading(), &a[1])?;
     }
@@ -172,6 +180,7 @@ fn set_with_options(e: &mut WriteCall, a: &Args) -> Result {
         }
         return Ok(());
     }
+
     store_expiring(e, a, &a[2], wanted, o.keep_ttl, verbatim);
     if !o.get {
         e.out.ok();
@@ -192,6 +201,7 @@ fn store_expiring(e: &mut WriteCall, a: &Args, value: &[u8], expiry: Expiry, kee
     if let Expiry::At(_) = expiry {
         e.store.notify(Classes::GENERIC, "expire", key);
     }
+
     let mut digits = [0; 20];
     let words: &[&[u8]] = match expiry {
         _ if verbatim => &[],
@@ -243,7 +253,8 @@ fn getset(e: &mut WriteCall, a: &Args) -> Result {
 
 fn getdel(e: &mut WriteCall, a: &Args) -> Result {
     reply_string(&mut e.reading(), &a[1])?;
-    if e.store.delete(&a[1]) {
+    let is_deleted = e.store.delete(&a[1]);
+    if is_deleted {
         e.store.changed(Classes::GENERIC, "del", &a[1], 1);
         let db = e.store.db;
         e.store.fx.rewrite(db, &[b"DEL", &a[1]]);
@@ -252,7 +263,8 @@ fn getdel(e: &mut WriteCall, a: &Args) -> Result {
 }
 
 fn getex(e: &mut WriteCall, a: &Args) -> Result {
-    let (mut persist, mut time) = (false, None);
+    let mut persist = false;
+    let mut time = None;
     let mut i = 2;
     while i < a.len() {
         match Unit::of_word(&a[i]) {
@@ -265,10 +277,12 @@ fn getex(e: &mut WriteCall, a: &Args) -> Result {
         }
         i += 1;
     }
+
     let Some(entry) = e.store.lookup(&a[1], Lookup::NoEffects) else {
         return reply_string(&mut e.reading(), &a[1]);
     };
     let had_expiry = entry.expire_at().is_some();
+
     // A wrong time is an error only where the key holds a string.
     let reply_start = e.out.buf.len();
     reply_string(&mut e.reading(), &a[1])?;
@@ -280,6 +294,7 @@ fn getex(e: &mut WriteCall, a: &Args) -> Result {
         }
         None => persist.then_some(Expiry::Clear),
     };
+
     let db = e.store.db;
     match expiry_wanted {
         Some(Expiry::At(at)) if at <= e.store.now_ms && !e.store.is_replica => {
@@ -341,6 +356,7 @@ fn append(e: &mut WriteCall, a: &Args) -> Result {
             entry.append(&a[2]).expect("the key holds a string")
         }
     };
+
     e.store.changed(Classes::STRING, "append", &a[1], 1);
     e.out.int(len as i64);
     Ok(())
@@ -349,28 +365,33 @@ fn append(e: &mut WriteCall, a: &Args) -> Result {
 fn setrange(e: &mut WriteCall, a: &Args) -> Result {
     let offset = int(&a[2])?;
     let offset = usize::try_from(offset).map_err(|_| error::OFFSET_OUT_OF_RANGE)?;
+
     let mut digits = [0; 20];
     let old = e.store.string_to_change(&a[1], &mut digits)?.map(StrRef::len);
     if a[3].is_empty() {
         e.out.int(old.unwrap_or(0) as i64);
         return Ok(());
     }
+
     check_length(e, offset.checked_add(a[3].len()))?;
     if old.is_none() {
         e.store.set_string(&a[1], b"");
     }
     let entry = e.store.get_mut(&a[1]).expect("the key was just read or made");
     let len = entry.set_range(offset, &a[3]).expect("the key holds a string");
+
     e.store.changed(Classes::STRING, "setrange", &a[1], 1);
     e.out.int(len as i64);
     Ok(())
 }
 
 fn getrange(e: &mut ReadCall, a: &Args) -> Result {
-    let (start, end) = (int(&a[2])?, int(&a[3])?);
+    let start = int(&a[2])?;
+    let end = int(&a[3])?;
     let mut digits = [0; 20];
     let entry = e.store.get(&a[1]);
     let bytes = entry.map(|entry| entry.string(&mut digits).ok_or(error::WRONG_TYPE)).transpose()?.unwrap_or_default();
+
     // Both ends before the start of the string, and in the wrong order, is empty even where
     // clamping would make it one byte.
     let reversed = start < 0 && end < 0 && start > end;
@@ -392,7 +413,8 @@ fn mget(e: &mut ReadCall, a: &Args) -> Result {
     e.out.array(a.len() - 1);
     for at in 1..a.len() {
         e.store.prefetch_ahead(a, at, 1);
-        if !reply_if_string(e, &a[at]) {
+        let has_replied = reply_if_string(e, &a[at]);
+        if !has_replied {
             e.out.null();
         }
     }
@@ -425,12 +447,14 @@ fn msetex(e: &mut WriteCall, a: &Args) -> Result {
     if end > a.len() || o.get || o.comparison.is_some() {
         return Err(error::SYNTAX);
     }
+
     let expiry = o.expiry(e, a, "msetex")?;
     let pairs = || (2..end).step_by(2).map(|i| (&a[i], &a[i + 1]));
     if (o.only_new || o.only_old) && pairs().any(|(key, _)| e.store.exists_to_change(key) != o.only_old) {
         e.out.int(0);
         return Ok(());
     }
+
     for (key, value) in pairs() {
         e.store.expire_if_due(key);
         e.store.set_string_until(key, value, expiry);
@@ -439,8 +463,10 @@ fn msetex(e: &mut WriteCall, a: &Args) -> Result {
             e.store.notify(Classes::GENERIC, "expire", key);
         }
     }
+
     // Replicas may not know this command. The SETs follow the deletions of all keys that had expired.
-    let (fx, db) = (&mut e.store.fx, e.store.db);
+    let fx = &mut e.store.fx;
+    let db = e.store.db;
     for (key, value) in pairs() {
         match expiry {
             Expiry::At(at) => fx.rewrite(db, &[b"SET", key, value, b"PXAT", format_i64(at, &mut [0; 20])]),
@@ -448,6 +474,7 @@ fn msetex(e: &mut WriteCall, a: &Args) -> Result {
             Expiry::Clear => fx.rewrite(db, &[b"SET", key, value]),
         }
     }
+
     e.out.int(1);
     Ok(())
 }
@@ -492,6 +519,7 @@ fn increment(e: &mut WriteCall, key: &[u8], by: i64) -> Result {
             sum
         }
     };
+
     e.store.changed(Classes::STRING, "incrby", key, 1);
     e.out.int(sum);
     Ok(())
@@ -516,9 +544,11 @@ fn incrbyfloat(e: &mut WriteCall, a: &Args) -> Result {
     };
     let by = LongDouble::parse(&a[2]).ok_or(error::NOT_FLOAT)?;
     let sum = old.checked_add(by).ok_or(error::NAN_OR_INFINITY)?.text();
+
     e.store.expire_if_due(&a[1]);
     e.store.set_string_until(&a[1], &sum, Expiry::Keep);
     e.store.changed(Classes::STRING, "incrbyfloat", &a[1], 1);
+
     // Another machine's floating point may differ, so the result is what is replayed.
     let db = e.store.db;
     e.store.fx.rewrite(db, &[b"SET", &a[1], &sum, b"KEEPTTL"]);
@@ -539,7 +569,11 @@ fn lcs(e: &mut ReadCall, a: &Args) -> Result {
     let (x, y) = string(0, x_digits)
         .zip(string(1, y_digits))
         .ok_or(Error::fixed("ERR The specified keys must contain string values"))?;
-    let (mut want_len, mut want_idx, mut with_match_len, mut min_match_len) = (false, false, false, 0);
+
+    let mut want_len = false;
+    let mut want_idx = false;
+    let mut with_match_len = false;
+    let mut min_match_len = 0;
     let mut i = 3;
     while i < a.len() {
         match () {
@@ -554,16 +588,22 @@ fn lcs(e: &mut ReadCall, a: &Args) -> Result {
         }
         i += 1;
     }
+
     if want_len && want_idx {
         return Err(Error::fixed("ERR If you want both the length and indexes, please just use IDX."));
     }
-    let (rows, columns) = (x.len() + 1, y.len() + 1);
+
+    let rows = x.len() + 1;
+    let columns = y.len() + 1;
     let cells_max = LCS_CELLS_MAX.min(e.config.proto_max_bulk_len.get() as usize / size_of::<u32>());
     if rows.checked_mul(columns).is_none_or(|cells| cells > cells_max) {
         return Err(Error::fixed("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len"));
     }
-    let (x, y) = (x.to_flat(), y.to_flat());
-    let (x, y) = (&x[..], &y[..]);
+
+    let flat_x = x.to_flat();
+    let flat_y = y.to_flat();
+    let x = &flat_x[..];
+    let y = &flat_y[..];
     let mut table = vec![0u32; rows * columns];
     for i in 1..rows {
         for j in 1..columns {
@@ -574,13 +614,16 @@ fn lcs(e: &mut ReadCall, a: &Args) -> Result {
             };
         }
     }
+
     let total = table[rows * columns - 1] as usize;
     if want_len {
         e.out.int(total as i64);
         return Ok(());
     }
+
     // Back from the far corner; matches come out last first, as Redis gives them.
-    let (mut i, mut j) = (x.len(), y.len());
+    let mut i = x.len();
+    let mut j = y.len();
     let mut common = Vec::with_capacity(total);
     let mut matches: Vec<(usize, usize, usize)> = Vec::new();
     while i > 0 && j > 0 {
@@ -588,23 +631,27 @@ fn lcs(e: &mut ReadCall, a: &Args) -> Result {
             common.push(x[i - 1]);
             match matches.last_mut() {
                 Some((start_x, start_y, len)) if *start_x == i && *start_y == j => {
-                    (*start_x, *start_y) = (i - 1, j - 1);
+                    *start_x = i - 1;
+                    *start_y = j - 1;
                     *len += 1;
                 }
                 _ => matches.push((i - 1, j - 1, 1)),
             }
-            (i, j) = (i - 1, j - 1);
+            i -= 1;
+            j -= 1;
         } else if table[(i - 1) * columns + j] > table[i * columns + j - 1] {
             i -= 1;
         } else {
             j -= 1;
         }
     }
+
     if !want_idx {
         common.reverse();
         e.out.bulk(&common);
         return Ok(());
     }
+
     matches.retain(|(_, _, len)| *len >= min_match_len);
     e.out.map(2);
     e.out.bulk(b"matches");
@@ -620,6 +667,7 @@ fn lcs(e: &mut ReadCall, a: &Args) -> Result {
             e.out.int(len as i64);
         }
     }
+
     e.out.bulk(b"len");
     e.out.int(total as i64);
     Ok(())

@@ -74,11 +74,13 @@ pub(crate) fn decide(name: &str, own: Flags, request_flags: RequestFlags, now: &
     if conditions.any(Conditions::SCRIPT) && !own.has(Flags::ALLOW_BUSY) {
         return Busy;
     }
+
     let is_replica = client.any(ClientFlags::REPLICA);
     let uses_data = Flags::WRITE | Flags::READONLY | Flags::MAY_REPLICATE;
     if (is_replica || client.any(ClientFlags::MONITOR)) && own.any(uses_data) {
         return Refuse(Error::fixed("ERR Replica can't interact with the keyspace"));
     }
+
     let from_primary = client.any(ClientFlags::PRIMARY);
     if from_primary && !own.has(Flags::STREAMED) {
         return BreakStream;
@@ -86,12 +88,14 @@ pub(crate) fn decide(name: &str, own: Flags, request_flags: RequestFlags, now: &
     if conditions.any(Conditions::NO_QUORUM) && !from_primary && request_flags.any.has(Flags::USES_DATA) {
         return Refuse(error::NO_QUORUM);
     }
+
     let writes = request_flags.any.has(Flags::WRITE);
     let reads_elsewhere = request_flags.any.has(Flags::READONLY) && !client.any(ClientFlags::READONLY);
     if client.any(ClientFlags::REDIRECTED) && now.follows && !from_primary && (writes || reads_elsewhere) {
         // While the role is handed over the new primary would send the client back.
         return if now.pause.is_held_by(Holder::Failover, now.steady_ms) { Postpone } else { Redirect };
     }
+
     if !from_primary {
         if let Some(error) = unable_to_write(writes, own, request_flags, now) {
             return Refuse(error);
@@ -105,14 +109,17 @@ pub(crate) fn decide(name: &str, own: Flags, request_flags: RequestFlags, now: &
             return Refuse(error);
         }
     }
+
     let queues = client.any(ClientFlags::MULTI);
     if queues && own.has(Flags::NO_MULTI) {
         return Refuse(Error::fixed("ERR Command not allowed inside a transaction"));
     }
+
     let may_replicate = writes || request_flags.any.has(Flags::MAY_REPLICATE);
     if conditions.any(Conditions::PAUSED) && !is_replica && now.pause.holds(now.steady_ms, may_replicate) {
         return Postpone;
     }
+
     // A session can move only outside a transaction, and with no reply that still waits for a commit quorum. The next primary has
     // been told how many subscribers to expect, so their number must not change either.
     if client.any(ClientFlags::SESSION)
@@ -123,6 +130,7 @@ pub(crate) fn decide(name: &str, own: Flags, request_flags: RequestFlags, now: &
     {
         return Postpone;
     }
+
     if queues && !own.has(Flags::IN_MULTI) { Queue } else { Run }
 }
 
@@ -140,6 +148,7 @@ impl Engine {
             follows: false,
             steady_ms: self.clock.steady_ms,
         };
+
         match decide("set", flags, RequestFlags::of(flags), &now) {
             Verdict::Refuse(error) => Some(String::from_utf8_lossy(error.code()).into_owned()),
             Verdict::Postpone => Some("PAUSED".into()),
@@ -175,6 +184,7 @@ fn unable_to_read(own: Flags, request_flags: RequestFlags, conditions: Condition
     if conditions.any(Conditions::STALE) && !request_flags.all.has(Flags::STALE) {
         return Some(error::MASTER_DOWN);
     }
+
     let allowed = if conditions.any(Conditions::RECEIVING) { Flags::WHILE_RECEIVING } else { Flags::LOADING };
     if conditions.any(Conditions::LOADING) && !request_flags.all.has(allowed) {
         return Some(if conditions.any(Conditions::ASKING) { error::ASKING } else { error::LOADING });

@@ -165,6 +165,7 @@ impl Engine {
             http_warned_ms: None,
             config,
         };
+
         engine.conditions.set(Conditions::CLUSTER, engine.config.is_cluster());
         engine.apply_config();
         engine
@@ -184,7 +185,8 @@ impl Engine {
         self.apply_slot_stats();
         self.apply_big_read_threshold();
         self.limit_tracked_keys(TRACKED_KEYS_AT_ONCE);
-        if self.clients.apply_memory_limits(&self.config) {
+        let must_count = self.clients.apply_memory_limits(&self.config);
+        if must_count {
             self.count_all_client_memory();
         }
         self.apply_timeout_to_sessions();
@@ -245,7 +247,8 @@ impl Engine {
     /// right, and no command has another name.
     #[inline]
     pub fn find_plain(&self, args: &Args) -> Option<&'static Command> {
-        self.table.resolve_plain(args).filter(|_| self.renamed.is_empty())
+        let command = self.table.resolve_plain(args)?;
+        self.renamed.is_empty().then_some(command)
     }
 
     /// Runs one request of the running client. `plain` is what [`Engine::find_plain`] says of it.
@@ -258,12 +261,14 @@ impl Engine {
                 Err((command, error)) => return self.refuse_unresolved(args, command, error),
             },
         };
+
         let client = self.clients.client_mut();
         client.last_command = Some(command.index);
         client.traffic.commands += 1;
         if !client.authenticated && !command.flags.has(Flags::NO_AUTH) {
             return self.refuse(Some(command), error::NO_AUTH);
         }
+
         let request = Request::new(command, args);
         let is_special = client.flags.any(ClientFlags::SPECIAL);
         if (self.conditions != Conditions::default() || is_special || crate::routing::is_big_restore(command, args))
@@ -272,6 +277,7 @@ impl Engine {
         {
             return flow;
         }
+
         let is_special = self.call(host, &request);
         if is_special || self.store.has_ready() { self.after_command(host) } else { Flow::Done }
     }
@@ -311,6 +317,7 @@ impl Engine {
         if self.client().flags.any(ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY) {
             return Flow::Dropped;
         }
+
         let is_http = ["post", "host:"].iter().any(|word| args[0].eq_ignore_ascii_case(word.as_bytes()));
         if command.is_some() || !is_http {
             return self.refuse(command, error);
@@ -319,6 +326,7 @@ impl Engine {
             self.clients.break_stream("POST or Host: as a command, as a browser sends".into());
             return Flow::Dropped;
         }
+
         // A browser was made to send this by some web page; what follows may be commands in the request's body.
         let key = self.clients.current;
         if self.http_warned_ms.is_none_or(|then| self.clock.steady_ms - then >= HTTP_WARNING_PERIOD_MS) {
@@ -343,10 +351,12 @@ impl Engine {
                 .break_stream(format!("{}; this server cannot run it", text.strip_prefix("ERR ").unwrap_or(&text)));
             return Flow::Dropped;
         }
+
         if let Some(command) = command {
             self.stats.commands[usize::from(command.index)].rejected += 1;
         }
         self.end_decoding(self.clients.current);
+
         let client = self.clients.client_mut();
         let reply_start = self.out.buf.len();
         if command.is_some_and(|c| c.flags.has(Flags::RUNS_QUEUED)) {
@@ -356,6 +366,7 @@ impl Engine {
             client.flags.set(ClientFlags::DIRTY_EXEC, client.flags.any(ClientFlags::MULTI));
             self.fail(&error);
         }
+
         self.end_reply_skip(reply_start);
         self.tracker().refused_tracked(command);
         self.report_divergence(&error, command);
@@ -367,6 +378,7 @@ impl Engine {
         if !command.flags.has(Flags::RUNS_QUEUED) {
             return self.refuse(Some(command), error);
         }
+
         self.stats.commands[usize::from(command.index)].rejected += 1;
         let reply_start = self.out.buf.len();
         self.discard_transaction();
@@ -381,6 +393,7 @@ impl Engine {
             self.stats.count_error(error.code());
         }
         self.out.error(error.text());
+
         if self.config.close_clients_on_demotion
             && error.code() == b"READONLY"
             && self.clients.origin != Origin::Script
@@ -401,6 +414,7 @@ impl Engine {
         {
             return Some(flow);
         }
+
         let obeyed = client.any(ClientFlags::PRIMARY | ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY);
         if client.any(ClientFlags::LIMITED)
             && !obeyed
@@ -411,6 +425,7 @@ impl Engine {
         if self.conditions.any(Conditions::HELD_KEYS) && !obeyed && self.waits_for_held_key(request) {
             return Some(Flow::Postponed);
         }
+
         let request_flags = if command.flags.has(Flags::RUNS_QUEUED) {
             RequestFlags::of(command.flags).and(self.clients.client().queued.request_flags())
         } else if command.program.is_some() {
@@ -420,6 +435,7 @@ impl Engine {
         } else {
             RequestFlags::of(command.flags)
         };
+
         if let Some(error) = self.refusal_while_loading(request_flags.any) {
             return Some(self.refuse(Some(command), error));
         }
@@ -435,9 +451,11 @@ impl Engine {
         {
             return Some(self.refuse(Some(command), error));
         }
+
         // Nothing is evicted in the middle of a script.
         let memory_fits =
             obeyed || !self.conditions.any(Conditions::MEMORY) || self.script_suspended() || self.make_room();
+
         let mut conditions = self.conditions;
         if self.awaits_quorum() {
             // The tools give a new node the cluster's functions before it has the replicas to found its group.
@@ -447,6 +465,7 @@ impl Engine {
             // The voters may need these users to found the group at all.
             conditions.set(Conditions::NO_QUORUM, false);
         }
+
         let now = Context {
             conditions,
             client,
@@ -457,6 +476,7 @@ impl Engine {
             follows: self.status.primary.is_some() && !self.is_cluster(),
             steady_ms: self.clock.steady_ms,
         };
+
         match admission::decide(command.spec.name, command.flags, request_flags, &now) {
             Verdict::Run if self.waits_for_decoding(request) => Some(Flow::Postponed),
             Verdict::Run if self.waits_for_subscribers(command, request_flags) => Some(Flow::Postponed),
@@ -468,12 +488,12 @@ impl Engine {
             Verdict::Refuse(error) => Some(self.refuse(Some(command), error)),
             Verdict::Postpone => Some(Flow::Postponed),
             // What our primary sends is never refused, or its data and ours would differ.
-            Verdict::Busy => {
-                Some(match self.busy().filter(|_| !client.any(ClientFlags::PRIMARY | ClientFlags::IMPORT)) {
-                    Some(error) => self.refuse(Some(command), error),
-                    None => Flow::Postponed,
-                })
-            }
+            Verdict::Busy => Some(match self.busy() {
+                Some(error) if !client.any(ClientFlags::PRIMARY | ClientFlags::IMPORT) => {
+                    self.refuse(Some(command), error)
+                }
+                Some(_) | None => Flow::Postponed,
+            }),
             Verdict::Queue => Some(self.queue(command, request_flags, args)),
             Verdict::Redirect => {
                 let (host, port) = self.status.primary.clone().unwrap_or_default();
@@ -496,6 +516,7 @@ impl Engine {
             let from_primary = client.flags.any(ClientFlags::PRIMARY);
             return self.refuse_endless_transaction(from_primary);
         }
+
         client.queued.push(Queued { command, request }, request_flags);
         let reply_start = self.out.buf.len();
         self.out.simple("QUEUED");
@@ -525,6 +546,7 @@ impl Engine {
         let began_ns = self.clock.tick_ns;
         #[cfg(debug_assertions)]
         let audit = crate::engine::audit::Audit::begin(self, command);
+
         let reply_start = self.out.buf.len();
         let db = self.store.db;
         let result = self.run_handler(host, command, args, reply_start);
@@ -534,9 +556,11 @@ impl Engine {
             self.fail(&error);
             self.report_divergence(&error, Some(command));
         }
+
         let now_ns = self.clock.now_ns();
         let took_ns = now_ns.saturating_sub(began_ns);
         self.clock.tick_ns = now_ns;
+
         let special = self.clients.caller().is_none_or(|client| client.flags.any(ClientFlags::SPECIAL));
         // A command that waits is counted when it has been served.
         if special && self.waits() {
@@ -554,6 +578,7 @@ impl Engine {
                 );
             }
         }
+
         if self.conditions.any(Conditions::MONITORED | Conditions::SLOT_STATS) {
             self.observe(request, took_ns, reply_start);
         }
@@ -563,18 +588,22 @@ impl Engine {
         }
         #[cfg(debug_assertions)]
         audit.end(self, command);
+
         if special {
             if !self.waits() {
                 self.end_reply_skip(reply_start);
             }
-            if self.tracker().after_tracked(request) {
+            let has_tracked = self.tracker().after_tracked(request);
+            if has_tracked {
                 // The request has added at most one key for each of its arguments.
                 self.limit_tracked_keys(args.len());
             }
-            if self.clients.big_reads.take_handover() {
+            let is_big_read = self.clients.big_reads.take_handover();
+            if is_big_read {
                 self.admit_big_read(request);
             }
         }
+
         if !self.clients.deferred.buf.is_empty() && !self.clients.origin.is_nested() {
             self.out.buf.append(&mut self.clients.deferred.buf);
         }
@@ -610,6 +639,7 @@ impl Engine {
             }
             Run::Container => return Err(Error::arity(command.spec.name)),
         };
+
         if let Some(wait) = wait {
             self.blocking.wait_for_keys(&mut self.store, &mut self.clients, &mut self.out, wait, self.clock.steady_ms);
         }
@@ -641,9 +671,9 @@ impl Engine {
         if self.store.fx.dirty > 0 {
             self.stats.note_changes(self.store.fx.dirty);
         }
-        if self.store.record_effects(db, request)
-            && let Some(client) = self.clients.caller_mut()
-        {
+
+        let has_written = self.store.record_effects(db, request);
+        if has_written && let Some(client) = self.clients.caller_mut() {
             client.write_offset = self.store.propagation.end_offset;
         }
         if self.store.news {
@@ -667,6 +697,7 @@ impl Engine {
                 client.flags.set(ClientFlags::DIRTY_CAS, true);
             }
         }
+
         self.tracker().tell_tracking();
         self.pubsub.publish_events(&mut self.clients, &mut self.out, &mut self.store);
         // What this took is not the next command's time.
@@ -681,6 +712,7 @@ impl Engine {
         if self.store.has_ready() && !self.script_suspended() {
             self.serve_blocked(host);
         }
+
         match self.clients.caller() {
             None => Flow::Close,
             Some(client) if client.flags.any(ClientFlags::SPECIAL) => {
@@ -700,8 +732,11 @@ impl Engine {
     /// everything that would be answered to our primary.
     #[cold]
     fn end_reply_skip(&mut self, start: usize) {
-        let is_nested = self.is_nested();
-        let Some(client) = self.clients.caller_mut().filter(|_| !is_nested) else { return };
+        if self.is_nested() {
+            return;
+        }
+        let Some(client) = self.clients.caller_mut() else { return };
+
         let flags = client.flags;
         if flags.any(ClientFlags::REPLICA)
             && self.out.buf.len() > start
@@ -714,6 +749,7 @@ impl Engine {
             self.clients.actions.push_back(Action::CloseReplica(self.clients.current, name));
             return;
         }
+
         let unwanted = ClientFlags::REPLY_OFF | ClientFlags::REPLY_SKIP | ClientFlags::PRIMARY;
         if flags.any(unwanted) {
             self.out.truncate(start);
@@ -747,7 +783,9 @@ impl Engine {
         self.end_decoding(key);
         self.clients.monitors.retain(|&m| m != key);
         self.conditions.set(Conditions::MONITORED, !self.clients.monitors.is_empty());
-        if self.runs.outlives(key) {
+
+        let is_kept_for_script = self.runs.outlives(key);
+        if is_kept_for_script {
             return;
         }
         self.clients.remove(key);

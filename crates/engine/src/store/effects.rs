@@ -79,7 +79,8 @@ impl Effects {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(command);
         self.commands.push((db, start..self.bytes.len()));
-        (self.verbatim, self.inserts) = (Verbatim::Never, inserts);
+        self.verbatim = Verbatim::Never;
+        self.inserts = inserts;
     }
 
     /// Copies the shared value into its command.
@@ -148,7 +149,8 @@ impl Effects {
         if !self.commands.is_empty() {
             self.commands.clear();
             release(&mut self.bytes);
-            (self.before, self.inserts) = (0, Inserts::default());
+            self.before = 0;
+            self.inserts = Inserts::default();
         }
     }
 
@@ -269,6 +271,7 @@ impl Stream {
         } else if !readers.log && self.enabled {
             self.stop();
         }
+
         self.drops_messages = !readers.other_servers;
         self.keeps_local = readers.local_file;
         self.has_other_reader = readers.local_file || self.tapped.is_some();
@@ -287,6 +290,7 @@ impl Stream {
         let (before, after) = effects.commands.split_at(effects.before);
         let encoded = |(db, range): &(usize, Range<usize>)| (*db, &effects.bytes[range.clone()]);
         let own = effects.takes_request().then_some((db, request));
+
         for (db, command) in before.iter().map(encoded).chain(own).chain(after.iter().map(encoded)) {
             match tapped.last_mut() {
                 Some((last, bytes)) if *last == db => bytes.extend_from_slice(command),
@@ -302,7 +306,8 @@ impl Stream {
 
     /// A reader begins at the end: the next command selects its database first.
     pub fn forget_selected(&mut self) {
-        (self.selected, self.has_newer_commands) = (None, [false; Feature::COUNT]);
+        self.selected = None;
+        self.has_newer_commands = [false; Feature::COUNT];
     }
 
     /// Whether a running transaction has changed the data, and its commands have not reached the stream yet.
@@ -327,7 +332,12 @@ impl Stream {
     /// inside one is repeated after it, or they would apply later writes to the wrong database. Returns whether it is the first one
     /// since a reader began.
     pub fn note_newer_command(&mut self, feature: Feature) -> bool {
-        self.enabled && !std::mem::replace(&mut self.has_newer_commands[feature as usize], true)
+        if !self.enabled {
+            return false;
+        }
+
+        let was_noted = std::mem::replace(&mut self.has_newer_commands[feature as usize], true);
+        !was_noted
     }
 
     /// The size of the effects that wait for the end of the running transaction, bytes.
@@ -387,8 +397,10 @@ impl Stream {
             outer.inner -= 1;
             return false;
         }
+
         let Some(transaction) = self.transaction.take() else { return false };
         self.is_diverted = self.tapped.is_some();
+
         let is_wrapped = transaction.commands > 1;
         let is_wrapped_locally = !is_wrapped && transaction.commands + transaction.local.len() > 1;
         let wrap = |stream: &mut Self, word: &[u8]| {
@@ -398,14 +410,18 @@ impl Stream {
                 stream.push_local(stream.end_offset, word.into());
             }
         };
+
         wrap(self, MULTI);
         for (place, bytes) in transaction.local {
             self.push_local(self.end_offset + place, bytes);
         }
         self.append(&transaction.bytes);
         wrap(self, EXEC);
-        if let Some(db) =
-            self.selected.filter(|_| is_wrapped && transaction.has_select && self.has_newer_commands.contains(&true))
+
+        if let Some(db) = self.selected
+            && is_wrapped
+            && transaction.has_select
+            && self.has_newer_commands.contains(&true)
         {
             self.select(db);
         }
@@ -471,6 +487,7 @@ impl Stream {
         let stream_db = if self.enabled { self.selected } else { Some(self.followed_db) };
         let back = stream_db.filter(|stream_db| *stream_db != db).map(encode_select).unwrap_or_default();
         let bytes = [&encode_select(db), command, &back].concat();
+
         match &mut self.transaction {
             None => self.push_local(self.end_offset, bytes),
             Some(transaction) => {
@@ -486,6 +503,7 @@ impl Stream {
         if !self.is_read() || effects.is_nothing() {
             return false;
         }
+
         let takes_request = effects.takes_request();
         if effects.commands.is_empty() && !self.is_diverted && self.enabled {
             self.command(db, request);
@@ -506,12 +524,14 @@ impl Stream {
             }
             effects.copy_shared();
         }
+
         self.tap(effects, db, request);
         let several = effects.commands.len() + usize::from(takes_request) > 1;
         let wrap = several && self.transaction.is_none();
         if wrap {
             self.begin_transaction();
         }
+
         let (before, after) = effects.commands.split_at(effects.before);
         for (db, range) in before {
             self.send(Route::Stream, *db, &effects.bytes[range.clone()]);
@@ -522,6 +542,7 @@ impl Stream {
         for (db, range) in after {
             self.send(self.route, *db, &effects.bytes[range.clone()]);
         }
+
         if wrap {
             self.end_transaction();
         }

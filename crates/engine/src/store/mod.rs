@@ -258,9 +258,11 @@ impl Store {
         self.expire_word = word(config.lazyfree_lazy_expire);
         self.evict_word = word(config.lazyfree_lazy_eviction);
         self.remove_word = word(config.lazyfree_lazy_server_del);
+
         // DEBUG sets this one; it is no option.
         let list_plain_bytes = self.limits.list_plain_bytes;
         self.limits = Limits { list_plain_bytes, ..limits(config) };
+
         self.accesses.apply_config(config);
         self.update_observed();
         self.set_time(self.now_ms);
@@ -372,6 +374,7 @@ impl Store {
                 Some(_) | None => {}
             }
         });
+
         this.missed(key, FLAGS);
         None
     }
@@ -404,6 +407,7 @@ impl Store {
         let hash = self.hash(key);
         let db = self.db;
         let found = self.keyspace.db_mut(db).get_mut_hashed(hash, key)?;
+
         if !self.no_touch {
             let entry = found.get();
             let next = self.accesses.next(entry.access(), self.now_ms);
@@ -424,15 +428,18 @@ impl Store {
     #[inline]
     fn entry_or_insert(&mut self, key: &[u8], make: impl FnOnce() -> Entry) -> &mut Entry {
         self.expire_if_due(key);
-        let (hash, fresh) = (self.hash(key), self.fresh_access());
+        let hash = self.hash(key);
+        let fresh = self.fresh_access();
         if self.wait_count > 0 || self.event_classes.any(Classes::NEW) {
             self.announce_if_new(hash, key);
         }
+
         let mut is_new = false;
         let entry = self.keyspace.db_mut(self.db).get_or_insert_hashed(hash, key, || {
             is_new = true;
             make()
         });
+
         if is_new {
             entry.set_access(fresh);
         } else if !self.no_touch {
@@ -512,6 +519,7 @@ impl Store {
         let before = db.len();
         let (entry, old_at) = db.set_hashed(hash, key, value, expiry);
         entry.get().set_access(access);
+
         let is_new = db.len() > before;
         if let Some(at) = old_at
             && at <= self.now_ms
@@ -581,11 +589,14 @@ impl Store {
         if self.wait_count > 0 {
             self.signal(self.db, entry.key());
         }
+
         let key: Option<Box<[u8]>> = self.event_classes.any(Classes::NEW).then(|| entry.key().into());
         let db = self.current_mut();
         let before = db.len();
         db.insert(entry);
-        if let Some(key) = key.filter(|_| self.current().len() > before) {
+        if let Some(key) = key
+            && self.current().len() > before
+        {
             self.notify(Classes::NEW, "new", &key);
         }
     }
@@ -646,6 +657,7 @@ impl Store {
         {
             self.note_own_change(db, request);
         }
+
         let has_written = !self.from_primary && self.propagation.record(&mut self.fx, db, request);
         self.fx.clear();
         has_written

@@ -17,7 +17,10 @@ impl<H: KeyHash> Trie<H> {
         mut each: impl FnMut(&mut Entry, &mut Mover),
     ) -> u64 {
         let next = self.leaf_at(cursor).map_or(0, |leaf| leaf.end);
-        let (hash, mut level, mut below) = (cursor << 1, 0, self.root.as_mut());
+        let hash = cursor << 1;
+        let mut level = 0;
+        let mut below = self.root.as_mut();
+
         while let Some(link) = below.take().filter(|link| link.is_unique()) {
             let has_moved = (!link.is_node() || hash << (8 * level) == 0) && link.relocate(mover);
             match link.part() {

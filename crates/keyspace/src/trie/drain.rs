@@ -49,7 +49,8 @@ impl Drain {
         let Some(Part::Leaf(leaf)) = self.leaf.as_ref().map(Link::part) else { return };
         self.ahead.push(leaf.rest(self.next));
         self.leaf = None;
-        (self.next, self.leaf_len) = (0, 0);
+        self.next = 0;
+        self.leaf_len = 0;
     }
 
     /// Whether the next entry is in another leaf than the last one.
@@ -61,7 +62,8 @@ impl Drain {
     /// Gives back the leaf that has been read, and what is above it alone, and goes to the next one that has entries.
     pub(crate) fn next_leaf(&mut self) {
         self.leaf = None;
-        (self.next, self.leaf_len) = (0, 0);
+        self.next = 0;
+        self.leaf_len = 0;
         while let Some(link) = self.ahead.pop() {
             match link.part() {
                 Part::Node(_) => link.unpack(&mut self.ahead),

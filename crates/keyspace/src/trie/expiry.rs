@@ -66,14 +66,17 @@ impl<H: KeyHash> Trie<H> {
         if root.bound() > now {
             return 0;
         }
+
         let mut due = Vec::new();
         match spared {
             None => collect_due(root, false, now, limit, &mut due),
             Some(slots) => Sparing { slots, now, limit, due: &mut due }.collect(root, false, 0, 0..=u64::MAX),
         }
+
         let count = due.len();
         for entry in due {
-            let (hash, key) = (self.hasher.hash(entry.key()), entry.key());
+            let hash = self.hasher.hash(entry.key());
+            let key = entry.key();
             // The handle of the trie goes first, so that `f` gets the only one.
             assert!(self.remove_seen(hash, key, |_| ()).is_some(), "an entry just seen in the trie is there");
             f(hash, entry);
@@ -96,7 +99,9 @@ impl Sparing<'_> {
         if link.bound() > self.now || self.due.len() >= self.limit {
             return;
         }
-        let (first, last) = (slot_in(*hashes.start()), slot_in(*hashes.end()));
+
+        let first = slot_in(*hashes.start());
+        let last = slot_in(*hashes.end());
         let is_spared = self.slots.contains(first);
         if (first..=last).all(|slot| self.slots.contains(slot) == is_spared) {
             if !is_spared {
@@ -104,6 +109,7 @@ impl Sparing<'_> {
             }
             return;
         }
+
         match link.part() {
             Part::Leaf(leaf) => {
                 let is_due = |entry: &EntryRef<'_>| {
@@ -114,7 +120,8 @@ impl Sparing<'_> {
                 self.due.extend(leaf.entries().filter(is_due).take(room).map(EntryRef::to_entry));
             }
             Part::Node(node) => {
-                let (shift, mut byte) = (56 - 8 * level, 0);
+                let shift = 56 - 8 * level;
+                let mut byte = 0;
                 let above = hashes.start() & !(u64::MAX >> (8 * level));
                 while let Ok(at) = u8::try_from(byte) {
                     let (lo, hi) = node.range(at);
@@ -140,6 +147,7 @@ fn collect_due(link: &Link, shared: bool, now: i64, limit: usize, due: &mut Vec<
                 let Some(at) = entry.expire_at() else {
                     continue;
                 };
+
                 let taken = at <= now && due.len() < limit;
                 if taken {
                     due.push(entry.to_entry());
@@ -200,6 +208,7 @@ fn nearest(link: &Link) -> Option<EntryRef<'_>> {
                 if promised == i64::MAX {
                     return None;
                 }
+
                 let found = nearest(child);
                 tries = tries.saturating_sub(1);
                 // Where nothing was found the child's bound has become `MAX`, so the loop comes to an end.

@@ -291,6 +291,7 @@ impl Leaf {
         if left == 0 {
             return 0;
         }
+
         // SAFETY: the room of the tags is initialised. A group reaches at most eight bytes beyond it, into the pointers: those of the
         // nine or more entries have at least 18 bytes, and do not change while the leaf is shared.
         let matches = unsafe {
@@ -349,12 +350,15 @@ impl Leaf {
         let record_len = |leaf: Leaf, at: usize| at.checked_sub(leaf.boxed_len()).map(|record| leaf.span(record).1);
         let shape = entries.clone().fold(Shape::default(), |shape, (leaf, at)| shape.with(record_len(leaf, at)));
         assert!(shape.len() <= LEAF_MAX, "only leaves that can be split are cut or joined");
-        let (new, mut done) = (Leaf::allocate(shape.size(), shape, i64::MAX), Shape::default());
+
+        let new = Leaf::allocate(shape.size(), shape, i64::MAX);
+        let mut done = Shape::default();
         // SAFETY: the new leaf has the shape of these entries, so each write lands in the part that is meant for it.
         unsafe {
             new.tags().write_bytes(0, tag_room(shape.len()));
             for (leaf, at) in entries {
-                let (from, len) = (leaf.entry(at), record_len(leaf, at));
+                let from = leaf.entry(at);
+                let len = record_len(leaf, at);
                 new.lower_bound(bound_of(from.expire_at()));
                 if let Some(len) = len {
                     new.tags().add(shape.boxed + done.records).write(leaf.tag(at));
@@ -514,9 +518,11 @@ impl<'a> LeafMut<'a> {
             New::Packed(packed) if old.records == LEAF_MAX => New::Boxed(packed.into_entry()),
             new @ (New::Packed(_) | New::Boxed(_)) => new,
         };
+
         let shape = old.with(if let New::Packed(packed) = &new { Some(packed.bytes().len()) } else { None });
         self.fit(shape);
         let leaf = self.get();
+
         // SAFETY: the allocation has room for the new shape, and nobody else holds it. Each move makes the gap that the next write fills.
         unsafe {
             if old.len() == tag_room(old.len()) {
@@ -549,13 +555,16 @@ impl<'a> LeafMut<'a> {
     /// Takes an entry out, and returns it if it was boxed. The size is left as it is.
     fn take(&mut self, at: usize) -> Option<Entry> {
         let leaf = self.get();
-        let (old, mut taken) = (leaf.shape(), None);
+        let old = leaf.shape();
+        let mut taken = None;
         let mut shape = old;
+
         // SAFETY: nobody else holds the leaf. `span` or the subtraction has shown that the entry exists; every move stays within the
         // part of the old shape that it belongs to, and closes the gap that the entry has left.
         unsafe {
             if let Some(record) = at.checked_sub(old.boxed) {
-                let ((distance, len), last) = (leaf.span(record), old.records - 1);
+                let (distance, len) = leaf.span(record);
+                let last = old.records - 1;
                 if leaf.span(last).1 == len {
                     // Most leaves hold records of one length, and this touches two of them.
                     leaf.before_end(distance).copy_from(leaf.before_end(old.record_bytes), len);
@@ -568,7 +577,8 @@ impl<'a> LeafMut<'a> {
                         leaf.ends().add(later).write(leaf.ends().add(later + 1).read() - len as u16);
                     }
                 }
-                (shape.records, shape.record_bytes) = (last, old.record_bytes - len);
+                shape.records = last;
+                shape.record_bytes = old.record_bytes - len;
             } else {
                 shape.boxed -= 1;
                 let last = leaf.boxed().add(shape.boxed);
@@ -580,11 +590,13 @@ impl<'a> LeafMut<'a> {
                     leaf.tags().add(shape.boxed).copy_from(leaf.tags().add(old.boxed), old.records);
                 }
             }
+
             if shape.len() == tag_room(shape.len()) {
                 let pointers = leaf.boxed().cast::<u8>();
                 pointers.sub(8).copy_from(pointers, shape.pointers_len());
             }
         }
+
         leaf.set_shape(shape);
         taken
     }
@@ -614,9 +626,11 @@ impl<'a> LeafMut<'a> {
         let leaf = self.get();
         assert!(leaf.len() <= LEAF_MAX, "a leaf with more than one hash never holds more");
         leaf.prefetch_entries();
+
         let going = leaf.entries().enumerate().fold(0u64, |bits, (at, entry)| bits | u64::from(goes(entry)) << at);
         let half = |bit: u64| Leaf::gather((0..leaf.len()).filter(|at| going >> at & 1 == bit).map(|at| (leaf, at)));
-        let (staying, gone) = (half(0), half(1));
+        let staying = half(0);
+        let gone = half(1);
         self.give_way(staying);
         gone.into_link()
     }
@@ -626,6 +640,7 @@ impl<'a> LeafMut<'a> {
         other.make_unique();
         let Part::Leaf(absorbed) = other.part() else { unreachable!("only leaves are joined") };
         let all = |leaf: Leaf| (0..leaf.len()).map(move |at| (leaf, at));
+
         absorbed.prefetch_entries();
         self.get().prefetch_entries();
         self.give_way(Leaf::gather(all(self.get()).chain(all(absorbed))));

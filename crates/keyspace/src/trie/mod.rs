@@ -239,6 +239,7 @@ impl<H: KeyHash> Trie<H> {
         let Some(root) = &mut self.root else {
             return Slot::Vacant(Vacant { trie: self, path: None, hash, earliest });
         };
+
         let path = Self::descend(root, hash, earliest);
         // SAFETY: the path was just made, and `self` stays borrowed as long as the leaf.
         let leaf = LeafMut::new(unsafe { &mut *path.leaf });
@@ -271,17 +272,24 @@ impl<H: KeyHash> Trie<H> {
             leaf: self.root.insert(Leaf::empty()),
             level: 0,
         });
+
         // SAFETY: the path leads to a leaf that the trie alone holds, and no other reference to its link is in use.
         let leaf_of = |path: &Path| LeafMut::new(unsafe { &mut *path.leaf });
         loop {
             // A cut forgets the bound, and a node that the next split makes takes its bound from the leaf.
             let leaf = leaf_of(&path).get();
             leaf.lower_bound(raw::bound_of(expire));
-            if leaf.fill() < LEAF_MAX || !Self::split(self.hasher, &mut path, hash) {
+            if leaf.fill() < LEAF_MAX {
+                break;
+            }
+
+            let has_split = Self::split(self.hasher, &mut path, hash);
+            if !has_split {
                 break;
             }
             self.forget_leaf_counts(hash);
         }
+
         let mut leaf = leaf_of(&path);
         let at = leaf.push(tag_of(hash), new);
         self.len += 1;
@@ -307,13 +315,16 @@ impl<H: KeyHash> Trie<H> {
                 let node = Node::around(path.leaf.read());
                 path.leaf.write(node.into_link());
                 *path = Path { parent: path.leaf, leaf: node.child(0), level: path.level + 1 };
-                (lo, hi) = (0, 256);
+                lo = 0;
+                hi = 256;
             }
+
             let middle = (lo + hi) / 2;
             let level = path.level - 1;
             let is_right = |entry: EntryRef<'_>| usize::from(byte_at(hasher.hash(entry.key()), level)) >= middle;
             let right = LeafMut::new(&mut *path.leaf).cut(is_right);
             Node::add_child(&mut *path.parent, middle, hi, right);
+
             // The node may have moved, and the entry to come may belong to the new half.
             let Part::Node(node) = (*path.parent).part() else { unreachable!("a parent is a node") };
             path.leaf = node.child(byte_at(hash, path.level - 1));

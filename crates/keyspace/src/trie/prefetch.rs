@@ -49,6 +49,7 @@ fn prefetch_values(entries: &[Option<&Entry>; WIDTH], first: usize, intents: &im
             count += 1;
         }
     }
+
     let mut roots: [Option<(&Link, u64)>; WIDTH] = [None; WIDTH];
     let mut tables = false;
     while count > 0 {
@@ -61,7 +62,7 @@ fn prefetch_values(entries: &[Option<&Entry>; WIDTH], first: usize, intents: &im
                 && let Some(hash) = match sought {
                     Sought::Member => intents.member(first + at, false),
                     Sought::Scored => intents.member(first + at, true),
-                    Sought::Hash(hash) => Some(hash).filter(|_| roots[at].is_none()),
+                    Sought::Hash(hash) => roots[at].is_none().then_some(hash),
                 }
             {
                 prefetch(root.address());
@@ -73,6 +74,7 @@ fn prefetch_values(entries: &[Option<&Entry>; WIDTH], first: usize, intents: &im
         }
         count = left;
     }
+
     if tables {
         let mut found = roots.iter().flatten();
         if let Some(&(first, _)) = found.clone().next() {
@@ -81,7 +83,8 @@ fn prefetch_values(entries: &[Option<&Entry>; WIDTH], first: usize, intents: &im
             let count = found.clone().count();
             for (link, hash) in links.iter_mut().zip(&mut hashes) {
                 if let Some(&(root, of)) = found.next() {
-                    (*link, *hash) = (root, of);
+                    *link = root;
+                    *hash = of;
                 }
             }
             prefetch_entries(&mut links, &hashes[..count], &mut [None; WIDTH]);
@@ -103,6 +106,7 @@ fn prefetch_entries<'a>(links: &mut [&'a Link; WIDTH], hashes: &[u64], found: &m
         if !going {
             break;
         }
+
         for (link, hash) in links.iter_mut().zip(hashes) {
             if let Part::Node(node) = link.part() {
                 let child = node.child(byte_at(*hash, level));
@@ -116,6 +120,7 @@ fn prefetch_entries<'a>(links: &mut [&'a Link; WIDTH], hashes: &[u64], found: &m
             prefetch(link.address().wrapping_add(64));
         }
     }
+
     for ((link, leaf), hash) in links.iter().zip(&mut leaves).zip(hashes) {
         if let Part::Leaf(found) = link.part() {
             let matches = found.matches(0, tag_of(*hash));
@@ -125,6 +130,7 @@ fn prefetch_entries<'a>(links: &mut [&'a Link; WIDTH], hashes: &[u64], found: &m
             }
         }
     }
+
     for (leaf, found) in leaves[..hashes.len()].iter().zip(found) {
         let Some((leaf, first)) = leaf else { continue };
         // The link that the leaf was reached by is borrowed for `'a`, so the leaf keeps its entries.

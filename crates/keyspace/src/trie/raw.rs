@@ -228,13 +228,16 @@ impl Node {
     /// The bytes that the child of `byte` owns: from the first to one behind the last.
     pub(crate) fn range(self, byte: u8) -> (usize, usize) {
         if self.is_small {
-            let (lasts, at) = (self.lasts(), usize::from(self.index(byte)));
+            let lasts = self.lasts();
+            let at = usize::from(self.index(byte));
             return (at.checked_sub(1).map_or(0, |before| usize::from(lasts[before]) + 1), usize::from(lasts[at]) + 1);
         }
+
         // SAFETY: the index has 256 bytes, and the caller keeps the node alive and unchanged meanwhile.
         let index = unsafe { &*self.index_ptr().cast::<[u8; 256]>() };
         let owner = index[usize::from(byte)];
-        let (mut lo, mut hi) = (usize::from(byte), usize::from(byte) + 1);
+        let mut lo = usize::from(byte);
+        let mut hi = usize::from(byte) + 1;
         while lo > 0 && index[lo - 1] == owner {
             lo -= 1;
         }
@@ -254,9 +257,11 @@ impl Node {
             // SAFETY: the old memory was given back by `moved`, so its link must not be dropped.
             unsafe { std::ptr::write(link, node.into_link()) };
         }
+
         assert!(node.range(lo as u8).0 < lo && node.range(lo as u8).1 == hi, "a child gives up its upper part");
         if node.is_small {
-            let (mut lasts, at) = (node.lasts(), usize::from(node.index(lo as u8)));
+            let mut lasts = node.lasts();
+            let at = usize::from(node.index(lo as u8));
             lasts.copy_within(at..count, at + 1);
             lasts[at] = (lo - 1) as u8;
             node.set_lasts(lasts);
@@ -267,6 +272,7 @@ impl Node {
             }
             return node.set_len(count + 1);
         }
+
         // SAFETY: there is room for one more child, `lo..hi` is inside the index, and nobody else holds the node.
         unsafe {
             node.children().add(count).write(child);
@@ -277,11 +283,16 @@ impl Node {
 
     /// Takes out the child that owns `byte`; its neighbour that owns `heir` gets its bytes. The caller holds the node alone.
     pub(crate) fn remove_child(self, byte: u8, heir: u8) -> Link {
-        let (gone, heir, last) = (self.index(byte), self.index(heir), self.len() - 1);
+        let gone = self.index(byte);
+        let heir = self.index(heir);
+        let last = self.len() - 1;
         assert!(gone != heir, "a child cannot inherit from itself");
+
         if self.is_small {
             assert!(gone.abs_diff(heir) == 1, "the heir is a neighbour");
-            let (mut lasts, gone, lower) = (self.lasts(), usize::from(gone), usize::from(gone.min(heir)));
+            let mut lasts = self.lasts();
+            let lower = usize::from(gone.min(heir));
+            let gone = usize::from(gone);
             lasts.copy_within(lower + 1.., lower);
             lasts[SMALL_NODE_MAX - 1] = u8::MAX;
             self.set_lasts(lasts);
@@ -293,6 +304,7 @@ impl Node {
                 return link;
             }
         }
+
         // SAFETY: nobody else holds the node; the index has 256 bytes, and both child numbers are below `len`.
         unsafe {
             for slot in std::slice::from_raw_parts_mut(self.index_ptr(), 256) {
@@ -303,6 +315,7 @@ impl Node {
                     *slot = gone;
                 }
             }
+
             let link = self.children().add(usize::from(gone)).read();
             if usize::from(gone) != last {
                 self.children().add(usize::from(gone)).copy_from_nonoverlapping(self.children().add(last), 1);
@@ -365,6 +378,7 @@ impl Node {
                 }
             }
         }
+
         new.set_len(self.len());
         new.set_bound(self.bound());
         new
@@ -416,7 +430,8 @@ impl Link {
     /// A bare handle of what the link leads to.
     #[inline]
     pub(crate) fn part(&self) -> Part {
-        let (head, is_small) = (self.head_ptr(), self.0.addr().get() & IS_SMALL != 0);
+        let head = self.head_ptr();
+        let is_small = self.0.addr().get() & IS_SMALL != 0;
         if self.is_node() { Part::Node(Node { head, is_small }) } else { Part::Leaf(Leaf::at(head)) }
     }
 
@@ -459,6 +474,7 @@ impl Link {
         if !unsafe { mover.wants(self.address(), size, self.is_unique()) } {
             return false;
         }
+
         match self.part() {
             Part::Leaf(_) => LeafMut::new(self).reallocate(size),
             // SAFETY: this link is the only one; `moved` frees the old memory, so the old link must not be dropped.
@@ -479,6 +495,7 @@ impl Link {
                 unsafe { if unique { node.child(byte as u8).read() } else { (*node.child(byte as u8)).clone() } };
             stack.push(child);
         }
+
         if unique {
             // SAFETY: every child has moved to the stack, so only the node's own memory is left to give back.
             unsafe { dealloc(node.head.as_ptr().cast(), node_layout(usize::from(node.head().cap))) };
@@ -538,11 +555,13 @@ impl Drop for Link {
     fn drop(&mut self) {
         let refs = &self.head().refs;
         if refs.load(Ordering::Acquire) != 1 {
-            if refs.fetch_sub(1, Ordering::Release) != 1 {
+            let holders = refs.fetch_sub(1, Ordering::Release);
+            if holders != 1 {
                 return;
             }
             fence(Ordering::Acquire);
         }
+
         // SAFETY: this was the last holder; the first `len` children are initialised and are dropped once, and the memory
         // was allocated with the layout of the capacity.
         unsafe {

@@ -53,6 +53,7 @@ impl<H: KeyHash> Trie<H> {
         let mut links: [*mut Link; LEVELS + 1] = [std::ptr::null_mut(); LEVELS + 1];
         let mut depth = 0;
         links[0] = root;
+
         let entry = loop {
             // SAFETY: the link is inside a part that this trie alone holds (or is the root), and no other reference to it is in use.
             let link = unsafe { &mut *links[depth] };
@@ -66,11 +67,13 @@ impl<H: KeyHash> Trie<H> {
                 Part::Leaf(_) => break LeafMut::new(link).remove(at),
             }
         };
+
         self.len -= 1;
         if self.len == 0 {
             self.root = None;
             return entry;
         }
+
         let mut has_joined = false;
         while depth > 0 {
             // SAFETY: all links on the way are inside parts that this trie alone holds; a turn changes only the two lowest ones
@@ -83,6 +86,7 @@ impl<H: KeyHash> Trie<H> {
             }
             has_joined = true;
         }
+
         if has_joined {
             self.forget_leaf_counts(hash);
         }
@@ -107,6 +111,7 @@ fn join_neighbours(parent: &mut Link, byte: u8) -> Joined {
         Part::Leaf(leaf) => leaf.fill(),
         Part::Node(_) => return Joined::Nothing,
     };
+
     let children = node.len();
     if own_fill <= SMALL {
         let (lo, _) = node.range(byte);
@@ -118,12 +123,14 @@ fn join_neighbours(parent: &mut Link, byte: u8) -> Joined {
             join(node, byte, hi as u8);
         }
     }
+
     // SAFETY: the caller holds the node alone.
     let only_and_small = node.len() == 1
         && matches!(unsafe { (*node.child(byte)).part() }, Part::Leaf(leaf) if leaf.fill() <= GIVES_WAY);
     if !only_and_small {
         return if node.len() < children { Joined::Leaves } else { Joined::Nothing };
     }
+
     let child = Node::take_only_child(parent);
     *parent = child;
     Joined::WithNode
@@ -133,9 +140,8 @@ fn join_neighbours(parent: &mut Link, byte: u8) -> Joined {
 fn join(node: Node, byte: u8, neighbour: u8) {
     // SAFETY: the caller holds the node alone, and no other reference to its links is in use.
     unsafe {
-        let (Part::Leaf(own), Part::Leaf(other)) = ((*node.child(byte)).part(), (*node.child(neighbour)).part()) else {
-            return;
-        };
+        let Part::Leaf(own) = (*node.child(byte)).part() else { return };
+        let Part::Leaf(other) = (*node.child(neighbour)).part() else { return };
         if own.fill() + other.fill() > JOINED {
             return;
         }

@@ -62,11 +62,13 @@ impl LeafCounts {
         if known != 0 {
             return LeafCounts { all: (known >> 32) as usize, most: known as u32 as usize };
         }
+
         let mut counts = LeafCounts { all: 0, most: 0 };
         for leaves in node.all().iter().map(leaves_below) {
             counts.all += leaves;
             counts.most = counts.most.max(leaves);
         }
+
         // What is below a shared node does not change, so the counts are right for every holder.
         if let (Some(cache), Ok(all)) = (cache, u32::try_from(counts.all)) {
             cache.store(u64::from(all) << 32 | counts.most as u64, Ordering::Relaxed);
@@ -90,7 +92,8 @@ fn below(count: usize, bits: u32) -> usize {
 
 /// A child, as likely as its share of the node's leaves.
 fn random_child<'a>(node: Node, random: &mut impl FnMut() -> u64) -> &'a Link {
-    let (counts, children) = (LeafCounts::of(node), node.all());
+    let counts = LeafCounts::of(node);
+    let children = node.all();
     for _ in 0..CHILD_TRIES {
         let bits = random();
         let child = &children[below(children.len(), bits as u32)];
@@ -98,6 +101,7 @@ fn random_child<'a>(node: Node, random: &mut impl FnMut() -> u64) -> &'a Link {
             return child;
         }
     }
+
     let mut rank = below(counts.all, random() as u32);
     for child in children {
         match rank.checked_sub(leaves_below(child)) {
@@ -121,14 +125,20 @@ fn random_leaf(mut link: &Link, random: &mut impl FnMut() -> u64) -> Leaf {
 impl<H> Trie<H> {
     /// An entry, each with the same chance.
     pub fn random(&self, mut random: impl FnMut() -> u64) -> Option<EntryRef<'_>> {
-        let root = self.root.as_ref().filter(|_| !self.is_empty())?;
+        let root = self.root.as_ref()?;
+        if self.is_empty() {
+            return None;
+        }
+
         let places = match leaves_below(root) {
             1 => self.len(),
             leaves => (PLACES_PER_MEAN * self.len()).div_ceil(leaves).min(LEAF_MAX),
         };
+
         let mut last = None;
         for _ in 0..TRIES {
-            let (leaf, bits) = (random_leaf(root, &mut random), random() as u32);
+            let leaf = random_leaf(root, &mut random);
+            let bits = random() as u32;
             let place = below(places.max(leaf.len()), bits);
             if place < leaf.len() {
                 return Some(leaf.entry(place));
@@ -137,13 +147,15 @@ impl<H> Trie<H> {
                 last = Some(leaf);
             }
         }
+
         last.map(|leaf| leaf.entry(0)).or_else(|| self.iter().next())
     }
 
     /// A leaf on the way to `hash` was split or joined.
     #[cold]
     pub(super) fn forget_leaf_counts(&self, hash: u64) {
-        let (mut link, mut level) = (self.root.as_ref(), 0);
+        let mut link = self.root.as_ref();
+        let mut level = 0;
         while let Some(Part::Node(node)) = link.map(Link::part) {
             if let Some(cache) = node.leaf_counts() {
                 cache.store(0, Ordering::Relaxed);
@@ -169,6 +181,7 @@ impl<H> Trie<H> {
             if given >= count || self.is_empty() {
                 break;
             }
+
             let position = spread.draw(&mut random);
             let leaf = match volatile_only {
                 true => self.volatile_leaf(position),
@@ -178,6 +191,7 @@ impl<H> Trie<H> {
             if leaf.len() == 0 {
                 continue;
             }
+
             let first = (random() % leaf.len() as u64) as usize;
             let enough = count.min(given + NEIGHBOURS_MAX);
             for entry in (first..leaf.len()).chain(0..first).map(|at| leaf.entry(at)) {
@@ -190,6 +204,7 @@ impl<H> Trie<H> {
                 }
             }
         }
+
         if given == 0 && !volatile_only {
             // Every draw met an empty leaf.
             for entry in self.iter().take(count) {

@@ -78,13 +78,16 @@ impl<'a> EntryMut<'a> {
     #[inline(always)]
     pub(crate) fn set(&mut self, value: Scalar<'_>, expire: Option<i64>) -> Option<Entry> {
         self.check(expire);
-        if self.leaf.overwrite(self.at, value, expire) {
+        let is_overwritten = self.leaf.overwrite(self.at, value, expire);
+        if is_overwritten {
             return None;
         }
+
         let old = self.get();
         let plain = Plain { key: old.key(), value, expire, access: old.access() };
         let is_light = old.boxed().filter(|entry| !entry.is_heavy()).inspect(|entry| entry.note_if_kept()).is_some();
         let keeps_layout = is_light && old.expire_at().is_some() == expire.is_some();
+
         let new = match (plain.pack(self.is_key), value) {
             (Some(packed), _) => New::Packed(packed),
             (None, Scalar::Bytes(bytes)) if keeps_layout => {
@@ -107,7 +110,9 @@ impl<'a> EntryMut<'a> {
                 New::Boxed(Entry::from_plain(plain, self.is_key))
             }
         };
-        self.put(new).filter(|_| !is_light)
+
+        let replaced = self.put(new);
+        if is_light { None } else { replaced }
     }
 
     /// Makes a string this number; key, expiry and access clock stay.
@@ -123,9 +128,11 @@ impl<'a> EntryMut<'a> {
         if let Some(entry) = self.leaf.boxed_mut().get_mut(self.at) {
             return entry.set_expire(expire);
         }
-        if self.leaf.overwrite_expiry(self.at, expire) {
+        let is_overwritten = self.leaf.overwrite_expiry(self.at, expire);
+        if is_overwritten {
             return;
         }
+
         let plain = self.get().plain().expect("a packed entry is plain");
         self.put(New::from_plain(Plain { expire, ..plain }, self.is_key));
     }

@@ -64,12 +64,15 @@ impl<'a> Iterator for Iter<'a> {
                 self.left -= 1;
                 return Some(entry);
             }
+
             let (node, byte) = self.nodes.last_mut()?;
             if *byte == 256 {
                 self.nodes.pop();
                 continue;
             }
-            let (node, first) = (*node, *byte as u8);
+
+            let node = *node;
+            let first = *byte as u8;
             *byte = node.range(first).1;
             // SAFETY: the trie is borrowed as long as the iterator lives, so the child's link stays.
             self.enter(unsafe { &*node.child(first) });
@@ -115,7 +118,8 @@ impl<H> Trie<H> {
     pub(super) fn leaf_at(&self, position: u64) -> Option<Found> {
         let mut link = self.root.as_ref()?;
         let hash = position << 1;
-        let (mut level, mut end) = (0, 0u64);
+        let mut level = 0;
+        let mut end = 0u64;
         loop {
             match link.part() {
                 Part::Leaf(leaf) => {
@@ -152,11 +156,15 @@ impl<H: KeyHash> Trie<H> {
         if cursors.is_empty() {
             return 0;
         }
-        let (mut position, end) = (cursors.start << CURSOR_SHIFT, cursors.end << CURSOR_SHIFT);
-        let (mut given, mut last) = (0, None);
+
+        let mut position = cursors.start << CURSOR_SHIFT;
+        let end = cursors.end << CURSOR_SHIFT;
+        let mut given = 0;
+        let mut last = None;
         let stop_at = |at: u64, given: usize, last: Option<u64>| {
             Some(at >> CURSOR_SHIFT).filter(|next| given >= count.max(1) && last != Some(*next))
         };
+
         let mut sorted: Vec<(u64, EntryRef<'_>)> = Vec::new();
         while let Some(found) = self.leaf_at(position) {
             found.leaf.prefetch_entries();
@@ -169,6 +177,7 @@ impl<H: KeyHash> Trie<H> {
                     .filter(|(at, _)| (position..end).contains(at)),
             );
             sorted.sort_unstable_by_key(|(at, _)| *at);
+
             for (at, entry) in &sorted {
                 if let Some(next) = stop_at(*at, given, last) {
                     return next;
@@ -177,6 +186,7 @@ impl<H: KeyHash> Trie<H> {
                 given += 1;
                 last = Some(*at >> CURSOR_SHIFT);
             }
+
             position = found.end;
             if position == 0 || position >= end {
                 return 0;
