@@ -170,23 +170,30 @@ impl Directory {
         if self.lock.as_ref().is_some_and(|lock| self.check_name(lock, &self.location.lock_file()).is_ok()) {
             return Ok(());
         }
+
         self.removed.extend([self.base.take(), self.increment.take()].into_iter().flatten().map(|open| open.file));
-        (self.lock, self.is_manifest_durable) = (None, false);
-        let (dir, path) = (&self.location.dir, self.location.manifest());
+        self.lock = None;
+        self.is_manifest_durable = false;
+
+        let dir = &self.location.dir;
+        let path = self.location.manifest();
         self.disk.create_dir(dir).map_err(Operation::Open.on(dir))?;
         self.sync_dir(parent(dir))?;
+
         let lock = self.location.lock(self.disk(), self.requires_lock)?;
         self.manifest = if self.exists(&path)? { Manifest::read(self.disk(), &path)? } else { Manifest::default() };
         if !self.manifest.is_empty() {
             self.check_replaceable()?;
         }
+
         self.lock = Some(lock);
         Ok(())
     }
 
     /// Forgets the manifest, so that the next [`Directory::attach`] reads the directory again. Returns the lock.
     pub(crate) fn detach(&mut self) -> Result<Handle, AofError> {
-        (self.manifest, self.increment) = (Manifest::default(), None);
+        self.manifest = Manifest::default();
+        self.increment = None;
         match self.lock.take() {
             Some(lock) => Ok(lock),
             None => self.location.lock(self.disk(), self.requires_lock),
@@ -248,6 +255,7 @@ impl Directory {
                 Ok(Done::Nothing)
             }
         };
+
         Outcome { lane: job.lane, result, removed: std::mem::take(&mut self.removed) }
     }
 
@@ -267,6 +275,7 @@ impl Directory {
             self.removed.extend(self.increment.take().map(|open| open.file));
             self.attach()?;
         }
+
         if self.manifest.is_empty() {
             if !self.exists(&self.location.first_base_marker())? {
                 self.create(&self.location.first_base_marker())?;
@@ -275,6 +284,7 @@ impl Directory {
         } else if increment == (Increment::AfterGap { was_off: true }) {
             self.store(Manifest { is_outdated: true, ..self.manifest.clone() })?;
         }
+
         let base =
             self.create_after(self.manifest.base.as_ref(), if rdb { "base.rdb" } else { "base.aof" }, position)?;
         let file = self.base.insert(base).file.clone();
@@ -345,33 +355,42 @@ impl Directory {
                 "the old and the new manifest lead to the same data"
             ),
         }
+
         let bytes = base.file.stat().map_err(Operation::Read.on(&self.path(&base.entry)))?.len;
         let increments: Vec<_> = self.increment.iter().map(|open| open.entry.clone()).collect();
         let mut history: Vec<_> = self.manifest.files().filter(|entry| !increments.contains(entry)).cloned().collect();
         history.reverse();
         history.extend_from_slice(&self.manifest.history);
+
         // The manifest that has listed the new incremental file has made the base's name durable too.
         if !increments.first().is_some_and(|entry| self.manifest.lists(&entry.name)) {
             self.sync_names()?;
         }
         self.switch_to(Manifest { base: Some(base.entry), increments, history, is_outdated: false })?;
         self.sync_manifest()?;
+
         self.base = None;
         let _ = self.disk.remove(&self.location.first_base_marker());
         Ok(bytes)
     }
 
     fn remove_history(&mut self, keep: &Keep) -> Result<(), AofError> {
-        let (Keep::Only(kept), Some(_)) = (keep, &self.lock) else { return Ok(()) };
+        let Keep::Only(kept) = keep else { return Ok(()) };
+        if self.lock.is_none() {
+            return Ok(());
+        }
+
         let (history, unwanted): (Vec<_>, Vec<_>) =
             self.manifest.history.iter().cloned().partition(|entry| kept.contains(&self.path(entry)));
         if unwanted.is_empty() {
             return Ok(());
         }
+
         self.check_lock()?;
         if !self.is_manifest_durable {
             self.sync_manifest()?;
         }
+
         // Another server may share the directory, so a foreign name leaves the manifest but its file stays.
         for entry in unwanted.iter().filter(|entry| self.location.owns(&entry.name) || entry.name == self.location.stem)
         {
@@ -379,6 +398,7 @@ impl Directory {
             self.removed.extend(self.disk.open(&path, Mode::Read));
             found(self.disk.remove(&path)).map_err(Operation::Remove.on(&path))?;
         }
+
         // The manifest forgets only files that are gone for good. It need not be durable itself: the earlier one differs only in naming them.
         self.sync_names()?;
         self.switch_to(Manifest { history, ..self.manifest.clone() })
@@ -457,7 +477,12 @@ impl Directory {
         if self.disk.stat(&self.location.manifest()).is_ok_and(|stat| stat.len == 0) {
             return Err(AofError::Gone(self.location.manifest()));
         }
-        let Some(OpenFile { entry, file }) = self.increment.as_ref().filter(|_| len > 0) else { return Ok(()) };
+
+        let Some(OpenFile { entry, file }) = &self.increment else { return Ok(()) };
+        if len == 0 {
+            return Ok(());
+        }
+
         let is_lost = |at| {
             let mut byte = [0];
             file.read_at(&mut byte, at).is_ok() && byte == [0]

@@ -107,12 +107,14 @@ impl Tail {
         let before = self.end;
         self.buffer.clear();
         self.segments.clear();
+
         if let Err(error) = self.write_batch(batch) {
             self.end = before;
             // A file with a torn record must not be appended to, so the error must not pass for a full disk.
             let error = if self.file.truncate(before.len).is_ok() { error } else { io::Error::other(error) };
             return Err(Operation::Write.on(&self.path)(error));
         }
+
         for (bytes, before, offsets) in self.segments.drain(..) {
             archive.add(&self.path, bytes, before, offsets);
         }
@@ -130,6 +132,7 @@ impl Tail {
         if let Some(db) = self.end.select.take() {
             resp::encode_command(&mut self.buffer, [b"SELECT", db.to_string().as_bytes()].into_iter());
         }
+
         let mut from = batch.from;
         for (offset, commands) in batch.local {
             if from < *offset {
@@ -138,6 +141,7 @@ impl Tail {
             }
             self.push(commands)?;
         }
+
         self.segment(batch, from..batch.log.end())?;
         self.flush()
     }
@@ -148,6 +152,7 @@ impl Tail {
         if !self.buffer.is_empty() {
             before.add(&self.buffer);
         }
+
         let mut at = offsets.start;
         while at < offsets.end {
             let block = batch.log.read(at);
@@ -156,6 +161,7 @@ impl Tail {
             self.push(block)?;
             at += block.len() as u64;
         }
+
         let previous = std::mem::replace(&mut self.end.marked, batch.id.map(|id| Position { id, offset: offsets.end }));
         if batch.id.is_some() {
             let id = batch.id.filter(|id| previous.is_none_or(|previous| previous.id != *id));

@@ -204,11 +204,13 @@ impl Aof {
             self.gaps = node.gaps();
             self.enter(State::Starting { was_off: true });
         }
+
         if node.offset() != self.seen.offset || node.gaps() != self.gaps || !local.is_empty() {
             self.seen.offset = node.offset();
             self.local.append(local);
             self.note_change(context);
         }
+
         self.release_replies(context);
         self.seen.seq
     }
@@ -222,21 +224,28 @@ impl Aof {
         if !self.follows_log() {
             self.skip_to_end();
         }
+
         let gathers = context.expects_writers && !self.is_flushing;
         let waits_for_group = (self.jobs.is_busy(Lane::Commit) || gathers) && self.syncs_first(context);
         if !waits_for_group && !self.rewrites.is_preparing() {
             self.append(node, context, false);
         }
+
         if self.state != State::Off && !self.settings.enabled && (!self.is_healthy() || self.synced == self.seen) {
-            (self.failure, self.full_at) = (None, None);
+            self.failure = None;
+            self.full_at = None;
             self.enter(State::Off);
         }
+
         self.start_jobs(node, context);
         self.release_replies(context);
-        if std::mem::replace(&mut self.retention.is_in_quorum, node.is_elective()) && !node.is_elective() {
+
+        let was_in_quorum = std::mem::replace(&mut self.retention.is_in_quorum, node.is_elective());
+        if was_in_quorum && !node.is_elective() {
             self.needs_cleanup |= self.state != State::Off;
         }
         self.register(node, context);
+
         assert!(self.synced.seq <= self.written.seq && self.written.seq <= self.seen.seq);
         assert!(self.state != State::On || self.tail.is_some(), "a complete append-only file has a tail");
     }
@@ -260,6 +269,7 @@ impl Aof {
         if running.hangs && !self.jobs.hangs() {
             self.log(Level::Notice, format!("The disk answers again, after {} ms", running.waited_ms));
         }
+
         match outcome.result {
             // A scrub of files that were given up still has to end.
             Ok(Done::Planned(scrub)) => return self.actions.push_back(Action::Scrub(scrub)),
@@ -280,6 +290,7 @@ impl Aof {
             Err(error) if self.rewrites.awaits_job() => return self.rewrite_failed(&error, context),
             Err(error) => return self.log(Level::Warning, format!("Can't tidy the append only directory: {error}")),
         }
+
         if outcome.lane == Lane::Commit {
             self.synced = running.covers;
             self.unsynced_since_ms = running.uncovered_since_ms;
@@ -288,7 +299,9 @@ impl Aof {
     }
 
     fn watch_jobs(&mut self, context: &Context) {
-        if self.jobs.watch(context.now_ms, self.retention.is_in_quorum && !breaks(Mutant::QuorumHungDiskCounts)) {
+        let has_begun_to_hang =
+            self.jobs.watch(context.now_ms, self.retention.is_in_quorum && !breaks(Mutant::QuorumHungDiskCounts));
+        if has_begun_to_hang {
             let text =
                 format!("The disk has not answered for {HANG_MS} ms, so this server counts for no write until it does");
             self.log(Level::Warning, text);
@@ -298,7 +311,11 @@ impl Aof {
     /// Takes the result of [`Action::Scrub`], and returns whether the present files are damaged. A rewrite then replaces them.
     pub fn scrub_ended(&mut self, result: Result<(), AofError>, context: &Context) -> bool {
         let is_current = self.scrubs.end(context.now_ms, self.rewrites.number()) && self.state == State::On;
-        let Some(error) = result.err().filter(|_| is_current) else { return false };
+        let Err(error) = result else { return false };
+        if !is_current {
+            return false;
+        }
+
         let text = format!("The append only file is damaged, and is rewritten from memory. Check the disk: {error}");
         self.log(Level::Warning, text);
         self.request_rewrite();
@@ -407,7 +424,7 @@ impl Aof {
 
     /// The offset that a restart would find, if nothing but a lack of space keeps the files from growing.
     pub fn offset_on_full_disk(&self, node: &Node) -> Option<u64> {
-        self.full_at.filter(|_| self.gaps == node.gaps())
+        if self.gaps == node.gaps() { self.full_at } else { None }
     }
 
     /// Why writes must be refused.
@@ -422,7 +439,7 @@ impl Aof {
 
     /// [`Aof::synced_offset`] between rounds: after a full sync that [`Aof::advance`] has not seen yet, it would count another history.
     pub fn synced_offset_in(&self, node: &Node) -> Option<u64> {
-        self.synced_offset().filter(|_| self.gaps == node.gaps())
+        if self.gaps == node.gaps() { self.synced_offset() } else { None }
     }
 
     /// The replication offset up to which the data survives the end of the process.
@@ -482,15 +499,18 @@ impl Aof {
     }
 
     fn start_jobs(&mut self, node: &Node, context: &Context) {
-        if self.jobs.is_empty()
-            && !self.is_lent
-            && let Some(work) = self.next_directory_job(node, context)
-        {
+        let work = if self.jobs.is_empty() && !self.is_lent { self.next_directory_job(node, context) } else { None };
+        if let Some(work) = work {
             // While the files are complete, these two replace a manifest by one that leads to the same data.
             let can_run_beside = matches!(work, Work::Install(_) | Work::Tidy(_)) && self.syncs_first(context);
             self.start(work, if can_run_beside { Lane::Background } else { Lane::Commit }, context);
         }
-        if !self.jobs.is_busy(Lane::Commit) && self.take_due_sync(context) {
+
+        if self.jobs.is_busy(Lane::Commit) {
+            return;
+        }
+        let is_due = self.take_due_sync(context);
+        if is_due {
             self.start(self.sync_job(), Lane::Commit, context);
         }
     }
@@ -515,6 +535,7 @@ impl Aof {
             self.needs_cleanup = false;
             return Some(if self.state == State::Off { Work::Release } else { Work::Tidy(self.kept_history()) });
         }
+
         if self.state != State::On {
             return None;
         }
@@ -526,12 +547,18 @@ impl Aof {
             self.old_cuts = Leftover::Absent;
             return Some(Work::RemoveOldCuts);
         }
+
         if context.now_ms >= self.next_verify_ms {
-            if let Some(tail) = self.tail.as_ref().filter(|_| self.retention.is_in_quorum && !self.is_rewriting())
-                && self.scrubs.begin(context.now_ms, self.rewrites.number())
+            if let Some(tail) = &self.tail
+                && self.retention.is_in_quorum
+                && !self.is_rewriting()
             {
-                return Some(Work::PlanScrub(tail.len(), tail.checksum()));
+                let has_begun = self.scrubs.begin(context.now_ms, self.rewrites.number());
+                if has_begun {
+                    return Some(Work::PlanScrub(tail.len(), tail.checksum()));
+                }
             }
+
             self.next_verify_ms = context.now_ms + PERIOD_MS;
             return Some(Work::Verify(self.tail.as_ref().map_or(0, Tail::len)));
         }
@@ -543,12 +570,14 @@ impl Aof {
         if self.state != State::On {
             return false;
         }
+
         let is_due = match self.policy(context) {
             Fsync::Always => true,
             Fsync::EverySec => context.now_ms >= self.next_sync_ms,
             Fsync::No => false,
         };
-        let is_urgent = std::mem::take(&mut self.is_flushing) || !self.settings.enabled;
+        let was_flushing = std::mem::take(&mut self.is_flushing);
+        let is_urgent = was_flushing || !self.settings.enabled;
         let syncs = (is_due || is_urgent) && self.synced != self.written;
         if syncs {
             self.next_sync_ms = context.now_ms + PERIOD_MS;
@@ -558,21 +587,25 @@ impl Aof {
 
     /// The position to write down. A history that no other server knows needs none, so a standalone server's files equal those of Redis.
     pub(crate) fn position(node: &Node) -> Option<Position> {
-        node.lineage().position().filter(|_| node.is_shared()).map(|(id, offset)| Position { id, offset })
+        let (id, offset) = node.lineage().position()?;
+        node.is_shared().then_some(Position { id, offset })
     }
 
     /// Writes all changes to the tail. With `is_last` the tail ends with a mark of the current position in any case.
     pub(crate) fn append(&mut self, node: &Node, context: &Context, is_last: bool) {
         let Some(tail) = &self.tail else { return };
+
         let position = Self::position(node);
         // A restarted primary keeps its old id on disk until it uses the new one, so a second restart does not strand its replicas.
         let uses_id = is_last || tail.len() == 0 || node.is_replica() || node.replicas().has_readers();
         if self.written == self.seen && uses_id && tail.marked() != position {
             self.note_change(context);
         }
+
         if self.written == self.seen || context.now_ms < self.next_retry_ms {
             return;
         }
+
         let unix_s = self.settings.timestamps.then_some(context.unix_s);
         let batch = Batch {
             log: node.log(),
@@ -629,17 +662,20 @@ impl Aof {
     /// Releases the replies that the policy allows.
     fn release_replies(&mut self, context: &Context) {
         let is_delayed = self.is_sync_overdue(context);
-        if !std::mem::replace(&mut self.is_delayed, is_delayed) && is_delayed {
+        let was_delayed = std::mem::replace(&mut self.is_delayed, is_delayed);
+        if !was_delayed && is_delayed {
             self.stats.delayed_fsyncs += 1;
             self.log(
                 Level::Notice,
                 "Asynchronous AOF fsync is taking too long (disk is busy?). Writers wait until it completes.".into(),
             );
         }
+
         if self.policy(context) == Fsync::No || !self.is_healthy() {
             // The two seconds start when the promise does.
             self.unsynced_since_ms = self.unsynced_since_ms.map(|_| context.now_ms);
         }
+
         let allowed = if is_delayed || self.replies_wait_for_sync(context) {
             self.synced
         } else if self.replies_wait_for_write() {
@@ -700,6 +736,7 @@ impl Aof {
     fn fail(&mut self, error: AofError) {
         let lacks_only_space = error.is_append_without_space() && (self.failure.is_none() || self.full_at.is_some());
         self.full_at = lacks_only_space.then_some(self.synced.offset);
+
         if self.failure.is_none() {
             self.log(
                 Level::Warning,
@@ -712,7 +749,8 @@ impl Aof {
 
     pub(crate) fn end_failure(&mut self) {
         self.full_at = None;
-        if self.failure.take().is_some() {
+        if self.failure.is_some() {
+            self.failure = None;
             self.log(Level::Notice, "AOF write error looks solved, Redis can write again.".into());
         }
     }

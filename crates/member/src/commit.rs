@@ -172,12 +172,14 @@ impl CommitGate {
         if !waits(latest) {
             return None;
         }
+
         let is_open = |change: Change| waits(ReplyBarrier { change, probe: 0 });
         if !is_open(self.oldest_key) {
             self.keys.retain(|_, change| is_open(*change));
             self.keys.shrink_to(self.keys.len() * 4 + 1024);
             self.oldest_key = self.keys.values().copied().min().unwrap_or(latest.change);
         }
+
         Some(Gate { state: self, aof, commit_point, latest, now_ns })
     }
 
@@ -263,12 +265,15 @@ impl CommitGate {
                 }
                 cx.push(Action::Release(client));
             }
-            let (Some(&first), Some(&last)) = (pending.front(), pending.back()) else { return false };
+
+            let Some(&first) = pending.front() else { return false };
+            let Some(&last) = pending.back() else { return false };
             if first.barrier.verdict(aof, commit_point) == Verdict::Refuse {
                 pending.clear();
                 cx.push(Action::Refuse(Refused { client, output: first.output, closes: closes(last) }));
                 return false;
             }
+
             if last.barrier.probe > 0 {
                 let since_ms = FreshTime::from_ns(first.since_ns);
                 self.held.since_ms = Some(self.held.since_ms.map_or(since_ms, |oldest_ms| oldest_ms.min(since_ms)));
@@ -374,7 +379,8 @@ impl Gate<'_> {
     /// Takes note of a request, and returns what its reply waits for.
     #[inline]
     pub fn request(&mut self, access: Access) -> ReplyBarrier {
-        let (state, latest) = (&mut *self.state, self.latest.change);
+        let state = &mut *self.state;
+        let latest = self.latest.change;
         let change = match access {
             Access::Write(key) => {
                 *key.map_or(&mut state.any_key, |key| state.keys.entry(key).or_default()) = latest;
@@ -397,6 +403,7 @@ impl Gate<'_> {
             }
             Access::Nothing => return ReplyBarrier::default(),
         };
+
         ReplyBarrier { change, probe: self.latest.probe }
     }
 
@@ -408,9 +415,11 @@ impl Gate<'_> {
             barrier.change.seq = CommitSeq::default();
             verdict = barrier.verdict(self.aof, self.commit_point);
         }
+
         if output.start >= output.end || verdict != Verdict::Wait {
             return;
         }
+
         let CommitGate { pending, waiting, .. } = self.state;
         if pending.len() <= client as usize {
             pending.resize_with(client as usize + 1, VecDeque::new);
@@ -420,6 +429,7 @@ impl Gate<'_> {
             Some(last) => assert!(last.output.end <= output.start, "output is held once, in order"),
             None => waiting.push(client),
         }
+
         let shared_before = pending.back().map_or(0, |last| last.shared_before + last.output.shared_bytes);
         pending.push_back(Pending { barrier, output, since_ns: self.now_ns, shared_before });
     }

@@ -95,6 +95,7 @@ impl Committer {
             let context = aof_context(now, cx, false);
             self.latest = self.aof.observe(&mut cx.node, local, &context);
         }
+
         let needed = if quorum.is_active() { quorum.barrier(boot_ms, cx) } else { None };
         self.has_led |= needed.is_some();
         // Such a replica makes no change of its own. Its redirects and messages must not wait for a disk that may hang.
@@ -114,11 +115,14 @@ impl Committer {
         if quorum.role_state.local.identity.doubt().is_none() {
             self.aof.end_doubt();
         }
+
         self.gate.release(now.ns, &self.aof, quorum.role_state.commit_point(), cx);
         quorum.advance(now, Process { aof: &self.aof, held: self.gate.held(), is_stopping }, cx);
         self.give_up_if_due(quorum, cx);
+
         if !quorum.role_state.leads() {
-            if std::mem::take(&mut self.has_led) {
+            if self.has_led {
+                self.has_led = false;
                 self.gate.forget_offsets();
             }
             self.gate.release(now.ns, &self.aof, quorum.role_state.commit_point(), cx);
@@ -126,7 +130,8 @@ impl Committer {
     }
 
     fn give_up_if_due(&mut self, quorum: &mut Quorum, cx: &mut Context) {
-        if quorum.role_state.take_giving_up(cx) {
+        let gives_up = quorum.role_state.take_giving_up(cx);
+        if gives_up {
             self.gate.give_up(cx);
         }
     }
@@ -141,6 +146,7 @@ impl Committer {
     ) {
         let decided = self.aof.decided();
         self.aof.job_done(outcome, &aof_context(now, cx, false));
+
         if let Some(sync_ns) = sync_ns {
             let (covered, later) = self.gate.writers_of_sync(decided, self.aof.decided());
             self.group_commit.synced(now.ns, sync_ns, covered, later);
@@ -150,7 +156,8 @@ impl Committer {
     }
 
     pub fn scrub_ended(&mut self, now: Now, quorum: &mut Quorum, cx: &Context, result: Result<(), AofError>) {
-        if self.aof.scrub_ended(result, &aof_context(now, cx, false)) {
+        let is_damaged = self.aof.scrub_ended(result, &aof_context(now, cx, false));
+        if is_damaged {
             quorum.note_damage();
         }
     }
@@ -166,17 +173,23 @@ impl Committer {
         {
             self.group_commit.cancel();
         }
+
         context.expects_writers = self.group_commit.expects_more(now.ns, |client| self.gate.writer(client, &self.aof));
         context.rewrite_lead_percent = rewrite_lead_percent(quorum);
+
         // An action since `commit` may have put a heartbeat into the log.
         self.aof.observe(&mut cx.node, &mut Vec::new(), &context);
         self.aof.advance(&mut cx.node, &context);
         self.gate.release(now.ns, &self.aof, commit_point, cx);
+
         let has_failed = self.aof.failure().is_some();
-        if !std::mem::replace(&mut self.has_failed, has_failed) && has_failed {
+        let had_failed = std::mem::replace(&mut self.has_failed, has_failed);
+        if !had_failed && has_failed {
             cx.push(Action::AofFailed);
         }
-        if std::mem::replace(&mut self.synced_offset, self.aof.synced_offset()) != self.synced_offset {
+
+        let synced_before = std::mem::replace(&mut self.synced_offset, self.aof.synced_offset());
+        if synced_before != self.synced_offset {
             cx.push(Action::AofSynced);
             if cx.node.is_linked() {
                 cx.push(Action::Replication(repl::Action::Acknowledge));
@@ -186,7 +199,7 @@ impl Committer {
 
     /// How long the next sync still waits for more writers, nanoseconds.
     pub fn waits_ns(&self, now_ns: u64) -> Option<u64> {
-        let until_ns = self.group_commit.deadline_ns().filter(|_| !self.aof.is_idle())?;
-        Some(until_ns.saturating_sub(now_ns))
+        let until_ns = self.group_commit.deadline_ns()?;
+        if self.aof.is_idle() { None } else { Some(until_ns.saturating_sub(now_ns)) }
     }
 }

@@ -230,6 +230,7 @@ impl Member {
         let waits_ns = node.held_ns(now.ns).into_iter().chain(self.committer.waits_ns(now.ns)).min();
         let wait = at_ms.map(|at_ms| Duration::from_millis((at_ms - now.ms).max(0) as u64));
         let wait = wait.into_iter().chain(waits_ns.map(Duration::from_nanos)).min();
+
         if !self.quorum.is_active() {
             return wait;
         }
@@ -507,12 +508,14 @@ impl Member {
         if quorum.role_state.is_bound() {
             return quorum.role_state.campaign(now, None, cx).map_err(PromoteError::Quorum);
         }
+
         if cx.node.link().and_then(Link::receiving) == Some(OldData::Dropped) {
             return Err(PromoteError::Loading);
         }
         if cx.node.lineage().is_missing() {
             return Err(PromoteError::DataMissing);
         }
+
         match cx.node.primary().cloned() {
             Some(old_primary) if by_sentinel => sentinels.take_over_from(now.ms, cx, old_primary),
             Some(_) => sentinels.forget(),
@@ -572,11 +575,13 @@ impl Member {
         if !status.takes_sessions() || !status.records {
             return None;
         }
+
         let (offset, is_committed) = match self.quorum.role_state.commit_point() {
             CommitPoint::NOTHING => return None,
             CommitPoint::ALL => (self.offset(), false),
             CommitPoint { offset, .. } => (offset, true),
         };
+
         self.cx.node.flush_next_batch();
         Some(ReadOffset { history: self.history().id, offset, is_committed })
     }
@@ -618,18 +623,22 @@ impl Member {
     /// If the client cannot be served now. It stays an ordinary client.
     pub fn psync(&mut self, now: Now, request: SyncRequest) -> Result<PsyncAnswer, SyncError> {
         self.note_committed();
-        let (SyncRequest { client, seen_ip, id, offset, newest_feature }, cx) = (request, &mut self.cx);
+        let SyncRequest { client, seen_ip, id, offset, newest_feature } = request;
+        let cx = &mut self.cx;
         let own_id = cx.node.history().id;
         let has = u64::try_from(offset.saturating_sub(1));
         let continues = has.is_ok_and(|has| self.quorum.role_state.local.continues(id, has, cx));
         let id = if continues { own_id.as_str().as_bytes() } else { id };
+
         self.quorum.mark_standbys(cx);
         if let Some(feature) = newest_feature {
             let may_defer = self.restart.may_defer_sync(now.ms, cx, offset);
             cx.node.check_format(now.ms, client, feature, id, offset, may_defer).map_err(SyncError::Refused)?;
         }
+
         cx.node.contact_mut(client, seen_ip).may_fetch = self.quorum.may_fetch(client);
         self.restart.protect_replica(now.ms, cx, client, id, offset)?;
+
         let answer = cx.node.psync(now.ms, client, seen_ip, id, offset).map_err(SyncError::Refused)?;
         if matches!(answer, PsyncAnswer::Continue(_)) {
             self.restart.review_fence(now.ms, cx);
@@ -714,15 +723,18 @@ impl Member {
     }
 
     fn start(&mut self, now: Now, Start { follows, mut hint, mut recalled, quorum }: Start) {
-        if self.quorum.start(now, quorum) {
+        let has_voter_file = self.quorum.start(now, quorum);
+        if has_voter_file {
             // In a commit quorum the voters know who leads, so no sentinel is asked.
             hint = None;
             recalled = Recalled::Nothing;
         }
+
         let is_unreadable = matches!(recalled, Recalled::Unreadable);
         if let Recalled::Known(known) = recalled {
             self.sentinels.recall(known, follows.is_some());
         }
+
         match follows {
             Some((host, port)) => self.cx.node.follow(now.ms, host, port),
             None => {
@@ -744,6 +756,7 @@ impl Member {
         let started_as_primary = self.restart.started_as_primary(&self.cx);
         self.quorum.loaded(now, &files, &mut self.cx);
         let Loaded { position, aof, has_snapshot_keys, is_replayed, .. } = files;
+
         self.restart.note_files(&self.cx, is_replayed, position.is_some());
         if let Some((id, offset)) = position {
             self.cx.node.restore_with_backlog(id, offset, aof.as_ref().map_or(&[], |opened| &opened.backlog));
@@ -751,6 +764,7 @@ impl Member {
         if has_snapshot_keys && started_as_primary {
             self.start_file = Some(StartFile { offset: position.map(|(_, offset)| offset), loaded_ms: now.ms });
         }
+
         if let Some(opened) = aof {
             self.committer.resume(now, &mut self.cx, opened);
         }
@@ -764,20 +778,24 @@ impl Member {
             cx.notice("Ready to accept connections in read-only mode.");
             cx.notice(format!("Connecting to MASTER {host}:{port}"));
         }
+
         let stopped_at = sentinels.begin_to_serve(now.ms, cx);
         cx.node.begin_to_serve(now.ms);
         self.start_file.take_if(|file| stopped_at.is_some() && file.offset == stopped_at);
+
         let last = LastRun {
             was_watched_primary: sentinels.known().was_watched_primary(),
             replicas: sentinels.known().replicas().len(),
             is_whole: files::is_whole(stopped_at, cx.node.offset()),
         };
         self.restart.serve(now.ms, cx, is_empty, last);
+
         if self.quorum.role_state.is_bound() {
             self.restart.join_quorum();
         } else if cx.node.is_clustered() {
             self.restart.disable_guards();
         }
+
         self.quorum.serve(now, is_empty);
         sentinels.store_changes(cx);
         cx.push(Action::Ready);
@@ -793,6 +811,7 @@ impl Member {
         if quorum.role_state.is_bound() {
             restart.join_quorum();
         }
+
         cx.node.watch(has_sentinel_subscriber || sentinels.are_expected(now.ms));
         restart.advance_check(now.ms, cx);
         cx.node.handle(now.ms, repl::Event::Tick);
@@ -829,7 +848,9 @@ impl Member {
 
     fn remember_replica(&mut self, now: Now, client: ReplicaId) {
         let contact = self.cx.node.replicas().contact(client).filter(|contact| contact.is_listening());
-        if let Some(contact) = contact.filter(|_| !self.cx.node.is_replica()) {
+        if let Some(contact) = contact
+            && !self.cx.node.is_replica()
+        {
             self.sentinels.add_replica(now.ms, (contact.ip().to_owned(), contact.port));
         }
     }
@@ -841,6 +862,7 @@ impl Member {
                 self.advance_stop(now)
             };
         };
+
         if exit.is_clean {
             let offset = self.cx.node.lineage().position().map_or(0, |(_, offset)| offset);
             self.sentinels.note_clean_stop(&mut self.cx, offset);

@@ -160,9 +160,11 @@ impl Status {
         is_slowed: bool,
     ) -> Self {
         let Context { node, settings, .. } = cx;
-        let (is_replica, loading) = (node.is_replica(), Loading::of(cx, restart));
+        let is_replica = node.is_replica();
+        let loading = Loading::of(cx, restart);
         let has_too_few = || node.replicas().good(now_ms, settings.min_replicas_lag_s) < settings.min_replicas;
         let lacks_quorum = quorum.role_state.lacks_quorum(cx) && !loading.hides_data();
+
         let reasons = Reason::Loading.bit_if(loading.hides_data())
             | Reason::NoQuorum.bit_if(lacks_quorum || quorum.role_state.is_congested())
             | Reason::ReadOnly.bit_if(is_replica && settings.replica_read_only)
@@ -176,6 +178,7 @@ impl Status {
             | Reason::LeadershipCheck.bit_if(restart.checks_leadership())
             | Reason::Shutdown.bit_if(node.stop_holds_writes() || stop.holds_writes())
             | Reason::Backpressure.bit_if(is_slowed || quorum.holds_writes());
+
         Self {
             role: if is_replica { Role::Replica { attempt: node.attempt() } } else { Role::Primary },
             loading,

@@ -111,6 +111,7 @@ impl Log {
                 self.blocks.push_back(Arc::new(Vec::with_capacity(BLOCK_BYTES)));
                 continue;
             }
+
             let (now, later) = bytes.split_at(room.min(bytes.len()));
             let block = self.blocks.back_mut().and_then(Arc::get_mut);
             block.expect("only full blocks are lent, so the last one is ours alone").extend_from_slice(now);
@@ -127,12 +128,13 @@ impl Log {
             (self.first_in_memory..=self.end).contains(&position),
             "a reader's position is kept until it has passed"
         );
-        let mut skip = (position - self.first_in_memory) as usize;
+
+        let skip = (position - self.first_in_memory) as usize;
         // All blocks but the first are full when they are followed by another one, and the
         // first one is only ever dropped whole.
-        let (index, within) = (skip / BLOCK_BYTES, skip % BLOCK_BYTES);
-        skip = within;
-        self.blocks.get(index).map_or(&[], |block| &block[skip..])
+        let index = skip / BLOCK_BYTES;
+        let within = skip % BLOCK_BYTES;
+        self.blocks.get(index).map_or(&[], |block| &block[within..])
     }
 
     /// Drops what none of its readers needs.

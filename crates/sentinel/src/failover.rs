@@ -111,11 +111,13 @@ impl Sentinel {
         if !primary.o_down || primary.failover.is_some() {
             return NEVER;
         }
+
         // Without replicas nothing can come of it. And who knows none has just been set up and may not know the other sentinels
         // either: it would elect itself.
         if primary.replicas.is_empty() {
             return NEVER;
         }
+
         let not_before = primary.attempt_not_before;
         // All may have been away at once, and a replica is back before the others.
         let has_one_now = primary.found_none && (self.select_replica(id).is_some() || self.can_be_reinstated(id));
@@ -124,10 +126,12 @@ impl Sentinel {
             // The one that we have voted for may die.
             return not_before.min(self.now + self.periods.ping);
         }
+
         let at = self.candidacy_at(id);
         if self.now < at {
             return at;
         }
+
         self.start_failover(id, None);
         NEVER
     }
@@ -156,7 +160,9 @@ impl Sentinel {
     pub(crate) fn start_failover(&mut self, id: InstanceId, manual: Option<Manual>) {
         self.current_epoch += 1;
         self.epoch_changed();
-        let (now, epoch) = (self.now, self.current_epoch);
+
+        let now = self.now;
+        let epoch = self.current_epoch;
         let primary = self.at_mut(id).primary_mut();
         primary.candidacy_at = None;
         primary.found_none = false;
@@ -172,15 +178,18 @@ impl Sentinel {
             paused_until: None,
             end_offset: None,
         });
+
         self.emit_text(LogLevel::Warning, "+new-epoch", id, epoch.to_string());
         self.emit_for(LogLevel::Warning, "+try-failover", id, "");
         self.touch(id);
     }
 
     fn advance(&mut self, id: InstanceId, step: FailoverStep) -> u64 {
-        if self.adopt_winner(id, step) {
+        let has_adopted = self.adopt_winner(id, step);
+        if has_adopted {
             return NEVER;
         }
+
         match step {
             FailoverStep::WaitStart => self.wait_start(id),
             FailoverStep::SelectReplica => self.choose_replica(id),
@@ -218,6 +227,7 @@ impl Sentinel {
             self.at_mut(id).primary_mut().attempt_not_before = self.now;
             return NEVER;
         }
+
         let deadline = started_at + self.election_ms(id);
         match self.count_votes(id, epoch) {
             Election::Won => self.become_leader(id),
@@ -246,6 +256,7 @@ impl Sentinel {
         if self.epochs_are_saved() {
             return self.become_leader(id);
         }
+
         // An epoch that is not saved could be used again after a crash.
         let deadline = self.failover(id).started_at + self.periods.election_timeout;
         if self.now <= deadline { deadline + 1 } else { self.lose_election(id) }
@@ -282,7 +293,7 @@ impl Sentinel {
     /// Whether a replica that can answer has not said yet how far it got.
     fn awaits_reports(&self, id: InstanceId) -> bool {
         let primary = self.at(id);
-        let asked = primary.s_down_since.filter(|_| primary.s_down);
+        let asked = if primary.s_down { primary.s_down_since } else { None };
         let is_late = |replica: &InstanceId| {
             let reports = self.at(*replica).reports().expect("a replica is asked for INFO");
             self.may_send(*replica) && !self.at(*replica).s_down && reports.at.max(Some(reports.not_before)) < asked
@@ -295,12 +306,15 @@ impl Sentinel {
             self.abort_failover(id, "-failover-abort-no-good-slave", "the elected server does not lead any more");
             return NEVER;
         }
+
         let until = self.failover(id).step_since + REPORTS_MS;
         if self.now < until && self.handed_over_to(id).is_none() && self.awaits_reports(id) {
             return until;
         }
+
         let best = self.select_replica(id);
-        if self.reinstate(id, best) {
+        let is_reinstated = self.reinstate(id, best);
+        if is_reinstated {
             return NEVER;
         }
         let Some(replica) = best else {
@@ -308,9 +322,11 @@ impl Sentinel {
             self.at_mut(id).primary_mut().found_none = true;
             return NEVER;
         };
+
         self.emit_for(LogLevel::Warning, "+selected-slave", replica, "");
         self.failover_mut(id).promoted = Some(replica);
-        if !self.begin_handover(id) {
+        let hands_over = self.begin_handover(id);
+        if !hands_over {
             self.enter_promotion(id);
         }
         NEVER
@@ -329,9 +345,13 @@ impl Sentinel {
 
     fn promote(&mut self, id: InstanceId) -> u64 {
         let replica = self.promoted(id);
-        if !self.needs_no_promotion(id, replica) && !self.send_slaveof(replica, None, false) {
-            return self.abort_if_overdue(id);
+        if !self.needs_no_promotion(id, replica) {
+            let is_sent = self.send_slaveof(replica, None, false);
+            if !is_sent {
+                return self.abort_if_overdue(id);
+            }
         }
+
         self.renew_pause(id);
         self.emit_for(LogLevel::Notice, "+failover-state-wait-promotion", replica, "");
         self.enter(id, FailoverStep::WaitPromotion);
@@ -341,7 +361,8 @@ impl Sentinel {
     }
 
     fn wait_promotion(&mut self, id: InstanceId) -> u64 {
-        if self.give_up_candidacy(id) {
+        let has_given_up = self.give_up_candidacy(id);
+        if has_given_up {
             return NEVER;
         }
         let next = self.renew_pause(id);
@@ -362,6 +383,7 @@ impl Sentinel {
             self.at_mut(id).primary_mut().attempt_not_before = self.now;
             return NEVER;
         }
+
         let limit = self.failover(id).step_since + self.at(id).primary().failover_timeout_ms;
         if self.now > limit {
             self.abort_failover(id, "-failover-abort-slave-timeout", "the chosen replica was not promoted in time");
@@ -372,20 +394,25 @@ impl Sentinel {
 
     /// The chosen replica says that it is a primary.
     pub(crate) fn handle_promoted(&mut self, id: InstanceId) {
-        let (epoch, replica) = (self.failover(id).epoch, self.promoted(id));
+        let epoch = self.failover(id).epoch;
+        let replica = self.promoted(id);
         if self.at(id).primary().config_epoch >= epoch {
             // Another fail-over has come out in the meantime, in a later epoch.
             return self.abort_failover(id, "-failover-abort-not-elected", "a newer configuration is known");
         }
+
         self.at_mut(id).primary_mut().config_epoch = epoch;
         self.epoch_changed();
         self.enter(id, FailoverStep::ReconfReplicas);
+
         self.emit_for(LogLevel::Warning, "+promoted-slave", replica, "");
         if self.simulated.crash_after_promotion {
             self.crash();
         }
         self.emit_for(LogLevel::Warning, "+failover-state-reconf-slaves", id, "");
-        let (from, to) = (self.at(id).addr.clone(), self.at(replica).addr.clone());
+
+        let from = self.at(id).addr.clone();
+        let to = self.at(replica).addr.clone();
         self.call_reconfig_script(id, "leader", &from, &to);
         self.repoint_old_primary(id);
         self.broadcast_configuration(id);
@@ -399,12 +426,14 @@ impl Sentinel {
             self.enter(id, FailoverStep::UpdateConfig);
             return NEVER;
         }
+
         let promoted = self.promoted(id);
         let primary = self.at(id).primary();
         let parallel_syncs = primary.parallel_syncs;
         let replicas: Vec<InstanceId> = primary.replicas.iter().copied().filter(|r| *r != promoted).collect();
         let mut in_progress = replicas.iter().filter(|r| self.at(**r).replica().reconf.is_under_way()).count() as u64;
         let mut next = NEVER;
+
         for &replica in &replicas {
             if let Reconf::Sent(at) = self.at(replica).replica().reconf {
                 let limit = at + self.periods.slave_reconf_timeout;
@@ -415,13 +444,20 @@ impl Sentinel {
                     next = next.min(limit + 1);
                 }
             }
+
             // A replica that somebody else has promoted takes writes that will be lost, so it does not wait for its turn.
             let takes_writes = self.at(replica).replica().reports.role == Role::Primary;
-            if (in_progress < parallel_syncs || takes_writes) && self.send_reconf(id, replica) {
+            if in_progress >= parallel_syncs && !takes_writes {
+                continue;
+            }
+
+            let is_sent = self.send_reconf(id, replica);
+            if is_sent {
                 self.note_reconf_sent(replica);
                 in_progress += 1;
             }
         }
+
         next.min(self.detect_end(id, &replicas))
     }
 
@@ -459,24 +495,28 @@ impl Sentinel {
         if left.count() > 0 && !over {
             return limit + 1;
         }
+
         if over {
             self.emit_for(LogLevel::Warning, "+failover-end-for-timeout", id, "");
         }
         self.emit_for(LogLevel::Warning, "+failover-end", id, "");
         if over {
             for replica in replicas {
-                if self.send_reconf(id, *replica) {
+                let is_sent = self.send_reconf(id, *replica);
+                if is_sent {
                     self.emit_for(LogLevel::Notice, "+slave-reconf-sent-be", *replica, "");
                 }
             }
         }
+
         self.enter(id, FailoverStep::UpdateConfig);
         NEVER
     }
 
     /// The promoted replica is the primary from now on.
     fn update_config(&mut self, id: InstanceId) -> u64 {
-        let (from, to) = (self.at(id).addr.clone(), self.at(self.promoted(id)).addr.clone());
+        let from = self.at(id).addr.clone();
+        let to = self.at(self.promoted(id)).addr.clone();
         self.emit_switch(id, &from, &to);
         self.switch_primary(id, to);
         self.broadcast_configuration(id);
@@ -488,6 +528,7 @@ impl Sentinel {
         self.emit_for(LogLevel::Warning, event, id, "");
         self.end_handover(id, Err(why.into()));
         self.resume_old_primary(id);
+
         let now = self.now;
         let primary = self.at_mut(id).primary_mut();
         let manual = primary.failover.take().is_some_and(|f| f.manual.is_some());

@@ -225,6 +225,7 @@ impl Quorum {
         if !self.holds_stop() {
             return;
         }
+
         if self.role_state.leads() {
             let reply = requests::answer_leave(now, self.role_state.local.id(), &self.role_state, &mut self.voters, cx);
             self.departure.hear(&reply, cx);
@@ -258,11 +259,13 @@ impl Quorum {
         if !start.site.is_empty() {
             self.role_state.local.place.set_site(std::mem::take(&mut start.site));
         }
+
         self.role_state.size = start.voters;
         self.role_state.local.silence.note_probe(now.fresh());
         self.role_state.intent = if start.voters > 0 { Intent::AwaitGroup } else { Intent::Serve };
+
         let has_file = start.voter_file.is_some();
-        let remembered = Id::parse(&start.group).filter(|_| start.voters > 0);
+        let remembered = if start.voters > 0 { Id::parse(&start.group) } else { None };
         if let Some(file) = self.role_state.local.identity.start(start) {
             self.role_state.local.affiliation = Affiliation::Joining { group: file.group, peers: file.peers.clone() };
             self.role_state.local.addresses.abandon(file.abandoned.clone());
@@ -284,19 +287,23 @@ impl Quorum {
             self.counts.rollbacks += u64::from(rollback::report(opened, cx));
         }
 
-        let (local, text) = (&self.role_state.local, files.quorum_record.as_deref());
+        let local = &self.role_state.local;
+        let text = files.quorum_record.as_deref();
         let offset = files.position.map(|(_, offset)| offset).filter(|offset| *offset <= repl::OFFSET_MAX);
-        let (is_replayed, doubt) =
-            (files.is_replayed, files.aof.as_ref().map(|opened| opened.doubt).unwrap_or_default());
+        let is_replayed = files.is_replayed;
+        let doubt = files.aof.as_ref().map(|opened| opened.doubt).unwrap_or_default();
         let record =
             text.and_then(|text| upstream::read_record(text, "the data file", local, &mut self.complaints, cx));
+
         let mut data = None;
         if let (Some(record), Some(offset)) = (record, offset) {
-            let (group, position) = (record.group, Position { epoch: record.epoch, offset });
+            let group = record.group;
+            let position = Position { epoch: record.epoch, offset };
             data = Some((group, position));
             self.role_state.recall_known_commit(&std::mem::take(&mut self.commit_note), group, position);
             startup::restore_record(record, offset, &mut self.role_state, cx);
         }
+
         if !cx.settings.quorum.is_exact && cx.node.is_replica() {
             self.role_state.local.affiliation = Affiliation::Outside;
         }
@@ -317,10 +324,12 @@ impl Quorum {
     /// Rule 59: begins a rollback if one is due. Call this before the append-only file starts its next job.
     #[inline]
     pub fn advance_rollback(&mut self, now: Now, aof: &mut Aof, cx: &mut Context) {
-        if self.rollback.is_due(cx)
-            && self.life == Life::Running
-            && self.rollback.advance(now, aof, &self.role_state, cx)
-        {
+        if !self.rollback.is_due(cx) || self.life != Life::Running {
+            return;
+        }
+
+        let has_begun = self.rollback.advance(now, aof, &self.role_state, cx);
+        if has_begun {
             self.life = Life::Reloading;
         }
     }
@@ -347,9 +356,11 @@ impl Quorum {
 
     /// Called when the process is about to end. `is_clean` means that the files hold all data.
     pub fn stop(&mut self, is_clean: bool, cx: &mut Context) {
-        let was_running = std::mem::replace(&mut self.life, Life::Stopped) == Life::Running;
+        let was_running = self.life == Life::Running;
+        self.life = Life::Stopped;
         self.role_state.note_commit(cx);
         self.role_state.store_commit_note(true, cx);
+
         let local = &mut self.role_state.local;
         // A restart from a snapshot would not find the stored doubt.
         if is_clean
@@ -377,7 +388,8 @@ impl Quorum {
             }
             Event::Ancestry(text) => self.role_state.local.ancestry.adopt(&text),
             Event::Acknowledged { replica, holding, epoch } => {
-                if !self.hear_acknowledgement(now, replica, holding, epoch, cx) {
+                let is_news = self.hear_acknowledgement(now, replica, holding, epoch, cx);
+                if !is_news {
                     return;
                 }
             }
@@ -407,11 +419,13 @@ impl Quorum {
             }
             Event::Stored { is_stored } => {
                 self.role_state.local.disk.note_end_of_store();
-                if self.role_state.local.identity.end_store(now_ms, is_stored) && self.life == Life::Running {
+                let must_remove_file = self.role_state.local.identity.end_store(now_ms, is_stored);
+                if must_remove_file && self.life == Life::Running {
                     self.role_state.local.store(cx, None);
                 }
             }
         }
+
         self.role_state.has_news = self.is_active();
     }
 
@@ -432,8 +446,10 @@ impl Quorum {
         if cx.node.replicas().get(replica).is_some_and(repl::Progress::is_standby) {
             return false;
         }
+
         let Some(id) = self.voters.note_acknowledgement(replica) else { return false };
         self.role_state.observe_epoch(now, epoch, "a replica", cx);
+
         let RoleState { role: Role::Leader(leader), local, .. } = &mut self.role_state else { return false };
         let record = local.affiliation.record().expect("a primary has its record");
         if epoch == record.epoch && offset <= cx.node.offset() && cx.node.replicas().get(replica).is_some() {
@@ -456,6 +472,7 @@ impl Quorum {
         if let Some(state) = exchange.reply.state() {
             self.role_state.observe_peer(now, state, cx);
         }
+
         let now_ms = now.fresh();
         let RoleState { role, local, .. } = &mut self.role_state;
         match (role, &exchange.request, &exchange.reply) {
@@ -529,9 +546,11 @@ impl Quorum {
             self.complaints.log(cx, from.seen_ip, error.to_string(), &[b"REPLCONF quorum", from.state]);
             return Err(error);
         };
+
         if self.life != Life::Running {
             return Err(PeerError::Loading);
         }
+
         let newcomer = Newcomer { client, state, from };
         newcomer.admit(now, &mut self.role_state, &mut self.voters, &mut self.complaints, cx)?;
         self.call_spares(now.fresh(), cx);
@@ -555,6 +574,7 @@ impl Quorum {
         if request.has_right && self.life != Life::Running {
             return PeerAnswer::Error(PeerError::Loading);
         }
+
         let parsed = if request.has_right { Request::parse(request.words) } else { Err(PeerError::NoRight) };
         let is_handover = matches!(parsed, Ok(Request::Stand { .. }));
         match parsed.and_then(|parsed| {
@@ -614,18 +634,23 @@ impl Quorum {
         if self.life != Life::Running {
             return;
         }
-        let (local, now_ms) = (&mut self.role_state.local, now.fresh());
+
+        let local = &mut self.role_state.local;
+        let now_ms = now.fresh();
         self.role_state.has_news = false;
-        if now_ms - std::mem::replace(&mut self.round_ms, now_ms) > Timer::Stall.ms() {
+        let last_round_ms = std::mem::replace(&mut self.round_ms, now_ms);
+        if now_ms - last_round_ms > Timer::Stall.ms() {
             self.awake_ms = now_ms;
             local.silence.note_own_stall(now_ms);
         }
+
         local.affiliation.raise_floor(&cx.node);
         let has_position = local.position(cx).is_some();
         let is_stale = has_position && local.identity.is_file_stale(aof, &cx.settings.aof);
         if local.affiliation.is_bound() && (is_stale || local.identity.lacks_file(now_ms)) {
             local.store_changes(now_ms, aof, cx);
         }
+
         let is_counted = has_position && (cx.node.is_linked() || matches!(self.role_state.role, Role::Leader(_)));
         let holding = is_counted.then(|| local.acknowledge(aof, cx)).flatten();
         match &mut self.role_state.role {
@@ -645,6 +670,7 @@ impl Quorum {
         } else if self.role_state.is_bound() {
             self.advance_follower(now, process, cx);
         }
+
         if self.role_state.leads() {
             // What the server knew as a standby would be outdated after its step-down.
             self.standby = Standby::default();
@@ -661,10 +687,12 @@ impl Quorum {
         else {
             unreachable!("the server leads")
         };
+
         let confirmed = leader.probes.confirmed();
         leader.probe(now_ms, self.boot_ms, held, local, cx);
         // A lone voter confirms its own probe. No answer will trigger the round that releases the replies, so request that round here.
         *has_news |= leader.probes.confirmed() > confirmed;
+
         let has_waited = held.since_ms.is_some_and(|at_ms| now_ms - at_ms >= Timer::Congestion.ms());
         *is_congested = held.bytes > HELD_BYTES_MAX && has_waited;
         *gives_up = now_ms - self.awake_ms >= Timer::Stall.ms() && leader.time_out(now_ms, held, &mut self.counts, cx);
@@ -673,6 +701,7 @@ impl Quorum {
         let is_handing_over = cx.node.failover_stage() == Stage::WaitForSync;
         let has_answered = leader.poll_handover_replies(now_ms, is_handing_over, held);
         let has_committed_all = leader.commit() == Some(cx.node.offset());
+
         let record = local.affiliation.record().expect("a primary has its record");
         if record.is_closing() && leader.is_settled() {
             let closing = record.clone();
@@ -695,16 +724,19 @@ impl Quorum {
             }
             return;
         }
+
         if process.aof.awaits_snapshot() {
             // Winning an election changes the data's position, so the election waits for the next round, after the snapshot.
             self.role_state.has_news = true;
             return;
         }
+
         let now_ms = now.fresh();
         if process.aof.failure().is_some() && self.role_state.local.fitness.ailment().is_none() {
             // The server must not campaign before the next tick has seen the failure.
             succession::examine(now_ms, &mut self.role_state, process.aof, cx);
         }
+
         let awaits_other_sites = self.role_state.awaits_other_sites(now_ms);
         let RoleState { role: Role::Follower(follower, election), local, .. } = &mut self.role_state else {
             unreachable!("the server follows")
@@ -712,9 +744,11 @@ impl Quorum {
         if cx.node.is_linked() && !election.is_candidate() {
             follower.note_link();
         }
+
         if !election.is_due(now_ms, local, cx) {
             return;
         }
+
         let situation = &follower.situation(now, election, local, cx);
         let inputs = ElectionInputs {
             now_ms,
@@ -736,22 +770,26 @@ impl Quorum {
         if self.life != Life::Running {
             return;
         }
+
         let now_ms = now.fresh();
         let state = self.role_state.peer_state(now_ms, cx);
         self.role_state.note_commit(cx);
         self.role_state.store_commit_note(false, cx);
+
         let is_awake = now_ms - self.awake_ms >= Timer::Stall.ms() && now_ms - self.round_ms <= Timer::Stall.ms();
         let local = &mut self.role_state.local;
         // Keep a damaged voter file: nothing else stops the next start from serving outside its group.
         if local.affiliation.is_bound() || self.role_state.intent != Intent::AwaitGroup {
             local.store_changes(now_ms, aof, cx);
         }
+
         // Outside a group no round notes the time, so the server never counts as awake.
         if is_awake || !local.affiliation.is_bound() {
             local.peers.tick(now_ms, local.patience, cx);
         }
         local.expire_refusal(now_ms);
         local.addresses.survey(now_ms, local.identity.id(), &local.affiliation, &mut local.peers, cx);
+
         succession::examine(now_ms, &mut self.role_state, aof, cx);
         self.call_spares(now_ms, cx);
         self.switch.tick(now, &mut self.role_state, &self.voters, cx);
@@ -761,6 +799,7 @@ impl Quorum {
             self.standby.tick(now_ms, state, &mut self.role_state.local, cx);
             self.tick_follower(now, &state, is_awake, cx);
         }
+
         self.absence.tick(now, &self.role_state, cx);
         self.returns.tick(now, &self.role_state, &self.voters, cx);
         self.mark_standbys(cx);
@@ -781,12 +820,15 @@ impl Quorum {
         let now_ms = now.fresh();
         let is_bound = self.role_state.is_bound();
         let Role::Follower(follower, election) = &mut self.role_state.role else { unreachable!("the server follows") };
+
         // After a stall the round's clock is behind, so the bytes would seem more recent than they are. A candidate's bytes do not come
         // from a primary.
         if let Some(link) = cx.node.link().filter(|link| link.is_up() && is_awake && !election.is_candidate()) {
             self.role_state.local.silence.note_stream(now_ms + (link.heard_ms() - now.ms));
         }
-        if self.role_state.farewell_until_ms.take_if(|until_ms| now_ms >= *until_ms).is_some() {
+
+        if self.role_state.farewell_until_ms.is_some_and(|until_ms| now_ms >= until_ms) {
+            self.role_state.farewell_until_ms = None;
             follower.acknowledge(None, &self.role_state.local, cx);
         }
         if !is_bound && (cx.node.is_linked() || !cx.node.is_replica()) {
@@ -795,12 +837,15 @@ impl Quorum {
         if follower.is_misknown(state, cx) {
             cx.node.drop_link(now.ms, Some(0));
         }
+
         // Rule 38: the primary cannot close a link inside a standby site.
-        let record =
-            self.role_state.local.affiliation.record().filter(|_| self.role_state.local.is_standby_by_record());
-        if let Some(removed) = record.and_then(|record| self.voters.removed_replica(record, &cx.node)) {
+        if let Some(record) = self.role_state.local.affiliation.record()
+            && self.role_state.local.is_standby_by_record()
+            && let Some(removed) = self.voters.removed_replica(record, &cx.node)
+        {
             cx.push(api::Action::Replication(repl::Action::CloseReplica(removed)));
         }
+
         let stage = cx.node.failover_stage();
         if is_bound {
             if stage == Stage::InProgress && now_ms - self.role_state.stepped_down_ms > Timer::Handover.ms() {
@@ -817,20 +862,22 @@ impl Quorum {
 
     /// A primary changes the list of voters (rule 12), or gives way if it cannot serve (rules 18 and 58).
     fn tick_leader(&mut self, now: Now, is_awake: bool, cx: &mut Context) {
-        let (Role::Leader(leader), Some(record)) =
-            (&mut self.role_state.role, self.role_state.local.affiliation.record())
-        else {
-            return;
-        };
+        let Role::Leader(leader) = &mut self.role_state.role else { return };
+        let Some(record) = self.role_state.local.affiliation.record() else { return };
+
         let now_ms = now.fresh();
         leader.retain(|id| record.lists(id) || self.voters.is_connected(id));
         if let Some(twin) = self.voters.later_twin(&cx.node) {
             cx.push(api::Action::Replication(repl::Action::CloseReplica(twin)));
         }
+
         // The link stays until the removal is committed, so the removed machine usually gets the record too.
-        if let Some(removed) = self.voters.removed_replica(record, &cx.node).filter(|_| leader.is_settled()) {
+        if let Some(removed) = self.voters.removed_replica(record, &cx.node)
+            && leader.is_settled()
+        {
             cx.push(api::Action::Replication(repl::Action::CloseReplica(removed)));
         }
+
         if self.voters.is_copying(record, &cx.node) {
             leader.note_full_sync(now_ms);
         }

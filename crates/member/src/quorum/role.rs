@@ -165,7 +165,11 @@ impl RoleState {
 
     /// Rule 35: takes note of what is committed now.
     pub fn note_commit(&mut self, cx: &Context) {
-        let Some(data) = self.local.position(cx).filter(|_| self.is_bound()) else { return };
+        let Some(data) = self.local.position(cx) else { return };
+        if !self.is_bound() {
+            return;
+        }
+
         let commit = match &self.role {
             Role::Leader(leader) => leader.stored_commit().unwrap_or(0),
             Role::Follower(follower, _) => follower.commit_in(data.epoch),
@@ -201,8 +205,13 @@ impl RoleState {
 
     /// Brings the commit note up to date, if a restart would find any data.
     pub fn store_commit_note(&mut self, at_once: bool, cx: &mut Context) {
-        let group = self.local.affiliation.group().filter(|_| cx.settings.aof.enabled || cx.settings.has_save_points);
-        if let Some(text) = group.and_then(|group| self.known_commit.take_note(group, self.local.identity.stored())) {
+        let Some(group) = self.local.affiliation.group() else { return };
+        if !cx.settings.aof.enabled && !cx.settings.has_save_points {
+            return;
+        }
+
+        let note = self.known_commit.take_note(group, self.local.identity.stored());
+        if let Some(text) = note {
             cx.push(api::Action::Quorum(Action::NoteCommit { text, at_once }));
         }
     }
@@ -255,6 +264,7 @@ impl RoleState {
             assert!(floor.epoch == record.epoch && floor.offset >= *record_end, "the floor includes the last record");
             assert!(identity.has_observed(record.epoch), "the epoch of the data has been observed");
         }
+
         match &self.role {
             Role::Leader(leader) => {
                 let record = self.local.affiliation.record().expect("a primary has its record");
@@ -281,9 +291,12 @@ impl RoleState {
         if !self.is_bound() || state.open_group() != self.local.affiliation.group() {
             return;
         }
-        if self.other_sites.confirm_epoch(state, &self.local) {
+
+        let is_confirmed = self.other_sites.confirm_epoch(state, &self.local);
+        if is_confirmed {
             self.observe_epoch(now, state.promised, &format!("the server {}", state.id), cx);
         }
+
         let leads = |at: &Position| state.role == PeerRole::Primary && at.epoch >= self.local.identity.highest_epoch();
         if let Some(position) = state.position.filter(leads) {
             self.local.identity.aim_doubt_at(position);
@@ -302,6 +315,7 @@ impl RoleState {
         if !self.has_keys {
             return true;
         }
+
         if self.founding == Founding::ByOption {
             self.founding = Founding::Barred;
             cx.warn(format!(
@@ -336,6 +350,7 @@ impl RoleState {
         if self.size == 0 || cx.node.is_replica() {
             return Err(CommandError::CannotFound);
         }
+
         self.founding = Founding::Ordered;
         cx.notice(format!(
             "Commit quorum: a group is founded when {} replicas that vote have caught up",
@@ -350,10 +365,12 @@ impl RoleState {
             "Commit quorum: joining the group {group} as {}, without any of its data so far",
             self.local.id()
         ));
+
         self.local.identity.forget_epochs();
         self.local.affiliation = Affiliation::Joining { group, peers: Vec::new() };
         self.has_news = true;
         cx.node.set_elective(true);
+
         if !cx.node.is_replica() {
             cx.node.resign(now.ms, None);
             self.role = Role::Follower(Follower::deposed(), Election::default());
@@ -363,13 +380,18 @@ impl RoleState {
 
     /// Rule 10: steps down. The node becomes a replica only when no script is halfway through its changes.
     pub fn step_down(&mut self, now: Now, why: &str, successor: Option<HostPort>, cx: &mut Context) {
-        let Some(record) = self.local.affiliation.record().filter(|_| self.leads()).cloned() else { return };
+        if !self.leads() {
+            return;
+        }
+        let Some(record) = self.local.affiliation.record().cloned() else { return };
+
         cx.warn(format!("Commit quorum: no longer leading epoch {}, since {why}", record.epoch));
         self.note_commit(cx);
         match self.committed() {
             repl::Committed::Unknown => self.local.patience.note_failure(),
             repl::Committed::UpTo(_) | repl::Committed::All => self.local.patience.note_commit(),
         }
+
         self.stepped_down_ms = now.fresh();
         let mut election = Election::default();
         election.cancel(self.stepped_down_ms + Timer::PrimaryAlive.ms().max(cx.settings.quorum.failover_after_ms));
@@ -377,6 +399,7 @@ impl RoleState {
         self.size = record.size;
         self.gives_up = true;
         self.is_congested = false;
+
         self.local.affiliation.raise_floor(&cx.node);
         if !cx.engine.script_suspended || record.is_closing() {
             cx.node.resign(now.ms, successor);
@@ -403,6 +426,7 @@ impl RoleState {
             // A standby has no poll to postpone.
             Reason::NoStandby | Reason::ServerHoldsLink | Reason::SourceHoldsLink => {}
         }
+
         cx.node.follow(now.ms, host, port);
         cx.push(api::Action::Replication(repl::Action::SaveRole));
     }
@@ -424,6 +448,7 @@ impl RoleState {
             self.intent = Intent::Serve;
             self.release(cx);
         }
+
         let id = self.local.random_id();
         self.local.identity.renew(id, false);
         self.local.affiliation = Affiliation::Outside;
@@ -439,11 +464,14 @@ impl RoleState {
                 election.cancel(FreshTime::default());
             }
         }
+
         // One more round releases the replies that were held.
         self.is_congested = false;
         self.has_news = true;
+
         self.local.store(cx, None);
         cx.push(api::Action::Quorum(Action::AwaitStores));
+
         self.local.peers.close_all(cx);
         self.local.addresses.forget_group();
         self.local.identity.forget_doubt();
@@ -454,11 +482,13 @@ impl RoleState {
 
     /// Rule 1: applies a record that is now in the data.
     pub fn adopt(&mut self, now: Now, record: Record, cx: &mut Context) {
-        let (was_bound, local) = (self.is_bound(), &mut self.local);
+        let was_bound = self.is_bound();
+        let local = &mut self.local;
         if record.is_closing() && !was_bound {
             local.affiliation = Affiliation::Closed(record);
             return;
         }
+
         if !was_bound {
             local.identity.forget_epochs();
         }
@@ -468,6 +498,7 @@ impl RoleState {
             self.farewell_until_ms = Some(now.fresh() + Timer::Farewell.ms());
             return self.close(record, cx);
         }
+
         if local.affiliation.record().is_none() {
             // Count the primary's silence from now, because its first probe is still to come.
             local.silence.note_probe(now.fresh());
@@ -481,9 +512,11 @@ impl RoleState {
                 record.epoch
             ));
         }
+
         if local.affiliation.record().is_some_and(|old| is_forced_since(old.epoch, record.epoch)) {
             local.addresses.abandon(local.voter_addresses());
         }
+
         self.size = record.size;
         self.farewell_until_ms = None;
         local.affiliation = Affiliation::member(record, cx.node.offset());
@@ -495,14 +528,21 @@ impl RoleState {
         if candidate == self.local.id() {
             return None;
         }
+
         self.observe_epoch(now, epoch, &format!("the candidate {candidate}"), cx);
         // A primary that is stepping down promises nothing until its script has ended, because its final position is not known yet.
         let is_new = self.local.identity.candidate() != Some(candidate) || self.local.identity.highest_epoch() != epoch;
         let Role::Follower(_, election) = &mut self.role else { return None };
         let can_promise = self.local.has_data(cx) || self.local.identity.doubt().last_mark.is_some();
-        if !can_promise || !cx.node.is_replica() || !self.local.identity.grant_promise(epoch, candidate) {
+        if !can_promise || !cx.node.is_replica() {
             return None;
         }
+
+        let is_granted = self.local.identity.grant_promise(epoch, candidate);
+        if !is_granted {
+            return None;
+        }
+
         if is_new {
             cx.notice(format!("Commit quorum: epoch {epoch} is promised to {candidate}"));
             election.yield_to_candidate(now.fresh(), now.round(), cx);
@@ -510,12 +550,14 @@ impl RoleState {
                 cx.node.drop_link(now.ms, Some(Timer::PrimaryAlive.ms()));
             }
         }
+
         if self.local.identity.is_promise_safe() {
             // Report the time since the last probe, because the winner must wait out the lease which that probe has granted.
             let silent_ms = (now.fresh() - self.local.silence.probed_ms()).max(0) as u64;
             let state = PeerState { silent_ms, ..self.peer_state(now.fresh(), cx) };
             return Some(PeerAnswer::Line(Reply::Promise(state).to_string()));
         }
+
         if self.local.identity.is_storing() {
             return Some(PeerAnswer::Later);
         }
@@ -539,8 +581,10 @@ impl RoleState {
             }
             return ProbeOutcome::Refused;
         }
+
         self.observe_epoch(now, epoch, &format!("the primary {}:{}", primary.0, primary.1), cx);
         let Role::Follower(follower, election) = &mut self.role else { return ProbeOutcome::Refused };
+
         self.local.identity.observe_primary(epoch);
         self.local.silence.note_probe(now.fresh());
         follower.note_commit(epoch, commit);
@@ -548,11 +592,13 @@ impl RoleState {
             self.local.patience.note_commit();
         }
         election.observe_primary(epoch, cx);
+
         let situation = follower.situation(now, election, &self.local, cx);
         let choice = whom_to_follow(&situation, News::Probe { primary, epoch });
         if choice == Choice::AskPrimary {
             return ProbeOutcome::AcceptedAsStandby;
         }
+
         follower.time_chain(now.fresh(), &self.local, cx);
         if let Choice::Follow(source, reason) = choice {
             self.follow(now, source, reason, cx);
@@ -596,6 +642,7 @@ impl RoleState {
         if !self.is_bound() {
             return Err(CommandError::NoGroup);
         }
+
         let is_forced = force.is_some();
         if let Some(force) = force {
             if self.is_led(now.fresh()) {
@@ -610,6 +657,7 @@ impl RoleState {
         } else if self.local.is_removed() {
             return Err(CommandError::Removed);
         }
+
         let Role::Follower(_, election) = &mut self.role else { return Ok(()) };
         if cx.node.lineage().is_missing() || !is_forced && !self.local.has_data(cx) || !cx.settings.quorum.is_exact {
             return Err(CommandError::NoData);
@@ -642,13 +690,16 @@ impl RoleState {
         if self.may_set_size(size).is_err() {
             return;
         }
-        let is_new = std::mem::replace(&mut self.size, size) != size;
+
+        let is_new = self.size != size;
+        self.size = size;
         if !self.is_bound() && (size == 0 || self.intent == Intent::Refrain) {
             self.intent = Intent::Serve;
         }
         if !self.is_bound() && is_new && size > 0 && !cx.node.is_replica() {
             cx.notice(format!("Commit quorum: a group is founded when {} replicas that vote have caught up", size - 1));
         }
+
         // Close a group that is still being founded at once: no client has its guarantee yet, and the missing voter may never come.
         if let (Role::Leader(leader), Some(record), 0) = (&mut self.role, self.local.affiliation.record(), size)
             && leader.is_founding()
@@ -706,27 +757,30 @@ impl RoleState {
         if cx.node.failover_stage() != repl::Stage::WaitForSync {
             return;
         }
+
         // The group has no primary from the step-down until the successor receives `STAND`, so the successor must be known to answer.
         let voters = self.local.affiliation.record().map_or(&[][..], |record| &record.voters[..]);
         let lost = voters.iter().filter(|voter| voter.id != self.local.id() && self.local.peers.has_lost(voter));
         cx.node.pass_over(now.ms, lost.map(|voter| voter.address.clone()).chain(passed_over).collect());
+
         let Some(successor) = cx.node.choose_successor(now.ms, has_all) else { return };
         let voter = voters.iter().find(|voter| voter.address == successor);
         let located = voter.map_or(&successor, |voter| self.local.peers.locate(voter)).clone();
-        let (Role::Leader(leader), Some(&Record { group, epoch, .. })) = (&self.role, self.local.affiliation.record())
-        else {
-            return;
-        };
+
+        let Role::Leader(leader) = &self.role else { return };
+        let Some(&Record { group, epoch, .. }) = self.local.affiliation.record() else { return };
         if leader.commit().is_none() || cx.engine.script_suspended {
             // `STAND` tells the successor that no earlier primary has a lease, and only a commit shows that.
             return cx.node.abort_failover(now.ms, "this primary has not committed yet, or a script is running");
         }
+
         self.step_down(now, &format!("it hands over to {}:{}", successor.0, successor.1), Some(successor.clone()), cx);
         self.local.peers.ask(now.fresh(), cx, &located, Request::Stand { group, epoch });
     }
 
     pub fn decide(&mut self, now: Now, decision: Decision, cx: &mut Context) {
-        let (local, now_ms) = (&mut self.local, now.fresh());
+        let local = &mut self.local;
+        let now_ms = now.fresh();
         let position = local.position(cx);
         let (origin, mut record) = match decision {
             Decision::Follow(source, reason) => return self.follow(now, source, reason, cx),
@@ -750,12 +804,15 @@ impl RoleState {
                 (Origin::Forced, force::first_record(now, force, self.size, local, cx))
             }
         };
+
         cx.node.promote(now.ms);
         continue_ancestry(&mut record, position, cx.node.history().id);
         cx.push(api::Action::Replication(repl::Action::SaveRole));
+
         let is_forced = matches!(origin, Origin::Forced);
         self.lead(now_ms, origin, record, cx);
         self.local.addresses.review_abandoned(&self.local.affiliation, &self.local.peers);
+
         if is_forced {
             // Write the voter file now, not at the next tick.
             // A lone voter acknowledges writes at once, and after a crash only that file names the members that were left behind.

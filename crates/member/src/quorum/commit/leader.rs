@@ -145,6 +145,7 @@ impl Leader {
             handover_ms: None,
             timed_ms: now_ms,
         };
+
         let epoch = record.epoch;
         local.identity.observe_primary(epoch);
         leader.append(now_ms, record, local, cx);
@@ -355,6 +356,7 @@ impl Leader {
         let Holding { offset, .. } = holding;
         let last = self.acknowledged.entry(id).or_insert(Acknowledged { offset: 0, at_ms: now_ms, stalled_ms: 0 });
         self.storage.acknowledge(now_ms, id, last.offset, holding);
+
         let is_closer = is_listed && self.behind.is_some_and(|behind| last.offset < offset.min(behind.target));
         let stalled_ms = if offset > last.offset { 0 } else { last.stalled_ms };
         *last = Acknowledged { offset: offset.max(last.offset), at_ms: now_ms, stalled_ms };
@@ -401,10 +403,12 @@ impl Leader {
         if breaks(Mutant::QuorumIgnoresBusyVoter) {
             return;
         }
+
         let record = local.affiliation.record().expect("a primary has its record");
         self.note_work(sender);
         self.busy.noticed_ms.insert(sender, now_ms);
         self.busy.noticed_ms.retain(|id, at_ms| record.lists(*id) && now_ms - *at_ms < Timer::Stall.ms());
+
         let is_busy = |id| self.busy.noticed_ms.contains_key(&id);
         let offset_of = |id| if id == local.id() { self.own_offset } else { self.acknowledged(id).map(|at| at.offset) };
         let target = self.behind.map(|behind| behind.target);
@@ -412,6 +416,7 @@ impl Leader {
             record.has_majority(|id| id == local.id() || is_busy(id) || self.probes.has_answered_overdue(id));
         let explains_stream =
             Some(self.commit_limit) >= target && record.has_majority(|id| is_busy(id) || offset_of(id) >= target);
+
         if explains_probe && self.probes.overdue_since_ms().is_some() {
             self.busy.probe_ms = Some(now_ms);
         }
@@ -438,18 +443,22 @@ impl Leader {
     /// Commits what a majority has. `own` is this server's acknowledgement.
     #[inline]
     pub fn count(&mut self, now_ms: FreshTime, own: Option<Holding>, local: &LocalVoter, cx: &mut Context) {
-        let (end, limit) = (cx.node.offset(), commit_limit(cx));
+        let end = cx.node.offset();
+        let limit = commit_limit(cx);
         let is_unchanged = self.counted == Some((end, own)) && self.commit_limit == limit && self.stall.is_none();
         let awaits_lease = self.not_before_ms().is_some_and(|at_ms| now_ms < at_ms);
         if is_unchanged || awaits_lease {
             return;
         }
-        (self.counted, self.commit_limit) = (Some((end, own)), limit);
+
+        self.counted = Some((end, own));
+        self.commit_limit = limit;
         if let Some(own) = own {
             self.storage.acknowledge(now_ms, local.id(), self.own_offset.unwrap_or(0), own);
         }
         let own_offset = own.map(|own| own.offset);
         self.own_offset = own_offset;
+
         let record = local.affiliation.record().expect("a primary has its record");
         let needed = self.needed_voters(record);
         let offset_of = |id| if id == local.id() { own_offset } else { self.acknowledged(id).map(|last| last.offset) };
@@ -457,11 +466,13 @@ impl Leader {
         let reached = reached_by(needed);
         let majority_has = if needed > record.majority() { reached_by(record.majority()) } else { reached };
         assert!(reached <= end, "only what was written commits");
+
         let stored = if self.storage.is_complete() {
             reached
         } else {
             record.reached_by(record.majority(), |id| self.storage.stored(id, offset_of(id).unwrap_or(0)))
         };
+
         self.majority_has = majority_has;
         self.commit_up_to(reached, record.epoch, cx);
         self.release_stored(stored, cx);
@@ -487,6 +498,7 @@ impl Leader {
         if breaks(Mutant::QuorumCommitsInheritedTail) && self.commit.is_none() && !self.is_founding() && reached > 0 {
             self.commit = Some(reached);
         }
+
         if reached < self.record_end {
             return;
         }
@@ -517,10 +529,12 @@ impl Leader {
         if self.storage.is_complete() && !self.storage.lacks_majority() || self.commit.is_none() {
             return false;
         }
+
         let record = local.affiliation.record().expect("a primary has its record");
         let mut storage = std::mem::take(&mut self.storage);
         let can_store = storage.review(record, |id| id == local.id() || self.is_up(now_ms, id));
         self.storage = storage;
+
         match can_store {
             Some(true) => cx.notice("Commit quorum: writes are taken again, since a majority of the voters can store them"),
             Some(false) => cx.warn(
@@ -552,7 +566,8 @@ impl Leader {
         }
 
         let commit_point = CommitPoint { offset: commit, ..self.commit_point() };
-        if self.stall.take_if(|needed| commit_point.covers(*needed)).is_some() {
+        if self.stall.is_some_and(|needed| commit_point.covers(needed)) {
+            self.stall = None;
             cx.notice("Commit quorum: leading again, since a majority has caught up");
         }
     }
@@ -617,9 +632,12 @@ impl Leader {
         let timeout_ms = cx.settings.quorum.timeout_ms;
         self.is_overdue =
             self.commit.is_none() && self.stuck().is_some_and(|(since_ms, _)| now_ms - since_ms >= timeout_ms);
+
         let reply = held.since_ms.map(|held_ms| (self.reply_stuck_since(held_ms), REPLY_IS_LATE));
-        let late = self.stuck().filter(|_| self.serves()).into_iter().chain(reply);
+        let stuck = if self.serves() { self.stuck() } else { None };
+        let late = stuck.into_iter().chain(reply);
         let Some((_, why)) = late.filter(|&(since_ms, _)| now_ms - since_ms >= timeout_ms).min() else { return false };
+
         // A reply that waits only for the disks is no reason to stop the reads of other keys.
         let waits_for_disks = self.commit > Some(self.stored_commit) && why == REPLY_IS_LATE;
         if self.serves() && !waits_for_disks {

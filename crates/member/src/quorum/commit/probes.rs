@@ -40,7 +40,11 @@ impl Probes {
         while self.recent.front().is_some_and(|(_, sent_ms)| boot_ms - *sent_ms >= Timer::Lease.ms()) {
             self.recent.pop_front();
         }
-        self.recent.front().filter(|_| reads == Reads::Lease).map_or(self.number + 1, |(number, _)| *number)
+
+        match self.recent.front() {
+            Some((number, _)) if reads == Reads::Lease => *number,
+            Some(_) | None => self.number + 1,
+        }
     }
 
     pub fn confirmed(&self) -> u64 {
@@ -116,6 +120,7 @@ impl Probes {
                 self.count(now_ms, record, local.id());
             }
         }
+
         if !self.is_sent {
             self.send(now_ms, commit, local, cx);
         }
@@ -130,18 +135,26 @@ impl Probes {
     fn send(&mut self, now_ms: FreshTime, commit: u64, local: &mut LocalVoter, cx: &mut Context) {
         self.is_sent = true;
         let Some(&Record { group, epoch, .. }) = local.affiliation.record() else { return };
-        let (own_address, mut addresses) = (local.address(), local.voter_addresses());
+
+        let own_address = local.address();
+        let mut addresses = local.voter_addresses();
         let abandoned = local.addresses.abandoned().reachable().iter();
         addresses.extend(abandoned.filter(|address| local.peers.id_at(address) != Some(local.id())).cloned());
         // The seeds of a site that returns empty may name only that site. A probe tells it of the group (rule 27).
         addresses.extend(local.empty_site_members().cloned());
         self.sent.retain(|address, _| addresses.contains(address));
+
         let primary = own_address.unwrap_or_else(|| (SEEN_HOST.into(), local.addresses.announced().1));
         for address in addresses {
             let is_due = self.sent.get(&address).is_none_or(|number| *number < self.number)
                 && !local.peers.awaits(&address, |request| matches!(request, Request::Probe { .. }));
-            let request = || Request::Probe { group, epoch, number: self.number, primary: primary.clone(), commit };
-            if is_due && local.peers.ask(now_ms, cx, &address, request()) {
+            if !is_due {
+                continue;
+            }
+
+            let request = Request::Probe { group, epoch, number: self.number, primary: primary.clone(), commit };
+            let is_asked = local.peers.ask(now_ms, cx, &address, request);
+            if is_asked {
                 self.sent.insert(address, self.number);
             }
         }

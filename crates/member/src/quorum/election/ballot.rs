@@ -50,12 +50,14 @@ impl Fetch {
         let arrived =
             if breaks(Mutant::QuorumFetchIgnoresArrivingBytes) { cx.node.offset() } else { cx.node.arrived_offset() };
         let keepalives = cx.node.link().map_or(0, Link::keepalives);
-        let is_being_prepared = std::mem::replace(&mut self.keepalives, keepalives) != keepalives
-            && !breaks(Mutant::QuorumFetchIgnoresKeepalives);
+        let is_being_prepared = self.keepalives != keepalives && !breaks(Mutant::QuorumFetchIgnoresKeepalives);
+        self.keepalives = keepalives;
+
         let is_copying = cx.node.link().and_then(Link::receiving).is_some();
         if is_copying {
             self.copy_attempt.get_or_insert(cx.node.attempt());
         }
+
         if arrived != self.moved.0 || is_being_prepared || is_copying {
             self.moved = (arrived, now_ms);
         }
@@ -169,6 +171,7 @@ impl Ballot {
         if let Some(why) = self.why_epoch_is_taken(&record, local) {
             return Some(Outcome::Lost(why));
         }
+
         // Rule 8: the candidate's own promise must be on its disk before it asks other voters.
         if !local.identity.is_promise_safe() {
             // No other voter campaigns beside a candidate, so one whose disk hangs has to give up.
@@ -178,23 +181,27 @@ impl Ballot {
             }
             return (!local.identity.is_storing()).then_some(Outcome::Lost("its voter file cannot be written"));
         }
+
         if self.asked.is_empty() {
             local.patience.note_own_promise(now_ms - self.began_ms);
         }
         self.request_promises(now_ms, record.group, local, cx);
 
         let mut is_stalled = self.fetch.as_mut().is_some_and(|fetch| fetch.check_stalled(now_ms, cx));
-        let Some(position) = local.position(cx).filter(|_| !cx.engine.script_suspended) else {
+        let position = if cx.engine.script_suspended { None } else { local.position(cx) };
+        let Some(position) = position else {
             return (is_stalled || self.fetch.is_none()).then_some(Outcome::Lost("its data has no position"));
         };
-        if (is_stalled || self.distrusts_source(now_ms, cx)) && self.pass_over_source(&record, local, position) {
-            is_stalled = false;
+        if is_stalled || self.distrusts_source(now_ms, cx) {
+            let is_passed_over = self.pass_over_source(&record, local, position);
+            is_stalled &= !is_passed_over;
         }
 
         let furthest = self.furthest_ahead_of(position);
         match self.tally(&record, local, position) {
             Tally::Covered => {
-                if !self.waits_before_winning(now_ms, furthest.is_some(), local) {
+                let waits = self.waits_before_winning(now_ms, furthest.is_some(), local);
+                if !waits {
                     local.patience.note_win(now_ms - self.began_ms);
                     return Some(Outcome::Won { not_before_ms: self.not_before_ms });
                 }
@@ -207,6 +214,7 @@ impl Ballot {
             Tally::NoMajority if self.expects_promises(now_ms, local) => return None,
             Tally::NoMajority => return Some(Outcome::Lost("no majority has promised")),
         }
+
         let fetching = self.fetch.as_ref().map(|fetch| fetch.source.clone());
         if let Some(furthest) = furthest
             && let Choice::Fetch(source) = whom_to_follow(situation, News::Ahead { furthest, fetching })
@@ -240,6 +248,7 @@ impl Ballot {
             self.promises.insert(source, state);
             return false;
         }
+
         self.passed_over.push(source);
         true
     }

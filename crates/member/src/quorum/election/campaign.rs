@@ -155,11 +155,13 @@ impl Election {
             // Starting over would discard the poll or the fetch, so a script that repeats the command would keep them from ever finishing.
             return;
         }
+
         if order.is_force() {
             self.abort_candidacy(round, cx);
         } else if self.is_forced() {
             return;
         }
+
         self.order = Some(Ordered { order, epoch: local.identity.epoch_with_primary(), progress_ms: now_ms });
         self.next_ms = now_ms;
         if matches!(self.phase, Phase::Polling(_)) && !is_repeated {
@@ -184,7 +186,8 @@ impl Election {
     pub fn observe_primary(&mut self, epoch: u64, cx: &mut Context) {
         self.deferrals = 0;
         self.stood_back_ms = None;
-        if self.order.take_if(|ordered| epoch > ordered.epoch && !ordered.order.is_force()).is_some() {
+        if self.order.is_some_and(|ordered| epoch > ordered.epoch && !ordered.order.is_force()) {
+            self.order = None;
             cx.notice(format!("Commit quorum: no longer a candidate, since epoch {epoch} has a primary"));
         }
     }
@@ -247,7 +250,8 @@ impl Election {
                 None
             }
             Phase::Polling(poll) => {
-                if !poll.check_over(at.now_ms, patience_ms, local) {
+                let is_over = poll.check_over(at.now_ms, patience_ms, local);
+                if !is_over {
                     return None;
                 }
                 let Phase::Polling(poll) = std::mem::take(&mut self.phase) else { unreachable!("it was polling") };
@@ -257,11 +261,13 @@ impl Election {
                 if let (Some(ordered), Some(fetch)) = (&mut self.order, &ballot.fetch) {
                     ordered.progress_ms = fetch.moved_ms();
                 }
+
                 let lost_source = ballot.has_lost_source(local).then_some(Outcome::Lost("the furthest voter is gone"));
                 let removed =
                     local.is_removed().then_some(Outcome::Lost("this server has been removed from the group"));
                 let outcome =
                     removed.or_else(|| ballot.advance(at.now_ms, at.round, at.situation, local, cx)).or(lost_source)?;
+
                 let epoch = ballot.epoch;
                 counts.elections_won += u64::from(matches!(outcome, Outcome::Won { .. }));
                 self.end_candidacy(at, epoch, outcome, local, cx)
@@ -273,7 +279,9 @@ impl Election {
                 if local.position(cx) >= Some(*target) && !cx.engine.script_suspended {
                     return self.finish_force(at, local, cx);
                 }
-                if fetch.check_stalled(at.now_ms, cx) {
+
+                let is_stalled = fetch.check_stalled(at.now_ms, cx);
+                if is_stalled {
                     self.abort_candidacy(at.round, cx);
                 }
                 None
@@ -307,12 +315,14 @@ impl Election {
             return false;
         }
         let Phase::Polling(poll) = &self.phase else { return false };
+
         // After a switch or a disaster, the primary is in another site and in no list that this server has.
         if let Some(record) = local.affiliation.record().filter(|record| record.sites.is_some())
             && poll.awaits(local, |state| state.role == PeerRole::Primary && state.promised > record.epoch)
         {
             return true;
         }
+
         let is_looking = cx.node.primary().is_none() || !local.is_listed();
         is_looking && poll.states().any(has_live_primary) && poll.states().all(|state| state.role != PeerRole::Primary)
     }
@@ -329,9 +339,11 @@ impl Election {
 
     fn begin_poll(&mut self, now_ms: FreshTime, local: &mut LocalVoter, cx: &mut Context) {
         let timeout_ms = cx.settings.replication.timeout_ms;
-        if self.order.take_if(|ordered| now_ms - ordered.progress_ms > timeout_ms).is_some() {
+        if self.order.is_some_and(|ordered| now_ms - ordered.progress_ms > timeout_ms) {
+            self.order = None;
             cx.warn("Commit quorum: no longer a candidate, since it has made no progress for repl-timeout");
         }
+
         let addresses = if self.is_forced() {
             force::sightings(local).into_iter().map(|sighting| sighting.address).collect()
         } else {
@@ -394,14 +406,17 @@ impl Election {
         let has_vacancy = self.has_seen_vacancy(at.now_ms, cx);
         self.has_seen_all = poll.has_seen_all(local);
         self.lacks_voter_ms = if self.has_seen_all { None } else { self.lacks_voter_ms.or(Some(at.now_ms)) };
+
         if self.is_forced() {
             return self.begin_force(at, poll, local, cx);
         }
+
         let is_primary_unseen =
             poll.states().any(has_live_primary) && poll.states().all(|state| state.role != PeerRole::Primary);
         if is_primary_unseen && local.is_listed() && !breaks(Mutant::QuorumCloneKeepsId) {
             local.seek_twin(at.now_ms, Suspicion::PrimaryUnseen, cx);
         }
+
         let choice = whom_to_follow(at.situation, News::Poll(self.findings(poll, has_vacancy, local, cx)));
         if let Choice::Follow(source, reason) = choice {
             return Some(Decision::Follow(source, reason));
@@ -410,6 +425,7 @@ impl Election {
             // Rule 42: a standby never campaigns by itself.
             return None;
         }
+
         self.searches = if choice == Choice::KeepLooking { self.searches + 1 } else { 0 };
         self.explain(at.now_ms, poll, local, cx);
 
@@ -420,6 +436,7 @@ impl Election {
         if !local.has_data(cx) || is_barred || !poll.has_majority(local, |_| true) || has_rival {
             return None;
         }
+
         let record = local.affiliation.record().expect("a server with data has a record").clone();
         let why = self.reason(at, poll, &record, local, cx)?;
         self.campaign(at, poll, record, &why, local, cx);
@@ -446,10 +463,11 @@ impl Election {
             local.addresses.has_seeds() || local.affiliation.record().is_none_or(|record| record.epoch < epoch);
         let hears_primary =
             |state: &PeerState| state.position.is_some_and(|at| at.epoch == epoch) && has_live_primary(state);
+
         Findings {
             epoch,
             primary: poll.find(|state| state.role == PeerRole::Primary && state.promised == epoch),
-            witness: poll.find(hears_primary).filter(|_| may_miss_primary),
+            witness: if may_miss_primary { poll.find(hears_primary) } else { None },
             searches: self.searches,
             ended_at: poll.ended_at(local, cx),
             has_vacancy,
@@ -470,11 +488,13 @@ impl Election {
         let epoch = local.identity.highest_epoch() + 1;
         let has_own_promise = local.identity.grant_promise(epoch, local.id());
         assert!(has_own_promise, "nobody has an epoch after the last promise");
+
         cx.notice(format!("Commit quorum: standing for epoch {epoch}, since {why}"));
         cx.node.drop_link(at.round.ms(), None);
         if !local.identity.is_promise_safe() {
             local.store(cx, local.file(local.identity.durability()));
         }
+
         self.phase =
             Phase::Candidate(Box::new(Ballot::new(at.now_ms, epoch, record, poll.addresses(), local)), former_primary);
         self.deferrals = 0;
@@ -488,17 +508,25 @@ impl Election {
         local: &mut LocalVoter,
         cx: &mut Context,
     ) -> Option<Decision> {
-        if !self.recheck_force(at, local, cx) || self.must_wait_to_force(at.now_ms, poll, local) {
+        let is_allowed = self.recheck_force(at, local, cx);
+        if !is_allowed {
             return None;
         }
+        let must_wait = self.must_wait_to_force(at.now_ms, poll, local);
+        if must_wait {
+            return None;
+        }
+
         let promised = local.identity.highest_epoch();
         let Some((target, source)) = poll.furthest().filter(|(position, _)| Some(*position) > local.position(cx))
         else {
             return self.force().map(Decision::Found);
         };
+
         // Once the source has promised the epoch to this server, it serves the fetch even though it has no primary.
         let request = Request::Elect { group: local.affiliation.group()?, epoch: promised + 1, candidate: local.id() };
         local.peers.ask(at.now_ms, cx, source, request);
+
         let former_primary = cx.node.primary().cloned();
         let news = News::Ahead { furthest: source.clone(), fetching: None };
         if let Choice::Fetch(source) = whom_to_follow(at.situation, news) {
@@ -509,10 +537,12 @@ impl Election {
 
     /// Rule 14: the fetch has ended.
     fn finish_force(&mut self, at: ElectionInputs, local: &LocalVoter, cx: &mut Context) -> Option<Decision> {
-        if !self.recheck_force(at, local, cx) {
+        let is_allowed = self.recheck_force(at, local, cx);
+        if !is_allowed {
             self.abort_candidacy(at.round, cx);
             return None;
         }
+
         if self.must_poll_again(local, cx) {
             cx.warn(
                 "Commit quorum: FORCE waits until the members that the fetched data names have answered. \
@@ -547,6 +577,7 @@ impl Election {
         if breaks(Mutant::QuorumForcesPastLoading) {
             return false;
         }
+
         let ordered = self.order.as_mut().expect("FORCE is an order");
         let sightings = force::sightings(local);
         if sightings.iter().any(|sighting| sighting.finding == Finding::Loading) {
@@ -554,6 +585,7 @@ impl Election {
             ordered.progress_ms = now_ms;
             return true;
         }
+
         let missed_poll = sightings.iter().any(|sighting| {
             matches!(sighting.finding, Finding::Data { .. }) && !poll.has_answer_from(&sighting.address)
         });
@@ -566,6 +598,7 @@ impl Election {
             self.blocked = None;
             return;
         };
+
         let (since_ms, is_logged) = self.blocked.unwrap_or((now_ms, false));
         let is_due = now_ms - since_ms >= Timer::Explain.ms();
         self.blocked = Some((since_ms, is_due));
@@ -584,9 +617,13 @@ impl Election {
         cx: &Context,
     ) -> Option<String> {
         let is_chosen = self.order.is_some_and(|ordered| ordered.order != Order::Verdict);
-        if !is_chosen && self.stands_back(at.now_ms, poll, record, local, cx) {
-            return None;
+        if !is_chosen {
+            let stands_back = self.stands_back(at.now_ms, poll, record, local, cx);
+            if stands_back {
+                return None;
+            }
         }
+
         if let Some(ordered) = self.order {
             // A winner that stops at once would only cost another election.
             let is_automatic = matches!(ordered.order, Order::Handover(_) | Order::Verdict);
@@ -595,12 +632,14 @@ impl Election {
             }
             return Some(ordered.order.reason(cx).into());
         }
+
         if at.is_stopping || at.awaits_other_sites {
             return None;
         }
         if cx.node.primary().is_some() || was_replica(local, cx) {
             return self.reason_from_silence(at.now_ms, poll, record, local, cx);
         }
+
         let has_later_primary = poll.states().any(|state| state.promised > record.epoch && has_live_primary(state));
         (!has_later_primary).then(|| "it was the primary, and finds no other".into())
     }
@@ -641,9 +680,11 @@ impl Election {
         };
         let is_contender = |state: &PeerState| state.may_campaign() && record.lists(state.id) && is_silent(state);
         let own_state = PeerState { priority: settings.priority, ..local.peer_state(now_ms, cx, PeerRole::Follower) };
+
         if settings.failover_after_ms == 0 || !is_contender(&own_state) || !poll.has_majority(local, is_silent) {
             return None;
         }
+
         let rank = |state: &PeerState| (state.priority, Reverse(state.position), state.id);
         let better = poll.states().filter(|state| is_contender(state) && rank(state) < rank(&own_state)).count();
         self.deferrals += 1;
@@ -674,6 +715,7 @@ fn obstacle(poll: &Poll, is_ordered: bool, local: &LocalVoter, cx: &Context) -> 
         // The servers that have data will log the obstacle.
         return None;
     }
+
     if local.is_abandoned() {
         return Some(
             "FORCE has founded the group again without this server's data. Point this server at the new primary with REPLICAOF. If there is none, run FORCE again",
@@ -684,6 +726,7 @@ fn obstacle(poll: &Poll, is_ordered: bool, local: &LocalVoter, cx: &Context) -> 
             "no member that answers has the group's data. Start the missing ones. If all have damaged files, docs/reference/quorum.md has the steps under Bad disks",
         );
     }
+
     let has_doubt = !local.identity.doubt().is_none() || poll.states().any(|state| !state.doubt.is_none());
     if has_doubt && local.has_data(cx) && !poll.has_majority(local, |_| true) {
         return Some(
@@ -695,6 +738,7 @@ fn obstacle(poll: &Poll, is_ordered: bool, local: &LocalVoter, cx: &Context) -> 
             "no majority of the voters answers with its id and its data. If those are lost for good, run `rekindle group recover`, whose REPLICAOF NO ONE FORCE founds the group again",
         );
     }
+
     if !is_ordered && cx.settings.quorum.priority == 0 && !poll.states().any(PeerState::may_campaign) {
         return Some(
             "all voters that answer have replica-priority 0 or a failing append-only file. REPLICAOF NO ONE makes one stand all the same",

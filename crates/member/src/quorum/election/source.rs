@@ -162,12 +162,14 @@ fn after_probe(server: &Situation, primary: HostPort, epoch: u64) -> Choice {
         // Only the primary knows who holds the link of this server's site (rule 43).
         return Choice::AskPrimary;
     }
+
     // Probes go to the addresses of voters, so this server is a voter or is about to replace one.
     let is_needed = true;
     // Rule 25: the primary has a new address, or a host name or an operator has pointed this voter at a replica.
     let has_moved = server.has_found_source && server.source.as_ref() != Some(&primary) && !server.gets_data;
     let is_misled = has_moved || server.is_chained_too_long;
     let may_move = server.is_replica && server.ordered_in.is_none() && is_address(&primary);
+
     if may_move && (leaves_link_for(server, epoch, is_needed) || server.is_candidate || is_misled) {
         Choice::Follow(primary, Reason::Leads(epoch))
     } else if server.link == Link::ToPrimary(epoch) {
@@ -185,13 +187,19 @@ fn after_poll(server: &Situation, findings: Findings) -> Choice {
         None if server.source.is_some() => leaves_link_for(server, epoch, has_vacancy),
         None => epoch > 0,
     };
-    if let Some(primary) = primary.filter(|_| is_later) {
+
+    if let Some(primary) = primary
+        && is_later
+    {
         return Choice::Follow(primary, Reason::Leads(epoch));
     }
+
     // A listed voter that has a source waits for the primary's probe instead.
     let is_lost =
         is_later && server.ordered_in.is_none() && !server.gets_data && (server.source.is_none() || !server.is_listed);
-    match (witness.filter(|_| is_lost), ended_at.filter(|_| server.source.is_none())) {
+    let witness = if is_lost { witness } else { None };
+    let ended_at = if server.source.is_none() { ended_at } else { None };
+    match (witness, ended_at) {
         (Some(witness), _) if searches + 1 >= SEARCHES_MAX => Choice::Follow(witness, Reason::HearsPrimary),
         (_, Some(furthest)) => Choice::Follow(furthest, Reason::GroupHasEnded),
         (Some(_), None) => Choice::KeepLooking,
@@ -206,6 +214,7 @@ fn after_advice(server: &Situation, primary: Voter, source: Source) -> Choice {
         Source::Via(holder) => (holder, Reason::SourceHoldsLink),
         Source::Wait => return Choice::Stay,
     };
+
     let is_followed = server.source.as_ref() == Some(&named.address) || server.source_id == Some(named.id);
     let is_campaigning = server.is_candidate || server.ordered_in.is_some();
     if is_followed || is_campaigning || server.link == Link::Building {
@@ -229,6 +238,7 @@ fn leaves_link_for(server: &Situation, epoch: u64, is_needed: bool) -> bool {
             Chain::Stays => true,
         },
     };
+
     !keeps_link && epoch > server.last_followed.unwrap_or(0)
 }
 

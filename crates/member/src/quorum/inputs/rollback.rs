@@ -111,9 +111,12 @@ impl Rollback {
             self.phase = Phase::Due(cx.node.attempt(), fork);
             return None;
         };
-        if obstacle == Obstacle::Uncommitted && self.awaits_commit(now.fresh(), fork) {
-            cx.node.drop_link(now.ms, Some(0));
-            return None;
+        if obstacle == Obstacle::Uncommitted {
+            let waits = self.awaits_commit(now.fresh(), fork);
+            if waits {
+                cx.node.drop_link(now.ms, Some(0));
+                return None;
+            }
         }
 
         obstacle.log(fork, cx);
@@ -143,12 +146,14 @@ impl Rollback {
             cx.node.drop_link(now.ms, Some(0));
             return false;
         }
+
         if !aof.can_roll_back_to(fork.offset, &cx.node) {
             self.phase = Phase::Idle;
             Obstacle::Files.log(fork, cx);
             cx.node.judge_source(now.ms, SourceVerdict::Resume);
             return false;
         }
+
         if aof.is_busy() || aof.unwritten_bytes() > 0 || cx.engine.script_suspended {
             return false;
         }
@@ -183,7 +188,8 @@ impl Rollback {
         }
 
         let record = files.quorum_record.as_deref().and_then(Record::parse);
-        let (Some(record), Some((mut id, offset)), Some(opened)) = (record, files.position, files.aof.take()) else {
+        let opened = files.aof.take();
+        let (Some(record), Some((mut id, offset)), Some(opened)) = (record, files.position, opened) else {
             return Err(ReloadError::Incomplete);
         };
         if Some(record.group) != local.affiliation.group() || record.is_closing() || offset < fork.offset {

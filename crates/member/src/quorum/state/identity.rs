@@ -93,6 +93,7 @@ impl Identity {
             superseded: 0,
             retry_ms: FreshTime::EARLIEST,
         };
+
         Self {
             id,
             owner: String::new(),
@@ -113,6 +114,7 @@ impl Identity {
         self.disk.known = if start.voter_file.is_some() { start.own_voter_file().map(Some) } else { Some(None) };
         self.owner = start.owner;
         self.boot_id = start.boot_id.as_deref().map(voter_file::boot_id);
+
         let file = self.disk.known.as_ref()?.as_ref()?;
         if !breaks(Mutant::QuorumForgetsPromise) {
             self.highest_epoch = file.promised;
@@ -130,6 +132,7 @@ impl Identity {
         if let Some(why) = self.why_data_may_lack(file.durability, position, found) {
             return Err(why);
         }
+
         self.id = file.id;
         self.doubt = OwnDoubt::new(found.doubt);
         self.acknowledged = position.map_or(0, |at| at.offset);
@@ -149,6 +152,7 @@ impl Identity {
         if breaks(Mutant::QuorumAmnesiacKeepsId) {
             return None;
         }
+
         match durability {
             Durability::Nothing => {
                 Some("the last run had no complete append-only file, and did not save when it stopped")
@@ -182,7 +186,8 @@ impl Identity {
     /// Gives the server a new ID, because it no longer has what it has acknowledged. Unless it `keeps_group`, the epochs start over too.
     pub fn renew(&mut self, id: Id, keeps_group: bool) {
         self.id = id;
-        (self.acknowledged, self.stored) = (0, 0);
+        self.acknowledged = 0;
+        self.stored = 0;
         self.disk.durability = Durability::Nothing;
         if !keeps_group {
             self.forget_epochs();
@@ -259,7 +264,7 @@ impl Identity {
 
     /// The candidate to which this server has promised the latest epoch.
     pub fn candidate(&self) -> Option<Id> {
-        self.promise.candidate.filter(|_| self.promise.epoch == self.highest_epoch)
+        if self.promise.epoch == self.highest_epoch { self.promise.candidate } else { None }
     }
 
     /// Whether the last promise is safe across a restart: the server would either remember the promise, or come back with a new ID.
@@ -305,8 +310,10 @@ impl Identity {
         if self.is_storing() || self.withholds_acknowledgements() || !self.has_stored_epoch(record.epoch) {
             return None;
         }
+
         let is_full = health.has_failed() && self.lacks_only_space(aof, settings, node, record);
         let offset = if is_full { node.offset() } else { self.durable_offset(aof, settings, node)? };
+
         self.acknowledged = self.acknowledged.max(offset);
         let is_stored = health.stores();
         if is_stored {
@@ -350,9 +357,13 @@ impl Identity {
         if breaks(Mutant::QuorumAcksBeforeSync) && aof.is_healthy() {
             return aof.written_offset_in(node);
         }
+
         // Acknowledging no more than the options guarantee also lets the voter file's durability catch up with the options.
         let guaranteed = if syncs_always(settings) { aof.synced_offset_in(node) } else { aof.written_offset_in(node) };
-        let possible = guaranteed.filter(|_| aof.is_healthy() && settings.enabled).unwrap_or(node.offset());
+        let possible = match guaranteed {
+            Some(offset) if aof.is_healthy() && settings.enabled => offset,
+            Some(_) | None => node.offset(),
+        };
         Some(possible.min(self.offset_within_durability(aof, node)?))
     }
 
@@ -366,7 +377,8 @@ impl Identity {
 
     /// A full sync has replaced the data with later data of the same group.
     pub fn data_replaced(&mut self) {
-        (self.acknowledged, self.stored) = (0, 0);
+        self.acknowledged = 0;
+        self.stored = 0;
         self.awaits_base = true;
     }
 
@@ -393,6 +405,7 @@ impl Identity {
         if breaks(Mutant::QuorumAcksBeforeBase) {
             return false;
         }
+
         let is_kept = match self.disk.durability {
             Durability::Synced => true,
             Durability::Boot(_) => !breaks(Mutant::QuorumLosesIdInFullSync),
@@ -446,7 +459,9 @@ impl Identity {
 
     /// The content of the voter file for this server as a member of `group`.
     pub fn file(&self, durability: Durability, group: Id, peers: Vec<HostPort>, abandoned: Vec<HostPort>) -> VoterFile {
-        let (owner, id, promised) = (self.owner.clone(), self.id, self.highest_epoch);
+        let owner = self.owner.clone();
+        let id = self.id;
+        let promised = self.highest_epoch;
         VoterFile { owner, id, promised, durability, group, peers, abandoned }
     }
 
@@ -479,6 +494,7 @@ impl Identity {
             }
             (known, wanted) => known.is_none() && wanted.is_none(),
         };
+
         let is_current = self.disk.known.as_ref().is_some_and(is_same)
             && self.is_promise_safe()
             && self.has_stored_epoch(self.with_primary);
@@ -511,6 +527,7 @@ impl Identity {
             self.disk.retry_ms = now_ms + Timer::StoreRetry.ms();
             return file.is_some() && self.disk.durability != Durability::Nothing;
         }
+
         let own_file = file.as_ref().filter(|file| file.id == self.id);
         self.disk.durability = own_file.map_or(Durability::Nothing, |file| file.durability);
         self.disk.promised = own_file.map_or(0, |file| file.promised);
