@@ -122,6 +122,7 @@ impl Epoll {
         };
         let no_memory =
             |source| Error { hint: "Raise the limit with `ulimit -v`.".to_owned(), ..failed("mmap")(source) };
+
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC).map_err(|e| failed("epoll_create")(e.into()))?;
         let waker = Waker::new().map_err(failed("eventfd"))?;
         let alarm = Alarm::new().map_err(failed("timerfd"))?;
@@ -129,6 +130,7 @@ impl Epoll {
             epoll::add(&epoll, fd, EventData::new_u64(data), EventFlags::IN)
                 .map_err(|e| failed("epoll_ctl")(e.into()))?;
         }
+
         Ok(Epoll {
             limits,
             epoll,
@@ -170,9 +172,8 @@ impl Epoll {
     }
 
     pub(crate) fn unlisten(&mut self, key: u64) {
-        if let Some(listener) = self.listeners.remove(key)
-            && listener.watched
-        {
+        let Some(listener) = self.listeners.remove(key) else { return };
+        if listener.watched {
             epoll::delete(&self.epoll, &listener.fd).expect("a watched listener is in the set");
         }
     }
@@ -244,10 +245,12 @@ impl Epoll {
         if conn.broken {
             return Some(buf.into_spare());
         }
+
         assert!(conn.sending.is_none(), "one buffer is sent at a time");
         assert!(!conn.connecting, "a connection sends after it is connected");
         let more = if how.more { MessageFlags::MORE } else { MessageFlags::empty() };
         let mut sending = Sending { buf, flags: MessageFlags::NOSIGNAL | MessageFlags::DONTWAIT | more };
+
         match write_on(&conn.fd, &mut sending) {
             Ok(true) => return Some(sending.buf.into_spare()),
             Ok(false) => {
@@ -290,7 +293,8 @@ impl Epoll {
     }
 
     pub(crate) fn close(&mut self, key: u64) {
-        if self.forget(key).is_some() && self.resting.is_some() {
+        let was_open = self.forget(key).is_some();
+        if was_open && self.resting.is_some() {
             // A descriptor is free again, so accepting need not rest any longer.
             self.resting = Some(Instant::now());
         }
@@ -319,12 +323,16 @@ impl Epoll {
             self.fail(key, error, events);
         }
         self.tell_interest(events);
+
         let timeout = if events.is_empty() { self.rest(timeout) } else { Some(Duration::ZERO) };
         let at_once = timeout.is_some_and(|t| t.is_zero());
-        if let Some(timeout) = timeout.filter(|_| !at_once) {
+        if let Some(timeout) = timeout
+            && !at_once
+        {
             self.alarm.set(timeout);
         }
         let timeout = at_once.then(Timespec::default);
+
         let mut ready = mem::take(&mut self.ready);
         ready.clear();
         let outcome = epoll::wait(&self.epoll, rustix::buffer::spare_capacity(&mut ready), timeout.as_ref());
@@ -332,9 +340,11 @@ impl Epoll {
             Ok(_) | Err(Errno::INTR) => {}
             Err(error) => return Err(error.into()),
         }
+
         self.extra_slots = usize::from(self.limits.slots).saturating_sub(ready.len());
         for event in &ready {
-            let (data, flags) = (event.data.u64(), event.flags);
+            let data = event.data.u64();
+            let flags = event.flags;
             if data == WAKER {
                 self.waker.reset();
                 events.push(Event::Woken);
@@ -355,6 +365,7 @@ impl Epoll {
         let Some(until) = self.resting else {
             return timeout;
         };
+
         let left = until.saturating_duration_since(Instant::now());
         if left.is_zero() {
             self.resting = None;
@@ -379,6 +390,7 @@ impl Epoll {
             if wanted == conn.watched {
                 continue;
             }
+
             let data = EventData::new_u64(key);
             let told = if wanted.is_empty() {
                 epoll::delete(&self.epoll, &conn.fd)
@@ -393,6 +405,7 @@ impl Epoll {
             }
         }
         self.noted = noted;
+
         // The kernel may have no room for one more; the others are served all the same.
         for (key, error) in refused {
             self.fail(key, error.into(), events);
@@ -413,10 +426,12 @@ impl Epoll {
             self.note(key);
             return;
         }
+
         // Receiving comes first: bytes that arrived before a reset are still to be had.
         if conn.receiving && !conn.ended && (hung_up || flags.contains(EventFlags::IN)) {
             self.read(key, events);
         }
+
         let Some(conn) = self.conns.get_mut(key) else {
             return;
         };
@@ -439,6 +454,7 @@ impl Epoll {
         let Some(conn) = self.conns.get_mut(key) else {
             return;
         };
+
         let bytes = self.limits.slot_bytes as usize;
         let start = self.used as usize * bytes;
         let slots = if conn.is_wide { WIDE_SLOTS.min(1 + self.extra_slots) } else { 1 };
@@ -468,6 +484,7 @@ impl Epoll {
         let Some(conn) = self.conns.get_mut(key) else {
             return;
         };
+
         conn.sending = None;
         conn.ended = true;
         conn.broken = true;
@@ -485,6 +502,7 @@ impl Epoll {
             listener.watched = false;
             self.resting = Some(Instant::now() + ACCEPT_REST);
         }
+
         for fd in accepted {
             let conn = ConnId(self.adopt(Arc::new(fd)));
             events.push(Event::Accepted { listener: ListenerId(key), conn });
@@ -503,6 +521,7 @@ fn write_on(fd: &OwnedFd, sending: &mut Sending) -> io::Result<bool> {
                 rustix::net::sendmsg(fd, &slices, &mut SendAncillaryBuffer::default(), sending.flags)
             }
         };
+
         match sent {
             Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
             Ok(len) => sending.buf.advance(len),

@@ -86,10 +86,12 @@ pub fn start<H: RoundHost>(host: &mut H, mut start: Start, introduce: impl FnOnc
         // The member must know its primary before the data is loaded, in order to resume from there.
         start.follows = state.primary();
     }
+
     host.handle(Event::Start(Box::new(start)));
     if host.node().cluster().is_some() {
         clustered::order(host, ClusterOrder::Enable);
     }
+
     input(host, introduce);
     host.drive_mode();
 }
@@ -113,10 +115,12 @@ pub fn input<H: RoundHost>(host: &mut H, take: impl FnOnce(&mut H)) {
 /// All input has been read. The cluster's timers run only now, so that after a stall the pongs that waited count first.
 #[inline]
 pub fn end_input(host: &mut impl RoundHost) {
-    if host.tick_cluster() {
+    let has_ticked = host.tick_cluster();
+    if has_ticked {
         run_actions(host);
     }
-    if host.begin_reception() {
+    let is_announced = host.begin_reception();
+    if is_announced {
         run_actions(host);
     }
 }
@@ -146,6 +150,7 @@ pub fn commit_and_reply(host: &mut impl RoundHost) {
         commit(host, false);
         run_effects(host);
     }
+
     let now = host.now();
     let may_flush = host.node_mut().member.feeder().begin(now);
     // The member may have cut a replica off.
@@ -179,10 +184,12 @@ fn commit(host: &mut impl RoundHost, waits: bool) {
             // The event also advances the commit quorum.
             return host.handle(Event::Append);
         }
+
         host.begin_appends();
         loop {
             input(host, RoundHost::append);
-            if !host.collect_job(waits) {
+            let has_outcome = host.collect_job(waits);
+            if !has_outcome {
                 break;
             }
         }

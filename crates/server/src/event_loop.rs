@@ -79,7 +79,8 @@ impl EventLoop {
         workers: Receiver<WorkerEvent>,
         launch: Launch,
     ) -> Self {
-        let (dispatcher, timers) = (Dispatcher::default(), Timers::new(engine.steady_ms()));
+        let dispatcher = Dispatcher::default();
+        let timers = Timers::new(engine.steady_ms());
         Self {
             connections,
             dispatcher,
@@ -107,15 +108,18 @@ impl EventLoop {
                 log!(Warning, "Polling the sockets failed, the server stops: {error}");
                 return ExitCode::FAILURE;
             }
+
             self.engine.set_clocks(clock::unix_us(), clock::steady_ms());
             let now_ms = self.engine.steady_ms();
             round::begin(&mut self, now_ms);
             self.services.relay.begin_round(&mut self.engine);
+
             self.read(&mut events);
             let measured = self.execute();
             self.end_round();
             self.dispatcher.close_leaving(context!(self));
             self.run_timers();
+
             measured.finish(&mut self.engine);
             if let Some(code) = self.exit {
                 return if self.restarts { self.restart() } else { code };
@@ -143,6 +147,7 @@ impl EventLoop {
         self.engine.set_clocks(clock::unix_us(), clock::steady_ms());
         self.engine.decode_on_threads();
         self.hang_guard.update(self.engine.config());
+
         let claim = quorum.claim();
         let start = member::Start { quorum, ..discovery::recall(&self.engine) };
         round::start(self, start, |this| {
@@ -159,6 +164,7 @@ impl EventLoop {
         if self.engine.script_runs() {
             return Duration::ZERO;
         }
+
         let now = Now { ms: clock::steady_ms(), ns: clock::monotonic_ns(), unix_s: 0 };
         let mode_ms = match &self.services.mode {
             Mode::Standalone => self.services.relay.wake_ms(),
@@ -168,6 +174,7 @@ impl EventLoop {
                 wait_ms.map(|ms| now.ms + ms.min(1000) as i64)
             }
         };
+
         let others = self.engine.blocking().next_deadline_ms().into_iter().chain(mode_ms);
         let timeout =
             Duration::from_millis((others.fold(self.timers.next_ms(), i64::min) - now.ms).clamp(0, 1000) as u64);
@@ -182,6 +189,7 @@ impl EventLoop {
             self.engine.stats_mut().threaded_reads += counts.reads;
             self.engine.stats_mut().threaded_writes += counts.writes;
         }
+
         self.dispatcher.begin_batch(context!(self));
         for event in events.drain(..) {
             match event {
@@ -215,6 +223,7 @@ impl EventLoop {
                 net::Event::Opened { trunk, conn } => accept::opened(context!(self), trunk, conn),
             }
         }
+
         self.dispatcher.decode_stream(context!(self));
         round::end_input(self);
     }
@@ -225,8 +234,10 @@ impl EventLoop {
             // The data is already saved, so requests that arrived together with the stop request are neither run nor answered.
             self.dispatcher.drop_batch();
         }
+
         // Evict clients before their input runs, while that input still counts towards their memory.
         dispatch::evict_clients(context!(self));
+
         let commands_before = self.engine.stats().commands_total;
         let stream_start = self.services.relay.core().tracks_changes().then(|| self.services.membership.offset());
         self.dispatcher.run_batch(&mut self.engine, &self.connections, &mut self.services);
@@ -235,6 +246,7 @@ impl EventLoop {
             relay.note_stream(membership, start, self.dispatcher.changes_by_stream(&self.connections));
         }
         self.dispatcher.end_batch(context!(self));
+
         self.engine.resume_script(&mut self.services);
         if !self.held.is_empty() && !self.engine.script_suspended() {
             self.take_reports();
@@ -266,34 +278,41 @@ impl EventLoop {
 
     fn run_timers(&mut self) {
         self.engine.end_waits();
-        if !self.timers.begin_tick(self.engine.steady_ms()) {
+        let is_tick = self.timers.begin_tick(self.engine.steady_ms());
+        if !is_tick {
             if self.has_effects() || self.has_departures() {
                 self.end_round();
             }
             return;
         }
+
         if self.services.cron_paused {
             return self.end_round();
         }
+
         clock::adjust();
         let began_ns = clock::monotonic_ns();
         if !self.engine.script_suspended() {
             self.run_data_timers();
         }
+
         housekeeping::sample(&mut self.engine);
         if self.engine.conditions().any(Conditions::PAUSED) {
             self.engine.pause_changed();
         }
         self.engine.tick_subscribers();
+
         let has_sentinel_subscriber = self.engine.pubsub().channels.contains_key(gate::HELLO_CHANNEL);
         round::tick(self, has_sentinel_subscriber);
         if self.engine.has_overdue_script() && self.launch.can_repeat() {
             round::input(self, |this| this.handle(Event::Stop(StopEvent::ScriptOverdue)));
         }
+
         self.services.note_history(&self.engine);
         if let Some(seconds) = self.timers.begin_second(self.engine.steady_ms()) {
             self.each_second(seconds);
         }
+
         self.end_round();
         self.engine.stats_mut().rounds.timer_ns += clock::monotonic_ns().saturating_sub(began_ns);
     }
@@ -307,6 +326,7 @@ impl EventLoop {
         self.timers.tidy_tracking(&mut self.engine);
         housekeeping::expire_stream_state(&mut self.engine);
         crate::config::update_sharing(&mut self.engine);
+
         // A stream that has expired or was evicted wakes its blocked consumers.
         if self.engine.store().has_ready() {
             self.engine.serve_blocked(&mut self.services);
@@ -317,16 +337,17 @@ impl EventLoop {
         self.services.replication.each_second(context!(self));
         self.services.quorum.each_second(context!(self));
         housekeeping::each_second(context!(self), &mut self.services.defragmenter);
-        if self.services.encryption.refresh_certificates(
-            self.engine.config(),
-            seconds,
-            self.engine.store().now_ms / 1000,
-        ) {
+
+        let now_s = self.engine.store().now_ms / 1000;
+        let has_new_certificates = self.services.encryption.refresh_certificates(self.engine.config(), seconds, now_s);
+        if has_new_certificates {
             self.apply_encryption();
         }
+
         if let Some(admin) = &mut self.admin {
             admin.run_thread(self.engine.config());
         }
+
         self.services.relay.each_second(context!(self));
         self.renew_logins();
         self.services.migration.targets.close_idle(self.engine.steady_ms());
@@ -357,7 +378,8 @@ impl EventLoop {
     }
 
     fn route_link_event(&mut self, conn: ConnId, event: Link) {
-        let (peer, cx) = (self.connections.get(conn).map(|conn| conn.peer), context!(self));
+        let peer = self.connections.get(conn).map(|conn| conn.peer);
+        let cx = context!(self);
         match (peer, self.services.mode.sentinel_mut(), event) {
             (Some(Peer::Primary), _, Link::Connected(result)) => {
                 self.services.replication.link.connected(cx, conn, result)
@@ -393,6 +415,7 @@ impl EventLoop {
         if let Some(admin) = &self.admin {
             admin.answer(&self.services, &mut self.engine);
         }
+
         let is_suspended = self.engine.script_suspended();
         let held = if is_suspended { Vec::new() } else { std::mem::take(&mut self.held) };
         for report in held.into_iter().chain(self.workers.try_iter().collect::<Vec<_>>()) {
@@ -420,7 +443,8 @@ impl EventLoop {
                 }
             }
             WorkerEvent::Persistence(event) => {
-                if self.services.persistence.report(&mut self.engine, &mut self.services.membership, event).is_break() {
+                let flow = self.services.persistence.report(&mut self.engine, &mut self.services.membership, event);
+                if flow.is_break() {
                     self.exit = Some(ExitCode::FAILURE);
                 }
             }
@@ -444,9 +468,12 @@ impl EventLoop {
     }
 
     fn signalled(&mut self, signal: i32) {
-        let (config, is_interrupt) = (self.engine.config(), signal == signal_hook::consts::SIGINT);
+        let config = self.engine.config();
+        let is_interrupt = signal == signal_hook::consts::SIGINT;
         let mode = if is_interrupt { config.shutdown_on_sigint } else { config.shutdown_on_sigterm };
-        let (name, mode) = (signals::name_of_stop(signal), crate::config::member::stop_mode(config, mode));
+        let name = signals::name_of_stop(signal);
+        let mode = crate::config::member::stop_mode(config, mode);
+
         self.handle(Event::Stop(StopEvent::Signal {
             name,
             mode,
@@ -459,17 +486,23 @@ impl EventLoop {
 
     fn run_stop_action(&mut self, action: StopAction) {
         // The files are closed only after the relayed clients have their last replies. The next tick asks again.
-        if action == StopAction::CancelSave && !self.services.relay.stop(context!(self)) {
-            return;
+        if action == StopAction::CancelSave {
+            let has_stopped = self.services.relay.stop(context!(self));
+            if !has_stopped {
+                return;
+            }
         }
-        let (engine, Services { persistence, membership, mode, .. }) = (&mut self.engine, &mut self.services);
+
+        let engine = &mut self.engine;
+        let Services { persistence, membership, mode, .. } = &mut self.services;
         match action {
             // Nobody would tell a script that waits in the debugger to continue.
             StopAction::Begun => engine.hasten_debugged_script(),
             StopAction::HandedOver => {}
             StopAction::AbandonScript => engine.abandon_script(),
             StopAction::CancelSave => {
-                if persistence.saving.cancel_and_log(engine, membership) {
+                let is_cancelled = persistence.saving.cancel_and_log(engine, membership);
+                if is_cancelled {
                     self.handle(Event::Stop(StopEvent::SaveCancelled));
                 }
             }
@@ -709,7 +742,8 @@ impl RoundHost for EventLoop {
 
     fn report_departures(&mut self) {
         for departure in self.connections.take_departures() {
-            let (cx, sentinel) = (context!(self), self.services.mode.sentinel_mut());
+            let cx = context!(self);
+            let sentinel = self.services.mode.sentinel_mut();
             match (departure, sentinel) {
                 (Departure::Primary(conn, error), _) => self.services.replication.link.lost(cx, conn, error),
                 (Departure::Voter(conn, error), _) => self.services.quorum.links.lost(cx, conn, error),
@@ -735,6 +769,7 @@ impl RoundHost for EventLoop {
         if self.engine.has_unprompted_output() {
             self.dispatcher.note_unprompted_output(context!(self));
         }
+
         while let Some(action) = self.engine.next_action() {
             // If a stop fails, a later `SHUTDOWN` of the same batch gets its own try.
             let is_stop = matches!(action, EngineAction::Stop(_));
@@ -748,7 +783,11 @@ impl RoundHost for EventLoop {
 
     #[inline]
     fn tick_cluster(&mut self) -> bool {
-        let (Mode::Cluster(driver), false) = (&mut self.services.mode, self.services.cron_paused) else { return false };
+        let Mode::Cluster(driver) = &mut self.services.mode else { return false };
+        if self.services.cron_paused {
+            return false;
+        }
+
         clustered::tick(&mut driver.host(&mut self.engine, &mut self.services.membership));
         true
     }
@@ -763,11 +802,13 @@ impl RoundHost for EventLoop {
         if self.engine.is_cluster() || self.engine.has_decodings() {
             self.advance_migrations();
         }
+
         if self.services.big_reads.is_due(&self.engine) {
             for id in self.services.big_reads.advance(context!(self)) {
                 self.dispatcher.note_late_reply(context!(self), id);
             }
         }
+
         housekeeping::before_replies(&mut self.engine, &self.services.freer, &mut self.connections);
     }
 
@@ -789,6 +830,7 @@ impl RoundHost for EventLoop {
     fn measure_commit(&mut self, commit: impl FnOnce(&mut Self)) {
         let began_ns = (!self.services.membership.aof().is_idle()).then(clock::monotonic_ns);
         commit(self);
+
         if let Some(began_ns) = began_ns {
             self.services.persistence.appending.loop_ns += clock::monotonic_ns().saturating_sub(began_ns);
         }

@@ -105,6 +105,7 @@ impl Uring {
             RingBuffers::new(limits.slots, limits.slots_at_first, limits.slot_bytes).map_err(setup::failed("mmap"))?;
         setup::register(&ring, &buffers, limits)?;
         let waker = Waker::new().map_err(setup::failed("eventfd"))?;
+
         let mut uring = Uring {
             ring,
             buffers,
@@ -126,6 +127,7 @@ impl Uring {
             hurried: false,
             polls: 0,
         };
+
         uring.watch_waker();
         uring.watch_alarm();
         Ok(uring)
@@ -161,9 +163,11 @@ impl Uring {
     /// Moves operations that found no room to the submission queue.
     fn refill(&mut self) -> io::Result<()> {
         while let Some(entry) = self.waiting.pop_front() {
-            if self.try_push(&entry) {
+            let is_pushed = self.try_push(&entry);
+            if is_pushed {
                 continue;
             }
+
             self.waiting.push_front(entry);
             match self.ring.submit() {
                 Ok(_) => {}
@@ -191,6 +195,7 @@ impl Uring {
             }
             None => self.ring.submitter().submit_and_wait(1),
         };
+
         match outcome {
             Ok(_) => Ok(()),
             Err(e) if [Errno::TIME, Errno::INTR, Errno::BUSY, Errno::AGAIN].iter().any(|&errno| is(&e, errno)) => {
@@ -294,9 +299,11 @@ impl Uring {
             self.cancel_recv(key);
             return 0;
         }
+
         if conn.last_slot != Some(after) || !conn.kept.is_empty() || conn.kept_end.is_some() {
             return 0;
         }
+
         // The connection is noted already, because its receive has ended.
         sock::read_into(&conn.fd, rooms).unwrap_or_else(|error| {
             conn.kept_end = Some(End::Error(error));
@@ -325,9 +332,12 @@ impl Uring {
         let Some(conn) = self.open(key) else { return };
         assert!(!conn.armed, "one receive at a time keeps the order");
         conn.armed = true;
-        let (fd, multishot) = (Fd(conn.fd.as_raw_fd()), multishot && conn.single_receives == 0);
+
+        let fd = Fd(conn.fd.as_raw_fd());
+        let multishot = multishot && conn.single_receives == 0;
         conn.single_receives = conn.single_receives.saturating_sub(1);
         self.outstanding += 1;
+
         let entry = if multishot {
             opcode::RecvMulti::new(fd, GROUP).build()
         } else {
@@ -345,11 +355,13 @@ impl Uring {
         let conn = self.open(key)?;
         assert!(conn.sending.is_none(), "a connection is given away when nothing is being sent");
         conn.receiving = false;
+
         // As after a pause, bytes that still come in are kept.
         if conn.connecting {
             self.cancel(key | CONNECT);
         }
         self.cancel_recv(key);
+
         while self.conns.get(key).is_some_and(|conn| !conn.is_idle()) {
             self.fetch();
             let mut rest = VecDeque::new();
@@ -369,6 +381,7 @@ impl Uring {
                 entered.expect("the kernel cancels what it was given");
             }
         }
+
         let conn = self.conns.get_mut(key).expect("it is there");
         Some((conn.fd.clone(), mem::take(&mut conn.kept)))
     }
@@ -381,7 +394,9 @@ impl Uring {
         let Some(conn) = self.open(key) else { return };
         conn.closing = true;
         conn.kept = Vec::new();
-        let (sending, connecting) = (conn.sending.is_some(), conn.connecting);
+
+        let sending = conn.sending.is_some();
+        let connecting = conn.connecting;
         self.cancel_recv(key);
         if sending {
             self.cancel(key | SEND);
@@ -418,10 +433,12 @@ impl Uring {
         while let Some(slot) = self.lent.pop() {
             self.buffers.put_back(slot);
         }
+
         self.look_at_noted(events);
         let hurried = mem::take(&mut self.hurried);
         let at_once = hurried || !events.is_empty() || !self.fetched.is_empty();
         let timeout = if at_once { Some(Duration::ZERO) } else { self.rest(timeout) };
+
         self.refill()?;
         if timeout.is_some_and(|t| t.is_zero()) || !self.fetched.is_empty() {
             self.enter(Duration::ZERO)?;
@@ -431,6 +448,7 @@ impl Uring {
             }
             self.enter(None)?;
         }
+
         let handed_over = !self.silent.is_empty() && self.is_handed_over();
         while let Some(completion) = self.fetched.pop_front() {
             self.on_completion(&completion, events);
@@ -442,6 +460,7 @@ impl Uring {
             let completion = Completion { user_data: e.user_data(), result: e.result(), flags: e.flags() };
             self.on_completion(&completion, events);
         }
+
         if handed_over {
             self.end_silent(events);
         }
@@ -459,6 +478,7 @@ impl Uring {
             if conn.closing || !conn.receiving {
                 continue;
             }
+
             if !conn.kept.is_empty() {
                 let bytes = mem::take(&mut conn.kept);
                 let index = KEPT + self.lent_kept.len() as u32;
@@ -466,6 +486,7 @@ impl Uring {
                 self.lent_kept.push(bytes);
                 events.push(Event::Data { conn: ConnId(key), slot });
             }
+
             if let Some(end) = conn.kept_end.take() {
                 self.deliver_end(key, end, events);
             } else if !conn.armed && !conn.ended && !conn.connecting {
@@ -480,6 +501,7 @@ impl Uring {
         let Some(until) = self.resting else {
             return timeout;
         };
+
         let left = until.saturating_duration_since(Instant::now());
         if left.is_zero() {
             self.resting = None;
@@ -520,8 +542,10 @@ impl Uring {
             conn.cancelling = false;
             self.outstanding -= 1;
         }
+
         let len = completion.result;
-        let (wanted, dropped) = (conn.receiving && !conn.ended, conn.closing || conn.ended);
+        let wanted = conn.receiving && !conn.ended;
+        let dropped = conn.closing || conn.ended;
         match slot {
             Some(slot) if len > 0 && wanted && !conn.closing => {
                 self.lent.push(slot);
@@ -537,6 +561,7 @@ impl Uring {
             }
             None => assert!(len <= 0, "received bytes are in a slot"),
         }
+
         if len <= 0 {
             self.on_recv_end(key, len, events);
         }
@@ -561,6 +586,7 @@ impl Uring {
             }
             e => End::Error(io::Error::from_raw_os_error(e)),
         };
+
         if conn.closing || conn.ended {
             return;
         }
@@ -588,11 +614,13 @@ impl Uring {
         if conn.closing || conn.broken {
             return;
         }
+
         conn.ended = true;
         conn.broken = true;
         conn.receiving = false;
         conn.kept = Vec::new();
         conn.kept_end = None;
+
         let sending = conn.sending.is_some();
         events.push(Event::Error { conn: ConnId(key), error });
         self.cancel_recv(key);
@@ -609,6 +637,7 @@ impl Uring {
             self.drop_if_done(key);
             return;
         }
+
         let result = sock::take_error(&conn.fd);
         conn.ended = result.is_err();
         conn.broken = result.is_err();
@@ -627,11 +656,13 @@ impl Uring {
             self.listeners.remove(key);
             return;
         }
+
         let (accepted, error) = sock::accept_waiting(&listener.fd);
         for fd in accepted {
             let conn = ConnId(self.adopt(Arc::new(fd)));
             events.push(Event::Accepted { listener: ListenerId(key), conn });
         }
+
         match error {
             Some(error) => {
                 // Whatever it is, it will be the same at once: accepting rests for a while.
@@ -657,19 +688,23 @@ impl Drop for Uring {
                 let _ = rustix::net::shutdown(&listener.fd, rustix::net::Shutdown::Both);
             }
         }
+
         for entry in mem::take(&mut self.waiting) {
             // These never reach the kernel.
             let of_socket = ![WAKE, CANCEL, ALARM].contains(&(entry.get_user_data() & KIND_MASK));
             self.outstanding -= usize::from(of_socket);
             self.no_longer_silent(entry.get_user_data());
         }
+
         let any = opcode::AsyncCancel2::new(CancelBuilder::any()).build().user_data(CANCEL);
         while self.outstanding > 0 && Instant::now() < until {
             // An operation that completes partly may be cancelled only in its next step, hence again and again.
             self.try_push(&any);
-            if self.enter(Duration::from_millis(10)).is_err() {
+            let entered = self.enter(Duration::from_millis(10));
+            if entered.is_err() {
                 break;
             }
+
             self.fetch();
             for completion in mem::take(&mut self.fetched) {
                 let kind = completion.user_data & KIND_MASK;
@@ -681,6 +716,7 @@ impl Drop for Uring {
                 self.outstanding -= usize::from(done);
                 self.no_longer_silent(completion.user_data);
             }
+
             if self.is_handed_over() {
                 for key in mem::take(&mut self.silent) {
                     let sending = self.conns.get(key).and_then(|conn| conn.sending.as_ref());
@@ -688,6 +724,7 @@ impl Drop for Uring {
                 }
             }
         }
+
         if self.outstanding > 0 {
             mem::forget(mem::replace(&mut self.conns, Slab::new()));
             // Without a stand-in the slots would be unmapped while the kernel may write to them.

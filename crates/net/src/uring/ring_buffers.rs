@@ -41,6 +41,7 @@ impl RingBuffers {
     pub(super) fn new(entries: u16, at_first: u16, slot_bytes: u32) -> io::Result<RingBuffers> {
         assert_eq!(size_of::<BufRingEntry>(), 16, "the kernel's layout");
         assert!(entries.is_power_of_two() && at_first <= entries, "checked with the limits");
+
         let mut buffers = RingBuffers {
             ring: MmapMut::map_anon(usize::from(entries) * size_of::<BufRingEntry>())?.into(),
             slots: MmapMut::map_anon(usize::from(entries) * (slot_bytes as usize + GAP))?.into(),
@@ -82,12 +83,14 @@ impl RingBuffers {
         assert!(slot < self.circulating, "the kernel only knows slots in circulation");
         let index = usize::from(self.tail & (self.entries - 1));
         let addr = self.slots.as_mut_ptr() as u64 + self.offset(slot) as u64;
+
         // SAFETY: the index is below `entries`, for which the ring was allocated, zeroed, which is valid for an entry.
         // The kernel does not read this entry before the tail has passed it, and nobody else holds a reference to the ring.
         let entry = unsafe { &mut *self.ring.as_mut_ptr().cast::<BufRingEntry>().add(index) };
         entry.set_addr(addr);
         entry.set_len(self.slot_bytes);
         entry.set_bid(slot);
+
         self.tail = self.tail.wrapping_add(1);
         // SAFETY: the argument is the first entry of the ring. The tail is two bytes, aligned to two, that only the kernel reads beside us,
         // and no reference to the entry is used any more.

@@ -45,7 +45,8 @@ impl Message {
         let mut vectors: Vec<_> = buf.slices(MESSAGE_BYTES_MAX).map(vector).collect();
         // SAFETY: the header has only numbers and pointers, for which zero means none. Some systems give it private padding.
         let mut header: libc::msghdr = unsafe { mem::zeroed() };
-        (header.msg_iov, header.msg_iovlen) = (vectors.as_mut_ptr(), vectors.len() as _);
+        header.msg_iov = vectors.as_mut_ptr();
+        header.msg_iovlen = vectors.len() as _;
         Box::new(Message { header, _vectors: vectors })
     }
 }
@@ -57,8 +58,10 @@ impl Uring {
         if conn.broken {
             return Some(buf.into_spare());
         }
+
         assert!(conn.sending.is_none(), "one buffer is sent at a time");
         assert!(!conn.connecting, "a connection sends after it is connected");
+
         // What takes several operations must see the first one end.
         let silent = how.quiet && allows_silent && buf.left() <= SEND_BYTES_MAX && buf.has_few_pieces();
         conn.sending = Some(Sending { buf, message: None, how, silent, is_refused: false });
@@ -86,7 +89,9 @@ impl Uring {
         let Some(conn) = self.conns.get_mut(key) else {
             return;
         };
-        let (fd, sending) = (Fd(conn.fd.as_raw_fd()), conn.sending.as_mut().expect("called while sending"));
+        let fd = Fd(conn.fd.as_raw_fd());
+        let sending = conn.sending.as_mut().expect("called while sending");
+
         // With MSG_WAITALL the kernel itself goes on after it could send only a part, or takes a part for a failure where it must not wait.
         let (wait, entry_flags) = match sending.silent {
             true => (MessageFlags::DONTWAIT.bits() | WAITALL, squeue::Flags::SKIP_SUCCESS),
@@ -94,6 +99,7 @@ impl Uring {
         };
         let more = if sending.how.more { MessageFlags::MORE } else { MessageFlags::empty() };
         let flags = MessageFlags::NOSIGNAL.union(more).bits() | wait;
+
         let send =
             match if sending.is_refused { sending.buf.slices(SEND_BYTES_MAX).next() } else { sending.buf.as_slice() } {
                 Some(left) => {
@@ -142,6 +148,7 @@ impl Uring {
         if result > 0 {
             sending.buf.advance(result as usize);
         }
+
         sending.is_refused = again && !sending.silent;
         sending.silent = false;
         let unfinished = sending.buf.left() > 0;
@@ -149,6 +156,7 @@ impl Uring {
             self.push_send(key);
             return;
         }
+
         let buf = conn.sending.take().expect("it is there").buf;
         self.outstanding -= 1;
         if conn.closing {
@@ -168,7 +176,11 @@ impl Uring {
 
     /// Notes for `drop` that a send is counted as ended.
     pub(super) fn no_longer_silent(&mut self, user_data: u64) {
-        let conn = self.conns.get_mut(user_data & !KIND_MASK).filter(|_| user_data & KIND_MASK == SEND);
+        if user_data & KIND_MASK != SEND {
+            return;
+        }
+
+        let conn = self.conns.get_mut(user_data & !KIND_MASK);
         if let Some(sending) = conn.and_then(|conn| conn.sending.as_mut()) {
             sending.silent = false;
         }

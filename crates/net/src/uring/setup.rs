@@ -26,6 +26,7 @@ pub(super) fn ring(limits: Limits) -> Result<(IoUring, bool), Error> {
         }
         builder.build(limits.submissions)
     };
+
     // Newest first: 6.1, 6.0, 5.19.
     let mut outcome = try_with(true, true, true).map(|ring| (ring, true));
     for single_issuer in [true, false] {
@@ -33,6 +34,7 @@ pub(super) fn ring(limits: Limits) -> Result<(IoUring, bool), Error> {
             outcome = try_with(single_issuer, false, true).map(|ring| (ring, false));
         }
     }
+
     let (ring, deferred) = outcome.map_err(failed("io_uring_setup"))?;
     let params = ring.params();
     if !params.is_feature_ext_arg() || !params.is_feature_nodrop() || !params.is_feature_fast_poll() {

@@ -95,16 +95,19 @@ impl Context<'_> {
             let Some(conn) = self.connections.get_mut(id) else { return };
             let Some(key) = key_of(conn) else { return };
             let Some(client) = self.engine.clients_mut().get_mut(key) else { return };
+
             let len = client.out.buf.len();
             conn.new_replies = 0;
             if len > 0 {
                 conn.old_output = len;
             }
+
             if conn.is_sending() {
                 client.traffic.backed_up_bytes = len;
                 self.connections.net_mut().want_completions();
                 return limits::check_output(self, id);
             }
+
             if len == 0 {
                 if conn.closes_when_sent() {
                     self.close(id);
@@ -113,11 +116,18 @@ impl Context<'_> {
                 }
                 return;
             }
+
             // During a full sync a thread writes to the replica's socket.
-            if conn.peer == Peer::Replica && self.is_transferring(key) || limits::close_if_over_limit(self, id) {
+            if conn.peer == Peer::Replica && self.is_transferring(key) {
                 return;
             }
-            if !self.send_output(id, key) {
+            let is_closed = limits::close_if_over_limit(self, id);
+            if is_closed {
+                return;
+            }
+
+            let is_sent = self.send_output(id, key);
+            if !is_sent {
                 return;
             }
         }
@@ -131,22 +141,24 @@ impl Context<'_> {
         }
 
         let sendable = self.membership.sendable(key.0);
-        let (Some(conn), Some(client)) = (self.connections.get_mut(id), self.engine.clients_mut().get_mut(key)) else {
-            return false;
-        };
+        let Some(conn) = self.connections.get_mut(id) else { return false };
+        let Some(client) = self.engine.clients_mut().get_mut(key) else { return false };
         if sendable == Some(0) {
             return false;
         }
+
         let (mut buf, mut inserts) = client.out.take_front(sendable, conn.take_spare());
         if let Some(len) = sendable {
             self.membership.shift_output(key, Some(len));
         }
         conn.old_output = client.out.buf.len();
         client.traffic.backed_up_bytes = 0;
+
         if client.flags.any(ClientFlags::SESSION) {
             let executed = client.traffic.received_bytes.saturating_sub(conn.input_len() as u64);
             client.frame((&mut buf, &mut inserts), (!conn.is_in_batch()).then_some(executed), sendable.is_none());
         }
+
         // The replication stream follows a reply to a replica, so the completion of a send to a replica must wake the event loop.
         let quiet = conn.peer == Peer::Client && !conn.awaits_send();
         self.engine.stats_mut().net_out += (buf.len() + inserts.len()) as u64;
@@ -168,10 +180,14 @@ impl Context<'_> {
     /// Like `send`, for a buffer with shared strings to insert.
     #[inline]
     fn send_shared(&mut self, id: ConnId, key: ClientKey, buf: Vec<u8>, inserts: Inserts, how: SendFlags) -> bool {
-        let (traffic, len) = (&mut self.engine.clients_mut()[key].traffic, buf.len() + inserts.len());
+        let traffic = &mut self.engine.clients_mut()[key].traffic;
+        let len = buf.len() + inserts.len();
         traffic.sent_bytes += len as u64;
-        (traffic.sending_bytes, traffic.sending_shared_bytes) = (len, inserts.len());
-        (traffic.sending_capacity, traffic.spare_bytes) = (buf.capacity(), 0);
+        traffic.sending_bytes = len;
+        traffic.sending_shared_bytes = inserts.len();
+        traffic.sending_capacity = buf.capacity();
+        traffic.spare_bytes = 0;
+
         let capacity = buf.capacity();
         let bytes =
             if inserts.is_empty() { buf.into() } else { Outgoing::of_pieces(inserts.interleave(buf), capacity) };
@@ -185,13 +201,15 @@ impl Context<'_> {
     #[inline]
     fn note_sent(&mut self, id: ConnId, key: ClientKey) {
         let now_ms = self.engine.steady_ms();
-        let (Some(conn), Some(client)) = (self.connections.get(id), self.engine.clients_mut().get_mut(key)) else {
-            return;
-        };
+        let Some(conn) = self.connections.get(id) else { return };
+        let Some(client) = self.engine.clients_mut().get_mut(key) else { return };
+
         client.active_ms = now_ms;
         let traffic = &mut client.traffic;
-        (traffic.sending_bytes, traffic.sending_shared_bytes) = (0, 0);
-        (traffic.sending_capacity, traffic.spare_bytes) = (0, conn.spare_capacity());
+        traffic.sending_bytes = 0;
+        traffic.sending_shared_bytes = 0;
+        traffic.sending_capacity = 0;
+        traffic.spare_bytes = conn.spare_capacity();
     }
 
     /// The kernel has taken a buffer of this client.
@@ -241,6 +259,7 @@ impl Context<'_> {
             (Peer::Client, Some(error)) => log!(Verbose, "Reading from client: {error}"),
             (Peer::Client, None) => log!(Verbose, "Client closed connection {}", self.client_text(id)),
         }
+
         self.discard(id);
     }
 
@@ -260,6 +279,7 @@ impl Context<'_> {
         if self.is_aborted_relay_link(id) {
             self.connections.reset_if_unread(id);
         }
+
         // The buffer may outlive its client for a moment, and no key must be evicted for it.
         self.engine.add_freeing(self.connections.large_send_bytes(id));
         if let Some(slot) = self.connections.close(id, at_once) {

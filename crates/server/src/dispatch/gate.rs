@@ -51,6 +51,7 @@ fn access(command: Command, hash: u64) -> Access {
             _ => Access::Write(None),
         };
     };
+
     let key = command.spec.has_single_key().then_some(hash);
     if command.flags.any(Flags::WRITE | Flags::RUNS_QUEUED) || command.program.is_some() {
         Access::Write(key)
@@ -157,9 +158,11 @@ pub fn hold_replies(
     let told_offset = membership.take_told_offset();
     let has_changed_users = engine.sharing_mut().take_change_of_users();
     let Some(mut gate) = membership.commit(engine) else { return engine.store_mut().removals.clear() };
+
     if has_changed_users {
         gate.users_changed();
     }
+
     let mut has_removals = false;
     engine.store_mut().removals.drain(|key| {
         has_removals = true;
@@ -168,8 +171,10 @@ pub fn hold_replies(
     if had_script {
         gate.request(Access::Write(None));
     }
+
     let everything = (!unprompted.is_empty()).then(|| gate.unprompted());
     late.hold(&mut gate, engine, connections);
+
     for (batch, part) in batch.iter().flat_map(|batch| batch.parts.iter().map(move |part| (batch, part))) {
         // Skip the primary's stream: a replica serves what its primary has accepted, even if its own disk does not have it yet.
         let is_unprompted = match connections.get_mut(part.conn) {
@@ -182,11 +187,14 @@ pub fn hold_replies(
             }
             None => false,
         };
+
         let tickets = part.requests.clone().map(|at| {
-            let (command, hash) = (batch.requests[at].command, batch.hashes[at]);
+            let command = batch.requests[at].command;
+            let hash = batch.hashes[at];
             gate.request(if was_unwritable { access_without_writes(command, hash) } else { access(command, hash) })
         });
         let mut barrier = tickets.max().unwrap_or_default();
+
         // Any request can evict keys, and its own client may get the notification or invalidation among its replies.
         if has_removals && is_told_of_removals(engine, connections, part.conn) {
             barrier = barrier.max(gate.request(Access::Read(None)));
@@ -196,6 +204,7 @@ pub fn hold_replies(
         {
             barrier = barrier.max(gate.request(Access::Offset));
         }
+
         if part.is_cut() && awaits_worker(engine, connections, part.conn) {
             late.barriers.push((part.conn, barrier));
         }
@@ -203,6 +212,7 @@ pub fn hold_replies(
             hold(&mut gate, engine, connections, part.conn, barrier);
         }
     }
+
     for (id, barrier) in unprompted.iter().zip(everything.into_iter().cycle()) {
         hold(&mut gate, engine, connections, *id, barrier);
     }
@@ -219,10 +229,12 @@ fn hold(gate: &mut Gate, engine: &Engine, connections: &mut Connections, id: Con
     let Some(conn) = connections.get_mut(id).filter(|conn| conn.peer == Peer::Client) else { return };
     let Some(key) = key_of(conn) else { return };
     let Some(out) = engine.clients().get(key).map(|client| &client.out) else { return };
+
     let end = out.buf.len();
     if end > conn.old_output {
         let start = std::mem::replace(&mut conn.old_output, end);
-        let (shared_bytes, is_one_reply) = (out.shared_len_from(start), std::mem::take(&mut conn.new_replies) == 1);
+        let shared_bytes = out.shared_len_from(start);
+        let is_one_reply = std::mem::take(&mut conn.new_replies) == 1;
         gate.hold(key.0, barrier, Output { start, end, shared_bytes, is_one_reply });
     }
 }
@@ -230,12 +242,16 @@ fn hold(gate: &mut Gate, engine: &Engine, connections: &mut Connections, id: Con
 /// Replaces refused output with one error. If that output was not exactly one reply, the client is out of step and is closed. In a commit
 /// quorum the client is closed without an error.
 pub fn refuse(cx: &mut Context, Refused { client, output, closes }: Refused) {
-    let (key, error) = (ClientKey(client), cx.membership.aof_error());
-    let (Some(id), Some(client)) = (cx.conn_of(key), cx.engine.clients_mut().get_mut(key)) else { return };
+    let key = ClientKey(client);
+    let error = cx.membership.aof_error();
+    let Some(id) = cx.conn_of(key) else { return };
+    let Some(client) = cx.engine.clients_mut().get_mut(key) else { return };
+
     // An invalidation may stand beside the reply of a tracking client, and must not be dropped silently.
     let may_have_pushes = client.flags.any(ClientFlags::PUBSUB | ClientFlags::MONITOR | ClientFlags::MULTI)
         || client.tracking.is_some() && client.out.protocol == resp::Protocol::V3;
     let stays_in_step = output.is_one_reply && output.end == client.out.buf.len() && !may_have_pushes;
+
     client.out.truncate(output.start);
     if !closes {
         client.out.error(error.text());
@@ -244,9 +260,11 @@ pub fn refuse(cx: &mut Context, Refused { client, output, closes }: Refused) {
         conn.old_output = client.out.buf.len();
     }
     cx.connections.touch(id);
+
     if closes {
         return close_in_doubt(cx, id, key);
     }
+
     cx.engine.stats_mut().count_error(error.code());
     if !stays_in_step {
         cx.engine.clients_mut().close_after_reply(key);

@@ -115,30 +115,36 @@ impl Membership {
 
     /// Tells the member where other servers reach it, and its zone.
     pub fn announce(&mut self, engine: &mut Engine) {
-        let (host, port) =
-            (engine.config().replica_announce_ip.get().to_owned(), config::member::announced_port(engine.config()));
+        let host = engine.config().replica_announce_ip.get().to_owned();
+        let port = config::member::announced_port(engine.config());
         self.handle(engine, Event::Quorum(quorum::Event::Address { host, port }));
         self.handle(engine, Event::Quorum(quorum::Event::Zone(engine.config().zone())));
     }
 
     fn update_member(&mut self, engine: &mut Engine) -> Now {
         let now = now(engine);
-        if let Some(changes) = self.changes_at_stop.take_if(|_| !engine.propagation().is_in_transaction())
-            && engine.stats().dirty != changes
+        if let Some(changes) = self.changes_at_stop
+            && !engine.propagation().is_in_transaction()
         {
-            // The changes that a transaction made after it gave up the primary role are in no log.
-            self.node.member_mut().handle(now, Event::DataDiffers);
+            self.changes_at_stop = None;
+            if engine.stats().dirty != changes {
+                // The changes that a transaction made after it gave up the primary role are in no log.
+                self.node.member_mut().handle(now, Event::DataDiffers);
+            }
         }
+
         if !engine.propagation().bytes.is_empty() {
             engine.take_effects(|bytes| self.node.member_mut().record(bytes));
             debug_assert_eq!(self.offset(), engine.propagation().end_offset);
         }
+
         if let Some(text) = engine.take_quorum_record() {
             self.node.member_mut().handle(now, Event::Quorum(quorum::Event::Record(text)));
             if let Some(text) = engine.take_quorum_ancestry() {
                 self.node.member_mut().handle(now, Event::Quorum(quorum::Event::Ancestry(text)));
             }
         }
+
         let is_paused = engine.conditions().any(Conditions::PAUSED) && engine.pause().holds_writes(now.ms);
         let stream_db = self.stream_db(engine);
         self.node.member_mut().set_engine_state(EngineState {
@@ -156,6 +162,7 @@ impl Membership {
         if self.stream_client.is_some_and(|(_, attempt)| attempt != self.attempt()) {
             self.leave_stream(engine, now);
         }
+
         let status = self.node.member().status(now.ms);
         // While the append-only file is failing, apply even an unchanged status, because the error's text may have changed.
         if (self.applied != Some(status) || status.has(Reason::AofFailed)) && !engine.config().sentinel {
@@ -188,6 +195,7 @@ impl Membership {
                 status = self.node.member().status(now.ms);
             }
         }
+
         let follows_another = engine.status().primary.as_ref() != self.primary();
         let role_changes = follows_another || engine.store().is_replica != is_replica;
         self.applied = Some(status);
@@ -208,6 +216,7 @@ impl Membership {
         ] {
             pauses.extend(holds.then_some(holder));
         }
+
         let mut conditions = Conditions::default();
         for (condition, holds) in [
             (Conditions::READ_ONLY, status.has(Reason::ReadOnly)),
@@ -227,6 +236,7 @@ impl Membership {
         ] {
             conditions.set(condition, holds);
         }
+
         engine::engine::status::Status {
             is_replica: matches!(status.role, Role::Replica { .. }),
             primary: self.primary().cloned(),
@@ -312,6 +322,7 @@ impl Membership {
             // Do not log a command that broke the stream. In the append-only file it would make the next start fail.
             return;
         }
+
         let in_transaction = flags.any(ClientFlags::MULTI);
         self.node.member_mut().receive(raw, in_transaction);
         engine.add_uncounted(raw.len());
@@ -376,6 +387,7 @@ impl Membership {
         if engine.actions().iter().any(|order| matches!(order, EngineAction::StreamBroken(..))) {
             return None;
         }
+
         let (id, offset) = self.position()?;
         let db = if self.is_replica() { self.stream_db(engine) } else { engine.propagation().selected().unwrap_or(0) };
         Some(Position {

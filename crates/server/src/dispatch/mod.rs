@@ -57,10 +57,11 @@ fn first_key<'a>(command: Command, args: &Args<'a>) -> Option<&'a [u8]> {
 /// # Errors
 /// If a thread or its network backend cannot be created.
 pub fn start_io_threads(engine: &Engine, net: &mut net::Net, failed: &LoopHandle<String>) -> Result<(), StartError> {
-    let (table, has_own_names, order) =
-        (engine.table(), !engine.has_renamed_commands(), engine.store().keyspace.order());
+    let table = engine.table();
+    let has_own_names = !engine.has_renamed_commands();
+    let order = engine.store().keyspace.order();
     let resolve = move |args: &Args| -> (Command, u64) {
-        let command = table.resolve_plain(args).filter(|_| has_own_names);
+        let command = if has_own_names { table.resolve_plain(args) } else { None };
         (command, first_key(command, args).map_or(0, |key| order.hash(key)))
     };
     crate::io::threads::start(net, engine.config().io_thread_count(), resolve, failed)
@@ -118,17 +119,20 @@ impl Dispatcher {
         let len = cx.connections.net().data(slot).len() as u64;
         let Some(client) = cx.engine.clients_mut().get_mut(key) else { return };
         client.traffic.received_bytes += len;
+
         let is_primary = client.flags.any(ClientFlags::PRIMARY);
         cx.engine.stats_mut().reads += 1;
         if is_primary {
             cx.engine.stats_mut().repl_in += len;
-            if cx.connections.receive_compressed(id, slot) {
+            let is_compressed = cx.connections.receive_compressed(id, slot);
+            if is_compressed {
                 return;
             }
             cx.membership.heard_primary(cx.engine, len);
         } else {
             cx.engine.stats_mut().net_in += len;
         }
+
         if let Some(unparsed) = cx.connections.receive(id, slot) {
             self.parse(cx, id, unparsed, Some(slot));
         }
@@ -146,6 +150,7 @@ impl Dispatcher {
             }
             Decoded::Damaged { damage, is_data_in_doubt } => return end_damaged_link(cx, id, damage, is_data_in_doubt),
         };
+
         if plain_bytes > 0 {
             cx.membership.heard_primary(cx.engine, plain_bytes);
             self.parse(cx, id, None, None);
@@ -155,9 +160,12 @@ impl Dispatcher {
     /// Parses a buffer, or without one the kept input, into the batch. `newest` is the buffer that has just arrived.
     fn parse(&mut self, cx: &mut Context, id: ConnId, slot: Option<DataSlot>, newest: Option<DataSlot>) {
         let Some(conn) = cx.connections.get(id) else { return };
-        let (Some(key), peer, engine) = (key_of(conn), conn.peer, &*cx.engine) else { return };
+        let Some(key) = key_of(conn) else { return };
+        let peer = conn.peer;
+        let engine = &*cx.engine;
         let is_over_limit = slot.is_none() && limits::exceeds_input_limit(engine, conn);
         let Some(client) = engine.clients().get(key) else { return };
+
         if let Some(wait) = wait_of(engine, conn, client) {
             // No request of a closing client will run, so its full output is no reason to read far ahead.
             let is_closing = client.flags.any(ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY);
@@ -167,14 +175,18 @@ impl Dispatcher {
             if is_over_limit && !is_paced {
                 return close_for_input(cx, id);
             }
+
             if newest.is_some() {
                 cx.engine.clients_mut()[key].active_ms = cx.engine.steady_ms();
             }
             cx.connections.keep_input(id, slot, wait, is_authenticated);
             if is_paced {
                 pacing::continue_or_wait(cx, id, key);
-            } else if !is_authenticated && limits::close_unauthenticated_flood(cx, id, wait) {
-                return;
+            } else if !is_authenticated {
+                let is_closed = limits::close_unauthenticated_flood(cx, id, wait);
+                if is_closed {
+                    return;
+                }
             }
         } else {
             // `proto-max-bulk-len` does not apply to the primary's stream: a replica accepts what its primary has accepted, up to the
@@ -182,18 +194,21 @@ impl Dispatcher {
             let bulk_bytes_max =
                 if peer == Peer::Primary { i64::from(u32::MAX) } else { engine.config().proto_max_bulk_len.get() };
             let limits = Limits { bulk_bytes_max, authenticated: client.authenticated };
+
             let first_part = self.batch.parts.len();
             let resolve = |args: &Args| {
                 let command = engine.find_plain(args);
                 (command, first_key(command, args).map_or(0, |key| engine.store().keyspace.hash(key)))
             };
             let has_empty_line = cx.connections.parse(id, slot, limits, &mut self.batch, resolve);
+
             let input_bytes_max = engine.config().client_query_buffer_limit.get() as usize;
             // The server's read-ahead is not the client's fault, so only a single oversized request closes the client here. An unfinished
             // request is checked after the batch.
             if is_over_limit && self.longest_request(cx.connections) > input_bytes_max {
                 return close_for_input(cx, id);
             }
+
             // Only clients get long values received apart, because the log needs a primary's requests exactly as they came.
             let has_long_value = peer == Peer::Client && cx.connections.awaits_long_value(id);
             let read = if has_long_value {
@@ -206,12 +221,14 @@ impl Dispatcher {
             } else {
                 0
             };
+
             if !cx.membership.is_idle() {
                 gate::mark_requests_without_data(engine, cx.connections, &mut self.batch, first_part);
             }
             if has_empty_line && peer == Peer::Replica {
                 cx.handle(Event::ReplicaAlive(repl::ReplicaId { number: client.id, slot: key.0 }));
             }
+
             if read > 0 {
                 cx.engine.clients_mut()[key].traffic.received_bytes += read as u64;
                 cx.engine.stats_mut().net_in += read as u64;
@@ -220,6 +237,7 @@ impl Dispatcher {
                 return;
             }
         }
+
         if let Some(conn) = cx.connections.get(id) {
             count_input(cx.engine, conn);
         }
@@ -247,7 +265,10 @@ impl Dispatcher {
         }
         self.was_refused = engine.conditions().any(Conditions::NO_QUORUM);
         self.was_unwritable = engine.conditions().any(Conditions::NO_STORAGE);
-        let (total, mut next, mut open) = (self.batch.requests.len(), 0, None);
+
+        let total = self.batch.requests.len();
+        let mut next = 0;
+        let mut open = None;
         while next < total {
             let window_end = (next + WINDOW).min(total);
             if window_end - next > 1 {
@@ -256,7 +277,8 @@ impl Dispatcher {
             while next < window_end {
                 let part = self.batch.requests[next].part;
                 if open != Some(part) {
-                    if open.take().is_some() {
+                    if open.is_some() {
+                        open = None;
                         engine.end();
                     }
                     if let Some(key) = self.client_of(engine, connections, part) {
@@ -265,6 +287,7 @@ impl Dispatcher {
                         open = Some(part);
                     }
                 }
+
                 let end = self.batch.parts[part].requests.end.min(window_end);
                 if open.is_some() && !self.batch.parts[part].is_cut() {
                     self.run_part(engine, connections, host, part, next..end);
@@ -272,9 +295,11 @@ impl Dispatcher {
                 next = end;
             }
         }
+
         if open.is_some() {
             engine.end();
         }
+
         self.was_refused &= engine.conditions().any(Conditions::NO_QUORUM);
         self.was_unwritable &= engine.conditions().any(Conditions::NO_STORAGE);
         self.has_new_replies = true;
@@ -306,10 +331,14 @@ impl Dispatcher {
         index: usize,
         requests: Range<usize>,
     ) {
-        let (batch, part) = (&self.batch, &self.batch.parts[index]);
-        let (Some(bytes), Some(conn)) = (connections.bytes(part), connections.get(part.conn)) else { return };
-        let (from_primary, has_values) = (conn.peer == Peer::Primary, conn.has_values());
+        let batch = &self.batch;
+        let part = &self.batch.parts[index];
+        let Some(bytes) = connections.bytes(part) else { return };
+        let Some(conn) = connections.get(part.conn) else { return };
+        let from_primary = conn.peer == Peer::Primary;
+        let has_values = conn.has_values();
         let hashes = &batch.hashes[requests.clone()];
+
         for (offset, (request, hash)) in batch.requests[requests.clone()].iter().zip(hashes).enumerate() {
             let args = batch.args(bytes, request);
             if let Some(name) = first_key(request.command, &args) {
@@ -320,10 +349,12 @@ impl Dispatcher {
                 Some(value) => execute_long(engine, host, request.command, &args, value),
             };
             engine.store_mut().clear_hint();
+
             // A request that did not run stays out of the log: it is requested from the primary again, or runs when the pause is over.
             if from_primary && !matches!(flow, Flow::Dropped | Flow::Postponed) {
                 host.as_mut().receive(engine, args.raw());
             }
+
             let i = requests.start + offset;
             let (consumed, is_answered) = match flow {
                 Flow::Done if engine.out().len() < pacing::UNCHECKED_BYTES => continue,
@@ -343,6 +374,7 @@ impl Dispatcher {
                 }
                 Flow::Close | Flow::Dropped => (usize::MAX, true),
             };
+
             let answered = i - part.requests.start + usize::from(is_answered);
             return self.batch.parts[index].cut(consumed, answered);
         }
@@ -358,6 +390,7 @@ impl Dispatcher {
         for part in &self.batch.parts {
             end_part(cx, part);
         }
+
         cx.connections.retain_late(|conn| {
             count_input(cx.engine, conn);
             limits::exceeds_input_limit(cx.engine, conn)
@@ -395,6 +428,7 @@ impl Dispatcher {
             if let Some(client) = cx.engine.clients_mut().get_mut(key) {
                 client.in_dirty_list = false;
             }
+
             let Some(id) = cx.conn_of(key) else { continue };
             if let Some(conn) = cx.connections.get_mut(id) {
                 conn.new_replies += 1;
@@ -421,12 +455,14 @@ impl Dispatcher {
 
     /// Shows the commit gate all new output.
     pub fn hold_replies(&mut self, cx: &mut Context) {
-        let batch = std::mem::take(&mut self.has_new_replies).then_some(&self.batch);
+        let has_new_replies = std::mem::take(&mut self.has_new_replies);
         // Without a commit quorum the batch's commands did not run, so their error replies need not wait at the gate.
-        let batch = batch.filter(|_| !self.was_refused);
+        let batch = if has_new_replies && !self.was_refused { Some(&self.batch) } else { None };
+
         // A script's client may be gone when the script ends, and then no reply shows that the script has changed the data.
         let had_script = std::mem::replace(&mut self.had_script, cx.engine.script_suspended());
         gate::hold_replies(cx, batch, &self.unprompted, &mut self.late_replies, had_script, self.was_unwritable);
+
         for id in self.unprompted.drain(..) {
             if let Some(conn) = cx.connections.get_mut(id) {
                 conn.has_unprompted_output = false;
@@ -469,6 +505,7 @@ impl Dispatcher {
             if cx.connections.get(id).is_none() {
                 continue;
             }
+
             let wait = cx.wait(id);
             if cx.connections.is_resumed(id) || wait.is_some_and(Wait::outlasts_peer) {
                 if wait == Some(Wait::Output) && error.is_some() {
@@ -480,7 +517,10 @@ impl Dispatcher {
                     self.cancel_if_gone(cx, id, error.is_some());
                 }
                 self.leaving.push((id, error));
-            } else if let Some(key) = cx.key(id).filter(|_| error.is_none() && is_owed_replies(cx, id)) {
+            } else if let Some(key) = cx.key(id)
+                && error.is_none()
+                && is_owed_replies(cx, id)
+            {
                 cx.engine.give_up_request(key);
                 cx.engine.clients_mut().close_after_reply(key);
             } else {
@@ -535,7 +575,9 @@ fn end_part(cx: &mut Context, part: &Part) {
     let now_ms = cx.engine.steady_ms();
     let id = part.conn;
     let Some(conn) = cx.connections.retain_unexecuted(part) else { return };
-    let (Some(key), is_over_limit) = (key_of(conn), limits::exceeds_input_limit(cx.engine, conn)) else { return };
+    let Some(key) = key_of(conn) else { return };
+    let is_over_limit = limits::exceeds_input_limit(cx.engine, conn);
+
     let has_script = part.is_cut() && cx.engine.client_of_script() == Some(key);
     let Some(client) = cx.engine.clients_mut().get_mut(key) else { return };
     if has_script || client.out.buf.len() < conn.old_output {
@@ -543,6 +585,7 @@ fn end_part(cx: &mut Context, part: &Part) {
         conn.new_replies += part.answered() + usize::from(std::mem::take(&mut conn.old_output) > 0);
         cx.membership.shift_output(key, None);
     }
+
     // An incomplete request also counts as activity.
     client.active_ms = now_ms;
     note_input(&mut client.traffic, conn);
@@ -551,6 +594,7 @@ fn end_part(cx: &mut Context, part: &Part) {
     } else {
         cx.connections.touch(id);
     }
+
     match &part.error {
         // The requests before the error may have changed the parser's limits, as `AUTH` does. So the next round parses the rest again.
         Some(_) if !part.is_cut() && !part.requests.is_empty() => cx.connections.resume(id),

@@ -56,7 +56,8 @@ pub struct Part {
 impl Part {
     /// No further request of the part runs. The connection's bytes are kept from `consumed` on, and parsed again.
     pub fn cut(&mut self, consumed: usize, answered: usize) {
-        (self.consumed, self.cut) = (consumed, Some(answered));
+        self.consumed = consumed;
+        self.cut = Some(answered);
     }
 
     /// Whether some of its requests did not run.
@@ -124,13 +125,18 @@ impl<C> Batch<C> {
     where
         C: Copy,
     {
-        let (part, mut start, mut first_span) = (self.parts.len(), 0, self.spans.len() as u32);
+        let part = self.parts.len();
+        let mut start = 0;
+        let mut first_span = self.spans.len() as u32;
         self.spans.extend_from_slice(parsed.spans);
         self.hashes.extend(parsed.requests.iter().map(|request| request.hash));
+
         self.requests.extend(parsed.requests.iter().map(|request| {
-            let (end, spans) = (start + request.len as usize, (first_span, first_span + request.words));
+            let end = start + request.len as usize;
+            let spans = (first_span, first_span + request.words);
             let request = Request { part, owned: None, start, end, next: end, spans, command: request.command };
-            (start, first_span) = (end, spans.1);
+            start = end;
+            first_span = spans.1;
             request
         }));
         start
@@ -148,14 +154,21 @@ impl<C> Batch<C> {
         limits: Limits,
         resolve: impl Fn(&Args) -> (C, u64),
     ) -> bool {
-        let (first, part) = (self.parts.last().map_or(0, |last| last.requests.end), self.parts.len());
-        let (mut at, mut error, mut more, mut has_empty_line) = (from, None, false, false);
+        let first = self.parts.last().map_or(0, |last| last.requests.end);
+        let part = self.parts.len();
+        let mut at = from;
+        let mut error = None;
+        let mut more = false;
+        let mut has_empty_line = false;
+
         while at < bytes.len() {
             if self.requests.len() - first >= requests_max {
                 more = true;
                 break;
             }
-            let (rest, spans_start) = (&bytes[at..], self.spans.len());
+
+            let rest = &bytes[at..];
+            let spans_start = self.spans.len();
             let (owned, start, words, len) = match parser.parse(rest, limits, &mut self.spans) {
                 Ok(Status::Complete { len }) => (None, at, &rest[..len], len),
                 Ok(Status::Inline { len, request }) => {
@@ -174,12 +187,15 @@ impl<C> Batch<C> {
                     break;
                 }
             };
+
             at += len;
             let (command, hash) = resolve(&Args::new(words, &self.spans[spans_start..]));
-            let (end, spans) = (start + words.len(), (spans_start as u32, self.spans.len() as u32));
+            let end = start + words.len();
+            let spans = (spans_start as u32, self.spans.len() as u32);
             self.requests.push(Request { part, owned, start, end, next: at, spans, command });
             self.hashes.push(hash);
         }
+
         self.parts.push(Part {
             conn,
             slot,

@@ -219,8 +219,10 @@ impl Connections {
         self.table.unbind(id);
         let Some(conn) = self.table.get_mut(id) else { return Vec::new() };
         conn.reset_parser();
-        (conn.peer, conn.is_output_full) = (peer, false);
-        (conn.old_output, conn.new_replies) = (0, 0);
+        conn.peer = peer;
+        conn.is_output_full = false;
+        conn.old_output = 0;
+        conn.new_replies = 0;
         std::mem::take(&mut conn.input).to_vec()
     }
 
@@ -325,9 +327,11 @@ impl Connections {
             self.late.push((id, slot));
             return None;
         }
+
         if conn.input.is_empty() {
             return Some(Some(slot));
         }
+
         // An I/O thread has already parsed the unfinished request together with its remaining bytes.
         if let Some(noted) =
             self.net.noted(slot).filter(|noted| noted.repeated == &conn.input[..] && !conn.has_values())
@@ -336,6 +340,7 @@ impl Connections {
             conn.reset_parser();
             return Some(Some(noted.whole));
         }
+
         conn.input.extend_towards(conn.parser.bytes_wanted(), self.net.data(slot));
         Some(None)
     }
@@ -357,6 +362,7 @@ impl Connections {
         if let Some(slot) = slot {
             conn.input.extend_from_slice(self.net.data(slot));
         }
+
         let input_max = match wait {
             _ if !is_authenticated => UNAUTHENTICATED_INPUT_BYTES,
             // Many clients write a whole pipeline before they read. They must not wait for us while we wait for them.
@@ -364,7 +370,9 @@ impl Connections {
             Wait::Blocked | Wait::Script => INPUT_HELD_BYTES,
             Wait::Worker | Wait::Turn | Wait::Pause | Wait::Closing => INPUT_PAUSE_BYTES,
         };
-        if conn.input_len() > input_max && !std::mem::replace(&mut conn.is_paused, true) {
+
+        if conn.input_len() > input_max && !conn.is_paused {
+            conn.is_paused = true;
             self.net.pause(id);
         }
     }
@@ -385,6 +393,7 @@ impl Connections {
             Some(slot) => self.net.data(slot),
             None => &conn.input,
         };
+
         conn.in_batch = true;
         let parsed = slot.and_then(|slot| threads::parsed(&self.net, slot, limits));
         let from = parsed.map_or(0, |parsed| batch.add_parsed(&parsed));
@@ -407,6 +416,7 @@ impl Connections {
         let conn = self.table.get_mut(id)?;
         conn.in_batch = false;
         conn.requests_max = part.next_limit(conn.requests_max);
+
         if part.slot.is_none() {
             conn.input.consume(part.consumed);
         }
@@ -416,12 +426,14 @@ impl Connections {
         if let Some(bytes) = part.slot.map(|slot| self.net.data(slot)).filter(|bytes| part.consumed < bytes.len()) {
             conn.input.extend_towards(conn.parser.bytes_wanted(), &bytes[part.consumed..]);
         }
+
         // Pause reading when requests arrive faster than the rounds run them. Keep reading an unfinished request.
         if part.more && !part.is_cut() {
             if !self.resumed.contains(&id) {
                 self.resumed.push(id);
             }
-            if conn.input.len() > INPUT_PAUSE_BYTES && !std::mem::replace(&mut conn.is_paused, true) {
+            if conn.input.len() > INPUT_PAUSE_BYTES && !conn.is_paused {
+                conn.is_paused = true;
                 self.net.pause(id);
             }
         } else if conn.is_paused && !part.is_cut() {
@@ -452,6 +464,7 @@ impl Connections {
     pub fn resume(&mut self, id: ConnId) {
         let Some(conn) = self.table.get_mut(id) else { return };
         conn.is_output_full = false;
+
         // During a send, and with more input than `INPUT_PAUSE_BYTES`, the round that runs the input resumes reading. Without input no
         // such round comes, and the send may not end before the client has written the rest of its pipeline.
         let is_left_to_round = conn.is_sending() && !conn.input.is_empty() || conn.input.len() > INPUT_PAUSE_BYTES;
@@ -461,6 +474,7 @@ impl Connections {
                 self.net.recv(id);
             }
         }
+
         if !conn.input.is_empty() && !self.resumed.contains(&id) {
             self.resumed.push(id);
         }
@@ -490,8 +504,9 @@ impl Connections {
     #[inline]
     pub fn touch(&mut self, id: ConnId) {
         if let Some(conn) = self.table.get_mut(id)
-            && !std::mem::replace(&mut conn.is_touched, true)
+            && !conn.is_touched
         {
+            conn.is_touched = true;
             self.touched.push(id);
         }
     }
@@ -509,7 +524,8 @@ impl Connections {
     /// Sends a buffer, and returns whether the kernel has taken it at once. Otherwise [`Event::Sent`] follows.
     #[inline]
     pub fn send(&mut self, id: ConnId, buf: impl Into<Outgoing>, how: SendFlags) -> bool {
-        let (Some(conn), mut buf) = (self.table.get_mut(id), buf.into()) else { return false };
+        let Some(conn) = self.table.get_mut(id) else { return false };
+        let mut buf = buf.into();
         conn.sending = Some(buf.left());
         if let Some(watch) = buf.watch() {
             conn.watch = Some(watch);
@@ -548,7 +564,8 @@ impl Connections {
 #[inline]
 fn recycle(conn: &mut Conn, mut buf: Vec<u8>) {
     let is_large = conn.sending.take().is_some_and(|len| len > SPARE_BYTES);
-    let is_twice = std::mem::replace(&mut conn.sent_much, is_large) && is_large;
+    let was_large = std::mem::replace(&mut conn.sent_much, is_large);
+    let is_twice = was_large && is_large;
     if buf.capacity() <= SPARE_BYTES || (is_twice && buf.capacity() <= KEPT_BYTES_MAX) {
         buf.clear();
         conn.spare = buf;

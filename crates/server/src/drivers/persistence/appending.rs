@@ -71,7 +71,11 @@ impl LaneThread {
     /// Takes the outcome of the running job from the thread.
     fn collect(&mut self, lane: Lane, membership: &Membership, waits: bool) {
         let is_running = membership.aof().is_busy_in(lane) && self.finished.is_none();
-        let Some((_, outcomes)) = self.channels.as_ref().filter(|_| is_running) else { return };
+        if !is_running {
+            return;
+        }
+        let Some((_, outcomes)) = &self.channels else { return };
+
         self.finished = match if waits { outcomes.recv().map_err(TryRecvError::from) } else { outcomes.try_recv() } {
             Ok(finished) => Some(finished),
             Err(TryRecvError::Empty) => None,
@@ -112,7 +116,9 @@ pub fn failed(engine: &mut Engine, membership: &Membership) {
     engine.note_fault("aof-error");
     // A script that has begun to write runs to its end, but its reply must not suggest that its writes are durable.
     let promises = engine.config().appendfsync == AppendFsync::Always && !membership.is_replica();
-    if let Some(key) = engine.client_of_script().filter(|_| promises) {
+    if let Some(key) = engine.client_of_script()
+        && promises
+    {
         engine.close(key);
     }
 }
@@ -154,6 +160,7 @@ impl Appending {
                 engine.stats_mut().latency_event(event, now_s, sync_ns / 1_000_000);
             }
         }
+
         let began_ns = monotonic_ns();
         membership.handle(engine, Event::Append);
         engine.stats_mut().latency_event("aof-write", now_s, monotonic_ns().saturating_sub(began_ns) / 1_000_000);
@@ -212,22 +219,33 @@ impl Appending {
             Lane::Commit => "rk-aof",
             Lane::Background => "rk-manifest",
         };
+
         let (jobs, _) = self.lanes[job.lane() as usize].channels.get_or_insert_with(|| {
-            let ((jobs, inbox), (outbox, outcomes)) = (channel(), channel());
-            let (directory, processors) = (self.directory.clone(), config.bio_cpulist.get().to_owned());
-            let (waker, after_panic) = (self.threads.waker(), self.threads.waker());
+            let (jobs, inbox) = channel();
+            let (outbox, outcomes) = channel();
+            let directory = self.directory.clone();
+            let processors = config.bio_cpulist.get().to_owned();
+            let waker = self.threads.waker();
+            let after_panic = self.threads.waker();
+
             let work = move || {
                 process::bind_to_processors(&processors);
                 let _registered = keyspace::memory::register_thread();
-                while inbox.recv().is_ok_and(|job| outbox.send(directory.run(job)).is_ok()) {
+                while let Ok(job) = inbox.recv() {
+                    let sent = outbox.send(directory.run(job));
+                    if sent.is_err() {
+                        break;
+                    }
                     waker.wake();
                 }
             };
+
             if let Err(error) = worker::run(name, work, move || after_panic.wake()) {
                 log!(Warning, "Can't start the thread {name}: {error}");
             }
             (jobs, outcomes)
         });
+
         // If the thread is gone, the channel of outcomes reports that.
         let _ = jobs.send(job);
     }
@@ -243,9 +261,11 @@ impl Appending {
             if bytes.is_ok_and(|bytes| StoredVoter::parse(&bytes).is_none()) {
                 handle.send(WorkerEvent::DamagedVoterFile);
             }
+
             let pace = |bytes| std::thread::sleep(Duration::from_secs_f64(bytes as f64 / SCRUB_BYTES_PER_S));
             handle.send(WorkerEvent::Scrubbed(scrub.run(&RealDisk, pace)));
         };
+
         // A scrub that cannot run finds nothing, and the next one tries again.
         worker::start("rk-scrub", self.threads.clone(), work, |_: &str| vec![WorkerEvent::Scrubbed(Ok(()))]);
     }
@@ -253,14 +273,16 @@ impl Appending {
     fn write_base(&mut self, engine: &mut Engine, rewrite: u64, file: Handle) {
         let begun_ns = monotonic_ns();
         let base = self.base.take().expect("the snapshot comes before its file");
-        let (processors, nice) =
-            (engine.config().aof_rewrite_cpulist.get().to_owned(), engine.config().background_nice.get());
+        let processors = engine.config().aof_rewrite_cpulist.get().to_owned();
+        let nice = engine.config().background_nice.get();
+
         let work = move |handle: &LoopHandle<_>| {
             process::bind_to_processors(&processors);
             let _registered = keyspace::memory::register_snapshot_reader();
             process::lower_priority(nice);
             handle.send(WorkerEvent::BaseWritten(rewrite, base.write(file)));
         };
+
         let failed = move |why: &str| vec![WorkerEvent::BaseWritten(rewrite, Err(SinkError::new(why.to_owned())))];
         worker::start("rk-rewrite", self.threads.clone(), work, failed);
         dataset::note_snapshot_pause(engine, begun_ns);

@@ -35,17 +35,21 @@ fn feed_replica(cx: &mut Context, spill: &Spill, replica: ReplicaId, may_flush: 
         // The replica's replies come before the stream.
         cx.flush(id);
     }
+
     loop {
         let Some(conn) = cx.connections.get_mut(id) else { return };
         if conn.is_sending() || !cx.engine.clients()[key].out.buf.is_empty() {
             return;
         }
-        let (mut buf, feeder) = (conn.take_spare(), cx.membership.feeder());
+
+        let mut buf = conn.take_spare();
+        let feeder = cx.membership.feeder();
         let mut source = Source { feeder, spill, replica, may_flush };
         let read = match &mut conn.encoder {
             None => source.read(FEED_BYTES, &mut buf),
             Some(encoder) => source.compress(encoder, cx.engine, &mut buf),
         };
+
         let feed = match read {
             Ok(feed) => feed,
             Err(error) => {
@@ -56,6 +60,7 @@ fn feed_replica(cx: &mut Context, spill: &Spill, replica: ReplicaId, may_flush: 
                 return cx.close(id);
             }
         };
+
         let Feed::Bytes { more, keep_back } = feed else {
             conn.return_spare(buf);
             if feed == Feed::Flush {
@@ -63,8 +68,10 @@ fn feed_replica(cx: &mut Context, spill: &Spill, replica: ReplicaId, may_flush: 
             }
             return;
         };
+
         cx.engine.stats_mut().repl_out += buf.len() as u64;
-        if !cx.send(id, key, buf, SendFlags { quiet: !more, more: keep_back }) {
+        let is_sent = cx.send(id, key, buf, SendFlags { quiet: !more, more: keep_back });
+        if !is_sent {
             return;
         }
     }
@@ -85,11 +92,13 @@ impl Source<'_> {
         let Self { feeder, spill, replica, may_flush } = self;
         let feed = feeder.feed(*replica, *may_flush, bytes_max, buf);
         let Feed::Stored { position, len } = feed else { return Ok(feed) };
+
         if position < feeder.log().first() {
             feeder.read_aof(&RealDisk, position, len, buf)?;
         } else {
             spill.read(position, len, buf)?;
         }
+
         feeder.fed(*replica, buf.len());
         Ok(feeder.feed(*replica, *may_flush, buf.len(), buf))
     }
@@ -101,15 +110,17 @@ impl Source<'_> {
         while !encoder.input().is_empty() {
             plain_bytes += encoder.input().len();
             encoder.encode(engine.steady_ms(), buf);
+
             // io_uring would need a second round for the bytes beyond `FEED_BYTES`, so leave room for a step and its headers.
             let has_room = buf.len() + STEP_BYTES + 1024 <= FEED_BYTES && plain_bytes < COMPRESSED_FEED_BYTES;
-            if has_room
-                && matches!(feed, Feed::Bytes { more: true, .. })
-                && let next @ Feed::Bytes { .. } = self.read(STEP_BYTES, encoder.input())?
-            {
-                feed = next;
+            if has_room && matches!(feed, Feed::Bytes { more: true, .. }) {
+                let next = self.read(STEP_BYTES, encoder.input())?;
+                if matches!(next, Feed::Bytes { .. }) {
+                    feed = next;
+                }
             }
         }
+
         engine.stats_mut().repl_compressed_out.add(plain_bytes as u64, buf.len() as u64);
         Ok(feed)
     }

@@ -172,9 +172,11 @@ impl PrimaryLink {
         if let Some((name, address)) = &self.unproven {
             dialer::avoid(name, *address);
         }
+
         if let Some(address) = dialer::literal(&primary) {
             return self.resolved(cx, attempt, Ok(vec![address]));
         }
+
         // A cached address may be stale. Only a member of a commit quorum verifies whose data it takes, so any other replica needs a fresh
         // lookup.
         let age = if cx.membership.group().is_some() { Age::Any } else { Age::Fresh };
@@ -211,14 +213,17 @@ impl PrimaryLink {
         if let Some(id) = self.conn.take() {
             cx.discard(id);
         }
+
         let host = cx.membership.primary().map_or("", |(host, _)| host);
         let connector = cx.encryption.connector(cx.engine.config()).map(|all| all.for_host(host));
+
         let mut failure = io::Error::other("the name has no address");
         while let Some(addr) = self.candidates.advance(cx.engine.steady_ms()) {
             match cx.connections.connect(Peer::Primary, addr, cx.engine.config().bind_source_addr.0, connector.as_ref())
             {
                 Ok(id) => {
-                    (self.conn, self.is_encrypted) = (Some(id), connector.is_some());
+                    self.conn = Some(id);
+                    self.is_encrypted = connector.is_some();
                     self.unproven = cx.membership.primary().map(|primary| (primary.clone(), addr));
                     self.renewal.address = Some(addr);
                     self.opened_ms = cx.engine.steady_ms();
@@ -257,13 +262,16 @@ impl PrimaryLink {
             log!(Warning, "Error condition on socket for SYNC: {error}");
             return report(cx, Event::LinkFailed { attempt: self.attempt });
         }
+
         self.candidates = Candidates::default();
         log!(Notice, "Non blocking connect for SYNC fired the event.");
+
         let config = cx.engine.config();
         self.renewal.login = crate::config::login(config);
         let login = self.renewal.login.clone().unwrap_or_default();
         self.announced = Announced::of(config);
         self.has_sent_priority.set(false);
+
         let identity = Identity {
             zone: self.announced.zone.clone(),
             site: config.site.0.clone(),
@@ -276,6 +284,7 @@ impl PrimaryLink {
             group_name: config.group_name,
             ..Identity::default()
         };
+
         if let Err(error) = cx.connections.connected(id) {
             log!(Verbose, "Can't set TCP_NODELAY on the link to the primary: {error}");
         }
@@ -285,9 +294,13 @@ impl PrimaryLink {
     // The handshake.
 
     pub(super) fn send(&mut self, cx: &mut Context, attempt: u64, bytes: Vec<u8>) {
-        if let Some(id) = self.conn.filter(|_| attempt == self.attempt)
-            && cx.connections.send(id, bytes, SendFlags::default())
-        {
+        let Some(id) = self.conn else { return };
+        if attempt != self.attempt {
+            return;
+        }
+
+        let is_sent = cx.connections.send(id, bytes, SendFlags::default());
+        if is_sent {
             self.sent(cx, id);
         }
     }
@@ -311,7 +324,9 @@ impl PrimaryLink {
 
     /// The primary has granted a partial resync.
     pub(super) fn stream_follows(&mut self, cx: &mut Context, attempt: u64, rest: Vec<u8>) {
-        if let Some(id) = self.conn.filter(|_| attempt == self.attempt) {
+        if let Some(id) = self.conn
+            && attempt == self.attempt
+        {
             self.run_stream(cx, id, rest, None);
         }
     }
@@ -323,13 +338,16 @@ impl PrimaryLink {
         let key = cx.engine.add_client(addr, laddr, -1);
         let client = &mut cx.engine.clients_mut()[key];
         client.flags.set(ClientFlags::PRIMARY, true);
-        (client.logged_in, client.authenticated) = (true, true);
+        client.logged_in = true;
+        client.authenticated = true;
+
         cx.membership.attach_stream(cx.engine, key, self.attempt, db);
         if self.announced.reads_zstd {
             cx.connections.attach_compressed(id, key.0, rest);
         } else {
             cx.connections.attach_client(id, key.0, rest);
         }
+
         self.product.reset(cx, db.is_none());
         self.ask_product(cx);
     }
@@ -350,12 +368,12 @@ impl PrimaryLink {
 
     /// Sends `REPLCONF ACK`. `received` is the offset up to which the stream has arrived, if the primary should be told that.
     pub(super) fn send_acknowledgement(&self, cx: &mut Context, received: Option<u64>) {
-        let (Some(id), Some(key)) = (self.conn, cx.membership.stream_client()) else {
-            return;
-        };
-        let ((member::quorum::Holding { offset, is_stored }, epoch), priority) =
-            (cx.membership.acknowledgement(), crate::config::member::priority(cx.engine.config()));
+        let Some(id) = self.conn else { return };
+        let Some(key) = cx.membership.stream_client() else { return };
+        let (member::quorum::Holding { offset, is_stored }, epoch) = cx.membership.acknowledgement();
+        let priority = crate::config::member::priority(cx.engine.config());
         self.has_sent_priority.set(self.has_sent_priority.get() || priority != repl::PRIORITY);
+
         // Primaries of other products ignore the options after `FACK`.
         let options = [
             ("ACK", Some(offset as i64)),
@@ -365,14 +383,19 @@ impl PrimaryLink {
             ("EPOCH", epoch.map(|epoch| epoch as i64)),
             ("RECEIVED", received.map(|offset| offset as i64)),
         ];
+
         // A voter acknowledges each batch, so this allocates nothing.
-        let (mut digits, mut words, mut len) = ([[0; 20]; 6], [&b"REPLCONF"[..]; 13], 1);
+        let mut digits = [[0; 20]; 6];
+        let mut words = [&b"REPLCONF"[..]; 13];
+        let mut len = 1;
         for ((name, value), digits) in options.into_iter().zip(&mut digits) {
             if let Some(value) = value {
-                (words[len], words[len + 1]) = (name.as_bytes(), base::num::format_i64(value, digits));
+                words[len] = name.as_bytes();
+                words[len + 1] = base::num::format_i64(value, digits);
                 len += 2;
             }
         }
+
         if let Some(client) = cx.engine.clients_mut().get_mut(key) {
             resp::encode_command(&mut client.out.buf, words[..len].iter().copied());
         }
@@ -389,7 +412,8 @@ impl PrimaryLink {
     pub(super) fn login_tried(&mut self, cx: &mut Context, trial: Trial) {
         match self.renewal.end(cx, trial) {
             Some((ReloginMethod::OnLink, request)) => {
-                let (Some(id), Some(key)) = (self.conn, cx.membership.stream_client()) else { return };
+                let Some(id) = self.conn else { return };
+                let Some(key) = cx.membership.stream_client() else { return };
                 if let Some(client) = cx.engine.clients_mut().get_mut(key) {
                     client.out.buf.extend_from_slice(&request);
                 }
@@ -411,12 +435,14 @@ impl PrimaryLink {
         if self.conn != Some(id) {
             return cx.discard(id);
         }
+
         let is_unanswered = cx.membership.link().is_some_and(
             |link| matches!(link.state(), LinkState::Handshake { exchange, .. } if exchange.awaits_first_reply()),
         );
         if is_unanswered && !self.is_encrypted {
             log!(Warning, "The MASTER closed the connection without a reply. {TLS_HINT}");
         }
+
         report(cx, Event::LinkClosed { attempt: self.attempt, error: error.map(|error| error.to_string()) });
         self.close(cx);
     }
@@ -440,11 +466,13 @@ impl PrimaryLink {
 
     /// Closes the connection and stops the thread that receives data.
     pub(super) fn close(&mut self, cx: &mut Context) {
-        (self.is_announced, self.candidates) = (false, Candidates::default());
+        self.is_announced = false;
+        self.candidates = Candidates::default();
         if let Some(incoming) = self.reception.take() {
             incoming.cancel.store(true, Ordering::Relaxed);
             self.unloaded_file = incoming.file;
         }
+
         if let Some(id) = self.conn.take() {
             let has_waited = cx.engine.steady_ms() - self.opened_ms >= STALLED_HANDSHAKE_MS;
             if has_waited && cx.connections.net_mut().awaits_handshake(id) {
@@ -468,6 +496,7 @@ impl PrimaryLink {
         if !self.is_announced {
             return false;
         }
+
         if !cx.engine.script_suspended() {
             self.receive(cx);
         } else if let Some(id) = self.conn {
@@ -479,15 +508,20 @@ impl PrimaryLink {
 
     fn receive(&mut self, cx: &mut Context) {
         self.is_announced = false;
-        let (Some(id), attempt) = (self.conn.take(), self.attempt) else { return };
+        let Some(id) = self.conn.take() else { return };
+        let attempt = self.attempt;
         let Some(detached) = cx.connections.detach(id) else { return report(cx, Event::LinkFailed { attempt }) };
-        let (is_empty, now_ms) = (!cx.engine.has_data(), cx.engine.steady_ms());
+
+        let is_empty = !cx.engine.has_data();
+        let now_ms = cx.engine.steady_ms();
         let begun = cx.membership.change(cx.engine, |member, now| member.begin_reception(now, attempt, is_empty));
         let Some(member::Reception { sync, keeps }) = begun else { return };
+
         let input = [sync.input, detached.received].concat();
         let folder = (sync.old_data == OldData::Kept).then(|| cx.engine.config().dir.get().into());
         let target = if folder.is_some() { "disk" } else { "parser" };
         log!(Notice, "MASTER <-> REPLICA sync: receiving the data set to {target}");
+
         let incoming = self.reception.insert(Incoming {
             cancel: Arc::default(),
             arrival: Arc::new(Arrival::new(now_ms)),
@@ -496,6 +530,7 @@ impl PrimaryLink {
             to_disk: folder.is_some(),
             file: None,
         });
+
         let keeping = sync.to_keep.map(|at_risk| Keeping::prepare(cx.engine, at_risk, self.threads.clone()));
         if sync.old_data == OldData::Dropped {
             dataset::drop_data(cx.engine);
@@ -503,18 +538,24 @@ impl PrimaryLink {
         if folder.is_none() {
             log!(Notice, "MASTER <-> REPLICA sync: Loading DB in memory");
         }
+
         let config = cx.engine.config();
         let mut options = engine::rdb::LoadOptions::from_config(config, cx.engine.store().now_ms);
         // The primary decides what has expired.
         options.keep_expired = true;
         options.reading = Some(incoming.arrival.reading.clone());
         options.cancelled = incoming.cancel.clone();
-        let (stall, arrival) = (Duration::from_secs(config.repl_timeout.get().max(1) as u64), incoming.arrival.clone());
-        let (connection, reads_zstd) = (detached.connection, self.announced.reads_zstd);
+
+        let stall = Duration::from_secs(config.repl_timeout.get().max(1) as u64);
+        let arrival = incoming.arrival.clone();
+        let connection = detached.connection;
+        let reads_zstd = self.announced.reads_zstd;
         let folders = Folders { data: config.dir.get().into(), aof: config.appenddirname.0.clone().into() };
         let tee = new_base::is_wanted(config).then_some(folders);
         let reception = Reception { connection, input, stall, arrival, options, folder, tee, keeping, reads_zstd };
-        let (nice, data_path) = (config.background_nice.get(), self.start_file.clone());
+
+        let nice = config.background_nice.get();
+        let data_path = self.start_file.clone();
         let work = move |handle: &LoopHandle<_>| {
             let _registered = keyspace::memory::register_thread();
             process::lower_priority(nice);
@@ -526,10 +567,12 @@ impl PrimaryLink {
                     "no copy can be kept of the data file, which may be a restored one: {error}. Move it away"
                 ))
             });
+
             let result =
                 kept.and_then(|()| reception.run(&|path| handle.send(WorkerEvent::SyncReceived(attempt, path))));
             handle.send(WorkerEvent::SyncLoaded(attempt, result.map(Box::new)));
         };
+
         let failed = move |why: &str| vec![WorkerEvent::SyncLoaded(attempt, Err(Failure::Broken(why.to_owned())))];
         worker::start("rk-load", self.threads.clone(), work, failed);
     }
@@ -549,26 +592,33 @@ impl PrimaryLink {
                 return None;
             }
         };
+
         cx.engine.stats_mut().repl_compressed_in.add(sizes.plain, sizes.compressed);
         let record = loaded.replication.as_ref().and_then(|position| position.quorum.as_deref());
-        if !cx.membership.change(cx.engine, |member, now| member.data_is_built(now, attempt, record)) {
+        let is_accepted = cx.membership.change(cx.engine, |member, now| member.data_is_built(now, attempt, record));
+        if !is_accepted {
             self.freer.free((loaded.keyspace, file), Size::default());
             return None;
         }
-        let (db, keys) = (loaded.stream_db, loaded.keys);
+
+        let db = loaded.stream_db;
+        let keys = loaded.keys;
         cx.engine.note_synced_slots(loaded.open_slots().into());
         let imports = loaded.aux.iter().filter(|(name, _)| name == persist::format::AUX_SLOT_IMPORT);
         cx.engine.note_imports(imports.map(|(_, import)| import.as_str()).collect::<Vec<_>>().join(" "));
         if let Some(ancestry) = loaded.replication.as_ref().and_then(|position| position.ancestry.clone()) {
             cx.handle(member::Event::Quorum(member::quorum::Event::Ancestry(ancestry)));
         }
+
         cx.engine.expect_primarys_table();
         let header = Header::of(&loaded, cx.engine.config());
         dataset::replace_data(cx.engine, loaded, "the primary");
+
         let id = cx.connections.adopt(connection, Peer::Primary);
         self.conn = Some(id);
         self.run_stream(cx, id, rest, Some(db));
         log!(Notice, "MASTER <-> REPLICA sync: Finished with success");
+
         let incoming = self.reception.take()?;
         let sync = self.last_sync.insert(LastSync {
             reason: if incoming.was_refused { SyncReason::Refused } else { SyncReason::NoData },
@@ -596,7 +646,8 @@ impl PrimaryLink {
 
     /// The data of a full sync is complete in a file, so the old data is dropped.
     pub(super) fn sync_received(&mut self, cx: &mut Context, attempt: u64, path: PathBuf) -> Option<Received> {
-        if !cx.membership.change(cx.engine, |member, _| member.data_is_whole(attempt)) {
+        let is_accepted = cx.membership.change(cx.engine, |member, _| member.data_is_whole(attempt));
+        if !is_accepted {
             let _ = RealDisk.remove(&path);
             return None;
         }
