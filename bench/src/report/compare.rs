@@ -59,11 +59,11 @@ impl Comparison {
     pub fn text(&self) -> String {
         let factor =
             self.factor.map_or(String::new(), |f| format!("{f:.*}× ", if f < 2.0 { 2 } else { usize::from(f < 10.0) }));
-        let doubt = if self.overlap { ", ranges overlap" } else { "" };
+        let caveat = if self.overlap { ", ranges overlap" } else { "" };
         match self.verdict {
-            Verdict::Better => format!("{factor}better{doubt}"),
+            Verdict::Better => format!("{factor}better{caveat}"),
             Verdict::Level => "level".to_owned(),
-            Verdict::Worse => format!("**▼ {factor}worse**{doubt}"),
+            Verdict::Worse => format!("**▼ {factor}worse**{caveat}"),
         }
     }
 }

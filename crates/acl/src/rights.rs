@@ -1,6 +1,7 @@
 //! What a change takes away from a user, and how the losses of two concurrent changes are combined.
 //!
-//! Patterns are compared as text, so `~a*` does not count as including `~ab`. A doubt thus always counts as a loss.
+//! Patterns are compared as text, so `~a*` does not count as including `~ab`. An unclear case thus always
+//! counts as a loss.
 
 use super::passwords::{Hash, hex, parse_hash};
 use super::selector::Selector;

@@ -22,9 +22,10 @@ const ENOUGH_WRITERS: usize = 64;
 const WRITERS_PER_STRAGGLER: usize = 8;
 /// A useless wait outweighs so many useful ones, since writers with a rate of their own often come back by chance.
 const FAILURE_WEIGHT: u32 = 3;
-/// Up to this much doubt is put down to chance. Each further step doubles the rest, which begins at the length of the useless wait.
-const DOUBT_WITHOUT_REST: u32 = 5;
-const DOUBT_MAX: u32 = DOUBT_WITHOUT_REST + 9;
+/// A penalty up to this is put down to chance. Each further step doubles the rest, which begins at
+/// the length of the useless wait.
+const PENALTY_WITHOUT_REST: u32 = 5;
+const PENALTY_MAX: u32 = PENALTY_WITHOUT_REST + 9;
 const REST_NS_MAX: u64 = 2_000_000_000;
 
 /// What has become of a writer that the last sync covered.
@@ -69,7 +70,7 @@ pub struct GroupCommit {
     /// The moving average of the syncs' durations.
     average_ns: u64,
     /// Rises with each useless wait, and falls with each useful one.
-    doubt: u32,
+    penalty: u32,
     rests_until_ns: u64,
 }
 
@@ -82,10 +83,10 @@ impl GroupCommit {
         let writers = self.expected.len();
         if let Phase::Ended { took_ns, are_most_back } = std::mem::take(&mut self.phase) {
             if are_most_back && later * WRITERS_PER_STRAGGLER <= writers {
-                self.doubt = self.doubt.saturating_sub(1);
+                self.penalty = self.penalty.saturating_sub(1);
             } else {
-                self.doubt = (self.doubt + FAILURE_WEIGHT).min(DOUBT_MAX);
-                if let Some(doublings) = self.doubt.checked_sub(DOUBT_WITHOUT_REST + 1) {
+                self.penalty = (self.penalty + FAILURE_WEIGHT).min(PENALTY_MAX);
+                if let Some(doublings) = self.penalty.checked_sub(PENALTY_WITHOUT_REST + 1) {
                     self.rests_until_ns = now_ns + (took_ns.max(self.average_ns) << doublings).min(REST_NS_MAX);
                 }
             }

@@ -123,7 +123,7 @@ impl Histories {
         };
         let mut rivals: Vec<&Outline> = self.0.values().filter(is_rival).collect();
         rivals.sort_by_key(|rival| rival.first_ms);
-        let mut doubt = None;
+        let mut unproven = None;
         for (index, rival) in rivals.iter().enumerate() {
             // A history that continues an earlier rival has what that one has.
             if rivals[..index].iter().any(|earlier| has_id(&rival.parents, earlier.id)) {
@@ -136,10 +136,10 @@ impl Histories {
             if successor.fork.is_some() {
                 return Some(successor);
             } else if !has_id(&forks, end.id) {
-                doubt = doubt.or(Some(successor));
+                unproven = unproven.or(Some(successor));
             }
         }
-        doubt
+        unproven
     }
 }
 

@@ -189,7 +189,7 @@ pub struct Archiver {
     /// The latest time so far, which may be a millisecond ahead of the clock.
     now_ms: i64,
     /// The last time at which the archive's time and the system clock disagreed. A sample taken up to then makes no moment restorable.
-    doubted_ms: i64,
+    skewed_ms: i64,
     shards: BTreeMap<ShardId, Shard>,
     cutter: Cutter,
     spool: Spool,
@@ -216,7 +216,7 @@ impl Archiver {
         Self {
             settings,
             now_ms: now.ms,
-            doubted_ms: i64::MIN,
+            skewed_ms: i64::MIN,
             shards: BTreeMap::new(),
             cutter: Cutter::new(now.ms),
             spool,
@@ -232,7 +232,7 @@ impl Archiver {
     /// # Panics
     /// With the rule that is broken.
     pub fn check_invariants(&self) {
-        assert!(self.doubted_ms <= self.now_ms, "only past times are in doubt");
+        assert!(self.skewed_ms <= self.now_ms, "a skew is seen only in the past");
         let mut draft_bytes = self.cutter.draft_bytes();
         for shard in self.shards.values() {
             shard.check_invariants();
@@ -253,7 +253,7 @@ impl Archiver {
     fn set_time(&mut self, now: Now) -> i64 {
         self.now_ms = self.now_ms.max(now.ms);
         if !now.agrees_with_system {
-            self.doubted_ms = self.now_ms;
+            self.skewed_ms = self.now_ms;
         }
         self.now_ms
     }
@@ -336,7 +336,7 @@ impl Archiver {
     /// Redis lets a replica join a save that began earlier, and a replica may lag, so the snapshot may be older than its announcement.
     pub fn name_base(&self, at_ms: i64, position: Position, primary: Option<Position>) -> Base {
         let is_current = primary.is_some_and(|primary| primary.id == position.id && primary.offset <= position.offset);
-        let is_timely = (is_current && at_ms > self.doubted_ms) || breaks(Mutant::OldSnapshotIsTimely);
+        let is_timely = (is_current && at_ms > self.skewed_ms) || breaks(Mutant::OldSnapshotIsTimely);
         Base { at_ms, scope: self.settings.scope, position, is_timely }
     }
 
@@ -463,7 +463,7 @@ impl Archiver {
             && let Some(sample) = samples.pop_front()
         {
             *reached_ms = sample.asked_ms;
-            if sample.asked_ms > self.doubted_ms {
+            if sample.asked_ms > self.skewed_ms {
                 recorder.prove(self.now_ms, sample.asked_ms, &mut self.spool);
             }
             if let (Scope::Shard, Some(position)) = (self.settings.scope, recorder.equivalent(sample.position)) {
@@ -482,7 +482,7 @@ impl Archiver {
         }
         if !self.is_sealing_cuts && !self.cutter.has_turned(now_ms) && (is_due || now.steady_ms >= self.cut_at_ms) {
             self.cut_at_ms = now.steady_ms + CUT_MS;
-            self.cutter.cut(now_ms, self.doubted_ms, &mut self.spool);
+            self.cutter.cut(now_ms, self.skewed_ms, &mut self.spool);
         }
         let seals = is_due || (!self.is_sealing_cuts && self.cutter.has_turned(now_ms));
         for Shard { recorder, base, unknown, passed_unknown_ms, .. } in self.shards.values_mut() {
@@ -521,7 +521,7 @@ impl Archiver {
     pub fn handle_stop(&mut self, now: Now) {
         let now_ms = self.set_time(now);
         if !self.cutter.has_turned(now_ms) {
-            self.cutter.cut(now_ms, self.doubted_ms, &mut self.spool);
+            self.cutter.cut(now_ms, self.skewed_ms, &mut self.spool);
         }
         for shard in self.shards.keys().copied().collect::<Vec<_>>() {
             self.end_chain(now, shard);

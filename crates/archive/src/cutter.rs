@@ -107,8 +107,9 @@ impl Cutter {
         self.timeline.has_turned(now_ms)
     }
 
-    /// Makes a cut, if the samples allow one. Samples taken up to `doubted_ms`, when the clock was in doubt, make no moment restorable.
-    pub(crate) fn cut(&mut self, now_ms: i64, doubted_ms: i64, spool: &mut Spool) {
+    /// Makes a cut, if the samples allow one. Samples taken up to `skewed_ms`, when the clock was skewed,
+    /// make no moment restorable.
+    pub(crate) fn cut(&mut self, now_ms: i64, skewed_ms: i64, spool: &mut Spool) {
         assert!(!self.has_turned(now_ms), "the object has ended first");
         if !std::mem::take(&mut self.has_new_sample) {
             return;
@@ -121,7 +122,7 @@ impl Cutter {
         {
             return;
         }
-        if cut.seen_ms() > doubted_ms {
+        if cut.seen_ms() > skewed_ms {
             self.timeline.prove(cut.seen_ms());
         }
         if self.current.as_ref().is_none_or(|current| !current.has_data_of(&cut)) {

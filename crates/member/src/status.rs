@@ -202,8 +202,8 @@ impl Status {
 
     /// Whether this server accepts sessions of `primary-port`: it is the primary, has its data and is sure of its role.
     pub fn takes_sessions(&self) -> bool {
-        let doubts = [Reason::Loading, Reason::NoQuorum, Reason::Fenced];
-        self.role == Role::Primary && !doubts.into_iter().any(|reason| self.has(reason))
+        let obstacles = [Reason::Loading, Reason::NoQuorum, Reason::Fenced];
+        self.role == Role::Primary && !obstacles.into_iter().any(|reason| self.has(reason))
     }
 
     /// What happens to a client's write, with the first reason.

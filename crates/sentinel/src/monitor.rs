@@ -156,12 +156,12 @@ impl Sentinel {
         if promotion_step == Some(FailoverStep::WaitPromotion) || replica.reconf.is_under_way() {
             return INFO_WAITING_MS;
         }
-        let is_primary_in_doubt = owner.o_down || owner.failover.is_some() || self.at(self.at(id).owner).s_down;
+        let is_primary_suspect = owner.o_down || owner.failover.is_some() || self.at(self.at(id).owner).s_down;
         let may_need_repair = replica.link_down_ms != 0
             || replica.deposed.is_some()
             || replica.missed_failover
             || replica.reports.role != Role::Replica;
-        if is_primary_in_doubt || may_need_repair { INFO_ATTENTIVE_MS } else { NEVER }
+        if is_primary_suspect || may_need_repair { INFO_ATTENTIVE_MS } else { NEVER }
     }
 
     fn info_period_in_group(&self, id: InstanceId) -> u64 {

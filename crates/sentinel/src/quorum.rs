@@ -26,7 +26,7 @@ const RETRY_MS: u64 = 200;
 /// How long a sentinel that has voted for another one leaves it to that leader to announce a winner.
 const LEADER_MS: u64 = 500;
 /// A PING without a good answer for this long may mean that the members are electing.
-const DOUBT_MS: u64 = 200;
+const SUSPICION_MS: u64 = 200;
 
 /// `quorum_state`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -228,7 +228,7 @@ impl Sentinel {
     pub(crate) fn may_be_electing(&self, id: InstanceId) -> bool {
         let link = self.link(id);
         link.disconnected()
-            || link.ping_pending_since.is_some_and(|since| self.now >= since + DOUBT_MS)
+            || link.ping_pending_since.is_some_and(|since| self.now >= since + SUSPICION_MS)
             || !matches!(self.quorum_of(id).state, QuorumState::Leading | QuorumState::Closing)
     }
 

@@ -190,9 +190,9 @@ impl Table {
         if their_horizon > horizon {
             // A shard that has not confirmed the forgotten deletions cannot tell whether they included its initial users (version 0).
             let has_confirmed = self.has_version(their_horizon) || (was_level && self.newest() >= their_horizon);
-            let doubts_own = sealed_horizon.is_some() && !has_confirmed;
+            let distrusts_own = sealed_horizon.is_some() && !has_confirmed;
             for Entry { key, version, .. } in self.iter().filter(|entry| entry.key.kind == Kind::User) {
-                let is_covered = if *version == 0 { doubts_own } else { *version <= their_horizon };
+                let is_covered = if *version == 0 { distrusts_own } else { *version <= their_horizon };
                 if is_covered && theirs.get(key).is_none() && *key.name != *DEFAULT_USER {
                     changes.insert(key.clone(), Entry::removal(key.clone()));
                 }

@@ -267,7 +267,7 @@ fn open_slot() -> Nodes {
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn a_key_that_may_have_a_copy_at_the_target_cannot_be_deleted() {
-    const IN_DOUBT: &str = "TRYAGAIN Slot 3300 takes no write";
+    const FROZEN: &str = "TRYAGAIN Slot 3300 takes no write";
     let nodes = open_slot();
     let migrate = |key: &str, ms: u32| format!("MIGRATE 127.0.0.1 {} {key} 0 {ms}", nodes[1].port);
     ok(&nodes[0], &migrate("{b}1", 60_000));
@@ -286,14 +286,14 @@ fn a_key_that_may_have_a_copy_at_the_target_cannot_be_deleted() {
     ok(&nodes[1], "CLIENT PAUSE 600000 WRITE");
     wait_until(PATIENCE, || {
         assert!(run(&nodes[3], &migrate("{b}2", 300)).starts_with("IOERR"));
-        run(&nodes[3], "SET {b}2 new").starts_with(IN_DOUBT)
+        run(&nodes[3], "SET {b}2 new").starts_with(FROZEN)
     });
     ok(&nodes[1], "CLIENT UNPAUSE");
-    assert!(run(&nodes[3], "DEL {b}2").starts_with(IN_DOUBT));
-    assert!(run(&nodes[3], "EVAL return(redis.call('del',KEYS[1])) 1 {b}2").starts_with(IN_DOUBT));
+    assert!(run(&nodes[3], "DEL {b}2").starts_with(FROZEN));
+    assert!(run(&nodes[3], "EVAL return(redis.call('del',KEYS[1])) 1 {b}2").starts_with(FROZEN));
     fail_over(&nodes, members(0), 6, "");
     wait_for(&nodes[6], "GET {b}2", "new");
-    assert!(run(&nodes[6], "DEL {b}2").starts_with(IN_DOUBT));
+    assert!(run(&nodes[6], "DEL {b}2").starts_with(FROZEN));
     assert!(nodes[6].log().contains("A MIGRATE of slot 3300 was interrupted"));
 
     // Whether or not the key has arrived, a copy is what the source must expect.

@@ -134,7 +134,7 @@ fn a_client_may_send_a_long_pipeline_before_it_takes_a_reply() {
 }
 
 #[test]
-fn what_is_in_doubt_is_relayed() {
+fn what_is_uncertain_is_relayed() {
     let nodes = local_group(1, &["--enable-debug-command", "yes"]);
     let (replica, mut session) = (&nodes[1], nodes[1].session());
     session.ok(&["SET", "k", "v"]);

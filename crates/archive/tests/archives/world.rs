@@ -508,7 +508,7 @@ impl World {
             return Err(Broken::Behind);
         }
         // If the misdated chain has ended, no time shows that another one is newer. The restore must then warn or ask.
-        let is_doubted = |restored: &[(Plan, _)]| {
+        let is_suspect = |restored: &[(Plan, _)]| {
             let (plan, _) = &restored[0];
             let has_ended = plan.ends().iter().any(|end| !self.source.primaries.iter().any(|own| own.id == end.id));
             has_ended
@@ -517,7 +517,7 @@ impl World {
                     || plan.at_ms > self.now_ms)
         };
         match checker.restore(Goal::Latest, seen) {
-            Ok(restored) if self.hazards.misdated_run && is_doubted(&restored) => Ok(()),
+            Ok(restored) if self.hazards.misdated_run && is_suspect(&restored) => Ok(()),
             Ok(restored) => restored
                 .into_iter()
                 .take(1)

@@ -1,6 +1,5 @@
 //! `rekindle archive`: continuous backup. The rules are in the crate `archive`; this is their I/O and the command line.
 
-pub(crate) mod doubts;
 mod error;
 mod flush;
 mod list;
@@ -10,6 +9,7 @@ pub mod recover;
 mod run;
 mod store;
 mod verify;
+pub(crate) mod warnings;
 mod words;
 
 use crate::tool::now_ms;

@@ -3,7 +3,7 @@
 use super::rebuild::{Failure, rebuild};
 use super::store::Destination;
 use super::words::{count, duration, time};
-use super::{doubts, flush};
+use super::{flush, warnings};
 use archive::catalog::Catalog;
 use archive::name::short;
 use archive::note::Notes;
@@ -176,7 +176,7 @@ fn plan_goal(
     let catalog = view.catalog().without(&[]);
     warnings.extend(warnings_of(&catalog, &notes, &plan, goal, choice.is_given()));
     // This holds for a chain that the operator has named too, since no list says which chain the group has kept.
-    warnings.extend(doubts::abandoned(&*store, &catalog, &plan));
+    warnings.extend(warnings::abandoned(&*store, &catalog, &plan));
     let (pin, gap_start_ms) = match goal {
         Goal::Latest => (pin_latest(&mut view, &plan, chain), None),
         Goal::Time(at_ms) => (Pin::Time(at_ms), None),
@@ -237,7 +237,7 @@ pub(super) fn warnings_of(
         warnings.extend(overlap(catalog, notes, plan, goal));
     }
     warnings.extend(new_history(catalog, plan));
-    warnings.extend(doubts::wrong_clock(catalog, plan, goal));
+    warnings.extend(warnings::wrong_clock(catalog, plan, goal));
     warnings
 }
 

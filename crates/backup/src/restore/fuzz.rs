@@ -19,7 +19,7 @@ pub fn fuzz_restore(data: &[u8]) {
     if let Ok(time) = time::Time::parse(&text) {
         _ = (time.second(), time::shown(time.unix_ms));
     }
-    _ = crate::archive::doubts::forks_in(&text);
+    _ = crate::archive::warnings::forks_in(&text);
     let refusal = Refusal::new("restore", data);
     assert!(!refusal.text.contains(|c: char| c.is_control() && c != '\t'));
     _ = (refusal.redirection("sender"), refusal.is_transient());

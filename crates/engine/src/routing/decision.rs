@@ -17,7 +17,7 @@ pub(crate) enum Detour {
     /// Some of its keys have moved, and some have not.
     TryAgain,
     /// It writes, and the target may have copies of its keys.
-    InDoubt(Slot),
+    Frozen(Slot),
     /// Its keys have moved to this node, which does not own the slot yet.
     Ask(Slot, NodeIndex),
     /// This node owns the slot.
@@ -78,8 +78,8 @@ pub(crate) fn decide(
         if wish.is_migrate {
             return Ok(());
         }
-        if wish.writes && target.is_some() && routes.is_in_doubt(slot) {
-            return Err(Detour::InDoubt(slot));
+        if wish.writes && target.is_some() && routes.is_frozen(slot) {
+            return Err(Detour::Frozen(slot));
         }
         let keys = presence();
         match target {

@@ -65,7 +65,7 @@ pub(crate) struct ScriptRoutes {
     may_cross_slots: bool,
 }
 
-fn error_of_doubt(slot: Slot) -> Error {
+fn error_of_frozen_slot(slot: Slot) -> Error {
     Error::new(format!("TRYAGAIN Slot {slot} takes no write until its interrupted move is finished"))
 }
 
@@ -231,7 +231,7 @@ impl Router<'_> {
             Detour::Down => "CLUSTERDOWN The cluster is down",
             Detour::DownForWrites => "CLUSTERDOWN The cluster is down and only accepts read commands",
             Detour::TryAgain => "TRYAGAIN Multiple keys request during rehashing of slot",
-            Detour::InDoubt(slot) => return error_of_doubt(slot),
+            Detour::Frozen(slot) => return error_of_frozen_slot(slot),
             Detour::Ask(slot, node) => return redirection("ASK", slot, node),
             Detour::Moved(slot, node) => return redirection("MOVED", slot, node),
         })
@@ -267,7 +267,7 @@ impl Router<'_> {
             Detour::TryAgain => Error::new(format!(
                 "ERR Unable to execute command '{name}' in script because undeclared keys were accessed during rehashing of the slot"
             )),
-            Detour::InDoubt(slot) => error_of_doubt(slot),
+            Detour::Frozen(slot) => error_of_frozen_slot(slot),
             Detour::Ask(..) | Detour::Moved(..) => {
                 Error::fixed("ERR Script attempted to access a non local key in a cluster node")
             }

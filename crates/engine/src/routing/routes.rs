@@ -59,7 +59,7 @@ pub struct Routes {
     importing: SlotSet,
     /// Both of these as a list with the nodes' ids.
     open_slots: String,
-    in_doubt: BTreeSet<Slot>,
+    frozen: BTreeSet<Slot>,
     /// The primary of this node's shard, which may be this node.
     primary: NodeIndex,
     is_down: bool,
@@ -74,7 +74,7 @@ impl Routes {
             migrating: BTreeMap::new(),
             importing: SlotSet::default(),
             open_slots: String::new(),
-            in_doubt: BTreeSet::new(),
+            frozen: BTreeSet::new(),
             primary: NodeIndex::MYSELF,
             is_down: false,
         }
@@ -106,7 +106,7 @@ impl Routes {
 
     /// A migrating slot takes no write, because its target may have copies of keys that are still here.
     pub fn set_in_doubt(&mut self, slot: Slot) {
-        self.in_doubt.insert(slot);
+        self.frozen.insert(slot);
     }
 
     /// What a full sync tells a replica about the slots that move.
@@ -148,8 +148,8 @@ impl Routes {
         self.importing.iter()
     }
 
-    pub(crate) fn is_in_doubt(&self, slot: Slot) -> bool {
-        self.in_doubt.contains(&slot)
+    pub(crate) fn is_frozen(&self, slot: Slot) -> bool {
+        self.frozen.contains(&slot)
     }
 
     pub(crate) fn is_replica(&self) -> bool {

@@ -252,7 +252,7 @@ const _: () = {
     // Safety: the old primary's lease has ended before the winner commits (rule 17).
     assert!(Timer::LeaseWait.outlasts(Timer::Lease, 1));
 
-    // A few lost probes neither end a lease nor make a voter doubt its primary.
+    // A few lost probes neither end a lease nor make a voter suspect its primary.
     assert!(Timer::Lease.outlasts(Timer::Probe, 4));
     assert!(Timer::PrimaryAlive.outlasts(Timer::Probe, 4));
     // A server that has stalled gets a probe or a notice before its timeouts count again.

@@ -42,12 +42,12 @@ impl Probes {
             // A stopping primary still passes: until it has handed over there is no other primary, and writes wait instead of failing.
             let obstacle = obstacles().find(|obstacle| *obstacle != NotReady::Stopping).map(NotReady::text);
             // With either of these reasons, another server may have become the primary.
-            let doubts = [
+            let objections = [
                 (Reason::LeadershipCheck, "not ready: checking after a stall that the replicas still follow\n"),
                 (Reason::TooFewReplicas, "not ready: fewer replicas than min-replicas-to-write\n"),
             ];
-            let doubt = doubts.into_iter().find(|(reason, _)| status.has(*reason)).map(|(_, why)| why);
-            (obstacle.or(doubt).map_or(Ok(()), Err), Err("this is not a replica\n"))
+            let objection = objections.into_iter().find(|(reason, _)| status.has(*reason)).map(|(_, why)| why);
+            (obstacle.or(objection).map_or(Ok(()), Err), Err("this is not a replica\n"))
         };
         Self {
             ready: services.readiness(engine).map_err(NotReady::text),

@@ -262,7 +262,7 @@ pub fn refuse(cx: &mut Context, Refused { client, output, closes }: Refused) {
     cx.connections.touch(id);
 
     if closes {
-        return close_in_doubt(cx, id, key);
+        return close_with_unknown_outcome(cx, id, key);
     }
 
     cx.engine.stats_mut().count_error(error.code());
@@ -273,7 +273,7 @@ pub fn refuse(cx: &mut Context, Refused { client, output, closes }: Refused) {
 
 /// Closes a client whose last request has an unknown outcome. Nothing may follow its released output, or the client would take it for
 /// the reply: not the end of a blocking command, nor a message.
-fn close_in_doubt(cx: &mut Context, id: ConnId, key: ClientKey) {
+fn close_with_unknown_outcome(cx: &mut Context, id: ConnId, key: ClientKey) {
     // Close first and flush second, so that a relay learns that the session cannot continue.
     cx.engine.close(key);
     cx.flush(id);

@@ -148,7 +148,7 @@ impl Dispatcher {
                 cx.engine.stats_mut().repl_compressed_in.add(sizes.plain, sizes.compressed);
                 sizes.plain
             }
-            Decoded::Damaged { damage, is_data_in_doubt } => return end_damaged_link(cx, id, damage, is_data_in_doubt),
+            Decoded::Damaged { damage, is_data_suspect } => return end_damaged_link(cx, id, damage, is_data_suspect),
         };
 
         if plain_bytes > 0 {
@@ -618,10 +618,10 @@ fn protocol_error(cx: &mut Context, id: ConnId, key: ClientKey, error: &resp::Pr
 
 /// Ends a link whose compressed stream is damaged. The replica resumes, unless damaged bytes may have run.
 #[cold]
-fn end_damaged_link(cx: &mut Context, id: ConnId, damage: compression::Damage, is_data_in_doubt: bool) {
+fn end_damaged_link(cx: &mut Context, id: ConnId, damage: compression::Damage, is_data_suspect: bool) {
     let why = format!("the compressed stream is damaged: {damage}");
     match cx.key(id) {
-        Some(key) if is_data_in_doubt => cx.membership.stream_broken(cx.engine, key, why),
+        Some(key) if is_data_suspect => cx.membership.stream_broken(cx.engine, key, why),
         Some(_) | None => cx.ended(id, Some(io::Error::other(why))),
     }
 }

@@ -25,7 +25,7 @@ pub enum Decoded {
         /// What is wrong.
         damage: Damage,
         /// Bytes that no checksum has covered have joined the input before.
-        is_data_in_doubt: bool,
+        is_data_suspect: bool,
     },
 }
 
@@ -79,7 +79,7 @@ impl Connections {
                 Decoded::Plain(sizes.plain)
             }
             Ok(sizes) => Decoded::Compressed(sizes),
-            Err(damage) => Decoded::Damaged { damage, is_data_in_doubt: decoder.has_released_unchecked() },
+            Err(damage) => Decoded::Damaged { damage, is_data_suspect: decoder.has_released_unchecked() },
         };
         if was_full && !conn.is_decoder_full() {
             self.net.recv(id);

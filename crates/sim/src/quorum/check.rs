@@ -128,7 +128,7 @@ pub struct Counts {
     /// Keys that `MIGRATE` has moved.
     pub migrated_keys: u64,
     /// Writes that were refused because a `MIGRATE` of their slot was interrupted.
-    pub writes_in_doubt: u64,
+    pub frozen_writes: u64,
     /// Atomic moves in which the target has asked for the slots.
     pub handoffs: u64,
     /// Long scripts that have run to their end with their client.
@@ -186,7 +186,7 @@ impl std::ops::AddAssign for Counts {
         self.promotions += other.promotions;
         self.shard_changes += other.shard_changes;
         self.migrated_keys += other.migrated_keys;
-        self.writes_in_doubt += other.writes_in_doubt;
+        self.frozen_writes += other.frozen_writes;
         self.handoffs += other.handoffs;
         self.finished_scripts += other.finished_scripts;
         self.abandoned_scripts += other.abandoned_scripts;

@@ -117,7 +117,7 @@ fn only_an_interrupted_migrate_closes_its_slot_to_writers() {
     let refused = |kind, ms| {
         let strike = Fault { waits_for: Some((Moment::Move, ms)), ms: 2500, ..fault(0, Target::Any(0), kind) };
         let faults = [strike, fault(0, Target::Any(3), Kind::MigrateKeys)];
-        count(Plan::quiet(&[3, 3], 3), &faults).unwrap().writes_in_doubt
+        count(Plan::quiet(&[3, 3], 3), &faults).unwrap().frozen_writes
     };
     let crash = Kind::Strike(FaultKind::Crash(Loss::Process));
     // At first the source waits for its turn, and no key has left.

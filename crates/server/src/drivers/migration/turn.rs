@@ -22,7 +22,7 @@ enum Stage {
     Taken,
     Confirming(ProposalId),
     Sending(ProposalId),
-    /// Nothing could be proposed to the commit quorum, or the proposal's outcome is in doubt because its term is over.
+    /// Nothing could be proposed to the commit quorum, or the proposal's outcome is unknown because its term is over.
     Refused,
 }
 

@@ -163,7 +163,7 @@ fn close_clients(cx: &mut Context, waiting: &[Waiting]) {
     let clients = cx.engine.clients().iter().filter(|(key, _)| is_client(*key));
     for (key, flags) in clients.map(|(key, client)| (key, client.flags)).collect::<Vec<_>>() {
         if flags.any(ClientFlags::MOVING) && !flags.any(ClientFlags::BLOCKED) {
-            // This client runs nothing more on this server. The commit gate closes it if it has a reply in doubt.
+            // This client runs nothing more on this server. The commit gate closes it if a reply is held.
         } else if flags.any(ClientFlags::BLOCKED) {
             // A script is still running. It either belongs to this client or could wake this client.
             cx.engine.close(key);

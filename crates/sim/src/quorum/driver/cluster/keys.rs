@@ -61,9 +61,9 @@ impl Driver<'_> {
         is_write: bool,
         is_asking: bool,
     ) -> Option<Detour> {
-        let is_in_doubt = is_write && self.p.cluster.as_ref()?.routes.is_in_doubt(key);
-        self.check.counts.writes_in_doubt += u64::from(is_in_doubt);
-        if is_in_doubt { Some(Detour::Down) } else { self.detour(key, is_asking) }
+        let is_frozen = is_write && self.p.cluster.as_ref()?.routes.is_frozen(key);
+        self.check.counts.frozen_writes += u64::from(is_frozen);
+        if is_frozen { Some(Detour::Down) } else { self.detour(key, is_asking) }
     }
 
     /// Whether a call for this key waits for its move.

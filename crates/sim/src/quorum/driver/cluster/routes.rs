@@ -67,7 +67,7 @@ impl Routes {
     }
 
     /// Whether clients may not write the key.
-    pub fn is_in_doubt(&self, key: usize) -> bool {
+    pub fn is_frozen(&self, key: usize) -> bool {
         self.is_migrating(key) && self.keys[key].is_in_doubt
     }
 
