@@ -5,6 +5,7 @@
 extern crate alloc;
 
 pub mod config_file;
+pub mod election;
 pub mod elem;
 pub mod fields;
 #[cfg(any(test, feature = "fuzz"))]
@@ -29,3 +30,6 @@ pub mod text;
 pub mod turns;
 pub mod words;
 pub mod zone;
+
+/// A host and a port.
+pub type HostPort = (alloc::string::String, u16);

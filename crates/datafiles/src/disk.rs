@@ -70,7 +70,7 @@ impl File for RealFile {
         if disk.f_blocks == 0 {
             return Ok(u64::MAX);
         }
-        Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
+        Ok(available_bytes(&disk))
     }
 }
 
@@ -201,7 +201,12 @@ pub fn remove_written(path: &Path) {
 pub fn room(folder: &Path) -> Option<(u64, u64)> {
     let disk = rustix::fs::statvfs(folder).ok().filter(|disk| disk.f_blocks > 0)?;
     let usable = disk.f_blocks.saturating_sub(disk.f_bfree).saturating_add(disk.f_bavail);
-    Some((disk.f_bavail.saturating_mul(disk.f_frsize), usable.saturating_mul(disk.f_frsize)))
+    Some((available_bytes(&disk), usable.saturating_mul(disk.f_frsize)))
+}
+
+/// The bytes that this process may still write to a file system, which excludes the blocks reserved for root.
+pub fn available_bytes(disk: &rustix::fs::StatVfs) -> u64 {
+    disk.f_bavail.saturating_mul(disk.f_frsize)
 }
 
 /// The process's umask. It comes from `/proc` because the system call would change it for a moment.

@@ -11,8 +11,7 @@ use base::kind::Feature;
 use repl::{Level, PsyncError, ReplicaId, ReplicationId};
 use std::fmt;
 
-/// A host and a port.
-pub type HostPort = (String, u16);
+pub use base::HostPort;
 
 /// The time of a call.
 #[derive(Clone, Copy, Debug, Default)]

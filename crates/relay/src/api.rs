@@ -4,8 +4,7 @@ use crate::carried::{Script, Subscription};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// A host and a port.
-pub type HostPort = (String, u16);
+pub use base::HostPort;
 
 /// The driver's name for a session: a small number, which may be used again when the session is gone.
 pub type SessionId = usize;

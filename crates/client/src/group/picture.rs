@@ -6,6 +6,7 @@ use super::{Progress, Stage};
 use crate::listing::Address;
 use crate::server::{Condition, Doubt, Lead, LinkState, ListedVoter, Miss, Quorum, QuorumState, Role, Server};
 use crate::topology::{Member, Node, Topology};
+use base::election::Votes;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
@@ -212,8 +213,9 @@ impl<'a> Picture<'a> {
         let voters = self.voters();
         let count = |presence| voters.iter().filter(|voter| voter.presence == presence).count() as u64;
         let sure = count(Presence::Running(Doubt::None)) + count(Presence::Unseen);
-        let all = sure + count(Presence::Running(Doubt::End));
-        sure >= record.majority() || all > record.majority() || all > 0 && all == record.voter_count
+        let given = sure + count(Presence::Running(Doubt::End));
+
+        Votes { voters: record.voter_count, given, sure }.elect()
     }
 
     /// How many more voters the group can lose and still serve. `None` if nobody leads it, or if it cannot store writes.

@@ -288,7 +288,7 @@ impl Quorum {
 
     /// The number of voters that are a majority of the server's list.
     pub fn majority(&self) -> u64 {
-        self.voter_count / 2 + 1
+        base::election::majority(self.voter_count)
     }
 }
 

@@ -4,6 +4,7 @@
 //! addresses, so successive attempts try them all. The last good addresses can stand in while the resolver is down or hangs.
 
 use super::worker::{self, LoopHandle};
+use base::HostPort;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
@@ -36,8 +37,6 @@ struct Name {
     /// A thread is waiting for the resolver.
     is_asked: bool,
 }
-
-type HostPort = (String, u16);
 
 static NAMES: Mutex<BTreeMap<HostPort, Name>> = Mutex::new(BTreeMap::new());
 

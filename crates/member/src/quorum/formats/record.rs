@@ -195,7 +195,7 @@ impl Record {
 
     /// How many voters are a majority of the list.
     pub fn majority(&self) -> usize {
-        self.voters.len() / 2 + 1
+        base::election::majority(self.voters.len() as u64) as usize
     }
 
     /// Whether `holds` is true for a majority of the voters.

@@ -3,6 +3,7 @@
 use crate::quorum::formats::record::{Id, Position, Record};
 use crate::quorum::formats::wire::Holding;
 use aof::Doubt;
+use base::election::Votes;
 use repl::mutants::{Mutant, breaks};
 
 /// Whether a voter with this doubt may vote for a candidate whose data reaches `position`.
@@ -12,15 +13,13 @@ pub fn allows(doubt: Doubt, position: Position) -> bool {
 }
 
 /// Whether these votes elect. `vote` returns the doubt of each voter that gives its vote.
-///
-/// One vote more than a majority shares two voters with every majority that has committed a write, so one of them may have lost it. A list
-/// of one or two has no such vote to spare. It elects with all its voters, or a torn write would stop it for good.
 pub fn elects(record: &Record, vote: impl Fn(Id) -> Option<Doubt>) -> bool {
     let is_sure = |doubt: Doubt| !doubt.may_lack_end || breaks(Mutant::QuorumDoubtCountsInFull);
-    let votes = record.voters.iter().filter(|voter| vote(voter.id).is_some()).count();
-    record.has_majority(|id| vote(id).is_some_and(is_sure))
-        || votes > record.majority()
-        || votes > 0 && votes == record.voters.len()
+    let votes = || record.voters.iter().filter_map(|voter| vote(voter.id));
+    let given = votes().count() as u64;
+    let sure = votes().filter(|doubt| is_sure(*doubt)).count() as u64;
+
+    Votes { voters: record.voters.len() as u64, given, sure }.elect()
 }
 
 /// This server's doubt, and the position at which it ends.
