@@ -105,7 +105,7 @@ impl Routes {
     }
 
     /// A migrating slot takes no write, because its target may have copies of keys that are still here.
-    pub fn set_in_doubt(&mut self, slot: Slot) {
+    pub fn set_frozen(&mut self, slot: Slot) {
         self.frozen.insert(slot);
     }
 

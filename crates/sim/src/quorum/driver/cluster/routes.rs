@@ -26,7 +26,7 @@ struct Route {
     owner: Owner,
     migrating_to: Option<Option<IpAddr>>,
     is_importing: bool,
-    is_in_doubt: bool,
+    is_frozen: bool,
 }
 
 /// The way of each key.
@@ -48,7 +48,7 @@ impl Routes {
             },
             migrating_to: core.migrating().find(|(open, _)| *open == slot).and_then(|(_, id)| ip_of(id)),
             is_importing: core.importing().any(|(open, _)| open == slot),
-            is_in_doubt: core.frozen_slots().any(|other| other == slot),
+            is_frozen: core.frozen_slots().any(|other| other == slot),
         };
         Self { keys: slots.map(route), is_replica: core.myself().is_replica(), is_down: core.is_down() }
     }
@@ -68,7 +68,7 @@ impl Routes {
 
     /// Whether clients may not write the key.
     pub fn is_frozen(&self, key: usize) -> bool {
-        self.is_migrating(key) && self.keys[key].is_in_doubt
+        self.is_migrating(key) && self.keys[key].is_frozen
     }
 
     /// Where a call goes, unless it runs here.
