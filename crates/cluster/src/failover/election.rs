@@ -103,9 +103,11 @@ impl Election {
         if self.won_epoch().is_some() {
             return;
         }
+
         let ends_at = cx.now() + cx.manual_failover_timeout();
         let manual = Some(Manual { ends_at, final_offset: None, may_start: mode != Mode::Plain });
         *self = Self { primary: cx.view.myself().primary(), manual, ..Self::default() };
+
         match mode {
             Mode::Plain => {
                 cx.notice("Manual failover user request accepted.");
@@ -121,9 +123,13 @@ impl Election {
     }
 
     pub fn read_header(&mut self, header: &Header) {
-        if let Some(manual) = self.manual.as_mut().filter(|_| header.is_paused && Some(header.sender) == self.primary) {
+        if let Some(manual) = &mut self.manual
+            && header.is_paused
+            && Some(header.sender) == self.primary
+        {
             manual.final_offset = Some(header.offset);
         }
+
         // The primary may have reserved the epoch for itself.
         if matches!(self.phase, Phase::Saving { .. }) && Some(header.sender) == self.primary {
             self.contested_epoch = self.contested_epoch.max(header.current_epoch);
@@ -162,12 +168,18 @@ impl Election {
         if breaks(Mutant::HidesCandidacy) {
             return;
         }
+
         let is_from_primary = Some(ping.sender) == self.primary;
         let asked_in = if let Phase::Asking(candidacy) = &self.phase { Some(candidacy.epoch) } else { None };
+
         // `TAKEOVER` wins without an attempt.
-        let epoch = asked_in.filter(|_| is_from_primary).or(self.won_epoch().filter(|_| self.attempts > 0));
+        let won_in = if self.attempts > 0 { self.won_epoch() } else { None };
+        let epoch = if is_from_primary { asked_in.or(won_in) } else { won_in };
+
         let is_current = self.primary == cx.view.myself().primary();
-        if let Some(epoch) = epoch.filter(|_| is_current) {
+        if let Some(epoch) = epoch
+            && is_current
+        {
             self.ask(cx, &[link], epoch);
         }
     }
@@ -201,6 +213,7 @@ impl Election {
             // The file may already name this node as primary.
             cx.view.touch();
         }
+
         *self = Self { primary: cx.view.myself().primary(), ..Self::default() };
     }
 
@@ -208,7 +221,11 @@ impl Election {
         if self.primary != cx.view.myself().primary() || cx.group.is_member() {
             self.start_over(cx);
         }
-        let Some(primary) = self.primary.filter(|_| !cx.group.is_member()) else { return };
+        if cx.group.is_member() {
+            return;
+        }
+        let Some(primary) = self.primary else { return };
+
         self.advance_manual(cx);
         while self.step(cx, primary) {}
     }
@@ -222,6 +239,7 @@ impl Election {
                 self.phase = Phase::Idle;
             }
         }
+
         // The primary is about to take writes again, so even a victory comes too late.
         if cx.poll_timer(manual.ends_at) {
             cx.warn("Manual failover timed out.");
@@ -234,6 +252,7 @@ impl Election {
         if self.won_epoch().is_none() && !self.check_may_campaign(cx, primary) {
             return false;
         }
+
         let next = match &self.phase {
             Phase::Idle | Phase::Barred => Some(self.begin(cx, primary, 0)),
             &Phase::Waiting { since, not_before } => {
@@ -252,7 +271,9 @@ impl Election {
             &Phase::Saving { epoch, revision } => may_ask(cx, revision).then(|| {
                 cx.notice(format!("Starting a failover election for epoch {epoch}."));
                 self.ask(cx, &cx.links_to(|_| true), epoch);
-                let (claim_epoch, jitter) = (cx.view.node(primary).epoch, cx.random.below(2 * short_delay(cx)));
+
+                let claim_epoch = cx.view.node(primary).epoch;
+                let jitter = cx.random.below(2 * short_delay(cx));
                 let votes = BTreeSet::new();
                 Phase::Asking(Candidacy { epoch, asked_at: cx.now(), claim_epoch, votes, jitter })
             }),
@@ -262,6 +283,7 @@ impl Election {
                     self.start_over(cx);
                     return true;
                 }
+
                 if cx.saving.has(revision) {
                     cx.notice(format!(
                         "Failover completed: this node replaces {} with configEpoch {epoch}.",
@@ -275,6 +297,7 @@ impl Election {
                 None
             }
         };
+
         let Some(next) = next else { return false };
         self.attempts = self.attempts.saturating_add(u32::from(matches!(next, Phase::Asking(_))));
         if let Phase::Asking(candidacy) = &next {
@@ -301,21 +324,27 @@ impl Election {
             self.attempts = 0;
             return false;
         }
+
         // A primary resigns for the replicas that have data, however old it is.
         let has_resigned = cx.view.node(primary).contact.has_resigned;
         let is_too_old = if has_resigned { cx.view.myself().offset == 0 } else { is_data_too_old(cx) };
-        if is_too_old && !matches!(core::mem::replace(&mut self.phase, Phase::Barred), Phase::Barred) {
+        if is_too_old && !matches!(self.phase, Phase::Barred) {
+            self.phase = Phase::Barred;
             cx.warn(
                 "Currently unable to failover: Disconnected from primary for longer than allowed. \
                  Please check the 'cluster-replica-validity-factor' configuration option.",
             );
         }
+
         !is_too_old
     }
 
     fn begin(&self, cx: &mut Context, primary: NodeId, delay: u64) -> Phase {
-        let (now, offset) = (cx.now(), cx.view.myself().offset);
-        let (mut rank, mut wait) = (0, delay);
+        let now = cx.now();
+        let offset = cx.view.myself().offset;
+
+        let mut rank = 0;
+        let mut wait = delay;
         if !self.is_manual() {
             if matches!(cx.view.node(primary).health, Health::Failed(at) if now <= at + FRESH_FAILURE_MS) {
                 cx.send(&cx.links_to(Node::is_voter), &Body::Fail(primary));
@@ -324,6 +353,7 @@ impl Election {
             rank = self::rank(cx, primary);
             wait = delay.max(start_time(cx, primary, now) - now);
         }
+
         cx.notice(format!("Start of election delayed for {wait} milliseconds (rank #{rank}, offset {offset})."));
         Phase::Waiting { since: now, not_before: now + delay }
     }
@@ -337,6 +367,7 @@ impl Election {
             cx.saving.hurry();
             return Some(Phase::Won { epoch: candidacy.epoch, revision: cx.view.touch() });
         }
+
         let limit = time_limit(cx);
         // A voter stays with one replica of a primary for a time, so two that keep asking can split the votes for ever. The worse one
         // pauses until its voters are free and the better one has asked again.
@@ -351,6 +382,7 @@ impl Election {
             let delay = 250 + cx.random.below(500);
             return Some(self.begin(cx, primary, delay));
         }
+
         // Votes are denied in silence. These signs show that waiting for the limit is useless; the growing wait ends a duel.
         let is_overtaken = self.is_taken(cx, candidacy.epoch) || claim_epoch > candidacy.claim_epoch;
         let patience = (short_delay(cx) + candidacy.jitter) << self.attempts.min(10);
@@ -426,6 +458,7 @@ fn start_time(cx: &Context, primary: NodeId, since: u64) -> u64 {
     let knows_offsets = rivals(cx, primary).all(|node| node.contact.heard_at >= Some(since));
     // Shards that fail together take turns, so that they do not split the votes of one epoch.
     let earlier_shards = cx.view.voters().filter(|node| node.is_failed() && node.id < primary).count() as u64;
+
     let wait = if knows_offsets { 0 } else { OFFSETS_WAIT_MS };
     since + wait + rank(cx, primary) * RANK_DELAY_MS + earlier_shards * short_delay(cx)
 }
@@ -435,6 +468,7 @@ fn is_data_too_old(cx: &Context) -> bool {
     // The node timeout passes before any election, so it does not count.
     let limit =
         factor.saturating_add(1).saturating_mul(cx.node_timeout()).saturating_add(cx.settings.replica_ping_period_ms);
+
     factor != 0
         && match cx.primary_link {
             PrimaryLink::NeverUp => true,
