@@ -205,7 +205,7 @@ pub fn room(folder: &Path) -> Option<(u64, u64)> {
 }
 
 /// The bytes that this process may still write to a file system, which excludes the blocks reserved for root.
-pub fn available_bytes(disk: &rustix::fs::StatVfs) -> u64 {
+fn available_bytes(disk: &rustix::fs::StatVfs) -> u64 {
     disk.f_bavail.saturating_mul(disk.f_frsize)
 }
 

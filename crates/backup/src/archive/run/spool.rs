@@ -8,7 +8,6 @@ use archive::object::Reader;
 use archive::store::Entry;
 use archive::{Action, FileId, Name};
 use client::tool::size;
-use datafiles::disk::available_bytes;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
@@ -146,7 +145,7 @@ impl Spool {
 
     /// The wanted bound, unless that would take more than half of the disk's room.
     pub fn bound(&self, wanted: u64, used: u64) -> u64 {
-        let room = rustix::fs::statvfs(&self.path).map_or(u64::MAX, |disk| available_bytes(&disk));
+        let room = datafiles::disk::room(&self.path).map_or(u64::MAX, |(free, _)| free);
         let bound = (room.saturating_add(used) / 2).max(super::SPOOL_BYTES_MIN);
         if bound < wanted {
             say(format_args!("The spool is limited to {}, which is half of the room on its disk", size(bound)));
