@@ -248,7 +248,7 @@ impl World {
         let bytes = if is_whole { core::mem::take(&mut link.down) } else { some_of(&mut self.rng, &mut link.down) };
         let id = if slot == self.clients.len() { LinkId::Questions } else { LinkId::Session(slot) };
         self.relay.handle_link(self.now_ms, id, Event::FromPrimary(&bytes));
-        self.poll_session(id);
+        self.poll_session(slot);
     }
 
     fn replicate(&mut self, end: usize) {
