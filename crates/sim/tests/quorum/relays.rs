@@ -85,8 +85,8 @@ fn without_ties_dead_workers_are_served_clients_hang_and_old_writes_run() {
 #[test]
 fn each_broken_rule_of_the_contact_is_found() {
     let faults = [
-        (Mutant::PrimaryKeepsLapsedLinks, DEAD_RELAY_IS_SERVED, 4),
-        (Mutant::RelayKeepsLapsedLinks, RELAY_HANGS, 4),
+        (Mutant::PrimaryKeepsLapsedLinks, DEAD_RELAY_IS_SERVED, 21),
+        (Mutant::RelayKeepsLapsedLinks, RELAY_HANGS, 7),
         (Mutant::FrozenPrimaryRunsOldRequests, OLD_WRITE_RUNS, 244),
         (Mutant::BusyCountsAsLapse, SLOW_WORK_LAPSES, 6),
     ];
