@@ -55,7 +55,7 @@ fn one_seed() {
 #[test]
 fn relays_serve_lapse_and_bring_idle_clients_back() {
     let mut all = Counts::default();
-    for seed in 1..=30 {
+    for seed in 1..=50 {
         all += run(&RelayPlan::from_seed(seed).0, false).expect("it holds").1;
     }
     assert!(all.relayed_replies >= 1000 && all.lapses >= 10 && all.returned_sessions >= 2, "{all:?}");
