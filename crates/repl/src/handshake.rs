@@ -7,7 +7,8 @@
 //!   AUTH [user] password   ───►  +OK                      only with masterauth
 //!   REPLCONF group-name    ───►  +OK | -WRONGGROUP        only with a name; a primary that does not know the option has none
 //!   CLUSTER MYID           ───►  the node's id            only in a cluster, where another server may have taken the address
-//!   REPLCONF listening-port, ip-address, capa eof psync2 replid2 lone-voter history [zstd zstd-pieces], [zone,] [site,] version
+//!   REPLCONF listening-port, ip-address, capa eof psync2 replid2 lone-voter [zstd zstd-pieces], [zone,] [site,]
+//!            version with capa history
 //!                          ───►  +OK each                 an old primary's error is no obstacle
 //!   REPLCONF quorum state  ───►  +state                   the caller judges it: see `SourceVerdict`
 //!   PSYNC id offset | ? -1 ───►
@@ -380,7 +381,8 @@ impl Handshake {
             left += 1;
             command(&mut out, &[b"REPLCONF", b"ip-address", self.identity.announce_ip.as_bytes()]);
         }
-        let capabilities = "REPLCONF capa eof capa psync2 capa replid2 capa lone-voter capa history";
+        // This request is full: without a login, one of over ten words ends the connection before NOAUTH is read.
+        let capabilities = "REPLCONF capa eof capa psync2 capa replid2 capa lone-voter";
         command(&mut out, &Vec::from_iter(capabilities.split(' ').map(str::as_bytes)));
         if self.identity.reads_zstd {
             left += 1;
@@ -394,7 +396,7 @@ impl Handshake {
             left += 1;
             command(&mut out, &[b"REPLCONF", b"site", self.identity.site.as_bytes()]);
         }
-        command(&mut out, &[b"REPLCONF", b"version", self.identity.version.as_bytes()]);
+        command(&mut out, &[b"REPLCONF", b"version", self.identity.version.as_bytes(), b"capa", b"history"]);
         if !self.identity.introduction.is_empty() {
             left += 1;
             command(&mut out, &[b"REPLCONF", b"quorum", self.identity.introduction.as_bytes()]);
@@ -516,8 +518,8 @@ mod tests {
             sent(h.handle_line(b"+PONG")),
             [
                 "REPLCONF listening-port 6380",
-                "REPLCONF capa eof capa psync2 capa replid2 capa lone-voter capa history",
-                "REPLCONF version 7.2.4"
+                "REPLCONF capa eof capa psync2 capa replid2 capa lone-voter",
+                "REPLCONF version 7.2.4 capa history"
             ]
         );
         assert_eq!(h.handle_line(b"+OK"), Ok(Step::Wait));
@@ -530,6 +532,23 @@ mod tests {
             h.handle_line(line.as_bytes()),
             Ok(Step::FullResync(Offer { history: History::new(id), offset: 1234 }))
         );
+    }
+
+    #[test]
+    fn no_request_has_more_words_than_a_server_takes_without_a_login() {
+        let identity = Identity {
+            announce_ip: "10.0.0.9".into(),
+            introduction: "state".into(),
+            zone: "a".into(),
+            site: "far".into(),
+            reads_zstd: true,
+            ..identity("")
+        };
+        let (mut h, _) = Handshake::begin(identity, None, false);
+
+        let requests = sent(h.handle_line(b"-NOAUTH Authentication required."));
+        assert_eq!(requests.len(), 8);
+        assert!(requests.iter().all(|request| request.split(' ').count() <= 10), "{requests:?}");
     }
 
     #[test]
