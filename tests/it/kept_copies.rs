@@ -209,6 +209,9 @@ fn a_deposed_primary_keeps_no_copy_of_writes_that_were_never_acknowledged() {
         let mut files = fs::read_dir(&folder).unwrap().flatten().flat_map(|file| fs::read(file.path()));
         files.any(|bytes| String::from_utf8_lossy(&bytes).contains("in doubt"))
     });
+    // A write in the base cannot be rolled back, so a full sync has to replace it.
+    group.0[0].text(&["BGREWRITEAOF"]);
+    group.wait(|| group.0[0].info("aof_rewrite_in_progress") == "0");
     group.0[0].kill();
     for voter in &mut group.0[1..] {
         voter.restart();
