@@ -181,9 +181,12 @@ fn others_may_read_no_file_that_can_hold_password_hashes() {
     }
     let options = ["--replicate-acl", "yes", "--appendonly", "yes", "--save", "900 1", "--rdbcompression", "no"];
     let (primary, replica, copies) = (ours(&options), ours(&options), crate::support::Folder::new());
+    // A full sync becomes the base of one replica, and the snapshot of the other.
+    let without_aof = ours(&[&options[..], &["--appendonly", "no"]].concat());
     let hash = "c0ffee".repeat(11)[..64].to_owned();
     replica.ok(&["SET", "old", "1"]);
-    for server in [&primary, &replica] {
+    without_aof.ok(&["SET", "old", "1"]);
+    for server in [&primary, &replica, &without_aof] {
         // An earlier release has left a file that everybody may read.
         server.ok(&["SAVE"]);
         std::fs::set_permissions(server.folder.file("dump.rdb"), std::fs::Permissions::from_mode(0o644)).unwrap();
@@ -191,6 +194,7 @@ fn others_may_read_no_file_that_can_hold_password_hashes() {
     primary.ok(&["ACL", "SETUSER", "alice", "on", &format!("#{hash}")]);
     primary.ok(&["SAVE"]);
     replica.follow(&primary);
+    without_aof.follow(&primary);
     wait_until(PATIENCE, || replica.info("aof_rewrite_in_progress") == "0");
     let (port, address) = (primary.port.to_string(), format!("127.0.0.1:{}", primary.port));
     let tools: [&[&str]; 2] = [&["cli", "-p", &port, "--rdb", "cli.rdb"], &["backup", &address, "backup.rdb"]];
@@ -199,7 +203,7 @@ fn others_may_read_no_file_that_can_hold_password_hashes() {
         let output = tool.args(words).current_dir(copies.path()).output().unwrap();
         assert!(output.status.success(), "{output:?}");
     }
-    for (folder, least) in [(&primary.folder, 2), (&replica.folder, 2), (&copies, 2)] {
+    for (folder, least) in [(&primary.folder, 2), (&replica.folder, 1), (&without_aof.folder, 1), (&copies, 2)] {
         let has_hash = |path: &PathBuf| {
             std::fs::read(path).is_ok_and(|bytes| bytes.windows(hash.len()).any(|window| window == hash.as_bytes()))
         };
