@@ -94,3 +94,22 @@ fn only_voter_files_are_removed() {
     fs::remove_dir_all(&folder).unwrap();
     assert!(crate::voter::remove_all(&folder).unwrap().is_empty());
 }
+
+#[test]
+fn a_replay_waits_for_the_forks_until_they_come_or_its_deadline_passes() {
+    use aof::{Forks, Replay};
+    use std::time::{Duration, Instant};
+
+    let mut rebuild = Rebuild::new(&Config::default(), 3000, &|_| {});
+    let deadline = Instant::now() + Duration::from_millis(50);
+    rebuild.forks_deadline = Some(deadline);
+    assert_eq!(rebuild.forks(), Forks::Unknown);
+    assert!(Instant::now() >= deadline);
+
+    rebuild.forks_deadline = Some(deadline + Duration::from_secs(60));
+    let forks = rebuild.forks.clone();
+    let primary = std::thread::spawn(move || forks.set(Forks::OfGroup(Vec::new())));
+    assert_eq!(rebuild.forks(), Forks::OfGroup(Vec::new()));
+    assert!(Some(Instant::now()) < rebuild.forks_deadline);
+    primary.join().unwrap().unwrap();
+}

@@ -11,6 +11,7 @@ use persist::{RdbError, Sink, SinkError, Source, SourceError};
 use repl::ReplicationId;
 use resp::Args;
 use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
 /// A source that reports how many bytes each read brought.
 pub struct Counted<'a, S>(pub S, pub &'a dyn Fn(u64));
@@ -54,6 +55,8 @@ pub struct Rebuild<'a> {
     pub options: LoadOptions,
     /// Where a member's files are to be cut. Another thread may learn that while the base loads.
     pub forks: Arc<OnceLock<aof::Forks>>,
+    /// If the base is loaded before this time, the replay waits that long for the forks.
+    pub forks_deadline: Option<Instant>,
     /// A replication stream in the files may hold commands that their writer skipped silently, because no RDB base
     /// shows which release wrote them.
     stream_may_fail: bool,
@@ -76,6 +79,7 @@ impl<'a> Rebuild<'a> {
             last_s: None,
             options,
             forks: Arc::default(),
+            forks_deadline: None,
             stream_may_fail: true,
             base_db: None,
             progress,
@@ -104,6 +108,10 @@ impl aof::Replay for Rebuild<'_> {
     }
 
     fn forks(&mut self) -> aof::Forks {
+        while self.forks.get().is_none() && self.forks_deadline.is_some_and(|deadline| Instant::now() < deadline) {
+            std::thread::sleep(Duration::from_millis(5));
+        }
+
         self.forks.get().cloned().unwrap_or_default()
     }
 

@@ -37,6 +37,11 @@ use std::{fmt, io};
 /// The first clients wait this long for a small append-only file instead of getting `LOADING`, as they do with Redis.
 const QUICK_LOAD: Duration = Duration::from_millis(200);
 
+/// How long a member that has crashed gives its primary to name the forks. Loading the base counts towards this time.
+const FORKS_WAIT: Duration = Duration::from_secs(1);
+/// Smaller files load twice in less than that time.
+const FORKS_WAIT_BYTES_MIN: u64 = 8 << 20;
+
 /// The most builder threads, because one parser cannot keep more busy.
 const BUILDERS_MAX: usize = 7;
 
@@ -224,7 +229,11 @@ fn replay_directory(
     progress: &Progress,
 ) -> Result<Opened, AofError> {
     let sizes = directory.manifest().files().filter_map(|entry| RealDisk.stat(&directory.path(entry)).ok());
-    progress.begin(sizes.map(|stat| stat.len).sum());
+    let bytes = sizes.map(|stat| stat.len).sum();
+    progress.begin(bytes);
+    if bytes >= FORKS_WAIT_BYTES_MIN {
+        rebuild.forks_deadline = Some(Instant::now() + FORKS_WAIT);
+    }
 
     let options = RecoverOptions {
         cuts_torn_end: config.aof_load_truncated,
