@@ -10,7 +10,8 @@ const KEPT_MAX: usize = 3;
 
 /// Durably saves these parts beside the file at `path`. Returns the new file and its size.
 pub(crate) fn save(disk: &dyn Disk, path: &Path, parts: Vec<Cursor>) -> Result<(PathBuf, u64), AofError> {
-    let mut names = (1u64..).map(|number| PathBuf::from(format!("{}.cut-{number}", path.display())));
+    let mut names =
+        (last_number(disk, path) + 1..).map(|number| PathBuf::from(format!("{}.cut-{number}", path.display())));
     let copy = names.find(|name| disk.stat(name).is_err()).expect("a directory is finite");
 
     let write = || {
@@ -25,6 +26,15 @@ pub(crate) fn save(disk: &dyn Disk, path: &Path, parts: Vec<Cursor>) -> Result<(
     };
     let bytes = write().inspect_err(|_| drop(disk.remove(&copy))).map_err(Operation::Write.on(&copy))?;
     Ok((copy, bytes))
+}
+
+/// The greatest number among the cut files of `path`. A deleted file's name is not used again, since a log names it.
+fn last_number(disk: &dyn Disk, path: &Path) -> u64 {
+    let prefix = format!("{}.cut-", path.file_name().unwrap_or_default().to_string_lossy());
+    let names = disk.list(parent(path)).unwrap_or_default();
+    let numbers = names.iter().filter_map(|name| name.to_str()?.strip_prefix(&prefix)?.parse::<u32>().ok());
+
+    numbers.max().map_or(0, u64::from)
 }
 
 /// This server's cut files, except the newest few.

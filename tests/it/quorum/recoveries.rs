@@ -123,11 +123,12 @@ fn a_killed_primary_loads_once_and_then_keeps_three_cut_files() {
         group.0[0].ok(&["SET", key, "1"]);
     }
     rewrite(&group, 0);
+    group.0[0].ok(&["SET", "a", "2"]);
     write_tail(&mut group, &[]);
     group.0[0].kill();
-    for number in 1..=4 {
-        fs::write(group.0[0].folder.file(&format!("appendonlydir/appendonly.aof.1.incr.aof.cut-{number}")), "old")
-            .unwrap();
+    let newest = files_with(&group.0[0], ".incr.aof").into_iter().max().unwrap();
+    for number in 2..=5 {
+        fs::write(newest.with_extension(format!("aof.cut-{number}")), "old").unwrap();
     }
     replace_primary(&mut group);
 
@@ -138,7 +139,7 @@ fn a_killed_primary_loads_once_and_then_keeps_three_cut_files() {
     assert_eq!(log.rsplit_once("Loading DB in memory...").unwrap().1.matches(LOADED).count(), 1, "{log}");
 
     group.wait(|| files_with(&group.0[0], ".cut-").len() == 3);
-    assert!(any_has(&files_with(&group.0[0], ".cut-"), "never-acknowledged"));
+    assert!(any_has(&files_with(&group.0[0], ".cut-6"), "never-acknowledged"));
 }
 
 #[test]
