@@ -15,7 +15,7 @@ fn group_with_slow_replica() -> (Shop, usize) {
     let replica = (shop.primary() + 1) % 3;
 
     let mut primary = shop.admin(shop.primary());
-    let fill = "for i = 1, ARGV[1] do redis.call('SET', 'key:' .. i, string.rep('v', 1000)) end return {ok = 'OK'}";
+    let fill = "for i = 1, ARGV[1] do redis.call('SET', 'key:' .. i, string.rep('v', 200)) end return {ok = 'OK'}";
     primary.ok(&["EVAL", fill, "0", &KEYS.to_string()]);
     wait_until(PATIENCE, || shop.info(replica, "db0").starts_with(&format!("keys={KEYS},")));
 
@@ -23,7 +23,7 @@ fn group_with_slow_replica() -> (Shop, usize) {
     (shop, replica)
 }
 
-/// Waits until a machine has done at least one percent, checks its row, and returns its progress as `--json` has it.
+/// Waits until a machine has done one percent and has an estimate, checks its row, and returns its progress as JSON.
 fn await_progress(shop: &Shop, machine: usize, role: &str) -> Value {
     let host = shop.host(machine);
     let mut progress = Value::Null;
@@ -32,7 +32,9 @@ fn await_progress(shop: &Shop, machine: usize, role: &str) -> Value {
         let mut machines = report["machines"].as_array().into_iter().flatten();
         let Some(own) = machines.find(|own| own["machine"] == host && own["role"] == role) else { return false };
         progress = own["progress"].clone();
-        progress["percent"].as_u64() >= Some(1) && progress["step"] == "loading"
+        progress["percent"].as_u64() >= Some(1)
+            && progress["step"] == "loading"
+            && progress["remaining_seconds"].is_u64()
     });
 
     let printed = shop.run_until(&["group"], 1, &["PROGRESS"]);
@@ -46,7 +48,7 @@ fn a_member_that_loads_its_files_shows_its_share_and_the_time_that_remains() {
     let (mut shop, replica) = group_with_slow_replica();
     assert!(!shop.run_until(&["group"], 0, &["healthy"]).contains("PROGRESS"));
 
-    // The delay applies to each key of a base, which must be bigger than what the loader reads at once.
+    // The delay applies to each key of a base. The loader reads 64 kB at once, which is 8 % of this one.
     shop.admin(replica).ok(&["CONFIG", "SET", "rdbcompression", "no"]);
     shop.admin(replica).text(&["BGREWRITEAOF"]);
     wait_until(PATIENCE, || shop.info(replica, "aof_rewrite_in_progress") == "0");
@@ -54,7 +56,7 @@ fn a_member_that_loads_its_files_shows_its_share_and_the_time_that_remains() {
     shop.launch(replica);
 
     let progress = await_progress(&shop, replica, "loading");
-    assert!(progress["remaining_seconds"].is_u64(), "{progress}");
+    assert!(progress["percent"].as_u64() >= Some(5), "{progress}");
 }
 
 #[test]

@@ -86,8 +86,11 @@ impl Progress {
     }
 
     fn of_files(FileLoad { bytes, total_bytes, left_s }: FileLoad) -> Self {
-        let left_s = if bytes < total_bytes { left_s } else { None };
-        Self { percent: percent(bytes, total_bytes), left_s, ..Self::unmeasured(Step::Loading, bytes) }
+        // A member checks its files before it replays them, so the pace of the first bytes is far too slow.
+        let percent = percent(bytes, total_bytes);
+        let left_s = if matches!(percent, Some(5..100)) { left_s } else { None };
+
+        Self { percent, left_s, ..Self::unmeasured(Step::Loading, bytes) }
     }
 
     fn of_pass(server: &Server, pass: Pass, source: Option<&Server>) -> Self {

@@ -234,6 +234,10 @@ fn writes(seen: Seen, found: &mut Findings) {
         "NOREPLICAS" => {
             "Start the replicas that min-replicas-to-write demands. After a restart or a stall, wait for a moment."
         }
+        "LOADING" if seen.server.intake.files.is_some() => {
+            let reason = "The server is loading its data, and refuses writes with LOADING.";
+            return found.add(Critical, "writes-refused", at, reason, "Wait until it has loaded.").summarize(summary);
+        }
         "LOADING" => "Wait: the server is loading its data, or asking its sentinels.",
         _ => "Send the server a write, and read the cause in the error.",
     };

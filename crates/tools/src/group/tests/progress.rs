@@ -24,6 +24,7 @@ fn a_load_shows_the_server_s_own_estimate_at_a_start_and_at_run_time() {
                 ("loading_eta_seconds:170", "", "25 % loaded, about 3 min left"),
                 ("loading_eta_seconds:18000", "", "25 % loaded, about 5 h left"),
                 ("loading_loaded_bytes:0 loading_eta_seconds:1", "", "0 % loaded"),
+                ("loading_loaded_bytes:49 loading_eta_seconds:36000", "", "4 % loaded"),
                 ("loading_loaded_bytes:1000 loading_eta_seconds:0", "", "100 % loaded"),
             ],
         );
