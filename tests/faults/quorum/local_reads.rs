@@ -4,7 +4,8 @@ use super::history::History;
 use super::load::HOSTS;
 use super::round::{ALL, Round, others, rounds};
 use crate::faults::world::SERVER;
-use crate::support::{PATIENCE, client, holds_within, wait_until};
+use crate::support::{Client, PATIENCE, client, holds_within, wait_until};
+use std::time::Duration;
 
 const LOCAL: &[&str] = &["primary-port 7000", "primary-port-reads local", "replicate-acl yes"];
 
@@ -56,8 +57,18 @@ fn local_reads_are_fresh_while_the_primary_is_cut_off() {
 fn local_reads_are_fresh_when_a_replica_is_cut_off_from_the_other_servers() {
     with_local_reads("local reads, replica cut off", |round| {
         let [lonely, other] = others(round.primary);
+        let mut readers = [(); 8].map(|()| Client::over(round.world.net.connect(lonely, 7000).unwrap()));
+        for reader in &mut readers {
+            reader.call(&["GET", "k"]);
+        }
+
         let before = count(round, &[lonely], "relayed_reads_primary");
         round.world.net.cut(&[lonely], &[round.primary, other]);
+        // A replica that has just lagged relays all reads for a second, so the load's clients may all be stuck now.
+        for reader in &mut readers {
+            reader.send(&["GET", "k"]);
+            std::thread::sleep(Duration::from_millis(200));
+        }
         wait_until(PATIENCE, || count(round, &[lonely], "relayed_reads_primary") > before);
         round.wait_for_service(&[round.primary, other]);
         round.world.net.heal();
