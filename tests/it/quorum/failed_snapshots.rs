@@ -48,7 +48,9 @@ fn a_failed_snapshot_stops_writes_if_the_operator_has_asked_for_that() {
     shop.found();
     wait_for_disks(&shop, &ALL);
 
-    for machine in ALL {
+    // The primary comes last, so that it finds no fit voter to hand over to.
+    let primary = shop.primary();
+    for machine in [1, 2, 3].map(|step| (primary + step) % 3) {
         // No snapshot can replace a folder.
         let path = shop.file(machine, "data/dump.rdb");
         wait_until(PATIENCE, || {
@@ -60,5 +62,6 @@ fn a_failed_snapshot_stops_writes_if_the_operator_has_asked_for_that() {
     }
 
     wait_until(PATIENCE, || ask(&shop, 0, &["SET", "k", "v"]).is_some_and(|reply| reply.starts_with("MISCONF")));
-    shop.run_until(&["group"], 2, &["persistence-failing", "MISCONF"]);
+    // The last finding appears once the group has settled, and the verdict stays the same from then on.
+    shop.run_until(&["group"], 2, &["writes fail: MISCONF", "persistence-failing", "no-election-possible"]);
 }

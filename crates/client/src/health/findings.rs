@@ -1,5 +1,8 @@
 //! A finding, and the list in which rules collect findings.
 
+/// The critical checks whose faults do no harm until the primary fails.
+const RISKS: [&str; 1] = ["no-election-possible"];
+
 /// How urgent a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
@@ -83,8 +86,9 @@ impl Findings {
     }
 
     /// All findings, the most urgent first, and otherwise in the order in which they were added.
+    /// A fault that does harm now is more urgent than a risk of the same severity.
     pub fn into_sorted(mut self) -> Vec<Finding> {
-        self.0.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
+        self.0.sort_by_key(|finding| (std::cmp::Reverse(finding.severity), RISKS.contains(&finding.check)));
         for finding in &mut self.0 {
             finding.nodes.sort_unstable();
             finding.nodes.dedup();

@@ -24,7 +24,11 @@ const CEILING_PERCENT: u64 = 75;
 const FULL_PERCENT: u64 = 90;
 
 pub(super) fn examine(topology: &Topology, found: &mut Findings) {
-    for seen in topology.servers() {
+    // A primary's faults come first, because applications notice those.
+    let mut servers: Vec<Seen> = topology.servers().collect();
+    servers.sort_by_key(|seen| seen.node.role != Role::Primary);
+
+    for seen in servers {
         persistence(seen, found);
         disk(seen, found);
         // A server that is loading has the role of a primary, whatever it is. It keeps clients waiting only if no other serves them.

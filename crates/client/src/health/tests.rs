@@ -194,3 +194,20 @@ fn the_cure_for_a_critical_zone_fits_its_cause() {
         assert!(cure(&Health::of(&group([&first, &second, &third])), "zone-critical").contains(expected), "{zones:?}");
     }
 }
+
+#[test]
+fn neither_a_risk_nor_the_fault_of_a_replica_hides_that_writes_fail() {
+    let refusals = [("MISCONF", "rdb_last_bgsave_status:err"), ("OOM", ""), ("NOREPLICAS", "")];
+    let others = [("quorum_survives_primary_loss:0", ""), ("", "aof_last_write_status:err")];
+
+    for (code, cause) in refusals {
+        for (of_primary, of_replica) in others {
+            let primary = format!("{LIST} quorum_id:b {LEADING} group_writes:{code} {cause} {of_primary}");
+            let replica = |id| format!("{LIST} quorum_id:{id} {FOLLOWING} master_host:b {of_replica}");
+            let health = Health::of(&topology(&[&replica("a"), &primary, &replica("c")]));
+
+            assert_eq!(health.summary, format!("Writes fail: {code}"), "{:?}", checks(&health));
+            assert_eq!(health.findings[1].severity, Severity::Critical, "{:?}", checks(&health));
+        }
+    }
+}
