@@ -244,7 +244,7 @@ impl Relay {
 
     fn check_contact(&mut self, now_ms: i64) {
         if self.contact.wake_ms().is_some_and(|at_ms| now_ms >= at_ms) {
-            let is_used = self.sessions.iter().flatten().any(|session| session.is_tied());
+            let is_used = self.sessions.iter().flatten().any(|session| session.needs_contact());
             let has_lapsed = self.contact.check(now_ms, is_used, &self.settings, &mut self.actions);
             if has_lapsed && !breaks(Mutant::RelayKeepsLapsedLinks) {
                 self.lapse(now_ms);
@@ -481,8 +481,8 @@ impl Relay {
         let has_new_history = self.view.history != old.history;
         let has_lost_link = old.is_linked && !self.view.is_linked;
 
-        if has_lost_link {
-            self.contact.note_lost_stream(now_ms);
+        if old.is_linked != self.view.is_linked {
+            self.contact.note_stream_change(now_ms);
         }
 
         if has_turned || has_new_history {

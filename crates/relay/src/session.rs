@@ -245,6 +245,11 @@ impl Session {
         matches!(&self.phase, Phase::Framed(link) if link.is_tied)
     }
 
+    /// Whether the session has a tied link, or has lost a link and may yet learn that a lapse was the cause.
+    pub fn needs_contact(&self) -> bool {
+        self.is_tied() || self.lost.is_some()
+    }
+
     /// The contact with the primary has lapsed, which explains a link that the primary has closed.
     pub fn excuse_lost_link(&mut self) {
         self.lost = None;

@@ -33,12 +33,12 @@ struct Primary {
     silence: Silence,
     /// The primary has tied a link to the present term.
     has_ties: bool,
-    /// When the replication link ended, unless the primary was heard since. A new link may lead to another process at the
-    /// same address.
-    lost_stream_ms: Option<i64>,
+    /// When the replication link began or ended, unless the primary was heard since. A new link may lead to another
+    /// process at the same address.
+    stream_change_ms: Option<i64>,
     link: Option<Link>,
     next_check_ms: i64,
-    /// When a session last had a tied link.
+    /// When a session last needed the contact.
     used_ms: i64,
 }
 
@@ -100,7 +100,7 @@ impl Contact {
             run_id: run_id.into(),
             silence: Silence::new(now_ms),
             has_ties: true,
-            lost_stream_ms: None,
+            stream_change_ms: None,
             link: None,
             next_check_ms: now_ms + BEAT_MS,
             used_ms: now_ms,
@@ -114,28 +114,28 @@ impl Contact {
     pub fn hear(&mut self, now_ms: i64) {
         if let Some(primary) = &mut self.primary {
             primary.silence.hear(now_ms);
-            primary.lost_stream_ms.take_if(|lost_ms| now_ms - *lost_ms >= LAST_BYTES_MS);
+            primary.stream_change_ms.take_if(|change_ms| now_ms - *change_ms >= LAST_BYTES_MS);
         }
     }
 
-    /// This server's replication link has ended.
-    pub fn note_lost_stream(&mut self, now_ms: i64) {
+    /// This server's replication link has begun or ended.
+    pub fn note_stream_change(&mut self, now_ms: i64) {
         if let Some(primary) = &mut self.primary {
-            primary.lost_stream_ms = if breaks(Mutant::NewStreamKeepsContact) { None } else { Some(now_ms) };
+            primary.stream_change_ms = if breaks(Mutant::NewStreamKeepsContact) { None } else { Some(now_ms) };
         }
     }
 
     /// The replication stream has brought bytes from this server.
     pub fn hear_replication(&mut self, now_ms: i64, source: &HostPort) {
         if let Some(primary) =
-            self.primary.as_mut().filter(|primary| primary.target == *source && primary.lost_stream_ms.is_none())
+            self.primary.as_mut().filter(|primary| primary.target == *source && primary.stream_change_ms.is_none())
         {
             primary.silence.hear_replication(now_ms);
         }
     }
 
     /// Sends a beat. Returns true if the contact has lapsed, and the caller must then call [`Contact::end_term`]. `is_used` says whether a
-    /// session has a tied link.
+    /// session needs the contact.
     pub fn check(&mut self, now_ms: i64, is_used: bool, settings: &Settings, actions: &mut VecDeque<Action>) -> bool {
         let Some(primary) = &mut self.primary else { return false };
         primary.next_check_ms = now_ms + BEAT_MS;
@@ -269,7 +269,7 @@ mod tests {
         let mut contact = Contact::default();
 
         contact.note_tie(0, (&target, "first process"), &settings, &mut actions);
-        contact.note_lost_stream(0);
+        contact.note_stream_change(0);
         contact.hear(bytes_ms);
 
         (1..=40).any(|beat| {

@@ -104,3 +104,67 @@ fn idle_sessions_stop_taking_turns_when_half_of_their_time_is_gone() {
     relay.tick(500);
     assert_eq!(connecting(&mut relay).len(), CROWD - first.len());
 }
+
+fn in_group(is_linked: bool) -> View {
+    View { place: Place::Via(("primary".into(), 1)), history: "history".into(), is_linked, group: Some("ours".into()) }
+}
+
+/// A relay whose only session is idle, and has a tied link since the time 0.
+fn tied(is_linked: bool) -> Relay {
+    let mut relay = Relay::default();
+    relay.configure(Settings { timeout_ms: 10_000, ..Settings::default() });
+    relay.set_view(0, in_group(is_linked));
+
+    let arrival = Arrival {
+        address: "client".into(),
+        is_local: true,
+        origin: Origin::Moved,
+        token: SessionToken::default(),
+        requests: Vec::new(),
+        replies: Vec::new(),
+    };
+    relay.add(0, 0, arrival);
+    introduce(&mut relay, 0, "+RELAYING first-run history ours tied");
+    assert!(relay.get(0).is_tied());
+    relay
+}
+
+/// Answers the handshake of session 0, and returns its requests.
+fn introduce(relay: &mut Relay, now_ms: i64, answer: &str) -> String {
+    let mut requests = Vec::new();
+    relay.handle(now_ms, 0, Event::Connected);
+    relay.take_requests(0, &mut requests);
+
+    let replies = format!("$14\r\nrekindle-relay\r\n*0\r\n{answer}\r\n");
+    relay.handle(now_ms, 0, Event::FromPrimary(replies.as_bytes()));
+    String::from_utf8_lossy(&requests).into()
+}
+
+#[test]
+fn a_lapse_excuses_a_lost_link_after_a_freeze_of_any_length() {
+    for thaw_ms in [4000, 9900, 10_000, 600_000] {
+        let mut relay = tied(true);
+        relay.handle(thaw_ms, 0, Event::LinkLost("closed"));
+        relay.tick(thaw_ms);
+        assert!(introduce(&mut relay, thaw_ms, "-LAPSED over").contains("first-run"));
+
+        // A primary refuses a session which says that this very process has closed its link.
+        relay.tick(thaw_ms + 1000);
+        let requests = introduce(&mut relay, thaw_ms + 1000, "+RELAYING first-run history ours tied");
+        assert!(!requests.contains("first-run"), "{thaw_ms}: {requests}");
+    }
+}
+
+#[test]
+fn only_a_replication_link_from_before_the_silence_keeps_the_contact() {
+    for was_linked in [true, false] {
+        let mut relay = tied(was_linked);
+        relay.set_view(250, in_group(true));
+
+        for now_ms in (250..4000).step_by(250) {
+            relay.hear_replication(now_ms);
+            relay.tick(now_ms);
+        }
+        assert_eq!(relay.get(0).is_tied(), was_linked);
+    }
+}
