@@ -59,6 +59,7 @@ impl Plan {
             self.faults.clear();
         }
         let first_ms = self.heal_at;
+        let mut reads_end_at = 0;
         for _ in 0..between(rng, 1, 3) {
             let (at, ms) = (between(rng, 1500, first_ms), pick(rng, &[2800, 3100, 3600, 5000, 9000]));
             let other = Target::Other(between(rng, 1, self.servers.len() as u64 - 1) as usize);
@@ -74,7 +75,12 @@ impl Plan {
                 _ => &[FaultKind::Freeze(Point::BetweenRounds, Clocks::All)],
             };
             self.faults.extend(kinds.iter().map(|&kind| Fault { at, waits_for: None, ms, target, kind }));
-            self.heal_at = self.heal_at.max(at + ms);
+
+            // Slow reads of one server run one after another.
+            if matches!(kinds, [FaultKind::SlowRead]) {
+                reads_end_at = at.max(reads_end_at) + ms;
+            }
+            self.heal_at = self.heal_at.max(at + ms).max(reads_end_at);
         }
         self.relaying =
             Some(Relaying { has_ties: true, undisturbed_until: if is_undisturbed { self.heal_at } else { 0 } });
@@ -212,7 +218,9 @@ impl Relays {
     pub fn note_parcel(&mut self, around: &Surroundings, socket: Socket, is_stream: bool) {
         self.hearing.last_ms.insert(around.checker.peer_of(socket, around.wire), around.now_ms);
         self.hearing.parcels.entry(socket.number()).or_insert((around.now_ms, 0)).1 += 1;
-        if is_stream {
+
+        // The server does not count the replies of a handshake either.
+        if is_stream && around.member.is_linked() {
             self.replica.core.hear_replication(around.now_ms);
         }
     }
