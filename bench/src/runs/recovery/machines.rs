@@ -181,7 +181,7 @@ impl Machines {
     /// Waits until the group survives the loss of any server, and all have stored the writes so far. Returns the primary.
     pub fn await_whole(&mut self) -> Result<usize> {
         let mut primary = 0;
-        // The writes go on, so the goal is where each history stood when it was first seen.
+        // The writes continue, so the goal is where each history stood when it was first seen.
         let mut goals = HashMap::new();
 
         self.wait("three voters that have stored the data", |machines| {

@@ -194,7 +194,9 @@ fn steady(subjects: &mut [Subject], seconds: u64, sheet: &mut Sheet) -> Result<(
 
     let began = Instant::now();
     while began.elapsed() < Duration::from_secs(seconds) {
-        subjects.iter_mut().for_each(|subject| subject.machines.measure_folders());
+        for subject in subjects.iter_mut() {
+            subject.machines.measure_folders();
+        }
         std::thread::sleep(POLL);
     }
 

@@ -54,7 +54,8 @@ fn rumors(cx: &mut Context, receiver: Option<NodeId>) -> Rumors {
     let entry = |node: &Node| {
         let Endpoint { host, tcp_port, tls_port, bus_port, .. } = node.endpoint;
         let (port, other_port) = order_ports(settings.tls_cluster, (tcp_port, tls_port));
-        let (ping_sent_s, pong_received_s) = (seconds(node.contact.ping_sent), seconds(node.contact.pong_received));
+        let ping_sent_s = seconds(node.contact.ping_sent);
+        let pong_received_s = seconds(node.contact.pong_received);
         Gossip { id: node.id, ping_sent_s, pong_received_s, host, port, other_port, bus_port, flags: node.flags(false) }
     };
     let gossip = chosen.into_iter().map(|place| entry(view.roster().at(place))).collect();

@@ -32,7 +32,8 @@ pub fn hand_over(cx: &mut Context, replica: NodeId) {
     let endpoint = &cx.view.node(replica).endpoint;
     let hosts = endpoint.host.map(|host| format!("{host}")).into_iter().chain([endpoint.hostname.clone()]).collect();
     let port = if cx.settings.tls_replication { endpoint.tls_port } else { endpoint.tcp_port };
-    let (to, timeout_ms) = (Some(Successor { hosts, port }), cx.manual_failover_timeout());
+    let to = Some(Successor { hosts, port });
+    let timeout_ms = cx.manual_failover_timeout();
     cx.actions.push_back(Action::Group(GroupOrder::HandOver { to, timeout_ms }));
 }
 

@@ -36,7 +36,8 @@ pub(crate) fn parse_list(list: &[u8]) -> Option<BTreeMap<u16, Open>> {
     let entry = |entry: &[u8]| {
         let entry = entry.strip_suffix(b",")?;
         let at = entry.iter().position(|byte| b"<>".contains(byte))?;
-        let (slot, id) = (parse_slot(&entry[..at])?, NodeId::parse(&entry[at + 1..])?);
+        let slot = parse_slot(&entry[..at])?;
+        let id = NodeId::parse(&entry[at + 1..])?;
         Some((slot, if entry[at] == b'<' { Open::ImportingFrom(id) } else { Open::MigratingTo(id) }))
     };
     list.split_inclusive(|byte| *byte == b',').map(entry).collect()

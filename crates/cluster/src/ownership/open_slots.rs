@@ -41,9 +41,11 @@ impl PendingOpenSlots {
     /// Looks at a subcommand of `CLUSTER` from the primary, and returns whether that is all it needs.
     pub fn take_command(&mut self, cx: &Context, words: &[&[u8]]) -> bool {
         let [name, slot, action, rest @ ..] = words else { return false };
-        let Some(slot) = parse_slot(slot).filter(|_| name.eq_ignore_ascii_case(b"setslot")) else {
+        if !name.eq_ignore_ascii_case(b"setslot") {
             return false;
-        };
+        }
+
+        let Some(slot) = parse_slot(slot) else { return false };
         self.pending.remove(&slot);
         let Some(id) = rest.first().and_then(|word| NodeId::parse(word)) else { return false };
         let open = match action.to_ascii_lowercase().as_slice() {

@@ -34,7 +34,7 @@ pub fn kept(cx: &Context, claimant: NodeId) -> Option<&SlotSet> {
 /// Takes in the header of a primary. One with a greater epoch proves nothing, since it may have overtaken a claim with that epoch.
 pub fn read_header(cx: &mut Context, header: &Header) {
     let is_beaten = header.config_epoch <= cx.my_saved_epoch();
-    if let Some(source) = cx.unyielded.get_mut(&cx.view.node(header.sender).shard).filter(|_| is_beaten) {
+    if is_beaten && let Some(source) = cx.unyielded.get_mut(&cx.view.node(header.sender).shard) {
         *source.slots = intersection(&source.slots, &header.slots);
     }
 }

@@ -182,7 +182,10 @@ impl World {
     fn poll_session(&mut self, id: usize) {
         let link = self.links[id].as_mut();
         if id == self.clients.len() {
-            return link.into_iter().for_each(|link| self.relay.take_output(LinkId::Questions, &mut link.up));
+            if let Some(link) = link {
+                self.relay.take_output(LinkId::Questions, &mut link.up);
+            }
+            return;
         }
         self.relay.classify_requests(self.now_ms, id, &self.replica);
         if let Some(link) = link {

@@ -348,7 +348,7 @@ pub enum Reply {
     Source(PeerState, Source, u64),
     /// The voter that answers, and the slowest of its last syncs in milliseconds, if it has measured any.
     Checked(Id, Option<i64>),
-    /// Who answers, and what it says about its stream.
+    /// The server that answers, and what it says about its stream.
     History(PeerState, SourceHistory),
     /// The primary is replacing the voter that has sent `LEAVE`.
     Wait,

@@ -18,7 +18,9 @@ pub fn routes(core: &Cluster) -> Routes {
         routes.set_migrating(slot, index);
     }
     core.importing().for_each(|(slot, _)| routes.set_importing(slot));
-    core.frozen_slots().for_each(|slot| routes.set_frozen(slot));
+    for slot in core.frozen_slots() {
+        routes.set_frozen(slot);
+    }
     if let Some(index) = myself.primary().and_then(|id| indexes.get(&id)) {
         routes.set_primary(*index);
     }
