@@ -314,7 +314,7 @@ pub struct TemporaryFile {
 }
 
 impl TemporaryFile {
-    pub(super) fn create(folder: &Path) -> Result<Self, String> {
+    pub(super) fn create(folder: &Path) -> Result<Self, Failure> {
         // No name is used twice, because the file of an attempt in the same second may still wait for its removal.
         static NEXT_S: AtomicI64 = AtomicI64::new(0);
         NEXT_S.fetch_max(crate::os::clock::unix_ms() / 1000, Ordering::Relaxed);

@@ -8,16 +8,17 @@
 //! ```
 //! The full sync does not depend on the copy. If the disk fails, fills or hangs, the copy is given up.
 
-use super::receive::{Heartbeat, TemporaryFile};
+use super::receive::{Failure, Heartbeat, TemporaryFile};
 use crate::os::log::log;
 use crate::os::worker;
 use datafiles::disk::RealDisk;
 use datafiles::headroom::Headroom;
 use persist::disk::{Appender, Disk};
-use persist::{Sink, Source, SourceError};
+use persist::{Sink, SinkError, Source, SourceError};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
+use std::{fmt, io};
 
 /// A buffer is written once it has this many bytes.
 const BUFFER_BYTES: usize = 256 << 10;
@@ -36,6 +37,30 @@ pub struct Folders {
     pub aof: PathBuf,
 }
 
+/// Why the copy is given up.
+enum CopyError {
+    /// No file can be renamed into this directory.
+    OtherFileSystem(PathBuf),
+    Create(Failure),
+    Write(SinkError),
+    Truncate(io::Error),
+    DiskHangs(Duration),
+    ThreadEnded,
+}
+
+impl fmt::Display for CopyError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::OtherFileSystem(folder) => write!(f, "{} is on another file system than dir", folder.display()),
+            Self::Create(error) => error.fmt(f),
+            Self::Write(error) => error.fmt(f),
+            Self::Truncate(error) => error.fmt(f),
+            Self::DiskHangs(waited) => write!(f, "the disk has not answered for {} ms", waited.as_millis()),
+            Self::ThreadEnded => f.write_str("its thread has failed"),
+        }
+    }
+}
+
 enum Order {
     Write(Vec<u8>),
     /// The data has this many bytes. The parser has read beyond them.
@@ -44,7 +69,7 @@ enum Order {
 
 enum Report {
     Empty(Vec<u8>),
-    Ended(Result<TemporaryFile, String>),
+    Ended(Result<TemporaryFile, CopyError>),
 }
 
 /// The parser's end of the copy. Dropping it removes the file.
@@ -77,7 +102,7 @@ impl Tee {
         Some(Self { orders, reports, buffer: Vec::new(), beat, patience: PATIENCE_MAX.min(stall / 2) })
     }
 
-    fn add(&mut self, bytes: &[u8]) -> Result<(), String> {
+    fn add(&mut self, bytes: &[u8]) -> Result<(), CopyError> {
         if self.buffer.len() + bytes.len() > BUFFER_BYTES {
             self.send_buffer();
             match self.next_report() {
@@ -113,39 +138,39 @@ impl Tee {
             match self.reports.recv_timeout(POLL) {
                 Ok(report) => return report,
                 Err(RecvTimeoutError::Timeout) => self.beat.give(),
-                Err(RecvTimeoutError::Disconnected) => return Report::Ended(Err("its thread has failed".into())),
+                Err(RecvTimeoutError::Disconnected) => return Report::Ended(Err(CopyError::ThreadEnded)),
             }
         }
-        Report::Ended(Err(format!("the disk has not answered for {} ms", self.patience.as_millis())))
+        Report::Ended(Err(CopyError::DiskHangs(self.patience)))
     }
 }
 
 /// Logs why the base is written from memory.
-pub(super) fn explain(why: impl std::fmt::Display) {
+pub(super) fn explain(why: impl fmt::Display) {
     log!(Notice, "The file of the full sync can't be the base of the append only file: {why}");
 }
 
-fn write(folders: &Folders, orders: &Receiver<Order>, reports: &Sender<Report>) -> Result<TemporaryFile, String> {
+fn write(folders: &Folders, orders: &Receiver<Order>, reports: &Sender<Report>) -> Result<TemporaryFile, CopyError> {
     let device = |folder: &Path| RealDisk.stat(folder).map(|stat| stat.identity.0);
     if let (Ok(data), Ok(aof)) = (device(&folders.data), device(&folders.aof))
         && data != aof
     {
-        return Err(format!("{} is on another file system than dir", folders.aof.display()));
+        return Err(CopyError::OtherFileSystem(folders.aof.clone()));
     }
 
-    let file = TemporaryFile::create(&folders.data)?;
+    let file = TemporaryFile::create(&folders.data).map_err(CopyError::Create)?;
     let mut sink = Headroom::new(Appender::new(file.handle().clone(), true), file.handle().clone());
 
     loop {
-        match orders.recv().map_err(|error| error.to_string())? {
+        match orders.recv().map_err(|_| CopyError::ThreadEnded)? {
             Order::Write(mut buffer) => {
                 sys::scheduling::preemption_point();
-                sink.write(&buffer).map_err(|error| error.to_string())?;
+                sink.write(&buffer).map_err(CopyError::Write)?;
                 buffer.clear();
                 _ = reports.send(Report::Empty(buffer));
             }
             Order::End(len) => {
-                file.handle().truncate(len).map_err(|error| error.to_string())?;
+                file.handle().truncate(len).map_err(CopyError::Truncate)?;
                 return Ok(file);
             }
         }
