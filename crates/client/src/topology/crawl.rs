@@ -297,10 +297,14 @@ impl Builder {
             let is_voter = report.server.quorum.as_ref().is_some_and(|quorum| quorum.is_voter);
             let voters: Vec<usize> = report.voters().filter_map(|voter| self.find(at, voter)).collect();
             for voter in voters {
-                self.nodes[voter].is_voter |= self.nodes[voter].report.is_err();
+                // A server finds its own list of voters only at the end of its load.
+                let node = &mut self.nodes[voter];
+                node.is_voter |= node.server().is_none_or(|server| server.is_starting());
             }
             let node = &mut self.nodes[at];
-            (node.role, node.link, node.is_voter) = (role, link, is_voter);
+            node.role = role;
+            node.link = link;
+            node.is_voter |= is_voter;
         }
     }
 

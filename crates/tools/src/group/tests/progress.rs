@@ -84,3 +84,14 @@ fn loading_a_received_file_is_no_standstill() {
     };
     assert!(after(2) > after(1));
 }
+
+#[test]
+fn a_listed_machine_is_a_voter_while_it_loads_but_not_once_it_turns_out_empty() {
+    for (state, is_voter) in [("starting", true), ("empty", false)] {
+        for machine in ["db1", "db3"] {
+            let group = Shop::new(&format!("{machine} {state}")).picture();
+            let at = group.topology().find(&address(machine)).unwrap();
+            assert_eq!(group.topology().nodes[at].is_voter, is_voter, "{machine} {state}");
+        }
+    }
+}
