@@ -65,11 +65,14 @@ fn local_reads_are_fresh_when_a_replica_is_cut_off_from_the_other_servers() {
         let before = count(round, &[lonely], "relayed_reads_primary");
         round.world.net.cut(&[lonely], &[round.primary, other]);
         // A replica that has just lagged relays all reads for a second, so the load's clients may all be stuck now.
+        let has_relayed = || count(round, &[lonely], "relayed_reads_primary") > before;
         for reader in &mut readers {
             reader.send(&["GET", "k"]);
-            std::thread::sleep(Duration::from_millis(200));
+            if holds_within(Duration::from_millis(200), has_relayed) {
+                break;
+            }
         }
-        wait_until(PATIENCE, || count(round, &[lonely], "relayed_reads_primary") > before);
+        wait_until(PATIENCE, has_relayed);
         round.wait_for_service(&[round.primary, other]);
         round.world.net.heal();
         wait_for_local_reads(round, &[lonely]);
