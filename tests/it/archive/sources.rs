@@ -230,6 +230,8 @@ fn a_replaced_primary_that_wakes_up_proves_no_moment() {
         return;
     }
     let group = Group::start(Product::Ours, 2, &[]);
+    // The sentinel may choose the successor before it has noticed that this replica is frozen too.
+    group.0[2].ok(&["CONFIG", "SET", "replica-priority", "0"]);
     let sentinel = &Sentinel::start(Product::Redis, &group.watched(1, 1000, ""));
     sentinel.wait_to_know(2, 0);
     let mut archive = Archive::new();
