@@ -209,6 +209,11 @@ impl PubSub {
     /// Delivers a message, and returns the number of clients that got it.
     pub fn publish(&self, clients: &mut Clients, out: &mut Out, channel: &[u8], payload: &[u8]) -> usize {
         clients.sessions.subscribers.note_message(channel, false);
+        // A replica runs each `PUBLISH` of its primary, and seldom has a subscriber.
+        if self.channels.is_empty() && self.patterns.is_empty() {
+            return 0;
+        }
+
         let mut receivers = 0;
         if let Some(to) = self.channels.get(channel) {
             receivers += to.len();
