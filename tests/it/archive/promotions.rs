@@ -7,7 +7,6 @@ use crate::support::{PATIENCE, free_port, wait_until};
 use std::sync::atomic::Ordering::Relaxed;
 
 const FAR: [usize; 3] = [3, 4, 5];
-const IS_ABANDONED: &str = "Warning: this data is from an abandoned history";
 /// Written before the link is cut, then in the old site before and after the promotion, and in the promoted site.
 pub const KEYS: [&str; 4] = ["shared", "cut-off", "discarded", "real"];
 
@@ -70,7 +69,7 @@ impl Disaster {
 /// Checks that a moment of the old site is restored with a warning, which leads to the data that both sites had.
 pub fn assert_warns(archive: &Archive, moment: &str) {
     let plan = archive.ok("restore", &["--to", moment, "--dry-run"]);
-    assert!(plan.contains(IS_ABANDONED), "{plan}");
+    assert!(plan.contains("Warning: this data is from an abandoned history"), "{plan}");
     let fork = plan.split("--before ").nth(1).and_then(|rest| rest.split(' ').next()).unwrap();
     assert_eq!(archive.keys_among(&KEYS, &["--before", fork]), ["shared"]);
     assert!(!archive.ok("restore", &["--before", fork, "--dry-run"]).contains("abandoned"));
@@ -93,7 +92,7 @@ fn the_archiver_follows_a_promoted_site_and_a_restore_warns_of_the_abandoned_one
     for kept in [moment, time(disaster.shared_ms)] {
         let plan = archive.ok("restore", &["--to", &kept, "--dry-run"]);
         // If the old chain has ended before the new base, another warning rightly calls that chain abandoned.
-        assert!(!plan.contains(IS_ABANDONED), "{plan}");
+        assert!(!plan.contains("abandoned history"), "{plan}");
     }
     assert_warns(&archive, &time(disaster.cut_off_ms));
 
