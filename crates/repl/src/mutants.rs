@@ -336,6 +336,8 @@ pub enum Mutant {
     QuorumHungDiskCounts,
     /// A primary whose disk is far slower than the other voters' counts as fit.
     QuorumKeepsSlowPrimary,
+    /// A voter whose clock is far from the majority's counts as fit.
+    QuorumTrustsWrongClock,
     /// A primary with a slow disk gives way although the other disks are as slow.
     QuorumBlamesEquallySlowDisk,
     /// A primary that refuses writes after a failed snapshot counts as fit.

@@ -173,6 +173,7 @@ impl NotReady {
             Self::Unfit(Ailment::StreamStalls) => "not ready: the data of the primary does not arrive\n",
             Self::Unfit(Ailment::SaveFails) => "not ready: the last snapshot has failed\n",
             Self::Unfit(Ailment::DiskSlow) => "not ready: the disk is far slower than those of the other voters\n",
+            Self::Unfit(Ailment::ClockWrong) => "not ready: the clock is far from those of the other voters\n",
             Self::ClusterDown => "not ready: the cluster is down\n",
             Self::Busy => "not ready: a script keeps the server busy\n",
             // The reason may quote keys, and this route needs no token.
@@ -253,7 +254,10 @@ impl Services {
             (engine.busy().is_some(), NotReady::Busy),
         ];
         let reasons = reasons.into_iter().filter_map(|(holds, reason)| holds.then_some(reason));
-        quorum.ailment.map(NotReady::Unfit).into_iter().chain(reasons)
+
+        // A server with a wrong clock stores and votes like any other, so it must not hold up a rolling restart.
+        let ailment = quorum.ailment.filter(|ailment| *ailment != Ailment::ClockWrong);
+        ailment.map(NotReady::Unfit).into_iter().chain(reasons)
     }
 }
 

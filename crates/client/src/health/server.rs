@@ -116,7 +116,8 @@ fn disk(seen: Seen, found: &mut Findings) {
 
 /// Reports a member that takes itself for unfit to be the primary.
 fn fitness(seen: Seen, found: &mut Findings) {
-    let Some(ailment) = seen.server.quorum.as_ref().and_then(|quorum| quorum.ailment) else { return };
+    let Some(quorum) = &seen.server.quorum else { return };
+    let Some(ailment) = quorum.ailment else { return };
     let test_link = "Check the MTU of its network, for example with ping -M do -s 1472 to and from another machine. \
         The server notices the repair by itself.";
     let because =
@@ -138,6 +139,17 @@ fn fitness(seen: Seen, found: &mut Findings) {
         Ailment::StreamStalls => {
             let reason = because("The server hears the other voters, but their data does not arrive");
             found.add(Warning, "stream-stalled", at, &reason, test_link).summarize("A voter gets no data");
+        }
+        Ailment::ClockWrong => {
+            let reason = format!(
+                "The server's clock is {} s {} those of most voters. As the primary it would expire keys and locks at \
+                 the wrong time, so it is the last choice for that role.",
+                quorum.clock_offset_s.unsigned_abs(),
+                if quorum.clock_offset_s > 0 { "ahead of" } else { "behind" }
+            );
+            let cure = "Synchronize the clocks of all machines, for example with timedatectl set-ntp true. \
+                The server notices the repair by itself.";
+            found.add(Warning, "clock-wrong", at, &reason, cure).summarize("A clock is wrong");
         }
         Ailment::Unknown => {
             let reason = because("The server reports a fault of its machine");

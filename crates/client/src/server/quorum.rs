@@ -40,6 +40,8 @@ pub struct Quorum {
     pub damages: u64,
     /// Why the server takes itself for unfit to be the primary, if it does.
     pub ailment: Option<Ailment>,
+    /// By how many seconds its clock is ahead of a majority of the voters. Negative if it is behind.
+    pub clock_offset_s: i64,
     /// The machines that `QUORUM REMOVE` keeps out.
     pub removed: Vec<Address>,
     /// The servers that refuse this one, or that this one refuses.
@@ -106,6 +108,8 @@ pub enum Ailment {
     LinkDrops,
     /// The data of the other voters does not reach it.
     StreamStalls,
+    /// Its clock is far from those of the other voters.
+    ClockWrong,
     /// An ailment of a later release.
     Unknown,
 }
@@ -118,6 +122,7 @@ impl Ailment {
             "disk-slow" => Some(Self::DiskSlow),
             "link-drops" => Some(Self::LinkDrops),
             "stream-stalls" => Some(Self::StreamStalls),
+            "clock-wrong" => Some(Self::ClockWrong),
             _ => Some(Self::Unknown),
         }
     }
@@ -129,6 +134,7 @@ impl Ailment {
             Self::DiskSlow => "its disk is slow",
             Self::LinkDrops => "its link drops large packets",
             Self::StreamStalls => "it gets no data from the other voters",
+            Self::ClockWrong => "its clock is wrong",
             Self::Unknown => "it reports a fault of its machine",
         }
     }
@@ -257,6 +263,7 @@ impl Quorum {
             },
             damages: info.count("quorum_damages"),
             ailment: Ailment::parse(info.get("quorum_unfit")),
+            clock_offset_s: info.number("quorum_clock_offset_seconds"),
             removed: info.numbered("quorum_removed").filter_map(|(_, field)| address_in(info, field)).collect(),
             denials: info.numbered("quorum_denial").filter_map(denial).collect(),
             unlinked: info.numbered("quorum_unlinked").filter_map(pair).collect(),

@@ -158,7 +158,7 @@ impl Server {
                 let state = |promised: &str| format!("{GROUP} {port:016x} {promised} 1 0 follower 1 100 9999");
                 let agree = |words: &[String]| match words[1].as_str() {
                     "ELECT" => format!("+PROMISE 9999 {}", state(&words[3])).into_bytes(),
-                    "PEERS" => format!("+PEERS 0 {}", state("1")).into_bytes(),
+                    "PEERS" => format!("+PEERS clock:0 0 {}", state("1")).into_bytes(),
                     _ => format!("+{}", state("1")).into_bytes(),
                 };
                 while self.answer(port, agree) {}
@@ -182,7 +182,9 @@ fn compare_names(line: &[u8]) {
 
 /// Only an ill member sends checks, and only a loading one asks for a history, so those replies go straight to the parser.
 fn read_check_reply(line: &[u8]) {
-    for request in [Request::Check { group: Id(1), is_large: false }, Request::History { group: Id(1) }] {
+    let sender = super::formats::record::Voter { id: Id(2), address: ("db".into(), 1) };
+    let survey = Request::Peers { group: Id(1), sender, asks_clock: true };
+    for request in [Request::Check { group: Id(1), is_large: false }, Request::History { group: Id(1) }, survey] {
         if let Some(reply) = request.parse_reply(line) {
             assert_eq!(request.parse_reply(format!("+{reply}").as_bytes()), Some(reply));
         }

@@ -476,8 +476,11 @@ impl Quorum {
         let now_ms = now.fresh();
         let RoleState { role, local, .. } = &mut self.role_state;
         match (role, &exchange.request, &exchange.reply) {
-            (_, _, Reply::Peers(state, found)) => {
+            (_, _, Reply::Peers(state, found, unix_s)) => {
                 local.addresses.hear_survey(now_ms, state.id, found.clone(), &local.affiliation);
+                if let Some(unix_s) = unix_s {
+                    local.time_of_day.hear(now, exchange.sent_ms, state.id, *unix_s);
+                }
             }
             (_, Request::Standby(_), Reply::Source(primary, source, commit)) => {
                 let advice = (source.clone(), *commit);

@@ -78,6 +78,8 @@ pub enum Timer {
     GiveWay,
     /// An unfit voter campaigns after all if the fit ones have not for this long.
     StandBack,
+    /// A member's time of day counts only if the request for it is answered within this time.
+    ClockAnswer,
 
     // Zones and priorities.
     /// A spare replaces a running voter only after it has been connected for this long.
@@ -202,6 +204,7 @@ impl Timer {
             Self::Starved => 5000,
             Self::GiveWay => 4000,
             Self::StandBack => 5000,
+            Self::ClockAnswer => 1000,
             Self::Steady => 5000,
             Self::ReturnWait => 1000,
             Self::ReturnLasts => 600_000,

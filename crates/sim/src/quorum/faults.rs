@@ -116,6 +116,8 @@ pub enum FaultKind {
     Disk(disk::Fault),
     /// Its last snapshot has failed, which makes it refuse writes.
     FailedSave,
+    /// Its time of day is ahead by so many seconds.
+    WrongClock(i64),
     /// It cannot save `nodes.conf`, while its other files work.
     UnwritableNodeFile,
     /// Each job of its disk takes this many milliseconds.
@@ -172,6 +174,8 @@ pub enum Repair {
     Packets(usize),
     /// This server saves a snapshot.
     Save(usize),
+    /// This server's time of day is right again.
+    Clock(usize),
     /// This server's disk works again.
     Disk(usize),
     /// This server starts.
@@ -328,6 +332,10 @@ impl World {
                 self.give(s, Input::Saved { has_failed: true });
                 self.wire.after(ms, Happening::Repair(Repair::Save(s)));
             }
+            FaultKind::WrongClock(error_s) => {
+                server.machine.clock_error_s = error_s;
+                self.wire.after(ms, Happening::Repair(Repair::Clock(s)));
+            }
             FaultKind::CostlyWrite(cost) => {
                 if let Some(process) = &mut server.process {
                     process.next_write_cost = Some(cost);
@@ -437,6 +445,7 @@ impl World {
                 self.wire.flush();
             }
             Repair::Save(s) => self.give(s, Input::Saved { has_failed: false }),
+            Repair::Clock(s) => self.servers[s].machine.clock_error_s = 0,
             Repair::Disk(s) => {
                 self.check.full_disks.remove(&s);
                 self.servers[s].machine.repair_disk();

@@ -1,4 +1,4 @@
-//! A machine that is ill and still sends its probes (rules 55 to 58).
+//! A machine that is ill and still sends its probes (rules 55 to 58, and 60).
 //!
 //! The illnesses are mixed into the other faults, where only safety is checked. After the recovery an [`IllnessTrial`]
 //! makes one last for good. Writes must then resume at their usual speed, with the fault still present.
@@ -19,6 +19,8 @@ pub const ILLNESS_STOPS_WRITES: &str = "one ill machine stops the writes";
 pub const NEEDLESS_FAILOVER: &str = "the group fails over without need";
 /// See [`ILLNESS_STOPS_WRITES`].
 pub const STALLED_VOTER_COUNTS: &str = "a voter that gets no data still counts";
+/// See [`ILLNESS_STOPS_WRITES`].
+pub const WRONG_CLOCK_LEADS: &str = "a voter with a wrong clock leads";
 
 /// Writes resume this soon after a fault, and this soon after slow work has begun, milliseconds.
 const RESUME_MS: u64 = 15_000;
@@ -53,6 +55,8 @@ pub enum Illness {
     NarrowLink(Way),
     /// A script writes, and never ends. The server restarts at the limit, which cures it.
     EndlessScript,
+    /// The time of day is ahead by so many seconds.
+    WrongClock(i64),
 }
 
 /// Which machine of a healthy group falls ill at the end of a run.
@@ -67,7 +71,7 @@ pub enum IllnessTrial {
 }
 
 impl Illness {
-    /// One of each kind that lasts.
+    /// One of each kind that lasts and hinders writes.
     pub const LASTING: [Self; 8] = [
         Self::SlowDisk(700),
         Self::SlowDisk(3000),
@@ -89,13 +93,14 @@ impl Illness {
             Self::FailedSave => FaultKind::FailedSave,
             Self::NarrowLink(way) => FaultKind::NarrowLink(way),
             Self::EndlessScript => FaultKind::EndlessScript(SCRIPT_LIMIT_MS),
+            Self::WrongClock(error_s) => FaultKind::WrongClock(error_s),
         }
     }
 
     fn resume_ms(self) -> u64 {
         match self {
             Self::SlowDisk(_) | Self::WorseningDisk | Self::EndlessScript => RESUME_AFTER_SLOW_WORK_MS,
-            Self::HungDisk | Self::FullDisk | Self::FailedSave | Self::NarrowLink(_) => RESUME_MS,
+            Self::HungDisk | Self::FullDisk | Self::FailedSave | Self::NarrowLink(_) | Self::WrongClock(_) => RESUME_MS,
         }
     }
 }
@@ -122,18 +127,47 @@ impl Plan {
             self.faults.push(Fault { target: Target::Primary, kind: FaultKind::CostlyWrite(LARGE), ..fault });
         }
 
-        let has_other_end = self.zone_trial.is_some() || self.site_trial.is_some() || self.disk_trial.is_some();
-        if self.sentinels == Sentinels::None && self.failover_after_ms > 0 && !has_other_end {
-            let illness = if rng.below(9) == 0 { Illness::EndlessScript } else { pick(rng, &Illness::LASTING) };
-            let primary = IllnessTrial::Primary(illness);
-            let trials = [primary, primary, IllnessTrial::Voter(illness), IllnessTrial::VoterAndRestart(illness)];
-            self.illness_trial = Some(pick(rng, &trials));
-            self.tries_full_disk = false;
-            for server in &mut self.servers {
-                server.persistence = ALWAYS;
-            }
+        let illness = if rng.below(9) == 0 { Illness::EndlessScript } else { pick(rng, &Illness::LASTING) };
+        self.end_with(illness, rng);
+        self
+    }
+
+    /// The same plan with a clock that is wrong for a while. If there is room for a last trial, one stays wrong.
+    pub fn with_wrong_clock(mut self) -> Self {
+        let rng = &mut Rng::new(self.seed ^ 0x0C10_C0FF);
+        let illness = Illness::WrongClock(pick(rng, &[7200, -7200, 10, -10]));
+
+        // Rule 14 orders two uses of `FORCE` by the clocks, and so relies on them.
+        let is_forced = |fault: &Fault| {
+            matches!(fault.kind, FaultKind::Order(Order::Force | Order::ForceAnyway | Order::ForceAlone))
+        };
+        if !self.faults.iter().any(is_forced) {
+            let at = between(rng, 800, self.heal_at - 300);
+            let ms = between(rng, 1500, 6000);
+            let target = pick(rng, &[Target::Primary, Target::Other(1)]);
+            self.faults.push(Fault { at, waits_for: None, ms, target, kind: illness.fault() });
+        }
+
+        if self.illness_trial.is_none() && !self.tries_full_disk {
+            self.end_with(illness, rng);
         }
         self
+    }
+
+    /// Makes an illness the last trial, if the group fails over by itself and has no other last trial.
+    fn end_with(&mut self, illness: Illness, rng: &mut Rng) {
+        let has_other_end = self.zone_trial.is_some() || self.site_trial.is_some() || self.disk_trial.is_some();
+        if self.sentinels != Sentinels::None || self.failover_after_ms == 0 || has_other_end {
+            return;
+        }
+
+        let primary = IllnessTrial::Primary(illness);
+        let trials = [primary, primary, IllnessTrial::Voter(illness), IllnessTrial::VoterAndRestart(illness)];
+        self.illness_trial = Some(pick(rng, &trials));
+        self.tries_full_disk = false;
+        for server in &mut self.servers {
+            server.persistence = ALWAYS;
+        }
     }
 }
 
@@ -173,6 +207,9 @@ impl World {
 
         if self.check.counts.elections > elections_before + failovers {
             self.check.fail(format!("{NEEDLESS_FAILOVER}: {trial:?}"));
+        }
+        if matches!(illness, Illness::WrongClock(_)) && self.leader() == Some(patient) {
+            self.check.fail(format!("{WRONG_CLOCK_LEADS}: {trial:?}"));
         }
         if matches!(trial, IllnessTrial::Voter(Illness::NarrowLink(Way::Both))) && self.counts_on(primary, voter) {
             self.check.fail(STALLED_VOTER_COUNTS.into());

@@ -61,6 +61,8 @@ pub struct Machine {
     pub is_retired: bool,
     /// How long it stays down after a clean stop, milliseconds.
     pub down_ms: u64,
+    /// By how many seconds its time of day is ahead.
+    pub clock_error_s: i64,
     /// For how long the steady clock and `CLOCK_BOOTTIME` have stood still, milliseconds.
     stood_ms: (u64, u64),
 }
@@ -131,6 +133,7 @@ impl Machine {
             is_off: false,
             is_retired: false,
             down_ms: 0,
+            clock_error_s: 0,
             stood_ms: (0, 0),
         }
     }

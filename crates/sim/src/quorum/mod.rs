@@ -60,7 +60,9 @@ pub use bad_disks::{DamagedFile, DiskTrial, HUNG_DISK_COUNTS, SLOW_DISKS_FAIL};
 pub use check::Counts;
 pub use driver::{Order, Point};
 pub use faults::{Clocks, Fault, FaultKind, Loss, Moment, Target, Way};
-pub use illness::{ILLNESS_STOPS_WRITES, Illness, IllnessTrial, NEEDLESS_FAILOVER, STALLED_VOTER_COUNTS};
+pub use illness::{
+    ILLNESS_STOPS_WRITES, Illness, IllnessTrial, NEEDLESS_FAILOVER, STALLED_VOTER_COUNTS, WRONG_CLOCK_LEADS,
+};
 pub use phases::{NO_RECOVERY, SELF_FAILOVER_BOUND_MS, SENTINEL_BOUND_MS, run};
 pub use plan::{Persistence, Plan, Sentinels};
 pub use procedures::{RETIREMENT_FAILS, Retirement};

@@ -7,19 +7,19 @@ use sim::quorum::{Command, Cost, FaultKind, Illness, IllnessTrial, Loss, NEEDLES
 const LARGE: Cost = Cost { bytes: 3000, ms: 0 };
 
 /// A group with the timers of `init`.
-fn plan(voters: u8) -> Plan {
+pub fn plan(voters: u8) -> Plan {
     let quiet = Plan::quiet(voters, voters.into(), ALWAYS);
     Plan { failover_after_ms: 1000, replication_timeout_ms: 60_000, rewrites_by_size: false, store_ms: 4, ..quiet }
 }
 
 /// The same under load. Server 0 has the best priority, and gets the role back whenever it is fit.
-fn preferring_server_0(voters: u8) -> Plan {
+pub fn preferring_server_0(voters: u8) -> Plan {
     let mut plan = Plan { return_after_ms: 1000, clients: Plan::from_seed(1).clients, ..plan(voters) };
     plan.servers[0].priority = 1;
     plan
 }
 
-fn ailment(world: &World, s: usize) -> Option<Ailment> {
+pub fn ailment(world: &World, s: usize) -> Option<Ailment> {
     world.report(s)?.ailment
 }
 

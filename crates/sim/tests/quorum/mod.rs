@@ -3,6 +3,7 @@
 mod addresses;
 mod bad_disks;
 mod calls;
+mod clocks;
 mod disks;
 mod illness;
 mod last_resorts;

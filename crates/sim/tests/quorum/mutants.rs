@@ -326,6 +326,7 @@ fn worlds_with_a_bad_disk_find_broken_rules() {
 #[test]
 fn worlds_with_an_ill_machine_find_broken_rules() {
     search(BY_ILLNESS, |seed| Plan::without_procedures(seed).with_illness());
+    search(&[(Mutant::QuorumTrustsWrongClock, 1)], |seed| Plan::without_procedures(seed).with_wrong_clock());
 }
 
 fn search(rules: &[(Mutant, u64)], plan_of: fn(u64) -> Plan) {

@@ -71,11 +71,12 @@ fn successor(group: &Picture, is_eligible: impl Fn(&Address) -> bool) -> Decisio
     let priority =
         |address: &Address| group.server(address).and_then(|server| server.replication.priority).unwrap_or(0);
     let is_unfit = |address: &Address| ailment_of(group, address).is_some();
+    let has_wrong_clock = |address: &Address| ailment_of(group, address) == Some(Ailment::ClockWrong);
     let can_lead = |address: &&Address| group.is_ready(address) && !group.is_chained(address) && priority(address) > 0;
     if let Some(best) = candidates
         .iter()
         .filter(can_lead)
-        .min_by_key(|address| (is_unfit(address), !group.votes(address), priority(address)))
+        .min_by_key(|address| (has_wrong_clock(address), is_unfit(address), !group.votes(address), priority(address)))
     {
         return Ok(best.clone());
     }

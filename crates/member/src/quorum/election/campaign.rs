@@ -654,8 +654,12 @@ impl Election {
         local: &LocalVoter,
         cx: &Context,
     ) -> bool {
-        let is_fit_voter = |state: &PeerState| state.may_campaign() && record.lists(state.id);
-        if local.fitness.ailment().is_none() || !poll.states().any(is_fit_voter) && !poll.awaits(local, is_fit_voter) {
+        // Rule 60: any other ailment only stops or slows writes, while a wrong clock deletes keys.
+        let is_last_choice = local.time_of_day.is_wrong();
+        let is_better = |state: &PeerState| {
+            record.lists(state.id) && (state.may_campaign() || is_last_choice && state.position.is_some())
+        };
+        if local.fitness.ailment().is_none() || !poll.states().any(is_better) && !poll.awaits(local, is_better) {
             return false;
         }
 

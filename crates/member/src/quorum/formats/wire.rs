@@ -10,7 +10,7 @@
 //!   QUORUM BUSY <group> <epoch> <id> <primary|follower>            +OK
 //!   QUORUM LEAVE <group> <id>                                      +WAIT | +OK
 //!   QUORUM CHECK <group> [<padding>]                               +CHECKED <id> <ms of a sync|->
-//!   QUORUM PEERS <group> <id> <host> <port>                        +PEERS <count> <id>@<host>:<port> … <state> | +REFUSED <state>
+//!   QUORUM PEERS <group> <id> <host> <port> [CLOCK]                +PEERS [clock:<Unix s>] <count> <id>@<host>:<port> … <state> | +REFUSED <state>
 //!   QUORUM STANDBY <site> <host> <port> <complete until> <state>   +SOURCE <source> <commit> <state> | +REFUSED <state>
 //!
 //!   <source> active | holder | wait | <id>@<host>:<port>
@@ -133,7 +133,7 @@ pub enum Request {
     Elect { group: Id, epoch: u64, candidate: Id },
     Probe { group: Id, epoch: u64, number: u64, primary: HostPort, commit: u64 },
     Stand { group: Id, epoch: u64 },
-    Peers { group: Id, sender: Voter },
+    Peers { group: Id, sender: Voter, asks_clock: bool },
     Busy { group: Id, epoch: u64, sender: Id, leads: bool },
     Leave { group: Id, sender: Id },
     Check { group: Id, is_large: bool },
@@ -201,7 +201,8 @@ impl Request {
         };
         let peers = || {
             let sender = Voter { id: id(2)?, address: parse_host_port(text(3)?, text(4)?)? };
-            has(&[5]).and(Some(Self::Peers { group: id(1)?, sender }))
+            let asks_clock = text(5).is_some_and(|word| word.eq_ignore_ascii_case("clock"));
+            has(&[5 + usize::from(asks_clock)]).and(Some(Self::Peers { group: id(1)?, sender, asks_clock }))
         };
         let busy = || {
             let leads = text(4).filter(|role| ["primary", "follower"].contains(role))? == "primary";
@@ -253,8 +254,8 @@ impl Request {
                 format!("QUORUM PROBE {group} {epoch} {number} {host} {port} {commit}")
             }
             Self::Stand { group, epoch } => format!("QUORUM STAND {group} {epoch}"),
-            Self::Peers { group, sender: Voter { id, address: (host, port) } } => {
-                format!("QUORUM PEERS {group} {id} {host} {port}")
+            Self::Peers { group, sender: Voter { id, address: (host, port) }, asks_clock } => {
+                format!("QUORUM PEERS {group} {id} {host} {port}{}", if *asks_clock { " CLOCK" } else { "" })
             }
             Self::History { group } => format!("QUORUM HISTORY {group}"),
             Self::Leave { group, sender } => format!("QUORUM LEAVE {group} {sender}"),
@@ -293,11 +294,12 @@ impl Request {
                 Some(("REFUSED", rest)),
             ) => state(rest).map(Reply::Refused),
             (Self::Peers { group, .. }, Some(("PEERS", rest))) => {
+                let (unix_s, rest) = split_clock(rest)?;
                 let (count, rest) = rest.split_once(' ')?;
                 let count = parse_number(count).filter(|count| *count <= VOTERS_MAX as u64)? as usize;
                 let mut words = rest.splitn(count + 1, ' ');
                 let found = words.by_ref().take(count).map(Voter::parse).collect::<Option<_>>()?;
-                Some(Reply::Peers(state(words.next()?).filter(|state| state.group == Some(*group))?, found))
+                Some(Reply::Peers(state(words.next()?).filter(|state| state.group == Some(*group))?, found, unix_s))
             }
             (Self::Elect { group, epoch, .. }, Some(("PROMISE", rest))) => {
                 let (silent_ms, rest) = rest.split_once(' ')?;
@@ -334,6 +336,13 @@ impl Request {
     }
 }
 
+/// Takes the time of day off the beginning of an answer, if it is there.
+fn split_clock(text: &str) -> Option<(Option<i64>, &str)> {
+    let Some(text) = text.strip_prefix("clock:") else { return Some((None, text)) };
+    let (unix_s, rest) = text.split_once(' ')?;
+    Some((Some(unix_s.parse().ok()?), rest))
+}
+
 /// The answer to a [`Request`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
@@ -342,8 +351,8 @@ pub enum Reply {
     Refused(PeerState),
     /// The probe's number, and who answers.
     Alive(u64, Id),
-    /// Who answers, and the voters that it reaches.
-    Peers(PeerState, Vec<Voter>),
+    /// Who answers, the voters that it reaches, and its time of day in Unix seconds if that was asked for.
+    Peers(PeerState, Vec<Voter>, Option<i64>),
     /// The primary that answers, whom the standby is to follow, and the commit offset.
     Source(PeerState, Source, u64),
     /// The voter that answers, and the slowest of its last syncs in milliseconds, if it has measured any.
@@ -361,7 +370,7 @@ impl Reply {
             Self::State(state)
             | Self::Promise(state)
             | Self::Refused(state)
-            | Self::Peers(state, _)
+            | Self::Peers(state, ..)
             | Self::History(state, _)
             | Self::Source(state, ..) => Some(state),
             Self::Alive(..) | Self::Checked(..) | Self::Wait | Self::Ok => None,
@@ -376,8 +385,12 @@ impl fmt::Display for Reply {
             Self::Promise(state) => write!(f, "PROMISE {} {state}", state.silent_ms),
             Self::Refused(state) => write!(f, "REFUSED {state}"),
             Self::Alive(number, id) => write!(f, "ALIVE {number} {id}"),
-            Self::Peers(state, found) => {
-                write!(f, "PEERS {}", found.len())?;
+            Self::Peers(state, found, unix_s) => {
+                f.write_str("PEERS")?;
+                if let Some(unix_s) = unix_s {
+                    write!(f, " clock:{unix_s}")?;
+                }
+                write!(f, " {}", found.len())?;
                 for voter in found {
                     write!(f, " {voter}")?;
                 }

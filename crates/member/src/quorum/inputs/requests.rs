@@ -32,7 +32,9 @@ pub fn serve(
 ) -> Result<PeerAnswer, PeerError> {
     match request {
         Request::Status => Ok(line(Reply::State(role_state.peer_state(now.fresh(), cx)))),
-        Request::Peers { group, sender } => Ok(line(answer_peers(now, group, sender, seen_ip, role_state, cx))),
+        Request::Peers { group, sender, asks_clock } => {
+            Ok(line(answer_peers(now, group, sender, asks_clock, seen_ip, role_state, cx)))
+        }
         Request::Elect { group, epoch, candidate } => {
             check_epoch(epoch, role_state)?;
             check_group(group, role_state)?;
@@ -206,6 +208,7 @@ fn answer_peers(
     now: Now,
     group: Id,
     mut sender: Voter,
+    asks_clock: bool,
     seen_ip: &str,
     role_state: &mut RoleState,
     cx: &Context,
@@ -222,7 +225,7 @@ fn answer_peers(
     if is_address(&sender.address) {
         local.addresses.add_hint(now.fresh(), sender, &local.affiliation);
     }
-    Reply::Peers(state, local.found_voters())
+    Reply::Peers(state, local.found_voters(), asks_clock.then_some(now.unix_s))
 }
 
 /// Rules 13 and 27: a replica of `group` has introduced itself. A primary outside any group joins `group`, or at least founds no other

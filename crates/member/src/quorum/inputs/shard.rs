@@ -117,12 +117,16 @@ fn hand_over(now: Now, target: Option<HostPort>, timeout_ms: u64, cx: &mut Conte
     }
 }
 
-/// The first voter after this primary in the list that is up and has a priority. The list wraps around.
+/// The first voter after this primary in the list that is up and has a priority, and if possible is fit. The list
+/// wraps around.
 fn next_voter(role_state: &RoleState, now: Now, cx: &Context) -> Option<HostPort> {
     let (Role::Leader(leader), local) = (&role_state.role, &role_state.local) else { return None };
     let (voters, replicas) = (&local.affiliation.record()?.voters, cx.node.replicas());
     let own_place = voters.iter().position(|voter| voter.id == local.id())?;
-    for voter in voters[own_place + 1..].iter().chain(&voters[..own_place]) {
+    let mut others = Vec::from_iter(voters[own_place + 1..].iter().chain(&voters[..own_place]));
+    others.sort_by_key(|voter| local.is_unfit(voter));
+
+    for voter in others {
         let mut contacts = replicas.iter().filter_map(|(id, _)| replicas.contact(id));
         let contact = contacts.find(|contact| (contact.ip(), contact.port) == (&voter.address.0, voter.address.1));
         let has_priority = contact.is_some_and(|contact| contact.priority() > 0);

@@ -26,6 +26,7 @@ pub fn examine(now_ms: FreshTime, role_state: &mut RoleState, aof: &Aof, cx: &mu
     let local = &mut role_state.local;
     local.disk.time_running_work(now_ms, aof, local.identity.is_storing());
     local.checks.tick(now_ms, cx);
+    local.time_of_day.judge(now_ms, local.identity.id(), local.affiliation.voters());
 
     let signs = signs_of(duty, local, aof, cx);
     let before = local.fitness.ailment();
@@ -85,6 +86,7 @@ fn signs_of(duty: Duty, local: &LocalVoter, aof: &Aof, cx: &Context) -> Signs {
         append_fails: aof.failure().is_some(),
         disk_hangs: local.disk.hangs(),
         save_stops_writes: cx.save_stops_writes(),
+        has_wrong_clock: local.time_of_day.is_wrong(),
         syncs: local.disk.sync_times().unwrap_or_default(),
         syncs_always: cx.settings.aof.enabled && cx.settings.aof.fsync == Fsync::Always,
         writes_snapshot: aof.is_rewriting() || cx.saving.is_running,
@@ -144,8 +146,8 @@ pub fn unfit_addresses(now_ms: FreshTime, leader: &Leader, local: &LocalVoter, v
         return Vec::new();
     }
 
-    let is_unfit = |voter: &&Voter| local.state_of(voter, FreshTime::EARLIEST).is_some_and(|state| state.priority == 0);
-    local.affiliation.voters().iter().filter(is_unfit).map(|voter| voter.address.clone()).collect()
+    let unfit = local.affiliation.voters().iter().filter(|voter| local.is_unfit(voter));
+    unfit.map(|voter| voter.address.clone()).collect()
 }
 
 /// Whether a voter keeps up, and would be a better primary than this server.

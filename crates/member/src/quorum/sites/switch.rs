@@ -219,7 +219,7 @@ fn successor(now: Now, leader: &Leader, local: &LocalVoter, voters: &Voters, cx:
     let can_lead = |voter: &&&Voter| {
         priority(voter) > 0 && !voters.is_leaving(voter.id) && leader.storage.failing_since(voter.id).is_none()
     };
-    let best = ready.iter().filter(can_lead).min_by_key(|voter| rank(priority(voter)))?;
+    let best = ready.iter().filter(can_lead).min_by_key(|voter| (local.is_unfit(voter), rank(priority(voter))))?;
     (ready.len() >= record.majority()).then(|| (*best).clone())
 }
 

@@ -134,7 +134,7 @@ impl Addresses {
             seeds: self.other_seeds(),
             abandoned: self.abandoned.addresses(),
             own_address: self.own(own_id, affiliation, peers),
-            request: sender.map_or(Request::Status, |sender| Request::Peers { group, sender }),
+            request: sender.map_or(Request::Status, |sender| Request::Peers { group, sender, asks_clock: true }),
         };
         self.directory.survey(now_ms, survey, peers, cx);
         self.review_abandoned(affiliation, peers);

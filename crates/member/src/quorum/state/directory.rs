@@ -140,7 +140,7 @@ impl Directory {
             let has_answered = matches!(peers.contact(&address), Contact::Answers(_));
             let period_ms = if has_answered { Timer::Survey.ms() } else { Timer::VoterSearch.ms() };
             let is_due = self.asked_ms.get(&address).is_none_or(|&at_ms| now_ms - at_ms >= period_ms);
-            let request = if peers.knows_peers(&address) { survey.request.clone() } else { Request::Status };
+            let request = peers.survey_for(&address, &survey.request);
             if is_due && !peers.awaits(&address, |open| *open == request) && peers.ask(now_ms, cx, &address, request) {
                 self.asked_ms.insert(address, now_ms);
             }

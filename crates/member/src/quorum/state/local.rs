@@ -13,6 +13,7 @@ use super::patience::Patience;
 use super::peers::{Contact, Peers};
 use super::place::Place;
 use super::silence::Silence;
+use super::time_of_day::TimeOfDay;
 use super::twins::{Call, Suspicion, TwinSearch};
 use crate::api::{self, HostPort};
 use crate::clocks::FreshTime;
@@ -41,6 +42,7 @@ pub struct LocalVoter {
     pub disk: DiskHealth,
     pub fitness: Fitness,
     pub checks: Checks,
+    pub time_of_day: TimeOfDay,
     pub twins: TwinSearch,
     /// When a member last refused this server as removed, unless a handshake has succeeded since or [`Timer::Refused`] has passed.
     refused_ms: Option<FreshTime>,
@@ -63,6 +65,7 @@ impl LocalVoter {
             disk: DiskHealth::default(),
             fitness: Fitness::default(),
             checks: Checks::default(),
+            time_of_day: TimeOfDay::default(),
             twins: TwinSearch::default(),
             refused_ms: None,
             rng,
@@ -209,6 +212,11 @@ impl LocalVoter {
     pub fn state_of(&self, voter: &Voter, since_ms: FreshTime) -> Option<PeerState> {
         let state = self.peers.state_since(since_ms, self.peers.locate(voter))?;
         (state.id == voter.id && voter.id != self.id()).then_some(state)
+    }
+
+    /// Rule 58: whether another voter has last reported the priority 0, as an unfit one does.
+    pub fn is_unfit(&self, voter: &Voter) -> bool {
+        self.state_of(voter, FreshTime::EARLIEST).is_some_and(|state| state.priority == 0)
     }
 
     /// The other voters that could campaign without an order, by their states since `since_ms`. The best priority is first.

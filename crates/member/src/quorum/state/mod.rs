@@ -19,6 +19,7 @@
 //! | `fitness/` | whether the server is fit to be the primary |
 //! | `disk.rs` | whether its disk stores, and how fast |
 //! | `checks.rs` | how it compares its disk with the other voters', and tests its link |
+//! | `time_of_day.rs` | how far its clock is from the other voters' |
 //! | `patience.rs` | what slow disks add to the timers |
 
 pub mod abandoned;
@@ -38,4 +39,5 @@ pub mod peers;
 pub mod place;
 pub mod silence;
 pub mod start;
+pub mod time_of_day;
 pub mod twins;

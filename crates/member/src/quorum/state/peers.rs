@@ -34,6 +34,17 @@ pub enum Call {
     Missed(Miss),
 }
 
+/// Which requests the release of a peer has refused.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Dialect {
+    #[default]
+    Full,
+    /// `PEERS` with `CLOCK`.
+    WithoutClock,
+    /// Any `PEERS`, or during a start `HISTORY`.
+    WithoutPeers,
+}
+
 #[derive(Debug, Default)]
 struct Peer {
     link: Option<u64>,
@@ -46,8 +57,8 @@ struct Peer {
     contact: Contact,
     /// When the request was sent that returned the peer's last state.
     asked_ms: FreshTime,
-    /// The server on the present link is of a release that does not know `PEERS`, or during a start `HISTORY`.
-    is_earlier_release: bool,
+    /// The dialect of the server on the present link.
+    dialect: Dialect,
     /// The peer has refused this server's credentials or permissions, and has not answered since.
     denies_right: bool,
     /// How the last request has failed, and when it was sent, unless the peer has answered since.
@@ -72,6 +83,13 @@ pub struct Peers {
 
 fn push(cx: &mut Context, action: Action) {
     cx.push(api::Action::Quorum(action));
+}
+
+fn without_clock(mut request: Request) -> Request {
+    if let Request::Peers { asks_clock, .. } = &mut request {
+        *asks_clock = false;
+    }
+    request
 }
 
 impl Peer {
@@ -104,7 +122,7 @@ impl Peers {
         let link = *peer.link.get_or_insert_with(|| {
             self.links += 1;
             peer.opened_ms = Some(now_ms);
-            peer.is_earlier_release = false;
+            peer.dialect = Dialect::Full;
             push(cx, Action::Open { link: self.links, address: address.clone() });
             self.links
         });
@@ -162,7 +180,16 @@ impl Peers {
 
     /// Whether the server at this address may know the request `PEERS`.
     pub fn knows_peers(&self, address: &HostPort) -> bool {
-        self.all.get(address).is_none_or(|peer| !peer.is_earlier_release)
+        self.all.get(address).is_none_or(|peer| peer.dialect != Dialect::WithoutPeers)
+    }
+
+    /// As much of a survey's request as the server at this address may know.
+    pub fn survey_for(&self, address: &HostPort, request: &Request) -> Request {
+        match self.all.get(address).map_or(Dialect::Full, |peer| peer.dialect) {
+            Dialect::Full => request.clone(),
+            Dialect::WithoutClock => without_clock(request.clone()),
+            Dialect::WithoutPeers => Request::Status,
+        }
     }
 
     /// Whether this id answers at this address.
@@ -254,10 +281,16 @@ impl Peers {
             let lacks_right = line.starts_with(b"-NOAUTH") || line.starts_with(b"-NOPERM");
             if line.starts_with(b"-LOADING") {
                 peer.contact = Contact::Loading;
+            } else if matches!(request, Request::Peers { asks_clock: true, .. }) && line.starts_with(b"-ERR expected") {
+                // Ask again at once, or the peer would count as out of reach until the next survey.
+                let request = without_clock(request);
+                peer.dialect = Dialect::WithoutClock;
+                push(cx, Action::Send { link, words: request.words() });
+                peer.open.push_back((request, peer.used_ms));
             } else if matches!(request, Request::Peers { .. } | Request::History { .. })
                 && line.starts_with(b"-ERR expected")
             {
-                peer.is_earlier_release = true;
+                peer.dialect = Dialect::WithoutPeers;
             } else if matches!(request, Request::Leave { .. }) && line.starts_with(b"-ERR expected") {
                 // An earlier release does not know `LEAVE`, and does not replace a voter before that voter stops.
             } else {

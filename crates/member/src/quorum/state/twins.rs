@@ -44,7 +44,7 @@ impl TwinSearch {
         cx: &mut Context,
     ) {
         if !peers.awaits(&address, |request| self.call_of(&address, request).is_some())
-            && peers.ask(now_ms, cx, &address, Request::Peers { group: call.group, sender })
+            && peers.ask(now_ms, cx, &address, Request::Peers { group: call.group, sender, asks_clock: false })
         {
             self.0.insert(address, call);
         }

@@ -161,6 +161,8 @@ pub struct Report {
     pub disk_hangs: bool,
     /// Why this member should not be the primary, unless it is fit.
     pub ailment: Option<Ailment>,
+    /// By how many seconds the server's clock is ahead of a majority of the voters. Negative if it is behind.
+    pub clock_offset_s: i64,
     /// This server has data of the group, if only from before a `FORCE`.
     pub has_data: bool,
     /// `REPLICAOF NO ONE` would make this server a candidate.
@@ -252,6 +254,7 @@ pub fn report(
         doubt: local.identity.doubt(),
         disk_hangs: local.disk.hangs(),
         ailment: record.and(local.fitness.ailment()),
+        clock_offset_s: local.time_of_day.offset_s(),
         has_data: local.has_data(cx),
         can_stand: local.has_data(cx) && !local.is_abandoned() && !local.is_removed(),
         is_settled: progress.is_settled && (record.is_none() || local.can_store()) && local.identity.doubt().is_none(),

@@ -691,7 +691,8 @@ impl Host for Driver<'_> {
 
 impl RoundHost for Driver<'_> {
     fn now(&self) -> Now {
-        Now { ms: self.p.now_ms, ns: self.p.now_ns, unix_s: (UNIX_ORIGIN_MS + self.wire.now as i64) / 1000 }
+        let unix_s = (UNIX_ORIGIN_MS + self.wire.now as i64) / 1000 + self.machine.clock_error_s;
+        Now { ms: self.p.now_ms, ns: self.p.now_ns, unix_s }
     }
 
     fn carry_out(&mut self, action: Action) {

@@ -1,4 +1,4 @@
-//! Whether a server is fit to be the primary, judged by the work that it completes (rules 55 to 58).
+//! Whether a server is fit to be the primary, judged by the work that it completes (rules 55 to 58, and 60).
 //!
 //! ```text
 //!   Signs ─► Fitness::judge ─► an Ailment or none ─┬─► the priority that the server reports, and whether it campaigns
@@ -34,12 +34,21 @@ pub enum Ailment {
     SaveFails,
     /// The disk is far slower than those of a majority.
     DiskSlow,
+    /// The time of day is far from that of a majority.
+    ClockWrong,
 }
 
 impl Ailment {
-    /// All ailments, the gravest first.
-    pub const ALL: [Self; 6] =
-        [Self::AppendFails, Self::DiskHangs, Self::LinkDrops, Self::StreamStalls, Self::SaveFails, Self::DiskSlow];
+    /// All ailments. Those that hinder commits the most are first.
+    pub const ALL: [Self; 7] = [
+        Self::AppendFails,
+        Self::DiskHangs,
+        Self::LinkDrops,
+        Self::StreamStalls,
+        Self::SaveFails,
+        Self::DiskSlow,
+        Self::ClockWrong,
+    ];
 
     /// The value of `quorum_unfit`.
     pub fn name(self) -> &'static str {
@@ -50,6 +59,7 @@ impl Ailment {
             Self::StreamStalls => "stream-stalls",
             Self::SaveFails => "save-fails",
             Self::DiskSlow => "disk-slow",
+            Self::ClockWrong => "clock-wrong",
         }
     }
 
@@ -62,21 +72,22 @@ impl Ailment {
             Self::StreamStalls => "the data of the other voters does not reach it",
             Self::SaveFails => "its last snapshot has failed, which stops writes",
             Self::DiskSlow => "its disk is far slower than those of the other voters",
+            Self::ClockWrong => "its clock is far from those of the other voters",
         }
     }
 
-    /// Whether the fault lies in the network, and not in the disk.
+    /// Whether the fault lies in the network.
     pub fn is_of_link(self) -> bool {
         match self {
             Self::LinkDrops | Self::StreamStalls => true,
-            Self::AppendFails | Self::DiskHangs | Self::SaveFails | Self::DiskSlow => false,
+            Self::AppendFails | Self::DiskHangs | Self::SaveFails | Self::DiskSlow | Self::ClockWrong => false,
         }
     }
 
     /// Whether a primary with this ailment still commits, which a handover needs.
     fn allows_handover(self) -> bool {
         match self {
-            Self::SaveFails | Self::DiskSlow => true,
+            Self::SaveFails | Self::DiskSlow | Self::ClockWrong => true,
             Self::AppendFails | Self::DiskHangs | Self::LinkDrops | Self::StreamStalls => false,
         }
     }
@@ -105,6 +116,7 @@ pub struct Signs {
     pub append_fails: bool,
     pub disk_hangs: bool,
     pub save_stops_writes: bool,
+    pub has_wrong_clock: bool,
     pub syncs: SyncTimes,
     /// Each reply to a write waits for a sync.
     pub syncs_always: bool,
@@ -255,6 +267,7 @@ impl Fitness {
             Ailment::StreamStalls => self.starved_ms >= Timer::Starved.ms(),
             Ailment::SaveFails => signs.save_stops_writes && !breaks(Mutant::QuorumKeepsRefusingPrimary),
             Ailment::DiskSlow => self.slow_disk.is_proven() && !breaks(Mutant::QuorumKeepsSlowPrimary),
+            Ailment::ClockWrong => signs.has_wrong_clock && !breaks(Mutant::QuorumTrustsWrongClock),
         }
     }
 
