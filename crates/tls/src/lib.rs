@@ -23,6 +23,7 @@ mod client;
 #[cfg(any(test, feature = "fuzz"))]
 mod fuzz;
 mod priority;
+mod rehearsal;
 mod session;
 mod settings;
 pub mod trial;
@@ -31,6 +32,7 @@ pub use client::{ClientSettings, Distrust, HandshakeError, Stream};
 #[cfg(any(test, feature = "fuzz"))]
 pub use fuzz::fuzz_session;
 pub use priority::Priority;
+pub use rehearsal::{Ends, Lockout};
 pub use session::{Error, Peer, Read, Session};
 pub use settings::{
     Acceptor, Authority, Certificate, Connector, Identity, Protocols, Resumption, Settings, SettingsError, Validity,

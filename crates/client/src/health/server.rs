@@ -307,7 +307,7 @@ fn certificates(topology: &Topology, at: usize, found: &mut Findings) {
     let Some(all) = topology.nodes[at].server().map(|server| &server.certificates) else { return };
     if let Some(error) = &all.files_error {
         let reason = format!(
-            "The server still uses the certificates that it has read, but after a restart it would fail or be refused: {error:.300}."
+            "The server still uses the certificates that it has read, but after a restart it would fail or be refused: {error:.600}."
         );
         let cure = "Copy the right files there, and let the server's user read them. Do not restart it before.";
         found.add(Warning, "certificate-unusable", &[at], &reason, cure).summarize("A certificate file is unusable");

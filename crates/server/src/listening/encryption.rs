@@ -22,8 +22,8 @@ use std::io;
 use std::sync::mpsc::{Sender, channel};
 use std::time::SystemTime;
 use tls::{
-    Acceptor, Authority, Certificate, Connector, Identity, Protocols, Resumption, Settings, SettingsError, Validity,
-    Verify,
+    Acceptor, Authority, Certificate, Connector, Ends, Identity, Protocols, Resumption, Settings, SettingsError,
+    Validity, Verify,
 };
 
 /// The log warns of a certificate that expires within this many seconds.
@@ -104,6 +104,19 @@ fn is_wanted(config: &Config) -> bool {
     config.tls_port.get() > 0 || config.tls_replication || config.tls_cluster
 }
 
+/// Both sides of the links within a commit quorum, if the server is in one and those links are encrypted.
+fn member_ends<'a>(
+    config: &Config,
+    acceptor: Option<&'a Acceptor>,
+    connector: Option<&'a Connector>,
+) -> Option<Ends<'a>> {
+    let is_member = config.group.is_set() || config.quorum_voters.get() > 0;
+    if !is_member || !config.tls_replication {
+        return None;
+    }
+    Some(Ends { acceptor: acceptor?, connector: connector? })
+}
+
 fn settings(config: &Config) -> Result<Settings, SettingsError> {
     let identity = |certificate: &str, key: &str, password: &str| Identity {
         certificate: certificate.into(),
@@ -178,6 +191,13 @@ impl Encryption {
         let bus_acceptor = (config.is_cluster() && config.tls_cluster).then(of_bus).transpose()?;
         let validities = settings.validities();
         self.check_replacements(&validities)?;
+
+        let ends = member_ends(config, acceptor.as_ref(), connector.as_ref());
+        self.check_with_group(config, ends)?;
+        if let Some(Err(lockout)) = ends.map(Ends::check) {
+            log!(Warning, "TLS: judging by this server's own files, {lockout}");
+        }
+
         self.validities = validities;
         self.bus_acceptor = bus_acceptor;
         self.acceptor = acceptor;
@@ -202,6 +222,28 @@ impl Encryption {
             }
         }
         Ok(())
+    }
+
+    /// Refuses certificates that would cut a member off from its group. All members get theirs at about the same time,
+    /// so no client would reach any of them.
+    fn check_with_group(&self, config: &Config, new: Option<Ends>) -> Result<(), SettingsError> {
+        let old = member_ends(config, self.acceptor.as_ref(), self.connector.as_ref());
+        let Some((new, old)) = new.zip(old) else { return Ok(()) };
+
+        new.check_after(old).map_err(|lockout| SettingsError::Rejected {
+            option: "tls-cert-file",
+            value: config.tls_cert_file.get().into(),
+            reason: lockout.to_string(),
+        })
+    }
+
+    /// Checks the files as they are now, without using them.
+    fn try_files(&self, config: &Config, settings: &Settings) -> Result<(), SettingsError> {
+        let acceptor = settings.acceptor()?;
+        let connector = config.tls_replication.then(|| settings.connector()).transpose()?;
+
+        self.check_replacements(&settings.validities())?;
+        self.check_with_group(config, member_ends(config, Some(&acceptor), connector.as_ref()))
     }
 
     /// The acceptor for TLS connections, if there is a TLS port.
@@ -282,7 +324,7 @@ impl Encryption {
             && let Some(FileTimes { readable, changed_at }) = FileTimes::of(settings)
         {
             if readable != self.trial.files {
-                let tried = settings.acceptor().and_then(|_| self.check_replacements(&settings.validities()));
+                let tried = self.try_files(config, settings);
                 self.trial = Trial { files: readable, error: tried.err().map(|error| error.to_string()) };
             }
             is_due = seconds.is_multiple_of(interval) && changed_at != self.changed_at;
